@@ -17,8 +17,14 @@ public struct RecordAssembler {
   /// Senders use one fragment; some use one for each write. Empty ones count too.
   static let fragmentLimit = 1024
 
+  /// Shorter fragments are not worth memory of their own.
+  private static let longBytes = 16 << 10
+
   private let recordLimitBytes: Int
   private var received = ByteBuffer()
+  /// `received` is one fragment in memory of its size; what came behind it is `following`.
+  private var isCutToSize = false
+  private var following = ByteBuffer()
   private var gathered: ByteBuffer?
   private var fragmentCount = 0
 
@@ -26,7 +32,9 @@ public struct RecordAssembler {
   public init(recordLimitBytes: Int) { self.recordLimitBytes = recordLimitBytes }
 
   /// Bytes held for records that are not complete.
-  public var heldBytes: Int { received.readableBytes + (gathered?.readableBytes ?? 0) }
+  public var heldBytes: Int {
+    received.readableBytes + following.readableBytes + (gathered?.readableBytes ?? 0)
+  }
 
   /// What is yet to come of the fragment that is arriving; 0 between fragments.
   public var missingBytes: Int {
@@ -35,25 +43,47 @@ public struct RecordAssembler {
   }
 
   /// Bytes of memory behind `received`, with those that were handed out already.
-  public var capacityBytes: Int { received.storageCapacity + (gathered?.storageCapacity ?? 0) }
+  public var capacityBytes: Int {
+    received.storageCapacity + following.storageCapacity + (gathered?.storageCapacity ?? 0)
+  }
 
   /// Appends what the socket delivered.
   public mutating func append(_ bytes: ByteBuffer) {
-    if received.readableBytes == 0 {
-      received = bytes
-      return
+    var bytes = bytes
+    if makeRoomForFragment(adding: bytes.readableBytes),
+      let part = bytes.readSlice(length: min(missingBytes, bytes.readableBytes))
+    {
+      received.writeImmutableBuffer(part)
+      if bytes.readableBytes > 0 { following = bytes }
+    } else if isCutToSize {
+      Self.append(bytes, to: &following)
+    } else {
+      Self.append(bytes, to: &received)
     }
+  }
+
+  private static func append(_ bytes: ByteBuffer, to buffer: inout ByteBuffer) {
+    guard buffer.readableBytes > 0 else { return buffer = bytes }
     // What was handed out goes first: a buffer that is only appended to keeps every byte there
     // ever was, as long as no read of the socket happens to end where a record does.
-    if received.readerIndex > 0 { received = ByteBuffer(bytes: received.readableBytesView) }
-    // The size of a record is taken as it is said once an eighth of it is there: else it would be
-    // copied again and again while it grows.
-    if let mark = received.getInteger(at: received.readerIndex, as: UInt32.self) {
-      let wanted = 4 + min(recordLimitBytes, Int(mark & 0x7fff_ffff))
-      let held = received.readableBytes + bytes.readableBytes
-      if held < wanted, wanted <= 8 * held { received.reserveCapacity(wanted) }
-    }
-    received.writeImmutableBuffer(bytes)
+    if buffer.readerIndex > 0 { buffer = ByteBuffer(bytes: buffer.readableBytesView) }
+    buffer.writeImmutableBuffer(bytes)
+  }
+
+  /// Gives a long fragment that is arriving memory of just its size: so it is copied once, and who
+  /// keeps it keeps nothing else. Its size is believed when an eighth of it is there.
+  /// - Returns: whether it has such memory, and is not complete.
+  private mutating func makeRoomForFragment(adding byteCount: Int) -> Bool {
+    let missing = missingBytes
+    guard missing > 0, !isCutToSize else { return missing > 0 }
+    let whole = received.readableBytes + missing
+    guard whole >= Self.longBytes, whole - 4 <= recordLimitBytes,
+      whole <= 8 * (received.readableBytes + byteCount),
+      var room = ByteBuffer(exactCapacity: whole)
+    else { return false }
+    room.writeImmutableBuffer(received)
+    (received, isCutToSize) = (room, true)
+    return true
   }
 
   /// The next complete record, or nil until more arrives.
@@ -69,7 +99,9 @@ public struct RecordAssembler {
       guard received.readableBytes - 4 >= fragmentBytes else { return nil }
       received.moveReaderIndex(forwardBy: 4)
       guard let fragment = received.readSlice(length: fragmentBytes) else { return nil }
-      if received.readableBytes == 0 { received = ByteBuffer() }
+      if received.readableBytes == 0 {
+        (received, following, isCutToSize) = (following, ByteBuffer(), false)
+      }
       fragmentCount += 1
       guard fragmentCount <= Self.fragmentLimit else {
         throw .tooManyFragments(limit: Self.fragmentLimit)

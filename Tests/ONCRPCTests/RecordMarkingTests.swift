@@ -58,6 +58,37 @@ private func records(
     #expect(try records(&assembler).count == 1 && assembler.missingBytes == 0)
   }
 
+  @Test(
+    "long records are the same in pieces of any size, also when several come before one is taken",
+    arguments: [1000, 16_387, 70_000], [1, 7])
+  func long(pieceBytes: Int, piecesAtOnce: Int) throws {
+    let sent = [40_000, 3, 66_000, 20_000].map { count in
+      (0..<count).map { UInt8(truncatingIfNeeded: $0 / 7) }
+    }
+    var stream = ByteBuffer(bytes: sent.flatMap { fragment($0) })
+    var assembler = RecordAssembler(recordLimitBytes: 1 << 20)
+    var all: [[UInt8]] = []
+    while stream.readableBytes > 0 {
+      for _ in 0..<piecesAtOnce {
+        let piece = stream.readSlice(length: min(pieceBytes, stream.readableBytes))
+        assembler.append(try #require(piece))
+      }
+      all += try records(&assembler)
+    }
+    #expect(all == sent && assembler.heldBytes == 0)
+  }
+
+  @Test("a long record gets memory of its size, but not for its claim alone")
+  func cutToSize() throws {
+    let stream = fragment(Array(repeating: 1, count: 262_344))
+    var assembler = RecordAssembler(recordLimitBytes: 1 << 20)
+    assembler.append(ByteBuffer(bytes: stream[..<100]))
+    assembler.append(ByteBuffer(bytes: stream[100..<200]))
+    #expect(assembler.capacityBytes <= 1024)
+    assembler.append(ByteBuffer(bytes: stream[200...]))
+    #expect(try assembler.next()?.storageCapacity == stream.count)
+  }
+
   @Test("one segment may carry many records")
   func manyRecords() throws {
     var assembler = RecordAssembler(recordLimitBytes: 8)
