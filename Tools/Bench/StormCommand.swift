@@ -61,19 +61,13 @@ struct StormCommand: AsyncParsableCommand {
     var runs: [StormMeasurement] = []
     for number in 1...`repeat` {
       if `repeat` > 1 { progress.note("Run \(number) of \(`repeat`)") }
-      let network = try await Network.create()
-      do {
+      try await Network.temporary { network in
         let run = try await StormRun.prepare(options, on: network, progress)
         setup = run.setup
         runs.append(try await run.measure())
-        if keep, number == `repeat`, let setup {
-          try publish(StormReport(setup: setup, runs: runs))
-          try await stay(on: network, progress)
-        }
-        await network.close()
-      } catch {
-        await network.close()
-        throw error
+        guard keep, number == `repeat` else { return }
+        try publish(StormReport(setup: run.setup, runs: runs))
+        try await stay(on: network, progress)
       }
     }
     guard let setup else { throw LabError("nothing was measured") }

@@ -90,7 +90,17 @@ final class StormNetwork: Sendable {
     try await rack.run(["ip", "link", "set", "dev", port, "master", "br0", "up"])
     let bridge = isBridged ? ["master", "br0"] : []
     try await node.run(["ip", "link", "set", "dev", interface] + bridge + ["up"])
-    for (node, interface) in [(rack, port), (node, interface)] {
+    try await Self.limit([(rack, port), (node, interface)], to: limit)
+  }
+
+  /// Gives a node's link another rate.
+  /// - Parameter rack: from 1.
+  func limit(_ node: Node, rack: Int, to limit: Limit) async throws {
+    try await Self.limit([(racks[rack - 1], node.name), (node, "eth0")], to: limit)
+  }
+
+  private static func limit(_ ends: [(Node, interface: String)], to limit: Limit) async throws {
+    for (node, interface) in ends {
       try await node.run([
         "tc", "qdisc", "replace", "dev", interface, "root", "tbf", "rate",
         "\(limit.rate)", "burst", "\(limit.rate.burstBytes)", "latency",

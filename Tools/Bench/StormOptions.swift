@@ -43,7 +43,10 @@ struct StormOptions: ParsableArguments {
   @Option(help: "The links between racks, both ways.")
   var rackRate = LinkRate(bitsPerSecond: 100_000_000)
 
-  @Option(help: ArgumentHelp("Another link for a peer: 3=10mbit.", valueName: "peer=rate"))
+  @Option(
+    help: ArgumentHelp(
+      "Another link for a peer, until the others have read everything: 3=10mbit.",
+      valueName: "peer=rate"))
   var slow: [PeerRate] = []
 
   @Option(

@@ -302,14 +302,18 @@ struct StormRun {
     }
   }
 
-  /// Lets stopped peers go on: their readers have to finish, and right. Then all may leave.
+  /// Lets stopped peers go on, and gives slow ones the others' rate: their readers have to finish,
+  /// and right. Then all may leave.
   private func release(_ measurement: inout StormMeasurement) async throws {
-    for peer in peers where peer.fate == .stopped {
-      progress.note("\(peer.name) goes on")
+    for peer in peers where peer.fate == .stopped || peer.fate == .slow {
+      progress.note("\(peer.name) catches up")
       peer.daemon?.resume()
+      try await cables.limit(
+        peer.node, rack: peer.rack,
+        to: StormNetwork.Limit(rate: options.rate, queueMilliseconds: options.queue))
       let watch = StormWatch(
         run: self, before: try await cables.counters(), start: .now(), strikes: false)
-      try await watch.untilFinished([peer], withStopped: true)
+      try await watch.untilFinished([peer], withHarmed: true)
       for index in measurement.peers.indices where measurement.peers[index].name == peer.name {
         let interface = measurement.peers[index].interface
         measurement.peers[index] = peer.measurement(interface: interface)

@@ -35,9 +35,9 @@ final class StormWatch: Sendable {
   var samples: [StormMeasurement.Sample] { state.withLock { $0.samples } }
 
   /// Returns when all have finished.
-  /// - Parameter withStopped: those behind peers that were stopped too.
+  /// - Parameter withHarmed: those behind peers that were stopped, or are slow, too.
   /// - Throws: `LabError` when a reader ends early, or nothing arrives anywhere for too long.
-  func untilFinished(_ peers: [StormPeer], withStopped: Bool = false) async throws {
+  func untilFinished(_ peers: [StormPeer], withHarmed: Bool = false) async throws {
     var tick = 0
     while true {
       let progress = peers.map(\.progress)
@@ -46,7 +46,7 @@ final class StormWatch: Sendable {
       }
       let byteCount = progress.reduce(0) { $0 + $1.byteCount }
       let isFinished = zip(peers, progress).allSatisfy { peer, progress in
-        progress.isFinished || (!withStopped && !isWaitedFor(peer))
+        progress.isFinished || (!withHarmed && !isWaitedFor(peer))
       }
       if tick % 2 == 0 || isFinished { try await sample(byteCount) }
       if isFinished { return }
@@ -58,9 +58,9 @@ final class StormWatch: Sendable {
     }
   }
 
-  /// A stopped peer holds its reader until it goes on.
+  /// A stopped peer holds its reader until it goes on, and a slow one would take minutes.
   private func isWaitedFor(_ peer: StormPeer) -> Bool {
-    guard peer.fate == .stopped else { return true }
+    guard peer.fate == .stopped else { return peer.fate != .slow }
     return state.withLock { $0.pendingFaults.contains { $0.fault.peer == peer.number } }
   }
 

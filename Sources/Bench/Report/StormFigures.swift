@@ -90,9 +90,9 @@ public struct StormFigures: Sendable {
   private var processorShare: Double? {
     let peers = measurement.peers.map { $0.cpuSeconds + ($0.reader?.cpuSeconds ?? 0) }
     let used = peers.reduce(measurement.mds.cpuSeconds, +)
-    let end = measurement.peers.compactMap { peer in
-      peer.reader.map { peer.startSeconds + $0.seconds }
-    }.max()
+    // Slow and stopped ones finish when the counting is over.
+    let end = measurement.peers.filter { $0.fate != .slow && $0.fate != .stopped }
+      .compactMap { peer in peer.reader.map { peer.startSeconds + $0.seconds } }.max()
     return end.flatMap { ratio(used, to: $0 * Double(measurement.coreCount)) }
   }
 

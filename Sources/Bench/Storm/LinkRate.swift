@@ -37,8 +37,9 @@ public struct LinkRate: Hashable, Comparable, Sendable, CustomStringConvertible 
   }
 
   /// The token bucket of `tc … tbf` for such a link: what 10 ms let through, and at least what one
-  /// of the kernel's segments takes, lest it be cut.
-  public var burstBytes: Int { max(65_536, Int(bytesPerSecond / 100)) }
+  /// of the kernel's segments takes, 64 KiB and the headers of its packets. Else it is cut into
+  /// those, and sixteen links keep two processors busy.
+  public var burstBytes: Int { max(72 << 10, Int(bytesPerSecond / 100)) }
 
   public static func < (left: Self, right: Self) -> Bool {
     left.bitsPerSecond < right.bitsPerSecond

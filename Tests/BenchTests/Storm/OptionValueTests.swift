@@ -18,7 +18,7 @@ import Testing
   func figures() {
     #expect(LinkRate(bitsPerSecond: 8_000_000).seconds(for: 2_000_000) == 2)
     #expect(LinkRate(bitsPerSecond: 1_000_000_000).burstBytes == 1_250_000)
-    #expect(LinkRate(bitsPerSecond: 1_000_000).burstBytes == 65_536)
+    #expect(LinkRate(bitsPerSecond: 1_000_000).burstBytes == 73_728)
   }
 }
 
