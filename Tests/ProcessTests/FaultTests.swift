@@ -219,8 +219,6 @@ extension ProcessTests {
       #expect(try await peer.status(as: PeerStatus.self).detail.registered)
       #expect(mds.isRunning)
       #expect(!peer.logTail.contains("trying again") && !peer.logTail.contains("lost"))
-      // Files that seem to be of the future are read from the metadata server.
-      if seconds < 0 { try machine.setClock(seconds: 0) }
       try await cluster.stranger.inside { try PeerReader(cluster, owner: "a").readWhole() }
       await cluster.close()
     }

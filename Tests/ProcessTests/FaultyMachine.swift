@@ -54,6 +54,7 @@ struct FaultyMachine: Sendable {
     #define _GNU_SOURCE
     #include <dlfcn.h>
     #include <errno.h>
+    #include <semaphore.h>
     #include <stdio.h>
     #include <stdlib.h>
     #include <string.h>
@@ -104,21 +105,30 @@ struct FaultyMachine: Sendable {
       return passes(file, 1) ? NEXT(pwritev)(file, vectors, count, offset) : -1;
     }
 
+    /* By how many seconds the clock was set. */
+    static long step(void) {
+      char path[4096];
+      snprintf(path, sizeof path, "%s/clock", getenv("FAULTS"));
+      FILE *file = fopen(path, "re");
+      long seconds = 0;
+      if (!file) return 0;
+      if (fscanf(file, "%ld", &seconds) != 1) seconds = 0;
+      fclose(file);
+      return seconds;
+    }
+
     int clock_gettime(clockid_t clock, struct timespec *now) {
       static int (*next)(clockid_t, struct timespec *);
       if (!next) next = NEXT(clock_gettime);
       int status = next(clock, now);
-      if (status == 0 && clock == CLOCK_REALTIME) {
-        char path[4096];
-        snprintf(path, sizeof path, "%s/clock", getenv("FAULTS"));
-        FILE *file = fopen(path, "re");
-        long seconds = 0;
-        if (file) {
-          if (fscanf(file, "%ld", &seconds) == 1) now->tv_sec += seconds;
-          fclose(file);
-        }
-      }
+      if (status == 0 && clock == CLOCK_REALTIME) now->tv_sec += step();
       return status;
+    }
+
+    /* The kernel's clock was not set: it would end such a wait at once, or an hour late. */
+    int sem_timedwait(sem_t *semaphore, const struct timespec *until) {
+      struct timespec real = {until->tv_sec - step(), until->tv_nsec};
+      return NEXT(sem_timedwait)(semaphore, &real);
     }
     """#
 }

@@ -143,18 +143,22 @@ extension PosixTree {
   ) throws(Nfsstat4) -> ContentVersion {
     let (status, change) = try told(first, mount, read)
     return ContentVersion(
-      change: change, size: status.size, isSettled: isSettled(status), hasName: status.nlink > 0)
+      change: change, size: status.size, isSettled: isSettled(status, isLocal: mount.isLocal),
+      hasName: status.nlink > 0)
   }
 
-  /// False also for a change in the future: the clock went back, and may yet meet that value.
-  func isSettled(_ status: FileStatus) -> Bool {
-    let now = options.now()
-    let (seconds, overflow) = now.seconds.subtractingReportingOverflow(status.ctime.seconds)
-    if overflow || seconds < 0 { return false }
-    if seconds > 3 { return true }
-    let past =
-      seconds * 1_000_000_000 + Int64(now.nanoseconds) - Int64(status.ctime.nanoseconds)
-    return past >= Self.settlingNanoseconds
+  /// - Parameter isLocal: its file system is known to have this machine's times.
+  func isSettled(_ status: FileStatus, isLocal: Bool = false) -> Bool {
+    settling.isSettled(
+      (status.ctime.seconds, status.ctime.nanoseconds), isLocal: isLocal, now: options.now(),
+      uptime: Self.uptime)
+  }
+
+  /// In seconds.
+  static var uptime: Int64 {
+    var time = timespec()
+    clock_gettime(CLOCK_MONOTONIC_COARSE, &time)
+    return Int64(time.tv_sec)
   }
 
   public func delegatesWriting(_ object: PosixObject) -> Bool {

@@ -66,6 +66,7 @@ public final class PosixTree: FileTree {
   let index: PathIndex
   let changes = ChangesInFlight()
   let timeFloor = TimeFloor()
+  let settling = SettlingClock()
   /// How often written data may have been lost.
   let losses = Atomic<UInt32>(0)
   /// How often a directory got another name where rules go by names: its files may not be peers'
@@ -161,6 +162,7 @@ public final class PosixTree: FileTree {
     served = Mutex(table)
     // See `isBeingWritten`.
     signal(SIGIO, SIG_IGN)
+    settling.note(options.now(), uptime: Self.uptime)
     index = PathIndex(path: stateDirectory + "/filehandles.sqlite", logger: logger)
     fileSystems = KnownFileSystems(path: stateDirectory + "/filesystems.json", logger: logger)
     for export in table.exports { fileSystems.note(export.rootMount.rootIdentity, of: export) }
