@@ -136,7 +136,7 @@ let package = Package(
     swiftTarget(
       "Transport", ["CLinux", "ONCRPC", "XDR", "Membership", logging, nioCore, nioPosix]),
     swiftTarget(
-      "Settings", ["BlockCache", "Placement", yams],
+      "Settings", ["BlockCache", "Membership", "Placement", yams],
       resources: [.embedInCode("Guide/mds.yml"), .embedInCode("Guide/peer.yml")]),
     swiftTarget("Doctor", ["CLinux", "Settings"]),
     swiftTarget(
@@ -235,7 +235,7 @@ let package = Package(
         "CLinux", "Transport", "Membership", "ONCRPC", "XDR", logging, nioCore, nioEmbedded,
         nioPosix,
       ]),
-    tests("SettingsTests", ["Placement", "Settings"]),
+    tests("SettingsTests", ["Membership", "Placement", "Settings"]),
     tests("DoctorTests", ["Doctor", "Settings"]),
     tests(
       "SimulationTests",

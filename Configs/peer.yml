@@ -137,6 +137,10 @@ gossip:
   # The cluster's keys, the same as on the metadata server, one a line, mode 0600: all are accepted,
   # the first is used. SIGHUP has it read again. Required.
   key_file: /etc/p2pnfs/key
+  # For which network the gossip is timed, the same on all nodes. "lan": one data centre; among 64
+  # members a crash is known everywhere after 10 s, for 230 bytes/s a node. "wan": links of some
+  # 100 ms; a minute, 50 bytes/s. "local": tests on one machine; a second, 1.3 kB/s. Default lan.
+  preset: lan
 
 admin:
   # Status, metrics and the dashboard over HTTP, for whoever can connect: leave it on loopback, or

@@ -43,8 +43,8 @@ final class MetadataGossip: Sendable {
       own: member.rawValue, keys: clusterKeys, group: group, logger: logger)
     gossip = ClusterGossip(
       view: service.origin, links: links, host: settings.gossip.listen.host,
-      port: settings.gossip.listen.port, keys: keys.keys, settings: .lan, group: group,
-      logger: logger
+      port: settings.gossip.listen.port, keys: keys.keys, settings: settings.gossip.preset.settings,
+      group: group, logger: logger
     ) { [weak service] event in
       service?.happened(event)
     }

@@ -1,3 +1,5 @@
+public import Membership
+
 /// Where a node stands. Names are compared as they are; what is nil is not known.
 public struct LocalitySettings: Hashable, Sendable {
   /// The largest tier, such as a data centre.
@@ -61,6 +63,8 @@ public struct GossipSettings: Hashable, Sendable {
   public var seeds: [Endpoint]
   /// The path of the cluster's keys (see `KeyFile`), or nil: then no peer can register.
   public var keyFile: String?
+  /// How often members are probed and news is sent; `lan` by default.
+  public var preset: SwimPreset
 
   static let port = 7946
   static let keyFileExpected =
@@ -72,6 +76,7 @@ public struct GossipSettings: Hashable, Sendable {
       ?? Endpoint(host: "0.0.0.0", port: Self.port)
     seeds = section.list("seeds", .remote("a member", defaultPort: Self.port), orOne: true) ?? []
     keyFile = section.optional("key_file", .absolutePath(Self.keyFileExpected))
+    preset = section.optional("preset", .word()) ?? .lan
   }
 }
 

@@ -79,7 +79,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
         }
         return section.required("cidr", .cidr).map { Locality(cidr: $0, place: place) }
       }
-    gossip = GossipSettings(root.section("gossip", keys: ["listen", "key_file"]))
+    gossip = GossipSettings(root.section("gossip", keys: ["listen", "key_file", "preset"]))
     admin = AdminSettings(root.section("admin", keys: AdminSettings.keys))
     root.checkPorts(listen, admin)
     limits = Limits(

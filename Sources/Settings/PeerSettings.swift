@@ -71,7 +71,7 @@ public struct PeerSettings: Hashable, Sendable {
     placement = PlacementSettings(root.section("placement", keys: PlacementSettings.keys))
     locality = LocalitySettings(root.section("locality", keys: LocalitySettings.keys))
     limits = Limits(root.section("limits", keys: Limits.keys))
-    let gossip = root.section("gossip", keys: ["listen", "seeds", "key_file"])
+    let gossip = root.section("gossip", keys: ["listen", "seeds", "key_file", "preset"])
     if !gossip.has("key_file") { gossip.missing("key_file", GossipSettings.keyFileExpected) }
     self.gossip = GossipSettings(gossip)
     keyFile = self.gossip.keyFile ?? ""

@@ -30,6 +30,7 @@ import Testing
     #expect(settings.admin.listen == Endpoint(host: "127.0.0.1", port: 9701))
     #expect(settings.gossip.listen == Endpoint(host: "0.0.0.0", port: 7946))
     #expect(settings.gossip.keyFile == nil)
+    #expect(settings.gossip.preset == .lan)
     #expect(settings.leaseSeconds == 90)
     #expect(settings.layouts == .files)
     #expect(settings.placement.minFileBytes == 0)
@@ -242,7 +243,11 @@ import Testing
       (
         "gossip: {seeds: [a:1]}",
         "gossip.seeds: read an unknown key, expected one of 'listen', "
-          + "'key_file'"
+          + "'key_file', 'preset'"
+      ),
+      (
+        "gossip: {preset: fast}",
+        "gossip.preset: read 'fast', expected one of 'lan', 'wan', 'local'"
       ),
       (
         "admin: {listen: ''}",

@@ -13,25 +13,11 @@ struct GossipCommand: ParsableCommand {
       The members' own state machines over a simulated network, so 5,000 of them need one process.
       """)
 
-  enum Preset: String, CaseIterable, ExpressibleByArgument {
-    case lan
-    case wan
-    case local
-
-    var settings: SwimSettings {
-      switch self {
-      case .lan: .lan
-      case .wan: .wan
-      case .local: .local
-      }
-    }
-  }
-
   @Option(help: "Members, with the metadata server: 3 to 20000.")
   var members = 64
 
   @Option(help: "For which network the gossip is set up.")
-  var preset = Preset.lan
+  var preset = SwimPreset.lan
 
   @Option(help: "Seconds of rest that are measured.")
   var rest = 60
@@ -91,3 +77,5 @@ struct GossipCommand: ParsableCommand {
     value.map { String(format: "%.3f s", $0) } ?? "not within the limit"
   }
 }
+
+extension SwimPreset: ExpressibleByArgument {}

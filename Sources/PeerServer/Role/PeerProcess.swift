@@ -78,8 +78,8 @@ struct PeerProcess {
     let exchange = makeExchange(links)
     let gossip = ClusterGossip(
       view: exchange, links: links, host: settings.gossip.listen.host,
-      port: settings.gossip.listen.port, keys: ring.keys, settings: .lan, group: group,
-      logger: logger)
+      port: settings.gossip.listen.port, keys: ring.keys, settings: settings.gossip.preset.settings,
+      group: group, logger: logger)
     ring.onChange { gossip.replaceKeys(with: $0) }
     let client = makeClient(gossip, exchange, listening: listeningAddress)
     let reader = BlockReader(
