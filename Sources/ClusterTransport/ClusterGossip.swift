@@ -44,36 +44,21 @@ public protocol ClusterView: Sendable {
 ///     joined ─▶ SYNC with the newcomer, which has held things before
 ///     each n seconds, n members ─▶ what is held in 25 bytes, broadcast again
 public final class ClusterGossip: Sendable {
-  /// Bytes of one delta: one datagram with room for other news.
-  static let deltaBytes = 900
-  /// How often news is looked for.
-  static let deltaInterval = TimeAmount.milliseconds(50)
-  /// Deltas that may follow each other at once after some quiet.
-  static let burst = 3.0
-  /// Deltas a second of the whole cluster while there is news all the time: n members share
-  /// `deltasPerSecond / n` each, but at least one every ten seconds. It is what membership gossip
-  /// can spread, with each delta sent on eight times by everybody; more would only be dropped.
-  /// During a storm the homes know better anyway who has what.
-  static let deltasPerSecond = 12.0
   static let syncTimeout = TimeAmount.seconds(3)
   /// Pulls under way at one time.
   static let pullLimit = 4
   /// Newcomers that are to be asked; those beyond wait for their news.
   static let newcomerLimit = 4096
-  /// Seconds between two announcements, at least; in a cluster of n members, n.
-  static let announcementSeconds = 10.0
 
   private struct State: Sendable {
     var node: GossipNode?
     /// What was announced last.
     var record: MemberRecord?
     var isDraining = false
-    var tokens = ClusterGossip.burst
+    var budget = NewsBudget()
     var pulls = 0
     var ticks: RepeatedTask?
-    var tickCount: UInt64 = 0
     var newcomers: [MemberID] = []
-    var announcedAt = Duration.zero
     var gone: (failed: UInt64, left: UInt64) = (0, 0)
   }
 
@@ -160,7 +145,7 @@ public final class ClusterGossip: Sendable {
       group: group, logger: logger
     ) { [weak self] event in self?.happened(event) }
     let ticks = group.next().scheduleRepeatedTask(
-      initialDelay: Self.deltaInterval, delay: Self.deltaInterval
+      initialDelay: TimeAmount(NewsBudget.interval), delay: TimeAmount(NewsBudget.interval)
     ) { [weak self] _ in self?.tick() }
     state.withLock { state in
       state.node = node
@@ -262,16 +247,10 @@ public final class ClusterGossip: Sendable {
 
   private func tick() {
     guard let node = state.withLock({ $0.node }) else { return }
-    let memberCount = Double(node.memberCount + 1)
-    let rate = max(0.1, Self.deltasPerSecond / memberCount)
-    let (mayTell, isTurn) = state.withLock { state in
-      state.tickCount += 1
-      state.tokens = min(Self.burst, state.tokens + rate * 0.05)
-      let mayTell = state.tokens >= 1
-      return (mayTell, state.tickCount.isMultiple(of: 4))
-    }
-    if mayTell, let delta = view.takeDelta(limitBytes: Self.deltaBytes) {
-      state.withLock { $0.tokens -= 1 }
+    let memberCount = node.memberCount + 1
+    let (mayTell, isTurn) = state.withLock { $0.budget.tick(memberCount: memberCount) }
+    if mayTell, let delta = view.takeDelta(limitBytes: NewsBudget.deltaBytes) {
+      state.withLock { $0.budget.told() }
       node.broadcast(delta)
     }
     guard isTurn else { return }
@@ -280,12 +259,12 @@ public final class ClusterGossip: Sendable {
     pull()
   }
 
-  private func announce(_ node: GossipNode, _ memberCount: Double) {
+  private func announce(_ node: GossipNode, _ memberCount: Int) {
     let now = view.now
-    let pause = Duration.seconds(max(Self.announcementSeconds, memberCount))
-    guard state.withLock({ now - $0.announcedAt >= pause }), let announcement = view.announcement()
+    guard state.withLock({ $0.budget.isAnnouncementDue(memberCount: memberCount, now: now) }),
+      let announcement = view.announcement()
     else { return }
-    state.withLock { $0.announcedAt = now }
+    state.withLock { $0.budget.announced(now: now) }
     node.broadcast(announcement)
   }
 

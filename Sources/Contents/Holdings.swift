@@ -96,6 +96,9 @@ public struct Holdings: Sendable {
   /// few seconds when no delta goes out: the loss of the last delta shows only thus.
   public var announcement: [UInt8] { ContentsAnnouncement.encoded(summary) }
 
+  /// The `announcement`, where it is of use to repeat it: nil if there is news, or nothing is held.
+  public var reminder: [UInt8]? { hasNews || blockCount == 0 ? nil : announcement }
+
   /// Whether ``takeDelta(limitBytes:)`` has something to say.
   public var hasNews: Bool { !pending.isEmpty || !digests.isEmpty || tree.root != saidRoot }
 
