@@ -222,7 +222,7 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
       file: file, index: arguments.index, isDemand: arguments.flags.contains(.DEMAND),
       waiting: Int(arguments.waiting),
       excluded: arguments.excluded.map { MemberID(rawValue: $0) },
-      insists: arguments.flags.contains(.INSISTS))
+      insists: arguments.flags.contains(.INSISTS), isHedge: arguments.flags.contains(.HEDGE))
     let now = clock()
     carryOut(
       state.withLock { state in

@@ -37,7 +37,10 @@ extension Exchange {
     _ key: BlockKey, _ initiator: MemberID, now: Duration
   ) -> [ExchangeDirective] {
     var directives: [ExchangeDirective] = []
-    guard let block = pending[key] else { return [] }
+    // No circle holds up who waits for the metadata server.
+    guard let block = pending[key], !block.asked.contains(where: { $0.source == .origin }) else {
+      return []
+    }
     if initiator == neighborhood.own {
       // In a circle somebody waits for this member: otherwise the number is made up.
       guard parked[key] != nil else { return [] }
@@ -68,9 +71,7 @@ extension Exchange {
   private mutating func breakCircle(
     _ key: BlockKey, now: Duration, _ directives: inout [ExchangeDirective]
   ) {
-    guard let block = pending[key],
-      !block.asked.contains(where: { $0.source == .origin })
-    else { return }
+    guard let block = pending[key] else { return }
     circleCount += 1
     for asked in block.asked {
       guard case .member(let member) = asked.source else { continue }

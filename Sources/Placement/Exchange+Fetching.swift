@@ -27,12 +27,21 @@ extension Exchange {
       }
       pending[key] = Pending(isDemand: isDemand, wantedAt: now)
       let chunk = chunk(of: key)
-      chunks[chunk, default: ChunkState(file: file, assigned: formerParents[chunk])].wanted |=
-        chunk.bit(of: index)
+      if chunks[chunk] == nil { begin(chunk, of: file) }
+      chunks[chunk]?.wanted |= chunk.bit(of: index)
       if touched.last != chunk { touched.append(chunk) }
     }
     for chunk in touched { resolve(chunk, now: now, random: &random, &directives) }
     return directives
+  }
+
+  private mutating func begin(_ chunk: Chunk, of file: ExchangedFile) {
+    // Half-way through a round: one that ends with a file keeps the next file's reader waiting.
+    let first = UInt64(settings.tracker.turnLength / 2)
+    let turn = UInt16(truncatingIfNeeded: first + chunkedBlockCount / UInt64(chunk.blockCount))
+    chunks[chunk] = ChunkState(file: file, turn: turn, assigned: formerParents[chunk])
+    guard formerParents[chunk] == nil else { return }
+    chunkedBlockCount &+= UInt64(chunk.bits(below: file.blockCount).nonzeroBitCount)
   }
 
   /// Somebody waits for a block that was wanted ahead of time. Whoever was asked for it is told,
@@ -187,7 +196,7 @@ extension Exchange {
         call, at: tracker.home,
         LocateRequest(
           file: state.file, chunk: chunk, wanted: wanted, isDemand: isDemand,
-          excluded: excluded(state, now: now))))
+          excluded: excluded(state, now: now), turn: state.turn)))
   }
 
   /// Whom a home is not to name: those that did not give the chunk, and those passed over now.
@@ -234,7 +243,8 @@ extension Exchange {
         OriginRequest(
           file: state.file, index: key.index, isDemand: block.isDemand,
           waiting: parked[key]?.count ?? 0,
-          excluded: Array(state.excluded.suffix(LocateRequest.excludedLimit)), insists: insists)))
+          excluded: Array(state.excluded.suffix(LocateRequest.excludedLimit)), insists: insists,
+          isHedge: insists && !block.asked.isEmpty && !block.wasRedirected)))
   }
 
   // MARK: Answers
@@ -335,12 +345,20 @@ extension Exchange {
       arrived(key, by: call, now: now, &directives)
     case .elsewhere(let member):
       remove(call, from: key)
-      guard pending[key]?.asked.isEmpty == true else { break }
+      guard let asked = pending[key]?.asked else { break }
       let isUsable =
         member != neighborhood.own && !isAvoided(member, now: now)
         && chunks[chunk]?.excluded.contains(member) == false
         && neighborhood.members[member] != nil
-      if isUsable {
+      if !asked.isEmpty {
+        // In place of the last resort: it has the block from there.
+        pending[key]?.wasRedirected = true
+        if !isUsable {
+          readOrigin(key, insists: true, now: now, &directives)
+        } else if !asked.contains(where: { $0.source == .member(member) }) {
+          take(key, from: member, isAssigned: false, now: now, &directives)
+        }
+      } else if isUsable {
         take(key, from: member, isAssigned: true, now: now, &directives)
       } else {
         exclude(member, for: chunk)

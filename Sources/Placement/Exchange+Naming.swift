@@ -56,7 +56,7 @@ extension Exchange {
     let (asker, request) = (question.asker, question.request)
     let assignment = tracker.assign(
       request.chunk, to: asker, excluding: request.excluded, blocks: request.wanted.nonzeroBitCount,
-      blockBytes: request.file.blockBytes, in: neighborhood, now: now)
+      blockBytes: request.file.blockBytes, turn: request.turn, in: neighborhood, now: now)
     tracker.decisions.note(request.file)
     guard let assignment else {
       let answer = canBeSource(asker) ? LocateAnswer.parent(asker, expectedIn: .zero) : .nobody

@@ -74,7 +74,7 @@ extension Exchange {
     if excluded.isEmpty, tracker.isSource(own, of: chunk) { return nil }
     let parent = tracker.assign(
       chunk, to: own, excluding: excluded, blocks: blocks, blockBytes: state.file.blockBytes,
-      in: neighborhood, now: now)?.parent
+      turn: state.turn, in: neighborhood, now: now)?.parent
     return parent == own ? nil : parent
   }
 }

@@ -81,9 +81,11 @@ public struct Exchange: Sendable {
     var isToBeUrged = false
     /// Or when it was asked of the metadata server as a last resort.
     var wantedAt: Duration
-    /// At most two: the second is a hedge.
+    /// All but the first are hedges.
     var asked: [Asked] = []
     var attempts = 0
+    /// The metadata server named a member in place of the last resort: next time it is to send it.
+    var wasRedirected = false
     /// When this member's number was last sent after it, and whose was passed on: see
     /// `Exchange+Chasing`.
     var chasedAt: Duration?
@@ -99,6 +101,8 @@ public struct Exchange: Sendable {
   /// A chunk some of whose blocks are wanted.
   struct ChunkState: Sendable {
     var file: ExchangedFile
+    /// See `LocateRequest.turn`.
+    var turn: UInt16
     /// Bit i: block i is wanted.
     var wanted: UInt32 = 0
     /// The LOCATE under way.
@@ -170,6 +174,8 @@ public struct Exchange: Sendable {
   var wasSlow = false
   var nextCall: ExchangeCall = 1
   var nextTurn: UInt64 = 0
+  /// Blocks of all chunks that were wanted so far.
+  var chunkedBlockCount: UInt64 = 0
   /// Grows with every block that came or went: what `STATUS` answers.
   public internal(set) var progress: UInt64 = 0
   /// Sources left because they were gone, silent or stuck.
@@ -214,9 +220,11 @@ public struct Exchange: Sendable {
   public var waitingCount: Int { parkedCount + uploads.count }
   /// What left for members of the own rack without a pause.
   public var steadySending: SteadySending { uploads.steady }
-  /// How long what is to be sent now will take, in seconds, at a rate in bytes a second.
+  /// How long what is to be sent now will take, in seconds, over a link of so many bytes a second
+  /// and within the owner's limit.
   public func queueSeconds(at bytesPerSecond: Double) -> Double {
-    bytesPerSecond > 0 ? Double(uploads.bytes) / bytesPerSecond : 0
+    let rate = min(bytesPerSecond, settings.uploads.bytesPerSecond ?? .infinity)
+    return rate > 0 ? Double(uploads.bytes) / rate : 0
   }
 
   /// Blocks that are held here and that others wait for, those being sent included.

@@ -14,10 +14,15 @@ public struct LocateRequest: Hashable, Sendable {
   public var isDemand: Bool
   /// Members that did not have the blocks, or did not send them.
   public var excluded: [MemberID]
+  /// Goes up by one with each chunk's worth of blocks that the asker wants, of whatever file: where
+  /// several give it a stream together, whose turn it is. 0: it does not say.
+  public var turn: UInt16
 
   public init(
-    file: ExchangedFile, chunk: Chunk, wanted: UInt32, isDemand: Bool, excluded: [MemberID]
+    file: ExchangedFile, chunk: Chunk, wanted: UInt32, isDemand: Bool, excluded: [MemberID],
+    turn: UInt16 = 0
   ) {
+    self.turn = turn
     self.file = file
     self.chunk = chunk
     self.wanted = wanted
@@ -65,10 +70,12 @@ public struct OriginRequest: Hashable, Sendable {
   public var excluded: [MemberID]
   /// Wants the bytes and no other member's name.
   public var insists: Bool
+  /// It insists only because the member that it asked is late: see `HedgedBlocks`.
+  public var isHedge: Bool
 
   public init(
     file: ExchangedFile, index: UInt32, isDemand: Bool, waiting: Int, excluded: [MemberID],
-    insists: Bool
+    insists: Bool, isHedge: Bool = false
   ) {
     self.file = file
     self.index = index
@@ -76,6 +83,7 @@ public struct OriginRequest: Hashable, Sendable {
     self.waiting = waiting
     self.excluded = excluded
     self.insists = insists
+    self.isHedge = isHedge
   }
 }
 

@@ -6,8 +6,9 @@ public import Membership
 /// where it is to everybody else who asks.
 ///
 /// What it gives at one time is bounded, and ordered by use: what a reader waits for, then what
-/// others wait for behind the asker, then what is fetched ahead; among equals who asked first. At
-/// most `waitingLimit` wait; more are told to come again.
+/// is fetched ahead; among equals who asked first. What waits behind a member's reader counts as
+/// that reader's, as it is urged all the way up. At most `waitingLimit` wait; more are told to
+/// come again.
 public struct OriginExchange: Sendable {
   public struct Settings: Hashable, Sendable {
     /// Blocks being read and sent at one time.
@@ -53,12 +54,12 @@ public struct OriginExchange: Sendable {
   /// What the peers hold, as gossip says.
   public var contents: ContentsView
   private var tracker: Tracker
+  private var hedged = HedgedBlocks()
   private var waiting: [Waiting] = []
   private var active: [ExchangeToken: MemberID] = [:]
   /// When blocks of members near here began to leave.
   private var leavingSince: [ExchangeToken: Duration] = [:]
-  /// Who gets blocks for all others had them at his own pace before: less has to be enough to tell.
-  private var takers = TakerSpeeds(factor: 4)
+  private var takers = TakerSpeeds()
   private var activeByMember: [MemberID: Int] = [:]
   private var turn: UInt64 = 0
   public private(set) var redirectCount = 0
@@ -137,6 +138,14 @@ public struct OriginExchange: Sendable {
         redirectCount += 1
         return [.redirect(token, elsewhere.parent)]
       }
+    }
+    if request.isHedge,
+      let holder = hedged.holder(
+        of: key, for: asker, canServe: neighborhood.canFeed(asker), excluding: request.excluded,
+        now: now)
+    {
+      redirectCount += 1
+      return [.redirect(token, holder)]
     }
     guard waiting.count < settings.waitingLimit else { return [.busy(token)] }
     if neighborhood.members[asker]?.isServing == true {

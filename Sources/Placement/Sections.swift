@@ -38,11 +38,10 @@ struct Sections: Sendable {
     ///
     /// Turns go against the stream. Who gives a chunk twice delays all behind it, and the next one
     /// to do so stands before it: so delays overlap, where they would add up the other way round.
-    func giver(of chunk: Chunk, in line: [MemberID]) -> MemberID? {
+    /// That takes turns without a jump from one file to the next: see `LocateRequest.turn`.
+    func giver(inTurn turn: UInt64, in line: [MemberID]) -> MemberID? {
       let givers = line.prefix(end).suffix(length)
       guard 2 * givers.count > length else { return nil }
-      // Not every file begins with the same one, which would give all small ones.
-      let turn = Rendezvous.mix(chunk.version.file.high) / 2 + UInt64(chunk.number)
       return givers[givers.endIndex - 1 - Int(turn % UInt64(givers.count))]
     }
   }

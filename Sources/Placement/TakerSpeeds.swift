@@ -8,9 +8,9 @@ import Membership
 /// does not send to it is told: see ``SlowTakers``.
 struct TakerSpeeds: Sendable {
   /// A block that takes at least this long, and `factor` times longer than blocks for the fastest
-  /// taker, has a slow one.
+  /// taker, has a slow one. With eight, a link of a tenth was found out late or by luck.
   static let leastSeconds = 0.3
-  private let factor: Double
+  private static let factor = 4.0
   /// For so long after it was seen a member counts as slow.
   static let memory = Duration.seconds(60)
   /// With fewer blocks sent nothing is said of anybody.
@@ -40,8 +40,6 @@ struct TakerSpeeds: Sendable {
     }
   }
 
-  init(factor: Double = 8) { self.factor = factor }
-
   /// How long a block takes that nobody holds up. Not the average of all: who gets nearly all of
   /// them would count as usual.
   ///
@@ -63,7 +61,7 @@ struct TakerSpeeds: Sendable {
   /// lately does not know it, and assumes `linkSeconds` at most.
   private var limit: Double? {
     guard sentCount >= Self.leastCount || isPaceKnown, let usualSeconds else { return nil }
-    return max(factor * usualSeconds, 3 * min(Self.linkSeconds, leaving.seconds))
+    return max(Self.factor * usualSeconds, 3 * min(Self.linkSeconds, leaving.seconds))
   }
   /// What a block takes on a link of 47 Mbit/s.
   private static let linkSeconds = 0.045

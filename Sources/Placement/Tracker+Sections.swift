@@ -39,10 +39,9 @@ extension Tracker {
   ) -> Choice? {
     members.lineUp(in: neighborhood)
     let mayFollow = { [members] in question.mayFollow($0, members, in: neighborhood) }
-    // Sixteen at once would choke a slow link: turns for it last a region.
-    let turn = neighborhood.isSlow(question.asker) ? question.chunk.region : question.chunk
+    let turn = question.turn(in: neighborhood)
     let giver = { [members] (feed: Sections.Feed) in
-      feed.giver(of: turn, in: members.lines[feed.section, default: []].filter(mayFollow))
+      feed.giver(inTurn: turn, in: members.lines[feed.section, default: []].filter(mayFollow))
     }
     var feed = Sections.Feed(section: section, length: 1)
     var parent = members.lines[section]?.last(where: mayFollow)
@@ -74,5 +73,17 @@ extension Tracker {
     return neighborhood.sections.feed(
       of: neighborhood.place(of: member), from: neighborhood.place(of: source.member),
       turnLength: settings.turnLength)
+  }
+}
+
+extension Tracker.Question {
+  /// Whose turn it is to give the chunk.
+  fileprivate func turn(in neighborhood: Neighborhood) -> UInt64 {
+    let isSlow = neighborhood.isSlow(asker)
+    if turn != 0, !isSlow { return UInt64(turn) }
+    // Sixteen at once would choke a slow link: turns for it last a region. And not every file
+    // begins with the same one, which would give all small ones.
+    let unit = isSlow ? chunk.region : chunk
+    return Rendezvous.mix(unit.version.file.high) / 2 + UInt64(unit.number)
   }
 }

@@ -130,11 +130,12 @@ public struct Tracker: Sendable {
   ///   - excluded: members that the asker does not want.
   ///   - blocks: how many blocks of the chunk are wanted.
   ///   - blockBytes: the plain bytes of one.
+  ///   - turn: see `LocateRequest.turn`.
   ///   - neighborhood: who is there, how far and how busy.
   /// - Returns: nil when nobody qualifies.
   public mutating func assign(
     _ chunk: Chunk, to asker: MemberID, excluding excluded: [MemberID], blocks: Int,
-    blockBytes: Int, in neighborhood: Neighborhood, now: Duration
+    blockBytes: Int, turn: UInt16 = 0, in neighborhood: Neighborhood, now: Duration
   ) -> Assignment? {
     guard var members = chunks.removeValue(forKey: chunk) else { return nil }
     touch(&members)
@@ -149,7 +150,7 @@ public struct Tracker: Sendable {
       return Assignment(parent: known, expectedIn: .seconds(wait))
     }
     let question = Question(
-      chunk, of: asker, excluding: excluded, members, in: neighborhood, now: now)
+      chunk, of: asker, excluding: excluded, turn: turn, members, in: neighborhood, now: now)
     let placed =
       if let section = neighborhood.section(of: asker) {
         assign(in: section, question, &members, in: neighborhood)
@@ -173,6 +174,7 @@ public struct Tracker: Sendable {
   struct Question {
     let chunk: Chunk
     let asker: MemberID
+    let turn: UInt16
     let place: RingPlace
     let now: Double
     /// Those that it does not want, and those that wait for it.
@@ -181,10 +183,10 @@ public struct Tracker: Sendable {
     let isWithinRack: Bool
 
     init(
-      _ chunk: Chunk, of asker: MemberID, excluding excluded: [MemberID], _ members: ChunkMembers,
-      in neighborhood: Neighborhood, now: Double
+      _ chunk: Chunk, of asker: MemberID, excluding excluded: [MemberID], turn: UInt16,
+      _ members: ChunkMembers, in neighborhood: Neighborhood, now: Double
     ) {
-      (self.chunk, self.asker, self.now) = (chunk, asker, now)
+      (self.chunk, self.asker, self.turn, self.now) = (chunk, asker, turn, now)
       let place = neighborhood.place(of: asker)
       // Those behind a slow one leave it when it leaves its place.
       let isLeft =

@@ -382,4 +382,14 @@ import Testing
     #expect(directives.locates.first?.request.wanted == 0b11)
     #expect(peer.exchange.leftCount == 1)
   }
+
+  @Test("turns go on from one file to the next, by the blocks that were wanted")
+  func turns() {
+    var peer = Peer(1, among: [2, 3, 4])
+    let turns = [(home: 2, blocks: 6), (3, 2), (4, 4)].flatMap { (home: UInt64, blocks: UInt32) in
+      let file = exchanged(at: home, among: [1, 2, 3, 4], blocks: blocks)
+      return peer.want(Array(0..<blocks), of: file).locates.map(\.request.turn)
+    }
+    #expect(turns == [8, 9, 9, 10])
+  }
 }

@@ -120,6 +120,19 @@ import Testing
     #expect(arrived.cancels.map(\.at) == [member(3)])
   }
 
+  @Test("whom the metadata server names in place of the last resort is asked beside the late one")
+  func lastResortElsewhere() throws {
+    var peer = try waiting()
+    let directives = peer.wait(.seconds(4)) { _, now in UInt64(now / .milliseconds(50)) }
+    let read = try #require(directives.map(\.directive).reads.first)
+    #expect(read.request.isHedge)
+    let answer = peer.originAnswered(read.call, .elsewhere(member(4)))
+    #expect(answer.takes.map(\.from) == [member(4)] && answer.cancels.isEmpty)
+    let later = peer.wait(.seconds(4)) { _, now in UInt64(now / .milliseconds(50)) }
+    let again = later.map(\.directive).reads.filter { $0.request.index == read.request.index }
+    #expect(again.map(\.request.isHedge) == [false], "if that one is late too, it gets the bytes")
+  }
+
   @Test("while other blocks come from its source, a block is only late: the last resort waits")
   func lateButComing() throws {
     var peer = try waiting()

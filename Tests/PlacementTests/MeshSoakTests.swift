@@ -101,4 +101,22 @@ import Testing
     // Half a second's worth at once, and one block that is larger than what is left.
     for sent in mesh.uploads.values { #expect(Double(sent) <= 20 * mesh.now.inSeconds + 11) }
   }
+
+  @Test(
+    "a member that lies about its load, and says that another is slow, keeps nothing from anybody",
+    arguments: [(capacity: 1e18, queueSeconds: 0.0), (1, 1e9), (.infinity, -1), (0, .nan)])
+  func loadLiar(capacity: Double, queueSeconds: Double) {
+    let file = exchanged(7, blocks: 40)
+    var mesh = Mesh(members)
+    for one in mesh.peers.keys.sorted() {
+      for other in members { mesh.peers[one]?.setLoad(other.id, capacity: 1e8, queueSeconds: 0) }
+      mesh.peers[one]?.setLoad(
+        member(3), capacity: capacity, received: capacity, queueSeconds: queueSeconds,
+        slowTaker: member(4))
+    }
+    for one in mesh.peers.keys.sorted() { mesh.want(one, file, 0..<40) }
+    mesh.run(atMost: .seconds(10), until: isDone(file, []))
+    #expect(isDone(file, [])(mesh) && mesh.failures.isEmpty)
+    #expect(mesh.originSends.values.allSatisfy { $0 == 1 })
+  }
 }

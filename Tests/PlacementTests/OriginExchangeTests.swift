@@ -257,4 +257,14 @@ import Testing
     let other = origin.asked(2, by: member(2), request(0), now: .zero)
     #expect(sent(own) == [1] && sent(other) == [2])
   }
+
+  @Test("of a crowd for which one block is late, one in sixteen gets it and gives it to the others")
+  func crowd() {
+    var origin = origin(1...160) { $0.slots = 160 }
+    var late = request(0, insists: true)
+    late.isHedge = true
+    let answers = (1...160).flatMap { origin.asked($0, by: member($0), late, now: .zero) }
+    #expect(sent(answers) == Array(stride(from: 1, to: 160, by: 16)))
+    #expect(answers[17] == .redirect(18, member(17)))
+  }
 }

@@ -5,7 +5,7 @@ public import XDR
 ///     struct LOCATE1args {
 ///         file1    file;
 ///         uint32_t chunk;           /* which chunk of the file: block index / 4 */
-///         uint32_t wanted;          /* bit i: block i of the chunk */
+///         uint32_t wanted;          /* bit i: block i of the chunk; the upper half: turn */
 ///         bool     demand;          /* a reader waits for one of them */
 ///         member1  excluded<16>;    /* did not have them, or did not send them */
 ///     };
@@ -24,6 +24,13 @@ public struct LOCATE1args: XDRCodable, Hashable, Sendable {
     self.wanted = wanted
     self.isDemand = isDemand
     self.excluded = excluded
+  }
+
+  /// Goes up by one with each chunk's worth of blocks that the caller wants, of whatever file:
+  /// where several give it a stream together, whose turn it is. 0: it does not say.
+  public var turn: UInt16 {
+    get { UInt16(wanted >> 16) }
+    set { wanted = wanted & 0xffff | UInt32(newValue) << 16 }
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {

@@ -8,6 +8,7 @@ public import XDR
 ///     const TAKE1_INSISTS = 0x2;    /* metadata server: the bytes, not another member's name */
 ///     const TAKE1_ASSIGNED = 0x4;   /* a home named the callee: it is to get the block */
 ///     const TAKE1_HOLDS    = 0x8;   /* held is there */
+///     const TAKE1_HEDGE    = 0x10;  /* with TAKE1_INSISTS: a member is asked too, and is late */
 ///
 ///     struct TAKE1args {
 ///         file1    file;
@@ -27,6 +28,7 @@ public struct TAKE1args: XDRCodable, Hashable, Sendable {
     public static let INSISTS = Flags(rawValue: 0x2)
     public static let ASSIGNED = Flags(rawValue: 0x4)
     public static let HOLDS = Flags(rawValue: 0x8)
+    public static let HEDGE = Flags(rawValue: 0x10)
   }
 
   public var file: BlockFile1

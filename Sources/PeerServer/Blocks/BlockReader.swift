@@ -197,7 +197,12 @@ final class BlockReader: Sendable {
       state.flights[key]?.isFetching = true
       return state.flights[key]?.isDemand == true
     }
-    exchange.fetch(key.index, of: file, isDemand: isDemand) { self.finish(key, $0) }
+    exchange.fetch(key.index, of: file, isDemand: isDemand) { result in
+      // Sealed for another size than the grant's: the file was growing.
+      guard case .success(let block) = result, !self.isWhole(block.bytes, key.index, of: file)
+      else { return self.finish(key, result) }
+      self.finish(key, .failure(.unavailable))
+    }
   }
 
   private func finish(_ key: BlockKey, _ result: Result<LoadedBlock, BlockFailure>) {

@@ -35,9 +35,10 @@ extension BlockExchange {
   // MARK: Questions
 
   private func locate(_ call: ExchangeCall, at home: MemberID, _ request: LocateRequest) {
-    let arguments = LOCATE1args(
+    var arguments = LOCATE1args(
       file: request.file.wire, chunk: request.chunk.number, wanted: request.wanted,
       isDemand: request.isDemand, excluded: request.excluded.map(\.rawValue))
+    arguments.turn = request.turn
     links.call(home.rawValue, .LOCATE, arguments, timeout: Self.locateTimeout) { result in
       let answer: LocateAnswer? =
         switch Self.opened(result, LOCATE1res.self) {
@@ -71,6 +72,7 @@ extension BlockExchange {
   private func readOrigin(_ call: ExchangeCall, _ request: OriginRequest) {
     var flags: TAKE1args.Flags = request.isDemand ? .DEMAND : []
     if request.insists { flags.insert(.INSISTS) }
+    if request.isHedge { flags.insert(.HEDGE) }
     let arguments = TAKE1args(
       file: request.file.wire, index: request.index, flags: flags,
       waiting: UInt32(clamping: request.waiting), excluded: request.excluded.map(\.rawValue))
@@ -184,9 +186,9 @@ extension BlockExchange {
         bytes: wire.bytes.compact,
         seal: BlockSeal(wire.seal.readableBytesView))
       guard let verifier = state.withLock({ $0.verifier }) else { return .failed }
-      guard block.plainBytes == file.plainBytes(of: index), verifier.accepts(block, as: key),
-        let plain = try? block.unpacked()
-      else {
+      // The seal says how long it is. The file's size may be the word of a member that wants the
+      // block, and must not make its sender a liar.
+      guard verifier.accepts(block, as: key), let plain = try? block.unpacked() else {
         counters.fetchErrors.wrappingAdd(1, ordering: .relaxed)
         return .wrong
       }

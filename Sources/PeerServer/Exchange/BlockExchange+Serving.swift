@@ -43,7 +43,7 @@ extension BlockExchange: MemberCallHandler {
     guard wanted != 0 else { return call.answer(LOCATE1res.nobody) }
     let request = LocateRequest(
       file: file, chunk: chunk, wanted: wanted, isDemand: arguments.isDemand,
-      excluded: arguments.excluded.map { MemberID(rawValue: $0) })
+      excluded: arguments.excluded.map { MemberID(rawValue: $0) }, turn: arguments.turn)
     let directives = state.withLock { state in
       var held: UInt32 = 0
       for (place, index) in chunk.indices.enumerated()

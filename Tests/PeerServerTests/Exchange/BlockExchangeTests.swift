@@ -3,6 +3,7 @@ import Membership
 import NFSServer
 import NFSv4
 import NIOCore
+import Placement
 import Testing
 import Transport
 import XDR
@@ -146,6 +147,56 @@ import XDR
       #expect(try await member.call(.CHASE, chase.xdr).readableBytes == 0)
       #expect(try await STATUS1res(xdr: member.call(.STATUS)).progress == 0)
       #expect(running.exchange.state.withLock { $0.exchange.wantedCount } == 0)
+      member.connection.close()
+    }
+  }
+
+  @Test("a member that lies about the size of a file makes no liar of who sends the block")
+  func falseSize() async throws {
+    let script = Self.script()
+    try await RunningExchange.with(script) { running in
+      let honest = ScriptedMetadataServer(keys: RunningExchange.keys, script: script)
+      try await running.meet(honest, as: MemberID(2), holding: running.key(0))
+      let member = try await TestMember(port: running.port, keys: RunningExchange.keys)
+      var file = named(running.file)
+      file.size = 10
+      _ = try await member.call(.TAKE, TAKE1args(file: file, index: 0, flags: .ASSIGNED).xdr)
+      #expect(running.exchange.counters.accusations.load(ordering: .relaxed) == 0)
+      #expect(try await running.fetch(0).bytes.readableBytes == 65_536)
+      member.connection.close()
+    }
+  }
+
+  @Test("a member's calls with any word spoilt are answered or refused, and reads stay right")
+  func spoilt() async throws {
+    let script = Self.script()
+    try await RunningExchange.with(script) { running in
+      running.exchange.insert(Neighbor(id: MemberID(77), locality: Locality(), isServing: false))
+      let member = try await TestMember(port: running.port, keys: RunningExchange.keys)
+      let file = named(running.file)
+      let calls: [(BlockProtocol.Procedure, ByteBuffer)] = [
+        (.LOCATE, LOCATE1args(file: file, chunk: 0, wanted: 3, isDemand: true, excluded: [2]).xdr),
+        (.TAKE, TAKE1args(file: file, index: 1, flags: [.ASSIGNED, .DEMAND], excluded: [2]).xdr),
+        (.CANCEL, CANCEL1args(file: file, index: 1).xdr),
+        (.URGE, CANCEL1args(file: file, index: 1).xdr),
+        (.CHASE, CHASE1args(file: file, index: 1, initiator: 1).xdr),
+      ]
+      for (procedure, body) in calls {
+        for place in stride(from: body.readerIndex, to: body.writerIndex, by: 4) {
+          for word: UInt32 in [0, 1, 1 << 17, 1 << 31, .max] {
+            var spoilt = body
+            spoilt.setInteger(word, at: place)
+            do {
+              _ = try await member.call(procedure, spoilt)
+            } catch {
+              #expect(error as? RPCCallError == .refused(.garbageArgs), "\(procedure) at \(place)")
+            }
+          }
+        }
+      }
+      let block = try await running.fetch(1)
+      #expect(Array(block.bytes.readableBytesView) == Array(script.content.dropFirst(65_536)))
+      #expect(running.exchange.counters.accusations.load(ordering: .relaxed) == 0)
       member.connection.close()
     }
   }
