@@ -134,7 +134,10 @@ extension Swim {
     // and does not wait as long as the rest.
     let isSaidToBeSlow = saidToBeSlowAt.map { now - $0 < .seconds(60) } ?? false
     let receivesMore = load.receivedBytesPerSecond > spreadLoad.receivedBytesPerSecond
-    let isUrgent = load.slowTaker != spreadLoad.slowTaker || isSaidToBeSlow && receivesMore
+    // A long queue that is not said to be over is taken for overload.
+    let isRelieved = spreadLoad.queueMilliseconds >= 1000 && load.queueMilliseconds < 1000
+    let isUrgent =
+      load.slowTaker != spreadLoad.slowTaker || isSaidToBeSlow && receivesMore || isRelieved
     // Better still if it is known before anybody says so.
     let usual = max(1, Double(clusterSize) / 64) / (receivesMore ? 5 : 1)
     let interval = settings.loadInterval * (isUrgent ? 0.2 : usual)

@@ -171,13 +171,12 @@ final class MetadataService: RPCService {
   /// Gossip says something of a member.
   func happened(_ event: GossipEvent) {
     let now = clock.now
+    if case .load(let id, let load) = event {
+      let queueSeconds = Double(load.queueMilliseconds) / 1000
+      operations.withState { $0.setLoad(member: id.rawValue, queueSeconds: queueSeconds, now: now) }
+    }
     let directives: [MetadataDirective] =
       switch event {
-      case .load(let id, let load):
-        operations.withState {
-          $0.setLoad(
-            member: id.rawValue, queueSeconds: Double(load.queueMilliseconds) / 1000, now: now)
-        }
       case .joined(let record), .updated(let record):
         operations.withState {
           $0.setDraining(
@@ -186,7 +185,7 @@ final class MetadataService: RPCService {
         }
       case .failed(let id, let boot), .left(let id, let boot):
         operations.withState { $0.memberIsGone(id.rawValue, boot: boot, now: now) }
-      case .suspected, .delivered, .conflict: []
+      case .load, .suspected, .delivered, .conflict: []
       }
     callbacks.issue(directives)
     if case .left(let id, _) = event { leavers.withLock { $0 }?(id.rawValue) }

@@ -132,6 +132,10 @@ public final class RPCConnection: Sendable {
     handler.value.gaveAnswer(on: topic, unsentBytes: unsentBytes)
   }
 
+  /// Bytes that were written and that the other side's TCP has not confirmed. On the event loop;
+  /// costs nothing while the connection is idle.
+  public var unconfirmedBytes: Int { handler.value.unconfirmedBytes() }
+
   /// Succeeds when the other side's TCP has confirmed every answer that was given so far on these
   /// topics, or the connection is closed; it is reset if that takes longer than `limit`. On the
   /// event loop.

@@ -117,6 +117,8 @@ extension MetadataOperations {
   public func advanceTime() {
     sessions.expire()
     revokeOverdue()
+    let now = now()
+    issue(withState { $0.noticeOverload(now: now) })
   }
 
   /// Revokes delegations that are not given back for a lease.

@@ -4,7 +4,7 @@ import Placement
 /// What gossip says of data servers: how busy they are, whether they are about to stop, whether
 /// they are there at all.
 ///
-///     in use ─ its queue is above `overloadSeconds` for `overloadCount` reports ─▶ overloaded
+///     in use ─ its queue is above `overloadSeconds` for `overloadAfter` ─────────▶ overloaded
 ///       ▲                                                                            │
 ///       └────────────── its queue is below `reliefSeconds` ◀─────────────────────────┘
 extension MetadataState {
@@ -12,28 +12,40 @@ extension MetadataState {
   static var overloadSeconds: Double { 1.0 }
   /// Below this a data server is in use again.
   static var reliefSeconds: Double { 0.2 }
-  /// Reports in a row, about a second apart, that it takes: a burst is no overload.
-  static var overloadCount: Int { 3 }
+  /// For so long it has to be above `overloadSeconds`: a burst is no overload.
+  static var overloadAfter: Duration { .seconds(2) }
 
-  /// A member of the cluster says how busy it is.
-  /// - Returns: recalls of layouts that choose it for clients that have another data server as
-  ///   near, if it has just become overloaded.
-  public mutating func setLoad(
-    member: UInt64, queueSeconds: Double, now: Duration
-  ) -> [MetadataDirective] {
-    guard let id = dataServer(member: member), var server = dataServers[id] else { return [] }
+  /// A member of the cluster says how busy it is. That holds until it says something else.
+  public mutating func setLoad(member: UInt64, queueSeconds: Double, now: Duration) {
+    guard let id = dataServer(member: member), var server = dataServers[id] else { return }
     if server.queueSeconds != queueSeconds { choiceGeneration += 1 }
     server.queueSeconds = queueSeconds
-    server.busyReports = queueSeconds >= Self.overloadSeconds ? server.busyReports + 1 : 0
-    let wasOverloaded = server.isOverloaded
-    if server.busyReports >= Self.overloadCount { server.isOverloaded = true }
+    server.busySince = queueSeconds >= Self.overloadSeconds ? server.busySince ?? now : nil
     if queueSeconds <= Self.reliefSeconds { server.isOverloaded = false }
     dataServers[id] = server
-    if server.isOverloaded != wasOverloaded { choiceGeneration += 1 }
-    guard server.isOverloaded, !wasOverloaded else { return [] }
+  }
+
+  /// To be called about once a second.
+  /// - Returns: recalls of layouts that choose a data server which has just become overloaded, for
+  ///   clients that have another one as near.
+  mutating func noticeOverload(now: Duration) -> [MetadataDirective] {
+    let overloaded = dataServers.values.filter { server in
+      !server.isOverloaded && server.busySince.map { now - $0 >= Self.overloadAfter } == true
+    }.sorted { $0.id < $1.id }
+    for server in overloaded {
+      dataServers[server.id]?.isOverloaded = true
+      choiceGeneration += 1
+    }
+    return overloaded.flatMap { relieve($0, now: now) }
+  }
+
+  private mutating func relieve(_ server: DataServer, now: Duration) -> [MetadataDirective] {
+    let id = server.id
     let hasEqual = dataServers.values.contains { other in
       other.id != id && other.isReachable && !other.isDraining && !other.isOverloaded
-        && Distance(from: other.locality, to: server.locality) <= .sameRack
+        // Also where nobody said where they stand.
+        && (other.locality.zone, other.locality.rack)
+          == (server.locality.zone, server.locality.rack)
     }
     guard hasEqual else { return [] }
     // A client's own node is nearer than any other, however busy it is.

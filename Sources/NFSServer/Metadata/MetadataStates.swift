@@ -138,7 +138,8 @@ public struct DataServer: Sendable {
   public let registered: Duration
   /// How long a READ that arrives now would wait, in seconds, as gossip says.
   public internal(set) var queueSeconds = 0.0
-  var busyReports = 0
+  /// Since when that has been too long.
+  var busySince: Duration?
   /// It was busy for a while: others go first until it is not.
   public internal(set) var isOverloaded = false
   /// It is about to stop, or not to be trusted: it is not named in new layouts.

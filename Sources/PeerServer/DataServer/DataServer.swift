@@ -91,6 +91,16 @@ final class DataServer: RPCService {
     }
   }
 
+  /// Keeps `PeerCounters.backlogBytes` up to date, as far as the clients of one loop go.
+  func watchBacklog(on loop: any EventLoop) {
+    loop.scheduleTask(in: .milliseconds(500)) { [weak self] in
+      guard let self else { return }
+      let growth = clients.currentValue?.backlogGrowth() ?? 0
+      counters.backlogBytes.wrappingAdd(growth, ordering: .relaxed)
+      watchBacklog(on: loop)
+    }
+  }
+
   func opened(_ connection: RPCConnection) {
     if clients.currentValue == nil { clients.currentValue = ClientConnections() }
     clients.currentValue?.insert(connection)

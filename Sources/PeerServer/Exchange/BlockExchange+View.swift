@@ -43,11 +43,7 @@ extension BlockExchange: ClusterView {
     return state.withLock { $0.holdings.takeDelta(limitBytes: limitBytes) }
   }
 
-  func announcement() -> [UInt8]? {
-    state.withLock { state in
-      state.holdings.hasNews || state.holdings.blockCount == 0 ? nil : state.holdings.announcement
-    }
-  }
+  func announcement() -> [UInt8]? { state.withLock { $0.holdings.reminder } }
 
   /// In a large cluster only those nearby: what others hold comes by gossip.
   func wantsContents(of member: MemberID) -> Bool {
@@ -108,9 +104,14 @@ extension BlockExchange: ClusterView {
     setLoad(
       state.withLock { $0.exchange.neighborhood.own }, capacity: rates.capacity,
       received: rates.received, queueSeconds: 0, slowTaker: nil)
-    let queue = state.withLock { state in
-      state.exchange.queueSeconds(at: rates.capacity > 0 ? rates.capacity : 12_500_000)
+    let link = rates.capacity > 0 ? rates.capacity : 12_500_000
+    let forClients = backlog.withLock { backlog in
+      backlog.seconds(
+        of: counters.backlogBytes.load(ordering: .relaxed),
+        answeredBytes: counters.readBytes.load(ordering: .relaxed), linkBytesPerSecond: link,
+        now: now)
     }
+    let queue = forClients + state.withLock { $0.exchange.queueSeconds(at: link) }
     return MemberLoad(
       egressBytesPerSecond: UInt64(rates.egress), capacityBytesPerSecond: UInt64(rates.capacity),
       receivedBytesPerSecond: UInt64(rates.received),

@@ -69,6 +69,7 @@ final class BlockExchange: Sendable {
   /// The exports whose files this peer may keep; nil: the metadata server has not said it yet.
   let keepable = Mutex<Set<UInt32>?>(nil)
   let rates = Mutex(RateMeter())
+  let backlog = Mutex(ClientBacklog())
   let allowance = Mutex(LoopAllowance())
   let reads = ReadLog()
   /// What the configuration says.

@@ -7,6 +7,8 @@ import Synchronization
 final class PeerCounters: Sendable {
   let readCount = Atomic<Int>(0)
   let readBytes = Atomic<Int>(0)
+  /// Bytes of answers that are on their way to clients now.
+  let backlogBytes = Atomic<Int>(0)
   let memoryBytes = Atomic<Int>(0)
   let diskBytes = Atomic<Int>(0)
   let peerBytes = Atomic<Int>(0)

@@ -91,6 +91,7 @@ struct PeerProcess {
         store: grants, client: client, counters: counters, blockBytes: settings.cache.blockBytes),
       reader: reader, members: memberCalls(exchange), counters: counters, logger: logger)
     server.watchLease(on: group.next())
+    for loop in group.makeIterator() { server.watchBacklog(on: loop) }
     let listener = try await listen(server)
     listening.withLock { $0 = listener.localAddress }
     let watchdog = LoopWatchdog.start(loops: Array(group.makeIterator()), logger: logger)

@@ -177,8 +177,9 @@ import Testing
     }
   }
 
-  @Test("of two as near, the one with less to do is chosen if the difference is worth it")
-  func hysteresis() throws {
+  /// Registers two data servers that are as near as each other.
+  /// - Returns: their numbers in the gossip, by their devices.
+  private func twoMembers() throws -> [UInt64: UInt64] {
     var members: [UInt64: UInt64] = [:]
     for host: UInt64 in [1, 2] {
       let peer = try TestClient(server, "peer\(host)")
@@ -187,6 +188,32 @@ import Testing
       arguments.member = host
       members[try peer.run(REGISTER_DS.self, arguments).deviceid.low] = host
     }
+    return members
+  }
+
+  @Test(
+    "a data server that stays busy, and says no more, loses its clients to one as near",
+    arguments: [true, false])
+  func overloaded(staysBusy: Bool) throws {
+    let members = try twoMembers()
+    let client = try TestClient(server, address: [10, 0, 0, 99])
+    let file = server.tree.add("file")
+    let busy = try #require(members[try choice(client.layout(file, client.open(file).stateid))])
+    server.operations.withState { $0.setLoad(member: busy, queueSeconds: 1.5, now: server.now) }
+    server.pass(.seconds(1))
+    server.operations.advanceTime()
+    #expect(server.directives().isEmpty)
+    if !staysBusy {
+      server.operations.withState { $0.setLoad(member: busy, queueSeconds: 0.5, now: server.now) }
+    }
+    server.pass(.seconds(1))
+    server.operations.advanceTime()
+    #expect(server.directives().map(\.kind) == (staysBusy ? ["layout"] : []))
+  }
+
+  @Test("of two as near, the one with less to do is chosen if the difference is worth it")
+  func hysteresis() throws {
+    let members = try twoMembers()
     let client = try TestClient(server, address: [10, 0, 0, 99])
     func chosen(for name: String) throws -> UInt64 {
       let file = server.tree.add(name)
@@ -194,9 +221,7 @@ import Testing
     }
     let usual = try chosen(for: "idle")
     let busy = try #require(members[usual])
-    _ = server.operations.withState {
-      $0.setLoad(member: busy, queueSeconds: 0.3, now: server.now)
-    }
+    server.operations.withState { $0.setLoad(member: busy, queueSeconds: 0.3, now: server.now) }
     #expect(try chosen(for: "busy") != usual)
     server.operations.withState { $0.clientHysteresis = .milliseconds(400) }
     #expect(try chosen(for: "patient") == usual)

@@ -1,0 +1,104 @@
+import CLinux
+import Glibc
+import NIOCore
+
+/// Whether what was written has arrived, and that nothing arrives too late.
+extension RPCChannelHandler {
+  /// See `RPCConnection.dropUnsent`.
+  func dropUnsent(after silence: TimeAmount, timeLeft: @escaping () -> TimeAmount) {
+    guard let context, gate == nil else { return }
+    dropUnsentWhenClosed(context)
+    let limit = ChannelOptions.Types.SocketOption(
+      level: .tcp, name: NIOBSDSocket.Option(rawValue: TCP_USER_TIMEOUT))
+    context.channel.setOption(limit, value: .init(silence.nanoseconds / 1_000_000))
+      .whenComplete { _ in }
+    let gate = AnswerGate(timeLeft: timeLeft)
+    // Fails only where the channel is closed already.
+    try? context.pipeline.syncOperations.addHandler(gate, position: .before(self))
+    self.gate = gate
+  }
+
+  private func dropUnsentWhenClosed(_ context: ChannelHandlerContext) {
+    let sockets = context.channel as? any SocketOptionProvider
+    _ = sockets?.setSoLinger(linger(l_onoff: 1, l_linger: 0))
+  }
+
+  /// Notes what the answer that was written last is about.
+  /// - Parameter unsentBytes: see `RPCConnection.answeredAtOnce`.
+  func gaveAnswer(on topic: UInt64, unsentBytes: Int = 0) {
+    let end = writtenBytes + max(unsentBytes, gathered?.readableBytes ?? 0)
+    answerEnds.note(topic, end: end) { context.map(confirmedBytes) ?? .max }
+    gate?.lastAnswerEnd = end
+  }
+
+  /// Written, but not taken by the operating system.
+  func unsentBytes(_ context: ChannelHandlerContext) -> Int {
+    let buffered = (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
+    return buffered + (gate?.heldBytes ?? 0)
+  }
+
+  /// How much of `writtenBytes` the other side's TCP has confirmed.
+  private func confirmedBytes(_ context: ChannelHandlerContext) -> Int {
+    let unconfirmed = try? context.pipeline.syncOperations
+      .withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { clinux_unconfirmed($0) }
+    return writtenBytes - unsentBytes(context) - Int(max(0, unconfirmed ?? 0))
+  }
+
+  /// See `RPCConnection.unconfirmedBytes`.
+  func unconfirmedBytes() -> Int {
+    guard let context, allConfirmedBytes != writtenBytes else { return 0 }
+    let bytes = writtenBytes - confirmedBytes(context)
+    if bytes == 0 { allConfirmedBytes = writtenBytes }
+    return bytes
+  }
+
+  /// See `RPCConnection.answersArrived`.
+  func answersArrived(
+    on topics: Set<UInt64>?, within limit: TimeAmount
+  ) -> EventLoopFuture<Void>? {
+    guard let context, let end = answerEnds.last(of: topics), confirmedBytes(context) < end else {
+      return nil
+    }
+    let arrived = context.eventLoop.makePromise(of: Void.self)
+    lookForArrival(of: end, until: .now() + limit, after: .milliseconds(1), arrived)
+    return arrived.futureResult
+  }
+
+  private func lookForArrival(
+    of end: Int, until deadline: NIODeadline, after pause: TimeAmount,
+    _ arrived: EventLoopPromise<Void>
+  ) {
+    guard let context, confirmedBytes(context) < end else { return arrived.succeed() }
+    guard .now() < deadline else { return reset(context, promise: arrived) }
+    context.eventLoop.assumeIsolated().scheduleTask(in: pause) {
+      self.lookForArrival(
+        of: end, until: deadline, after: min(pause * 2, .milliseconds(16)), arrived)
+    }
+  }
+
+  /// See `RPCConnection.resetUnlessConfirmed`.
+  func resetUnlessConfirmed(within limit: TimeAmount) {
+    guard let context, confirmationLimit == nil else { return }
+    confirmationLimit = limit
+    lookForConfirmation(behind: confirmedBytes(context), since: .now())
+  }
+
+  /// - Parameters:
+  ///   - place: how much was confirmed at the last look.
+  ///   - moment: when that grew last, or nothing waited.
+  private func lookForConfirmation(behind place: Int, since moment: NIODeadline) {
+    guard let context, let limit = confirmationLimit else { return }
+    let (now, confirmed) = (NIODeadline.now(), confirmedBytes(context))
+    let since = confirmed > place || confirmed >= writtenBytes ? now : moment
+    guard now - since < limit else { return reset(context, promise: nil) }
+    context.eventLoop.assumeIsolated().scheduleTask(in: .nanoseconds(limit.nanoseconds / 8)) {
+      self.lookForConfirmation(behind: confirmed, since: since)
+    }
+  }
+
+  /// Closes the connection, and what the operating system has taken already does not arrive either.
+  private func reset(_ context: ChannelHandlerContext, promise: EventLoopPromise<Void>?) {
+    dropUnsentWhenClosed(context)
+    context.channel.close(promise: promise)
+  }
+}
