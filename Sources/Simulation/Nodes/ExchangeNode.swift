@@ -1,65 +1,25 @@
 import BlockCache
 import Contents
-import Membership
+public import Membership
 public import Placement
 
-/// A peer or the metadata server that does nothing but exchange blocks: the `Exchange` and the
-/// `OriginExchange` of the daemons, over simulated connections.
+/// A peer or the metadata server in a storm: the `Exchange` and the `OriginExchange` of the
+/// daemons, over simulated connections and disks.
 ///
-/// Membership is given: everybody knows everybody from the start, and learns of the dead by their
-/// connections. Loads are told to all directly, or in a large cluster to the sender's rack, where
-/// the daemons gossip. What members hold is known to homes and to the metadata server alone, as in
-/// the first moments of a storm, when gossip has not said anything yet.
+/// With a scenario's `gossip` they learn of each other as the daemons do: see
+/// `ExchangeNode+Gossip`. Without, which is several times as fast, everybody knows everybody from
+/// the start, and learns of the dead by their connections. Loads are told to all directly, or in a
+/// large cluster to the sender's rack. What members hold is known to homes and to the metadata
+/// server alone, as in the first moments of a storm, when gossip has not said anything yet.
 public struct ExchangeNode: SimulatedNode {
-  /// A question or its answer. Sizes are those of the daemons' messages.
-  public enum Message: SimulatedMessage {
-    case locate(ExchangeCall, LocateRequest)
-    case located(ExchangeCall, LocateAnswer)
-    case take(ExchangeCall, TakeRequest)
-    case readOrigin(ExchangeCall, OriginRequest)
-    /// A block, of so many stored bytes, in answer to either.
-    case block(ExchangeCall, BlockKey, storedBytes: Int)
-    case refused(ExchangeCall, TakeRefusal)
-    case elsewhere(ExchangeCall, MemberID)
-    case busy(ExchangeCall)
-    case cancel(BlockKey)
-    case urge(BlockKey)
-    case chase(BlockKey, MemberID)
-    case status(ExchangeCall)
-    case progress(ExchangeCall, UInt64)
-    /// How fast the sender's link is, in bytes a second, how long its queue, and whose link it sees
-    /// to be slow.
-    case load(capacity: Double, received: Double, queueSeconds: Double, slowTaker: MemberID?)
-
-    public var wireBytes: Int {
-      switch self {
-      case .locate: 240
-      case .located: 96
-      case .take, .readOrigin: 240
-      case .block(_, _, let storedBytes): storedBytes + 200
-      case .refused, .elsewhere, .busy, .status: 96
-      case .cancel, .urge, .chase: 200
-      case .progress: 96
-      case .load: 100
-      }
-    }
-
-    public var traceCode: UInt32 {
-      switch self {
-      case .locate(let call, _), .located(let call, _), .take(let call, _),
-        .readOrigin(let call, _), .block(let call, _, _), .refused(let call, _),
-        .elsewhere(let call, _), .busy(let call), .status(let call), .progress(let call, _):
-        UInt32(truncatingIfNeeded: call)
-      case .cancel(let key), .urge(let key), .chase(let key, _): key.index
-      case .load(let capacity, _, _, _): UInt32(clamping: Int(capacity))
-      }
-    }
-  }
-
   /// What a timer reminds of.
   public enum Timer: Sendable {
     case reader
     case tick
+    /// `Swim.nextDeadline`, as it was when the timer was set.
+    case swim
+    /// `NewsBudget.interval` has passed.
+    case news
   }
 
   /// What is to be answered, and to whom.
@@ -75,12 +35,12 @@ public struct ExchangeNode: SimulatedNode {
   public private(set) var egressBytes = 0
   /// Bytes of blocks that this node received, by the nodes that sent them.
   public private(set) var bytesBySender: [Int: Int] = [:]
-  private let node: Int
-  private let mds: Int
+  let node: Int
+  let mds: Int
   private let files: FileSet
   private let startNanoseconds: Int64
-  private var exchange: Exchange?
-  private var origin: OriginExchange?
+  var exchange: Exchange?
+  var origin: OriginExchange?
   private var asked: [ExchangeToken: Asked] = [:]
   private var nextToken: ExchangeToken = 1
   /// Bytes of the blocks that are being sent.
@@ -88,7 +48,11 @@ public struct ExchangeNode: SimulatedNode {
   private var held: [Bool]
   /// What decides which blocks stay; nil where all of them do.
   private var cache: SimulatedCache?
-  private let topology: Topology
+  /// What is in RAM; nil where the disk takes no time and does not fail.
+  private var recent: RecentArrivals?
+  /// Nil without gossip.
+  var gossip: Gossip?
+  let topology: Topology
   /// Whom this node tells its load.
   private let others: [Int]
   /// Whom it tells who is slow, and what it receives if that is said of itself.
@@ -108,9 +72,11 @@ public struct ExchangeNode: SimulatedNode {
   private static let tellAllLimit = 64
 
   /// The node of an index.
+  /// - Parameter pool: one for the whole run, so that a member's record is in memory once.
   public init(
     _ node: Int, _ workload: Workload, settings: Exchange.Settings = Exchange.Settings(),
-    originSettings: OriginExchange.Settings = OriginExchange.Settings()
+    originSettings: OriginExchange.Settings = OriginExchange.Settings(),
+    pool: MemberRecordPool = MemberRecordPool()
   ) {
     topology = workload.scenario.topology
     self.node = node
@@ -119,15 +85,9 @@ public struct ExchangeNode: SimulatedNode {
     startNanoseconds = workload.readerStarts[node].wholeNanoseconds
     held = Array(repeating: false, count: files.blockCount)
     let topology = topology
-    let hasRacks = topology.racks.count > 1
-    let neighbor = { (node: Int) -> Neighbor in
-      let rack = topology.nodes[node].rack
-      let zone = topology.racks[rack].zone
-      let locality =
-        hasRacks ? Locality(zone: "zone-\(zone)", rack: "rack-\(rack)") : Locality()
-      return Neighbor(
-        id: Self.id(of: node), locality: locality, isServing: node != workload.scenario.mds)
-    }
+    let neighbor = { Self.neighbor($0, in: topology) }
+    gossip = workload.scenario.gossip.map { Gossip(settings: $0.settings, pool: pool) }
+    let known = gossip == nil ? workload.scenario.peers : 0..<0
     let own = neighbor(node)
     let peerCount = workload.scenario.peers.count
     others = topology.nodes.indices.filter { other in
@@ -138,22 +98,29 @@ public struct ExchangeNode: SimulatedNode {
     if node == mds {
       var origin = OriginExchange(
         own: own, contents: ContentsView(own: own.id), settings: originSettings)
-      for other in workload.scenario.peers { origin.insert(neighbor(other)) }
+      for other in known { origin.insert(neighbor(other)) }
       self.origin = origin
     } else {
       cache = SimulatedCache(topology.nodes[node].disk, for: files)
+      if workload.scenario.diskMatters(at: node) { recent = RecentArrivals() }
       peer = StormCounters.PeerState(reader: workload.reader(of: node))
       var exchange = Exchange(own: own, contents: ContentsView(own: own.id), settings: settings)
       exchange.setOrigin(Self.id(of: mds), locality: neighbor(mds).locality)
-      for other in workload.scenario.peers where other != node {
-        exchange.insert(neighbor(other))
-      }
+      for other in known where other != node { exchange.insert(neighbor(other)) }
       self.exchange = exchange
     }
   }
 
   static func id(of node: Int) -> MemberID { MemberID(rawValue: UInt64(node) + 1) }
   static func node(of id: MemberID) -> Int { Int(id.rawValue) - 1 }
+
+  static func neighbor(_ node: Int, in topology: Topology) -> Neighbor {
+    let rack = topology.nodes[node].rack
+    let locality = Locality(zone: "zone-\(topology.racks[rack].zone)", rack: "rack-\(rack)")
+    return Neighbor(
+      id: id(of: node), locality: topology.racks.count > 1 ? locality : Locality(),
+      isServing: node != ScenarioPlaces.mds)
+  }
 
   private func key(_ block: Int) -> BlockKey {
     let file = files.file(of: block)
@@ -175,11 +142,15 @@ public struct ExchangeNode: SimulatedNode {
 
   public mutating func start(_ context: inout Context) {
     if peer != nil { context.setTimer(.reader, atNanoseconds: startNanoseconds) }
+    // It begins with an empty cache.
+    if recent != nil { context.freeDisk(bytes: .max) }
+    startGossip(&context)
   }
 
   public mutating func received(
     _ message: Message, from sender: Int, _ context: inout Context
   ) {
+    guard !receivedGossip(message, from: sender, &context) else { return }
     lastHeard[sender] = context.nowNanoseconds
     if origin != nil {
       receivedByOrigin(message, from: sender, &context)
@@ -201,17 +172,12 @@ public struct ExchangeNode: SimulatedNode {
         origin?.asked(token, by: Self.id(of: sender), request, now: context.now) ?? [], &context)
     case .status(let call): context.send(.progress(call, UInt64(egressBytes)), to: sender)
     case .urge(let key): origin?.urged(by: Self.id(of: sender), key)
-    case .load(let capacity, let received, let queueSeconds, let slowTaker):
-      origin?.setLoad(
-        Self.id(of: sender), capacity: capacity, received: received, queueSeconds: queueSeconds,
-        slowTaker: slowTaker)
+    case .load(let load): setLoad(load, of: Self.id(of: sender))
     default: return
     }
   }
 
-  private mutating func carryOut(
-    _ directives: [OriginExchange.Directive], _ context: inout Context
-  ) {
+  mutating func carryOut(_ directives: [OriginExchange.Directive], _ context: inout Context) {
     for directive in directives {
       switch directive {
       case .send(let token, _, _):
@@ -232,14 +198,10 @@ public struct ExchangeNode: SimulatedNode {
 
   /// Tells all peers who takes blocks slowly, when it is news.
   private mutating func tellSlowTaker(_ context: inout Context) {
-    carryOut(origin?.tick(now: context.now) ?? [], &context)
-    let slowTaker = origin?.slowTaker(now: context.now)
+    let slowTaker = load(&context).slowTaker
     guard slowTaker != toldTaker else { return }
     toldTaker = slowTaker
-    for other in everybody {
-      context.send(
-        .load(capacity: 0, received: 0, queueSeconds: 0, slowTaker: slowTaker), to: other)
-    }
+    for other in everybody { context.send(.load(MemberLoad(slowTaker: slowTaker)), to: other) }
   }
 
   // MARK: Peers
@@ -271,7 +233,7 @@ public struct ExchangeNode: SimulatedNode {
         exchange?.takeAsked(
           token, by: member, request, bytes: bytes, now: now, random: &context.random), &context)
     case .block(let call, let key, let storedBytes):
-      arrived(key, storedBytes, from: sender)
+      arrived(key, storedBytes, from: sender, &context)
       if sender == mds {
         carryOut(
           exchange?.originAnswered(call, .arrived, now: now, random: &context.random), &context)
@@ -298,25 +260,37 @@ public struct ExchangeNode: SimulatedNode {
       carryOut(
         exchange?.statusAnswered(call, progress: progress, now: now, random: &context.random),
         &context)
-    case .load(let capacity, let received, let queueSeconds, let slowTaker):
-      if slowTaker == Self.id(of: node) { (isSaidToBeSlow, toldReceived) = (true, -1) }
-      exchange?.setLoad(
-        member, capacity: capacity, received: received, queueSeconds: queueSeconds,
-        slowTaker: slowTaker)
-    case .readOrigin: return
+    case .load(let load):
+      if load.slowTaker == Self.id(of: node) { (isSaidToBeSlow, toldReceived) = (true, -1) }
+      setLoad(load, of: member)
+    case .readOrigin, .gossip, .sync, .synced: return
     }
   }
 
-  /// Measures what the link does, and tells the others when it is news.
-  private mutating func sampleLoad(_ context: inout Context) {
-    guard context.now - sampledAt >= Self.sampleInterval, let exchange, let peer else { return }
+  /// Measures what the link does.
+  mutating func load(_ context: inout Context) -> MemberLoad {
+    guard let steady = exchange?.steadySending else {
+      carryOut(origin?.tick(now: context.now) ?? [], &context)
+      return MemberLoad(slowTaker: origin?.slowTaker(now: context.now))
+    }
+    let (egress, capacity, received) = rates.sample(
+      sentBytes: peer?.uploadedBytes ?? 0, receivedBytes: peer?.receivedBytes ?? 0, steady: steady,
+      now: context.now)
+    exchange?.setLoad(Self.id(of: node), capacity: capacity, received: received, queueSeconds: 0)
+    return MemberLoad(
+      egressBytesPerSecond: UInt64(egress), capacityBytesPerSecond: UInt64(capacity),
+      receivedBytesPerSecond: UInt64(received),
+      queueMilliseconds: UInt32(clamping: Int(1000 * (exchange?.queueSeconds(at: capacity) ?? 0))),
+      slowTaker: exchange?.slowTaker(now: context.now))
+  }
+
+  /// Without gossip: tells the others of the own load when it is news.
+  private mutating func tellLoad(_ context: inout Context) {
+    guard context.now - sampledAt >= Self.sampleInterval else { return }
     sampledAt = context.now
-    let (_, capacity, received) = rates.sample(
-      sentBytes: peer.uploadedBytes, receivedBytes: peer.receivedBytes,
-      steady: exchange.steadySending, now: context.now)
-    self.exchange?.setLoad(
-      Self.id(of: node), capacity: capacity, received: received, queueSeconds: 0)
-    let slowTaker = exchange.slowTaker(now: context.now)
+    let load = load(&context)
+    let (capacity, slowTaker) = (Double(load.capacityBytesPerSecond), load.slowTaker)
+    let received = Double(load.receivedBytesPerSecond)
     let isNews =
       slowTaker != toldTaker || received != toldReceived
       || abs(capacity - toldCapacity) > 0.2 * max(capacity, toldCapacity)
@@ -326,18 +300,15 @@ public struct ExchangeNode: SimulatedNode {
     toldCapacity = capacity
     toldReceived = received
     toldTaker = slowTaker
-    let queue = exchange.queueSeconds(at: capacity)
-    for other in told {
-      context.send(
-        .load(capacity: capacity, received: received, queueSeconds: queue, slowTaker: slowTaker),
-        to: other, channel: 1)
-    }
+    for other in told { context.send(.load(load), to: other, channel: 1) }
   }
 
-  private mutating func arrived(_ key: BlockKey, _ storedBytes: Int, from sender: Int) {
+  private mutating func arrived(
+    _ key: BlockKey, _ storedBytes: Int, from sender: Int, _ context: inout Context
+  ) {
     let block = block(key)
     let isNew = !held[block]
-    if isNew { keep(key, storedBytes) }
+    if isNew { keep(key, storedBytes, &context) }
     bytesBySender[sender, default: 0] += storedBytes
     peer?.receivedBytes += storedBytes
     if sender == mds { peer?.receivedFromMDSBytes += storedBytes }
@@ -346,16 +317,45 @@ public struct ExchangeNode: SimulatedNode {
     peer?.reader.arrived(block, from: source)
   }
 
-  private mutating func keep(_ key: BlockKey, _ storedBytes: Int) {
-    held[block(key)] = true
-    for gone in cache?.insert(key, storedBytes: storedBytes) ?? [] {
-      let block = block(gone)
-      held[block] = false
-      peer?.reader.evicted(block)
+  private mutating func keep(_ key: BlockKey, _ storedBytes: Int, _ context: inout Context) {
+    let new = block(key)
+    held[new] = true
+    gossip?.holdings.insert(key)
+    for gone in cache?.insert(key, storedBytes: storedBytes).map(block) ?? [] {
+      if recent != nil { context.freeDisk(bytes: files.storedBytes(of: gone)) }
+      lose(gone)
+    }
+    guard let lost = recent?.insert(new, storedBytes: storedBytes) else { return }
+    context.writeDisk(bytes: storedBytes, token: UInt64(new))
+    for block in lost { lose(block) }
+  }
+
+  private mutating func lose(_ block: Int) {
+    held[block] = false
+    let key = key(block)
+    gossip?.holdings.remove(key)
+    peer?.reader.evicted(block)
+  }
+
+  public mutating func diskDone(_ completion: DiskCompletion, _ context: inout Context) {
+    switch completion.operation {
+    case .read: send(completion.token, &context)
+    case .write: if completion.succeeded { recent?.written(Int(completion.token)) }
     }
   }
 
-  private mutating func carryOut(_ directives: [ExchangeDirective]?, _ context: inout Context) {
+  /// Answers a TAKE with its block.
+  private mutating func send(_ token: ExchangeToken, _ context: inout Context) {
+    guard let asked = asked.removeValue(forKey: token), let key = asked.key else {
+      return carryOut(exchange?.sent(token, bytes: 0, now: context.now), &context)
+    }
+    let bytes = files.storedBytes(of: block(key))
+    peer?.uploadedBytes += bytes
+    leaving[token] = bytes
+    context.send(.block(asked.call, key, storedBytes: bytes), to: asked.peer, token: token)
+  }
+
+  mutating func carryOut(_ directives: [ExchangeDirective]?, _ context: inout Context) {
     for directive in directives ?? [] {
       switch directive {
       case .locate(let call, let home, let request):
@@ -377,11 +377,11 @@ public struct ExchangeNode: SimulatedNode {
         guard let asked = asked.removeValue(forKey: token) else { continue }
         context.send(.located(asked.call, answer), to: asked.peer, channel: 1)
       case .send(let token, let key, _):
-        guard let asked = asked.removeValue(forKey: token) else { continue }
-        let bytes = files.storedBytes(of: block(key))
-        peer?.uploadedBytes += bytes
-        leaving[token] = bytes
-        context.send(.block(asked.call, key, storedBytes: bytes), to: asked.peer, token: token)
+        if recent?.contains(block(key)) == false {
+          context.readDisk(bytes: files.storedBytes(of: block(key)), token: token)
+        } else {
+          send(token, &context)
+        }
       case .refuse(let token, let refusal):
         guard let asked = asked.removeValue(forKey: token) else { continue }
         context.send(.refused(asked.call, refusal), to: asked.peer, channel: 1)
@@ -403,13 +403,15 @@ public struct ExchangeNode: SimulatedNode {
     case .reader:
       againAt = .max
       advance(&context)
+    case .swim: tickSwim(&context)
+    case .news: tellNews(&context)
     case .tick:
       isTicking = false
       for (node, time) in lastHeard where node != mds {
         exchange?.heard(from: Self.id(of: node), at: .nanoseconds(time))
       }
       lastHeard = [:]
-      sampleLoad(&context)
+      if gossip == nil { tellLoad(&context) }
       carryOut(exchange?.tick(now: context.now, random: &context.random), &context)
     }
   }
@@ -417,7 +419,7 @@ public struct ExchangeNode: SimulatedNode {
   public mutating func sent(_ token: UInt64, to peer: Int, _ context: inout Context) {
     if origin != nil {
       carryOut(origin?.sent(token, now: context.now) ?? [], &context)
-      tellSlowTaker(&context)
+      if gossip == nil { tellSlowTaker(&context) }
     } else {
       let bytes = leaving.removeValue(forKey: token) ?? 0
       carryOut(exchange?.sent(token, bytes: bytes, now: context.now), &context)
@@ -425,6 +427,7 @@ public struct ExchangeNode: SimulatedNode {
   }
 
   public mutating func disconnected(_ sender: Int, _ context: inout Context) {
+    abandonPull(from: sender, now: context.now)
     let tokens = asked.filter { $0.value.peer == sender }.map(\.key).sorted()
     for token in tokens { asked[token] = nil }
     carryOut(exchange?.abandoned(tokens, now: context.now), &context)

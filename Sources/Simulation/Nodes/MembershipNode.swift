@@ -73,14 +73,9 @@ public struct MembershipNode: SimulatedNode {
 
   /// Joins through node 0.
   public mutating func start(_ context: inout Context) {
-    guard let gossip = Self.endpoint(of: node, port: 7946),
-      let service = Self.endpoint(of: node, port: 2049),
+    guard let record = Self.record(of: node, at: place, boot: context.random.next()),
       let seed = Self.endpoint(of: 0, port: 7946)
     else { return }
-    let record = MemberRecord(
-      id: Self.id(of: node), name: "node-\(node)", role: node == 0 ? .mds : .peer,
-      gossip: gossip, service: service, zone: place.zone, rack: place.rack,
-      flags: [.serving], boot: context.random.next())
     swim = Swim(
       record: record, settings: settings, now: context.now, random: &context.random, pool: pool)
     if node != 0 {
@@ -153,15 +148,26 @@ public struct MembershipNode: SimulatedNode {
     context.setTimer(.deadline, atNanoseconds: deadline)
   }
 
+  /// What a node says of itself.
+  static func record(
+    of node: Int, at place: (zone: String?, rack: String?), boot: UInt64
+  ) -> MemberRecord? {
+    guard let gossip = endpoint(of: node, port: 7946), let service = endpoint(of: node, port: 2049)
+    else { return nil }
+    return MemberRecord(
+      id: id(of: node), name: "node-\(node)", role: node == 0 ? .mds : .peer, gossip: gossip,
+      service: service, zone: place.zone, rack: place.rack, flags: [.serving], boot: boot)
+  }
+
   /// 10.0.0.1 for node 0, and so on.
-  private static func endpoint(of node: Int, port: UInt16) -> GossipEndpoint? {
+  static func endpoint(of node: Int, port: UInt16) -> GossipEndpoint? {
     let host = UInt32(truncatingIfNeeded: node + 1)
     return GossipEndpoint(
       address: [10, UInt8(host >> 16 & 255), UInt8(host >> 8 & 255), UInt8(host & 255)],
       port: port)
   }
 
-  private static func node(of endpoint: GossipEndpoint) -> Int? {
+  static func node(of endpoint: GossipEndpoint) -> Int? {
     let bytes = endpoint.address
     guard bytes.count == 4, bytes[0] == 10 else { return nil }
     return bytes[1...].reduce(0) { $0 << 8 | Int($1) } - 1

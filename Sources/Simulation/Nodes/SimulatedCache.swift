@@ -1,6 +1,6 @@
 import BlockCache
 
-/// A peer's disk cache with the daemons' own index and eviction, over a disk that takes no time.
+/// A peer's disk cache with the daemons' own index and eviction.
 struct SimulatedCache {
   private var index: BlockIndex
 

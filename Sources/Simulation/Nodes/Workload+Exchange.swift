@@ -1,3 +1,4 @@
+import Membership
 public import Placement
 
 extension Workload {
@@ -12,8 +13,9 @@ extension Workload {
     every interval: Duration = .milliseconds(500),
     watch: (Cluster<ExchangeNode>) -> Void = { _ in }, part: (Double) -> Void = { _ in }
   ) -> (cluster: Cluster<ExchangeNode>, counters: StormCounters) {
+    let pool = MemberRecordPool()
     var cluster = cluster(text: text) { node, _ in
-      ExchangeNode(node, self, settings: settings, originSettings: originSettings)
+      ExchangeNode(node, self, settings: settings, originSettings: originSettings, pool: pool)
     }
     _ = cluster.run(until: scenario.limit, every: interval) { cluster in
       watch(cluster)

@@ -40,6 +40,7 @@ extension StormCounters {
       uniquePlainBytes: unique.reduce(0) { $0 + files.plainBytes(of: Int($1)) })
     self.mdsEgressBytes = mdsEgressBytes
     let disturbed = Self.disturbed(scenario)
+    let failure = scenario.firstFailure?.wholeNanoseconds
     let late = Set(scenario.arrival.late.flatMap(\.nodes))
     for node in scenario.peers {
       guard let state = state(cluster.nodes[node]) else { continue }
@@ -60,6 +61,10 @@ extension StormCounters {
       peer.longestStallSeconds =
         disturbed.contains(node)
         ? 0 : Double(state.reader.longestStallNanoseconds(at: now)) / 1e9
+      if let failure, !disturbed.contains(node) {
+        peer.longestStallAfterFailureSeconds =
+          Double(state.reader.longestStallNanoseconds(at: now, after: failure)) / 1e9
+      }
       peers.append(peer)
     }
     links = Self.links(workload, cluster, needs, without: disturbed)
@@ -125,6 +130,18 @@ extension StormCounters {
         link(.up(.rack(mdsRack)), "mds rack up", bytes(outside), carried.outOfRack[mdsRack]))
     }
     return links
+  }
+}
+
+extension Scenario {
+  /// When the first node is killed, stopped or cut off.
+  fileprivate var firstFailure: Duration? {
+    faults.compactMap { scheduled in
+      switch scheduled.fault {
+      case .kill, .powerOff, .stop, .cut: scheduled.at
+      case .start, .resume, .heal, .rate, .loss, .jumpClock, .disk: nil
+      }
+    }.min()
   }
 }
 

@@ -23,6 +23,8 @@ public struct StormCounters: Hashable, Sendable, Codable {
     public var uploadedBytes: Int
     /// The longest time for which its reader waited for one block.
     public var longestStallSeconds: Double
+    /// The same from the moment on at which the first node failed; nil where none did.
+    public var longestStallAfterFailureSeconds: Double?
     /// The reads that were answered, and for how long each waited that had to.
     public var readCount: Int
     public var stallSeconds: [Double]

@@ -28,6 +28,9 @@ extension StormReport {
       ("p99 wait of a read", Self.seconds(p99ReadSeconds)),
       ("longest stall of a read", Self.seconds(longestStallSeconds)),
     ]
+    if let seconds = longestStallAfterFailureSeconds {
+      rows.append(("the same since the first failure", Self.seconds(seconds)))
+    }
     for (source, fraction) in zip(ReadSource.allCases, readFractions) where fraction > 0 {
       rows.append(("read from \(source.title)", Self.percent(fraction)))
     }

@@ -43,6 +43,8 @@ public struct StormReport: Hashable, Sendable, Codable {
   public var readFractions: [Double]
   /// The longest time for which any reader waited for one block.
   public var longestStallSeconds: Double
+  /// The same from the moment on at which the first node failed; nil where none did.
+  public var longestStallAfterFailureSeconds: Double?
   /// Of what late joiners received, the part that the metadata server sent; nil without any.
   public var lateFromMDSFraction: Double?
   /// The peers whose readers finished.
@@ -106,6 +108,8 @@ public struct StormReport: Hashable, Sendable, Codable {
       Double(late.reduce(0) { $0 + $1.receivedFromMDSBytes }),
       Double(late.reduce(0) { $0 + $1.receivedBytes }))
     longestStallSeconds = counters.peers.map(\.longestStallSeconds).max() ?? 0
+    longestStallAfterFailureSeconds =
+      counters.peers.compactMap(\.longestStallAfterFailureSeconds).max()
   }
 
   /// The report as JSON, with its keys in order.

@@ -1,3 +1,4 @@
+public import Membership
 import Settings
 
 /// One experiment, as a file says it: machines and links, files, readers, and what goes wrong.
@@ -12,6 +13,8 @@ public struct Scenario: Hashable, Sendable {
   public var topology: Topology
   /// How the network treats what is sent.
   public var network: NetworkSettings
+  /// How members gossip; nil: not at all, they know each other and are told each other's load.
+  public var gossip: SwimPreset?
   /// The files, before anything is drawn from a seed.
   public var files: FilePlan
   /// How applications read.
@@ -44,8 +47,8 @@ public struct Scenario: Hashable, Sendable {
   public var peers: Range<Int> { 1..<topology.nodes.count }
 
   private static let keys = [
-    "title", "seeds", "topology", "mds", "network", "files", "readers", "arrival", "faults",
-    "limit",
+    "title", "seeds", "topology", "mds", "network", "gossip", "files", "readers", "arrival",
+    "faults", "limit",
   ]
   private static let recordingKeys = keys + ["recorded"]
   /// The largest number of peers.
@@ -125,6 +128,7 @@ public struct Scenario: Hashable, Sendable {
     let topology = plan.topology
     self.topology = topology
     network = NetworkSettings(root.section("network", keys: NetworkSettings.keys))
+    gossip = root.optional("gossip", .word())
     if !root.has("files") {
       root.missing("files", "a mapping with 'list', 'generate' or 'trace'")
     }

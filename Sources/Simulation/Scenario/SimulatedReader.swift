@@ -65,6 +65,8 @@ public struct SimulatedReader: Sendable {
   public private(set) var stalledNanoseconds: Int64 = 0
   /// Each time for which it waited, in their order.
   public private(set) var stalls: [Int64] = []
+  /// When each of them ended.
+  private var stallEnds: [Int64] = []
   /// Plain bytes that it used, by where they were, as ``ReadSource`` numbers them. What is
   /// used again counts as its own cache's.
   public private(set) var usedBytes = [Int](repeating: 0, count: ReadSource.allCases.count)
@@ -88,6 +90,13 @@ public struct SimulatedReader: Sendable {
   /// The longest time for which it has waited, one that has not ended included.
   public func longestStallNanoseconds(at now: Int64) -> Int64 {
     max(longestStallNanoseconds, waitingSince.map { now - $0 } ?? 0)
+  }
+
+  /// The same among the waits that were not over at a moment.
+  public func longestStallNanoseconds(at now: Int64, after moment: Int64) -> Int64 {
+    zip(stalls, stallEnds).reduce(waitingSince.map { now - $0 } ?? 0) { longest, stall in
+      stall.1 > moment ? max(longest, stall.0) : longest
+    }
   }
 
   /// The block that it waits for now; nil when it waits for none.
@@ -169,6 +178,7 @@ public struct SimulatedReader: Sendable {
         longestStallNanoseconds = max(longestStallNanoseconds, now - since)
         stalledNanoseconds += now - since
         stalls.append(now - since)
+        stallEnds.append(now)
       }
       busyUntil = now + (settings.timePerMiB.wholeNanoseconds * Int64(step.bytes)) >> 20
       position += 1

@@ -95,4 +95,30 @@ import Testing
     #expect(try storm("killed-parent", seed: 1, small).digest == first)
     #expect(try storm("killed-parent", seed: 2, small).digest != first)
   }
+
+  @Test("with a fifth of all datagrams lost, gossip still makes a storm cost one copy")
+  func loss() throws {
+    let report = try storm("storm-16") { scenario in
+      scenario.arrival.at = .seconds(20)
+      scenario.faults = scenario.peers.map {
+        Scenario.ScheduledFault(at: .zero, .loss(.up(.node($0)), probability: 0.2))
+      }
+    }.report
+    #expect(report.finishedCount == 16)
+    #expect(report.mdsEgressOverUnique <= 1.05)
+  }
+
+  @Test("a late joiner waits for the disks of those that hold what it reads")
+  func slowDisks() throws {
+    func seconds(readBytesPerSecond: Int) throws -> Double {
+      var scenario = try Scenario.load(file: "\(scenarioFolder)/late-joiner.yml")
+      scenario.files.generator?.count = 32
+      scenario.faults = scenario.peers.map {
+        .init(at: .seconds(80), .disk($0, DiskSpeed(readBytesPerSecond: readBytesPerSecond)))
+      }
+      let late = try #require(Workload(scenario, seed: 1).runWithExchange().counters.peers.last)
+      return try #require(late.finishSeconds) - late.startSeconds
+    }
+    #expect(try seconds(readBytesPerSecond: 1 << 20) > 1.5 * seconds(readBytesPerSecond: 1 << 30))
+  }
 }

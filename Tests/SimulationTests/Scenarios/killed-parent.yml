@@ -8,6 +8,7 @@ topology:
   racks: 2
   peers: 8
   link: {up: 100Mbit, down: 100Mbit}
+gossip: lan
 files:
   generate: {count: 8, min_size: 4MiB}
 readers:

@@ -28,8 +28,9 @@ topology:
   jitter: {rack: 20us}
   # How many of a hundred datagrams each link loses; 0 by default.
   loss_percent: 0
-  # A peer's disk: rates, what every operation takes besides, and what it holds. It takes no time
-  # and has no end where left out.
+  # A peer's disk: rates, what every operation takes besides, and what it holds. Blocks for other
+  # peers are read from it, but for the last 64 MiB that came; the own reader's cost no time. It takes
+  # no time and has no end where left out.
   disk: {read: 400MB/s, write: 200MB/s, latency: 100us, capacity: 10GiB}
 
 # The metadata server. It stands in a rack of peers (rack-1 by default), or with 'own' in one of
@@ -49,6 +50,11 @@ network:
   stall_timeout: 10s        # a connection that has no path for so long breaks
   datagram_queue: 200ms     # a datagram that would wait longer for one link is dropped
   held_datagrams: 256       # what a stopped node finds when it goes on, at most
+
+# With lan, wan or local, members join, tell their loads and their blocks and are found dead by the
+# daemons' gossip, whose datagrams may be lost. Without, which takes less time and memory, they know
+# each other from the start and tell their loads directly.
+gossip: lan
 
 # What is read: files given one by one, drawn from the seed, recorded, or all of these.
 files:
