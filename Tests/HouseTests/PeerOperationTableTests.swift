@@ -93,9 +93,8 @@ import Testing
       Claim("six attempts came to nothing", fetching, "allRefuse"),
       Claim("a member has the block", "PlacementTests/OriginExchange", "onceEach"),
       Claim("a member has the block", fetching, "elsewhere"),
-      Claim("TAKE1_HEDGE, and another member", "PlacementTests/OriginExchange", "crowd"),
-      Claim(
-        "TAKE1_HEDGE, and another member", "PlacementTests/ExchangeWatching", "lastResortElsewhere"),
+      Claim("TAKE1_HEDGE", "PlacementTests/OriginExchange", "crowd"),
+      Claim("TAKE1_HEDGE", "PlacementTests/ExchangeWatching", "lastResortElsewhere"),
       Claim("32,768 requests wait", "PlacementTests/OriginExchange", "busy"),
       Claim("32,768 requests wait", fetching, "busyOrigin"),
       Claim("the file cannot be read now", origin, "busy"),
