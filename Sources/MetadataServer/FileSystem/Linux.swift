@@ -166,6 +166,9 @@ enum Linux {
   }
 
   /// Opens an object by the kernel's handle.
+  ///
+  /// While the number of a removed inode is being given to a new one, ext4 answers ENOMEM for the
+  /// old handle. That is waited out, 1.6 s at most: then it is memory that is short.
   static func open(
     handleType: Int32, bytes: some Collection<UInt8>, mount: borrowing Descriptor
   ) throws(Errno) -> Descriptor {
@@ -174,7 +177,12 @@ enum Linux {
     handle.bytes = UInt32(bytes.count)
     handle.type = handleType
     withUnsafeMutableBytes(of: &handle.data) { $0.copyBytes(from: bytes) }
-    return Descriptor(try check(clinux_open_by_handle(mount.number, &handle, pathFlags)))
+    var result = clinux_open_by_handle(mount.number, &handle, pathFlags)
+    for attempt in 0..<15 where result == -ENOMEM {
+      usleep(50 << attempt)
+      result = clinux_open_by_handle(mount.number, &handle, pathFlags)
+    }
+    return Descriptor(try check(result))
   }
 
   /// Whether the calling thread's file system identity may access the object.

@@ -1,7 +1,9 @@
+import Foundation
 import Glibc
 import NFSServer
 import NFSv4
 import NIOCore
+import Synchronization
 import Testing
 
 @testable import MetadataServer
@@ -169,6 +171,31 @@ import Testing
       }
       #expect(status == .NFS4ERR_STALE)
     }
+  }
+
+  @Test("a removed file is NFS4ERR_STALE also while its inode is given to a new one")
+  func beingReused() throws {
+    let fixture = try TreeFixture()
+    try fixture.file("export/a")
+    let path = fixture.path("export/a")
+    let handle = try fixture.tree(nil, Mode.native.options).walk("a").handle
+    unlink(path)
+    let tree = try fixture.tree(nil, Mode.native.options)
+    let isDone = Atomic(false)
+    let thread = Thread {
+      for _ in 0..<2000 {
+        close(creat(path, 0o600))
+        unlink(path)
+      }
+      isDone.store(true, ordering: .relaxed)
+    }
+    thread.start()
+    var answers: Set<Nfsstat4> = []
+    repeat {
+      answers.insert(
+        tree.status { () throws(Nfsstat4) in try tree.object(handle, for: rootCaller) })
+    } while !isDone.load(ordering: .relaxed)
+    #expect(answers == [.NFS4ERR_STALE])
   }
 
   @Test("an open file stays usable by its handle after its last name is gone")
