@@ -34,35 +34,42 @@ extension SimulatedNetwork {
     _ tier: Tier, from source: Int32, to destination: Int32, _ bytes: Int, _ start: Int64
   ) -> Int64? {
     var moment = start
-    guard cross(2 * Int(source), bytes, &moment) else { return nil }
+    func cross(_ link: Int) -> Bool { self.cross(link, bytes, sentAt: start, &moment) }
+    guard cross(2 * Int(source)) else { return nil }
     if tier > .sameRack {
       let rack = topology.nodes[Int(source)].rack
       let otherRack = topology.nodes[Int(destination)].rack
-      guard cross(index(of: .up(.rack(rack))), bytes, &moment) else { return nil }
+      guard cross(index(of: .up(.rack(rack)))) else { return nil }
       if tier > .sameZone {
         let (zone, otherZone) = (topology.racks[rack].zone, topology.racks[otherRack].zone)
-        guard cross(index(of: .up(.zone(zone))), bytes, &moment) else { return nil }
-        guard cross(index(of: .down(.zone(otherZone))), bytes, &moment) else { return nil }
+        guard cross(index(of: .up(.zone(zone)))) else { return nil }
+        guard cross(index(of: .down(.zone(otherZone)))) else { return nil }
       }
-      guard cross(index(of: .down(.rack(otherRack))), bytes, &moment) else { return nil }
+      guard cross(index(of: .down(.rack(otherRack)))) else { return nil }
     }
-    return cross(2 * Int(destination) + 1, bytes, &moment) ? moment : nil
+    return cross(2 * Int(destination) + 1) ? moment : nil
   }
 
   /// Takes a datagram over one link, and `moment` to where it is through.
+  ///
+  /// Each link gives its time as if the datagram were there when it is sent. Kept free until it has
+  /// come, a rack's link would stand still for as long as any node's datagram waits.
   @inline(__always)
-  private mutating func cross(_ index: Int, _ bytes: Int, _ moment: inout Int64) -> Bool {
+  private mutating func cross(
+    _ index: Int, _ bytes: Int, sentAt: Int64, _ moment: inout Int64
+  ) -> Bool {
     let link = links[index]
     if link.bytesPerSecond > 0 {
       // What is being sent ends first; datagrams that came before, too.
       let busyUntil = link.current >= 0 ? link.busyUntil : 0
-      let start = max(moment, link.reservedUntil, busyUntil)
+      let start = max(sentAt, link.reservedUntil, busyUntil)
       guard start - moment <= datagramQueueNanoseconds else {
         links[index].droppedDatagramCount += 1
         return false
       }
-      moment = start + transferNanoseconds(bytes, bytesPerSecond: link.bytesPerSecond)
-      links[index].reservedUntil = moment
+      let time = transferNanoseconds(bytes, bytesPerSecond: link.bytesPerSecond)
+      links[index].reservedUntil = start + time
+      moment = max(moment, start) + time
     }
     links[index].datagramBytes += bytes
     if link.lossProbability > 0, random.unit() < link.lossProbability {

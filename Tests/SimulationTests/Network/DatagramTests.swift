@@ -40,6 +40,23 @@ import Testing
       cluster.arrival(1, at: 1)?.isNear(.milliseconds(113), within: .milliseconds(3)) == true)
   }
 
+  @Test("a datagram that waits for its node's link does not hold up its rack's")
+  func waitsAlone() {
+    let slow = LinkRates(up: 12_500, down: 12_500)
+    let topology = Topology(
+      nodes: [slow, fastEthernet, fastEthernet].enumerated().map {
+        Topology.Node(name: "n\($0.offset)", rack: $0.offset / 2, link: $0.element)
+      },
+      racks: [Topology.Rack(zone: 0, link: fastEthernet), Topology.Rack(zone: 0)],
+      zones: [Topology.Zone()])
+    var cluster = Cluster.probes(topology)
+    cluster.sendDatagram(1, bytes: 1250, from: 0, to: 2)
+    cluster.send(2, bytes: 12_500, from: 1, to: 2)
+    cluster.run(until: .seconds(1))
+    #expect(cluster.arrival(1, at: 2).map { $0 > .milliseconds(100) } == true)
+    #expect(cluster.arrival(2, at: 2, from: 1).map { $0 < .milliseconds(10) } == true)
+  }
+
   @Test("as many datagrams are lost as the links' probability says")
   func loss() {
     var topology = Topology.oneRack(nodeCount: 2, link: LinkRates())
