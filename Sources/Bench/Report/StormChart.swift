@@ -1,4 +1,5 @@
-/// Draws a storm: when readers finished, who sent how much when, and how much each peer sent.
+/// Draws a storm: when readers finished, who sent how much when, how much each peer sent, and how
+/// the figures stand to what is required of them.
 public struct StormChart: Sendable {
   private let setup: StormSetup
   private let run: StormMeasurement
@@ -7,6 +8,7 @@ public struct StormChart: Sendable {
   private static let left = 70.0
   private static let right = 900.0
   private static let panelHeight = 170.0
+  private static let rowHeight = 22.0
 
   /// One panel's place and scale.
   private struct Panel {
@@ -27,11 +29,14 @@ public struct StormChart: Sendable {
 
   /// The picture.
   public var svg: String {
-    var document = SVGDocument(width: Self.width, height: 790)
+    let required = StormFigures(setup, run).all.filter { $0.must != nil }
+    let height = 830 + Self.rowHeight * Double(required.count)
+    var document = SVGDocument(width: Self.width, height: height)
     document.text(setup.summary, 20, 26, .title)
     drawFinish(&document, top: 70)
     drawEgress(&document, top: 320)
     drawUploads(&document, top: 570)
+    draw(required, &document, top: 820)
     return document.text(title: setup.summary)
   }
 
@@ -145,5 +150,22 @@ public struct StormChart: Sendable {
     bars(&document, panel, uploads.map { ($0.peer, $0.value / 1_048_576) }) {
       Text.bytes(Int($0 * 1_048_576))
     }
+  }
+
+  /// A bar for each, on a scale on which all their limits are one line.
+  private func draw(_ figures: [Figure], _ document: inout SVGDocument, top: Double) {
+    let (zero, limit, end) = (340.0, 600.0, 760.0)
+    document.text("Figures, and the most that each may be", 20, top - 14, .title)
+    for (row, figure) in figures.enumerated() {
+      guard let must = figure.must else { continue }
+      let y = top + Self.rowHeight * Double(row)
+      let text = "\(figure.text(figure.value)) of \(figure.text(must))"
+      document.text(figure.title, zero - 8, y + 12, .label, anchor: .end)
+      document.bar(
+        zero, y, width: min(end - zero, (limit - zero) * (figure.value ?? 0) / must), height: 15,
+        figure.isReached == false ? .harmed : .peers, tip: "\(figure.title): \(text)")
+      document.text(text, Self.right, y + 12, .label, anchor: .end)
+    }
+    document.line(limit, top - 4, limit, top + Self.rowHeight * Double(figures.count), .bound)
   }
 }

@@ -56,8 +56,10 @@ private final class ElementCounter: NSObject, XMLParserDelegate {
     ])
     let svg = StormChart(Sample.setup(), run).svg
     let counter = try #require(ElementCounter.count(svg))
-    // The paper, two keys, two ends and three uploads.
-    #expect(counter.counts["rect"] == 8)
+    // The paper, two keys, two ends and three uploads; and the figures that are required.
+    let required = StormFigures(Sample.setup(), run).all.filter { $0.must != nil }
+    #expect(counter.counts["rect"] == 8 + required.count)
+    #expect(svg.contains("duplicates received by a peer"))
     #expect(counter.counts["polyline"] == 2)
   }
 
