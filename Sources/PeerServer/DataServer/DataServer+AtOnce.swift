@@ -61,13 +61,10 @@ extension DataServer {
       client: client, stateid: frame.read.stateid.other, handle: handle, principal: principal)
     guard let grant = grants.grant(for: key, now: now) else { return nil }
     let entry = RecentGrants.Entry(
-      sessionid: frame.sequence.sessionid, stateid: frame.read.stateid.other,
-      names: Array(record[frame.credential]) + Array(record[frame.handle]),
-      generation: generation, grant: grant,
+      frame, in: record, generation: generation, grant: grant,
       fingerprint: SessionService.fingerprint(
         operationCount: ReadFrame.operationCount, requestBytes: frame.argumentBytes,
-        principal: principal),
-      argumentBytes: frame.argumentBytes)
+        principal: principal))
     recent.remember(entry, for: frame)
     if recentGrants.currentValue == nil { recentGrants.currentValue = recent }
     return entry

@@ -12,16 +12,27 @@ import ONCRPC
 ///
 /// Belongs to one thread, which is what allows `@unchecked Sendable`.
 final class RecentGrants: @unchecked Sendable {
-  struct Entry {
-    var sessionid: Sessionid4
-    var stateid: StateidOther
+  /// A class, as it is handed out for every READ: a copy would retain each of its parts.
+  final class Entry {
+    let sessionid: Sessionid4
+    let stateid: StateidOther
     /// The credential's body and the filehandle, one behind the other.
-    var names: [UInt8]
-    var generation: UInt64
-    var grant: Grant
+    let names: [UInt8]
+    let generation: UInt64
+    let grant: Grant
     /// Of requests of so many bytes: see `SessionService.fingerprint`.
-    var fingerprint: UInt64
-    var argumentBytes: Int
+    let fingerprint: UInt64
+    let argumentBytes: Int
+
+    init(
+      _ frame: ReadFrame, in record: UnsafeRawBufferPointer, generation: UInt64, grant: Grant,
+      fingerprint: UInt64
+    ) {
+      (sessionid, stateid) = (frame.sequence.sessionid, frame.read.stateid.other)
+      names = Array(record[frame.credential]) + Array(record[frame.handle])
+      (self.generation, self.grant, self.fingerprint) = (generation, grant, fingerprint)
+      argumentBytes = frame.argumentBytes
+    }
   }
 
   private static let size = 64
