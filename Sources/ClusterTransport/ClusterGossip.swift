@@ -18,9 +18,7 @@ public protocol ClusterView: Sendable {
   /// The metadata server is this member.
   func setOrigin(_ id: MemberID, locality: Locality)
   /// A member says how busy it is.
-  func setLoad(
-    _ id: MemberID, capacity: Double, received: Double, queueSeconds: Double,
-    slowTaker: MemberID?)
+  func setLoad(_ load: MemberLoad, of id: MemberID)
   /// Looks at or changes what is known of the others' contents.
   func withContents<Value: Sendable>(_ body: (inout ContentsView) -> Value) -> Value
   /// What to tell the others of the own contents next, at most so many bytes; nil: nothing new.
@@ -55,7 +53,7 @@ public final class ClusterGossip: Sendable {
     /// What was announced last.
     var record: MemberRecord?
     var isDraining = false
-    var budget = NewsBudget()
+    var budget = NewsBudget(seed: .random(in: 0 ... .max))
     var pulls = 0
     var ticks: RepeatedTask?
     var newcomers: [MemberID] = []
@@ -200,11 +198,7 @@ public final class ClusterGossip: Sendable {
       view.remove(id)
       links.setAddress(id.rawValue, nil)
       links.drop(id.rawValue)
-    case .load(let id, let load):
-      view.setLoad(
-        id, capacity: Double(load.capacityBytesPerSecond),
-        received: Double(load.receivedBytesPerSecond),
-        queueSeconds: Double(load.queueMilliseconds) / 1000, slowTaker: load.slowTaker)
+    case .load(let id, let load): view.setLoad(load, of: id)
     case .delivered(let payload, let id):
       let now = view.now
       // What does not decode changed nothing; its sender is found out by its digest.
@@ -248,12 +242,12 @@ public final class ClusterGossip: Sendable {
   private func tick() {
     guard let node = state.withLock({ $0.node }) else { return }
     let memberCount = node.memberCount + 1
-    let (mayTell, isTurn) = state.withLock { $0.budget.tick(memberCount: memberCount) }
+    let (mayTell, isTimeToLook) = state.withLock { $0.budget.tick(memberCount: memberCount) }
     if mayTell, let delta = view.takeDelta(limitBytes: NewsBudget.deltaBytes) {
       state.withLock { $0.budget.told() }
       node.broadcast(delta)
     }
-    guard isTurn else { return }
+    guard isTimeToLook else { return }
     node.update(load: view.load())
     announce(node, memberCount)
     pull()

@@ -6,8 +6,8 @@ extension ContentsView {
   /// those first that have waited longest. At most `limit`.
   public func needsSync(now: Duration, limit: Int = .max) -> [MemberID] {
     var due: [(since: Duration, member: MemberID)] = []
-    for view in views {
-      guard let view, let time = pullDue(view), time <= now else { continue }
+    for slot in views.indices where views[slot]?.schedule.differsSince != nil {
+      guard let view = views[slot], let time = pullDue(view), time <= now else { continue }
       due.append((time, view.id))
     }
     due.sort { ($0.since, $0.member) < ($1.since, $1.member) }

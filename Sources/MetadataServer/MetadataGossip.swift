@@ -128,15 +128,8 @@ extension BlockOrigin: ClusterView {
 
   func setOrigin(_ id: MemberID, locality: Locality) {}
 
-  func setLoad(
-    _ id: MemberID, capacity: Double, received: Double, queueSeconds: Double,
-    slowTaker: MemberID?
-  ) {
-    withExchange {
-      $0.setLoad(
-        id, capacity: capacity, received: received, queueSeconds: queueSeconds,
-        slowTaker: slowTaker)
-    }
+  func setLoad(_ load: MemberLoad, of id: MemberID) {
+    withExchange { $0.setLoad(load, of: id) }
   }
 
   func withContents<Value: Sendable>(_ body: (inout ContentsView) -> Value) -> Value {

@@ -206,13 +206,14 @@ extension Exchange {
   }
 
   mutating func take(
-    _ key: BlockKey, from member: MemberID, isAssigned: Bool, now: Duration,
+    _ key: BlockKey, from member: MemberID, isAssigned: Bool, isHedge: Bool = false, now: Duration,
     _ directives: inout [ExchangeDirective]
   ) {
     let chunk = chunk(of: key)
     guard let file = chunks[chunk]?.file, let block = pending[key] else { return }
     let call = newCall(.take(key, from: member))
-    pending[key]?.asked.append(Asked(source: .member(member), call: call, since: now))
+    pending[key]?.asked.append(
+      Asked(source: .member(member), call: call, since: now, isHedge: isHedge))
     pending[key]?.attempts += 1
     chunks[chunk]?.parent = member
     if isAssigned { chunks[chunk]?.assigned = member }
@@ -287,6 +288,9 @@ extension Exchange {
       resolve(chunk, now: now, random: &random, &directives)
     case nil:
       avoid(home, for: settings.avoidFor, now: now)
+      for index in chunk.indices(in: chunks[chunk]?.wanted ?? 0) {
+        callOffHedges(of: BlockKey(version: chunk.version, index: index), &directives)
+      }
       resolve(chunk, now: now, random: &random, &directives)
     }
     return directives
@@ -303,8 +307,12 @@ extension Exchange {
     random: inout some RandomNumberGenerator
   ) -> [ExchangeDirective] {
     guard case .take(let key, let member) = calls.removeValue(forKey: call) else { return [] }
-    sources[member]?.outstanding.remove(key)
     sources[member]?.lastSign = now
+    // Who was told not to send it refuses. It may well have it, and be asked again by now.
+    if case .refused = outcome, pending[key]?.asked.contains(where: { $0.call == call }) != true {
+      return []
+    }
+    sources[member]?.outstanding.remove(key)
     var directives: [ExchangeDirective] = []
     switch outcome {
     case .arrived:
@@ -312,10 +320,7 @@ extension Exchange {
       noteBlock(from: member, at: now)
       arrived(key, by: call, now: now, &directives)
     case .refused(.missing):
-      // Who was told meanwhile that it need not send it refuses too, and may well have it.
-      if pending[key]?.asked.contains(where: { $0.call == call }) == true {
-        contents.disproved(member, key, now: now)
-      }
+      contents.disproved(member, key, now: now)
       retract(key, call, excluding: member, now: now, random: &random, &directives)
     case .refused(.busy):
       retract(key, call, excluding: member, now: now, random: &random, &directives)
@@ -435,7 +440,7 @@ extension Exchange {
     chunks[chunk]?.excluded.append(member)
   }
 
-  private mutating func withdraw(
+  mutating func withdraw(
     _ asked: Asked, _ key: BlockKey, _ directives: inout [ExchangeDirective]
   ) {
     guard case .member(let member) = asked.source else { return }

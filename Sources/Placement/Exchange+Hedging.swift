@@ -30,6 +30,17 @@ extension Exchange {
     }
   }
 
+  /// The silent one is given up, and a home is to name a parent, whose link is free. A holder that
+  /// has not sent the block by now is likely to carry a stream: beside that, TCP gave a new
+  /// connection a thirtieth of the link, and a whole chain waited seconds for one block.
+  mutating func callOffHedges(of key: BlockKey, _ directives: inout [ExchangeDirective]) {
+    for asked in pending[key]?.asked ?? [] where asked.isHedge {
+      remove(asked.call, from: key)
+      withdraw(asked, key, &directives)
+      pending[key]?.attempts -= 1
+    }
+  }
+
   private func chunksOfSilentHomes(_ now: Duration) -> [(Chunk, home: MemberID)] {
     calls.values.compactMap { call in
       guard case .locate(let chunk, let home, let since) = call,
@@ -53,6 +64,6 @@ extension Exchange {
       !isFar(holder)
     else { return }
     hedgedCount += 1
-    take(key, from: holder, isAssigned: false, now: now, &directives)
+    take(key, from: holder, isAssigned: false, isHedge: true, now: now, &directives)
   }
 }

@@ -193,6 +193,16 @@ extension Exchange {
     }
   }
 
+  /// The parent that is left was the chunk's home too, so nobody knows any more who waits for whom.
+  /// The next home may stand behind this member, and would name itself: a circle. Who has a block
+  /// waits for nobody, and the tier above knows who gets the chunk for all.
+  private mutating func goPast(_ member: MemberID, ifHomeOf chunk: Chunk) {
+    guard chunks[chunk]?.isSourceWithin == nil,
+      let tier = neighborhood.trackers(of: chunk, avoiding: []).first, tier.home == member
+    else { return }
+    chunks[chunk]?.isSourceWithin = tier.reach
+  }
+
   /// What a member was asked for is asked elsewhere.
   mutating func leave(
     _ member: MemberID, isGone: Bool, now: Duration, random: inout some RandomNumberGenerator
@@ -213,6 +223,8 @@ extension Exchange {
         // Its answer is taken if it comes after all.
       }
       if !isGone { directives.append(.cancel(key, at: member)) }
+      callOffHedges(of: key, &directives)
+      if chunks[chunk]?.assigned == member { goPast(member, ifHomeOf: chunk) }
       exclude(member, for: chunk)
       if chunks[chunk]?.parent == member { chunks[chunk]?.parent = nil }
       touched.insert(chunk)

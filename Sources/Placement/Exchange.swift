@@ -81,7 +81,7 @@ public struct Exchange: Sendable {
     var isToBeUrged = false
     /// Or when it was asked of the metadata server as a last resort.
     var wantedAt: Duration
-    /// All but the first are hedges.
+    /// More than one where the first is late.
     var asked: [Asked] = []
     var attempts = 0
     /// The metadata server named a member in place of the last resort: next time it is to send it.
@@ -96,6 +96,8 @@ public struct Exchange: Sendable {
     var source: Source
     var call: ExchangeCall
     var since: Duration
+    /// See `Exchange+Hedging`.
+    var isHedge = false
   }
 
   /// A chunk some of whose blocks are wanted.
@@ -248,16 +250,8 @@ public struct Exchange: Sendable {
   }
 
   /// A member says how busy it is.
-  /// - Parameters:
-  ///   - received: what came over its link in the best half second lately, in bytes a second.
-  ///   - slowTaker: a member that it sees take blocks many times more slowly than others.
-  public mutating func setLoad(
-    _ id: MemberID, capacity: Double, received: Double = 0, queueSeconds: Double,
-    slowTaker: MemberID? = nil
-  ) {
-    neighborhood.setLoad(
-      id, capacity: capacity, received: received, queueSeconds: queueSeconds,
-      slowTaker: slowTaker)
+  public mutating func setLoad(_ load: MemberLoad, of id: MemberID) {
+    neighborhood.setLoad(load, of: id)
   }
 
   /// A member failed or left: what it was asked for is asked elsewhere, what it asked for is not

@@ -109,6 +109,14 @@ public struct Neighborhood: Sendable {
   }
 
   /// What a member says of its load.
+  mutating func setLoad(_ load: MemberLoad, of id: MemberID) {
+    setLoad(
+      id, capacity: Double(load.capacityBytesPerSecond),
+      received: Double(load.receivedBytesPerSecond),
+      queueSeconds: Double(load.queueMilliseconds) / 1000, slowTaker: load.slowTaker)
+  }
+
+  /// The same, figure by figure.
   /// - Parameters:
   ///   - received: what came over its link in the best half second lately, in bytes a second.
   ///   - slowTaker: a member that it sees take blocks many times more slowly than others.

@@ -6,9 +6,9 @@ public import Membership
 /// where it is to everybody else who asks.
 ///
 /// What it gives at one time is bounded, and ordered by use: what a reader waits for, then what
-/// is fetched ahead; among equals who asked first. What waits behind a member's reader counts as
-/// that reader's, as it is urged all the way up. At most `waitingLimit` wait; more are told to
-/// come again.
+/// is fetched ahead; among equals who asked first, and of what that one fetches ahead in a file the
+/// lowest block. What waits behind a member's reader counts as that reader's, as it is urged all
+/// the way up. At most `waitingLimit` wait; more are told to come again.
 public struct OriginExchange: Sendable {
   public struct Settings: Hashable, Sendable {
     /// Blocks being read and sent at one time.
@@ -41,11 +41,13 @@ public struct OriginExchange: Sendable {
     var token: ExchangeToken
     var asker: MemberID
     var request: OriginRequest
-    var turn: UInt64
 
-    /// What is sent first is least.
-    var order: (Int, UInt64) {
-      (request.isDemand ? 0 : 1, turn)
+    /// Whether it is sent before one that has waited longer. A home that fetches ahead for
+    /// others asks for the first block of every chunk before the second of any.
+    func goes(before other: Waiting) -> Bool {
+      guard request.isDemand == other.request.isDemand else { return request.isDemand }
+      return !request.isDemand && asker == other.asker && request.index < other.request.index
+        && request.file.version == other.request.file.version
     }
   }
 
@@ -55,13 +57,13 @@ public struct OriginExchange: Sendable {
   public var contents: ContentsView
   private var tracker: Tracker
   private var hedged = HedgedBlocks()
+  /// In the order of asking.
   private var waiting: [Waiting] = []
   private var active: [ExchangeToken: MemberID] = [:]
   /// When blocks of members near here began to leave.
   private var leavingSince: [ExchangeToken: Duration] = [:]
   private var takers = TakerSpeeds()
   private var activeByMember: [MemberID: Int] = [:]
-  private var turn: UInt64 = 0
   public private(set) var redirectCount = 0
 
   public init(own: Neighbor, contents: ContentsView, settings: Settings = Settings()) {
@@ -93,16 +95,9 @@ public struct OriginExchange: Sendable {
 
   public mutating func insert(_ member: Neighbor) { neighborhood.insert(member) }
 
-  /// - Parameters:
-  ///   - received: what came over its link in the best half second lately, in bytes a second.
-  ///   - slowTaker: a member that it sees take blocks many times more slowly than others.
-  public mutating func setLoad(
-    _ id: MemberID, capacity: Double, received: Double = 0, queueSeconds: Double,
-    slowTaker: MemberID? = nil
-  ) {
-    neighborhood.setLoad(
-      id, capacity: capacity, received: received, queueSeconds: queueSeconds,
-      slowTaker: slowTaker)
+  /// A member says how busy it is.
+  public mutating func setLoad(_ load: MemberLoad, of id: MemberID) {
+    neighborhood.setLoad(load, of: id)
   }
 
   /// A member failed or left: it has nothing any more. If it is there after all, it learns that it
@@ -151,8 +146,7 @@ public struct OriginExchange: Sendable {
     if neighborhood.members[asker]?.isServing == true {
       tracker.note(asker, of: name, readyAt: now + .milliseconds(50))
     }
-    turn &+= 1
-    waiting.append(Waiting(token: token, asker: asker, request: request, turn: turn))
+    waiting.append(Waiting(token: token, asker: asker, request: request))
     return pump(now: now)
   }
 
@@ -221,7 +215,7 @@ public struct OriginExchange: Sendable {
       var best: Int?
       for place in waiting.indices
       where activeByMember[waiting[place].asker, default: 0] < settings.slotsPerMember {
-        if best.map({ waiting[place].order < waiting[$0].order }) ?? true { best = place }
+        if best.map({ waiting[place].goes(before: waiting[$0]) }) ?? true { best = place }
       }
       guard let best else { break }
       let next = waiting.remove(at: best)

@@ -89,7 +89,7 @@ import Testing
       for one: UInt64 in 2...5 {
         try peer.exchange.contents.learn(member(one), holds: [file.key(0)])
       }
-      peer.exchange.setLoad(member(2), capacity: 1_000_000, queueSeconds: 30)
+      peer.exchange.neighborhood.setLoad(member(2), capacity: 1_000_000, queueSeconds: 30)
       let takes = peer.want([0], of: file).takes
       #expect(takes.allSatisfy { [member(2), member(3)].contains($0.from) } && takes.count == 1)
     }

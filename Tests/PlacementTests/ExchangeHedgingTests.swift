@@ -69,4 +69,37 @@ import Testing
     let takes = peer.wait(settings.hedgeAfter + .milliseconds(50)).map(\.directive).takes
     #expect(takes.map(\.from) == [member(2)])
   }
+
+  @Test("when the silent one is left, what has not come from the second is asked of the new parent")
+  func newParent() throws {
+    var peer = try waiting()
+    let directives = peer.wait(.milliseconds(1050)).map(\.directive)
+    #expect(directives.cancels.count { $0.at == member(2) } == 2)
+    let locate = try #require(directives.locates.first)
+    #expect(peer.located(locate.call, at: 4).takes.map(\.from) == [member(4), member(4)])
+  }
+
+  @Test("the second one's refusal of what was called off is not held against it")
+  func calledOff() throws {
+    var peer = try waiting()
+    let directives = peer.wait(.milliseconds(1050)).map(\.directive)
+    let (hedges, locate) = (directives.takes, try #require(directives.locates.first))
+    try #require(hedges.count == 2)
+    #expect(peer.taken(hedges[0].call, .refused(.missing)).isEmpty)
+    let takes = peer.located(locate.call, at: 2).takes
+    try #require(takes.map(\.from) == [member(2), member(2)])
+    #expect(peer.taken(hedges[1].call, .refused(.missing)).isEmpty)
+    _ = peer.taken(takes[0].call, .arrived)
+    #expect(peer.exchange.sourcesAsked == [member(2)], "it is watched still")
+  }
+
+  @Test("when a silent home is passed over, what was asked of a holder is asked for anew")
+  func newHome() throws {
+    var peer = Peer(1, among: [2, 3, 4])
+    _ = peer.want([0], of: file)
+    try peer.exchange.contents.learn(member(2), holds: [file.key(0)])
+    let directives = peer.wait(settings.locateAfter).map(\.directive)
+    #expect(directives.cancels.map(\.at) == [member(2)])
+    #expect(directives.locates.count + directives.takes.count == 2, "the hedge, and anew")
+  }
 }

@@ -11,7 +11,7 @@ import Testing
   private func peer() -> Peer {
     var peer = Peer(1, among: [2, 3, 4])
     for one: UInt64 in 1...4 {
-      peer.exchange.setLoad(member(one), capacity: 12_000_000, queueSeconds: 0)
+      peer.exchange.neighborhood.setLoad(member(one), capacity: 12_000_000, queueSeconds: 0)
     }
     return peer
   }
@@ -125,7 +125,7 @@ import Testing
   func slow() {
     var peer = peer()
     #expect(sources(&peer, 1) == [member(2)])
-    peer.exchange.setLoad(mds, capacity: 0, queueSeconds: 0, slowTaker: member(2))
+    peer.exchange.neighborhood.setLoad(mds, capacity: 0, queueSeconds: 0, slowTaker: member(2))
     #expect(!sources(&peer).contains(member(2)))
   }
 }

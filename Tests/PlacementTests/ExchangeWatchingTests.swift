@@ -33,6 +33,16 @@ import Testing
     #expect(peer.exchange.leftCount == 1)
   }
 
+  @Test("behind a silent parent that was the home too, the next home is not asked")
+  func silentHome() throws {
+    var peer = Peer(1, among: [2, 3, 4])
+    let locate = try #require(peer.want([0, 1], of: file).locates.first)
+    #expect(peer.located(locate.call, at: 4).takes.count == 2)
+    let directives = peer.wait(.seconds(1)).map(\.directive)
+    #expect(directives.locates.isEmpty)
+    #expect(directives.reads.map(\.request.insists) == [false, false], "it may name a member")
+  }
+
   @Test("one that says it cannot answer is left at once")
   func noStatus() throws {
     var peer = try waiting()
@@ -82,7 +92,8 @@ import Testing
   @Test("who hears that it is slow asks for another parent, once")
   func ownSlowness() throws {
     var peer = try waiting(isDemand: false)
-    peer.exchange.setLoad(member(3), capacity: 0, queueSeconds: 0, slowTaker: member(1))
+    peer.exchange.neighborhood.setLoad(
+      member(3), capacity: 0, queueSeconds: 0, slowTaker: member(1))
     let directives = peer.wait(.milliseconds(50)).map(\.directive)
     let locate = try #require(directives.locates.first)
     #expect(directives.cancels.count == 2 && locate.request.excluded == [member(3)])
@@ -166,7 +177,7 @@ import Testing
     var peer = try waiting { $0.hysteresis = allowed }
     for one: UInt64 in 1...4 {
       let capacity = one == 3 ? 2e6 : 1e7
-      peer.exchange.setLoad(member(one), capacity: capacity, queueSeconds: 0)
+      peer.exchange.neighborhood.setLoad(member(one), capacity: capacity, queueSeconds: 0)
     }
     let cancels = peer.wait(.milliseconds(50)).map(\.directive).cancels
     #expect(cancels.map(\.at) == (isLeft ? [member(3), member(3)] : []))

@@ -109,8 +109,10 @@ import Testing
     let file = exchanged(7, blocks: 40)
     var mesh = Mesh(members)
     for one in mesh.peers.keys.sorted() {
-      for other in members { mesh.peers[one]?.setLoad(other.id, capacity: 1e8, queueSeconds: 0) }
-      mesh.peers[one]?.setLoad(
+      for other in members {
+        mesh.peers[one]?.neighborhood.setLoad(other.id, capacity: 1e8, queueSeconds: 0)
+      }
+      mesh.peers[one]?.neighborhood.setLoad(
         member(3), capacity: capacity, received: capacity, queueSeconds: queueSeconds,
         slowTaker: member(4))
     }

@@ -105,6 +105,16 @@ import Testing
     #expect(next == [3])
   }
 
+  @Test("what a member fetches ahead in a file comes in order, however it asked for it")
+  func byIndex() {
+    var origin = origin { $0.slotsPerMember = 1 }
+    var order = [1, 4, 8, 2, 3].flatMap { ask(&origin, $0...$0, by: 1, isDemand: false) }
+    while let last = order.last, let next = sent(origin.sent(last, now: .zero)).first {
+      order.append(next)
+    }
+    #expect(order == [1, 2, 3, 4, 8])
+  }
+
   @Test("what a reader waits for is sent before what is fetched ahead, each in its order")
   func demandFirst() {
     var origin = origin {

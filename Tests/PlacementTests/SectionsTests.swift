@@ -13,7 +13,9 @@ import Testing
     for one in 1...count {
       peer.exchange.insert(neighbor(one, rack: rackSize.map { "r\((one - 1) / $0)" }))
     }
-    for one in 1...count { peer.exchange.setLoad(member(one), capacity: 1e9, queueSeconds: 0) }
+    for one in 1...count {
+      peer.exchange.neighborhood.setLoad(member(one), capacity: 1e9, queueSeconds: 0)
+    }
     return peer
   }
 

@@ -23,15 +23,8 @@ extension BlockExchange: ClusterView {
     state.withLock { $0.exchange.setOrigin(id, locality: locality) }
   }
 
-  func setLoad(
-    _ id: MemberID, capacity: Double, received: Double, queueSeconds: Double,
-    slowTaker: MemberID?
-  ) {
-    state.withLock {
-      $0.exchange.setLoad(
-        id, capacity: capacity, received: received, queueSeconds: queueSeconds,
-        slowTaker: slowTaker)
-    }
+  func setLoad(_ load: MemberLoad, of id: MemberID) {
+    state.withLock { $0.exchange.setLoad(load, of: id) }
   }
 
   func withContents<Value: Sendable>(_ body: (inout ContentsView) -> Value) -> Value {
@@ -101,9 +94,10 @@ extension BlockExchange: ClusterView {
           + counters.fetchedBytes.load(ordering: .relaxed),
         steady: steady, now: now)
     }
-    setLoad(
-      state.withLock { $0.exchange.neighborhood.own }, capacity: rates.capacity,
-      received: rates.received, queueSeconds: 0, slowTaker: nil)
+    let own = MemberLoad(
+      capacityBytesPerSecond: UInt64(rates.capacity),
+      receivedBytesPerSecond: UInt64(rates.received))
+    state.withLock { $0.exchange.setLoad(own, of: $0.exchange.neighborhood.own) }
     let link = rates.capacity > 0 ? rates.capacity : 12_500_000
     let forClients = backlog.withLock { backlog in
       backlog.seconds(

@@ -10,13 +10,11 @@ extension ExchangeNode {
     let settings: SwimSettings
     let pool: MemberRecordPool
     /// Nil before the node starts.
-    var swim: Swim?
+    var member: SimulatedMember?
     var holdings = Holdings(generation: 1)
-    var budget = NewsBudget()
+    var budget = NewsBudget(seed: 0)
     /// Anti-entropy that is under way, by the node that is asked.
     var pulls: [Int: AntiEntropyPull] = [:]
-    /// When the next timer of `swim` fires, in nanoseconds.
-    var armedAt = Int64.max
   }
 
   /// As in the daemons.
@@ -24,16 +22,12 @@ extension ExchangeNode {
 
   mutating func startGossip(_ context: inout Context) {
     let place = Self.neighbor(node, in: topology).locality
-    guard let (settings, pool) = gossip.map({ ($0.settings, $0.pool) }),
-      let record = MembershipNode.record(
-        of: node, at: (place.zone, place.rack), boot: context.random.next()),
-      let seed = MembershipNode.endpoint(of: mds, port: 7946)
-    else { return }
-    gossip?.holdings = Holdings(generation: record.boot | 1)
-    gossip?.swim = Swim(
-      record: record, settings: settings, now: context.now, random: &context.random, pool: pool)
-    let seeds = node == mds ? [] : [seed]
-    gossiped(gossip?.swim?.join(seeds, now: context.now, random: &context.random), &context)
+    guard let (settings, pool) = gossip.map({ ($0.settings, $0.pool) }) else { return }
+    gossip?.member = SimulatedMember(
+      at: (place.zone, place.rack), settings: settings, pool: pool, &context)
+    gossip?.holdings = Holdings(generation: context.random.next() | 1)
+    gossip?.budget = NewsBudget(seed: context.random.next())
+    gossiped(gossip?.member?.join(&context), &context)
     context.setTimer(.news, after: NewsBudget.interval * .random(in: 0..<1, using: &context.random))
   }
 
@@ -44,9 +38,7 @@ extension ExchangeNode {
     let now = context.now
     switch message {
     case .gossip(let bytes):
-      guard let source = MembershipNode.endpoint(of: sender, port: 7946) else { break }
-      gossiped(
-        gossip?.swim?.receive(bytes, from: source, now: now, random: &context.random), &context)
+      gossiped(gossip?.member?.receive(bytes, from: sender, &context), &context)
     case .sync(let request):
       guard let response = gossip?.holdings.answer(request) else { break }
       context.send(.synced(response), to: sender, channel: 1)
@@ -60,29 +52,29 @@ extension ExchangeNode {
   }
 
   mutating func tickSwim(_ context: inout Context) {
-    guard let armedAt = gossip?.armedAt, context.nowNanoseconds >= armedAt else { return }
-    gossip?.armedAt = .max
-    let isDue = gossip?.swim.map { context.now >= $0.nextDeadline } ?? false
-    gossiped(isDue ? gossip?.swim?.tick(now: context.now, random: &context.random) : [], &context)
+    gossiped(gossip?.member?.fire(&context), &context)
   }
 
   /// What the daemons do twenty times a second.
   mutating func tellNews(_ context: inout Context) {
     context.setTimer(.news, after: NewsBudget.interval)
-    let (now, memberCount) = (context.now, (gossip?.swim?.memberCount ?? 0) + 1)
-    guard let (mayTell, isTurn) = gossip?.budget.tick(memberCount: memberCount) else { return }
+    let (now, memberCount) = (context.now, (gossip?.member?.swim.memberCount ?? 0) + 1)
+    guard let (mayTell, isTimeToLook) = gossip?.budget.tick(memberCount: memberCount) else {
+      return
+    }
     if mayTell, let delta = gossip?.holdings.takeDelta(limitBytes: NewsBudget.deltaBytes) {
       gossip?.budget.told()
-      gossiped(gossip?.swim?.broadcast(delta, now: now, random: &context.random), &context)
+      gossiped(gossip?.member?.swim.broadcast(delta, now: now, random: &context.random), &context)
     }
-    guard isTurn else { return }
+    guard isTimeToLook else { return }
     let load = load(&context)
-    gossiped(gossip?.swim?.update(load: load, now: now, random: &context.random), &context)
+    gossiped(gossip?.member?.swim.update(load: load, now: now, random: &context.random), &context)
     if gossip?.budget.isAnnouncementDue(memberCount: memberCount, now: now) == true,
       let announcement = gossip?.holdings.reminder
     {
       gossip?.budget.announced(now: now)
-      gossiped(gossip?.swim?.broadcast(announcement, now: now, random: &context.random), &context)
+      gossiped(
+        gossip?.member?.swim.broadcast(announcement, now: now, random: &context.random), &context)
     }
     let room = Self.pullLimit - (gossip?.pulls.count ?? 0)
     var pulls: [AntiEntropyPull] = []
@@ -115,7 +107,7 @@ extension ExchangeNode {
     for directive in directives ?? [] {
       switch directive {
       case .send(let bytes, let endpoint):
-        guard let other = MembershipNode.node(of: endpoint), other != node else { continue }
+        guard let other = gossip?.member?.otherNode(at: endpoint) else { continue }
         context.sendDatagram(.gossip(bytes), to: other)
       case .joined(let record), .updated(let record):
         let member = Self.neighbor(Self.node(of: record.id), in: topology)
@@ -131,23 +123,12 @@ extension ExchangeNode {
       case .suspected, .conflict: continue
       }
     }
-    guard let deadline = gossip?.swim?.nextDeadline.wholeNanoseconds,
-      deadline < gossip?.armedAt ?? 0
-    else { return }
-    gossip?.armedAt = deadline
-    context.setTimer(.swim, atNanoseconds: deadline)
+    gossip?.member?.arm(.swim, &context)
   }
 
   mutating func setLoad(_ load: MemberLoad, of id: MemberID) {
-    let capacity = Double(load.capacityBytesPerSecond)
-    let received = Double(load.receivedBytesPerSecond)
-    let queueSeconds = Double(load.queueMilliseconds) / 1000
-    exchange?.setLoad(
-      id, capacity: capacity, received: received, queueSeconds: queueSeconds,
-      slowTaker: load.slowTaker)
-    origin?.setLoad(
-      id, capacity: capacity, received: received, queueSeconds: queueSeconds,
-      slowTaker: load.slowTaker)
+    exchange?.setLoad(load, of: id)
+    origin?.setLoad(load, of: id)
   }
 }
 

@@ -276,7 +276,10 @@ public struct ExchangeNode: SimulatedNode {
     let (egress, capacity, received) = rates.sample(
       sentBytes: peer?.uploadedBytes ?? 0, receivedBytes: peer?.receivedBytes ?? 0, steady: steady,
       now: context.now)
-    exchange?.setLoad(Self.id(of: node), capacity: capacity, received: received, queueSeconds: 0)
+    exchange?.setLoad(
+      MemberLoad(
+        capacityBytesPerSecond: UInt64(capacity), receivedBytesPerSecond: UInt64(received)),
+      of: Self.id(of: node))
     return MemberLoad(
       egressBytesPerSecond: UInt64(egress), capacityBytesPerSecond: UInt64(capacity),
       receivedBytesPerSecond: UInt64(received),

@@ -46,7 +46,7 @@ public struct GossipReport: Hashable, Sendable, Codable {
     self.seed = seed
     let others = members - 1
     let hasConverged = cluster.run(until: .seconds(600), every: .milliseconds(500)) { cluster in
-      let knowing = cluster.nodes.count { $0.swim.map { $0.memberCount >= others } ?? false }
+      let knowing = cluster.nodes.count { $0.memberCount.map { $0 >= others } ?? false }
       watch(cluster.now, knowing)
       return knowing == members
     }
