@@ -3,8 +3,9 @@
 
 repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
-# One set of flags for both commands, so that neither undoes the other's build.
-build_flags=(-c release --package-path "$repository")
+# One set of flags for both commands, so that neither undoes the other's build. What only debuggers
+# read is left out: backtraces and profiles still name the functions.
+build_flags=(-c release -debug-info-format none --package-path "$repository")
 
 # What is simulated from a seed repeats only where dictionaries have the same order each time.
 export SWIFT_DETERMINISTIC_HASHING=1
