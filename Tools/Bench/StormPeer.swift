@@ -86,7 +86,10 @@ final class StormPeer: Sendable {
     guard let text = try? String(contentsOfFile: progressPath, encoding: .utf8) else {
       return ReaderProgress()
     }
-    return ReaderProgress(text) ?? ReaderProgress()
+    var progress = ReaderProgress(text) ?? ReaderProgress()
+    // It tells what it measured a moment later.
+    if progress.isFinished, result == nil { progress.isFinished = false }
+    return progress
   }
 
   /// - Throws: `LabError` with the log's end if the reader has ended before its time.
