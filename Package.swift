@@ -173,8 +173,8 @@ let package = Package(
       "PeerServer",
       [
         "CLinux", "ClusterTransport", "Contents", "Membership", "NFSServer", "NFSv4", "ONCRPC",
-        "XDR", "Placement", "BlockCache", "Transport", "Settings", "Admin", crypto, deque,
-        logging, lifecycle, nioCore, nioPosix,
+        "XDR", "Placement", "BlockCache", "QuickHash", "Transport", "Settings", "Admin", crypto,
+        deque, logging, lifecycle, nioCore, nioPosix,
       ]),
 
     // Measuring

@@ -106,9 +106,6 @@ final class BlockReader: Sendable {
     }
   }
 
-  /// Does something off the event loops, soon.
-  func later(_ body: @escaping @Sendable () -> Void) { threads.submit { _ in body() } }
-
   /// Of blocks in a row, those from the first that is not in RAM.
   func missing(_ indices: Range<UInt32>, of file: BlockFile) -> Range<UInt32> {
     let first = indices.first { !memory.contains(BlockKey(version: file.version, index: $0)) }

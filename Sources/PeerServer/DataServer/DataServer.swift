@@ -207,12 +207,12 @@ final class DataServer: RPCService {
     let blockCount = grant.file.blockCount(blockBytes: reader.blockBytes)
     let ahead = patterns.withLock { $0.access(grant.id, range, blockCount: blockCount) }
     guard !ahead.isEmpty else { return }
-    // Mostly all of them are there: another thread is not to be woken to find that out.
+    // Mostly all of them are there.
     let missing = reader.missing(ahead, of: grant.file)
     guard !missing.isEmpty else { return }
     let (reader, file) = (reader, grant.file)
     // After the answer: what is needed now goes first.
-    reader.later { reader.prefetch(missing, of: file) }
+    MultiThreadedEventLoopGroup.currentEventLoop?.execute { reader.prefetch(missing, of: file) }
   }
 
   /// Whether a filehandle leads here now: its first eight bytes are the routing cookie of this
