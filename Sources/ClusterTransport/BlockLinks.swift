@@ -41,14 +41,22 @@ public struct SealedAnswer: Sendable {
 ///
 /// On a thin link a small answer behind a few blocks takes seconds: who waits for it would take a
 /// busy member for a dead one.
+///
+/// Those that a storm will need are made beforehand: see `keepOpen`.
 public final class BlockLinks: Sendable {
-  /// Bytes that the operating system may hold of a connection that it has not sent.
-  public static let unsentBytes = 128 << 10
+  /// Bytes that the operating system may hold of a connection that it has not sent. It asks for
+  /// more when a block is left, so a busy node has that block's time before its link falls idle.
+  /// What is more urgent cannot overtake them.
+  public static let unsentBytes = 512 << 10
   /// Calls that wait for a connection to be made.
   static let waitingLimit = 4096
   /// Connections at one time; beyond, the one idle for longest is let go.
   static let linkLimit = 2048
-  static let idleLimit = Duration.seconds(120)
+  static let idleLimit = TimeAmount.seconds(120)
+  /// After so long no call waits for its answer any more.
+  static let pauseLimit = TimeAmount.seconds(30)
+  /// After so long without use one that is kept open carries a NULL call.
+  static let keepAliveAfter = TimeAmount.seconds(60)
   static let connectTimeout = TimeAmount.milliseconds(1500)
   /// For so long nothing at all has come on a connection that leads nowhere: the other side is
   /// silent, or this host has another address by now.
@@ -97,6 +105,8 @@ public final class BlockLinks: Sendable {
   private struct State: Sendable {
     var links: [Name: Link] = [:]
     var nextGeneration: UInt64 = 1
+    /// Links of lower generations were proven with former keys.
+    var keysGeneration: UInt64 = 0
     var isClosed = false
   }
 
@@ -141,7 +151,7 @@ public final class BlockLinks: Sendable {
     addresses.withLock { $0[member] = address }
   }
 
-  /// Has it said when the connection to a member broke, or could not be made. Any thread.
+  /// Has it said when the connection to a member broke, or could not be made for a call.
   public func onClosed(_ body: @escaping @Sendable (UInt64) -> Void) {
     onClosed.withLock { $0 = body }
   }
@@ -170,9 +180,30 @@ public final class BlockLinks: Sendable {
     _ member: UInt64, _ procedure: BlockProtocol.Procedure, _ arguments: some XDRCodable,
     timeout: TimeAmount, completion: @escaping Completion
   ) {
-    let name = Name(member: member, lane: Lane(procedure))
-    let waiting = Waiting(
-      procedure: procedure, body: arguments.xdr, timeout: timeout, completion: completion)
+    call(
+      Name(member: member, lane: Lane(procedure)),
+      Waiting(procedure: procedure, body: arguments.xdr, timeout: timeout, completion: completion))
+  }
+
+  /// Makes the connections to members that there are not yet, and keeps them from being let go. To
+  /// be called now and then.
+  ///
+  /// That saves three round trips when they are needed. And Linux sizes a connection's segments by
+  /// the shortest round trip of its last five minutes (`tcp_tso_rtt_log`): one that has only known
+  /// a full queue gets a thirtieth of a link beside one that has known it empty, unless the queue
+  /// is fair. Its taker would be taken for slow, and all behind that would wait.
+  public func keepOpen(to members: some Sequence<UInt64>) {
+    let stale = NIODeadline.now() - Self.keepAliveAfter
+    let names = members.flatMap { member in Lane.allCases.map { Name(member: member, lane: $0) } }
+    let due = state.withLock { state in
+      names.filter { name in state.links[name].map { $0.lastUse < stale } ?? true }
+    }
+    for name in due {
+      call(name, Waiting(procedure: .NULL, body: ByteBuffer(), timeout: silenceLimit) { _ in })
+    }
+  }
+
+  private func call(_ name: Name, _ waiting: Waiting) {
     let next = state.withLock { state -> Next in
       guard !state.isClosed else { return .refuse }
       let now = NIODeadline.now()
@@ -198,7 +229,7 @@ public final class BlockLinks: Sendable {
     case .send(let connection, let seal): send(waiting, on: connection, seal)
     case .connect(let generation): connect(name, generation)
     case .wait: return
-    case .refuse: completion(.failure(.tooManyCalls))
+    case .refuse: waiting.completion(.failure(.tooManyCalls))
     }
   }
 
@@ -222,13 +253,18 @@ public final class BlockLinks: Sendable {
     for link in links { end(link) }
   }
 
+  /// The cluster's keys have changed: what was proven before is let go at its next pause, even if
+  /// it is kept open. Else a key that was dropped would go on sealing messages.
+  public func keysChanged() { state.withLock { $0.keysGeneration = $0.nextGeneration } }
+
   /// Lets connections go that nobody used for a while. To be called now and then.
-  public func expire() {
-    let now = NIODeadline.now()
+  public func expire(now: NIODeadline = .now()) {
     let idle = state.withLock { state -> [Link] in
+      let keysGeneration = state.keysGeneration
       let unused = state.links.filter { link in
         guard case .open = link.value.state else { return false }
-        return now - link.value.lastUse > .nanoseconds(Self.idleLimit.nanosecondCount)
+        let limit = link.value.generation < keysGeneration ? Self.pauseLimit : Self.idleLimit
+        return now - link.value.lastUse > limit
       }.keys
       var surplus = state.links.count - unused.count - Self.linkLimit
       var gone = Array(unused)
@@ -313,6 +349,10 @@ public final class BlockLinks: Sendable {
     }
     guard let link else { return }
     end(link)
+    // Nothing was wanted of it: it is not to be passed over when it is back.
+    if case .connecting(let queue) = link.state, queue.allSatisfy({ $0.procedure == .NULL }) {
+      return
+    }
     onClosed.withLock { $0 }?(name.member)
   }
 
@@ -355,12 +395,6 @@ extension LinkError {
     case .refused: self = .refused
     default: self = .unreachable
     }
-  }
-}
-
-extension Duration {
-  fileprivate var nanosecondCount: Int64 {
-    components.seconds * 1_000_000_000 + components.attoseconds / 1_000_000_000
   }
 }
 

@@ -19,7 +19,8 @@ extension Exchange {
     var late: [BlockKey] = []
     for (key, block) in pending {
       let patience = block.isDemand ? settings.chaseAfter : settings.chaseAheadAfter
-      guard let asked = block.asked.last, now - asked.since >= patience,
+      // What was asked for ahead of time has been waited for only since it was urged.
+      guard let asked = block.asked.last, now - max(asked.since, block.wantedAt) >= patience,
         case .member(let source) = asked.source,
         block.chasedAt.map({ now - $0 >= patience }) ?? true,
         block.isDemand || !isSending(source, now: now)
@@ -61,10 +62,8 @@ extension Exchange {
   private func passOn(
     _ key: BlockKey, _ initiator: MemberID, _ directives: inout [ExchangeDirective]
   ) {
-    for asked in pending[key]?.asked ?? [] {
-      if case .member(let member) = asked.source {
-        directives.append(.chase(key, initiator, at: member))
-      }
+    for member in pending[key]?.asked.members ?? [] {
+      directives.append(.chase(key, initiator, at: member))
     }
   }
 
@@ -73,15 +72,9 @@ extension Exchange {
   ) {
     guard let block = pending[key] else { return }
     circleCount += 1
-    for asked in block.asked {
-      guard case .member(let member) = asked.source else { continue }
-      remove(asked.call, from: key)
-      calls[asked.call] = nil
-      sources[member]?.outstanding.remove(key)
-      directives.append(.cancel(key, at: member))
+    for member in block.asked.members {
+      callOff(key, at: member, &directives)
       exclude(member, for: chunk(of: key))
-      if chunks[chunk(of: key)]?.parent == member { chunks[chunk(of: key)]?.parent = nil }
-      forgetIdle(member)
     }
     readOrigin(key, insists: true, now: now, &directives)
   }

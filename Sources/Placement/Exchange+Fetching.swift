@@ -44,31 +44,6 @@ extension Exchange {
     chunkedBlockCount &+= UInt64(chunk.bits(below: file.blockCount).nonzeroBitCount)
   }
 
-  /// Somebody waits for a block that was wanted ahead of time. Whoever was asked for it is told,
-  /// but not at once: most blocks are about to come.
-  mutating func urge(_ key: BlockKey, now: Duration) {
-    guard let block = pending[key], !block.isDemand else { return }
-    pending[key]?.isDemand = true
-    pending[key]?.isToBeUrged = !block.asked.isEmpty
-    pending[key]?.wantedAt = now
-  }
-
-  /// Tells those who were asked ahead of time for what somebody has waited for since.
-  mutating func sendUrges(now: Duration, _ directives: inout [ExchangeDirective]) {
-    let late = pending.filter {
-      $0.value.isToBeUrged && now - $0.value.wantedAt >= settings.urgeAfter
-    }
-    for key in late.keys.sorted() {
-      pending[key]?.isToBeUrged = false
-      for asked in late[key]?.asked ?? [] {
-        switch asked.source {
-        case .member(let member): directives.append(.urge(key, at: member))
-        case .origin: directives.append(.urgeOrigin(key))
-        }
-      }
-    }
-  }
-
   /// The file has another version now: nothing of this one is wanted.
   public mutating func forget(_ version: FileVersion) -> [ExchangeDirective] {
     var directives: [ExchangeDirective] = []
@@ -102,6 +77,12 @@ extension Exchange {
           BlockKey(version: chunk.version, index: index), from: parent, isAssigned: true, now: now,
           &directives)
       }
+      return
+    }
+    if state.excluded.isEmpty, neighborhood.isHome(of: chunk),
+      tracker.isRingAwaited(by: neighborhood.own, for: chunk, in: neighborhood, now: now)
+    {
+      chunks[chunk]?.retryAt = now
       return
     }
     if let parent = ownParent(of: chunk, blocks: open.nonzeroBitCount, now: now) {
@@ -364,7 +345,8 @@ extension Exchange {
           take(key, from: member, isAssigned: false, now: now, &directives)
         }
       } else if isUsable {
-        take(key, from: member, isAssigned: true, now: now, &directives)
+        let parent = predecessor(inRingFrom: member, for: chunk, now: now) ?? member
+        take(key, from: parent, isAssigned: true, now: now, &directives)
       } else {
         exclude(member, for: chunk)
         readOrigin(key, insists: (pending[key]?.attempts ?? 0) > 4, now: now, &directives)
@@ -396,8 +378,8 @@ extension Exchange {
       uploads.noteArrival(now: now)
     }
     guard let block = pending.removeValue(forKey: key) else { return }
-    for asked in block.asked where asked.call != call {
-      withdraw(asked, key, &directives)
+    for member in block.asked.filter({ $0.call != call }).members {
+      callOff(key, at: member, &directives)
     }
     finishChunk(key)
     if tracker.knows(chunk(of: key)) {
@@ -420,7 +402,6 @@ extension Exchange {
     let chunk = chunk(of: key)
     remove(call, from: key)
     exclude(member, for: chunk)
-    if chunks[chunk]?.parent == member { chunks[chunk]?.parent = nil }
     guard let block = pending[key], block.asked.isEmpty else { return }
     if block.attempts >= 12 {
       give(up: key, .unavailable, &directives)
@@ -431,20 +412,22 @@ extension Exchange {
     }
   }
 
-  mutating func remove(_ call: ExchangeCall, from key: BlockKey) {
+  private mutating func remove(_ call: ExchangeCall, from key: BlockKey) {
     pending[key]?.asked.removeAll { $0.call == call }
   }
 
+  /// No more of a chunk is asked of a member.
   mutating func exclude(_ member: MemberID, for chunk: Chunk) {
+    if chunks[chunk]?.parent == member { chunks[chunk]?.parent = nil }
     guard chunks[chunk]?.excluded.contains(member) == false else { return }
     chunks[chunk]?.excluded.append(member)
   }
 
-  mutating func withdraw(
-    _ asked: Asked, _ key: BlockKey, _ directives: inout [ExchangeDirective]
+  /// A member is told not to send a block. If that comes all the same, it is taken.
+  mutating func callOff(
+    _ key: BlockKey, at member: MemberID, _ directives: inout [ExchangeDirective]
   ) {
-    guard case .member(let member) = asked.source else { return }
-    // Its answer may still come; nobody waits for it then.
+    pending[key]?.asked.removeAll { $0.source == .member(member) }
     sources[member]?.outstanding.remove(key)
     directives.append(.cancel(key, at: member))
     forgetIdle(member)
@@ -454,7 +437,7 @@ extension Exchange {
     up key: BlockKey, _ failure: ExchangeFailure, _ directives: inout [ExchangeDirective]
   ) {
     guard let block = pending.removeValue(forKey: key) else { return }
-    for asked in block.asked { withdraw(asked, key, &directives) }
+    for member in block.asked.members { callOff(key, at: member, &directives) }
     finishChunk(key)
     for upload in parked.removeValue(forKey: key) ?? [] {
       parkedCount -= 1
@@ -479,10 +462,17 @@ extension Exchange {
     }
   }
 
-  mutating func forgetIdle(_ member: MemberID) {
+  private mutating func forgetIdle(_ member: MemberID) {
     guard let source = sources[member], source.outstanding.isEmpty else { return }
     if let call = source.status { calls[call] = nil }
     sources[member] = nil
+  }
+}
+
+extension [Exchange.Asked] {
+  /// Those who were asked, without the metadata server.
+  var members: [MemberID] {
+    compactMap { if case .member(let member) = $0.source { member } else { nil } }
   }
 }
 

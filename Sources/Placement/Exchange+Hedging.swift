@@ -34,9 +34,8 @@ extension Exchange {
   /// has not sent the block by now is likely to carry a stream: beside that, TCP gave a new
   /// connection a thirtieth of the link, and a whole chain waited seconds for one block.
   mutating func callOffHedges(of key: BlockKey, _ directives: inout [ExchangeDirective]) {
-    for asked in pending[key]?.asked ?? [] where asked.isHedge {
-      remove(asked.call, from: key)
-      withdraw(asked, key, &directives)
+    for holder in pending[key]?.asked.filter(\.isHedge).members ?? [] {
+      callOff(key, at: holder, &directives)
       pending[key]?.attempts -= 1
     }
   }

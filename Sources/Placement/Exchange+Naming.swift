@@ -1,6 +1,7 @@
 import Membership
 
-/// A home names a parent: at once, or to the first one of a section when it is known who that is.
+/// A home names a parent: at once, or when it is known who that is, as a ring forms and for the
+/// first one of a section.
 ///
 /// Named too early, it would stand behind one that gets another child a moment later. All behind
 /// both would have half the rate, and it would be as early with the next file.
@@ -13,11 +14,11 @@ extension Exchange {
     /// Bit i: block i of the chunk is held here.
     var held: UInt32
     var since: Duration
-    /// The section whose readers it waits for.
+    /// The section whose readers it waits for; nil: those of the ring.
     var awaited: RingPlace?
   }
 
-  /// Chunks about which questions wait, one of each section at most; others are answered at once.
+  /// Chunks about which questions wait, one of each member at most; others are answered at once.
   private static let putOffLimit = 1024
 
   /// Keeps a question for later if that is of use, half as long at most as the asker waits.
@@ -25,11 +26,15 @@ extension Exchange {
     let chunk = question.request.chunk
     guard question.request.excluded.isEmpty, now - question.since < settings.locateAfter / 2,
       putOff.count < Self.putOffLimit,
-      putOff[chunk]?.contains(where: { $0.asker == question.asker }) != true,
-      let section = tracker.lineAwaited(by: question.asker, for: chunk, in: neighborhood, now: now)
+      putOff[chunk]?.contains(where: { $0.asker == question.asker }) != true
     else { return false }
     var question = question
-    question.awaited = section
+    question.awaited = tracker.lineAwaited(
+      by: question.asker, for: chunk, in: neighborhood, now: now)
+    guard
+      question.awaited != nil
+        || tracker.isRingAwaited(by: question.asker, for: chunk, in: neighborhood, now: now)
+    else { return false }
     putOff[chunk, default: []].append(question)
     return true
   }

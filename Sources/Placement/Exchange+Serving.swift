@@ -70,14 +70,8 @@ extension Exchange {
     chunks[chunk]?.parent = nil
     for index in chunk.indices(in: state.wanted) {
       let key = BlockKey(version: chunk.version, index: index)
-      for asked in pending[key]?.asked ?? [] where asked.source == .member(asker) {
-        remove(asked.call, from: key)
-        calls[asked.call] = nil
-        sources[asker]?.outstanding.remove(key)
-        directives.append(.cancel(key, at: asker))
-      }
+      if asksOf(asker, key) { callOff(key, at: asker, &directives) }
     }
-    forgetIdle(asker)
     resolve(chunk, now: now, random: &random, &directives)
   }
 
@@ -130,7 +124,9 @@ extension Exchange {
     }
     if asksOf(asker, key), neighborhood.own.rawValue < asker.rawValue {
       // Both wait for each other: the one with the lower number looks elsewhere.
-      turnFrom(asker, key, now: now, random: &random, &directives)
+      callOff(key, at: asker, &directives)
+      exclude(asker, for: chunk(of: key))
+      resolve(chunk(of: key), now: now, random: &random, &directives)
     }
     guard let block = pending[key], parkedCount < settings.parkedLimit else {
       return directives + [.refuse(token, .busy)]
@@ -145,24 +141,6 @@ extension Exchange {
 
   private func asksOf(_ member: MemberID, _ key: BlockKey) -> Bool {
     pending[key]?.asked.contains { $0.source == .member(member) } == true
-  }
-
-  /// A block is not to come from this member, which waits for it itself.
-  private mutating func turnFrom(
-    _ member: MemberID, _ key: BlockKey, now: Duration,
-    random: inout some RandomNumberGenerator, _ directives: inout [ExchangeDirective]
-  ) {
-    let chunk = chunk(of: key)
-    for asked in pending[key]?.asked ?? [] where asked.source == .member(member) {
-      remove(asked.call, from: key)
-      calls[asked.call] = nil
-    }
-    sources[member]?.outstanding.remove(key)
-    directives.append(.cancel(key, at: member))
-    forgetIdle(member)
-    exclude(member, for: chunk)
-    if chunks[chunk]?.parent == member { chunks[chunk]?.parent = nil }
-    resolve(chunk, now: now, random: &random, &directives)
   }
 
   /// URGE: somebody waits for a block now that a member asked for ahead of time.

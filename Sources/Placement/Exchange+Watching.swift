@@ -128,19 +128,11 @@ extension Exchange {
         guard chunks[chunk]?.excluded.contains(member) == false,
           (pending[key]?.attempts ?? .max) < 3
         else { continue }
-        for asked in pending[key]?.asked ?? [] where asked.source == .member(member) {
-          remove(asked.call, from: key)
-        }
-        sources[member]?.outstanding.remove(key)
-        directives.append(.cancel(key, at: member))
+        callOff(key, at: member, &directives)
         touched.insert(chunk)
       }
-      for chunk in touched {
-        exclude(member, for: chunk)
-        if chunks[chunk]?.parent == member { chunks[chunk]?.parent = nil }
-      }
+      for chunk in touched { exclude(member, for: chunk) }
       for chunk in touched.sorted() { resolve(chunk, now: now, random: &random, &directives) }
-      forgetIdle(member)
     }
   }
 
@@ -203,6 +195,24 @@ extension Exchange {
     chunks[chunk]?.isSourceWithin = tier.reach
   }
 
+  /// Where a home is lost, the metadata server names who gets the chunk for all. A second child
+  /// would halve that one's rate for all behind it. But the ring begins there, and the link of who
+  /// stands before this member in it is free. If that one waits for this one after all, which
+  /// only a new home can have brought about, CHASE finds it out.
+  /// - Returns: nil if the home is not lost, or nobody stands there who receives anything.
+  mutating func predecessor(
+    inRingFrom first: MemberID, for chunk: Chunk, now: Duration
+  ) -> MemberID? {
+    guard let state = chunks[chunk],
+      let tier = neighborhood.trackers(of: chunk, avoiding: []).first,
+      isAvoided(tier.home, now: now), neighborhood.section(of: neighborhood.own) == nil
+    else { return nil }
+    let excluded = avoidedNow(now).union(state.excluded)
+    return neighborhood.predecessor(inRingFrom: first) {
+      $0.receivedBytesPerSecond > 0 && neighborhood.canFeed($0.id) && !excluded.contains($0.id)
+    }
+  }
+
   /// What a member was asked for is asked elsewhere.
   mutating func leave(
     _ member: MemberID, isGone: Bool, now: Duration, random: inout some RandomNumberGenerator
@@ -218,15 +228,12 @@ extension Exchange {
     var touched: Set<Chunk> = []
     for key in source.outstanding.sorted() {
       let chunk = chunk(of: key)
-      for asked in pending[key]?.asked ?? [] where asked.source == .member(member) {
-        remove(asked.call, from: key)
-        // Its answer is taken if it comes after all.
-      }
+      // Its answer is taken if it comes after all.
+      pending[key]?.asked.removeAll { $0.source == .member(member) }
       if !isGone { directives.append(.cancel(key, at: member)) }
       callOffHedges(of: key, &directives)
       if chunks[chunk]?.assigned == member { goPast(member, ifHomeOf: chunk) }
       exclude(member, for: chunk)
-      if chunks[chunk]?.parent == member { chunks[chunk]?.parent = nil }
       touched.insert(chunk)
     }
     for chunk in touched.sorted() { resolve(chunk, now: now, random: &random, &directives) }

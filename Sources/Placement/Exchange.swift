@@ -237,6 +237,9 @@ public struct Exchange: Sendable {
 
   // MARK: Members
 
+  /// Those that blocks will most likely be asked of in a storm: sixteen at most.
+  public mutating func likelyParents() -> [MemberID] { neighborhood.likelyParents() }
+
   /// An operator has members let a version go: who was known to have it is no source any more, and
   /// would wait for others itself if it were named.
   public mutating func forgetHolders(of version: FileVersion) { tracker.forget(version) }

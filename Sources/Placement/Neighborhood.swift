@@ -50,6 +50,8 @@ public struct Neighborhood: Sendable {
   private var tiers: [(reach: Distance, members: [MemberID])] = []
   /// Of the own zone; found with the tiers.
   private(set) var sections = Sections()
+  /// See `likelyParents`; nil: to be found again.
+  var knownLikelyParents: [MemberID]?
   private var medianCapacity = 0.0
   /// The links of half of the serving members are known.
   private var knowsMostLinks = false
@@ -202,7 +204,7 @@ public struct Neighborhood: Sendable {
     places[id] ?? RingPlace(id, Locality())
   }
 
-  /// The same of a member that is known.
+  /// Where a member stands that is known.
   func placeIfKnown(of id: MemberID) -> RingPlace? { places[id] }
 
   /// A member's section, as of the last `findTiers`; nil if the own zone is small.
@@ -284,6 +286,7 @@ public struct Neighborhood: Sendable {
   private mutating func arrange() {
     forgetHomes()
     tiers = []
+    knownLikelyParents = nil
   }
 
   /// Members' shares have changed.

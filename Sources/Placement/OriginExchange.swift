@@ -45,8 +45,7 @@ public struct OriginExchange: Sendable {
     /// Whether it is sent before one that has waited longer. A home that fetches ahead for
     /// others asks for the first block of every chunk before the second of any.
     func goes(before other: Waiting) -> Bool {
-      guard request.isDemand == other.request.isDemand else { return request.isDemand }
-      return !request.isDemand && asker == other.asker && request.index < other.request.index
+      !other.request.isDemand && asker == other.asker && request.index < other.request.index
         && request.file.version == other.request.file.version
     }
   }
@@ -212,17 +211,26 @@ public struct OriginExchange: Sendable {
     while active.values.count(where: { !takers.isSlow($0) }) < settings.slots,
       active.count < UploadQueue.standingSlots * settings.slots
     {
-      var best: Int?
-      for place in waiting.indices
-      where activeByMember[waiting[place].asker, default: 0] < settings.slotsPerMember {
-        if best.map({ waiting[place].goes(before: waiting[$0]) }) ?? true { best = place }
-      }
-      guard let best else { break }
-      let next = waiting.remove(at: best)
+      guard let next = takeNext() else { break }
       active[next.token] = next.asker
       activeByMember[next.asker, default: 0] += 1
       directives.append(.send(next.token, next.request, to: next.asker))
     }
     return directives
+  }
+
+  /// Takes what is to be sent next out of the line.
+  private mutating func takeNext() -> Waiting? {
+    let free = waiting.indices.filter {
+      activeByMember[waiting[$0].asker, default: 0] < settings.slotsPerMember
+    }
+    guard let turn = free.first(where: { waiting[$0].request.isDemand }) ?? free.first else {
+      return nil
+    }
+    // They change places, so each turn is used once.
+    for place in free where waiting[place].goes(before: waiting[turn]) {
+      waiting.swapAt(place, turn)
+    }
+    return waiting.remove(at: turn)
   }
 }

@@ -91,7 +91,8 @@ public enum Ranking {
       guard let distance = distance(from: client, to: candidate) else { continue }
       let standing = Standing(
         candidate: RankedCandidate(id: candidate.id, distance: distance),
-        isOverloaded: candidate.isOverloaded, lot: mix(seed ^ mix(candidate.id)),
+        isOverloaded: candidate.isOverloaded,
+        lot: Rendezvous.mix(seed ^ Rendezvous.mix(candidate.id)),
         queueSeconds: candidate.queueSeconds)
       guard limit < .max else {
         order.append(standing)
@@ -119,13 +120,5 @@ public enum Ranking {
     _ candidates: some Sequence<Candidate>, for client: ClientPlace
   ) -> RankedCandidate? {
     ranked(candidates, for: client).first
-  }
-
-  /// A 64-bit mixer with full avalanche (the finaliser of SplitMix64).
-  private static func mix(_ value: UInt64) -> UInt64 {
-    var z = value &+ 0x9e37_79b9_7f4a_7c15
-    z = (z ^ (z >> 30)) &* 0xbf58_476d_1ce4_e5b9
-    z = (z ^ (z >> 27)) &* 0x94d0_49bb_1331_11eb
-    return z ^ (z >> 31)
   }
 }

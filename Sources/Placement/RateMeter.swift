@@ -32,6 +32,9 @@ public struct RateMeter: Sendable {
   /// A shorter time says little: a slow link brings a whole block in one of five looks a second,
   /// and none in the others.
   private static let leastSeconds = 0.5
+  /// More than this between two looks does say something. Where a slow member stands first in a
+  /// ring nobody gets more than a few blocks quickly, and all would seem to be as slow as it is.
+  private static let burstBytes = 512 << 10
   /// What is left of the best after each such time of sending.
   private static let fading = 0.995
   /// How often less than half was given, without more between.
@@ -43,7 +46,7 @@ public struct RateMeter: Sendable {
   /// To be called about five times a second with what was counted so far.
   /// - Parameter steady: what left without a pause, as the exchange counts it.
   /// - Returns: bytes a second: sent lately; of the link, 0 while it is not known; and received in
-  ///   the best half second lately, as a power of two, as small changes are no news.
+  ///   the best half second or burst lately, as a power of two: small changes are no news.
   public mutating func sample(
     sentBytes: Int, receivedBytes: Int, steady: SteadySending, now: Duration
   ) -> (egress: Double, capacity: Double, received: Double) {
@@ -74,6 +77,10 @@ public struct RateMeter: Sendable {
 
   private mutating func takeReceived(_ mark: Mark) {
     if let last = marks.last, mark.at <= last.at || mark.received < last.received { marks = [] }
+    if let last = marks.last, mark.received - last.received > Self.burstBytes {
+      lately.append(
+        (Double(mark.received - last.received) / (mark.at - last.at).inSeconds, mark.at))
+    }
     marks.append(mark)
     while marks.count > 2, (mark.at - marks[1].at).inSeconds >= Self.leastSeconds {
       marks.removeFirst()

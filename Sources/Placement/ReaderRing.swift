@@ -20,6 +20,8 @@ struct ReaderRing: Sendable {
   /// Readers of one file that are remembered.
   static let lengthLimit = 2048
   private static let fileLimit = 512
+  /// A ring that nobody has joined for so many seconds has formed.
+  private static let quietSeconds = 0.04
 
   private struct Reader {
     var member: MemberID
@@ -36,6 +38,8 @@ struct ReaderRing: Sendable {
     var sorted: [Reader] = []
     /// When those who read no more were last taken out.
     var clearedAt = 0.0
+    /// When the first one and the last one joined.
+    var joinedAt = (first: 0.0, last: 0.0)
 
     mutating func clear(_ now: Double) {
       sorted.removeAll { !$0.isReading(now) }
@@ -83,8 +87,22 @@ struct ReaderRing: Sendable {
     if index < readers.sorted.count, readers.sorted[index].place == place {
       readers.sorted[index] = reader
     } else if readers.sorted.count < Self.lengthLimit {
+      readers.joinedAt = (readers.sorted.isEmpty ? now : readers.joinedAt.first, now)
       readers.sorted.insert(reader, at: index)
     }
+  }
+
+  /// Whether several have just begun to read a file, and more may be about to.
+  /// - Parameters:
+  ///   - seconds: how long that lasts at most.
+  ///   - limit: how many there can be.
+  func isForming(
+    _ version: FileVersion, for seconds: Double, limit: @autoclosure () -> Int, now: Double
+  ) -> Bool {
+    guard let readers = files[version] else { return false }
+    return now - readers.joinedAt.first < seconds
+      && now - readers.joinedAt.last < Self.quietSeconds && readers.sorted.count > 1
+      && readers.sorted.count < limit()
   }
 
   /// Whether a member asked about a file lately.

@@ -6,12 +6,6 @@ import Membership
 /// home. Whoever knows the same members with the same weights finds the same home without asking,
 /// a member that comes takes its share from all others, and one that goes leaves its share to all.
 enum Rendezvous {
-  /// The score of a member for a chunk: of two members with weights v and w the first has the
-  /// higher score for v / (v + w) of all chunks.
-  static func score(_ chunk: Chunk, _ member: MemberID, weight: Double) -> Double {
-    score(draw(chunk.mixed, member), weight: weight)
-  }
-
   /// The home of a chunk.
   /// - Parameter weights: of those whose weight is not 1.
   static func best(
@@ -39,6 +33,7 @@ enum Rendezvous {
     mix(key ^ mix(member.rawValue))
   }
 
+  /// Of two members with weights v and w the first scores higher in v / (v + w) of all draws.
   private static func score(_ draw: UInt64, weight: Double) -> Double {
     // In (0, 1): 53 bits, and never 0.
     let uniform = (Double(draw >> 11) + 0.5) * 0x1p-53

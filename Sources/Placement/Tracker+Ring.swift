@@ -2,6 +2,26 @@ import Membership
 
 /// Parents by the readers' places: see ``ReaderRing``.
 extension Tracker {
+  /// Whether the asker had better wait until it is known who stands before it. It is in the ring
+  /// from now on.
+  ///
+  /// As a storm begins, readers ask in any order, within a tenth of a second. Named at once, they
+  /// would get the first chunks in that order and all others in the ring's: two streams on most
+  /// links, for a second. Those who have been reading come in the order of the ring by themselves.
+  mutating func isRingAwaited(
+    by asker: MemberID, for chunk: Chunk, in neighborhood: Neighborhood, now: Duration
+  ) -> Bool {
+    guard neighborhood.section(of: asker) == nil,
+      neighborhood.members[asker]?.receivedBytesPerSecond == 0,
+      let members = chunks[chunk], members[asker]?.parent == nil, members.source?.member != asker
+    else { return false }
+    noteReader(asker, of: chunk.version, in: neighborhood, now: now)
+    return ring.isForming(
+      chunk.version, for: settings.formingSeconds,
+      limit: neighborhood.members.values.count(where: \.isServing),
+      now: now.inSeconds)
+  }
+
   /// Who stands before the asker in the ring that begins at the one who gets the chunk for all: it
   /// has asked, or will soon.
   /// - Returns: nil if there is none, or its link is taken.

@@ -33,6 +33,8 @@ public struct Tracker: Sendable {
     public var tierCost = 40.0
     /// In a large zone, so many readers of a rack feed another rack together: 1 at least.
     public var turnLength = 16
+    /// As a storm begins, parents are named when the ring has formed: after these seconds at most.
+    public var formingSeconds = 0.2
     /// Chunks that are remembered; the one asked about longest ago is forgotten.
     public var chunkLimit = 8192
     /// Members remembered for one chunk; further ones are given a parent and not remembered.

@@ -77,6 +77,16 @@ public struct UploadQueue: Sendable {
     }
   }
 
+  /// Blocks that went to one member without a pause. Those that are small, or well packed, are not
+  /// long under way even to a slow taker: they are timed together, like two of the usual size.
+  private struct Run: Sendable {
+    var since: Duration
+    var bytes = 0
+    var count = 0
+
+    var isComplete: Bool { bytes >= 512 << 10 || count >= 4 }
+  }
+
   /// So many times the slots are used at most, with those whose takers are slow.
   static let standingSlots = 4
 
@@ -85,6 +95,8 @@ public struct UploadQueue: Sendable {
   private var ahead = Lines()
   private var active: [ExchangeToken: Upload] = [:]
   private var activeByMember: [MemberID: Int] = [:]
+  /// Of those that something is being sent to.
+  private var runs: [MemberID: Run] = [:]
   /// Bytes that may be sent now, under a limit.
   private var allowance = 0.0
   private var allowanceAt: Duration?
@@ -124,6 +136,7 @@ public struct UploadQueue: Sendable {
     upload.startedAt = now
     active[upload.token] = upload
     activeByMember[upload.member, default: 0] += 1
+    if runs[upload.member] == nil { runs[upload.member] = Run(since: now) }
     allowance -= Double(upload.bytes)
     return upload
   }
@@ -164,6 +177,9 @@ public struct UploadQueue: Sendable {
     }
     let left = activeByMember[upload.member, default: 1] - 1
     activeByMember[upload.member] = left > 0 ? left : nil
+    var run = runs[upload.member] ?? Run(since: now)
+    (run.bytes, run.count) = (run.bytes + sentBytes, run.count + 1)
+    runs[upload.member] = left == 0 ? nil : run.isComplete ? Run(since: now) : run
   }
 
   /// A block came to this member.
@@ -176,8 +192,8 @@ public struct UploadQueue: Sendable {
   mutating func slowTakers(now: Duration) -> Set<MemberID> {
     let count = underWayCount
     for upload in active.values where !upload.isFar {
-      takers.sending(
-        to: upload.member, for: (now - upload.startedAt).inSeconds, among: count, now: now)
+      let since = min(upload.startedAt, runs[upload.member]?.since ?? now)
+      takers.sending(to: upload.member, for: (now - since).inSeconds, among: count, now: now)
     }
     return takers.slow(now: now)
   }

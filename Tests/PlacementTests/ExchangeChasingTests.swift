@@ -38,6 +38,17 @@ import Testing
     #expect(directives.filter(\.directive.isChase).map(\.at) == [settings.chaseAheadAfter])
   }
 
+  @Test("the time for which a block was fetched ahead does not count as waiting")
+  func urged() throws {
+    let file = exchanged(at: 4, among: [1, 2, 3, 4])
+    var peer = try waiting(2, for: 3, among: [1, 2, 3, 4], file, isDemand: false)
+    let getsOn = { (_: MemberID, now: Duration) in UInt64(now / .milliseconds(50)) }
+    _ = peer.wait(.milliseconds(500), answering: getsOn)
+    _ = peer.want([0], of: file)
+    let chases = peer.wait(settings.chaseAfter, answering: getsOn).filter(\.directive.isChase)
+    #expect(chases.map(\.at) == [.milliseconds(500) + settings.chaseAfter])
+  }
+
   @Test("only lower numbers than the own are passed on, each once in a while")
   func passedOn() throws {
     let file = exchanged(at: 4, among: [1, 2, 3, 4])

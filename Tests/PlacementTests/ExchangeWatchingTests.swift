@@ -43,6 +43,43 @@ import Testing
     #expect(directives.reads.map(\.request.insists) == [false, false], "it may name a member")
   }
 
+  @Test(
+    "sent to the first one of the ring then, it takes from its predecessor, if that one reads",
+    arguments: [true, false])
+  func afterSilentHome(isReading: Bool) throws {
+    let all = Array(UInt64(1)...4)
+    let order = { (one: UInt64) in
+      RingPlace(member(one), Locality()).order(from: RingPlace(member(1), Locality()))
+    }
+    let ring = all.sorted { order($0) < order($1) }
+    let (first, before, silent, own) = (ring[0], ring[1], ring[2], ring[3])
+    let file = exchanged(at: silent, among: all)
+    var peer = Peer(own, among: [first, before, silent])
+    peer.exchange.setLoad(
+      MemberLoad(receivedBytesPerSecond: isReading ? 1 << 20 : 0), of: member(before))
+    let locate = try #require(peer.want([0], of: file).locates.first)
+    _ = peer.located(locate.call, at: silent)
+    let read = try #require(peer.wait(.seconds(1)).map(\.directive).reads.first)
+    let takes = peer.originAnswered(read.call, .elsewhere(member(first))).takes
+    #expect(takes.map(\.from) == [member(isReading ? before : first)])
+  }
+
+  @Test("who gets a chunk for all takes it from whom the origin names: its predecessor waits")
+  func sourceRedirected() throws {
+    for named: UInt64 in [2, 4] {
+      var peer = Peer(1, among: [2, 3, 4, 5])
+      for one: UInt64 in 2...5 {
+        peer.exchange.setLoad(MemberLoad(receivedBytesPerSecond: 1 << 20), of: member(one))
+      }
+      _ = peer.exchange.disconnected(from: member(3), now: .zero, random: &peer.random)
+      let file = exchanged(at: 5, among: [1, 2, 3, 4, 5])
+      let locate = try #require(peer.want([0], of: file).locates.first)
+      let read = try #require(peer.located(locate.call, at: 1).reads.first)
+      let takes = peer.originAnswered(read.call, .elsewhere(member(named))).takes
+      #expect(takes.map(\.from) == [member(named)])
+    }
+  }
+
   @Test("one that says it cannot answer is left at once")
   func noStatus() throws {
     var peer = try waiting()

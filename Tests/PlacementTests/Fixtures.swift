@@ -52,11 +52,8 @@ func exchanged(_ file: UInt64, blocks: UInt32 = 4) -> ExchangedFile {
 /// A file the home of whose first chunk is `home`, among members that all stand in one place.
 func exchanged(at home: UInt64, among members: [UInt64], blocks: UInt32 = 4) -> ExchangedFile {
   for file in UInt64(1)... {
-    let best = members.max {
-      Rendezvous.score(chunk(file), member($0), weight: 1)
-        < Rendezvous.score(chunk(file), member($1), weight: 1)
-    }
-    if best == home { return exchanged(file, blocks: blocks) }
+    let best = Rendezvous.best(of: members.map(member), for: chunk(file))
+    if best == member(home) { return exchanged(file, blocks: blocks) }
   }
   preconditionFailure("\(home) is none of the members")
 }

@@ -24,6 +24,25 @@ import Testing
     #expect(view.trackers(of: chunk(1), avoiding: []).isEmpty)
   }
 
+  @Test("likely parents are the sixteen before a member in the ring, as members come and go")
+  func likelyParents() throws {
+    var view = Neighborhood(own: 1, of: (1...40).map { neighbor($0, isServing: $0 != 2) })
+    let likely = view.likelyParents()
+    #expect(likely.count == 16 && !likely.contains(member(1)) && !likely.contains(member(2)))
+    let (nearest, furthest) = (try #require(likely.first), try #require(likely.last))
+    #expect(view.predecessor(inRingFrom: furthest, where: \.isServing) == nearest)
+    view.remove(nearest)
+    let others = view.likelyParents()
+    #expect(others.count == 16 && others.starts(with: likely.dropFirst()))
+  }
+
+  @Test("those of the own rack are the most likely parents")
+  func likelyParentsInRack() {
+    var view = Neighborhood(own: 5, of: places)
+    let likely = view.likelyParents()
+    #expect(Set(likely.prefix(2)) == [member(4), member(6)] && likely.count == 11)
+  }
+
   @Test("all members find the same home, and the home itself asks nobody else")
   func agreement() throws {
     for chunk in chunks {

@@ -115,6 +115,18 @@ import Testing
     #expect(order == [1, 2, 3, 4, 8])
   }
 
+  @Test("a lower block takes the turn of a higher one once, and not that of another member")
+  func turns() {
+    var origin = origin { $0.slots = 1 }
+    var order = ask(&origin, 1...1, by: 1) + ask(&origin, 9...9, by: 1, isDemand: false)
+    order += ask(&origin, 20...20, by: 2, isDemand: false)
+    order += ask(&origin, 2...3, by: 1, isDemand: false)
+    while let last = order.last, let next = sent(origin.sent(last, now: .zero)).first {
+      order.append(next)
+    }
+    #expect(order == [1, 2, 20, 3, 9])
+  }
+
   @Test("what a reader waits for is sent before what is fetched ahead, each in its order")
   func demandFirst() {
     var origin = origin {

@@ -15,6 +15,8 @@ struct Peer {
     _ change: (inout Exchange.Settings) -> Void = { _ in }
   ) {
     var settings = Exchange.Settings()
+    // Questions that are put one by one are answered one by one.
+    settings.tracker.formingSeconds = 0
     change(&settings)
     exchange = Exchange(
       own: neighbor(own), contents: ContentsView(own: member(own)), settings: settings)

@@ -57,6 +57,18 @@ import Testing
     #expect(link.go(received: 1500).received == 1024)
   }
 
+  @Test("more than two blocks between two looks count by themselves", arguments: [2, 4])
+  func burst(blockCount: Int) {
+    var meter = RateMeter()
+    let received = [0, 0, 0, blockCount, blockCount].enumerated().map { look, count in
+      meter.sample(
+        sentBytes: 0, receivedBytes: count * blockBytes, steady: SteadySending(),
+        now: Duration.milliseconds(200) * look
+      ).received
+    }
+    #expect(received.last == Double(blockCount == 2 ? 1 << 19 : 1 << 22))
+  }
+
   @Test("a member that has little to send, or gets little, is not slow: nothing is known of it")
   func starved() {
     var link = Link()

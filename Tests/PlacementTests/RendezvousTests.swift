@@ -6,30 +6,21 @@ import Testing
 
 @Suite struct RendezvousTests {
   private func winner(_ chunk: Chunk, _ members: [(UInt64, weight: Double)]) -> UInt64? {
-    members.max { one, other in
-      Rendezvous.score(chunk, member(one.0), weight: one.weight)
-        < Rendezvous.score(chunk, member(other.0), weight: other.weight)
-    }?.0
+    let weights = members.filter { $0.weight != 1 }.map { (member($0.0), $0.weight) }
+    return Rendezvous.best(
+      of: members.map { member($0.0) }, for: chunk, weights: .init(uniqueKeysWithValues: weights)
+    )?.rawValue
   }
 
-  @Test("a score is positive and finite, and depends on file, version, chunk and member")
-  func scores() {
-    var seen: Set<Double> = []
-    for file: UInt64 in 0..<10 {
-      for number: UInt32 in 0..<10 {
-        for one: UInt64 in 0..<10 {
-          let score = Rendezvous.score(chunk(file, number), member(one), weight: 1)
-          #expect(score > 0 && score.isFinite)
-          seen.insert(score)
-        }
-      }
+  @Test("the home depends on file, version and chunk")
+  func spread() {
+    let members = (UInt64(1)...8).map { ($0, weight: 1.0) }
+    let versions = (UInt64(1)...200).map { change in
+      Chunk(version: FileVersion(file: version(1).file, change: change), number: 0)
     }
-    #expect(seen.count == 1000)
-    var other = version(1)
-    other.change = 2
-    #expect(
-      Rendezvous.score(Chunk(version: other, number: 0), member(1), weight: 1)
-        != Rendezvous.score(chunk(1), member(1), weight: 1))
+    for chunks in [(0..<200).map { chunk($0) }, (0..<200).map { chunk(1, $0) }, versions] {
+      #expect(Set(chunks.map { winner($0, members) }).count == members.count)
+    }
   }
 
   @Test(

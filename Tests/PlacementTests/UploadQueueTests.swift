@@ -121,6 +121,21 @@ import Testing
     #expect(queue.slowTakers(now: .milliseconds(400)) == (arrivals > 1 ? [member(1)] : []))
   }
 
+  @Test("small blocks that go one behind the other are timed together", arguments: [20, 110])
+  func smallBlocks(milliseconds: Int) {
+    var queue = queue()
+    for _ in 0..<40 { queue.noteArrival(now: .zero) }
+    for token: ExchangeToken in 1...30 { _ = queue.append(upload(token)) }
+    var slow: Set<MemberID> = []
+    for token: ExchangeToken in 1...20 {
+      while queue.next(now: Duration.milliseconds(milliseconds) * (token - 1)) != nil {}
+      let now = Duration.milliseconds(milliseconds) * token
+      slow.formUnion(queue.slowTakers(now: now))
+      queue.finished(token, sentBytes: 128 << 10, now: now)
+    }
+    #expect(slow == (milliseconds > 100 ? [member(1)] : []))
+  }
+
   @Test("what stands still while others' blocks went takes no slot, up to four times as many")
   func standing() {
     var queue = queue()

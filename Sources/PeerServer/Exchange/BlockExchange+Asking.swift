@@ -11,7 +11,6 @@ import XDR
 /// Carrying out what the exchange decides.
 extension BlockExchange {
   func carryOut(_ directives: [ExchangeDirective]) {
-    guard !directives.isEmpty else { return }
     for directive in directives {
       switch directive {
       case .locate(let call, let home, let request): locate(call, at: home, request)
@@ -29,6 +28,7 @@ extension BlockExchange {
       case .accuse(let member): accuse(member)
       }
     }
+    // Also without any: a wish or an answer may have been put off.
     keepTicking()
   }
 

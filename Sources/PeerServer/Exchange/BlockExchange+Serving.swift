@@ -56,8 +56,6 @@ extension BlockExchange: MemberCallHandler {
         now: MonotonicClock.now(), random: &state.random)
     }
     carryOut(directives)
-    // The answer may have been put off.
-    keepTicking()
   }
 
   func answerLocate(_ token: ExchangeToken, _ answer: LocateAnswer) {

@@ -199,9 +199,19 @@ final class BlockExchange: Sendable {
       }
       return exchange.tick(now: now, random: &random)
     }
-    carryOut(directives)
     let isBusy = state.withLock { $0.exchange.nextDeadline(now: .zero) != nil }
-    if isBusy { keepTicking() }
+    if isBusy || !directives.isEmpty { carryOut(directives) }
+  }
+
+  /// Keeps open the connections that a storm will need, and lets idle others go. Once a second.
+  func tendLinks() {
+    let likely = state.withLock { state -> [UInt64] in
+      // Before that no block could be verified.
+      guard state.verifier != nil else { return [] }
+      return [Self.originLink] + state.exchange.likelyParents().map(\.rawValue)
+    }
+    links.keepOpen(to: likely)
+    links.expire()
   }
 
   /// Has the exchange do something, and keeps time while anything is under way.

@@ -80,7 +80,10 @@ struct PeerProcess {
       view: exchange, links: links, host: settings.gossip.listen.host,
       port: settings.gossip.listen.port, keys: ring.keys, settings: settings.gossip.preset.settings,
       group: group, logger: logger)
-    ring.onChange { gossip.replaceKeys(with: $0) }
+    ring.onChange { keys in
+      gossip.replaceKeys(with: keys)
+      links.keysChanged()
+    }
     let client = makeClient(gossip, exchange, listening: listeningAddress)
     let reader = BlockReader(
       blockBytes: settings.cache.blockBytes, memory: exchange.memory, store: store,
@@ -185,7 +188,7 @@ struct PeerProcess {
         while !Task.isCancelled {
           try await Task.sleep(for: .seconds(1))
           sessions.expire()
-          exchange.links.expire()
+          exchange.tendLinks()
         }
       }
       tasks.addTask { [grants, sessions] in

@@ -111,7 +111,7 @@ public struct ExchangeNode: SimulatedNode {
     }
   }
 
-  static func id(of node: Int) -> MemberID { MemberID(rawValue: UInt64(node) + 1) }
+  static func id(of node: Int) -> MemberID { MembershipNode.id(of: node) }
   static func node(of id: MemberID) -> Int { Int(id.rawValue) - 1 }
 
   static func neighbor(_ node: Int, in topology: Topology) -> Neighbor {

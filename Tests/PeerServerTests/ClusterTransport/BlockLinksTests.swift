@@ -143,6 +143,40 @@ final class ScriptedCallee: RPCService {
     }
   }
 
+  @Test("both connections to a member are made beforehand, once, and calls use them")
+  func keptOpen() async throws {
+    try await withCallee { links, callee in
+      for _ in 1...2 { links.keepOpen(to: [2]) }
+      while callee.opened.load(ordering: .relaxed) < 2 { await Task.yield() }
+      let answered = try await answer(of: links)
+      #expect(answered != nil && links.count == 2)
+      #expect(callee.opened.load(ordering: .relaxed) == 2)
+    }
+  }
+
+  @Test("a connection that was proven with former keys is let go at its next pause")
+  func formerKeys() async throws {
+    try await withCallee { links, _ in
+      _ = try await answer(of: links)
+      links.expire(now: .now() + BlockLinks.pauseLimit)
+      #expect(links.count == 1)
+      links.keysChanged()
+      links.expire(now: .now() + BlockLinks.pauseLimit)
+      #expect(links.count == 0)
+    }
+  }
+
+  @Test("that a member cannot be reached is told only when something was wanted of it")
+  func keptOpenInVain() async throws {
+    try await withCallee { links, _ in
+      let told = Mutex<[UInt64]>([])
+      links.onClosed { member in told.withLock { $0.append(member) } }
+      links.keepOpen(to: [3])
+      links.call(4, .STATUS, Void4(), timeout: .seconds(1)) { _ in }
+      #expect(told.withLock { $0 } == [4] && links.count == 0)
+    }
+  }
+
   @Test("a call that is refused has no answer, and its connection goes on")
   func refused() async throws {
     let statuses: [RPCReplyStatus] = [.procUnavail, .garbageArgs, .authError(.AUTH_TOOWEAK)]

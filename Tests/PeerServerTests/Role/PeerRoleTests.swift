@@ -237,6 +237,7 @@ import Transport
         peer.server.seen.withLock { seen in
           seen.connections.keys.contains { id in
             seen.proven.contains(id) && !former.contains { $0.id == id }
+              && seen.steps.contains(.init(opnum: .OP_BIND_CONN_TO_SESSION, connection: id))
           }
         }
       }

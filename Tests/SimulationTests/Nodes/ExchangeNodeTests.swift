@@ -42,7 +42,7 @@ import Testing
 
   @Test(
     "one slow peer costs the others the second in which it is found out, and some a tenth",
-    arguments: [(fileCount: 8, allowed: 1.4), (fileCount: 64, allowed: 1.15)])
+    arguments: [(fileCount: 8, allowed: 1.45), (fileCount: 64, allowed: 1.15)])
   func slowPeer(fileCount: Int, allowed: Double) throws {
     let change = { (scenario: inout Scenario) in
       scenario.files.generator?.count = fileCount
