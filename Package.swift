@@ -166,8 +166,8 @@ let package = Package(
       "MetadataServer",
       [
         "CLinux", "ClusterTransport", "Contents", "Membership", "NFSServer", "NFSv4", "ONCRPC",
-        "XDR", "Placement", "BlockCache", "Transport", "Settings", "Admin", grdb, crypto,
-        deque, logging, lifecycle, nioCore, nioPosix,
+        "XDR", "Placement", "BlockCache", "QuickHash", "Transport", "Settings", "Admin", grdb,
+        crypto, deque, logging, lifecycle, nioCore, nioPosix,
       ]),
     swiftTarget(
       "PeerServer",

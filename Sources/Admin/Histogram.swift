@@ -12,15 +12,15 @@ public final class Histogram: Sendable {
   /// A histogram of no registry in which nothing was measured.
   public init() {}
 
-  /// Adds one measurement; a negative one counts as 0.
-  public func record(_ duration: Duration) {
+  /// Adds a measurement, once or more `times`; a negative one counts as 0.
+  public func record(_ duration: Duration, times: Int = 1) {
     let (seconds, attoseconds) = duration.components
     let (whole, isTooLong) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
     let taken = isTooLong ? .max : max(0, whole &+ attoseconds / 1_000_000_000)
     var place = 0
     while place < bounds.count, taken > bounds[place] { place += 1 }
-    buckets[place].add()
-    nanoseconds.add(Int(taken))
+    buckets[place].add(times)
+    nanoseconds.add(Int(taken) &* times)
   }
 
   /// What was measured so far.

@@ -1,3 +1,5 @@
+import QuickHash
+
 /// Gives every block that is held a small number, its slot, and finds it again by key, by version
 /// and by file. What is kept of a block is kept by the owner in an array of the same indices.
 ///
@@ -29,12 +31,19 @@ struct BlockDirectory: Sendable {
     var older: UInt32
   }
 
+  /// A version's row and a block's index.
+  private struct Place: QuicklyHashed {
+    var version: UInt32
+    var index: UInt32
+    var hashedWords: (UInt64, UInt64) { (UInt64(version), UInt64(index)) }
+  }
+
   private var rows = ContiguousArray<Row>()
   private var versions = ContiguousArray<VersionRow>()
   /// The newest version of each file.
   private var files: [FileID: UInt32] = [:]
   /// The slot of each block, by version row and index.
-  private var slots: [UInt64: UInt32] = [:]
+  private var slots: [Place: UInt32] = [:]
   private var freeRow = none
   private var freeVersion = none
   /// The version of the block that was added last: most blocks come with others of theirs.
@@ -55,7 +64,7 @@ struct BlockDirectory: Sendable {
   /// The slot of `key`, or nil.
   func slot(of key: BlockKey) -> UInt32? {
     guard let version = versionRow(of: key.version) else { return nil }
-    return slots[Self.packed(version, key.index)]
+    return slots[Place(version: version, index: key.index)]
   }
 
   /// The key of the block in `slot`, or nil for a free slot.
@@ -77,9 +86,9 @@ struct BlockDirectory: Sendable {
       latest = (key.version, version)
     }
     let slot = freeRow == Self.none ? UInt32(rows.count) : freeRow
-    let packed = Self.packed(version, key.index)
-    if let held = slots.updateValue(slot, forKey: packed) {
-      slots[packed] = held
+    let place = Place(version: version, index: key.index)
+    if let held = slots.updateValue(slot, forKey: place) {
+      slots[place] = held
       return nil
     }
     let first = versions[Int(version)].first
@@ -100,7 +109,7 @@ struct BlockDirectory: Sendable {
   mutating func remove(_ slot: UInt32) {
     let row = rows[Int(slot)]
     guard row.version != Self.none else { return }
-    slots[Self.packed(row.version, row.index)] = nil
+    slots[Place(version: row.version, index: row.index)] = nil
     if row.next != Self.none { rows[Int(row.next)].previous = row.previous }
     if row.previous != Self.none {
       rows[Int(row.previous)].next = row.next
@@ -143,10 +152,6 @@ struct BlockDirectory: Sendable {
     let held = versions(of: version.file)
     guard held.count >= BlockLimits.versionsPerFile, !held.contains(version) else { return nil }
     return held.last
-  }
-
-  private static func packed(_ version: UInt32, _ index: UInt32) -> UInt64 {
-    UInt64(version) << 32 | UInt64(index)
   }
 
   private func versionRow(of version: FileVersion) -> UInt32? {

@@ -20,6 +20,9 @@ public struct MemoryTier: Sendable {
   /// What a block is charged beyond its buffer: its row and list links here, the directory's rows
   /// and dictionaries at their emptiest, and the buffer's own object.
   public static let blockOverheadBytes = 256
+  /// A block that was sent so many times over is in demand: to move it where it is sent from at
+  /// less cost takes about as long as that would have saved.
+  public static let demandSendCount = 4
 
   private struct Row {
     var buffer: ByteBuffer
@@ -31,6 +34,8 @@ public struct MemoryTier: Sendable {
     var visited: Bool
     /// How many bytes less were read than it has; nil: it has come back, and stays.
     var unreadBytes: Int?
+    /// How many bytes of it are yet to be sent until it is in demand.
+    var unsentBytes: Int
   }
 
   /// The most bytes that are held.
@@ -91,7 +96,8 @@ public struct MemoryTier: Sendable {
     guard let slot = directory.add(key) else { return }
     let row = Row(
       buffer: buffer, chargedBytes: charged, newer: BlockDirectory.none, older: newest,
-      visited: false, unreadBytes: readOnce.take(key) ? nil : plain.readableBytes)
+      visited: false, unreadBytes: readOnce.take(key) ? nil : plain.readableBytes,
+      unsentBytes: Self.demandSendCount * plain.readableBytes)
     if Int(slot) == rows.count { rows.append(row) } else { rows[Int(slot)] = row }
     if newest != BlockDirectory.none { rows[Int(newest)].newer = slot }
     newest = slot
@@ -107,6 +113,24 @@ public struct MemoryTier: Sendable {
     }
     rows[Int(slot)].unreadBytes = max(0, unread - byteCount)
     return byteCount >= unread
+  }
+
+  /// So many bytes of the block were sent.
+  /// - Returns: its bytes, if that makes it one that is in demand: once while it is held.
+  public mutating func noteSent(_ byteCount: Int, of key: BlockKey) -> ByteBuffer? {
+    guard let slot = directory.slot(of: key), rows[Int(slot)].unsentBytes > 0 else { return nil }
+    rows[Int(slot)].unsentBytes -= byteCount
+    return rows[Int(slot)].unsentBytes > 0 ? nil : rows[Int(slot)].buffer
+  }
+
+  /// Holds a copy in place of a block's buffer, if that very one is still held and the copy takes
+  /// no more memory.
+  public mutating func replace(_ plain: ByteBuffer, by copy: ByteBuffer, for key: BlockKey) {
+    let place = { (buffer: ByteBuffer) in buffer.withUnsafeReadableBytes { $0.baseAddress } }
+    guard let slot = directory.slot(of: key), place(rows[Int(slot)].buffer) == place(plain),
+      copy.storageCapacity <= plain.storageCapacity
+    else { return }
+    rows[Int(slot)].buffer = copy
   }
 
   /// Lets a block go that was read. If it comes back soon, it stays.

@@ -8,6 +8,8 @@ void clinux_keep_freed_memory(size_t large_bytes, size_t kept_bytes) {
   mallopt(M_TRIM_THRESHOLD, (int)kept_bytes);
 }
 
+void clinux_return_freed_memory(void) { malloc_trim(0); }
+
 void clinux_forgo_reserves(void) {
   static __thread int isForgone;
   if (isForgone) return;

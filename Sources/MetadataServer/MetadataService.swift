@@ -389,7 +389,11 @@ final class MetadataService: RPCService {
       guard var work = operations.begin(opened) else {
         return connection.reply(xid: call.xid, .systemErr)
       }
-      if operations.advanceAtOnce(&work) { return finish(&work, call.xid, connection) }
+      // What is read here is sent while it is in the processor's cache, and the next READ has the
+      // same memory.
+      if operations.advanceAtOnce(&work, readsLarge: connection.isWithinTurn) {
+        return finish(&work, call.xid, connection)
+      }
       submit(
         Job(
           work: work, xid: call.xid, connection: connection,
@@ -456,21 +460,25 @@ final class MetadataService: RPCService {
   ) {
     compounds.finished(work.run.status, after: clock.now - work.began)
     operations.dropIfGone(work)
-    reply(operations.close(&work), to: xid, on: connection)
+    var results = operations.close(&work)
+    reply(&results, to: xid, on: connection)
   }
 
-  private func reply(_ results: [ByteBuffer], to xid: UInt32, on connection: RPCConnection) {
+  /// - Parameter results: their only owner, so that the buffer of a large READ can be used again.
+  private func reply(_ results: inout [ByteBuffer], to xid: UInt32, on connection: RPCConnection) {
     let buffers = operations.buffers
-    guard let own = results.first(where: { buffers.isOwn($0) }) else {
+    guard let index = results.firstIndex(where: { buffers.isOwn($0) }) else {
       return connection.reply(xid: xid, .success, results: results)
     }
-    let (held, loop) = (TableLock(own), connection.eventLoop)
+    let loop = connection.eventLoop
     let sent = loop.makePromise(of: Void.self)
+    connection.reply(xid: xid, .success, results: results, promise: sent)
+    if loop.inEventLoop, connection.unsentBytes == 0 { return buffers.takeBack(&results[index]) }
+    let held = TableLock(results.remove(at: index))
     sent.futureResult.whenComplete { _ in
       // Later: whoever sent it holds it until it returns.
       loop.execute { held.withLock { buffers.takeBack(&$0) } }
     }
-    connection.reply(xid: xid, .success, results: results, promise: sent)
   }
 }
 

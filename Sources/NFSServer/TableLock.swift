@@ -5,9 +5,10 @@ import Glibc
 /// than there are processors.
 ///
 /// `Mutex` has whoever waits turn for tens of microseconds before it sleeps, and try all the time:
-/// if the holder has lost its processor, the others keep it from getting one. To sleep at once
-/// costs both sides more than the table is held for, a few microseconds. This one looks again after
-/// ever longer pauses, for about as long as it takes to sleep and be woken, and sleeps then.
+/// if the holder has lost its processor, the others keep it from getting one; and it is handed over
+/// in the kernel, to a thread that has yet to wake. To sleep at once costs both sides more than the
+/// table is held for, a few microseconds. This one looks again after ever longer pauses, for about
+/// as long as it takes to sleep and be woken, and sleeps then.
 ///
 /// Whoever holds it neither blocks nor calls out; what allows `@unchecked Sendable` is the lock.
 public final class TableLock<Value: Sendable>: @unchecked Sendable {

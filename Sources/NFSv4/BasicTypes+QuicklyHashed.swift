@@ -14,7 +14,9 @@ extension NfsFh4: QuicklyHashed {
 
   /// Its last eight bytes: where servers prove or number their handles.
   @inlinable public var hashedWords: (UInt64, UInt64) {
-    let last = bytes.getInteger(at: bytes.writerIndex - 8, as: UInt64.self)
+    let last = bytes.withUnsafeReadableBytes { bytes in
+      bytes.count < 8 ? nil : bytes.loadUnaligned(fromByteOffset: bytes.count - 8, as: UInt64.self)
+    }
     return (last ?? UInt64(truncatingIfNeeded: bytes.hashValue), 0)
   }
 }

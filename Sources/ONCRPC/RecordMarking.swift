@@ -86,6 +86,27 @@ public struct RecordAssembler {
     return true
   }
 
+  /// Shows the records that `next` would give, as far as each came as one fragment. Those that
+  /// `body` removes are gone. It is not called where there is none.
+  /// - Returns: how many it removed.
+  public mutating func takeWhole(_ body: (inout WholeRecords) -> Void) -> Int {
+    guard gathered == nil else { return 0 }
+    let (count, byteCount) = received.withUnsafeReadableBytes { bytes in
+      var records = WholeRecords(rest: bytes, limitBytes: recordLimitBytes)
+      if records.first != nil { body(&records) }
+      return (records.takenCount, bytes.count - records.rest.count)
+    }
+    guard count > 0 else { return 0 }
+    received.moveReaderIndex(forwardBy: byteCount)
+    goOnIfUsedUp()
+    return count
+  }
+
+  private mutating func goOnIfUsedUp() {
+    guard received.readableBytes == 0 else { return }
+    (received, following, isCutToSize) = (following, ByteBuffer(), false)
+  }
+
   /// The next complete record, or nil until more arrives.
   public mutating func next() throws(RecordMarkingError) -> ByteBuffer? {
     while let mark = received.getInteger(at: received.readerIndex, as: UInt32.self) {
@@ -99,9 +120,7 @@ public struct RecordAssembler {
       guard received.readableBytes - 4 >= fragmentBytes else { return nil }
       received.moveReaderIndex(forwardBy: 4)
       guard let fragment = received.readSlice(length: fragmentBytes) else { return nil }
-      if received.readableBytes == 0 {
-        (received, following, isCutToSize) = (following, ByteBuffer(), false)
-      }
+      goOnIfUsedUp()
       fragmentCount += 1
       guard fragmentCount <= Self.fragmentLimit else {
         throw .tooManyFragments(limit: Self.fragmentLimit)

@@ -9,7 +9,7 @@ import NIOCore
 /// What NIO was given leaves as soon as there is room, before any code of ours runs: also if the
 /// process stood still for an hour, and others were promised meanwhile that nothing leaves any
 /// more. So answers are given to the operating system here, right after a look at the clock. Of one
-/// that it takes in part NIO gets the rest but for the last bytes: it tells when there is room
+/// that it takes in part NIO gets some more, but never the last bytes: it tells when there is room
 /// again.
 ///
 ///     written → held → sent, when there is room
@@ -30,6 +30,8 @@ final class AnswerGate: ChannelOutboundHandler {
 
   /// Of a record that NIO has, so much is held back.
   private static var endBytes: Int { 4 }
+  /// And NIO has so much at most, which it copies: more than a full socket may still take.
+  private static var passedLimitBytes: Int { 64 << 10 }
   /// So much is held at most before requests wait, and so little when they are taken again.
   private static var heldLimitBytes: Int { 8 << 20 }
   private static var heldLowBytes: Int { 1 << 20 }
@@ -163,8 +165,9 @@ final class AnswerGate: ChannelOutboundHandler {
     }
     let taken = context.eventLoop.makePromise(of: Void.self)
     taken.futureResult.assumeIsolated().whenSuccess { self.goOn(context) }
-    passOn(recordBytes - Self.endBytes, context, promise: taken)
-    leftBytes = Self.endBytes
+    let passedBytes = min(recordBytes - Self.endBytes, Self.passedLimitBytes)
+    passOn(passedBytes, context, promise: taken)
+    leftBytes = recordBytes - passedBytes
     context.flush()
   }
 
@@ -204,7 +207,7 @@ final class AnswerGate: ChannelOutboundHandler {
           .withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { $0 }
       }
       guard let socket else { return -Int(EBADF) }
-      return clinux_send_before(socket, pieces.baseAddress, pieces.count, deadline)
+      return SocketSender.here.send(pieces, to: socket, before: deadline)
     }
   }
 }

@@ -19,14 +19,19 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   /// Answers are noted as sent in steps of at least so many bytes: a note costs a promise.
   private static var noteBytes: Int { 64 << 10 }
 
+  /// An answer with so many bytes leaves at once, while they are in the processor's cache: to wait
+  /// for others would save next to nothing.
+  private static var largeBytes: Int { 256 << 10 }
+  /// But only so much for calls that came together: what is held back then ends their turn.
+  private static var turnBytes: Int { 8 << 20 }
+
   private struct Outstanding {
     var promise: EventLoopPromise<ByteBuffer>
     /// Until when an answer is waited for.
     var deadline: NIODeadline
   }
 
-  /// What a service may answer at once: a request is small, and so is its reply.
-  private static var atOnceRequestBytes: Int { 1024 }
+  /// Of what a service answers at once.
   private static var atOnceReplyBytes: Int { 20 << 10 }
 
   private let service: any RPCService
@@ -68,6 +73,10 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   /// Small answers that leave with the next flush; nil while there are none.
   private(set) var gathered: ByteBuffer?
   private(set) var writtenBytes = 0
+  /// `writtenBytes` when the records began to be handled that are now.
+  private var turnStartBytes = 0
+  /// See `RPCConnection.isWithinTurn`.
+  var isWithinTurn: Bool { writtenBytes - turnStartBytes < Self.turnBytes }
   var answerEnds = AnswerEnds()
   var gate: AnswerGate?
   /// See `RPCConnection.resetUnlessConfirmed`.
@@ -143,18 +152,19 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   /// thousands of requests for large replies. The rest waits in the assembler.
   private func handleRecords(_ context: ChannelHandlerContext) {
     isIncomplete = false
+    turnStartBytes = writtenBytes
     do {
       while true {
         guard hasRoom(context) else {
           isPaused = true
           break
         }
+        if mayAnswerAtOnce, answersAtOnce(context) { continue }
         guard let record = try assembler.next() else {
           isIncomplete = assembler.heldBytes > 0
           break
         }
         recordCount += 1
-        if mayAnswerAtOnce, answersAtOnce(record, context) { continue }
         try handle(record)
         guard self.context != nil else { return }
       }
@@ -171,22 +181,24 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     context.fireChannelReadComplete()
   }
 
-  /// Lets the service write the answer where it leaves, if it can.
-  private func answersAtOnce(_ record: ByteBuffer, _ context: ChannelHandlerContext) -> Bool {
-    guard let connection, record.readableBytes <= Self.atOnceRequestBytes else { return false }
-    if gathered?.readableBytes ?? 0 > SpareBuffer.limitBytes - Self.atOnceReplyBytes {
-      writeGathered(context)
+  /// Lets the service write answers where they leave, as far as it can.
+  /// - Returns: whether it gave any.
+  private func answersAtOnce(_ context: ChannelHandlerContext) -> Bool {
+    guard let connection else { return false }
+    let fullBytes = SpareBuffer.limitBytes - Self.atOnceReplyBytes
+    if gathered?.readableBytes ?? 0 > fullBytes { writeGathered(context) }
+    let count = assembler.takeWhole { records in
+      var buffer = gathered.take() ?? SpareBuffer.here.take(Self.atOnceReplyBytes)
+      service.answerAtOnce(&records, on: connection, into: &buffer, fullBytes: fullBytes)
+      if buffer.readableBytes > 0 {
+        gathered = buffer
+      } else {
+        SpareBuffer.here.takeBack(&buffer)
+      }
     }
-    var buffer = gathered ?? SpareBuffer.here.take(Self.atOnceReplyBytes)
-    gathered = nil
-    let isAnswered = service.answerAtOnce(record, on: connection, into: &buffer)
-    if isAnswered { needsFlush = true }
-    if buffer.readableBytes > 0 {
-      gathered = buffer
-    } else {
-      SpareBuffer.here.takeBack(&buffer)
-    }
-    return isAnswered
+    recordCount += count
+    if count > 0 { needsFlush = true }
+    return count > 0
   }
 
   private func handle(_ record: ByteBuffer) throws(XDRError) {
@@ -366,7 +378,9 @@ final class RPCChannelHandler: ChannelDuplexHandler {
       write(headed: &encoder, payload: results, context, promise: promise)
     }
     for topic in topics { gaveAnswer(on: topic) }
-    if !isReading, !isCorked { flushIfNeeded(context) }
+    if !isReading || resultBytes >= Self.largeBytes && isWithinTurn, !isCorked {
+      flushIfNeeded(context)
+    }
     account.setCalls(callsInFlight)
     resumeReading(context)
   }

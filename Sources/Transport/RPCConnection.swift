@@ -13,22 +13,25 @@ public protocol RPCService: Sendable {
   func closed(_ connection: RPCConnection)
   /// Whether `answerAtOnce` is worth asking.
   var answersAtOnce: Bool { get }
-  /// Answers a call on the spot if it is one of the few kinds for which that is worth its own code.
+  /// Answers calls on the spot as long as they are of the few kinds for which that is worth its own
+  /// code, and removes them. To the first that it leaves nothing has happened. Of the connection it
+  /// may use `id` and `answeredAtOnce`, and no more: its records are being read.
   /// - Parameters:
-  ///   - record: a message, not looked at yet.
-  ///   - reply: the whole record of the reply is appended to it, with its mark.
-  /// - Returns: whether it was answered; if not, nothing has happened, and `received` follows.
+  ///   - records: messages, not looked at yet.
+  ///   - replies: the whole record of each reply is appended to it, with its mark: 20 KiB at most.
+  ///   - fullBytes: no reply is begun when there are more bytes than these.
   func answerAtOnce(
-    _ record: ByteBuffer, on connection: RPCConnection, into reply: inout ByteBuffer
-  ) -> Bool
+    _ records: inout WholeRecords, on connection: RPCConnection, into replies: inout ByteBuffer,
+    fullBytes: Int)
 }
 
 extension RPCService {
   public var answersAtOnce: Bool { false }
 
   public func answerAtOnce(
-    _ record: ByteBuffer, on connection: RPCConnection, into reply: inout ByteBuffer
-  ) -> Bool { false }
+    _ records: inout WholeRecords, on connection: RPCConnection, into replies: inout ByteBuffer,
+    fullBytes: Int
+  ) {}
 }
 
 /// Why a call has no reply.
@@ -65,10 +68,10 @@ public struct RPCConnectionLimits: Sendable {
 /// One TCP connection that carries ONC RPC calls and replies, both ways (RFC 5531 §11, RFC 8881
 /// §2.10.3.1): the fore channel of one side is the backchannel of the other.
 ///
-/// All state belongs to the event loop. Replies made while one socket read is being handled leave
-/// with one flush. Reading stops while too many calls are unanswered or the other side does not
-/// take its replies, so what one connection can make the process hold is bounded; what all can is
-/// by the listener's `ConnectionBudget`.
+/// All state belongs to the event loop. Small replies made while one socket read is being handled
+/// leave with one flush. Reading stops while too many calls are unanswered or the other side does
+/// not take its replies, so what one connection can make the process hold is bounded; what all can
+/// is by the listener's `ConnectionBudget`.
 public final class RPCConnection: Sendable {
   /// Unique within the process.
   public let id: UInt64
@@ -123,6 +126,10 @@ public final class RPCConnection: Sendable {
     eventLoop.execute { self.handler.value.isCorked = false }
   }
 
+  /// Whether the calls that came together with the one that is being received have been given less
+  /// than 8 MiB: the event loop's other connections wait meanwhile. Elsewhere than there, false.
+  public var isWithinTurn: Bool { eventLoop.inEventLoop && handler.value.isWithinTurn }
+
   /// Notes what an answer of `RPCService.answerAtOnce` is about, for `answersArrived`. On the event
   /// loop.
   /// - Parameters:
@@ -131,6 +138,9 @@ public final class RPCConnection: Sendable {
   public func answeredAtOnce(on topic: UInt64, unsentBytes: Int) {
     handler.value.gaveAnswer(on: topic, unsentBytes: unsentBytes)
   }
+
+  /// Bytes that were written and that the operating system has not taken. On the event loop.
+  public var unsentBytes: Int { handler.value.context.map(handler.value.unsentBytes) ?? 0 }
 
   /// Bytes that were written and that the other side's TCP has not confirmed. On the event loop;
   /// costs nothing while the connection is idle.

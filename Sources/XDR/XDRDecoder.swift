@@ -16,8 +16,22 @@ public struct XDRDecoder: Sendable {
   @inlinable public var remainder: ByteBuffer { buffer }
 
   /// The unsigned integer that is next, if there is one.
-  @inlinable public var nextUInt32: UInt32? {
-    buffer.getInteger(at: buffer.readerIndex, as: UInt32.self)
+  @inlinable public var nextUInt32: UInt32? { next() }
+
+  /// One load: `ByteBuffer.getInteger` takes twice as long.
+  @inlinable @inline(__always) func next<Value: FixedWidthInteger & BitwiseCopyable>() -> Value? {
+    buffer.withUnsafeReadableBytes { bytes in
+      guard bytes.count >= MemoryLayout<Value>.size else { return nil }
+      return Value(bigEndian: bytes.loadUnaligned(as: Value.self))
+    }
+  }
+
+  @inlinable @inline(__always) mutating func integer<Value: FixedWidthInteger & BitwiseCopyable>()
+    throws(XDRError) -> Value
+  {
+    guard let value: Value = next() else { throw .truncated }
+    buffer.moveReaderIndex(forwardBy: MemoryLayout<Value>.size)
+    return value
   }
 
   /// - Throws: `trailingBytes` unless every byte was read.
@@ -28,10 +42,7 @@ public struct XDRDecoder: Sendable {
   }
 
   /// Unsigned integer (RFC 4506 §4.2).
-  @inlinable public mutating func uint32() throws(XDRError) -> UInt32 {
-    guard let value = buffer.readInteger(as: UInt32.self) else { throw .truncated }
-    return value
-  }
+  @inlinable public mutating func uint32() throws(XDRError) -> UInt32 { try integer() }
 
   /// Two unsigned integers, for the price of one.
   @inlinable public mutating func uint32s() throws(XDRError) -> (UInt32, UInt32) {
@@ -45,10 +56,7 @@ public struct XDRDecoder: Sendable {
   }
 
   /// Unsigned hyper integer (RFC 4506 §4.5).
-  @inlinable public mutating func uint64() throws(XDRError) -> UInt64 {
-    guard let value = buffer.readInteger(as: UInt64.self) else { throw .truncated }
-    return value
-  }
+  @inlinable public mutating func uint64() throws(XDRError) -> UInt64 { try integer() }
 
   /// Hyper integer (RFC 4506 §4.5).
   @inlinable public mutating func int64() throws(XDRError) -> Int64 {
@@ -81,7 +89,7 @@ public struct XDRDecoder: Sendable {
 
   /// A string (RFC 4506 §4.11) as bytes: NFS leaves names' encoding to those who choose them.
   @inlinable public mutating func bytes(limit: Int) throws(XDRError) -> [UInt8] {
-    Array(try opaque(limit: limit).readableBytesView)
+    try opaque(limit: limit).withUnsafeReadableBytes { Array($0) }
   }
 
   /// The element count of a variable-length array or the byte count of an opaque (RFC 4506 §4.13).
@@ -124,7 +132,7 @@ public struct XDRDecoder: Sendable {
     guard padding > 0 else { return }
     guard buffer.readableBytes >= padding else { throw .truncated }
     for _ in 0..<padding {
-      guard buffer.readInteger(as: UInt8.self) == 0 else { throw .nonZeroPadding }
+      guard try integer() == UInt8(0) else { throw .nonZeroPadding }
     }
   }
 }

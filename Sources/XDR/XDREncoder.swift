@@ -23,15 +23,26 @@ public struct XDREncoder: Sendable {
   /// Bytes written so far, with the referenced slices.
   @inlinable public var byteCount: Int { piecesByteCount + buffer.readableBytes }
 
-  @inlinable public mutating func uint32(_ value: UInt32) { buffer.writeInteger(value) }
-  @inlinable public mutating func int32(_ value: Int32) { buffer.writeInteger(value) }
-  @inlinable public mutating func uint64(_ value: UInt64) { buffer.writeInteger(value) }
-  @inlinable public mutating func int64(_ value: Int64) { buffer.writeInteger(value) }
+  @inlinable public mutating func uint32(_ value: UInt32) { integer(value) }
+  @inlinable public mutating func int32(_ value: Int32) { integer(value) }
+  @inlinable public mutating func uint64(_ value: UInt64) { integer(value) }
+  @inlinable public mutating func int64(_ value: Int64) { integer(value) }
   @inlinable public mutating func bool(_ value: Bool) { uint32(value ? 1 : 0) }
 
   /// Two unsigned integers, for the price of one.
   @inlinable public mutating func uint32s(_ first: UInt32, _ second: UInt32) {
     uint64(UInt64(first) << 32 | UInt64(second))
+  }
+
+  /// One store: `ByteBuffer.writeInteger` copies a collection of bytes, by three calls.
+  @inlinable @inline(__always) mutating func integer<Value: FixedWidthInteger & BitwiseCopyable>(
+    _ value: Value
+  ) {
+    let byteCount = MemoryLayout<Value>.size
+    buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: byteCount) { room in
+      room.storeBytes(of: value.bigEndian, as: Value.self)
+      return byteCount
+    }
   }
 
   /// Fixed-size values in one go: room is made and looked after once for all of them.
@@ -119,7 +130,7 @@ public struct XDREncoder: Sendable {
   /// the next `opaqueSlices`.
   @inlinable public mutating func reserveUInt32() -> Int {
     let index = buffer.writerIndex
-    buffer.writeInteger(UInt32(0))
+    uint32(0)
     return index
   }
 
@@ -142,9 +153,11 @@ public struct XDREncoder: Sendable {
   }
 
   /// Goes on in another buffer, an empty one: what was written since the last slice moves there.
-  @inlinable public mutating func moveOn(to other: consuming ByteBuffer) {
+  /// - Returns: the one that is left.
+  @inlinable public mutating func moveOn(to other: consuming ByteBuffer) -> ByteBuffer {
     other.writeImmutableBuffer(buffer)
-    buffer = other
+    swap(&buffer, &other)
+    return other
   }
 
   /// A place to return to by `roll(back:)`, whatever is written meanwhile.
@@ -232,6 +245,6 @@ public struct XDREncoder: Sendable {
 
   @usableFromInline mutating func pad(after byteCount: Int) {
     let padding = (4 - byteCount & 3) & 3
-    if padding > 0 { buffer.writeRepeatingByte(0, count: padding) }
+    for _ in 0..<padding { integer(UInt8(0)) }
   }
 }

@@ -122,4 +122,30 @@ import Testing
     let held = (1...6).filter { tier.contains(key(1, 0, change: UInt64($0))) }
     #expect(held == [3, 4, 5, 6])
   }
+
+  @Test("a block that was sent four times over is in demand, which is said once")
+  func demand() {
+    var tier = MemoryTier(limitBytes: 1 << 20)
+    tier.insert(noise(4096, seed: 1), for: key(1))
+    let told = (0..<20).filter { _ in tier.noteSent(2048, of: key(1)) == noise(4096, seed: 1) }
+    #expect(told == [7])
+    #expect(tier.noteSent(1 << 20, of: key(2)) == nil)
+  }
+
+  @Test("a copy takes the place of the buffer it was made of, and no more memory than that")
+  func replacement() {
+    var tier = MemoryTier(limitBytes: 1 << 20)
+    // Other bytes, to tell which is held.
+    let (former, held, copy) = (noise(4096, seed: 1), noise(4096, seed: 2), noise(4096, seed: 3))
+    tier.replace(former, by: copy, for: key(1))
+    #expect(!tier.contains(key(1)))
+    tier.insert(held, for: key(1))
+    var roomy = copy
+    roomy.reserveCapacity(1 << 16)
+    tier.replace(former, by: copy, for: key(1))
+    tier.replace(held, by: roomy, for: key(1))
+    #expect(tier.get(key(1)) == held)
+    tier.replace(held, by: copy, for: key(1))
+    #expect(tier.get(key(1)) == copy)
+  }
 }

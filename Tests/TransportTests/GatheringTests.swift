@@ -6,20 +6,21 @@ import Testing
 @testable import Transport
 
 @Suite struct GatheringTests {
-  /// Answers calls whose argument is even at once, with their xid alone.
+  /// Answers two calls of three at once, with their xid alone.
   private final class PromptService: RPCService {
     var answersAtOnce: Bool { true }
     func opened(_ connection: RPCConnection) {}
     func closed(_ connection: RPCConnection) {}
 
     func answerAtOnce(
-      _ record: ByteBuffer, on connection: RPCConnection, into reply: inout ByteBuffer
-    ) -> Bool {
-      guard let xid = record.getInteger(at: record.readerIndex, as: UInt32.self), xid % 2 == 0
-      else { return false }
-      reply.writeInteger(recordMark(recordBytes: 4))
-      reply.writeInteger(xid)
-      return true
+      _ records: inout WholeRecords, on connection: RPCConnection, into replies: inout ByteBuffer,
+      fullBytes: Int
+    ) {
+      while let xid = records.first?.loadUnaligned(as: UInt32.self).bigEndian, xid % 3 != 0 {
+        replies.writeInteger(recordMark(recordBytes: 4))
+        replies.writeInteger(xid)
+        records.removeFirst()
+      }
     }
 
     func received(_ call: RPCCall, on connection: RPCConnection) {

@@ -122,48 +122,48 @@ struct CompareCommand: AsyncParsableCommand {
 
   private func measure(_ progress: Progress) async throws -> ComparisonReport {
     await Network.removeLeftovers()
-    let network = try await Network.create()
-    do {
-      var site = try await CompareSite.prepare(
-        on: network, megabytes: megabytes, fileCount: 1024, memory: memory, progress)
-      if site.ganesha == nil {
-        progress.note("nfs-ganesha is not installed: its figures are left out")
-      }
-      let restBytes = ServerProcess(pid: site.peer.pid).residentBytes
-      let cases = CompareSuite(site: site, seconds: seconds).cases.filter { isWanted($0.key) }
-      let verifier = UInt64.random(in: 1...(.max))
-      var figures: [ComparedFigure] = []
-      for item in cases {
-        figures.append(try await measure(item, at: site, verifier, progress))
-      }
-      if isWanted("ds-tail") || isWanted("costs") {
-        try await site.restartPeer(
-          megabytes: megabytes, memory: memory, prefix: ProcessorSplit().startsOnOthers)
-      }
-      if isWanted("ds-tail") {
-        let steady = CompareSuite(site: site, seconds: seconds).steady
-        figures.append(try await measure(steady, at: site, verifier, progress))
-      }
-      progress.note("Memory, idle clients, growth")
-      let costs = try await costs(site, restBytes: restBytes, verifier: verifier)
-      if isWanted("ds-disk") {
-        // Once to get the blocks, which are on disk when the peer has ended.
-        _ = try await measure(
-          CompareSuite(site: site, seconds: seconds).packed, at: site, verifier &+ 1, progress)
-        // With as little memory as it takes: all it has is on its disk.
-        try await site.restartPeer(megabytes: megabytes, memory: "1MiB")
-        figures.append(
-          try await measure(
-            CompareSuite(site: site, seconds: seconds).packed, at: site, verifier, progress))
-      }
-      await network.close()
-      return ComparisonReport(
-        coreCount: ProcessInfo.processInfo.activeProcessorCount, figures: figures,
-        costs: costs + (try await coldCosts(verifier: verifier, progress)))
-    } catch {
-      await network.close()
-      throw error
+    let verifier = UInt64.random(in: 1...(.max))
+    let (figures, costs) = try await Network.temporary { network in
+      try await measure(on: network, verifier, progress)
     }
+    return ComparisonReport(
+      coreCount: ProcessInfo.processInfo.activeProcessorCount, figures: figures,
+      costs: costs + (try await coldCosts(verifier: verifier, progress)))
+  }
+
+  private func measure(
+    on network: Network, _ verifier: UInt64, _ progress: Progress
+  ) async throws -> (figures: [ComparedFigure], costs: [Figure]) {
+    var site = try await CompareSite.prepare(
+      on: network, megabytes: megabytes, fileCount: 1024, memory: memory, progress)
+    if site.ganesha == nil {
+      progress.note("nfs-ganesha is not installed: its figures are left out")
+    }
+    // It follows the peer, which is started anew for some.
+    var suite: CompareSuite { CompareSuite(site: site, seconds: seconds) }
+    let restBytes = ServerProcess(pid: site.peer.pid).residentBytes
+    var figures: [ComparedFigure] = []
+    for item in suite.cases where isWanted(item.key) {
+      figures.append(try await measure(item, at: site, verifier, progress))
+    }
+    if isWanted("ds-tail") || isWanted("costs") {
+      try await site.restartPeer(
+        megabytes: megabytes, memory: memory, prefix: ProcessorSplit().startsOnOthers)
+    }
+    if isWanted("ds-tail") {
+      figures.append(try await measure(suite.steady, at: site, verifier, progress))
+    }
+    progress.note("Memory, idle clients, growth")
+    var costs = try await costs(site, restBytes: restBytes, verifier: verifier)
+    if isWanted("ds-disk") {
+      // Once to get the blocks, which are on disk when the peer has ended.
+      _ = try await measure(suite.packed, at: site, verifier &+ 1, progress)
+      // With as little memory as it takes: all it has is on its disk.
+      try await site.restartPeer(megabytes: megabytes, memory: "1MiB")
+      figures.append(try await measure(suite.packed, at: site, verifier, progress))
+      costs.append(try UnpackCost(path: site.root + "/packed").measure(rounds: rounds))
+    }
+    return (figures, costs)
   }
 
   private func coldCosts(verifier: UInt64, _ progress: Progress) async throws -> [Figure] {

@@ -256,10 +256,31 @@ static inline int64_t clinux_uptime(void) {
 // of all: a process that is stopped is stopped at the end of a system call, and there is none left
 // between.
 static inline long clinux_send_before(
-    int fd, const struct iovec *pieces, size_t count, int64_t deadline) {
+    int fd, const struct iovec *pieces, size_t count, int more_follows, int64_t deadline) {
   struct msghdr message = {.msg_iov = (struct iovec *)pieces, .msg_iovlen = count};
   if (deadline != INT64_MAX && clinux_uptime() >= deadline) return -ETIME;
-  return clinux_result(sendmsg(fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL));
+  int flags = MSG_DONTWAIT | MSG_NOSIGNAL | (more_follows ? MSG_MORE : 0);
+  return clinux_result(sendmsg(fd, &message, flags));
+}
+
+// The same by splice(2), of so many bytes in a pipe, to a socket that does not block.
+static inline long clinux_splice_before(
+    int fd, int pipe, size_t bytes, int more_follows, int64_t deadline) {
+  unsigned int non_blocking = 2, more = 4;
+  if (deadline != INT64_MAX && clinux_uptime() >= deadline) return -ETIME;
+  return clinux_result(
+      syscall(SYS_splice, pipe, NULL, fd, NULL, bytes, non_blocking | (more_follows ? more : 0)));
+}
+
+// vmsplice(2) without waiting: bytes that the pipe refers to now.
+static inline long clinux_vmsplice(int pipe, const struct iovec *pieces, size_t count) {
+  unsigned int non_blocking = 2;
+  return clinux_result(syscall(SYS_vmsplice, pipe, pieces, count, non_blocking));
+}
+
+// fcntl(2) with F_SETPIPE_SZ: bytes that the pipe takes now.
+static inline long clinux_resize_pipe(int pipe, size_t bytes) {
+  return clinux_result(syscall(SYS_fcntl, pipe, 1031, bytes));
 }
 
 // prctl(2) with PR_SET_PDEATHSIG: this process is sent the signal when the thread that started it
@@ -327,6 +348,9 @@ static inline int clinux_fstatfs(int fd, struct clinux_statfs *out) {
 // kept_bytes of freed memory (of each of its arenas, at the end): by default every buffer of a
 // block costs a system call and a page fault for each of its pages.
 void clinux_keep_freed_memory(size_t large_bytes, size_t kept_bytes);
+
+// Gives the operating system what malloc keeps of freed memory, wherever it lies (malloc_trim(3)).
+void clinux_return_freed_memory(void);
 
 // Whether something keeps the system's clock right, as the kernel was told (adjtimex(2)).
 int clinux_clock_is_synchronized(void);

@@ -1,5 +1,6 @@
 public import NFSServer
 public import NFSv4
+import QuickHash
 import Synchronization
 
 /// An object of the exported files, kept usable by an open descriptor, or a directory of the
@@ -28,7 +29,7 @@ public final class PosixObject: FileObject {
     }
 
     /// What tells a file from all others, whichever export it is reached by.
-    struct Key: Hashable {
+    struct Key: QuicklyHashed {
       let device: UInt64
       let inode: UInt64
       let birthSeconds: Int64
@@ -38,6 +39,8 @@ public final class PosixObject: FileObject {
         (device, inode) = (mount.device, identity.inode)
         (birthSeconds, birthNanoseconds) = (identity.birthSeconds, identity.birthNanoseconds)
       }
+
+      var hashedWords: (UInt64, UInt64) { (inode, device) }
     }
 
     var isExportRoot: Bool { identity == export.rootIdentity }

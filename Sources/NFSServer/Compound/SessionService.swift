@@ -184,14 +184,14 @@ public final class SessionService: Sendable {
   /// - Parameters:
   ///   - requestBytes: of the COMPOUND.
   ///   - replyBytes: with all headers.
+  ///   - now: on the clock that this service was made with.
   /// - Returns: nil for whatever is not a new request in its turn that a session of this size may
-  ///   have. It holds no slot then, and `open` says what is the matter.
+  ///   have on this connection. It holds no slot then, and `open` says what is the matter.
   public func pass(
     _ arguments: SEQUENCE4args, fingerprint: UInt64, operationCount: Int, requestBytes: Int,
-    replyBytes: Int, connection: UInt64
+    replyBytes: Int, connection: UInt64, now: Duration
   ) -> SEQUENCE4resok? {
-    let now = now()
-    return table.withLock { table in
+    table.withLock { table in
       table.pass(
         arguments, fingerprint: fingerprint, operationCount: operationCount,
         requestBytes: requestBytes, replyBytes: replyBytes, connection: connection, now: now)

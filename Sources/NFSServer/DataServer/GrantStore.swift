@@ -12,7 +12,7 @@ import Synchronization
 /// on every loop, and has it wait for answers that the clients have not confirmed yet. When all of
 /// them are through no answer under what was revoked is in progress and none will begin.
 package final class GrantStore: Sendable {
-  private let table: Mutex<GrantTable>
+  private let table: TableLock<GrantTable>
   private let loops: [any EventLoop]
   package let lease: LeaseClock
   /// The routing cookie of the registration; 0 while there is none.
@@ -31,7 +31,7 @@ package final class GrantStore: Sendable {
   package init(loops: [any EventLoop], lease: LeaseClock, limit: Int = 100_000) {
     self.loops = loops
     self.lease = lease
-    self.table = Mutex(GrantTable(limit: limit))
+    self.table = TableLock(GrantTable(limit: limit))
   }
 
   package var count: Int { table.withLock { $0.count } }

@@ -4,17 +4,18 @@ import XDR
 /// COMPOUNDs that need no disk are run where they arrive: to hand one to another thread and its
 /// reply back costs several times what a small READ does.
 extension MetadataOperations {
-  /// READs of more bytes are left to other threads, so that none keeps an event loop for long.
-  static var readAtOnceLimitBytes: UInt32 { 64 << 10 }
+  /// A READ of more bytes is a large one.
+  static var smallReadBytes: UInt32 { 64 << 10 }
 
   /// Runs operations as long as they find what they need in memory: for event loops, which must not
   /// wait for a disk. Each does all that it does elsewhere, with the same checks.
+  /// - Parameter readsLarge: whether there is time for one READ of more than 64 KiB, at the end.
   /// - Returns: whether all are done; if not, `advance` has to do the rest where it may block.
-  public func advanceAtOnce(_ work: inout Work) -> Bool {
+  public func advanceAtOnce(_ work: inout Work, readsLarge: Bool = false) -> Bool {
     work.context.mayBlock = false
     defer { work.context.mayBlock = true }
     while work.run.remainingOperations > 0 {
-      guard canRunNext(of: work) else { return false }
+      guard canRunNext(of: work, readsLarge: readsLarge) else { return false }
       let mark = work.run.mark
       work.run.step { opnum, run, encoder throws(OperationFailure) in
         try self.perform(opnum, &run, &work.context, &encoder)
@@ -28,7 +29,7 @@ extension MetadataOperations {
     return true
   }
 
-  private func canRunNext(of work: Work) -> Bool {
+  private func canRunNext(of work: Work, readsLarge: Bool) -> Bool {
     guard let number = work.run.decoder.nextUInt32 else { return true }
     switch NfsOpnum4(rawValue: number) {
     case .OP_PUTFH, .OP_GETFH, .OP_SAVEFH, .OP_RESTOREFH, .OP_LOOKUP, .OP_ACCESS, .OP_OPEN,
@@ -38,7 +39,7 @@ extension MetadataOperations {
       var decoder = work.run.decoder
       _ = try? decoder.uint32()
       guard let arguments = try? READ4args(from: &decoder) else { return true }
-      return arguments.count <= Self.readAtOnceLimitBytes
+      return arguments.count <= Self.smallReadBytes || readsLarge && work.run.isLastOperation
     case .OP_GETATTR:
       // These are kept beside the inode, which alone is sure to be in memory.
       var decoder = work.run.decoder

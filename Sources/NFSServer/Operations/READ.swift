@@ -1,4 +1,5 @@
 import NFSv4
+import NIOCore
 import XDR
 
 extension MetadataOperations {
@@ -17,21 +18,29 @@ extension MetadataOperations {
     let size = try tree.version(of: file).size
     let roomBytes = max(0, context.ticket.maxResponseBytes - encoder.byteCount - 128)
     let count = min(Int(min(arguments.count, policy.maxReadBytes)), roomBytes)
-    if count >= AnswerBuffers.leastBytes { encoder.moveOn(to: buffers.take()) }
-    let eofIndex = encoder.reserveUInt32()
     if roomBytes == 0, arguments.count > 0, arguments.offset < size { throw .NFS4ERR_REP_TOO_BIG }
     guard arguments.offset < size, count > 0 else {
-      encoder.setUInt32(arguments.offset >= size ? 1 : 0, at: eofIndex)
+      encoder.bool(arguments.offset >= size)
       encoder.count(0)
       return
     }
     let wanted = Int(min(UInt64(count), size - arguments.offset))
+    let isLarge = wanted >= AnswerBuffers.leastBytes
+    if isLarge { move(&encoder, to: buffers.take()) }
+    let eofIndex = encoder.reserveUInt32()
     let mayBlock = context.mayBlock
-    let read = try encoder.opaque(limit: wanted) { room throws(Nfsstat4) in
-      if mayBlock { return try tree.read(file, at: arguments.offset, into: room) }
-      let cached = try tree.readCached(file, at: arguments.offset, into: room)
-      guard let cached, cached == wanted else { throw .NFS4ERR_DELAY }
-      return cached
+    let read: Int
+    do throws(Nfsstat4) {
+      read = try encoder.opaque(limit: wanted) { room throws(Nfsstat4) in
+        if mayBlock { return try tree.read(file, at: arguments.offset, into: room) }
+        let cached = try tree.readCached(file, at: arguments.offset, into: room)
+        guard let cached, cached == wanted else { throw .NFS4ERR_DELAY }
+        return cached
+      }
+    } catch {
+      // It may wait long for a thread that tries again.
+      if isLarge { move(&encoder, to: ByteBuffer()) }
+      throw error
     }
     // A short read: the file shrank meanwhile, or the rest cannot be read. Only the first is an
     // end; for the second the client asks again and gets the error.
@@ -40,5 +49,11 @@ extension MetadataOperations {
     encoder.setUInt32(isAtEnd ? 1 : 0, at: eofIndex)
     counters.reads.add(1, ordering: .relaxed)
     counters.readBytes.add(UInt64(read), ordering: .relaxed)
+  }
+
+  /// Has the results go on in another buffer; one for large READs that they leave is free again.
+  private func move(_ encoder: inout XDREncoder, to other: consuming ByteBuffer) {
+    var left = encoder.moveOn(to: other)
+    buffers.takeBack(&left)
   }
 }

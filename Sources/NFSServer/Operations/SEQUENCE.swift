@@ -25,40 +25,19 @@ extension SessionTable {
     _ arguments: SEQUENCE4args, fingerprint: UInt64, operationCount: Int, requestBytes: Int,
     connection: UInt64, now: Duration
   ) throws(Nfsstat4) -> SequenceVerdict {
-    guard let session = sessions[arguments.sessionid] else { throw .NFS4ERR_BADSESSION }
-    let slotCount = session.foreAttrs.maxrequests
-    guard arguments.slotid < slotCount else { throw .NFS4ERR_BADSLOT }
-    guard arguments.highestSlotid >= arguments.slotid, arguments.highestSlotid < slotCount else {
-      throw .NFS4ERR_BAD_HIGH_SLOT
+    guard let session = sessions.change(arguments.sessionid, { $0.terms(on: connection) }) else {
+      throw .NFS4ERR_BADSESSION
     }
-    guard requestBytes <= session.foreAttrs.maxrequestsize else { throw .NFS4ERR_REQ_TOO_BIG }
-    guard operationCount <= session.foreAttrs.maxoperations else { throw .NFS4ERR_TOO_MANY_OPS }
-    // Not even the reply to SEQUENCE alone could be kept (RFC 8881 §2.10.6.4).
-    guard
-      !arguments.cachethis
-        || session.foreAttrs.maxresponsesizeCached >= CompoundRun.headerBytes + Self.resultBytes
-    else { throw .NFS4ERR_REP_TOO_BIG_TO_CACHE }
-    if !session.foreConnections.contains(connection) {
-      bind(connection, to: session.sessionid, back: false)
-    }
-    let slotIndex = Int(arguments.slotid)
-    guard let table = slots.index(forKey: arguments.sessionid) else { throw .NFS4ERR_BADSLOT }
-    while slots.values[table].count <= slotIndex { slots.values[table].append(Slot()) }
-    let slot = slots.values[table][slotIndex]
-    if arguments.sequenceid == slot.sequenceid, slot.sequenceid != 0 || slot.fingerprint != 0 {
+    try check(arguments, operationCount: operationCount, requestBytes: requestBytes, session)
+    if !session.isBound { bind(connection, to: arguments.sessionid, back: false) }
+    if let slot = try take(arguments, session, fingerprint: fingerprint, leaving: .running) {
       return try retry(arguments, of: slot, fingerprint: fingerprint, session: session, now: now)
     }
-    guard arguments.sequenceid == slot.sequenceid &+ 1 else { throw .NFS4ERR_SEQ_MISORDERED }
-    if case .running = slot.state { throw .NFS4ERR_DELAY }
-    if case .cached = slot.state { keptReplies.giveBack(slot.cachedBytes, of: session.host) }
-    slots.values[table][slotIndex] = Slot(
-      sequenceid: arguments.sequenceid, state: .running, fingerprint: fingerprint)
     let ticket = SlotTicket(
-      clientid: session.clientid, sessionid: session.sessionid, connection: connection,
+      clientid: session.clientid, sessionid: arguments.sessionid, connection: connection,
       slotid: arguments.slotid, sequenceid: arguments.sequenceid,
-      cachethis: arguments.cachethis, maxResponseBytes: Int(session.foreAttrs.maxresponsesize),
-      maxCachedResponseBytes: Int(session.foreAttrs.maxresponsesizeCached),
-      maxOperations: Int(session.foreAttrs.maxoperations))
+      cachethis: arguments.cachethis, maxResponseBytes: session.responseBytes,
+      maxCachedResponseBytes: session.cachedResponseBytes, maxOperations: session.operationCount)
     return .run(ticket, renew(arguments, session, now: now))
   }
 
@@ -67,19 +46,58 @@ extension SessionTable {
     _ arguments: SEQUENCE4args, fingerprint: UInt64, operationCount: Int, requestBytes: Int,
     replyBytes: Int, connection: UInt64, now: Duration
   ) -> SEQUENCE4resok? {
-    guard !arguments.cachethis, let index = sessions.index(forKey: arguments.sessionid),
-      replyBytes <= sessions.values[index].foreAttrs.maxresponsesize
+    guard let session = sessions.change(arguments.sessionid, { $0.terms(on: connection) }),
+      session.isBound, !arguments.cachethis, replyBytes <= session.responseBytes
     else { return nil }
-    let verdict = try? sequence(
-      arguments, fingerprint: fingerprint, operationCount: operationCount,
-      requestBytes: requestBytes, connection: connection, now: now)
-    guard case .run(let ticket, let resok) = verdict else { return nil }
-    completeSequence(ticket, reply: [])
-    return resok
+    do throws(Nfsstat4) {
+      try check(arguments, operationCount: operationCount, requestBytes: requestBytes, session)
+      let retried = try take(arguments, session, fingerprint: fingerprint, leaving: .idle)
+      return retried == nil ? renew(arguments, session, now: now) : nil
+    } catch {
+      return nil
+    }
+  }
+
+  /// Whether a request keeps to what was agreed for its session.
+  private func check(
+    _ arguments: SEQUENCE4args, operationCount: Int, requestBytes: Int, _ session: Session.Terms
+  ) throws(Nfsstat4) {
+    guard arguments.slotid < session.slotCount else { throw .NFS4ERR_BADSLOT }
+    guard arguments.highestSlotid >= arguments.slotid, arguments.highestSlotid < session.slotCount
+    else { throw .NFS4ERR_BAD_HIGH_SLOT }
+    guard requestBytes <= session.requestBytes else { throw .NFS4ERR_REQ_TOO_BIG }
+    guard operationCount <= session.operationCount else { throw .NFS4ERR_TOO_MANY_OPS }
+    // Not even the reply to SEQUENCE alone could be kept (RFC 8881 §2.10.6.4).
+    guard
+      !arguments.cachethis
+        || session.cachedResponseBytes >= CompoundRun.headerBytes + Self.resultBytes
+    else { throw .NFS4ERR_REP_TOO_BIG_TO_CACHE }
+  }
+
+  /// Takes the slot for a new request.
+  /// - Parameter state: what the slot is afterwards.
+  /// - Returns: nil then; for a retry the slot, which stays as it is.
+  private mutating func take(
+    _ arguments: SEQUENCE4args, _ session: Session.Terms, fingerprint: UInt64,
+    leaving state: Slot.State
+  ) throws(Nfsstat4) -> Slot? {
+    let slotIndex = Int(arguments.slotid)
+    guard let table = slots.index(forKey: arguments.sessionid) else { throw .NFS4ERR_BADSLOT }
+    while slots.values[table].count <= slotIndex { slots.values[table].append(Slot()) }
+    let slot = slots.values[table][slotIndex]
+    if arguments.sequenceid == slot.sequenceid, slot.sequenceid != 0 || slot.fingerprint != 0 {
+      return slot
+    }
+    guard arguments.sequenceid == slot.sequenceid &+ 1 else { throw .NFS4ERR_SEQ_MISORDERED }
+    if case .running = slot.state { throw .NFS4ERR_DELAY }
+    if case .cached = slot.state { keptReplies.giveBack(slot.cachedBytes, of: session.host) }
+    slots.values[table][slotIndex] = Slot(
+      sequenceid: arguments.sequenceid, state: state, fingerprint: fingerprint)
+    return nil
   }
 
   private mutating func retry(
-    _ arguments: SEQUENCE4args, of slot: Slot, fingerprint: UInt64, session: Session,
+    _ arguments: SEQUENCE4args, of slot: Slot, fingerprint: UInt64, session: Session.Terms,
     now: Duration
   ) throws(Nfsstat4) -> SequenceVerdict {
     guard slot.fingerprint == fingerprint else { throw .NFS4ERR_SEQ_FALSE_RETRY }
@@ -110,10 +128,10 @@ extension SessionTable {
 
   /// Renews the client's lease, and says what it has to know.
   private mutating func renew(
-    _ arguments: SEQUENCE4args, _ session: Session, now: Duration
+    _ arguments: SEQUENCE4args, _ session: Session.Terms, now: Duration
   ) -> SEQUENCE4resok {
     var flags: Seq4Status = []
-    if session.backConnections.isEmpty {
+    if !session.hasBackchannel {
       if session.wantsBackchannel { flags.insert(.CB_PATH_DOWN_SESSION) }
       // A data server recalls nothing.
       let isNeeded = session.wantsBackchannel || identity.roles.contains(.USE_PNFS_MDS)
@@ -124,7 +142,7 @@ extension SessionTable {
       if client.hasRevokedState { flags.insert(.RECALLABLE_STATE_REVOKED) }
       if client.mayReclaim, !client.hasReclaimed { flags.insert(.RESTART_RECLAIM_NEEDED) }
     }
-    let highest = session.foreAttrs.maxrequests - 1
+    let highest = session.slotCount - 1
     return SEQUENCE4resok(
       sessionid: arguments.sessionid, sequenceid: arguments.sequenceid, slotid: arguments.slotid,
       highestSlotid: highest, targetHighestSlotid: highest, statusFlags: flags)

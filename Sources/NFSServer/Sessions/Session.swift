@@ -20,10 +20,35 @@ struct Session: Sendable {
   let minorversion: UInt32
   /// Connections that carry callbacks, latest last.
   var backConnections: [UInt64] = []
-  /// Connections on which requests of the session were seen.
-  var foreConnections: Set<UInt64> = []
+  /// Connections on which requests of the session were seen, each once: mostly one.
+  var foreConnections: [UInt64] = []
 
   static let connectionLimit = 64
+
+  /// What a request needs to know of its session. Numbers only: a copy of the session itself counts
+  /// a reference for each of its lists.
+  struct Terms {
+    let clientid: Clientid4
+    let host: HostKey
+    let slotCount: UInt32
+    let requestBytes: Int
+    let responseBytes: Int
+    let cachedResponseBytes: Int
+    let operationCount: Int
+    /// The request's connection is one of `foreConnections`.
+    let isBound: Bool
+    let wantsBackchannel: Bool
+    let hasBackchannel: Bool
+  }
+
+  func terms(on connection: UInt64) -> Terms {
+    Terms(
+      clientid: clientid, host: host, slotCount: foreAttrs.maxrequests,
+      requestBytes: Int(foreAttrs.maxrequestsize), responseBytes: Int(foreAttrs.maxresponsesize),
+      cachedResponseBytes: Int(foreAttrs.maxresponsesizeCached),
+      operationCount: Int(foreAttrs.maxoperations), isBound: foreConnections.contains(connection),
+      wantsBackchannel: wantsBackchannel, hasBackchannel: !backConnections.isEmpty)
+  }
 }
 
 /// One slot of the fore channel (RFC 8881 §2.10.6.1).
@@ -92,4 +117,5 @@ public enum CallbackFate: Sendable {
   case unseen
   /// The client expects an earlier one: ids were given up without being seen.
   case misordered
+
 }

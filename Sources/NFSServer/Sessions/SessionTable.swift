@@ -107,7 +107,7 @@ public struct SessionTable: Sendable {
     let bound = sessionsByConnection.removeValue(forKey: connection) ?? []
     for sessionid in bound {
       sessions[sessionid]?.backConnections.removeAll { $0 == connection }
-      sessions[sessionid]?.foreConnections.remove(connection)
+      sessions[sessionid]?.foreConnections.removeAll { $0 == connection }
     }
     return bound.compactMap { sessions[$0]?.clientid }
   }
@@ -189,7 +189,7 @@ public struct SessionTable: Sendable {
       keptReplies.giveBack(slot.cachedBytes, of: session.host)
     }
     backSlots[sessionid] = nil
-    for connection in session.foreConnections.union(session.backConnections) {
+    for connection in Set(session.foreConnections + session.backConnections) {
       sessionsByConnection[connection]?.remove(sessionid)
     }
   }
@@ -198,8 +198,10 @@ public struct SessionTable: Sendable {
   /// request (RFC 8881 §2.10.3.1).
   mutating func bind(_ connection: UInt64, to sessionid: Sessionid4, back: Bool) {
     guard var session = sessions[sessionid] else { return }
-    if session.foreConnections.count < Session.connectionLimit {
-      session.foreConnections.insert(connection)
+    if !session.foreConnections.contains(connection),
+      session.foreConnections.count < Session.connectionLimit
+    {
+      session.foreConnections.append(connection)
     }
     if back, !session.backConnections.contains(connection),
       session.backConnections.count < Session.connectionLimit

@@ -1,6 +1,7 @@
 public import BlockCache
 import Dispatch
 import Glibc
+import NFSServer
 import NIOCore
 public import Logging
 import Synchronization
@@ -57,7 +58,7 @@ public final class BlockStore: Sendable {
   }
 
   let directory: BlockStoreDirectory
-  let state: Mutex<State>
+  let state: TableLock<State>
   let options: Options
   let logger: Logger
   let writer = DispatchQueue(label: "p2pnfs.BlockStore")
@@ -71,7 +72,7 @@ public final class BlockStore: Sendable {
 
   init(directory: BlockStoreDirectory, state: consuming State, options: Options, logger: Logger) {
     self.directory = directory
-    self.state = Mutex(state)
+    self.state = TableLock(state)
     self.options = options
     self.logger = logger
     // Not the directory itself: a read that is given up keeps this, and the lock would go with it.

@@ -3,7 +3,7 @@ import NFSServer
 import NFSv4
 import NIOCore
 import NIOPosix
-import Synchronization
+import Transport
 
 /// Blocks from wherever they are nearest: RAM, disk, other peers, the metadata server.
 ///
@@ -52,7 +52,7 @@ final class BlockReader: Sendable {
   private let threads: NIOThreadPool
   private let counters: PeerCounters
   private let limits: Limits
-  private let state = Mutex(State())
+  private let state = TableLock(State())
 
   init(
     blockBytes: Int, memory: MemoryShards, store: BlockStore, exchange: BlockExchange,
@@ -113,10 +113,17 @@ final class BlockReader: Sendable {
   }
 
   /// So many bytes of a block were answered from RAM. When that was all of it, it makes room,
-  /// unless it would have to be fetched again.
+  /// unless it would have to be fetched again. One that is sent again and again moves to where it
+  /// need not be copied for that.
   func noteRead(_ byteCount: Int, of index: UInt32, in file: BlockFile) {
     let key = BlockKey(version: file.version, index: index)
     if memory.noteRead(byteCount, of: key), store.contains(key) { memory.passOn(key) }
+    guard byteCount >= LentPages.leastBytes, let plain = memory.noteSent(byteCount, of: key) else {
+      return
+    }
+    threads.submit { [memory] _ in
+      if let lent = LentPages.copy(of: plain) { memory.replace(plain, by: lent, for: key) }
+    }
   }
 
   /// Gets blocks that somebody is likely to want.

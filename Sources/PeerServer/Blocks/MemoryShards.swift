@@ -1,60 +1,65 @@
 import BlockCache
+import NFSServer
 import NIOCore
-import Synchronization
 
 /// The RAM tier behind several locks, so that READs on different event loops rarely meet.
 final class MemoryShards: Sendable {
-  private final class Shard: Sendable {
-    let tier: Mutex<MemoryTier>
-    init(limitBytes: Int) { tier = Mutex(MemoryTier(limitBytes: limitBytes)) }
-  }
-
   /// Of all shards together.
   let limitBytes: Int
-  private let shards: [Shard]
+  private let shards: [TableLock<MemoryTier>]
 
   /// - Parameter limitBytes: of all shards together; few bytes make one shard.
   init(limitBytes: Int) {
     self.limitBytes = limitBytes
     let count = limitBytes >= 256 << 20 ? 8 : limitBytes >= 64 << 20 ? 2 : 1
-    shards = (0..<count).map { _ in Shard(limitBytes: limitBytes / count) }
+    shards = (0..<count).map { _ in TableLock(MemoryTier(limitBytes: limitBytes / count)) }
   }
 
-  func get(_ key: BlockKey) -> ByteBuffer? { shard(key).tier.withLock { $0.get(key) } }
+  func get(_ key: BlockKey) -> ByteBuffer? { shard(key).withLock { $0.get(key) } }
 
-  func contains(_ key: BlockKey) -> Bool { shard(key).tier.withLock { $0.contains(key) } }
+  func contains(_ key: BlockKey) -> Bool { shard(key).withLock { $0.contains(key) } }
 
   func insert(_ plain: ByteBuffer, for key: BlockKey) {
-    shard(key).tier.withLock { $0.insert(plain, for: key) }
+    shard(key).withLock { $0.insert(plain, for: key) }
   }
 
   /// See ``MemoryTier/noteRead(_:of:)``.
   func noteRead(_ byteCount: Int, of key: BlockKey) -> Bool {
-    shard(key).tier.withLock { $0.noteRead(byteCount, of: key) }
+    shard(key).withLock { $0.noteRead(byteCount, of: key) }
   }
 
-  func passOn(_ key: BlockKey) { shard(key).tier.withLock { $0.passOn(key) } }
+  /// See ``MemoryTier/noteSent(_:of:)``.
+  func noteSent(_ byteCount: Int, of key: BlockKey) -> ByteBuffer? {
+    shard(key).withLock { $0.noteSent(byteCount, of: key) }
+  }
 
-  func remove(_ key: BlockKey) { shard(key).tier.withLock { $0.remove(key) } }
+  /// See ``MemoryTier/replace(_:by:for:)``.
+  func replace(_ plain: ByteBuffer, by copy: ByteBuffer, for key: BlockKey) {
+    shard(key).withLock { $0.replace(plain, by: copy, for: key) }
+  }
+
+  func passOn(_ key: BlockKey) { shard(key).withLock { $0.passOn(key) } }
+
+  func remove(_ key: BlockKey) { shard(key).withLock { $0.remove(key) } }
 
   func remove(_ version: FileVersion) {
-    for shard in shards { shard.tier.withLock { $0.removeAll(version: version) } }
+    for shard in shards { shard.withLock { $0.removeAll(version: version) } }
   }
 
   /// Forgets every block of every version of a file.
   func removeAll(file: FileID) {
-    for shard in shards { shard.tier.withLock { $0.removeAll(file: file) } }
+    for shard in shards { shard.withLock { $0.removeAll(file: file) } }
   }
 
   /// Blocks and bytes that are held.
   var usage: (blocks: Int, bytes: Int) {
     shards.reduce((0, 0)) { sum, shard in
-      let (count, bytes) = shard.tier.withLock { ($0.count, $0.bytes) }
+      let (count, bytes) = shard.withLock { ($0.count, $0.bytes) }
       return (sum.0 + count, sum.1 + bytes)
     }
   }
 
-  private func shard(_ key: BlockKey) -> Shard {
+  private func shard(_ key: BlockKey) -> TableLock<MemoryTier> {
     let mixed = key.version.file.low &+ UInt64(key.index)
     return shards[Int(mixed % UInt64(shards.count))]
   }

@@ -13,33 +13,59 @@ extension DataServer {
   private static var atOnceLimitBytes: UInt32 { 16 << 10 }
 
   func answerAtOnce(
-    _ record: ByteBuffer, on connection: RPCConnection, into reply: inout ByteBuffer
-  ) -> Bool {
+    _ records: inout WholeRecords, on connection: RPCConnection, into replies: inout ByteBuffer,
+    fullBytes: Int
+  ) {
+    // One look at the clock for all. The lease is asked again before any of them leaves.
     let began = MonotonicClock.now()
-    return record.withUnsafeReadableBytes { bytes in
-      guard let frame = ReadFrame(bytes), frame.read.count <= Self.atOnceLimitBytes,
-        let known = grant(for: frame, in: bytes, now: began),
-        let (block, range) = block(for: frame.read, of: known.grant.file)
-      else { return false }
+    var totalCount = 0
+    while let first = records.first, let frame = ReadFrame(first),
+      frame.read.count <= Self.atOnceLimitBytes,
+      let known = grant(for: frame, in: first, now: began)
+    {
+      // Those that follow are mostly under the same grant, and are counted together.
+      var (count, byteCount) = (0, 0)
+      while replies.readableBytes <= fullBytes, let record = records.first,
+        let frame = ReadFrame(record),
+        known.isFor(frame, in: record, generation: grants.generation),
+        let readBytes = answer(frame, known, on: connection.id, into: &replies, now: began)
+      {
+        records.removeFirst()
+        count += 1
+        byteCount += readBytes
+      }
+      guard count > 0 else { break }
+      connection.answeredAtOnce(on: known.grant.topic, unsentBytes: replies.readableBytes)
+      counters.answered(byteCount, from: .memory)
+      counters.read(byteCount, of: known.grant.file.handle, readCount: count)
+      totalCount += count
+    }
+    guard totalCount > 0 else { return }
+    // They leave together: each has waited for all.
+    counters.took(MonotonicClock.now() - began, from: .memory, readCount: totalCount)
+  }
+
+  /// - Returns: how many bytes were read; nil: it is not answered, and nothing has happened.
+  private func answer(
+    _ frame: ReadFrame, _ known: RecentGrants.Entry, on connection: UInt64,
+    into replies: inout ByteBuffer, now: Duration
+  ) -> Int? {
+    guard frame.read.count <= Self.atOnceLimitBytes,
+      let (index, range) = place(of: frame.read, size: known.grant.file.size),
+      let block = reader.inMemory(index, of: known.grant.file),
+      range.upperBound <= block.readableBytes,
       let sequence = sessions.pass(
         frame.sequence, fingerprint: known.fingerprint, operationCount: ReadFrame.operationCount,
         requestBytes: frame.argumentBytes,
-        replyBytes: ReadFrame.replyBytes(dataBytes: range.count), connection: connection.id)
-      guard let sequence else { return false }
-      let end = frame.read.offset + UInt64(range.count)
-      block.withUnsafeReadableBytes { plain in
-        frame.writeReply(
-          sequence, isEOF: end >= known.grant.file.size,
-          data: UnsafeRawBufferPointer(rebasing: plain[range]), to: &reply)
-      }
-      connection.answeredAtOnce(on: known.grant.topic, unsentBytes: reply.readableBytes)
-      let index = UInt32(truncatingIfNeeded: frame.read.offset / UInt64(reader.blockBytes))
-      noteAccess(index...index, known.grant)
-      counters.answered(range.count, from: .memory)
-      counters.read(range.count, of: known.grant.file.handle)
-      counters.took(MonotonicClock.now() - began, from: .memory)
-      return true
+        replyBytes: ReadFrame.replyBytes(dataBytes: range.count), connection: connection, now: now)
+    else { return nil }
+    block.withUnsafeReadableBytes { plain in
+      frame.writeReply(
+        sequence, isEOF: frame.read.offset + UInt64(range.count) >= known.grant.file.size,
+        data: UnsafeRawBufferPointer(rebasing: plain[range]), to: &replies)
     }
+    noteAccess(index...index, known.grant)
+    return range.count
   }
 
   /// The grant that such a READ has, if it may be used now.
@@ -70,17 +96,13 @@ extension DataServer {
     return entry
   }
 
-  /// The block that a READ is answered from, and which part of it, if it is one and in RAM.
-  private func block(
-    for read: READ4args, of file: BlockFile
-  ) -> (block: ByteBuffer, range: Range<Int>)? {
-    guard read.offset < file.size, read.count > 0 else { return nil }
+  /// The block that a READ is answered from, and which part of it, if it is one.
+  private func place(of read: READ4args, size: UInt64) -> (index: UInt32, range: Range<Int>)? {
+    guard read.offset < size, read.count > 0 else { return nil }
     let blockBytes = UInt64(reader.blockBytes)
-    let count = min(UInt64(read.count), file.size - read.offset)
-    let start = read.offset % blockBytes
-    guard start + count <= blockBytes, let index = UInt32(exactly: read.offset / blockBytes),
-      let block = reader.inMemory(index, of: file), start + count <= block.readableBytes
-    else { return nil }
-    return (block, Int(start)..<Int(start + count))
+    let count = min(UInt64(read.count), size - read.offset)
+    let (index, start) = read.offset.quotientAndRemainder(dividingBy: blockBytes)
+    guard start + count <= blockBytes, let index = UInt32(exactly: index) else { return nil }
+    return (index, Int(start)..<Int(start + count))
   }
 }

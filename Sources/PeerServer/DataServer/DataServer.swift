@@ -50,7 +50,7 @@ final class DataServer: RPCService {
   let limits: Limits
   private let members: BlockCalls
   private let logger: Logger
-  private let patterns: Mutex<ReaderPatterns>
+  private let patterns: TableLock<ReaderPatterns>
   /// Of each event loop.
   let recentGrants = ThreadSpecificVariable<RecentGrants>()
   private let clients = ThreadSpecificVariable<ClientConnections>()
@@ -67,7 +67,7 @@ final class DataServer: RPCService {
     self.counters = counters
     self.limits = limits
     self.logger = logger
-    self.patterns = Mutex(
+    self.patterns = TableLock(
       ReaderPatterns(limit: limits.readers, windowLimit: limits.readAheadBlocks))
     grants.setSender { [clients] topics, isOver, arrived in
       let limit = isOver ? .zero : limits.arrival

@@ -33,6 +33,21 @@ final class RecentGrants: @unchecked Sendable {
       (self.generation, self.grant, self.fingerprint) = (generation, grant, fingerprint)
       argumentBytes = frame.argumentBytes
     }
+
+    /// Whether a READ has the same session, stateid, credential and filehandle, and no grant went.
+    func isFor(_ frame: ReadFrame, in record: UnsafeRawBufferPointer, generation: UInt64) -> Bool {
+      guard self.generation == generation, sessionid == frame.sequence.sessionid,
+        stateid == frame.read.stateid.other, argumentBytes == frame.argumentBytes,
+        names.count == frame.credential.count + frame.handle.count
+      else { return false }
+      return names.withUnsafeBytes { names in
+        guard let names = names.baseAddress, let record = record.baseAddress else { return false }
+        let credentialBytes = frame.credential.count
+        return memcmp(names, record + frame.credential.lowerBound, credentialBytes) == 0
+          && memcmp(
+            names + credentialBytes, record + frame.handle.lowerBound, frame.handle.count) == 0
+      }
+    }
   }
 
   private static let size = 64
@@ -44,21 +59,12 @@ final class RecentGrants: @unchecked Sendable {
         % UInt64(size))
   }
 
-  /// The grant of the same session, stateid, credential and filehandle.
+  /// The one that is for this READ.
   func entry(
     for frame: ReadFrame, in record: UnsafeRawBufferPointer, generation: UInt64
   ) -> Entry? {
-    guard let entry = entries[Self.place(frame)], entry.generation == generation,
-      entry.sessionid == frame.sequence.sessionid, entry.stateid == frame.read.stateid.other,
-      entry.argumentBytes == frame.argumentBytes,
-      entry.names.count == frame.credential.count + frame.handle.count,
-      entry.names.withUnsafeBytes({ names in
-        guard let names = names.baseAddress, let record = record.baseAddress else { return false }
-        let credentialBytes = frame.credential.count
-        return memcmp(names, record + frame.credential.lowerBound, credentialBytes) == 0
-          && memcmp(
-            names + credentialBytes, record + frame.handle.lowerBound, frame.handle.count) == 0
-      })
+    guard let entry = entries[Self.place(frame)],
+      entry.isFor(frame, in: record, generation: generation)
     else { return nil }
     return entry
   }

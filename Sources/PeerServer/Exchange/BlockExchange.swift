@@ -61,11 +61,11 @@ final class BlockExchange: Sendable {
   /// Members of a cluster in which everybody asks every newcomer what it holds.
   static let eagerLimit = 64
 
-  let state: Mutex<State>
+  let state: TableLock<State>
   let links: BlockLinks
   let store: BlockStore
   let memory: MemoryShards
-  let recent: Mutex<RecentBlocks>
+  let recent: TableLock<RecentBlocks>
   /// The exports whose files this peer may keep; nil: the metadata server has not said it yet.
   let keepable = Mutex<Set<UInt32>?>(nil)
   let rates = Mutex(RateMeter())
@@ -99,7 +99,7 @@ final class BlockExchange: Sendable {
     settings.uploads.bytesPerSecond = egressBytesPerSecond.map(Double.init)
     policy.apply(to: &settings)
     fileSettings = settings
-    state = Mutex(
+    state = TableLock(
       State(
         exchange: Exchange(
           own: own, contents: ContentsView(own: own.id), settings: settings),
@@ -113,7 +113,7 @@ final class BlockExchange: Sendable {
     self.counters = counters
     self.logger = logger
     self.onVersionGone = onVersionGone
-    recent = Mutex(RecentBlocks(limitBytes: Self.recentBytes))
+    recent = TableLock(RecentBlocks(limitBytes: Self.recentBytes))
     links.onClosed { [weak self] member in self?.disconnected(member) }
   }
 

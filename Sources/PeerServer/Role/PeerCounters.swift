@@ -40,11 +40,14 @@ final class PeerCounters: Sendable {
   private let durations = BlockSource.allCases.map { _ in Histogram() }
   let fileUses = FileUses()
 
-  /// A READ was answered with data.
-  func read(_ byteCount: Int, of file: NfsFh4) {
-    let count = readCount.wrappingAdd(1, ordering: .relaxed).oldValue
+  /// READs, one at least, were answered with so many bytes together.
+  func read(_ byteCount: Int, of file: NfsFh4, readCount count: Int = 1) {
+    let (old, new) = readCount.wrappingAdd(count, ordering: .relaxed)
     readBytes.wrappingAdd(byteCount, ordering: .relaxed)
-    if count % FileUses.sampling == 0 { fileUses.add(file, byteCount * FileUses.sampling) }
+    // The first READ of all is a sample, and each sixteenth after it.
+    let sampling = FileUses.sampling
+    let samples = (new + sampling - 1) / sampling - (old + sampling - 1) / sampling
+    if samples > 0 { fileUses.add(file, byteCount * sampling * samples / count) }
   }
 
   /// READs were answered after some time.
@@ -55,9 +58,9 @@ final class PeerCounters: Sendable {
     }
   }
 
-  /// One READ was, with all that it needed from one source.
-  func took(_ duration: Duration, from source: BlockSource) {
-    durations[source.rawValue].record(duration)
+  /// So many were, with all that they needed from one source.
+  func took(_ duration: Duration, from source: BlockSource, readCount: Int) {
+    durations[source.rawValue].record(duration, times: readCount)
   }
 
   /// By the names of the sources.

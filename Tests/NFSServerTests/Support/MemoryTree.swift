@@ -58,6 +58,8 @@ final class MemoryTree: FileTree {
 
   /// Whether event loops find everything in memory.
   let isAtHand = Atomic<Bool>(true)
+  /// Whether they find the bytes of files there too.
+  let isContentAtHand = Atomic<Bool>(true)
   /// An address that may not use the export.
   let refusedAddress = Mutex<[UInt8]?>(nil)
   /// A peer that may serve nothing.
@@ -215,7 +217,8 @@ final class MemoryTree: FileTree {
   func readCached(
     _ file: OpenFile, at offset: UInt64, into room: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int? {
-    isAtHand.load(ordering: .relaxed) ? try read(file, at: offset, into: room) : nil
+    isAtHand.load(ordering: .relaxed) && isContentAtHand.load(ordering: .relaxed)
+      ? try read(file, at: offset, into: room) : nil
   }
 
   func lookup(

@@ -45,6 +45,18 @@ import Transport
     }
   }
 
+  @Test("blocks that are read again and again have the same bytes when they are in demand")
+  func inDemand() async throws {
+    let script = Self.script()
+    try await RunningPeer.with(script) { peer in
+      let reader = try await StockReader(port: peer.port, group: peer.group)
+      for offset in stride(from: 0, to: 3000, by: 101) {
+        let read = try await reader.read(Self.routed, offset: UInt64(offset), count: 1 << 20)
+        #expect(read.bytes == Array(script.content[offset...]))
+      }
+    }
+  }
+
   @Test("another principal and another stateid are asked for by themselves")
   func separateGrants() async throws {
     try await RunningPeer.with(Self.script()) { peer in
@@ -58,6 +70,24 @@ import Transport
         try await reader.read(Self.routed, offset: 0, count: 10, uid: 1, stateid: 9).status
           == .NFS4ERR_PNFS_NO_LAYOUT)
       #expect(try await reader.read(Self.routed, offset: 0, count: 10, uid: 1).status == .NFS4_OK)
+    }
+  }
+
+  @Test("of READs that arrive together none is answered under the grant of the one before")
+  func together() async throws {
+    let script = Self.script()
+    try await RunningPeer.with(script) { peer in
+      let reader = try await StockReader(port: peer.port, group: peer.group)
+      for uid: UInt32 in 1...2 {
+        _ = try await reader.read(Self.routed, offset: 0, count: 10, uid: uid)
+      }
+      peer.server.script.withLock { $0.proxyOpenStatus = .NFS4ERR_ACCESS }
+      let uids: [UInt32] = [1, 1, 3, 1, 2, 2, 3, 3, 2]
+      let expected = uids.enumerated().map { place, uid -> Result<[UInt8], Nfsstat4> in
+        let bytes = Array(script.content[(100 * place)...].prefix(100))
+        return uid == 3 ? .failure(.NFS4ERR_ACCESS) : .success(bytes)
+      }
+      #expect(try await reader.readTogether(Self.routed, uids: uids) == expected)
     }
   }
 

@@ -61,6 +61,41 @@ final class StockReader {
     return (.NFS4_OK, read.data.flatMap { Array($0.readableBytesView) }, read.eof)
   }
 
+  /// READs of 100 bytes that arrive together, each in a slot that was not used before.
+  /// - Parameter uids: for whom; the first reads at 0, the next at 100, and so on.
+  func readTogether(
+    _ handle: NfsFh4, uids: [UInt32]
+  ) async throws -> [Result<[UInt8], Nfsstat4>] {
+    let (connection, session) = (connection, session)
+    let replies = try await connection.eventLoop.flatSubmit {
+      connection.cork()
+      let calls = uids.enumerated().map { place, uid in
+        var builder = CompoundBuilder(minorversion: 1)
+        builder.append(
+          SEQUENCE.self,
+          SEQUENCE4args(
+            sessionid: session, sequenceid: 1, slotid: UInt32(place + 1), highestSlotid: 63,
+            cachethis: false))
+        builder.append(PUTFH.self, PUTFH4args(object: handle))
+        let stateid = Stateid4(seqid: 0, other: StateidOther(high: 1, low: 1))
+        builder.append(
+          READ.self, READ4args(stateid: stateid, offset: UInt64(100 * place), count: 100))
+        return connection.call(
+          program: NFS4.program, version: NFS4.version, procedure: NFS4.PROC_COMPOUND,
+          credential: AuthsysParms(uid: uid, gid: uid).credential, arguments: builder.finish(),
+          timeout: .seconds(60))
+      }
+      return EventLoopFuture.whenAllSucceed(calls, on: connection.eventLoop)
+    }.get()
+    return try replies.map { reply in
+      var results = try CompoundResults(reply)
+      guard results.status == .NFS4_OK else { return .failure(results.status) }
+      _ = try results.next(SEQUENCE.self)
+      _ = try results.next(PUTFH.self)
+      return .success(try results.next(READ.self).data.flatMap { Array($0.readableBytesView) })
+    }
+  }
+
   /// One COMPOUND; its results stand behind SEQUENCE.
   func send(
     uid: UInt32 = 0, minorversion: UInt32 = 1, _ build: (inout CompoundBuilder) -> Void
