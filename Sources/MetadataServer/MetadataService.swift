@@ -390,7 +390,7 @@ final class MetadataService: RPCService {
         return connection.reply(xid: call.xid, .systemErr)
       }
       // What is read here is sent while it is in the processor's cache, and the next READ has the
-      // same memory.
+      // same memory. Of many that came together, other threads read the later ones meanwhile.
       if operations.advanceAtOnce(&work, readsLarge: connection.isWithinTurn) {
         return finish(&work, call.xid, connection)
       }

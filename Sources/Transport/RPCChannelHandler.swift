@@ -23,7 +23,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   /// for others would save next to nothing.
   private static var largeBytes: Int { 256 << 10 }
   /// But only so much for calls that came together: what is held back then ends their turn.
-  private static var turnBytes: Int { 8 << 20 }
+  private static var turnBytes: Int { 4 << 20 }
 
   private struct Outstanding {
     var promise: EventLoopPromise<ByteBuffer>
@@ -366,6 +366,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     }
     var resultBytes = 0
     for piece in results { resultBytes += piece.readableBytes }
+    let leavesAtOnce = resultBytes >= Self.largeBytes && isWithinTurn
     if promise == nil, resultBytes <= Self.gatherLimitBytes {
       gather(xid: xid, status, results, byteCount: resultBytes, context)
     } else {
@@ -378,7 +379,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
       write(headed: &encoder, payload: results, context, promise: promise)
     }
     for topic in topics { gaveAnswer(on: topic) }
-    if !isReading || resultBytes >= Self.largeBytes && isWithinTurn, !isCorked {
+    if !isReading || leavesAtOnce, !isCorked {
       flushIfNeeded(context)
     }
     account.setCalls(callsInFlight)

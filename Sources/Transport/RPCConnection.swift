@@ -127,7 +127,7 @@ public final class RPCConnection: Sendable {
   }
 
   /// Whether the calls that came together with the one that is being received have been given less
-  /// than 8 MiB: the event loop's other connections wait meanwhile. Elsewhere than there, false.
+  /// than 4 MiB: the event loop's other connections wait meanwhile. Elsewhere than there, false.
   public var isWithinTurn: Bool { eventLoop.inEventLoop && handler.value.isWithinTurn }
 
   /// Notes what an answer of `RPCService.answerAtOnce` is about, for `answersArrived`. On the event
