@@ -125,11 +125,12 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
     call.answer(STATUS1res(progress: UInt64(export.blocks.value)))
   }
 
-  /// A member is sent what it does not want any more all the same.
   private func cancelled(_ call: MemberCall) {
     guard let arguments = try? CANCEL1args(xdr: call.body),
-      ExchangedFile(arguments.file) != nil
+      let file = ExchangedFile(arguments.file)
     else { return call.refuse() }
+    let key = BlockKey(version: file.version, index: arguments.index)
+    carryOut(withExchange { $0.cancelled(by: MemberID(rawValue: call.member), key) })
     call.answer([])
   }
 

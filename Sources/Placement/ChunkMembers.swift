@@ -24,9 +24,10 @@ struct ChunkMembers: Sendable {
 
     /// Former parents that are remembered.
     private static let formerLimit = 3
+    static let strikesOut = 2
 
     /// Not to be named any more. It stays, so that those who wait for it are not named to it.
-    var isOut: Bool { strikes >= 2 }
+    var isOut: Bool { strikes >= Self.strikesOut }
 
     init(_ member: MemberID, readyAt: Double, cameAt: Double) {
       self.cameAt = cameAt

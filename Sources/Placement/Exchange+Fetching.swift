@@ -325,10 +325,12 @@ extension Exchange {
   ) -> [ExchangeDirective] {
     guard case .origin(let key) = calls.removeValue(forKey: call) else { return [] }
     let chunk = chunk(of: key)
+    let isCalledOff = pending[key]?.asked.contains { $0.call == call } != true
     var directives: [ExchangeDirective] = []
     switch outcome {
     case .arrived:
       arrived(key, by: call, now: now, &directives)
+    case .elsewhere where isCalledOff, .busy where isCalledOff, .failed where isCalledOff: break
     case .elsewhere(let member):
       remove(call, from: key)
       guard let asked = pending[key]?.asked else { break }

@@ -20,6 +20,10 @@ extension Exchange {
     guard request.wanted != 0 else { return [.answerLocate(token, .nobody)] }
     neighborhood.findTiers()
     for member in request.excluded { tracker.strike(member, of: chunk) }
+    if request.excluded.contains(asker) {
+      neighborhood.noteOwnSlowness(of: asker)
+      tracker.strikeOut(asker, of: chunk)
+    }
     if request.wanted & ~held == 0 {
       tracker.note(neighborhood.own, of: chunk, readyAt: now)
     } else if chunks[chunk] != nil {

@@ -68,7 +68,9 @@ extension Exchange {
     sendUrges(now: now, &directives)
     watchSources(now: now, random: &random, &directives)
     hedge(now: now, random: &random, &directives)
+    neighborhood.setSlowTakers(uploads.slowTakers(now: now))
     turnFromSlow(now: now, random: &random, &directives)
+    stepAsideIfSlow(now: now, random: &random, &directives)
     watchLocates(now: now, random: &random, &directives)
     for chunk in chunks.filter({ $0.value.retryAt.map { $0 <= now } ?? false }).keys.sorted() {
       resolve(chunk, now: now, random: &random, &directives)
@@ -103,36 +105,6 @@ extension Exchange {
         sources[member]?.statusSince = now
         directives.append(.askStatus(call, of: member))
       }
-    }
-  }
-
-  /// A source whose link turned out to be many times slower than others' is not waited for: its
-  /// home names another one. A member that turns out to be slow itself leaves its place in the ring
-  /// likewise: all that it had asked for there would take the time of the next one's blocks.
-  private mutating func turnFromSlow(
-    now: Duration, random: inout some RandomNumberGenerator,
-    _ directives: inout [ExchangeDirective]
-  ) {
-    neighborhood.setSlowTakers(uploads.slowTakers(now: now))
-    let isSlow =
-      neighborhood.isSeenToBeSlow(neighborhood.own)
-      && Neighborhood.takerSlowness >= settings.hysteresis
-    defer { wasSlow = isSlow }
-    for member in sources.keys.sorted() {
-      guard let source = sources[member], let neighbor = neighborhood.members[member],
-        isSlow && !wasSlow || neighborhood.slowness(of: neighbor) >= settings.hysteresis
-      else { continue }
-      var touched: Set<Chunk> = []
-      for key in source.outstanding.sorted() {
-        let chunk = chunk(of: key)
-        guard chunks[chunk]?.excluded.contains(member) == false,
-          (pending[key]?.attempts ?? .max) < 3
-        else { continue }
-        callOff(key, at: member, &directives)
-        touched.insert(chunk)
-      }
-      for chunk in touched { exclude(member, for: chunk) }
-      for chunk in touched.sorted() { resolve(chunk, now: now, random: &random, &directives) }
     }
   }
 

@@ -12,7 +12,8 @@ public struct LocateRequest: Hashable, Sendable {
   public var wanted: UInt32
   /// Somebody waits for one of the blocks.
   public var isDemand: Bool
-  /// Members that did not have the blocks, or did not send them.
+  /// Members that did not have the blocks, or did not send them; the asker itself, if it has heard
+  /// that it is slow.
   public var excluded: [MemberID]
   /// Goes up by one with each chunk's worth of blocks that the asker wants, of whatever file: where
   /// several give it a stream together, whose turn it is. 0: it does not say.
@@ -143,6 +144,8 @@ public enum ExchangeDirective: Hashable, Sendable {
   case urge(BlockKey, at: MemberID)
   /// The same, for the metadata server.
   case urgeOrigin(BlockKey)
+  /// Tell the metadata server that a block is not wanted from it any more.
+  case cancelAtOrigin(BlockKey)
   /// Pass a number on to the member that a block was asked of; it calls `chased`.
   case chase(BlockKey, MemberID, at: MemberID)
   /// Ask a member whether it gets on; call `statusAnswered` with its progress.

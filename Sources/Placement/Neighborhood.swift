@@ -157,6 +157,12 @@ public struct Neighborhood: Sendable {
     if takers.set(seen: members) { forgetHomes() }
   }
 
+  /// A member says that others see it take blocks slowly. That holds until it tells its load again,
+  /// which is long enough to give it a place: what lasts is what they say themselves.
+  mutating func noteOwnSlowness(of id: MemberID) {
+    if takers.set(id, saidBy: id) { forgetHomes() }
+  }
+
   /// How far a member is; unknown ones are as far as can be.
   public func distance(to id: MemberID) -> Distance { distance(from: own, to: id) }
 

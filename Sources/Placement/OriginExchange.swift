@@ -159,6 +159,17 @@ public struct OriginExchange: Sendable {
     }
   }
 
+  /// A member does not want a block any more. If that is being sent already, it goes on.
+  public mutating func cancelled(by asker: MemberID, _ key: BlockKey) -> [Directive] {
+    let place = waiting.firstIndex {
+      $0.asker == asker && $0.request.index == key.index && $0.request.file.version == key.version
+    }
+    guard let place else { return [] }
+    // Nobody is to be sent to it for that block.
+    tracker.strikeOut(asker, of: Chunk(version: key.version, number: key.index))
+    return [.busy(waiting.remove(at: place).token)]
+  }
+
   /// A block was read, and is about to leave.
   public mutating func leaving(_ token: ExchangeToken, now: Duration) {
     guard let member = active[token], !neighborhood.areInOtherRacks(neighborhood.own, member)

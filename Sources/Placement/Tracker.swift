@@ -19,7 +19,9 @@ public import Membership
 /// no waiting: latecomers are spread over all who have it.
 ///
 /// Who asks again for other blocks of a chunk keeps its parent, unless it says that it does not
-/// want it any more: the members of a chunk stay a forest, in which nobody waits for itself.
+/// want it any more: the members of a chunk stay a forest, in which nobody waits for itself. Only a
+/// slow one that steps aside is put behind those that wait for it. They are about to leave; if they
+/// do not, CHASE finds the circle.
 public struct Tracker: Sendable {
   public struct Settings: Hashable, Sendable {
     /// What another child of the same parent costs, in times for one block.
@@ -127,6 +129,12 @@ public struct Tracker: Sendable {
     chunks[chunk]?.change(member) { $0.strikes += 1 }
   }
 
+  /// A member says itself that it will not get the chunk as it was to: nobody is sent to it, until
+  /// it has another place.
+  mutating func strikeOut(_ member: MemberID, of chunk: Chunk) {
+    chunks[chunk]?.change(member) { $0.strikes = max($0.strikes, ChunkMembers.Entry.strikesOut) }
+  }
+
   /// Chooses the parent for `asker` and remembers that it will have the chunk.
   /// - Parameters:
   ///   - excluded: members that the asker does not want.
@@ -145,6 +153,7 @@ public struct Tracker: Sendable {
     let now = now.inSeconds
     ring.note(asker, at: neighborhood.place(of: asker), of: chunk.version, now: now)
     if let known = members[asker]?.parent, !excluded.contains(known),
+      !excluded.contains(asker),
       let neighbor = neighborhood.members[known], let entry = members[known], !entry.isOut
     {
       noteRecent(known, blocks, now)
@@ -191,8 +200,7 @@ public struct Tracker: Sendable {
       (self.chunk, self.asker, self.turn, self.now) = (chunk, asker, turn, now)
       let place = neighborhood.place(of: asker)
       // Those behind a slow one leave it when it leaves its place.
-      let isLeft =
-        members[asker]?.parent.map(excluded.contains) == true && neighborhood.isSeenToBeSlow(asker)
+      let isLeft = excluded.contains(asker) && neighborhood.isSeenToBeSlow(asker)
       let barred = (isLeft ? [asker] : members.descendants(of: asker)).union(excluded)
       (self.place, self.barred) = (place, barred)
       isWithinRack = members.entrances.contains {

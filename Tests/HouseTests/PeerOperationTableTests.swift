@@ -110,7 +110,8 @@ import Testing
       Claim("CANCEL: the block is being sent", fetching, "lateAnswer"),
       Claim("CANCEL: the block was waited for", serving, "cancel"),
       Claim("no such wish", exchange, "stray"),
-      Claim("CANCEL to the MDS", origin, "notAPeer"),
+      Claim("no such wish", origin, "notAPeer"),
+      Claim("CANCEL to the MDS", "PlacementTests/OriginExchange", "cancel"),
       Claim("no answer", links, "timeout"),
     ],
     "STATUS (6)": [

@@ -127,7 +127,7 @@ private struct ServedBlocks {
     }
   }
 
-  @Test("the metadata server is no home, holds no blocks by their names, and takes back nothing")
+  @Test("the metadata server is no home, and holds no blocks by their names")
   func notAPeer() async throws {
     try await ServedBlocks.with { blocks in
       let (member, file) = (blocks.member, try blocks.named("file"))

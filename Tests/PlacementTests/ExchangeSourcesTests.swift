@@ -128,4 +128,16 @@ import Testing
     peer.exchange.neighborhood.setLoad(mds, capacity: 0, queueSeconds: 0, slowTaker: member(2))
     #expect(!sources(&peer).contains(member(2)))
   }
+
+  @Test("one that says that it is slow is believed before gossip brings it")
+  func saysSlow() {
+    var peer = peer()
+    var random = peer.random
+    let request = LocateRequest(
+      file: file, chunk: Chunk(version: file.version, number: 0), wanted: 1, isDemand: true,
+      excluded: [member(2)])
+    _ = peer.exchange.locateAsked(1, by: member(2), request, held: 0, now: .zero, random: &random)
+    #expect(peer.exchange.neighborhood.isSeenToBeSlow(member(2)))
+    #expect(!sources(&peer).contains(member(2)))
+  }
 }

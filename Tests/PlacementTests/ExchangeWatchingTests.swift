@@ -126,16 +126,35 @@ import Testing
     }
   }
 
-  @Test("who hears that it is slow asks for another parent, once")
+  @Test("who hears that it is slow says so and asks for a parent anew, once")
   func ownSlowness() throws {
     var peer = try waiting(isDemand: false)
     peer.exchange.neighborhood.setLoad(
       member(3), capacity: 0, queueSeconds: 0, slowTaker: member(1))
     let directives = peer.wait(.milliseconds(50)).map(\.directive)
     let locate = try #require(directives.locates.first)
-    #expect(directives.cancels.count == 2 && locate.request.excluded == [member(3)])
-    #expect(peer.located(locate.call, at: 2).takes.count == 2)
+    #expect(directives.cancels.count == 2 && locate.request.excluded == [member(1)])
+    // The one it had may be the last in the ring.
+    #expect(peer.located(locate.call, at: 3).takes.count == 2)
     #expect(peer.wait(.milliseconds(100)).map(\.directive).cancels.isEmpty)
+  }
+
+  @Test("who gets a chunk for all and hears that it is slow leaves the metadata server")
+  func slowSource() throws {
+    var peer = Peer(1, among: [2, 3, 4])
+    let first = try #require(peer.want([0, 1], of: file, isDemand: false).locates.first)
+    let calls = peer.located(first.call, at: 1).compactMap { directive -> ExchangeCall? in
+      if case .readOrigin(let call, _) = directive { call } else { nil }
+    }
+    peer.exchange.neighborhood.setLoad(
+      member(3), capacity: 0, queueSeconds: 0, slowTaker: member(1))
+    let directives = peer.wait(.milliseconds(50)).map(\.directive)
+    #expect(directives.prefix(2) == [.cancelAtOrigin(file.key(0)), .cancelAtOrigin(file.key(1))])
+    #expect(directives.locates.map(\.request.wanted) == [0b11])
+    var random = peer.random
+    let late = peer.exchange.originAnswered(
+      try #require(calls.first), .elsewhere(member(2)), now: peer.now, random: &random)
+    #expect(late.isEmpty)
   }
 
   @Test("bytes of whatever kind are a sign of life")

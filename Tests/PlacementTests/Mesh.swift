@@ -209,6 +209,7 @@ struct Mesh {
     case .readOrigin(let call, let request):
       carryOut(origin.asked(token(sender, call), by: sender, request, now: now))
     case .urge(let key): origin.urged(by: sender, key)
+    case .cancel(let key): carryOut(origin.cancelled(by: sender, key))
     default: return
     }
   }
@@ -324,6 +325,7 @@ struct Mesh {
       case .cancel(let key, let member): send(.cancel(key), from: one, to: member)
       case .urge(let key, let member): send(.urge(key), from: one, to: member)
       case .urgeOrigin(let key): send(.urge(key), from: one, to: mds)
+      case .cancelAtOrigin(let key): send(.cancel(key), from: one, to: mds)
       case .chase(let key, let from, let member): send(.chase(key, from), from: one, to: member)
       case .askStatus(let call, let member): send(.status(call), from: one, to: member)
       case .answerLocate(let token, let answer):

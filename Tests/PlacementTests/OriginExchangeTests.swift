@@ -45,6 +45,20 @@ import Testing
     }
   }
 
+  @Test("what waits is called off by who asked for it; what is being sent is not")
+  func cancel() {
+    var origin = origin { $0.slots = 1 }
+    #expect(ask(&origin, 1...3, by: 1) == [1])
+    let answers = [(2, 2), (1, 1), (1, 2), (1, 2)].map { (asker: UInt64, index: UInt32) in
+      origin.cancelled(by: member(asker), file.key(index))
+    }
+    #expect(answers == [[], [], [.busy(2)], []])
+    let next = sent(origin.sent(1, now: .zero))
+    #expect(next == [3])
+    let other = origin.asked(4, by: member(2), request(2), now: .zero)
+    #expect(other.isEmpty && origin.waitingCount == 1, "it is not sent to who called it off")
+  }
+
   @Test("no more is sent at one time than there are slots")
   func slots() {
     var origin = origin { $0.slots = 4 }

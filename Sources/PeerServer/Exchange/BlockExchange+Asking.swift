@@ -20,6 +20,7 @@ extension BlockExchange {
       case .urge(let key, let member): say(.URGE, key, to: member.rawValue)
       case .chase(let key, let initiator, let member): chase(key, initiator, at: member)
       case .urgeOrigin(let key): say(.URGE, key, to: Self.originLink)
+      case .cancelAtOrigin(let key): say(.CANCEL, key, to: Self.originLink)
       case .askStatus(let call, let member): askStatus(call, of: member)
       case .answerLocate(let token, let answer): answerLocate(token, answer)
       case .send(let token, let key, _): send(token, key)

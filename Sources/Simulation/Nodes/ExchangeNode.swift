@@ -172,6 +172,8 @@ public struct ExchangeNode: SimulatedNode {
         origin?.asked(token, by: Self.id(of: sender), request, now: context.now) ?? [], &context)
     case .status(let call): context.send(.progress(call, UInt64(egressBytes)), to: sender)
     case .urge(let key): origin?.urged(by: Self.id(of: sender), key)
+    case .cancel(let key):
+      carryOut(origin?.cancelled(by: Self.id(of: sender), key) ?? [], &context)
     case .load(let load): setLoad(load, of: Self.id(of: sender))
     default: return
     }
@@ -374,6 +376,7 @@ public struct ExchangeNode: SimulatedNode {
       case .chase(let key, let initiator, let member):
         context.send(.chase(key, initiator), to: Self.node(of: member), channel: 1)
       case .urgeOrigin(let key): context.send(.urge(key), to: mds)
+      case .cancelAtOrigin(let key): context.send(.cancel(key), to: mds)
       case .askStatus(let call, let member):
         context.send(.status(call), to: Self.node(of: member), channel: 1)
       case .answerLocate(let token, let answer):

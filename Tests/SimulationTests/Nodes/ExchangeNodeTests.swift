@@ -57,6 +57,29 @@ import Testing
     #expect(slowed <= even * allowed, "\(slowed) s, \(even) s without")
   }
 
+  /// With 23 it hears that it is slow before its home does; with 29 it gets the first file for all.
+  @Test("in a storm of 256 MiB a slow peer costs the others 5 % at most", arguments: [23, 29])
+  func slowPeerStepsAside(seed: UInt64) throws {
+    let text = """
+      topology: {peers: 16, link: {up: 100Mbit, down: 100Mbit}, jitter: {rack: 1ms}}
+      gossip: lan
+      files: {generate: {count: 16, min_size: 16MiB}}
+      readers: {read_ahead: 16MiB, in_flight: 64}
+      arrival: {at: 5s, pattern: stagger, over: 20ms}
+      limit: 36s
+      faults: [{at: 0s, what: rate, whom: peer-7, up: 10Mbit, down: 10Mbit}]
+      """
+    var scenario = try Scenario.read(Array(text.utf8), file: "slow.yml")
+    func seconds() throws -> Double {
+      let (_, counters) = Workload(scenario, seed: seed).runWithExchange()
+      return try #require(StormReport(counters).makespanSeconds)
+    }
+    let slowed = try seconds()
+    scenario.faults = []
+    let even = try seconds()
+    #expect(slowed <= even * 1.05, "\(slowed) s, \(even) s without")
+  }
+
   @Test(
     "a slow peer that is ahead of all others holds them up no longer than until it is found out",
     arguments: [Duration.zero, .seconds(4)])
