@@ -379,9 +379,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
       write(headed: &encoder, payload: results, context, promise: promise)
     }
     for topic in topics { gaveAnswer(on: topic) }
-    if !isReading || leavesAtOnce, !isCorked {
-      flushIfNeeded(context)
-    }
+    if !isReading || leavesAtOnce, !isCorked { flushIfNeeded(context) }
     account.setCalls(callsInFlight)
     resumeReading(context)
   }

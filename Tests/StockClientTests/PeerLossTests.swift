@@ -15,6 +15,7 @@ extension StockClients {
         MadeFile(path: "large/killed", byteCount: 96 << 20),
         MadeFile(path: "large/terminated", byteCount: 96 << 20),
         MadeFile(path: "large/drained", byteCount: 96 << 20),
+        MadeFile(path: "popular/file", byteCount: 3_000_000),
         MadeFile(path: "later/one", byteCount: 500_000),
         MadeFile(path: "later/two", byteCount: 500_000),
         MadeFile(path: "later/three", byteCount: 500_000),
@@ -66,6 +67,21 @@ extension StockClients {
         }
         #expect(established == 4)
       }
+    }
+
+    @Test("a file that a peer sends again and again, in the end from lent pages, stays the same")
+    func popular() async throws {
+      let cluster = try SharedCluster.get()
+      let peer = try await cluster.peer(0)
+      let guest = try await cluster.client(0)
+      let expected = try await cluster.expected("md5sum file", in: "popular")
+      let before = try await peer.status(as: NodeStatus.self).readBytes
+      for _ in 0..<10 {
+        let seen = try await guest.check(
+          "echo 1 > /proc/sys/vm/drop_caches; cd \(Cluster.mountPoint)/popular && md5sum file")
+        #expect(seen.prefix(32) == expected.prefix(32))
+      }
+      #expect(try await peer.status(as: NodeStatus.self).readBytes - before >= 8 * 3_000_000)
     }
 
     @Test("a client whose connection to the MDS is cut for a moment goes on")

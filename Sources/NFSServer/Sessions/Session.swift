@@ -117,5 +117,4 @@ public enum CallbackFate: Sendable {
   case unseen
   /// The client expects an earlier one: ids were given up without being seen.
   case misordered
-
 }
