@@ -18,7 +18,7 @@ public struct XDRDecoder: Sendable {
   /// The unsigned integer that is next, if there is one.
   @inlinable public var nextUInt32: UInt32? { next() }
 
-  /// One load: `ByteBuffer.getInteger` takes twice as long.
+  /// One load where it is asked for: `ByteBuffer.getInteger` stays a call.
   @inlinable @inline(__always) func next<Value: FixedWidthInteger & BitwiseCopyable>() -> Value? {
     buffer.withUnsafeReadableBytes { bytes in
       guard bytes.count >= MemoryLayout<Value>.size else { return nil }
