@@ -21,8 +21,7 @@ extension BlockIndex {
       block.recordBytes <= RecordHeader.longestRecordBytes,
       chargeOfEmptyCache(with: block.recordBytes) <= limits.quotaBytes
     else { return .refuse(.tooLarge) }
-    let isGhost = eviction == .s3FIFO && ghosts.contains(block.key)
-    let queue = isGhost ? SegmentQueue.main : .probation
+    let queue = queue(for: block.key)
     if chargedBytes + growth(queue, block.recordBytes) + headroomBytes > limits.quotaBytes {
       return beginReclaim(keeping: true)
     }
@@ -42,6 +41,38 @@ extension BlockIndex {
     case .at(let location): return .append(location)
     case .first(let step): return step
     }
+  }
+
+  /// Where further records go that are written together with one that the last step has placed: as
+  /// many of the first ones as follow it in its segment without another step in between. Each is
+  /// reported like that one, in this order.
+  /// - Parameter blocks: all different, and other than that one.
+  public func places(
+    behind first: BlockLocation, for blocks: some Sequence<(key: BlockKey, recordBytes: Int)>,
+    diskFreeBytes: Int
+  ) -> [BlockLocation] {
+    guard let row = rowsByNumber[first.segment], let segment = segments[Int(row)],
+      diskFreeBytes >= limits.freeSpaceFloorBytes
+    else { return [] }
+    let roomBytes = min(
+      limits.quotaBytes - chargedBytes - headroomBytes, diskFreeBytes - limits.freeSpaceFloorBytes)
+    var places: [BlockLocation] = []
+    var end = first.offset + first.recordBytes
+    for (key, recordBytes) in blocks {
+      let recordCount = segment.recordCount + places.count + 2
+      guard !contains(key), active(queue(for: key)) == row,
+        (RecordHeader.encodedBytes...RecordHeader.longestRecordBytes).contains(recordBytes),
+        recordCount <= BlockIndexLimits.recordsPerSegment, end <= limits.segmentBytes - recordBytes,
+        growth(from: segment.chargedBytes, to: end + recordBytes, recordCount) <= roomBytes
+      else { break }
+      places.append(BlockLocation(segment: first.segment, offset: end, recordBytes: recordBytes))
+      end += recordBytes
+    }
+    return places
+  }
+
+  private func queue(for key: BlockKey) -> SegmentQueue {
+    eviction == .s3FIFO && ghosts.contains(key) ? .main : .probation
   }
 
   /// The segment exists: its header is written, and nothing else.
@@ -150,19 +181,17 @@ extension BlockIndex {
 
   /// By how much the charge grows with one more record in a log.
   func growth(_ queue: SegmentQueue, _ recordBytes: Int) -> Int {
-    var records = 1
-    var grown = Segment.charge(
-      bytes: SegmentHeader.encodedBytes + recordBytes, recordCount: 1)
-    if let row = active(queue), let segment = segments[Int(row)],
+    guard let row = active(queue), let segment = segments[Int(row)],
       hasRoom(segment, for: recordBytes)
-    {
-      records = segment.recordCount + 1
-      grown =
-        Segment.charge(bytes: segment.bytes + recordBytes, recordCount: records)
-        - segment.chargedBytes
-    }
-    return grown + Self.reserve(records: max(mostRecords, records))
-      - Self.reserve(records: mostRecords)
+    else { return growth(from: 0, to: SegmentHeader.encodedBytes + recordBytes, 1) }
+    return growth(
+      from: segment.chargedBytes, to: segment.bytes + recordBytes, segment.recordCount + 1)
+  }
+
+  /// The same where a segment that is charged so much gets so long, with so many records.
+  private func growth(from chargedBytes: Int, to bytes: Int, _ recordCount: Int) -> Int {
+    Segment.charge(bytes: bytes, recordCount: recordCount) - chargedBytes
+      + Self.reserve(records: max(mostRecords, recordCount)) - Self.reserve(records: mostRecords)
   }
 
   /// What stays free for moves: a segment, and the pages that another one begins with.

@@ -11,29 +11,34 @@ public struct WriteQueue: Sendable {
   /// What a waiting block is charged beyond its bytes.
   public static let blockOverheadBytes = 256
 
-  /// The most bytes that wait, with the block in flight.
+  /// The most bytes that wait, with those in flight.
   public let limitBytes: Int
-  /// The bytes that wait now, with the block in flight.
+  /// The bytes that wait now, with those in flight.
   public private(set) var bytes = 0
   /// How many blocks found no room.
   public private(set) var droppedCount: UInt64 = 0
 
   private var order = Deque<BlockKey>()
   private var blocks: [BlockKey: StoredBlock] = [:]
-  private var inFlight: BlockKey?
-  private var isCancelled = false
+  /// Whether each is still wanted.
+  private var inFlight: [BlockKey: Bool] = [:]
 
   /// A queue of at most `limitBytes`.
   public init(limitBytes: Int) {
     self.limitBytes = limitBytes
   }
 
-  /// How many blocks wait, with the one in flight.
+  /// How many blocks wait, with those in flight.
   public var count: Int { blocks.count }
 
   /// The block, if it waits or is in flight and nobody removed it.
   public func block(for key: BlockKey) -> StoredBlock? {
-    inFlight == key && isCancelled ? nil : blocks[key]
+    inFlight[key] == false ? nil : blocks[key]
+  }
+
+  /// Whether a block of one of these versions waits or is in flight.
+  public func contains(anyOf versions: Set<FileVersion>) -> Bool {
+    blocks.keys.contains { versions.contains($0.version) }
   }
 
   /// Lets `block` wait, and says whether it does: not where the queue is full, which is counted,
@@ -51,29 +56,28 @@ public struct WriteQueue: Sendable {
     return true
   }
 
-  /// The block that came first, now in flight until ``finish()``.
+  /// The blocks that wait and are not in flight, the one that came first at first.
+  public var waiting: some Sequence<(key: BlockKey, block: StoredBlock)> {
+    order.lazy.compactMap { key in blocks[key].map { (key, $0) } }
+  }
+
+  /// The block that came first, now in flight until ``finish()``, beside those that are already.
   public mutating func take() -> (key: BlockKey, block: StoredBlock)? {
-    guard inFlight == nil else { return nil }
-    while let key = order.popFirst() {
-      guard let block = blocks[key] else { continue }
-      inFlight = key
-      isCancelled = false
-      return (key, block)
-    }
-    return nil
+    guard let key = order.popFirst(), let block = blocks[key] else { return nil }
+    inFlight[key] = true
+    return (key, block)
   }
 
-  /// The block in flight is stored or given up. Says whether it is still wanted.
-  public mutating func finish() -> Bool {
-    guard let key = inFlight else { return false }
-    inFlight = nil
-    forget(key)
-    return !isCancelled
+  /// The blocks in flight are stored or given up. Says how many of them are still wanted.
+  public mutating func finish() -> Int {
+    defer { inFlight.removeAll(keepingCapacity: true) }
+    for key in inFlight.keys { forget(key) }
+    return inFlight.values.count { $0 }
   }
 
-  /// Forgets every block whose key `isRemoved` says so; the one in flight is cancelled.
+  /// Forgets every block whose key `isRemoved` says so; those in flight are cancelled.
   public mutating func remove(where isRemoved: (BlockKey) -> Bool) {
-    if let key = inFlight, isRemoved(key) { isCancelled = true }
+    for key in inFlight.keys.filter(isRemoved) { inFlight[key] = false }
     for key in order where isRemoved(key) { forget(key) }
     order.removeAll(where: isRemoved)
   }

@@ -38,6 +38,48 @@ import Testing
   }
 
   @Test(
+    "records that are written together go where each would have gone by itself",
+    arguments: Eviction.allCases, [32 << 10, 256 << 10])
+  func runs(eviction: Eviction, segmentBytes: Int) {
+    var generator = SeededGenerator(seed: 7)
+    var disk = ModelDisk(quotaBytes: 2 << 20, segmentBytes: segmentBytes, eviction: eviction)
+    var followerCount = 0
+    for _ in 0..<300 {
+      let blocks = (0..<1000).shuffled(using: &generator).prefix(9).map { number in
+        (
+          key: key(1, UInt32(number)),
+          recordBytes: Int.random(in: 200..<min(segmentBytes / 2, 40_000), using: &generator)
+        )
+      }
+      var oneByOne = disk
+      let before = disk.storedBytes
+      disk.store(blocks[0].key, recordBytes: blocks[0].recordBytes, others: Array(blocks[1...]))
+      var byteCount = disk.storedBytes - before
+      for block in blocks where byteCount > 0 {
+        oneByOne.store(block.key, recordBytes: block.recordBytes)
+        byteCount -= block.recordBytes
+        if block.key != blocks[0].key { followerCount += 1 }
+        #expect(disk.index.location(of: block.key) == oneByOne.index.location(of: block.key))
+      }
+      #expect(disk.index.chargedBytes == oneByOne.index.chargedBytes)
+    }
+    disk.checkLocations()
+    #expect(followerCount > 100 && disk.index.evictedCount > 0)
+  }
+
+  @Test("records that are written together leave the file system its floor")
+  func runAboveFloor() throws {
+    var index = BlockIndex(
+      limits: BlockIndexLimits(
+        quotaBytes: 64 << 20, freeSpaceFloorBytes: 1 << 20, segmentBytes: 1 << 20))
+    index.created(SegmentHeader(number: 1, queue: .probation, salt: 1))
+    let first = BlockLocation(segment: 1, offset: SegmentHeader.encodedBytes, recordBytes: 40_960)
+    let others = (1...8).map { (key: key(1, UInt32($0)), recordBytes: 40_960) }
+    let count = { index.places(behind: first, for: others, diskFreeBytes: $0).count }
+    #expect(count(.max) == 8 && count((1 << 20) + 3 * 40_960) == 2 && count(0) == 0)
+  }
+
+  @Test(
     "a hot set survives a scan ten times as large as the cache", arguments: Eviction.allCases)
   func scan(eviction: Eviction) {
     var disk = ModelDisk(quotaBytes: 8 << 20, segmentBytes: 256 << 10, eviction: eviction)

@@ -40,15 +40,21 @@ struct ModelDisk {
   }
 
   /// Stores a block; nil, or why not.
+  /// - Parameter others: those of them that have a place behind it are stored too.
   @discardableResult
-  mutating func store(_ key: BlockKey, recordBytes: Int) -> BlockIndexStep? {
+  mutating func store(
+    _ key: BlockKey, recordBytes: Int, others: [(key: BlockKey, recordBytes: Int)] = []
+  ) -> BlockIndexStep? {
     for _ in 0..<10_000 {
       let step = index.step(for: (key, recordBytes), diskFreeBytes: diskFreeBytes)
       switch step {
       case .append(let location):
-        write(key, at: location)
-        storedBytes += recordBytes
-        _ = index.appended(key, at: location)
+        let places = index.places(behind: location, for: others, diskFreeBytes: diskFreeBytes)
+        for (key, location) in [(key, location)] + zip(others.map(\.key), places) {
+          write(key, at: location)
+          storedBytes += location.recordBytes
+          _ = index.appended(key, at: location)
+        }
         check()
         return nil
       case .present, .refuse, .idle: return step

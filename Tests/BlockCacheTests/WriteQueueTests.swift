@@ -15,7 +15,7 @@ import Testing
     #expect(queue.bytes == 3 * chargeBytes && queue.droppedCount == 2)
     #expect(queue.take()?.key == key(0))
     #expect(queue.offer(block, for: key(5)) == false)
-    #expect(queue.finish() == true)
+    #expect(queue.finish() == 1)
     #expect(queue.offer(block, for: key(5)) == true)
   }
 
@@ -27,13 +27,13 @@ import Testing
     #expect(queue.offer(block, for: key(2)) == true)
     #expect(queue.block(for: key(1)) == block)
     #expect(queue.take()?.key == key(1))
-    #expect(queue.take() == nil)
+    #expect(queue.waiting.map(\.key) == [key(2)])
     #expect(queue.block(for: key(1)) == block)
-    #expect(queue.finish() == true)
-    #expect(queue.finish() == false)
+    #expect(queue.finish() == 1)
+    #expect(queue.finish() == 0)
     #expect(queue.block(for: key(1)) == nil)
     #expect(queue.take()?.key == key(2))
-    #expect(queue.finish() == true)
+    #expect(queue.finish() == 1)
     #expect(queue.take() == nil)
     #expect(queue.bytes == 0 && queue.count == 0)
   }
@@ -45,10 +45,21 @@ import Testing
     #expect(queue.take()?.key == key(1))
     queue.remove { $0 != key(3) }
     #expect(queue.block(for: key(1)) == nil && queue.block(for: key(2)) == nil)
-    #expect(queue.finish() == false)
+    #expect(queue.finish() == 0)
     #expect(queue.take()?.key == key(3))
-    #expect(queue.finish() == true)
+    #expect(queue.finish() == 1)
     #expect(queue.bytes == 0)
+  }
+
+  @Test("of several in flight each is cancelled by itself, and all are finished together")
+  func several() {
+    var queue = WriteQueue(limitBytes: 1 << 20)
+    for file in 1...4 { #expect(queue.offer(block, for: key(UInt64(file))) == true) }
+    for file in 1...3 { #expect(queue.take()?.key == key(UInt64(file))) }
+    queue.remove { $0 == key(2) }
+    #expect(queue.block(for: key(2)) == nil && queue.block(for: key(3)) == block)
+    #expect(queue.finish() == 2)
+    #expect(queue.waiting.map(\.key) == [key(4)] && queue.bytes == chargeBytes)
   }
 
   @Test("a block that comes back after its removal is written again")
@@ -58,6 +69,6 @@ import Testing
     queue.remove { _ in true }
     #expect(queue.offer(block, for: key(1)) == true)
     #expect(queue.take()?.key == key(1))
-    #expect(queue.finish() == true)
+    #expect(queue.finish() == 1)
   }
 }

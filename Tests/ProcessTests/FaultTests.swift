@@ -51,8 +51,11 @@ extension ProcessTests {
         try await cluster.stranger.inside { try PeerReader(cluster, owner: owner).readWhole() }
       }
       if fault == .writes || fault == .full {
-        #expect(try await peer.status(as: PeerStatus.self).detail.cache.pass_through)
-        #expect(peer.logTail.contains("cache"))
+        // Blocks wait a moment for others before they are written.
+        try await eventually("the peer does without its disk, and says so") {
+          try await peer.status(as: PeerStatus.self).detail.cache.pass_through
+            && peer.logTail.contains("cache")
+        }
       }
       try machine.end(fault)
       try await cluster.stranger.inside { try PeerReader(cluster, owner: "d").readWhole() }

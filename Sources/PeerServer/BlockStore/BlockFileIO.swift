@@ -9,6 +9,9 @@ struct BlockFileError: Error, Hashable {
   var errno: CInt
 }
 
+/// A record as it lies in a segment.
+typealias RecordBytes = (header: ByteBuffer, payload: ByteBuffer)
+
 /// What the block store asks of the files it has open; a second implementation in the tests fails
 /// on demand. One dynamic call for a block, on threads that wait for a disk.
 protocol BlockFileIO: Sendable {
@@ -16,11 +19,10 @@ protocol BlockFileIO: Sendable {
   func write(
     _ header: ByteBuffer, _ payload: ByteBuffer, to file: CInt, at offset: Int
   ) throws(BlockFileError)
-  /// Writes a record at `offset`, behind all others of a segment, as `write` does.
+  /// Writes records from `offset` on, behind all others of a segment, as `write` does.
   /// - Parameter isHurried: the disk is behind: the operating system may take the bytes for now.
   func append(
-    _ header: ByteBuffer, _ payload: ByteBuffer, to file: OpenFile, at offset: Int,
-    isHurried: Bool
+    _ records: [RecordBytes], to file: OpenFile, at offset: Int, isHurried: Bool
   ) throws(BlockFileError)
   /// Reads up to `byteCount` bytes at `offset`: fewer only at the end of the file.
   func read(_ byteCount: Int, from file: CInt, at offset: Int) throws(BlockFileError) -> ByteBuffer
@@ -34,20 +36,23 @@ protocol BlockFileIO: Sendable {
 
 extension BlockFileIO {
   func append(
-    _ header: ByteBuffer, _ payload: ByteBuffer, to file: OpenFile, at offset: Int,
-    isHurried: Bool
+    _ records: [RecordBytes], to file: OpenFile, at offset: Int, isHurried: Bool
   ) throws(BlockFileError) {
-    try writeThroughCache(header, payload, to: file, at: offset)
+    try writeThroughCache(records, to: file, at: offset)
   }
 
   func readCached(_ byteCount: Int, from file: CInt, at offset: Int) -> ByteBuffer? { nil }
 
   /// As `write`, in a segment that may be appended to around the page cache.
   func writeThroughCache(
-    _ header: ByteBuffer, _ payload: ByteBuffer, to file: OpenFile, at offset: Int
+    _ records: [RecordBytes], to file: OpenFile, at offset: Int
   ) throws(BlockFileError) {
-    try write(header, payload, to: file.descriptor, at: offset)
-    file.tail.forget(from: offset)
+    defer { file.tail.forget(from: offset) }
+    var end = offset
+    for (header, payload) in records {
+      try write(header, payload, to: file.descriptor, at: end)
+      end += header.readableBytes + payload.readableBytes
+    }
   }
 
   /// Makes bytes zeros, and frees what they take where the file system can.
@@ -70,17 +75,16 @@ final class SystemBlockFileIO: BlockFileIO {
   private let scratch = Mutex(PageBuffer())
 
   func append(
-    _ header: ByteBuffer, _ payload: ByteBuffer, to file: OpenFile, at offset: Int,
-    isHurried: Bool
+    _ records: [RecordBytes], to file: OpenFile, at offset: Int, isHurried: Bool
   ) throws(BlockFileError) {
     if !isHurried {
       let isWritten = try scratch.withLock { scratch throws(BlockFileError) in
         try file.tail.append(
-          header, payload, to: file.descriptor, at: offset, scratch: &scratch)
+          records, to: file.descriptor, at: offset, scratch: &scratch)
       }
       if isWritten { return }
     }
-    try writeThroughCache(header, payload, to: file, at: offset)
+    try writeThroughCache(records, to: file, at: offset)
   }
 
   func write(

@@ -6,8 +6,27 @@ import NIOCore
 import Synchronization
 
 /// The writer: everything here runs on its queue, one thing after the other, but
-/// ``scheduleWriter()`` and ``passThrough(after:)``.
+/// ``scheduleWriter()``, ``scheduleWriterSoon()`` and ``passThrough(after:)``.
 extension BlockStore {
+  /// Records that follow each other are written at once, up to so many behind the first one and to
+  /// so many bytes of them.
+  private static let runLimit = (count: 63, bytes: 2 << 20)
+
+  /// Sees to it that the writer runs when enough blocks wait for a run, or after `Options.linger`.
+  /// To wake it and the disk for each block takes more time than the block's bytes do.
+  func scheduleWriterSoon() {
+    let (isEnough, wasLingering) = state.withLock { state in
+      defer { state.isWriterLingering = true }
+      return (state.queue.bytes > 2 * Self.runLimit.bytes, state.isWriterLingering)
+    }
+    if isEnough { scheduleWriter() }
+    guard !wasLingering else { return }
+    writer.asyncAfter(deadline: .now() + options.linger / .seconds(1)) { [weak self] in
+      self?.state.withLock { $0.isWriterLingering = false }
+      self?.scheduleWriter()
+    }
+  }
+
   /// Sees to it that the writer runs.
   func scheduleWriter() {
     let isNeeded = state.withLock { state in
@@ -88,8 +107,8 @@ extension BlockStore {
       }
       guard let (key, block) = next else { return false }
       let isStored = store(block, for: key)
-      let isWanted = state.withLock { $0.queue.finish() }
-      if !isStored, isWanted { drops.wrappingAdd(1, ordering: .relaxed) }
+      let wantedCount = state.withLock { $0.queue.finish() }
+      if !isStored { drops.wrappingAdd(UInt64(wantedCount), ordering: .relaxed) }
       applyMarks()
     }
     return true
@@ -105,7 +124,8 @@ extension BlockStore {
     applyMarks()
   }
 
-  /// Stores one block, and says whether it is on disk now or was before.
+  /// Stores one block, maybe with some that wait behind it, and says whether they are on disk now
+  /// or it was before.
   private func store(_ block: StoredBlock, for key: BlockKey) -> Bool {
     guard !state.withLock({ $0.isPassingThrough }),
       let header = RecordHeader(of: block, key: key)
@@ -123,7 +143,8 @@ extension BlockStore {
       }
       switch step {
       case .append(let location):
-        return append(header, block.bytes, at: location)
+        let first = Record(header: header, payload: block.bytes, location: location)
+        return append([first] + takeRun(behind: location, freeBytes: freeBytes))
       case .present:
         return true
       case .refuse(.belowFreeSpaceFloor):
@@ -137,25 +158,43 @@ extension BlockStore {
     }
   }
 
-  private func append(
-    _ header: RecordHeader, _ payload: ByteBuffer, at location: BlockLocation
-  ) -> Bool {
-    guard write(header, payload, at: location) else { return false }
-    let isWanted = state.withLock { state in
-      let former = state.replaced.removeValue(forKey: header.key)
-      // Those that were removed before they were written left theirs.
-      if state.queue.count < 2 { state.replaced = [:] }
-      // Removed while it was written: the removal must win.
-      guard state.queue.block(for: header.key) != nil else {
-        state.index.appendedDead(at: location)
-        state.marks.append(location)
-        return false
+  private struct Record {
+    var header: RecordHeader
+    var payload: ByteBuffer
+    var location: BlockLocation
+  }
+
+  /// Those of the waiting blocks that go right behind a record. They are in flight from now on.
+  private func takeRun(behind location: BlockLocation, freeBytes: Int) -> [Record] {
+    let run = state.withLock { state in
+      var blocks: [(key: BlockKey, recordBytes: Int)] = []
+      var byteCount = 0
+      for (key, block) in state.queue.waiting.prefix(Self.runLimit.count) {
+        byteCount += block.bytes.readableBytes
+        guard byteCount <= Self.runLimit.bytes, (try? block.checkLengths()) != nil else { break }
+        blocks.append((key, RecordHeader.encodedBytes + block.bytes.readableBytes))
       }
-      state.marks += state.index.appended(header.key, at: location)
-      if let former, let place = state.index.remove(former) { state.marks.append(place) }
-      return true
+      return state.index.places(behind: location, for: blocks, diskFreeBytes: freeBytes)
+        .compactMap { place in state.queue.take().map { ($0.key, $0.block, place) } }
     }
-    if isWanted { writes.wrappingAdd(1, ordering: .relaxed) }
+    // Not under the lock: a header has the checksum of its bytes.
+    return run.map { key, block, place in
+      guard let header = RecordHeader(of: block, key: key) else {
+        preconditionFailure("no header for \(block.plainBytes) bytes whose lengths were checked")
+      }
+      return Record(header: header, payload: block.bytes, location: place)
+    }
+  }
+
+  private func append(_ run: [Record]) -> Bool {
+    guard write(run) else { return false }
+    let wantedCount = state.withLock { state in
+      let wantedCount = run.count { state.appended($0.header.key, at: $0.location) }
+      // Those that were removed before they were written left theirs.
+      if state.queue.count <= run.count { state.replaced = [:] }
+      return wantedCount
+    }
+    writes.wrappingAdd(UInt64(wantedCount), ordering: .relaxed)
     succeeded()
     return true
   }
@@ -216,7 +255,7 @@ extension BlockStore {
       noteDamage()
       return true
     }
-    guard write(header, payload, at: move.target) else {
+    guard write([Record(header: header, payload: payload, location: move.target)]) else {
       state.withLock { $0.index.notMoved(move) }
       return false
     }
@@ -239,17 +278,17 @@ extension BlockStore {
     return (header, payload)
   }
 
-  /// Writes a record, whole or, as far as the index is concerned, not at all.
-  private func write(
-    _ header: RecordHeader, _ payload: ByteBuffer, at location: BlockLocation
-  ) -> Bool {
+  /// Writes records that follow each other, all or, as far as the index is concerned, none.
+  private func write(_ run: [Record]) -> Bool {
+    guard let location = run.first?.location else { return true }
     let (segment, waitingBytes) = state.withLock {
       ($0.files[location.segment], $0.queue.bytes)
     }
     guard let segment else { return false }
     do throws(BlockFileError) {
       try options.io.append(
-        header.encoded(in: segment.header), payload, to: segment.file, at: location.offset,
+        run.map { ($0.header.encoded(in: segment.header), $0.payload) }, to: segment.file,
+        at: location.offset,
         isHurried: waitingBytes > options.queueBytes / 4)
       return true
     } catch {
@@ -280,7 +319,7 @@ extension BlockStore {
       }
       guard let file else { continue }
       try? options.io.writeThroughCache(
-        removed, ByteBuffer(), to: file, at: record.offset + RecordHeader.stateOffset)
+        [(removed, ByteBuffer())], to: file, at: record.offset + RecordHeader.stateOffset)
       let payload = record.offset + RecordHeader.encodedBytes
       options.io.erase(payload..<(record.offset + record.recordBytes), of: file)
     }
@@ -345,5 +384,22 @@ extension BlockStore {
     }
     guard isNews else { return }
     logger.notice("the block cache stores blocks again", metadata: ["path": "\(directory.path)"])
+  }
+}
+
+extension BlockStore.State {
+  /// A record was written.
+  /// - Returns: whether its block is still wanted.
+  fileprivate mutating func appended(_ key: BlockKey, at location: BlockLocation) -> Bool {
+    let former = replaced.removeValue(forKey: key)
+    // Removed while it was written: the removal must win.
+    guard queue.block(for: key) != nil else {
+      index.appendedDead(at: location)
+      marks.append(location)
+      return false
+    }
+    marks += index.appended(key, at: location)
+    if let former, let place = index.remove(former) { marks.append(place) }
+    return true
   }
 }

@@ -24,6 +24,9 @@ public final class BlockStore: Sendable {
   struct Options: Sendable {
     /// How many bytes of blocks may wait for the writer.
     var queueBytes = 64 << 20
+    /// How long a block that was offered waits for others to be written with, at most. A crash
+    /// loses those of so long.
+    var linger = Duration.milliseconds(200)
     /// How long nothing is written after the disk failed.
     var retryAfter = Duration.seconds(30)
     /// How many bytes of records are verified when the cache is opened; of the rest only the
@@ -46,6 +49,7 @@ public final class BlockStore: Sendable {
     /// Records whose block was removed, to be marked on disk; at most one for each record.
     var marks: [BlockLocation] = []
     var isWriterScheduled = false
+    var isWriterLingering = false
     var isClosed = false
     /// Set while the store passes through: when the disk is tried again.
     var retryAt: ContinuousClock.Instant?
@@ -112,6 +116,11 @@ public final class BlockStore: Sendable {
     state.withLock { state in
       !state.isClosed && (state.queue.block(for: key) != nil || state.index.contains(key))
     }
+  }
+
+  /// Whether a block of one of these versions is yet to be written, by a writer that gets on.
+  func isWriting(anyOf versions: Set<FileVersion>) -> Bool {
+    state.withLock { !$0.isClosed && !$0.isStuck && $0.queue.contains(anyOf: versions) }
   }
 
   /// The same block of another version of its file, if that is on disk.
@@ -184,7 +193,7 @@ public final class BlockStore: Sendable {
   }
 
   /// As ``enqueue(_:for:)``, but the writer is not woken, which takes longer than all the rest.
-  /// - Returns: whether `scheduleWriter` is to be called.
+  /// - Returns: whether `scheduleWriterSoon` is to be called.
   func offer(_ block: StoredBlock, for key: BlockKey) -> Bool {
     let isAccepted = state.withLock { state in
       if state.isClosed || state.index.contains(key) || state.queue.block(for: key) != nil {
@@ -261,9 +270,10 @@ public final class BlockStore: Sendable {
   }
 
   /// Writes down where blocks are that no checkpoint names yet, so that opening the cache after a
-  /// crash need not look for them. Blocks the caller, also for what waits to be written.
+  /// crash need not look for them. Blocks the caller, also to write what waits: 64 runs at most.
   public func checkpoint() {
     writer.sync {
+      _ = drain()
       settle()
       writeCheckpoints(includingVisits: false)
     }

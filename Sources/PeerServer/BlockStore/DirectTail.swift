@@ -39,20 +39,21 @@ final class DirectTail: Sendable {
     }
   }
 
-  /// Writes a record behind what is there.
+  /// Writes records behind what is there.
   /// - Parameters:
   ///   - file: the segment, open for reading and writing.
   ///   - scratch: where pages are put together.
   /// - Returns: false: this file system does not write so, and nothing was written.
   func append(
-    _ header: ByteBuffer, _ payload: ByteBuffer, to file: CInt, at offset: Int,
-    scratch: inout PageBuffer
+    _ records: [RecordBytes], to file: CInt, at offset: Int, scratch: inout PageBuffer
   ) throws(BlockFileError) -> Bool {
     try state.withLock { state throws(BlockFileError) in
       guard let descriptor = Self.open(file, &state) else { return false }
       let headBytes = offset % Self.pageBytes
       let start = offset - headBytes
-      let recordBytes = header.readableBytes + payload.readableBytes
+      let recordBytes = records.reduce(0) {
+        $0 + $1.header.readableBytes + $1.payload.readableBytes
+      }
       let usedBytes = headBytes + recordBytes
       let writtenBytes = (usedBytes + Self.pageBytes - 1) / Self.pageBytes * Self.pageBytes
       let pages = scratch.pages(byteCount: writtenBytes)
@@ -64,12 +65,12 @@ final class DirectTail: Sendable {
           return false
         }
       }
-      header.withUnsafeReadableBytes {
-        UnsafeMutableRawBufferPointer(rebasing: pages[headBytes...]).copyMemory(from: $0)
-      }
-      payload.withUnsafeReadableBytes {
-        UnsafeMutableRawBufferPointer(rebasing: pages[(headBytes + header.readableBytes)...])
-          .copyMemory(from: $0)
+      var end = headBytes
+      for piece in records.flatMap({ [$0.header, $0.payload] }) {
+        piece.withUnsafeReadableBytes {
+          UnsafeMutableRawBufferPointer(rebasing: pages[end...]).copyMemory(from: $0)
+        }
+        end += piece.readableBytes
       }
       pages[usedBytes..<writtenBytes].initializeMemory(as: UInt8.self, repeating: 0)
       guard try Self.write(pages[..<writtenBytes], to: descriptor, at: start, &state) else {

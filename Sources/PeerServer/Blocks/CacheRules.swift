@@ -80,9 +80,10 @@ struct CacheRules: Sendable {
       metadata: ["files": "\(count)"])
   }
 
-  /// The files with blocks on disk, by their exports.
+  /// The files with blocks on disk or on their way there, by their exports.
   private func heldFiles() -> [UInt32: [UInt64]] {
-    let files = Set(exchange.store.heldKeys().map(\.version.file))
+    let arrived = exchange.state.withLock { $0.holdings.versions }.map(\.file)
+    let files = Set(exchange.store.heldKeys().map(\.version.file)).union(arrived)
     return Dictionary(grouping: files, by: \.export).mapValues { $0.map(\.high) }
   }
 

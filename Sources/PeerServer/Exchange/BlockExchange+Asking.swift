@@ -215,7 +215,7 @@ extension BlockExchange {
     let isToBeWritten = store.offer(block, for: key)
     forget(gone)
     // Whoever waits comes first.
-    defer { if isToBeWritten { store.scheduleWriter() } }
+    defer { if isToBeWritten { store.scheduleWriterSoon() } }
     let (waiter, isNew) = state.withLock { state in
       let isNew = state.holdings.insert(key)
       return (state.waiting.removeValue(forKey: key), isNew)

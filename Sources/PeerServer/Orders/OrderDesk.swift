@@ -144,6 +144,7 @@ actor OrderDesk {
         }
       }
     }
+    await worker.waitUntilWritten(jobs[id]?.warmed ?? [])
     if !Task.isCancelled { lookAgain(id, since: evicted) }
     end(id, isCancelled: Task.isCancelled)
   }

@@ -132,6 +132,15 @@ struct OrderWorker: Sendable {
     }
   }
 
+  /// Returns when it is known whether the disk has taken the blocks of some files.
+  func waitUntilWritten(_ files: [BlockFile]) async {
+    let versions = Set(files.map(\.version))
+    while store.isWriting(anyOf: versions), !Task.isCancelled {
+      store.scheduleWriter()
+      try? await Task.sleep(for: .milliseconds(20))
+    }
+  }
+
   /// Whether a block is here, after some attempts.
   private func get(_ index: UInt32, of file: BlockFile) async -> Bool {
     for attempt in 0..<Self.attempts {

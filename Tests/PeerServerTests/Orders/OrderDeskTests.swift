@@ -79,6 +79,7 @@ import Testing
       #expect(progress.map(\.filesDone) == [100])
       #expect(progress.map(\.bytesDone) == [100 * Self.fileBytes])
       #expect(running.server.seen.withLock { $0.blocks.count } == 100)
+      #expect(running.exchange.store.heldKeys().count == 100, "done is on disk")
     }
   }
 
