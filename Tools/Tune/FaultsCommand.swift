@@ -79,7 +79,7 @@ struct FaultsCommand: AsyncParsableCommand {
       print("\(scenario.title.isEmpty ? self.scenario : scenario.title), seed \(seed)")
       show(outcomes, of: sweep)
     }
-    if outcomes.contains(where: { !$0.isComplete || $0.stallSeconds > stall ?? .infinity }) {
+    if outcomes.contains(where: { !$0.report.isComplete || $0.stallSeconds > stall ?? .infinity }) {
       throw Exit.failed
     }
   }
@@ -90,7 +90,7 @@ struct FaultsCommand: AsyncParsableCommand {
     for outcome in outcomes.sorted(by: { $0.stallSeconds > $1.stallSeconds }).prefix(3) {
       print("  - \(outcome.trial.entry)  # \(Text.seconds(outcome.stallSeconds))")
     }
-    let incomplete = outcomes.filter { !$0.isComplete }
+    let incomplete = outcomes.filter { !$0.report.isComplete }
     guard !incomplete.isEmpty else { return }
     print("\nA reader did not finish within the scenario's limit:")
     for outcome in incomplete { print("  - \(outcome.trial.entry)") }

@@ -45,12 +45,7 @@ struct GossipCommand: ParsableCommand {
       progress.show("\(now / .seconds(1)) s simulated, \(knowing) of \(members) know everybody")
     }
     progress.clear()
-    if json {
-      let encoder = JSONEncoder()
-      encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
-      print(String(decoding: try encoder.encode(report), as: UTF8.self))
-      return
-    }
+    if json { return try printJSON(report) }
     let rows: [(String, String)] = [
       ("members", "\(report.members), seed \(report.seed)"),
       ("everybody knows everybody after", Self.seconds(report.convergedSeconds)),

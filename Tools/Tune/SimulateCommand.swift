@@ -82,7 +82,7 @@ struct SimulateCommand: AsyncParsableCommand {
       if !json { show(results.suffix(items.count), policies, scenario, file) }
     }
     if json { try printJSON(results) }
-    if results.contains(where: { $0.report.makespanSeconds == nil }) { throw Exit.failed }
+    if results.contains(where: { !$0.report.isComplete }) { throw Exit.failed }
   }
 
   private func show(

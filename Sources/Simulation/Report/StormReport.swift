@@ -51,6 +51,8 @@ public struct StormReport: Hashable, Sendable, Codable {
   public var finishedCount: Int
   /// The peers that were expected to.
   public var expectedCount: Int
+  /// Each of these did, the late ones too.
+  public var isComplete: Bool
 
   /// Computes the figures.
   public init(_ counters: StormCounters) {
@@ -58,6 +60,7 @@ public struct StormReport: Hashable, Sendable, Codable {
     let punctual = expected.filter { !$0.isLate }
     let ends = punctual.compactMap(\.finishSeconds)
     expectedCount = expected.count
+    isComplete = expected.allSatisfy { $0.finishSeconds != nil }
     finishedCount = counters.peers.count { $0.finishSeconds != nil }
     if ends.count == punctual.count, let last = ends.max(),
       let first = punctual.map(\.startSeconds).min()

@@ -41,10 +41,8 @@ public struct FaultSweep: Sendable {
   public struct Outcome: Encodable, Sendable {
     public var trial: Trial
     public var report: StormReport
-    /// Every reader came to its end whose peer was left alone.
-    public var isComplete: Bool
 
-    /// The longest wait of any of those readers since the first failure.
+    /// The longest wait of a reader whose peer was left alone, since the first failure.
     public var stallSeconds: Double { report.longestStallAfterFailureSeconds ?? 0 }
   }
 
@@ -67,7 +65,7 @@ public struct FaultSweep: Sendable {
   ) {
     let counters = Workload(scenario, seed: seed).run(policy, part: part).counters
     undisturbed = StormReport(counters)
-    guard counters.isComplete, let length = undisturbed.makespanSeconds,
+    guard undisturbed.isComplete, let length = undisturbed.makespanSeconds,
       let start = counters.peers.map(\.startSeconds).min()
     else { return nil }
     (self.scenario, self.policy, self.seed) = (scenario, policy, seed)
@@ -91,7 +89,7 @@ public struct FaultSweep: Sendable {
     var scenario = scenario
     scenario.faults.append(trial.fault)
     let counters = Workload(scenario, seed: seed).run(policy, part: part).counters
-    return Outcome(trial: trial, report: StormReport(counters), isComplete: counters.isComplete)
+    return Outcome(trial: trial, report: StormReport(counters))
   }
 
   /// A table for people, as rows of cells: a column for the undisturbed storm, and one for each way
@@ -118,11 +116,5 @@ public struct FaultSweep: Sendable {
       row("MDS egress / unique stored bytes", digits: 3, \.mdsEgressOverUnique),
       row("duplicates of the worst peer, %") { 100 * $0.worstDuplicateFraction },
     ]
-  }
-}
-
-extension StormCounters {
-  fileprivate var isComplete: Bool {
-    peers.allSatisfy { !$0.isExpectedToFinish || $0.finishSeconds != nil }
   }
 }

@@ -69,6 +69,16 @@ import Testing
     #expect(report.table.contains("makespan / bound                      -"))
   }
 
+  @Test("a late joiner that hangs leaves a makespan, and a storm that is not complete")
+  func lateJoinerHangs() throws {
+    var counters = counters
+    #expect(StormReport(counters).isComplete)
+    let late = try #require(counters.peers.firstIndex { $0.isLate })
+    counters.peers[late].finishSeconds = nil
+    let report = StormReport(counters)
+    #expect(report.makespanSeconds == 11 && !report.isComplete)
+  }
+
   @Test("of nothing, nothing is computed")
   func nothing() {
     let report = StormReport(StormCounters(uniqueStoredBytes: 0, uniquePlainBytes: 0))

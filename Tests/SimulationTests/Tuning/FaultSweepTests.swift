@@ -29,7 +29,7 @@ import Testing
     let sweep = try #require(try sweep())
     let outcomes = sweep.trials(24).map { sweep.run($0) }
     for outcome in outcomes {
-      #expect(outcome.isComplete && outcome.stallSeconds < 1, "\(outcome.trial.entry)")
+      #expect(outcome.report.isComplete && outcome.stallSeconds < 1, "\(outcome.trial.entry)")
       #expect(outcome.report.expectedCount == 7)
     }
     let head = ["median .. worst", "undisturbed", "kill (8)", "stop (8)", "power_off (8)"]
