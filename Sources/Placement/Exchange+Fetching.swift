@@ -40,6 +40,7 @@ extension Exchange {
     let first = UInt64(settings.tracker.turnLength / 2)
     let turn = UInt16(truncatingIfNeeded: first + chunkedBlockCount / UInt64(chunk.blockCount))
     chunks[chunk] = ChunkState(file: file, turn: turn, assigned: formerParents[chunk])
+    stream.note(chunk, after: chunkedBlockCount)
     guard formerParents[chunk] == nil else { return }
     chunkedBlockCount &+= UInt64(chunk.bits(below: file.blockCount).nonzeroBitCount)
   }
@@ -348,7 +349,8 @@ extension Exchange {
         } else if !asked.contains(where: { $0.source == .member(member) }) {
           take(key, from: member, isAssigned: false, now: now, &directives)
         }
-      } else if isUsable {
+      } else if isUsable, !waits(member, for: key) {
+        // It counts on whomever it sent elsewhere to have the block, also on one that waits here.
         let parent = predecessor(inRingFrom: member, for: chunk, now: now) ?? member
         take(key, from: parent, isAssigned: true, now: now, &directives)
       } else {

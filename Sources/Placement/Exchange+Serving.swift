@@ -110,7 +110,7 @@ extension Exchange {
     var directives: [ExchangeDirective] = []
     var upload = UploadQueue.Upload(
       token: token, key: key, member: asker, isDemand: request.isDemand, bytes: bytes ?? 0,
-      isFar: isFar(asker), turn: nextTurn)
+      isFar: isFar(asker), turn: nextTurn, placeInStream: placeInStream(of: key))
     nextTurn &+= 1
     if bytes != nil {
       guard uploads.append(upload) else { return [.refuse(token, .busy)] }
@@ -136,11 +136,16 @@ extension Exchange {
       return directives + [.refuse(token, .busy)]
     }
     upload.bytes = request.file.plainBytes(of: key.index)
+    upload.placeInStream = placeInStream(of: key)
     parked[key, default: []].append(upload)
     parkedCount += 1
     // What one waits for is urgent all the way up.
     if request.isDemand, !block.isDemand { urge(key, now: now) }
     return directives
+  }
+
+  private func placeInStream(of key: BlockKey) -> UInt64? {
+    stream.place(of: key.index, in: chunk(of: key))
   }
 
   private func asksOf(_ member: MemberID, _ key: BlockKey) -> Bool {

@@ -43,8 +43,9 @@ extension Exchange {
     let isSlow =
       neighborhood.isSeenToBeSlow(neighborhood.own)
       && Neighborhood.takerSlowness >= settings.hysteresis
-    defer { wasSlow = isSlow }
-    guard isSlow, !wasSlow else { return }
+    let isNews = isSlow && !wasSlow
+    wasSlow = isSlow
+    guard isNews else { return }
     formerParents = [:]
     var touched: Set<Chunk> = []
     for key in pending.keys.sorted() where mayBeAskedAnew(key) {

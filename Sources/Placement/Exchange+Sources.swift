@@ -58,10 +58,13 @@ extension Exchange {
     neighborhood.canFeed(member) && neighborhood.isAsNearToOrigin(member)
   }
 
-  /// Where this member is the chunk's home it takes its place among the others.
+  /// Where this member is the chunk's home it takes its place among the others. So does one
+  /// that was the home until it turned out to be slow: the new one does not know where the ring
+  /// ends, as the others have their parents and do not ask again.
   /// - Returns: nil: it gets the chunk itself, or is not the home.
   mutating func ownParent(of chunk: Chunk, blocks: Int, now: Duration) -> MemberID? {
-    guard let state = chunks[chunk], state.isSourceWithin == nil, neighborhood.isHome(of: chunk)
+    guard let state = chunks[chunk], state.isSourceWithin == nil,
+      neighborhood.isHome(of: chunk) || wasSlow && tracker.knows(chunk)
     else { return nil }
     let (own, excluded) = (neighborhood.own, excluded(state, now: now))
     if !tracker.knows(chunk),

@@ -182,10 +182,12 @@ extension Exchange {
   }
 
   private func waits(_ member: MemberID, for chunk: Chunk) -> Bool {
-    chunk.indices.contains { index in
-      parked[BlockKey(version: chunk.version, index: index)]?.contains { $0.member == member }
-        ?? false
-    }
+    chunk.indices.contains { waits(member, for: BlockKey(version: chunk.version, index: $0)) }
+  }
+
+  /// Whether a member waits for this one to have a block.
+  func waits(_ member: MemberID, for key: BlockKey) -> Bool {
+    parked[key]?.contains { $0.member == member } ?? false
   }
 
   /// The member that is left was the chunk's home, so nobody knows any more who waits for whom.

@@ -183,6 +183,7 @@ public struct Exchange: Sendable {
   var nextTurn: UInt64 = 0
   /// Blocks of all chunks that were wanted so far.
   var chunkedBlockCount: UInt64 = 0
+  var stream = StreamOrder()
   /// Grows with every block that came or went, and with parts of one: see `status(now:)`.
   var progress: UInt32 = 0
   /// Until when blocks are believed to crawl here or on their way.

@@ -104,6 +104,13 @@ struct TakerSpeeds: Sendable {
     if seconds >= max(Self.leastSeconds, limit * Double(max(1, count))) { seenSlow[member] = now }
   }
 
+  /// Whether a member takes blocks about as fast as they came or left here at best: then it is the
+  /// own link that holds it up.
+  func keepsPace(_ member: MemberID) -> Bool {
+    guard !isSlow(member), let average = averages[member] else { return false }
+    return average.seconds <= Self.factor * min(arriving.best.seconds, leaving.best.seconds)
+  }
+
   /// Whether a member was seen to be slow at the last look.
   func isSlow(_ member: MemberID) -> Bool { seenSlow[member] != nil }
 

@@ -35,6 +35,8 @@ public struct UploadQueue: Sendable {
     var isFar = false
     /// Grows with every TAKE: the order in which blocks were asked for.
     var turn: UInt64 = 0
+    /// See ``StreamOrder``.
+    var placeInStream: UInt64?
   }
 
   /// What each member waits for, in the order in which it asked.
@@ -110,6 +112,7 @@ public struct UploadQueue: Sendable {
   /// What members of this rack were sent without a pause: others' links may be what is slow.
   private(set) var steady = SteadySending()
   private var leaving = LeavingBlocks()
+  private var rackFirst = RackFirst()
   /// When the last block for this rack was sent, if another one has been under way since.
   private var steadySince: Duration?
 
@@ -133,13 +136,17 @@ public struct UploadQueue: Sendable {
     // Behind a link that is cut all stand still: they leave room for the own rack.
     let far = leaving.farCounts(now)
     let hasFarSlot = far.moving < settings.slotsFar && far.all < limit / 2
-    let isFree = { [runs, settings] (upload: Upload) in
+    // One that is slower than this link would not be any faster for having it to itself.
+    let feedsRack = active.values.contains { !$0.isFar && leaving.takers.keepsPace($0.member) }
+    let isFree = { [runs, settings, rackFirst] (upload: Upload) in
       let count = runs[upload.member]?.activeCount ?? 0
-      return count < settings.slotsPerMember
-        && (!upload.isFar || hasFarSlot && count < settings.slotsFar)
+      guard upload.isFar else { return count < settings.slotsPerMember }
+      return hasFarSlot && count < min(settings.slotsPerMember, settings.slotsFar)
+        && !(feedsRack && rackFirst.holdsBack(upload, now: now))
     }
     guard let upload = demand.next(where: isFree) ?? ahead.next(where: isFree) else { return nil }
     leaving.begin(upload.token, to: upload.member, isFar: upload.isFar, now: now)
+    rackFirst.begin(upload, now: now)
     active[upload.token] = upload
     runs[upload.member, default: Run(since: now)].activeCount += 1
     allowance -= Double(upload.bytes)

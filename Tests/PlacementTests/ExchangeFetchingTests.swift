@@ -215,6 +215,18 @@ import Testing
     #expect(third.reads.count == 1 && third.takes.isEmpty)
   }
 
+  @Test("its word for a member that waits for this one is not followed, whose number ever is lower")
+  func elsewhereInCircle() throws {
+    for (own, other): (UInt64, UInt64) in [(1, 2), (2, 1)] {
+      var peer = Peer(own, among: [other])
+      let file = exchanged(at: own, among: [1, 2])
+      let read = try #require(peer.takeAsked(1, by: other, file, 0).reads.first)
+      let directives = peer.originAnswered(read.call, .elsewhere(member(other)))
+      #expect(directives.takes.isEmpty)
+      #expect(directives.reads.map(\.request.excluded) == [[member(other)]])
+    }
+  }
+
   @Test("a metadata server that names ever other members is told at last that bytes are wanted")
   func endlessElsewhere() throws {
     var peer = Peer(1, among: [])

@@ -167,6 +167,26 @@ import Testing
     #expect(late.isEmpty)
   }
 
+  @Test("a home that hears that it is slow goes to the end of the ring, which only it knows")
+  func slowHome() throws {
+    var peer = Peer(1, among: [2, 3, 4])
+    let own = exchanged(at: 1, among: [1, 2, 3, 4])
+    #expect(peer.want([0], of: own, isDemand: false).reads.count == 1)
+    var parents: Set<MemberID> = []
+    for asker in peer.exchange.likelyParents().reversed() {
+      for case .parent(let parent, _) in peer.locateAsked(asker.rawValue, by: asker.rawValue, own)
+        .answers
+      {
+        parents.insert(parent)
+      }
+    }
+    peer.exchange.neighborhood.setLoad(
+      member(3), capacity: 0, queueSeconds: 0, slowTaker: member(1))
+    let directives = peer.wait(.milliseconds(50)).map(\.directive)
+    #expect(parents.count == 3 && directives.locates.isEmpty)
+    #expect(Set(directives.takes.map(\.from)) == Set([2, 3, 4].map(member)).subtracting(parents))
+  }
+
   @Test("bytes of whatever kind are a sign of life")
   func heard() throws {
     var peer = try waiting()

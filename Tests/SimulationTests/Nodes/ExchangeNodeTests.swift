@@ -33,8 +33,29 @@ import Testing
     #expect(between <= 1.02, "\(between)")
   }
 
-  private func storm(text: String) throws -> StormReport {
-    StormReport(Workload(try scenario(text), seed: 1).runWithExchange().counters)
+  private func storm(text: String, seed: UInt64 = 1) throws -> StormReport {
+    StormReport(Workload(try scenario(text), seed: seed).runWithExchange().counters)
+  }
+
+  @Test(
+    "racks whose nodes begin within two seconds fall into one chain, and share no link for good",
+    arguments: [(2, 678_743), (2, 3), (4, 2)] as [(Int, UInt64)])
+  func staggeredRacks(racks: Int, seed: UInt64) throws {
+    let report = try storm(
+      text: """
+        topology:
+          racks: \(racks)
+          peers: \(16 / racks)
+          link: {up: 100Mbit, down: 100Mbit}
+          rack_link: {up: 400Mbit, down: 400Mbit}
+          jitter: {rack: 50us}
+        files: {generate: {count: 6, min_size: 16MiB}}
+        readers: {read_ahead: 16MiB, in_flight: 64}
+        arrival: {pattern: stagger, over: 2s}
+        """, seed: seed)
+    // The last one cannot have ended before 1.25.
+    #expect(try #require(report.makespanOverBound) <= 1.55)
+    #expect(report.mdsEgressOverUnique <= 1.02 && report.duplicateFraction <= 0.002)
   }
 
   @Test("a link over which a block takes most of a second carries everything once, too")
