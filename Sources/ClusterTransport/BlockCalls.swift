@@ -34,13 +34,14 @@ public struct MemberCall: Sendable {
   }
 
   /// What of a block TAKE is to be answered with: without its bytes, if the caller has told that it
-  /// holds the same.
+  /// holds the same, and without its batch, if the caller knows none.
   public func needed(of block: Block1) -> Block1 {
-    guard let held = (try? TAKE1args(xdr: body))?.held,
-      held == blockFingerprint(encoding: block.encoding, block.bytes)
-    else { return block }
+    guard let arguments = try? TAKE1args(xdr: body) else { return block }
     var rest = block
-    rest.bytes = ByteBuffer()
+    if !arguments.flags.contains(.BATCHES) { rest.batch = nil }
+    if let held = arguments.held, held == blockFingerprint(encoding: block.encoding, block.bytes) {
+      rest.bytes = ByteBuffer()
+    }
     return rest
   }
 

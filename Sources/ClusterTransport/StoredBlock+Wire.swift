@@ -16,15 +16,17 @@ extension StoredBlock {
   }
 
   /// The block as it travels; without a seal nobody would believe it.
-  public func wire(index: UInt32) -> Block1 {
+  public func wire(index: UInt32, in batch: Batch1? = nil) -> Block1 {
     var seal = ByteBuffer()
     if let own = self.seal {
       own.write(to: &seal)
     } else {
       seal.writeRepeatingByte(0, count: BlockSeal.byteCount)
     }
-    return Block1(
+    var block = Block1(
       index: index, encoding: UInt32(encoding.rawValue), plainBytes: UInt32(clamping: plainBytes),
       digest: NFSv4.BlockDigest(high: digest.high, low: digest.low), seal: seal, bytes: bytes)
+    block.batch = batch
+    return block
   }
 }

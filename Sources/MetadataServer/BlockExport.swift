@@ -12,6 +12,10 @@ import Synchronization
 ///
 /// A block is packed when it is asked for first and then kept for a while, so that peers that ask
 /// for it one after the other cost one compression.
+///
+/// Who fetches a block ahead of its reader will want its neighbours too. So these are sealed with
+/// it, as a batch that costs each peer one signature to verify. For that they are read once more,
+/// from the page cache as a rule. Not so for a block that is asked for because a reader waits.
 final class BlockExport<Tree: FileTree>: Sendable {
   /// Bytes of packed blocks kept.
   static var keptBytes: Int { 128 * 1024 * 1024 }
@@ -29,6 +33,7 @@ final class BlockExport<Tree: FileTree>: Sendable {
   private let tree: Tree
   private let signer: BlockSigner
   private let kept: Mutex<RecentBlocks>
+  private let batches = Mutex(BatchTable<SealedBatch>())
   let blocks: Counter
   let plainBytes: Counter
   let storedBytes: Counter
@@ -50,8 +55,9 @@ final class BlockExport<Tree: FileTree>: Sendable {
   /// A block of one version of a file. Blocks on a disk: to be called where blocking is allowed.
   ///
   /// The version is checked before the block is read and after.
+  /// - Parameter isAhead: nobody waits for it yet.
   func read(
-    _ file: ExchangedFile, _ index: UInt32, for caller: Caller
+    _ file: ExchangedFile, _ index: UInt32, isAhead: Bool = false, for caller: Caller
   ) throws(Failure) -> Block1 {
     let opened: (file: Tree.OpenFile, version: ContentVersion)
     do throws(Nfsstat4) {
@@ -69,9 +75,8 @@ final class BlockExport<Tree: FileTree>: Sendable {
     guard opened.version.change == file.version.change, opened.version.isSettled else {
       throw .gone
     }
-    let offset = UInt64(index) * UInt64(file.blockBytes)
-    guard offset < opened.version.size else { throw .refused }
-    let length = Int(min(UInt64(file.blockBytes), opened.version.size - offset))
+    let sized = Sized(file: opened.file, size: opened.version.size, blockBytes: file.blockBytes)
+    guard sized.range(of: index) != nil else { throw .refused }
     let key = BlockKey(version: file.version, index: index)
     let block: StoredBlock
     if let packed = kept.withLock({ $0[key] }) {
@@ -79,7 +84,7 @@ final class BlockExport<Tree: FileTree>: Sendable {
     } else {
       // Before it is read: who begins to write later makes it another version.
       guard !tree.isBeingWritten(opened.file) else { throw .busy }
-      block = try pack(opened.file, key, offset: offset, length: length)
+      block = try pack(key, of: sized, isAhead: isAhead)
       do throws(Nfsstat4) {
         guard try tree.version(of: opened.file) == opened.version else { throw .NFS4ERR_STALE }
       } catch {
@@ -89,7 +94,7 @@ final class BlockExport<Tree: FileTree>: Sendable {
     }
     blocks.add(1)
     plainBytes.add(block.plainBytes)
-    return block.wire(index: index)
+    return block.wire(index: index, in: batches.withLock { $0[key] }?.wire)
   }
 
   private static func failure(_ status: Nfsstat4) -> Failure {
@@ -101,17 +106,75 @@ final class BlockExport<Tree: FileTree>: Sendable {
     }
   }
 
-  private func pack(
-    _ file: Tree.OpenFile, _ key: BlockKey, offset: UInt64, length: Int
-  ) throws(Failure) -> StoredBlock {
-    var plain = ByteBufferAllocator().buffer(capacity: length)
+  /// An open file, cut into blocks.
+  private struct Sized {
+    var file: Tree.OpenFile
+    var size: UInt64
+    var blockBytes: Int
+
+    /// Where a block is; nil behind the end.
+    func range(of index: UInt32) -> (offset: UInt64, length: Int)? {
+      let offset = UInt64(index) * UInt64(blockBytes)
+      return offset < size ? (offset, Int(min(UInt64(blockBytes), size - offset))) : nil
+    }
+  }
+
+  private func pack(_ key: BlockKey, of file: Sized, isAhead: Bool) throws(Failure) -> StoredBlock {
+    var plain = ByteBuffer()
+    try read(key.index, of: file, into: &plain)
+    var stored = StoredBlock.packing(plain)
+    stored.bytes = stored.bytes.compact
+    let content = (key, stored.plainBytes, stored.digest)
+    let batch: SealedBatch? =
+      isAhead ? sealBatch(around: content, of: file) : batches.withLock { $0[key] }
+    stored.seal =
+      batch?.seal(of: content)
+      ?? signer.seal(key, plainBytes: stored.plainBytes, digest: stored.digest)
+    guard stored.seal != nil else { throw .busy }
+    return stored
+  }
+
+  /// Seals a block together with its neighbours, unless that was done.
+  ///
+  /// A neighbour may be read while it changes. Its seal leaves here only with a block that has the
+  /// same digest and was read between two looks at the version.
+  private func sealBatch(around block: SealedBatch.Content, of file: Sized) -> SealedBatch {
+    let batch = batches.withLock { batches in
+      if let known = batches[block.key] { return known }
+      let batch = SealedBatch()
+      batches.set(batch, for: block.key)
+      return batch
+    }
+    batch.make(by: signer) {
+      let indices = BatchTable<SealedBatch>.indices(around: block.key)
+      // Others wait for this thread: one after the other, each block would cost the disk's latency.
+      for (offset, length) in indices.compactMap(file.range) {
+        tree.willRead(file.file, at: offset, byteCount: length)
+      }
+      var plain = ByteBuffer()
+      return indices.compactMap { index in
+        if index == block.key.index { return block }
+        let key = BlockKey(version: block.key.version, index: index)
+        // One that was given has another seal.
+        guard kept.withLock({ $0[key] == nil }), (try? read(index, of: file, into: &plain)) != nil
+        else { return nil }
+        return (key, plain.readableBytes, BlockCache.BlockDigest(of: plain))
+      }
+    }
+    return batch
+  }
+
+  /// Reads a block in place of what the buffer held.
+  private func read(_ index: UInt32, of file: Sized, into plain: inout ByteBuffer) throws(Failure) {
+    guard let (offset, length) = file.range(of: index) else { throw .refused }
+    plain.clear(minimumCapacity: length)
     var failure: Nfsstat4?
     plain.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { room in
       var filled = 0
       do throws(Nfsstat4) {
         while filled < length {
           let rest = UnsafeMutableRawBufferPointer(rebasing: room[filled..<length])
-          let read = try tree.read(file, at: offset + UInt64(filled), into: rest)
+          let read = try tree.read(file.file, at: offset + UInt64(filled), into: rest)
           guard read > 0 else { break }
           filled += read
         }
@@ -123,10 +186,5 @@ final class BlockExport<Tree: FileTree>: Sendable {
     if let failure { throw Self.failure(failure) }
     // Shorter than its size said: it is being changed.
     guard plain.readableBytes == length else { throw .gone }
-    var stored = StoredBlock.packing(plain)
-    stored.bytes = stored.bytes.compact
-    stored.seal = signer.seal(key, plainBytes: length, digest: stored.digest)
-    guard stored.seal != nil else { throw .busy }
-    return stored
   }
 }

@@ -268,7 +268,8 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
     let promise = call.connection.eventLoop.makePromise(of: Void.self)
     promise.futureResult.whenComplete { _ in self.sent(token) }
     do throws(BlockExport<Tree>.Failure) {
-      let block = call.needed(of: try export.read(request.file, request.index, for: caller))
+      let block = call.needed(
+        of: try export.read(request.file, request.index, isAhead: !request.isDemand, for: caller))
       export.storedBytes.add(block.bytes.readableBytes)
       forbidden.gave(request.file.version.file)
       let now = clock()

@@ -159,6 +159,10 @@ public protocol FileTree: Sendable {
     _ file: OpenFile, at offset: UInt64, into room: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int
 
+  /// So many bytes at `offset` are about to be read in pieces: the disk may be asked for all of
+  /// them at once. Does not wait for them.
+  func willRead(_ file: OpenFile, at offset: UInt64, byteCount: Int)
+
   /// Reads what can be read without waiting for a disk: for use on event loops.
   /// - Returns: how many bytes, perhaps fewer than there are; nil if there are none at hand.
   func readCached(
@@ -406,6 +410,7 @@ extension FileTree {
   public func watched(_ file: OpenFile) -> OpenFile? { isBeingWritten(file) ? nil : file }
 
   /// Trees without disks.
+  public func willRead(_ file: OpenFile, at offset: UInt64, byteCount: Int) {}
   public func isClosedAtOnce(_ file: OpenFile) -> Bool { true }
 
   /// Trees with one export.

@@ -88,6 +88,8 @@ import Testing
       Claim("silent, stuck or gone", watching, "silent"),
       Claim("another index, an unknown encoding", exchange, "wrongBlock"),
       Claim("another index, an unknown encoding", fetching, "wrong"),
+      Claim("a batch that is not signed", "NFSServerTests/Cluster/BatchVerifier", "damaged"),
+      Claim("a batch that is not signed", "NFSServerTests/Cluster/BatchVerifier", "otherBlock"),
       Claim("it does not know TAKE1_HOLDS", exchange, "unchanged"),
       Claim("six attempts came to nothing", fetching, "sixAttempts"),
       Claim("six attempts came to nothing", fetching, "allRefuse"),

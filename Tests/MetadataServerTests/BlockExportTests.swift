@@ -83,6 +83,42 @@ import Testing
     }
   }
 
+  @Test("a block that is fetched ahead is sealed with those of its neighbours that were not given")
+  func batch() throws {
+    let (handle, version) = try file()
+    let named = named(handle, version.change)
+    let verifier = try #require(BatchVerifier(publicKey: export.sealKey))
+    #expect(try export.read(named, 0, for: rootCaller).batch == nil)
+    for index in [2, 1, 3] as [UInt32] {
+      let block = try export.read(named, index, isAhead: index == 2, for: rootCaller)
+      let stored = try #require(StoredBlock(block))
+      #expect(block.batch?.leaves.count == 3 * Batch1.leafBytes)
+      let key = BlockKey(version: named.version, index: index)
+      #expect(verifier.accepts(stored, as: key, in: block.batch))
+    }
+    #expect(verifier.signatureCount == 1 && export.blocks.value == 4)
+  }
+
+  @Test("a file of one block has no batch")
+  func noBatch() throws {
+    let (handle, version) = try file()
+    let named = named(handle, version.change, blockBytes: 262_144)
+    #expect(try export.read(named, 0, isAhead: true, for: rootCaller).batch == nil)
+  }
+
+  @Test("a block that is not what it was when its batch was made does not get that seal")
+  func changedSinceBatch() throws {
+    let version = FileVersion(file: FileID(high: 1, low: 2), change: 3)
+    let blocks: [SealedBatch.Content] = (0..<2).map {
+      (BlockKey(version: version, index: $0), 10, BlockCache.BlockDigest(high: 4, low: 5))
+    }
+    let batch = SealedBatch()
+    batch.make(by: signer) { blocks }
+    var changed = blocks[1]
+    changed.digest.low = 6
+    #expect(batch.seal(of: blocks[1]) != nil && batch.seal(of: changed) == nil)
+  }
+
   @Test("blocks are packed, sealed, and the same every time; behind the end there are none")
   func blocks() throws {
     let (handle, version) = try file()

@@ -127,6 +127,22 @@ private struct ServedBlocks {
     }
   }
 
+  @Test("only a caller that knows batches gets one")
+  func batches() async throws {
+    try await ServedBlocks.with { blocks in
+      let file = try blocks.named("file")
+      for flags: TAKE1args.Flags in [[.INSISTS, .BATCHES], .INSISTS] {
+        let arguments = TAKE1args(file: file, index: 0, flags: flags)
+        let answer = try await TAKE1res(xdr: blocks.member.call(.TAKE, arguments.xdr))
+        guard case .block(let block) = answer else {
+          Issue.record("no block")
+          return
+        }
+        #expect((block.batch != nil) == flags.contains(.BATCHES))
+      }
+    }
+  }
+
   @Test("the metadata server is no home, and holds no blocks by their names")
   func notAPeer() async throws {
     try await ServedBlocks.with { blocks in

@@ -235,6 +235,11 @@ enum Linux {
     return count
   }
 
+  /// posix_fadvise(2) with POSIX_FADV_WILLNEED. Where that fails, reading only takes longer.
+  static func adviseReading(_ descriptor: borrowing Descriptor, at offset: Int64, byteCount: Int) {
+    _ = posix_fadvise(descriptor.number, off_t(offset), off_t(byteCount), POSIX_FADV_WILLNEED)
+  }
+
   /// Reads what the page cache holds; nil where the disk would have to be waited for.
   static func readCached(
     _ descriptor: borrowing Descriptor, at offset: Int64, into room: UnsafeMutableRawBufferPointer

@@ -103,6 +103,12 @@ extension PosixTree {
     }
   }
 
+  /// Has the kernel begin to read bytes into the page cache.
+  public func willRead(_ file: PosixFile, at offset: UInt64, byteCount: Int) {
+    guard let reading = file.reading, let start = Int64(exactly: offset) else { return }
+    Linux.adviseReading(reading, at: start, byteCount: byteCount)
+  }
+
   /// Reads what is in the page cache, without waiting for the disk: for use on an event loop.
   /// - Returns: how many bytes were read, perhaps fewer than there are; nil if none could be read
   ///   without waiting.

@@ -9,6 +9,7 @@ public import XDR
 ///     const TAKE1_ASSIGNED = 0x4;   /* a home named the callee: it is to get the block */
 ///     const TAKE1_HOLDS    = 0x8;   /* held is there */
 ///     const TAKE1_HEDGE    = 0x10;  /* with TAKE1_INSISTS: a member is asked too, and is late */
+///     const TAKE1_BATCHES  = 0x20;  /* the caller knows TAKE1_IN_BATCH */
 ///
 ///     struct TAKE1args {
 ///         file1    file;
@@ -29,6 +30,7 @@ public struct TAKE1args: XDRCodable, Hashable, Sendable {
     public static let ASSIGNED = Flags(rawValue: 0x4)
     public static let HOLDS = Flags(rawValue: 0x8)
     public static let HEDGE = Flags(rawValue: 0x10)
+    public static let BATCHES = Flags(rawValue: 0x20)
   }
 
   public var file: BlockFile1
@@ -130,6 +132,8 @@ public struct Block1: XDRCodable, Hashable, Sendable {
   public var seal: ByteBuffer
   /// A slice of the reply.
   public var bytes: ByteBuffer
+  /// No part of `block1`: it stands before it in ``TAKE1res``.
+  public var batch: Batch1?
 
   public init(
     index: UInt32, encoding: UInt32, plainBytes: UInt32, digest: BlockDigest, seal: ByteBuffer,
@@ -172,12 +176,15 @@ public struct Block1: XDRCodable, Hashable, Sendable {
 ///         TAKE1_MISSING = 2,        /* not here, and not expected */
 ///         TAKE1_BUSY = 3,           /* not now */
 ///         TAKE1_GONE = 4,           /* metadata server: no such file, or another version now */
-///         TAKE1_REFUSED = 5         /* not at all: not a file that peers may keep, a size that no
+///         TAKE1_REFUSED = 5,        /* not at all: not a file that peers may keep, a size that no
 ///                                      block has */
+///         TAKE1_IN_BATCH = 6        /* as TAKE1_OK; only with TAKE1_BATCHES */
 ///     };
+///     struct batched1 { batch1 batch; block1 block; };
 ///     union TAKE1res switch (take1_status status) {
-///         case TAKE1_OK:        block1  block;
-///         case TAKE1_ELSEWHERE: member1 member;
+///         case TAKE1_OK:        block1   block;
+///         case TAKE1_IN_BATCH:  batched1 batched;
+///         case TAKE1_ELSEWHERE: member1  member;
 ///         default:              void;
 ///     };
 public enum TAKE1res: XDRCodable, Hashable, Sendable {
@@ -196,6 +203,11 @@ public enum TAKE1res: XDRCodable, Hashable, Sendable {
     case 3: self = .busy
     case 4: self = .gone
     case 5: self = .refused
+    case 6:
+      let batch = try Batch1(from: &decoder)
+      var block = try Block1(from: &decoder)
+      block.batch = batch
+      self = .block(block)
     case let value: throw .badEnumeration(type: "take1_status", value: value)
     }
   }
@@ -203,7 +215,8 @@ public enum TAKE1res: XDRCodable, Hashable, Sendable {
   public func encode(to encoder: inout XDREncoder) {
     switch self {
     case .block(let block):
-      encoder.uint32(0)
+      encoder.uint32(block.batch == nil ? 0 : 6)
+      block.batch?.encode(to: &encoder)
       block.encode(to: &encoder)
     case .elsewhere(let member):
       encoder.uint32(1)

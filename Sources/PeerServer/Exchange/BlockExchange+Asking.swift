@@ -58,7 +58,7 @@ extension BlockExchange {
   private func take(
     _ call: ExchangeCall, from member: MemberID, _ request: TakeRequest
   ) {
-    var flags: TAKE1args.Flags = request.isDemand ? .DEMAND : []
+    var flags: TAKE1args.Flags = request.isDemand ? [.DEMAND, .BATCHES] : .BATCHES
     if request.isAssigned { flags.insert(.ASSIGNED) }
     let arguments = TAKE1args(file: request.file.wire, index: request.index, flags: flags)
     take(request.key, from: member.rawValue, arguments) { taken in
@@ -71,7 +71,7 @@ extension BlockExchange {
   }
 
   private func readOrigin(_ call: ExchangeCall, _ request: OriginRequest) {
-    var flags: TAKE1args.Flags = request.isDemand ? .DEMAND : []
+    var flags: TAKE1args.Flags = request.isDemand ? [.DEMAND, .BATCHES] : .BATCHES
     if request.insists { flags.insert(.INSISTS) }
     if request.isHedge { flags.insert(.HEDGE) }
     let arguments = TAKE1args(
@@ -181,7 +181,8 @@ extension BlockExchange {
       guard let verifier = state.withLock({ $0.verifier }) else { return .failed }
       // The seal says how long it is. The file's size may be the word of a member that wants the
       // block, and must not make its sender a liar.
-      guard verifier.accepts(block, as: key), let plain = try? block.unpacked() else {
+      guard verifier.accepts(block, as: key, in: wire.batch), let plain = try? block.unpacked()
+      else {
         counters.fetchErrors.wrappingAdd(1, ordering: .relaxed)
         return .wrong
       }

@@ -2,6 +2,7 @@ import BlockCache
 import ClusterTransport
 import Contents
 import Membership
+import NFSServer
 import NFSv4
 import NIOCore
 import Placement
@@ -164,7 +165,8 @@ extension BlockExchange: MemberCallHandler {
       return sent(token, bytes: 0)
     }
     let promise = call.connection.eventLoop.makePromise(of: Void.self)
-    let answer = call.needed(of: block.wire(index: key.index))
+    let batch = state.withLock { $0.verifier }?.batch(of: key)
+    let answer = call.needed(of: block.wire(index: key.index, in: batch))
     let byteCount = answer.bytes.readableBytes
     promise.futureResult.whenComplete { _ in self.sent(token, bytes: byteCount) }
     counters.sentBytes.wrappingAdd(byteCount, ordering: .relaxed)

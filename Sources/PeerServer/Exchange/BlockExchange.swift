@@ -46,7 +46,7 @@ final class BlockExchange: Sendable {
     /// Files of blocks that are wanted, for CANCEL and for telling that a version is gone.
     var files: [FileVersion: ExchangedFile] = [:]
     /// Verifies seals; nil before the first registration.
-    var verifier: BlockVerifier?
+    var verifier: BatchVerifier?
     var holdings: Holdings
   }
 
@@ -129,7 +129,7 @@ final class BlockExchange: Sendable {
 
   /// The metadata server's key, from a registration.
   func setSealKey(_ publicKey: [UInt8]) {
-    state.withLock { $0.verifier = BlockVerifier(publicKey: publicKey) }
+    state.withLock { $0.verifier = BatchVerifier(publicKey: publicKey) }
   }
 
   // MARK: Wanting

@@ -23,7 +23,7 @@ extension BlockExchange {
       // It was dropped because its record is damaged, or went to make room just now.
       return .damaged
     }
-    if block.plainBytes == plainBytes, verifier.accepts(block, as: key),
+    if block.plainBytes == plainBytes, verifier.accepts(block, as: key, in: nil),
       (try? block.unpacked()) != nil
     {
       return .good

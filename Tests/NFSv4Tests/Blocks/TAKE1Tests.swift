@@ -51,9 +51,24 @@ extension Fixture {
       [0, 7, 1, 5, 0x0102_0304, 0x0506_0708, 0x090a_0b0c, 0x0d0e_0f10]
         + Self.sealWords + [5, 0x0102_0304, 0x0500_0000],
       [
-        Corruption(0, 6, .badEnumeration(type: "take1_status", value: 6)),
+        Corruption(0, 7, .badEnumeration(type: "take1_status", value: 7)),
         Corruption(3, 0x0010_0001, .tooLong(claimed: 0x0010_0001, limit: 1_048_576)),
         Corruption(24, 0x0011_0001, .tooLong(claimed: 0x0011_0001, limit: 1_114_112)),
+      ])
+  }
+
+  @Test("a batch stands before its block")
+  func batch() {
+    var block = Block1(
+      index: 7, encoding: 0, plainBytes: 0, digest: BlockDigest(high: 1, low: 2), seal: Self.seal,
+      bytes: ByteBuffer())
+    block.batch = Batch1(leaves: Array(0..<64), seal: Array(0..<64))
+    let batchWords: [UInt32] = [6, 2] + Self.sealWords + Self.sealWords
+    expectWire(
+      TAKE1res.block(block), batchWords + [7, 0, 0, 0, 1, 0, 2] + Self.sealWords + [0],
+      [
+        Corruption(1, 9, .tooLong(claimed: 9, limit: 8)),
+        Corruption(1, 0xffff_ffff, .tooLong(claimed: 0xffff_ffff, limit: 8)),
       ])
   }
 
