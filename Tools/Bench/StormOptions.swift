@@ -69,7 +69,7 @@ struct StormOptions: ParsableArguments {
   @Option(help: "Files that a reader reads at once.")
   var openFiles = 1
 
-  @Option(help: "For random files and identities.")
+  @Option(help: "For random files, identities, and the order in which readers begin.")
   var seed: UInt64 = 1
 
   @Option(

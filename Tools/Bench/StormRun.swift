@@ -194,7 +194,7 @@ struct StormRun {
 
   /// Lets all readers read everything.
   func measure() async throws -> StormMeasurement {
-    let first = peers.filter { $0.fate != .late }
+    let first = options.pattern.ordered(peers.filter { $0.fate != .late }, seed: options.seed)
     let isRolling: Bool
     if case .rolling = options.pattern { isRolling = true } else { isRolling = false }
     if !isRolling {

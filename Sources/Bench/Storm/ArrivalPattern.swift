@@ -35,6 +35,17 @@ public enum ArrivalPattern: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
+  /// In which order they begin. It is drawn: peers are numbered rack by rack, and that racks begin
+  /// one after the other, the metadata server's first, is the easiest case.
+  public func ordered<Peer>(_ peers: [Peer], seed: UInt64) -> [Peer] {
+    switch self {
+    case .barrier, .late: return peers
+    case .stagger, .rolling:
+      var random = SplitMix64(seed: seed)
+      return peers.shuffled(using: &random)
+    }
+  }
+
   /// When one of several begins, in seconds after the first.
   /// - Parameter index: from zero.
   public func offset(of index: Int, count: Int) -> Double {

@@ -35,6 +35,15 @@ import Testing
     if let pattern { #expect(pattern.description == text) }
   }
 
+  @Test("who begins when is drawn from the seed")
+  func order() {
+    let (pattern, peers) = (ArrivalPattern.stagger(seconds: 6), Array(1...16))
+    let order = pattern.ordered(peers, seed: 1)
+    #expect(order != peers && order.sorted() == peers)
+    #expect(order == pattern.ordered(peers, seed: 1) && order != pattern.ordered(peers, seed: 2))
+    #expect(ArrivalPattern.barrier.ordered(peers, seed: 1) == peers)
+  }
+
   @Test("starts are spread evenly from the first to the last")
   func offsets() {
     let pattern = ArrivalPattern.stagger(seconds: 6)
