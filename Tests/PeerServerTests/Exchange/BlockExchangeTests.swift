@@ -1,4 +1,5 @@
 import BlockCache
+import ClusterTransport
 import Membership
 import NFSServer
 import NFSv4
@@ -49,6 +50,33 @@ import XDR
       try await running.meet(other, as: MemberID(2), holding: running.key(0))
       #expect(try await running.fetch(0).source == .peer)
       #expect(running.server.seen.withLock { $0.blocks.isEmpty })
+    }
+  }
+
+  @Test("blocks of a batch cost one signature, and it goes on with them to whoever knows batches")
+  func batch() async throws {
+    let script = Self.script()
+    try await RunningExchange.with(script) { running in
+      let plain = [script.content[..<65_536], script.content[65_536...]]
+      var blocks = plain.map { StoredBlock.packing(ByteBuffer(bytes: $0)) }
+      let made = try #require(
+        running.server.signer.seal(
+          together: blocks.enumerated().map { (running.key(UInt32($0)), $1.plainBytes, $1.digest) })
+      )
+      for index in blocks.indices {
+        blocks[index].seal = made.seals[index]
+        let answer = blocks[index].wire(index: UInt32(index), in: made.batch)
+        running.server.script.withLock { $0.takeAnswer = .block(answer) }
+        _ = try await running.fetch(UInt32(index))
+      }
+      #expect(running.exchange.state.withLock { $0.verifier?.signatureCount } == 1)
+      let member = try await TestMember(port: running.port, keys: RunningExchange.keys)
+      for (flags, batch): (TAKE1args.Flags, Batch1?) in [(.BATCHES, made.batch), ([], nil)] {
+        let take = TAKE1args(file: named(running.file), index: 1, flags: flags)
+        let answer = try await TAKE1res(xdr: member.call(.TAKE, take.xdr))
+        #expect(answer == .block(blocks[1].wire(index: 1, in: batch)))
+      }
+      member.connection.close()
     }
   }
 

@@ -86,7 +86,7 @@ final class ScriptedMetadataServer: RPCService {
   let seen = Mutex(Seen())
   let sessions: SessionService
   private let proofs: ConnectionProofs
-  private let signer = BlockSigner(secret: SymmetricKey(data: [UInt8](repeating: 3, count: 32)))
+  let signer = BlockSigner(secret: SymmetricKey(data: [UInt8](repeating: 3, count: 32)))
   private let blockCalls = Mutex<BlockCalls?>(nil)
   /// Where it listens, once it does.
   private let listening = Atomic<Int>(0)
