@@ -12,7 +12,15 @@ import Testing
     let tree = try fixture.writable()
     let root = try tree.root()
     try tree.make("f")
-    #expect(try tree.listingVersion(of: root, for: rootCaller) == nil)
+    // On a busy machine the moment may be over before it is asked. The kernel's clock cannot be
+    // held, so it has to show that, and the directory is changed anew.
+    var lateCount = 0
+    while let early = try tree.listingVersion(of: root, for: rootCaller) {
+      try #require(PosixTree.fileClock - early >= RecentAnswers<NameQuestion, NfsFh4>.tick)
+      lateCount += 1
+      try #require(lateCount < 100, "it never is without a version")
+      try tree.make("late \(lateCount)")
+    }
     usleep(30_000)
     let version = try #require(try tree.listingVersion(of: root, for: rootCaller))
     #expect(try tree.listingVersion(of: root, for: rootCaller) == version)
