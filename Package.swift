@@ -273,3 +273,19 @@ let package = Package(
   ],
   swiftLanguageModes: [.v6]
 )
+
+// SwiftPM builds every target before it runs a test, and links all tests into one program.
+// `Tools/test --target` sets P2PNFS_TARGETS to a comma-separated list of target names, which
+// reduces the package to those targets and their dependencies.
+if let selection = Context.environment["P2PNFS_TARGETS"] {
+  var selected = Set<String>()
+  var pending = selection.split(separator: ",").map(String.init)
+  while let name = pending.popLast() {
+    guard let target = package.targets.first(where: { $0.name == name }),
+      selected.insert(name).inserted
+    else { continue }
+    for case .byNameItem(let dependency, _) in target.dependencies { pending.append(dependency) }
+  }
+  package.targets.removeAll { !selected.contains($0.name) }
+  package.products.removeAll { !selected.contains($0.name) }
+}

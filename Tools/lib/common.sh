@@ -1,13 +1,9 @@
-# Shared by Tools/demo and Tools/test: packages, the build, and a user namespace for who is not root.
-# Everything it says goes to standard error.
+# Shared by the scripts in Tools: package installation, the build, and a user namespace for users
+# other than root. All messages go to standard error.
 
 repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
-# One set of flags for both commands, so that neither undoes the other's build. What only debuggers
-# read is left out: backtraces and profiles still name the functions.
-build_flags=(-c release -debug-info-format none --package-path "$repository")
-
-# What is simulated from a seed repeats only where dictionaries have the same order each time.
+# Seeded simulations are reproducible only if dictionaries have the same order in every run.
 export SWIFT_DETERMINISTIC_HASHING=1
 
 build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev pkg-config)
@@ -47,6 +43,25 @@ need_packages() {
 need_swift() {
   command -v swift >/dev/null ||
     die "swift is not in PATH: install Swift 6.3 from https://swift.org/install"
+}
+
+# The build that swift_build makes. Tools/test --target changes both.
+configuration=release
+build_directory=$repository/.build
+
+# swift_build OPTION...: runs `swift build` with the same flags and environment for every caller.
+#
+# SwiftPM plans the build again whenever an environment variable differs from the last run, and a
+# new plan can recompile everything. It therefore gets only the variables that a build needs.
+# Debug information is omitted; backtraces and profiles still name the functions.
+swift_build() {
+  local name environment=()
+  for name in PATH HOME CC CXX PKG_CONFIG_PATH SWIFT_DETERMINISTIC_HASHING P2PNFS_TARGETS \
+    {http,https,no}_proxy {HTTP,HTTPS,NO}_PROXY SSL_CERT_{FILE,DIR} GIT_SSL_CAINFO; do
+    [ -z "${!name:-}" ] || environment+=("$name=${!name}")
+  done
+  env -i "${environment[@]}" swift build --package-path "$repository" -c "$configuration" \
+    --scratch-path "$build_directory" -debug-info-format none "$@"
 }
 
 # need_network: whether this machine lets us make network namespaces and taps.
