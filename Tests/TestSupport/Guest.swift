@@ -52,7 +52,7 @@ public final class Guest: Sendable {
 
   public let name: String
   public let node: Node
-  /// Its IPv4 address, which servers see.
+  /// Its IPv4 address, which servers see unless the guest shares its node's address.
   public let address: String
   public let userland: Userland
   /// The kernel's messages.
@@ -87,12 +87,14 @@ public final class Guest: Sendable {
   ///   - name: its host name; letters and digits, unique in the network, because a client's
   ///     identity at the server is made of it.
   ///   - address: one from ``Network/reserveAddress()``; by default the next.
+  ///   - sharesNodeAddress: masquerades the guest behind its node's address. Servers then see
+  ///     the client and the node's peer on one address, as they do on a real machine.
   ///   - memoryMiB: 64 and more.
   ///   - limit: how long the boot may take.
   /// - Throws: ``LabError`` with the console's end if it does not come up.
   public static func boot(
     _ name: String, on node: Node, address: String? = nil, userland: Userland = .busybox,
-    memoryMiB: Int = 256, within limit: Duration = .seconds(90)
+    sharesNodeAddress: Bool = false, memoryMiB: Int = 256, within limit: Duration = .seconds(90)
   ) async throws -> Guest {
     let kernel = try await GuestKernel.find()
     guard running.wrappingAdd(1, ordering: .relaxed).newValue <= Guest.limit else {
@@ -102,8 +104,8 @@ public final class Guest: Sendable {
     let guest: Guest
     do {
       guest = try await Guest(
-        name: name, node: node, reserved: address, userland: userland, memoryMiB: memoryMiB,
-        kernel: kernel)
+        name: name, node: node, reserved: address, userland: userland,
+        sharesNodeAddress: sharesNodeAddress, memoryMiB: memoryMiB, kernel: kernel)
     } catch {
       running.wrappingSubtract(1, ordering: .relaxed)
       throw error
@@ -116,8 +118,8 @@ public final class Guest: Sendable {
   }
 
   private init(
-    name: String, node: Node, reserved: String?, userland: Userland, memoryMiB: Int,
-    kernel: GuestKernel
+    name: String, node: Node, reserved: String?, userland: Userland, sharesNodeAddress: Bool,
+    memoryMiB: Int, kernel: GuestKernel
   ) async throws {
     self.name = name
     self.node = node
@@ -129,8 +131,12 @@ public final class Guest: Sendable {
     consolePath = node.network.directory + "/guest-\(name).console"
     try await Guest.prepare(directory: directory, kernel: kernel, userland: userland)
     try await node.network.ip(
-      node.namespace, "tuntap add \(interface) mode tap",
-      "link set \(interface) master br0 up")
+      node.namespace, "tuntap add \(interface) mode tap", "link set \(interface) up")
+    if sharesNodeAddress {
+      try await node.masquerade(address, on: interface)
+    } else {
+      try await node.network.ip(node.namespace, "link set \(interface) master br0")
+    }
 
     let (ours, theirs) = try Sockets.pair()
     line = ours

@@ -55,6 +55,24 @@ public final class Node: Sendable {
     }
   }
 
+  /// Routes a guest through this node and rewrites its source address to the node's, both for
+  /// other nodes and for servers on this one. Reserved source ports stay reserved.
+  func masquerade(_ guest: String, on interface: String) async throws {
+    let script = """
+      ip route add \(guest)/32 dev \(interface)
+      cd /proc/sys/net/ipv4
+      echo 1 > ip_forward
+      echo 1 > conf/\(interface)/proxy_arp
+      echo 0 > neigh/\(interface)/proxy_delay
+      nft add table ip \(interface)
+      for hook in postrouting input; do
+        nft add chain ip \(interface) $hook "{ type nat hook $hook priority 100; }"
+        nft add rule ip \(interface) $hook ip saddr \(guest) snat to \(address)
+      done
+      """
+    try await run(["sh", "-ec", script])
+  }
+
   /// Runs a program on this node to its end.
   /// - Returns: its standard output.
   /// - Throws: ``LabError`` if its exit status is not 0 or it runs longer than `limit`.

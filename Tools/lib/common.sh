@@ -7,7 +7,7 @@ repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 export SWIFT_DETERMINISTIC_HASHING=1
 
 build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev pkg-config)
-network_packages=(user-mode-linux busybox-static iproute2 util-linux procps)
+network_packages=(user-mode-linux busybox-static iproute2 nftables util-linux procps)
 work_packages=(attr btrfs-progs e2fsprogs fio gcc git libc6-dev make rsync sqlite3 xfsprogs)
 capture_packages=(tshark)
 browser_packages=(chromium)
