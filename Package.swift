@@ -113,6 +113,8 @@ let package = Package(
     .target(name: "CLinux"),
 
     swiftTarget("QuickHash", [], settings: strict),
+    swiftTarget("Support", [], settings: strict),
+    swiftTarget("Telemetry", ["Support", logging], settings: strict),
 
     // Wire
     swiftTarget("XDR", [nioCore], settings: inlined),
@@ -120,21 +122,24 @@ let package = Package(
     swiftTarget("NFSv4", ["QuickHash", "XDR", "ONCRPC", nioCore], settings: inlined),
 
     // State machines
-    swiftTarget("Membership", ["QuickHash", crypto]),
-    swiftTarget("BlockCache", ["CLZ4", "CXXHash", "QuickHash", nioCore, deque]),
-    swiftTarget("Contents", ["BlockCache", "CXXHash", "Membership"]),
-    swiftTarget("Placement", ["BlockCache", "Contents", "Membership", "QuickHash", deque]),
+    swiftTarget("Membership", ["Support", "QuickHash", crypto]),
+    swiftTarget("BlockCache", ["Support", "CLZ4", "CXXHash", "QuickHash", nioCore, deque]),
+    swiftTarget("Contents", ["Support", "BlockCache", "CXXHash", "Membership"]),
+    swiftTarget(
+      "Placement", ["Support", "BlockCache", "Contents", "Membership", "QuickHash", deque]),
     swiftTarget(
       "NFSServer",
       [
-        "CLinux", "NFSv4", "ONCRPC", "XDR", "BlockCache", "Placement", "QuickHash", crypto, nioCore,
+        "Support", "Telemetry", "CLinux", "NFSv4", "ONCRPC", "XDR", "BlockCache", "Placement",
+        "QuickHash", crypto, nioCore,
         deque,
       ],
       settings: inlined + testable),
 
     // Shells
     swiftTarget(
-      "Transport", ["CLinux", "ONCRPC", "XDR", "Membership", logging, nioCore, nioPosix]),
+      "Transport",
+      ["Support", "Telemetry", "CLinux", "ONCRPC", "XDR", "Membership", logging, nioCore, nioPosix]),
     swiftTarget(
       "Settings", ["BlockCache", "Membership", "Placement", yams],
       resources: [.embedInCode("Guide/mds.yml"), .embedInCode("Guide/peer.yml")]),
@@ -148,7 +153,8 @@ let package = Package(
     swiftTarget(
       "Admin",
       [
-        "Placement", hummingbird, logging, lifecycle, nioCore, nioPosix, nioHTTP1, nioHTTPTypes,
+        "Support", "Telemetry", "Placement", hummingbird, logging, lifecycle, nioCore, nioPosix,
+        nioHTTP1, nioHTTPTypes,
       ],
       resources: [
         .embedInCode("Dashboard/dashboard.html"), .embedInCode("Dashboard/openapi.json"),
@@ -157,7 +163,8 @@ let package = Package(
     swiftTarget(
       "ClusterTransport",
       [
-        "Admin", "BlockCache", "Contents", "Membership", "NFSServer", "NFSv4", "ONCRPC",
+        "Support", "Telemetry", "Admin", "BlockCache", "Contents", "Membership", "NFSServer",
+        "NFSv4", "ONCRPC",
         "Placement", "Transport", "XDR", logging, nioCore, nioPosix,
       ]),
 
@@ -165,14 +172,16 @@ let package = Package(
     swiftTarget(
       "MetadataServer",
       [
-        "CLinux", "ClusterTransport", "Contents", "Membership", "NFSServer", "NFSv4", "ONCRPC",
+        "Support", "Telemetry", "CLinux", "ClusterTransport", "Contents", "Membership", "NFSServer",
+        "NFSv4", "ONCRPC",
         "XDR", "Placement", "BlockCache", "QuickHash", "Transport", "Settings", "Admin", grdb,
         crypto, deque, logging, lifecycle, nioCore, nioPosix,
       ]),
     swiftTarget(
       "PeerServer",
       [
-        "CLinux", "ClusterTransport", "Contents", "Membership", "NFSServer", "NFSv4", "ONCRPC",
+        "Support", "Telemetry", "CLinux", "ClusterTransport", "Contents", "Membership", "NFSServer",
+        "NFSv4", "ONCRPC",
         "XDR", "Placement", "BlockCache", "QuickHash", "Transport", "Settings", "Admin", crypto,
         deque, logging, lifecycle, nioCore, nioPosix,
       ]),
@@ -181,7 +190,8 @@ let package = Package(
     swiftTarget(
       "Bench",
       [
-        "CLinux", "NFSServer", "NFSv4", "ONCRPC", "Placement", "Simulation", "XDR", "BlockCache",
+        "Support", "CLinux", "NFSServer", "NFSv4", "ONCRPC", "Placement", "Simulation", "XDR",
+        "BlockCache",
         "Transport", deque, histogram, logging, nioCore, nioPosix,
       ]),
 
@@ -196,7 +206,8 @@ let package = Package(
         logging,
       ], linked: standalone),
     program(
-      "p2pnfs", ["Admin", "Commands", "Doctor", "Settings", arguments], path: "Tools/p2pnfs",
+      "p2pnfs", ["Telemetry", "Admin", "Commands", "Doctor", "Settings", arguments],
+      path: "Tools/p2pnfs",
       linked: standalone),
     program("p2pnfs-demo", ["Lab", arguments], path: "Tools/Demo"),
     program(
@@ -218,6 +229,8 @@ let package = Package(
 
     // Tests
     swiftTarget("Lab", [], path: "Tests/TestSupport"),
+    tests("SupportTests", ["Support"]),
+    tests("TelemetryTests", ["Telemetry", logging]),
     tests("XDRTests", ["XDR", nioCore]),
     tests("ONCRPCTests", ["ONCRPC", "XDR", nioCore]),
     tests("NFSv4Tests", ["NFSv4", "ONCRPC", "XDR", nioCore]),
@@ -243,18 +256,20 @@ let package = Package(
       exclude: ["Scenarios"]),
     tests(
       "AdminTests",
-      ["Admin", logging, lifecycle, nioCore, nioEmbedded, nioHTTPTypes, nioPosix]),
+      ["Telemetry", "Admin", logging, lifecycle, nioCore, nioEmbedded, nioHTTPTypes, nioPosix]),
     tests(
       "MetadataServerTests",
       [
-        "MetadataServer", "Admin", "BlockCache", "ClusterTransport", "Contents", "Membership",
+        "Telemetry", "MetadataServer", "Admin", "BlockCache", "ClusterTransport", "Contents",
+        "Membership",
         "NFSServer", "NFSv4", "ONCRPC", "Placement", "Settings", "Transport", "XDR", crypto, grdb,
         logging, nioCore, nioPosix,
       ]),
     tests(
       "PeerServerTests",
       [
-        "PeerServer", "BlockCache", "ClusterTransport", "Contents", "Membership", "NFSServer",
+        "Telemetry", "PeerServer", "BlockCache", "ClusterTransport", "Contents", "Membership",
+        "NFSServer",
         "NFSv4", "ONCRPC", "Placement", "Settings", "Transport", "XDR", crypto, logging, lifecycle,
         nioCore, nioPosix,
       ]),

@@ -2,7 +2,16 @@
 # scrape.yml beside this file. What each alert means at length: docs/operators-guide.md.
 groups:
   - name: p2pnfs
+    interval: 5s
     rules:
+      # The excluded kinds are expected after a restart, or have a rule of their own below.
+      - alert: P2pnfsProblem
+        expr: max by (kind, node, subject, summary, remedy) (p2pnfs_problem{kind!~"grace_period|peer_unresponsive|export_unresponsive|recovery_store_failing|cache_disk_failing|not_registered"})
+        labels: {severity: warning}
+        annotations:
+          summary: "On {{ $labels.node }}: {{ $labels.summary }} ({{ $labels.subject }})."
+          action: "{{ $labels.remedy }}"
+
       - alert: P2pnfsMetadataServerDown
         expr: up{job="p2pnfs-mds"} == 0
         for: 1m

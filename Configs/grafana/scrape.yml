@@ -2,6 +2,8 @@
 # admin.listen to an address of the network that Prometheus is in, and let only it reach port 9701.
 scrape_configs:
   - job_name: p2pnfs-mds
+    # The MDS lists the problems of all peers, so this interval decides how soon an alert fires.
+    scrape_interval: 5s
     static_configs:
       - targets: [mds.example.org:9701]
   - job_name: p2pnfs-peer

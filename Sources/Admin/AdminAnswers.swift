@@ -1,5 +1,6 @@
 import Hummingbird
 import NIOCore
+import Telemetry
 
 /// How answers are made: JSON for what was asked, one line of text for why not.
 enum AdminAnswers {
@@ -29,8 +30,8 @@ enum AdminAnswers {
     }
   }
 
-  static func health(_ health: Health, warnings: [String]) -> Response {
-    let more = warnings.map { "\nwarning: \($0)" }.joined()
+  static func health(_ health: Health, problems: [Problem]) -> Response {
+    let more = problems.map { "\nwarning: \($0)" }.joined()
     return switch health {
     case .healthy: line(.ok, "ok" + more)
     case .unhealthy(let reason): line(.serviceUnavailable, reason + more)

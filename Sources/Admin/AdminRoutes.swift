@@ -50,7 +50,11 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
   }
 
   private func addReads(to router: Router<AdminContext>) {
-    router.get("v1/status") { _, _ in AdminAnswers.json { try source.status().json() } }
+    router.get("v1/status") { _, _ in
+      var status = source.status()
+      status.problems = source.problems()
+      return AdminAnswers.json { try status.json() }
+    }
     router.get("v1/settings") { _, _ in
       let values = source.configuration().mapValues(JSONValue.string)
       return AdminAnswers.json { try JSONValue.object(values).json() }
@@ -63,15 +67,16 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
       return AdminAnswers.json { try JSONText.encoded(source.events.events(after: after)) }
     }
     router.get("metrics") { _, _ in
-      AdminAnswers.answer(
+      let families = source.metrics() + [MetricFamily(source.problems())].compactMap { $0 }
+      return AdminAnswers.answer(
         .ok, "text/plain; version=0.0.4; charset=utf-8",
-        bytes: Array(MetricFamily.exposition(source.metrics()).utf8))
+        bytes: Array(MetricFamily.exposition(families).utf8))
     }
     router.get("healthz") { _, _ in
-      AdminAnswers.health(source.health(), warnings: source.warnings())
+      AdminAnswers.health(source.health(), problems: source.problems())
     }
     router.get("readyz") { _, _ in
-      AdminAnswers.health(source.readiness(), warnings: source.warnings())
+      AdminAnswers.health(source.readiness(), problems: source.problems())
     }
   }
 

@@ -1,3 +1,5 @@
+public import Telemetry
+
 /// Whether a node does its work.
 public enum Health: Hashable, Sendable {
   /// It does.
@@ -18,8 +20,8 @@ public protocol AdminSource: Sendable {
   func health() -> Health
   /// For `GET /readyz`: whether clients are served here now.
   func readiness() -> Health
-  /// What an operator must look at although the node works, a sentence each; shown with the health.
-  func warnings() -> [String]
+  /// The current problems. They appear in the status, the health checks and the metrics.
+  func problems() -> [Problem]
   /// What happened lately.
   var events: EventLog { get }
   /// The settings that are in use, by their keys in the configuration file; no secrets.
@@ -34,7 +36,7 @@ extension AdminSource {
   /// As healthy as it is.
   public func readiness() -> Health { health() }
   /// None.
-  public func warnings() -> [String] { [] }
+  public func problems() -> [Problem] { [] }
   /// A log of which nobody keeps anything.
   public var events: EventLog { EventLog(limit: 1) }
   /// None known.

@@ -1,3 +1,5 @@
+public import Telemetry
+
 /// What `GET /v1/status` answers: the same few facts for every role, and the role's own beside
 /// them. Names are in snake case on the wire; durations are whole seconds.
 public struct StatusDocument: Codable, Hashable, Sendable {
@@ -53,6 +55,8 @@ public struct StatusDocument: Codable, Hashable, Sendable {
   public var peers: [Peer]
   /// What is the role's own.
   public var detail: JSONValue
+  /// The current problems. The MDS also lists those that its peers reported.
+  public var problems: [Problem] = []
 
   /// A document with the facts that every role has.
   public init(

@@ -10,6 +10,7 @@ import Placement
 public import ServiceLifecycle
 public import Settings
 import Synchronization
+import Telemetry
 import Transport
 
 /// The metadata server as a service: exports directories over NFSv4.1 and 4.2 and tells clients
@@ -51,6 +52,7 @@ public struct MetadataRole: Service {
   /// Serves until graceful shutdown.
   /// - Throws: `StartError` when an address cannot be bound or an export not be served.
   public func run() async throws {
+    let problems = ProblemTracker(logger: logger)
     var options = PosixTree.Options()
     // Each object in the cache takes a descriptor, as each open file and each connection does.
     options.descriptorLimit = DescriptorLimit.raise()
@@ -83,7 +85,7 @@ public struct MetadataRole: Service {
       keys: clusterKeys,
       cluster: (MemberID(rawValue: tree.memberNumber), ownLocality),
       placement: settings.placement.policy, pool: pool, threads: threads, copying: copying,
-      clock: clock, loop: group.next(), metrics: metrics, logger: logger)
+      clock: clock, loop: group.next(), metrics: metrics, problems: problems, logger: logger)
     let listener: RPCListener
     do {
       listener = try await RPCListener.bind(

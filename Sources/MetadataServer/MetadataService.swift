@@ -10,6 +10,7 @@ import NIOPosix
 import ONCRPC
 import Placement
 import Synchronization
+import Telemetry
 import Transport
 import XDR
 
@@ -50,6 +51,7 @@ final class MetadataService: RPCService {
   private let clients = DispatchQueue(label: "p2pnfs.Clients")
   private let isExpiring = Atomic<Bool>(false)
   private let loop: any EventLoop
+  let problems: ProblemTracker
   let logger: Logger
 
   /// - Parameters:
@@ -61,7 +63,7 @@ final class MetadataService: RPCService {
     keys: ClusterKeys,
     cluster: (member: MemberID, locality: Locality), placement: Policy, pool: NIOThreadPool,
     threads: ExportThreads, copying: ExportThreads, clock: MonotonicClock, loop: any EventLoop,
-    metrics: MetricRegistry, logger: Logger
+    metrics: MetricRegistry, problems: ProblemTracker, logger: Logger
   ) {
     let connections = Connections()
     let proofs = ConnectionProofs(keys: keys)
@@ -124,6 +126,7 @@ final class MetadataService: RPCService {
     self.loop = loop
     self.clock = clock
     ticked = Mutex(clock.now)
+    self.problems = problems
     self.logger = logger
     wiring.connect(operations, callbacks, origin) { [weak self] in self?.wake($0) }
     // Whatever it writes makes it another version than anybody has.

@@ -5,7 +5,7 @@ import NFSServer
 extension MetadataStatus {
   func metrics() -> [MetricFamily] {
     trafficMetrics + service.compounds.metrics + stateMetrics + recoveryMetrics
-      + registry.families() + service.gossipMetrics
+      + registry.families() + service.gossipMetrics + [MetricFamily(countsOf: service.problems)]
   }
 
   private var trafficMetrics: [MetricFamily] {

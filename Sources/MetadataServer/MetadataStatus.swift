@@ -3,6 +3,19 @@ import NFSServer
 import NFSv4
 import Placement
 import Settings
+import Telemetry
+
+extension Problem.Kind {
+  static let exportUnresponsive = Self(
+    "export_unresponsive", summary: "the file system of an export does not respond",
+    remedy: "check its disk or the server it is mounted from; do not restart the MDS")
+  static let recoveryStoreFailing = Self(
+    "recovery_store_failing", summary: "clients' recovery state cannot be recorded",
+    remedy: "check the free space and I/O errors of the disk that holds state_dir")
+  static let gracePeriod = Self(
+    "grace_period", summary: "the MDS is in the grace period after a restart",
+    remedy: "wait: it ends when all clients have reclaimed their state")
+}
 
 /// What the metadata server tells its operator.
 struct MetadataStatus: AdminSource {
@@ -14,6 +27,7 @@ struct MetadataStatus: AdminSource {
   let events: EventLog
   let cluster: (any ClusterSource)?
   private let ownPolicy: @Sendable () -> Policy?
+  private let peerProblems: @Sendable () -> [Problem]
   private let live: LiveSettings
   private let nfs: String
   private let start = ContinuousClock.now
@@ -27,6 +41,10 @@ struct MetadataStatus: AdminSource {
     self.events = events
     self.cluster = cluster
     ownPolicy = { cluster.ownPolicy }
+    peerProblems = {
+      let now = cluster.now
+      return cluster.state.withLock { $0.board.problems(now: now) }
+    }
     self.live = live
     self.nfs = nfs
   }
@@ -98,24 +116,19 @@ struct MetadataStatus: AdminSource {
         """)
   }
 
-  func warnings() -> [String] {
-    var warnings: [String] = []
+  func problems() -> [Problem] {
+    var problems = service.silentExports.map { export in
+      Problem(
+        .exportUnresponsive, subject: export.pseudo,
+        detail: "has not answered for \(Int(export.since / .seconds(1))) seconds")
+    }
     let recovery = service.operations.recovery.standing
-    if recovery.isFailing {
-      warnings.append(
-        "who may reclaim after a restart cannot be recorded: look at the disk of state_dir")
-    }
+    if recovery.isFailing { problems.append(Problem(.recoveryStoreFailing, subject: "state_dir")) }
     if recovery.graceSecondsLeft > 0 {
-      warnings.append(
-        "in the grace period after a restart, for at most "
-          + "\(Int(recovery.graceSecondsLeft.rounded(.up))) seconds")
+      let seconds = Int(recovery.graceSecondsLeft.rounded(.up))
+      problems.append(Problem(.gracePeriod, subject: nfs, detail: "\(seconds) seconds left"))
     }
-    for export in service.silentExports {
-      warnings.append(
-        "export \(export.pseudo): its file system has not answered for "
-          + "\(Int(export.since / .seconds(1))) seconds")
-    }
-    return warnings
+    return problems + service.problems.active + peerProblems()
   }
 
   func configuration() -> [String: String] { live.valuesInUse }

@@ -1,6 +1,7 @@
 import FoundationEssentials
 import NIOCore
 import Synchronization
+import Telemetry
 import Testing
 
 @testable import Admin
@@ -93,7 +94,9 @@ private struct Source: AdminSource {
   }
   func health() -> Health { .healthy }
   func readiness() -> Health { .unhealthy(reason: "draining") }
-  func warnings() -> [String] { ["the disk is full"] }
+  func problems() -> [Problem] {
+    [Problem(.init("full", summary: "the disk is full", remedy: "free space"), subject: "/a")]
+  }
   func configuration() -> [String: String] { ["role": "mds"] }
 }
 
@@ -104,9 +107,20 @@ private struct Source: AdminSource {
   func health() async throws {
     try await serving { client in
       let health = try await client.get("/healthz")
-      #expect((health.status, text(health)) == (200, "ok\nwarning: the disk is full\n"))
+      let warning = "warning: the disk is full (/a); free space\n"
+      #expect((health.status, text(health)) == (200, "ok\n" + warning))
       let readiness = try await client.get("/readyz")
-      #expect((readiness.status, text(readiness)) == (503, "draining\nwarning: the disk is full\n"))
+      #expect((readiness.status, text(readiness)) == (503, "draining\n" + warning))
+    }
+  }
+
+  @Test("a problem appears in the status and in the metrics, with its location and remedy")
+  func problems() async throws {
+    try await serving { client in
+      let status = try StatusDocument(json: try await client.get("/v1/status").body)
+      #expect(StatusReport(status).summary.contains("full (/a)\n    what to do: free space"))
+      let labels = #"node="mds",subject="/a",summary="the disk is full",remedy="free space""#
+      #expect(text(try await client.get("/metrics")).contains("{kind=\"full\",\(labels)} 1\n"))
     }
   }
 

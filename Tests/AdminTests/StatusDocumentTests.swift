@@ -39,6 +39,9 @@ import Testing
           "peers" : [
 
           ],
+          "problems" : [
+
+          ],
           "role" : "peer",
           "uptime_seconds" : 2,
           "version" : "1"

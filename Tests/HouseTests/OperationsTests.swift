@@ -66,6 +66,18 @@ import Yams
     #expect(names == explained)
   }
 
+  @Test("the guide lists exactly the kinds of problem that the daemons can report")
+  func problems() throws {
+    let folder = Self.root.appendingPathComponent("Sources")
+    let declared = try FileManager.default.subpathsOfDirectory(atPath: folder.path)
+      .filter { $0.hasSuffix(".swift") }
+      .flatMap { try text("Sources/" + $0).matches(of: #/\(\s*"([a-z_]+)",\s+summary:/#) }
+    let section = try #require(
+      try text("docs/operators-guide.md").firstMatch(of: #/(?s)\n## Problems\n(.*?)\n## /#))
+    let listed = section.output.1.matches(of: #/\n\| `([a-z_]+)` /#)
+    #expect(declared.map(\.output.1).sorted() == listed.map(\.output.1).sorted())
+  }
+
   @Test("a file that is built into a program is the one that people read")
   func links() throws {
     for name in ["mds.yml", "peer.yml"] {

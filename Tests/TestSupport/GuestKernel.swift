@@ -13,10 +13,13 @@ struct GuestKernel: Sendable {
     "nfs_layout_nfsv41_files.ko", "nfs_layout_flexfiles.ko", "nfsv3.ko",
   ]
 
-  /// Finds the kernel and the modules of a pNFS client.
+  /// Finds the kernel and the modules of a pNFS client: below the folder that the environment
+  /// variable LAB_KERNEL names (`Tools/test --kernel`), or else those installed on this machine.
   /// - Throws: ``LabError`` that names the Debian package to install.
   static func find() async throws -> GuestKernel {
-    guard let program = Command.locate("linux.uml") else {
+    let root = ProcessInfo.processInfo.environment["LAB_KERNEL"]
+    guard let program = root.map({ $0 + "/usr/bin/linux.uml" }) ?? Command.locate("linux.uml")
+    else {
       throw LabError("linux.uml is not installed: apt-get install user-mode-linux")
     }
     guard Command.locate("busybox") != nil else {
@@ -24,7 +27,7 @@ struct GuestKernel: Sendable {
     }
     let version = try await ChildProcess.check([program, "--version"])
       .trimmingCharacters(in: .whitespacesAndNewlines)
-    let directory = "/usr/lib/uml/modules/\(version)"
+    let directory = (root ?? "") + "/usr/lib/uml/modules/\(version)"
     let table = try String(contentsOfFile: directory + "/modules.dep", encoding: .utf8)
     var needs: [String: [String]] = [:]
     for line in table.split(separator: "\n") {

@@ -1,4 +1,26 @@
+public import Telemetry
+
+extension Problem.Kind {
+  static let peerUnresponsive = Self(
+    "peer_unresponsive", summary: "a peer has stopped reporting to the MDS",
+    remedy: "check that p2pnfsd runs on that node and that the node can reach the MDS")
+}
+
 extension ClusterBoard {
+  /// The problems that peers reported, and one for each peer that stopped reporting. At most
+  /// `ProblemTracker.subjectLimit` of each kind are returned, ordered by kind and node.
+  public func problems(now: Duration) -> [Problem] {
+    let all = entries.values.flatMap { entry -> [Problem] in
+      let report = entry.report
+      guard now - entry.heard > silence else { return report.problems }
+      return [Problem(.peerUnresponsive, subject: report.address, detail: report.name)]
+    }
+    return Dictionary(grouping: all, by: \.kind).sorted { $0.key < $1.key }.flatMap { _, problems in
+      problems.sorted { ($0.node ?? "", $0.subject) < ($1.node ?? "", $1.subject) }
+        .prefix(ProblemTracker.subjectLimit)
+    }
+  }
+
   /// What a metadata server makes of a peer at this moment.
   public enum Standing: Sendable {
     /// Clients are sent to it.
@@ -67,7 +89,8 @@ extension ClusterBoard {
       zone: report.zone, rack: report.rack, node: report.node,
       state: isSilent ? "silent" : report.state.rawValue,
       silentSeconds: Int((now - entry.heard) / .seconds(1)), uptimeSeconds: report.uptimeSeconds,
-      warnings: report.warnings, clients: report.clients, grants: report.grants,
+      warnings: report.problems.map(\.summary), clients: report.clients,
+      grants: report.grants,
       rates: isSilent ? ClusterDocument.Rates() : entry.rates,
       speed: ClusterDocument.Speed(entry.speeds.values.reduce(Latencies(), +)),
       cache: report.cache, refused: report.counts.refused, policy: report.policy)

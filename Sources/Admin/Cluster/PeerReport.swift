@@ -1,4 +1,5 @@
 public import Placement
+public import Telemetry
 
 /// What a peer says of itself to the metadata server every few seconds: so one node knows how all
 /// are, and nobody has to reach the admin interfaces of a thousand.
@@ -83,8 +84,8 @@ public struct PeerReport: Codable, Hashable, Sendable {
   public var boot: UInt64
   public var uptimeSeconds = 0
   public var state = State.serving
-  /// What an operator must look at, a sentence each.
-  public var warnings: [String] = []
+  /// The peer's current problems.
+  public var problems: [Problem] = []
   /// Clients with a session.
   public var clients = 0
   /// Files that it may read for clients; nil: it does not say.

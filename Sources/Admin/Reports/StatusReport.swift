@@ -1,3 +1,5 @@
+import Telemetry
+
 /// A status document as lines for a terminal.
 public struct StatusReport: Sendable {
   private let document: StatusDocument
@@ -16,6 +18,10 @@ public struct StatusReport: Sendable {
     if case .object(let policy)? = document.detail["policy"] {
       let values = policy.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value.plainText)" }
       lines.append("placement, in place of its file's: " + values.joined(separator: ", "))
+    }
+    if !document.problems.isEmpty { lines += ["", "problems"] }
+    for problem in document.problems {
+      lines += ["  \(problem.headline)", "    what to do: \(problem.remedy)"]
     }
     let known = ["ram", "disk", "peer", "mds"]
     let sources = document.bytesBySource.sorted { left, right in

@@ -12,6 +12,7 @@ import Placement
 import ServiceLifecycle
 import Settings
 import Synchronization
+import Telemetry
 import Transport
 
 /// The parts of a running peer, wired to each other.
@@ -22,6 +23,7 @@ struct PeerProcess {
 
   private let settings: PeerSettings
   private let token: String?
+  private let problems: ProblemTracker
   private let logger: Logger
   private let group: MultiThreadedEventLoopGroup
   private let identity: PeerIdentity
@@ -40,7 +42,8 @@ struct PeerProcess {
 
   init(
     settings: PeerSettings, keys: KeyRing, token: String?, events: EventLog, store: BlockStore,
-    threads: NIOThreadPool, group: MultiThreadedEventLoopGroup, logger: Logger,
+    threads: NIOThreadPool, group: MultiThreadedEventLoopGroup, problems: ProblemTracker,
+    logger: Logger,
     onListening: @escaping @Sendable () -> Void, onReady: @escaping @Sendable (String) -> Void
   ) {
     self.settings = settings
@@ -52,6 +55,7 @@ struct PeerProcess {
     self.store = store
     self.threads = threads
     self.group = group
+    self.problems = problems
     self.logger = logger
     identity = PeerIdentity(node: settings.locality.node, cacheDirectory: settings.cache.path)
     // Two data servers with one owner would be taken for one: random for every process.
@@ -111,7 +115,8 @@ struct PeerProcess {
     let status = PeerStatus(
       settings: settings, name: identity.name, nfs: "\(nfs)", counters: counters, grants: grants,
       client: client, sessions: sessions, reader: reader, store: store, exchange: exchange,
-      gossip: gossip, service: service, events: events, adminAddress: adminAddress)
+      gossip: gossip, service: service, events: events, problemTracker: problems,
+      adminAddress: adminAddress)
     let admin = AdminServer(
       host: settings.admin.listen.host, port: settings.admin.listen.port, source: status,
       token: token, logger: logger,

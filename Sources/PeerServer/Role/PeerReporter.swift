@@ -100,7 +100,7 @@ extension PeerStatus {
     (report.zone, report.rack, report.node) = (place.zone, place.rack, place.node)
     report.uptimeSeconds = Int(MonotonicClock.now() / .seconds(1))
     report.state = service.reported
-    report.warnings = warnings()
+    report.problems = problems()
     report.clients = sessions.withTable { $0.clientCount }
     report.grants = grants.count
     report.latencies = Dictionary(counters.latencies) { first, _ in first }

@@ -9,6 +9,7 @@ import ONCRPC
 public import ServiceLifecycle
 public import Settings
 import Synchronization
+import Telemetry
 import Transport
 
 /// Why a peer cannot be reached by clients.
@@ -75,6 +76,7 @@ public struct PeerRole: Service {
     do {
       let settings = settings
       let logger = logger
+      let problems = ProblemTracker(logger: logger)
       let store = try await threads.runIfActive {
         try BlockStore.open(
           directory: settings.cache.path, quotaBytes: settings.cache.bytes,
@@ -84,8 +86,8 @@ public struct PeerRole: Service {
       do {
         try await PeerProcess(
           settings: settings, keys: keys, token: token, events: events, store: store,
-          threads: threads, group: group, logger: logger, onListening: onListening,
-          onReady: onReady
+          threads: threads, group: group, problems: problems, logger: logger,
+          onListening: onListening, onReady: onReady
         ).run()
         result = .success(())
       } catch {

@@ -4,6 +4,16 @@ import ClusterTransport
 import NFSServer
 import Settings
 import Synchronization
+import Telemetry
+
+extension Problem.Kind {
+  static let cacheDiskFailing = Self(
+    "cache_disk_failing", summary: "the cache disk is full or failing, so nothing is cached on it",
+    remedy: "check the free space and I/O errors of the disk that holds cache.path")
+  static let notRegistered = Self(
+    "not_registered", summary: "the peer is not registered with the MDS",
+    remedy: "run p2pnfs doctor on this node to check the connection and the cluster key")
+}
 
 /// What a peer tells its operator.
 struct PeerStatus: AdminSource {
@@ -20,6 +30,7 @@ struct PeerStatus: AdminSource {
   let gossip: ClusterGossip
   let service: ServiceSwitch
   let events: EventLog
+  let problemTracker: ProblemTracker
   /// Where the admin interface listens, once it does.
   let adminAddress: AdminAddress
 
@@ -112,15 +123,16 @@ struct PeerStatus: AdminSource {
     }
   }
 
-  func warnings() -> [String] {
-    var warnings: [String] = []
+  func problems() -> [Problem] {
+    var problems = problemTracker.active
     if store.statistics.passThrough {
-      warnings.append("the cache's disk is full, fails or does not answer: nothing is kept")
+      problems.append(Problem(.cacheDiskFailing, subject: settings.cache.path))
     }
     if service.reported == .unregistered {
-      warnings.append("not registered with the metadata server")
+      problems.append(Problem(.notRegistered, subject: settings.mds.description))
     }
-    return warnings
+    for index in problems.indices { problems[index].node = name }
+    return problems
   }
 
   func configuration() -> [String: String] { NodeSettings.peer(settings).values }

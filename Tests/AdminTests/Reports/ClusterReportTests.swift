@@ -1,11 +1,13 @@
 import Admin
+import Telemetry
 import Testing
 
 @Suite struct ClusterReportTests {
   private func document() -> ClusterDocument {
     var board = ClusterBoard(address: "mds:2049", now: .zero)
     var sick = Reports.peer("sick", uptime: 9)
-    sick.warnings = ["the cache's disk is full or fails: nothing is kept"]
+    let summary = "the cache's disk is full or fails: nothing is kept"
+    sick.problems = [Problem(.init("disk", summary: summary, remedy: "check it"), subject: "/a")]
     _ = board.reported(Reports.peer("quiet", uptime: 9), by: 1, now: .seconds(10))
     _ = board.reported(Reports.peer("busy", uptime: 9), by: 2, now: .seconds(10))
     _ = board.reported(sick, by: 3, now: .seconds(10))

@@ -1,0 +1,60 @@
+/// A degraded state that an operator should know about: what is wrong, where, and what to do.
+public struct Problem: Codable, Hashable, Sendable, CustomStringConvertible {
+  /// A class of problem. Declare each kind as a static member next to the code that detects it,
+  /// and list it under "Problems" in docs/operators-guide.md.
+  public struct Kind: Hashable, Sendable {
+    /// A stable identifier in snake case, used as a metric label.
+    public let name: String
+    /// What is wrong, as a constant clause in lower case.
+    public let summary: String
+    /// What the operator should do, as a constant imperative clause in lower case.
+    public let remedy: String
+
+    /// Declares a kind of problem.
+    public init(_ name: String, summary: String, remedy: String) {
+      self.name = name
+      self.summary = summary
+      self.remedy = remedy
+    }
+  }
+
+  /// The maximum length of `subject` and `detail` in bytes. Both may quote network input.
+  public static let textLimitBytes = 400
+
+  /// The name of the problem's ``Kind``.
+  public var kind: String
+  /// What is wrong.
+  public var summary: String
+  /// What the operator should do.
+  public var remedy: String
+  /// Where it is wrong: an address and port, a client, an export or a path. A kind and a subject
+  /// identify a problem, so the subject must not contain counts, times or ephemeral ports.
+  public var subject: String
+  /// Facts that may change while the problem lasts, such as the last error. May be empty.
+  public var detail: String
+  /// The peer that detected the problem; nil if the MDS did.
+  public var node: String?
+
+  /// Describes one occurrence. Long texts are truncated and control characters replaced.
+  public init(_ kind: Kind, subject: String, detail: String = "") {
+    self.kind = kind.name
+    summary = kind.summary
+    remedy = kind.remedy
+    self.subject = Self.printable(subject)
+    self.detail = Self.printable(detail)
+  }
+
+  /// What is wrong and where, on one line.
+  public var headline: String {
+    (node.map { "on \($0): " } ?? "") + "\(summary) (\(subject)"
+      + (detail.isEmpty ? ")" : ": \(detail))")
+  }
+
+  /// The headline and the remedy, on one line.
+  public var description: String { "\(headline); \(remedy)" }
+
+  private static func printable(_ text: String) -> String {
+    let bytes = text.utf8.prefix(textLimitBytes).map { $0 < 0x20 || $0 == 0x7f ? 0x3f : $0 }
+    return String(decoding: bytes, as: UTF8.self)
+  }
+}
