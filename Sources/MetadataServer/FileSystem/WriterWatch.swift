@@ -31,9 +31,12 @@ enum WriterWatch {
     deinit { WriterWatch.end(ObjectIdentifier(self), on: descriptor.number, of: file) }
   }
 
-  private struct Entry {
+  /// A class because Swift 6.3.1 miscompiles the struct form in unoptimized builds.
+  private final class Entry {
     let id: ObjectIdentifier
     weak var lease: Lease?
+
+    init(id: ObjectIdentifier, lease: Lease) { (self.id, self.lease) = (id, lease) }
   }
 
   private struct Table {
