@@ -9,6 +9,7 @@ export SWIFT_DETERMINISTIC_HASHING=1
 build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev pkg-config)
 network_packages=(user-mode-linux busybox-static iproute2 nftables util-linux procps)
 work_packages=(attr btrfs-progs e2fsprogs fio gcc git libc6-dev make rsync sqlite3 xfsprogs)
+script_packages=(perl python3 systemd)
 capture_packages=(tshark)
 browser_packages=(chromium)
 

@@ -1,0 +1,52 @@
+# Selects the User-Mode Linux kernel that guests boot. Needs common.sh.
+
+# use_kernel VERSION: points LAB_KERNEL at Linux 6.1, 6.12, or the newest that Debian has.
+#
+# The kernel and its libraries are extracted from Debian's packages into .build-kernels/VERSION,
+# using this machine's Debian mirror. Nothing is installed. Remove that folder to update "newest".
+use_kernel() {
+  local suite
+  case $1 in
+    6.1) suite=bookworm ;;
+    6.12) suite=trixie ;;
+    newest) suite=sid ;;
+    *) die "Unknown kernel '$1': choose 6.1, 6.12 or newest." ;;
+  esac
+  if [[ $(linux.uml --version) == "$1".* ]]; then unset LAB_KERNEL; return; fi
+  export LAB_KERNEL=$repository/.build-kernels/$1
+  [ -e "$LAB_KERNEL/complete" ] || fetch_kernel "$suite" "$LAB_KERNEL"
+}
+
+# fetch_kernel SUITE ROOT: extracts user-mode-linux and its dependencies from a Debian suite.
+fetch_kernel() {
+  local suite=$1 root=$2 mirror package
+  need_packages debian-archive-keyring patchelf
+  # shellcheck disable=SC2016 # apt expands these.
+  mirror=${DEBIAN_MIRROR:-$(
+    apt-get indextargets --no-release-info --format '$(REPO_URI)' | grep -m 1 '/debian/$')} ||
+    die "No Debian mirror is configured: set DEBIAN_MIRROR to the URL of one."
+  say "Downloading the kernel of Debian $suite"
+  rm -rf "$root"
+  mkdir -p "$root"/apt/{lists,archives}/partial
+  echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" \
+    >"$root/apt/sources.list"
+  # A mirror that serves a snapshot has release files that are past their date.
+  local apt=(apt-get -qq -o Acquire::Check-Valid-Until=false -o Acquire::Retries=3
+    -o Acquire::Languages=none -o APT::Sandbox::User=root -o Dir::State="$root/apt"
+    -o Dir::State::status=/dev/null -o Dir::Cache="$root/apt"
+    -o Dir::Etc::SourceList="$root/apt/sources.list" -o Dir::Etc::SourceParts=-)
+  "${apt[@]}" update --error-on=any >&2 &&
+    "${apt[@]}" install --download-only --no-install-recommends user-mode-linux >&2 ||
+    die "The kernel of Debian $suite cannot be downloaded from $mirror."
+  for package in "$root"/apt/archives/{user-mode-linux_,lib}*.deb; do
+    dpkg-deb --extract "$package" "$root"
+  done
+  rm -rf "$root/apt"
+  # The kernel needs its own suite's C library. It executes itself again while booting, so the
+  # loader has to be named in the file and not on the command line.
+  local loader
+  loader=$(find "$root" -type f -name 'ld-linux*.so*' -print -quit)
+  patchelf --set-interpreter "$loader" --force-rpath --set-rpath "${loader%/*}" \
+    "$root/usr/bin/linux.uml"
+  touch "$root/complete"
+}
