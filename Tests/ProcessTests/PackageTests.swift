@@ -23,11 +23,14 @@ extension ServiceTests {
           ], within: .seconds(60))
         packages.append(output.trimmingCharacters(in: .whitespacesAndNewlines))
       }
+      let wasInstalled = FileManager.default.fileExists(atPath: "/usr/bin/p2pnfsd")
       // Each step says what it found; the first that fails ends it.
       let script = #"""
         set -eu
         absent() { if "$@"; then echo "is there: $*"; exit 1; fi; }
-        absent getent passwd p2pnfs
+        # The host may have p2pnfs installed; this changes only the copy.
+        dpkg --purge p2pnfs
+        ! getent passwd p2pnfs || userdel p2pnfs
         dpkg --install "$1"
         test "$(dpkg-query -W -f '${Version}' p2pnfs)" = 1.0
         getent passwd p2pnfs
@@ -55,7 +58,7 @@ extension ServiceTests {
           Self.repository + "/Tools/lib/fresh-root", "sh", "-c", script, "sh",
         ] + packages, within: .seconds(90))
       #expect(log.hasSuffix("all done\n"), "\(log.suffix(3000))")
-      #expect(!FileManager.default.fileExists(atPath: "/usr/bin/p2pnfsd"))
+      #expect(FileManager.default.fileExists(atPath: "/usr/bin/p2pnfsd") == wasInstalled)
       await network.close()
     }
   }

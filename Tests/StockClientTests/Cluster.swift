@@ -52,10 +52,11 @@ actor Cluster {
   ///   - leaseSeconds: for so long clients and peers are waited for.
   ///   - breaks: so many of the clients' connections to the MDS break while they are used.
   ///   - delegatesWriting: clients get write delegations.
+  ///   - sharesAddresses: each client uses its node's address, as its peer does.
   static func start(
     fileCount: Int, byteCount: Int, access: String = "ro", squash: String = "root",
     files: [MadeFile] = [], nodeCount: Int = 2, racks: Int = 0, leaseSeconds: Int = 90,
-    breaks: Int = 0, delegatesWriting: Bool = false
+    breaks: Int = 0, delegatesWriting: Bool = false, sharesAddresses: Bool = false
   ) async throws -> Cluster {
     let network = try await Network.create()
     let mdsNode = try await network.node("mds")
@@ -66,7 +67,7 @@ actor Cluster {
       addresses.append(try network.reserveAddress())
     }
     let exportPath = network.directory + "/export"
-    async let booted = boot(on: nodes, at: addresses)
+    async let booted = boot(on: nodes, at: addresses, sharesAddresses: sharesAddresses)
     let tree = try await Tree.build(
       at: exportPath + "/tree", fileCount: fileCount, byteCount: byteCount, on: mdsNode)
     for file in files { try file.make(in: exportPath) }
@@ -113,13 +114,15 @@ actor Cluster {
       exportPath: exportPath, mdsConfiguration: configuration, racks: racks, relay: relay)
   }
 
-  private static func boot(on nodes: [Node], at addresses: [String]) async throws -> [Guest] {
+  private static func boot(
+    on nodes: [Node], at addresses: [String], sharesAddresses: Bool
+  ) async throws -> [Guest] {
     try await withThrowingTaskGroup(of: (Int, Guest).self) { tasks in
       for (index, node) in nodes.enumerated() {
         tasks.addTask {
           let guest = try await Guest.boot(
             "client\(index + 1)", on: node, address: addresses[index], userland: .whole,
-            memoryMiB: 256)
+            sharesNodeAddress: sharesAddresses, memoryMiB: 256)
           return (index, guest)
         }
       }
@@ -335,6 +338,7 @@ struct SharedCluster: SuiteTrait, TestScoping {
   var leaseSeconds = 90
   var breaks = 0
   var delegatesWriting = false
+  var sharesAddresses = false
 
   @TaskLocal static var current: Cluster?
 
@@ -350,7 +354,7 @@ struct SharedCluster: SuiteTrait, TestScoping {
     let cluster = try await Cluster.start(
       fileCount: fileCount, byteCount: byteCount, access: access, squash: squash, files: files,
       nodeCount: nodeCount, racks: racks, leaseSeconds: leaseSeconds, breaks: breaks,
-      delegatesWriting: delegatesWriting)
+      delegatesWriting: delegatesWriting, sharesAddresses: sharesAddresses)
     do {
       try await Self.$current.withValue(cluster) { try await body() }
     } catch {
@@ -366,11 +370,11 @@ extension Trait where Self == SharedCluster {
   static func cluster(
     fileCount: Int, byteCount: Int, access: String = "ro", squash: String = "root",
     files: [MadeFile] = [], nodeCount: Int = 2, racks: Int = 0, leaseSeconds: Int = 90,
-    breaks: Int = 0, delegatesWriting: Bool = false
+    breaks: Int = 0, delegatesWriting: Bool = false, sharesAddresses: Bool = false
   ) -> Self {
     SharedCluster(
       fileCount: fileCount, byteCount: byteCount, access: access, squash: squash, files: files,
       nodeCount: nodeCount, racks: racks, leaseSeconds: leaseSeconds, breaks: breaks,
-      delegatesWriting: delegatesWriting)
+      delegatesWriting: delegatesWriting, sharesAddresses: sharesAddresses)
   }
 }

@@ -28,6 +28,9 @@ struct NodeStatus: Decodable, Sendable {
   /// Of the MDS: blocks that peers took, unpacked.
   var blockBytes: Int { counters["blocks_plain_bytes"] ?? 0 }
 
+  /// The size of the same blocks after compression.
+  var compressedBlockBytes: Int { counters["blocks_stored_bytes"] ?? 0 }
+
   /// Of the MDS: the addresses of registered data servers.
   var registered: Set<String> {
     Set((peers ?? []).filter { $0.state == "registered" }.map(\.address))

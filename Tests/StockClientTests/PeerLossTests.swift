@@ -19,7 +19,7 @@ extension StockClients {
         MadeFile(path: "later/one", byteCount: 500_000),
         MadeFile(path: "later/two", byteCount: 500_000),
         MadeFile(path: "later/three", byteCount: 500_000),
-      ]))
+      ], sharesAddresses: true))
   struct PeerLossTests {
     private static let largeBytes = 96 << 20
 
@@ -153,7 +153,7 @@ extension StockClients {
         within: .seconds(30))
       #expect(read.output == (try await cluster.expected(Look.checksums)))
       let otherAfter = try await other.status(as: NodeStatus.self).readBytes
-      #expect(otherAfter - otherBefore >= cluster.tree.byteCount * 9 / 10)
+      #expect(otherAfter - otherBefore >= cluster.tree.largeFileBytes)
     }
 
     @Test("a drained peer's clients go elsewhere in the middle of a read; undrained, it has them")

@@ -45,15 +45,18 @@ extension StockClients {
       }
       // So slow that the storm is not over before it was looked at.
       try await cluster.mdsNode.limit(megabitsPerSecond: 200)
-      let blocksBefore = try await cluster.mdsStatus().blockBytes
+      let before = try await cluster.mdsStatus()
       let cold = try await storm(cluster) {
         try await cluster.killPeer(3)
       }
-      let blocks = try await cluster.mdsStatus().blockBytes - blocksBefore
+      let after = try await cluster.mdsStatus()
+      let blocks = after.blockBytes - before.blockBytes
       // Once, by far not six times; what the killed peer had asked for may go twice.
       #expect(blocks <= bytes * 5 / 4, "\(blocks) of \(bytes)")
-      // Packed, with all metadata, that is 0.6 of them; the dead peer's client may read some here.
-      #expect(cold <= bytes, "\(cold) of \(bytes)")
+      // How well the tree compresses depends on the host. Besides blocks, the MDS sends metadata
+      // and whatever the dead peer's client reads from it.
+      let compressed = after.compressedBlockBytes - before.compressedBlockBytes
+      #expect(cold - compressed <= bytes / 2, "\(cold) sent, \(compressed) as blocks, of \(bytes)")
 
       try await cluster.mdsNode.limit(megabitsPerSecond: 4000)
       try await cluster.peer(3)

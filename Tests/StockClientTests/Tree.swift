@@ -11,6 +11,14 @@ struct Tree: Sendable {
   let fileCount: Int
   /// Bytes in them; those that several names lead to count once.
   let byteCount: Int
+  /// The part of `byteCount` in files that are small enough to come from the MDS when they are
+  /// first read (`placement.first_read_bytes`). It depends on the packages installed on the host.
+  let smallFileBytes: Int
+
+  /// The bytes that a client reads through a peer even if it is the first to read the tree.
+  var largeFileBytes: Int { byteCount - smallFileBytes }
+
+  private static let firstReadLimit = 16 << 10
 
   /// Copies files below /usr, in the order of their names; where there are too few, makes the
   /// rest.
@@ -83,7 +91,9 @@ struct Tree: Sendable {
       var details = stat()
       guard lstat(path, &details) == 0 else { continue }
       switch details.st_mode & S_IFMT {
-      case S_IFDIR: collect(path, depth: depth + 1, &small, &large)
+      // The copy keeps a directory's mode, and the clients' root is squashed.
+      case S_IFDIR where details.st_mode & 0o005 == 0o005:
+        collect(path, depth: depth + 1, &small, &large)
       // Links to one file would be counted, and copied, as one.
       case S_IFREG where details.st_mode & 0o004 != 0 && details.st_nlink == 1:
         let size = Int(details.st_size)
@@ -142,7 +152,7 @@ struct Tree: Sendable {
     guard let entries = FileManager.default.enumerator(atPath: path) else {
       throw LabError("\(path) cannot be read")
     }
-    var (files, bytes) = (0, 0)
+    var (files, bytes, smallBytes) = (0, 0, 0)
     var inodes: Set<UInt> = []
     for case let name as String in entries {
       var details = stat()
@@ -150,9 +160,11 @@ struct Tree: Sendable {
         continue
       }
       files += 1
-      if inodes.insert(details.st_ino).inserted { bytes += Int(details.st_size) }
+      guard inodes.insert(details.st_ino).inserted else { continue }
+      bytes += Int(details.st_size)
+      if details.st_size <= firstReadLimit { smallBytes += Int(details.st_size) }
     }
-    return Tree(path: path, fileCount: files, byteCount: bytes)
+    return Tree(path: path, fileCount: files, byteCount: bytes, smallFileBytes: smallBytes)
   }
 }
 

@@ -5,7 +5,7 @@ extension StockClients {
   /// A whole tree, seen through the file system of an unchanged kernel.
   @Suite(
     "A tree", .serialized, .timeLimit(.minutes(5)),
-    .cluster(fileCount: 3000, byteCount: 300_000_000))
+    .cluster(fileCount: 3000, byteCount: 300_000_000, sharesAddresses: true))
   struct TreeTests {
     /// "4.2" is what mount.nfs asks for first when no version is named.
     @Test(
@@ -35,7 +35,7 @@ extension StockClients {
       #expect(found == nil)
       await cluster.isWarm(0)
       let after = try await peer.status(as: NodeStatus.self)
-      #expect(after.readBytes - before.readBytes >= cluster.tree.byteCount * 98 / 100)
+      #expect(after.readBytes - before.readBytes >= cluster.tree.largeFileBytes)
       #expect(try await guest.operationCounts()["GETDEVICEINFO"] ?? 0 > 0)
     }
 
@@ -61,10 +61,11 @@ extension StockClients {
       await cluster.isWarm(1)
       let fetched = try await cluster.mdsStatus()
       let filled = try await cold.status(as: NodeStatus.self)
-      #expect(filled.readBytes >= bytes * 98 / 100)
-      #expect(fetched.blockBytes - atStart.blockBytes <= bytes / 50)
+      #expect(filled.readBytes >= bytes)
+      // The first peer may lack the small files, which its client may have read from the MDS.
+      #expect(fetched.blockBytes - atStart.blockBytes <= cluster.tree.smallFileBytes)
       #expect(filled.counters["taken_block_bytes"] ?? 0 > 0)
-      #expect(fetched.readBytes - atStart.readBytes < bytes / 50)
+      #expect(fetched.readBytes == atStart.readBytes)
       #expect(try await warm.status(as: NodeStatus.self).readBytes == firstStart.readBytes)
 
       // The first client has nothing in its memory and everything in its peer.
@@ -80,7 +81,7 @@ extension StockClients {
       #expect(mdsAfter.readBytes == fetched.readBytes)
       #expect(mdsAfter.blockBytes == fetched.blockBytes)
       #expect(peerAfter.fetchedBytes == peerBefore.fetchedBytes)
-      #expect(peerAfter.cachedBytes - peerBefore.cachedBytes >= bytes * 98 / 100)
+      #expect(peerAfter.cachedBytes - peerBefore.cachedBytes >= cluster.tree.largeFileBytes)
     }
   }
 }
