@@ -2,8 +2,16 @@ public import NFSServer
 public import NFSv4
 public import NIOCore
 public import ONCRPC
+public import Telemetry
 public import Transport
 import XDR
+
+extension Problem.Kind {
+  /// A host failed to prove the cluster key. Both roles report this.
+  public static let wrongClusterKey = Self(
+    "wrong_cluster_key", summary: "a host without the cluster key tried to be a peer",
+    remedy: "give every member the same gossip.key_file, or block that host")
+}
 
 /// A call of the block program that arrived sealed by a member of the cluster.
 public struct MemberCall: Sendable {
@@ -66,15 +74,20 @@ public final class BlockCalls: Sendable {
 
   private let proofs: ConnectionProofs
   private let handler: any MemberCallHandler
+  private let identity: IDENTIFY1res
   private let onIntruder: @Sendable (RPCConnection) -> Void
 
-  /// - Parameter onIntruder: a host without the key tried to be a member.
+  /// - Parameters:
+  ///   - identity: the reply to IDENTIFY.
+  ///   - onIntruder: a host without the key tried to be a member.
   public init(
     proofs: ConnectionProofs, handler: any MemberCallHandler,
+    identity: IDENTIFY1res = IDENTIFY1res(member: 0, boot: 0),
     onIntruder: @escaping @Sendable (RPCConnection) -> Void
   ) {
     self.proofs = proofs
     self.handler = handler
+    self.identity = identity
     self.onIntruder = onIntruder
   }
 
@@ -86,6 +99,7 @@ public final class BlockCalls: Sendable {
     }
     switch BlockProtocol.Procedure(rawValue: call.proc) {
     case .NULL: connection.reply(xid: call.xid, .success)
+    case .IDENTIFY: connection.reply(xid: call.xid, .success, results: [identity.xdr])
     case .CHALLENGE: challenged(call, on: connection)
     case .PROVE: proven(call, on: connection)
     case let procedure?: sealed(call, procedure, on: connection)
@@ -105,6 +119,7 @@ public final class BlockCalls: Sendable {
       return connection.reply(xid: call.xid, .garbageArgs)
     }
     guard let answer = proofs.challenge(arguments, connection: connection.id) else {
+      onIntruder(connection)
       return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK))
     }
     connection.reply(xid: call.xid, .success, results: [answer.xdr])

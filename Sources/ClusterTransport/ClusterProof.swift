@@ -38,7 +38,13 @@ public enum ClusterProof {
         by: .caller, session: session, callerNonce: nonce, calleeNonce: challenge.nonce),
       let seal = keys.messageSeal(
         session: session, callerNonce: nonce, calleeNonce: challenge.nonce)
-    else { throw ProofError.unproven }
+    else {
+      // The callee cannot tell a different key from a lost connection. An invalid proof lets it
+      // report the mismatch, and reveals nothing about the key.
+      let invalid = PROVE1args(proof: [UInt8](repeating: 0, count: ClusterKeys.proofBytes))
+      let _: PROVE1res? = try? await call(.PROVE, invalid, on: connection, timeout: .seconds(1))
+      throw ProofError.unproven
+    }
     let answer: PROVE1res = try await call(.PROVE, PROVE1args(proof: proof), on: connection)
     guard answer.status == .PROVE1_OK else { throw ProofError.refused }
     return seal
@@ -49,12 +55,12 @@ public enum ClusterProof {
 
   private static func call<Result: XDRCodable & Sendable>(
     _ procedure: BlockProtocol.Procedure, _ arguments: some XDRCodable,
-    on connection: RPCConnection
+    on connection: RPCConnection, timeout: TimeAmount = .seconds(10)
   ) async throws -> Result {
     do {
       let reply = try await connection.call(
         program: BlockProtocol.program, version: BlockProtocol.version,
-        procedure: procedure.rawValue, arguments: arguments.xdr, timeout: .seconds(10)
+        procedure: procedure.rawValue, arguments: arguments.xdr, timeout: timeout
       ).get()
       return try Result(xdr: reply)
     } catch RPCCallError.refused(.progUnavail) {

@@ -100,7 +100,7 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
     case .ACCUSE: accused(call)
     case .KEEP: keepAsked(call)
     case .REPORT: reported(call)
-    case .NULL, .CHALLENGE, .PROVE: call.refuse()
+    case .NULL, .CHALLENGE, .PROVE, .IDENTIFY: call.refuse()
     }
   }
 

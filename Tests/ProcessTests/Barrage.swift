@@ -115,6 +115,8 @@ final class Barrage {
       _ = try CHALLENGE1res(xdr: reply.results)
     case (BlockProtocol.program, BlockProtocol.Procedure.PROVE.rawValue):
       _ = try PROVE1res(xdr: reply.results)
+    case (BlockProtocol.program, BlockProtocol.Procedure.IDENTIFY.rawValue):
+      _ = try IDENTIFY1res(xdr: reply.results)
     case (BlockProtocol.program, let number)
     where number != BlockProtocol.Procedure.NULL.rawValue:
       guard reply.results.readableBytes >= MessageSeal.overheadBytes else {

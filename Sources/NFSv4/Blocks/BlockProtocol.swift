@@ -32,6 +32,7 @@ import XDR
 ///             sealed1       CHASE(sealed1) = 10;   /* CHASE1args, void */
 ///             sealed1       REPORT(sealed1) = 11;  /* REPORT1args, REPORT1res: to the same */
 ///             sealed1       KEEP(sealed1) = 12;    /* KEEP1args, KEEP1res: to the same */
+///             IDENTIFY1res  IDENTIFY(void) = 17;   /* needs no proof */
 ///         } = 1;
 ///     } = 0x20503250;
 public enum BlockProtocol {
@@ -53,6 +54,7 @@ public enum BlockProtocol {
     case CHASE = 10
     case REPORT = 11
     case KEEP = 12
+    case IDENTIFY = 17
   }
 
   /// Bytes of a nonce: exactly as many.

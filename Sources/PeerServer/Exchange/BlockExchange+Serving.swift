@@ -19,7 +19,7 @@ extension BlockExchange: MemberCallHandler {
     case .CHASE: chased(call)
     case .STATUS: statusAsked(call)
     case .SYNC: syncAsked(call)
-    case .NULL, .CHALLENGE, .PROVE, .ACCUSE, .REPORT, .KEEP: call.refuse()
+    case .NULL, .CHALLENGE, .PROVE, .IDENTIFY, .ACCUSE, .REPORT, .KEEP: call.refuse()
     }
   }
 

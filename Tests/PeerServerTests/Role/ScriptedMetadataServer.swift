@@ -385,7 +385,7 @@ extension ScriptedMetadataServer: MemberCallHandler {
       }
       call.answer([])
     case .CANCEL, .URGE, .CHASE: call.answer([])
-    case .NULL, .CHALLENGE, .PROVE, .SYNC, .REPORT: call.refuse()
+    case .NULL, .CHALLENGE, .PROVE, .IDENTIFY, .SYNC, .REPORT: call.refuse()
     case .KEEP: kept(call)
     }
   }
