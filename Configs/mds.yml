@@ -14,6 +14,11 @@ role: mds
 # Default 0.0.0.0:2049.
 listen: 0.0.0.0:2049
 
+# The ADDRESS or ADDRESS:PORT at which peers reach this server, if it is behind NAT or has several
+# networks. It is announced in gossip. Forward the port of gossip.listen under the same number.
+# Default: the local address of the first peer's connection, and the port of listen.
+# advertise: 192.0.2.10
+
 # What is served. Required: at least one entry, at most 1000. SIGHUP has it read again: clients of
 # exports that stay notice nothing.
 exports:
@@ -83,6 +88,11 @@ placement:
   # is of such a file, as in a storm. Only the metadata server looks at this. Bytes; 0: never.
   # Default 16KiB.
   first_read_bytes: 16KiB
+  # How far from a client its data server may be: node, rack, zone or any. A client without a peer
+  # within that distance reads from the metadata server. "node" keeps a faulty or compromised node
+  # from affecting the clients of other nodes. It does not limit where peers fetch blocks. Only the
+  # metadata server uses this key. Default any.
+  max_distance: any
   # What it costs to name a peer that others were sent to already, in times for one block: 0 to
   # 10000. High: each peer passes a block on to one other, and all send alike; low: some send to
   # many, and the last has it sooner. Default 20.
@@ -134,8 +144,9 @@ locality:
 # the same rack, else in the same zone, and peers take blocks from each other in this order. Of
 # ranges that nest, the longest counts. Each entry needs cidr and at least one of zone, rack and
 # node. What is said here goes before what a peer says of itself. Default: none; then only a peer
-# with the client's own address is near, and peers are where their own files say. SIGHUP has it read
-# again, for clients at once and for peers when they register the next time.
+# with the client's own address is near, and peers are where their own files say. If there is any
+# entry, a client that none covers is never sent to a peer on another host. SIGHUP reloads the list
+# and applies it to running clients and peers.
 localities:
   - {cidr: 10.1.0.0/16, zone: a}
   - {cidr: 10.1.7.0/24, zone: a, rack: a7}

@@ -18,10 +18,10 @@ mds: mds.example.org:2049
 listen: 0.0.0.0:2049
 
 # Where clients and other peers reach this peer: an ADDRESS or ADDRESS:PORT (of this machine; no
-# names), or a list of up to 8 of them. Clients may use any of them, other peers use the first, and
-# gossip goes to its address. Needed behind address translation, on machines with several networks,
-# and where some clients mount by IPv4 and others by IPv6: none is sent to a peer that has no address
-# of its kind.
+# names), or a list of up to 8 of them. The metadata server probes each one and offers clients
+# those that reply. Other peers and gossip use the first of those. Needed behind address
+# translation, on machines with several networks, and where some clients mount by IPv4 and others by
+# IPv6: a client is sent only to a peer with an address of its IP version.
 # Default: the address from which this peer reaches the metadata server, and the port of listen.
 advertise: [10.1.7.21, "[fd00::7:21]:2049"]
 
@@ -67,6 +67,11 @@ placement:
   # is of such a file, as in a storm. Only the metadata server looks at this. Bytes; 0: never.
   # Default 16KiB.
   first_read_bytes: 16KiB
+  # How far from a client its data server may be: node, rack, zone or any. A client without a peer
+  # within that distance reads from the metadata server. "node" keeps a faulty or compromised node
+  # from affecting the clients of other nodes. It does not limit where peers fetch blocks. Only the
+  # metadata server uses this key. Default any.
+  max_distance: any
   # What it costs to name a peer that others were sent to already, in times for one block: 0 to
   # 10000. High: each peer passes a block on to one other, and all send alike; low: some send to
   # many, and the last has it sooner. Default 20.

@@ -30,10 +30,13 @@ public struct ClientPlace: Hashable, Sendable {
   /// In network byte order.
   public var address: [UInt8]
   public var locality: Locality
+  /// The client is not sent to a data server that is farther away than this.
+  public var maxDistance: Distance
 
-  public init(address: [UInt8], locality: Locality) {
+  public init(address: [UInt8], locality: Locality, maxDistance: Distance = .elsewhere) {
     self.address = address
     self.locality = locality
+    self.maxDistance = maxDistance
   }
 }
 
@@ -47,16 +50,24 @@ public struct RankedCandidate: Hashable, Sendable {
 /// by rendezvous hashing, so that a client keeps its choice while others come and go; and of the
 /// best two of them the less busy one, if it is so by far.
 public enum Ranking {
-  /// - Returns: nil when the client cannot be sent there: it came by IPv4, and only IPv6 leads to
-  ///   the candidate, or the other way round. It would try in vain, and then not ask again for
-  ///   minutes.
+  /// The distance to a candidate, regardless of the client's `maxDistance`.
+  /// - Returns: nil if the candidate has no address of the client's IP version and scope. The
+  ///   client would try in vain, and then not ask again for minutes.
   public static func distance(from client: ClientPlace, to candidate: Candidate) -> Distance? {
-    guard candidate.addresses.contains(where: { $0.count == client.address.count }) else {
-      return nil
+    let hasAddress = candidate.addresses.contains {
+      $0.count == client.address.count && AddressScope.isMeaningful($0, to: client.address)
     }
+    guard hasAddress else { return nil }
     if candidate.addresses.contains(client.address) { return .sameAddress }
     if candidate.origin == client.address { return .sameNode }
     return Distance(from: client.locality, to: candidate.locality)
+  }
+
+  /// The distance to a candidate, or nil if the client must not be sent there.
+  public static func allowedDistance(
+    from client: ClientPlace, to candidate: Candidate
+  ) -> Distance? {
+    distance(from: client, to: candidate).flatMap { $0 <= client.maxDistance ? $0 : nil }
   }
 
   /// A candidate as it compares to others.
@@ -88,7 +99,7 @@ public enum Ranking {
     }
     var order: [Standing] = []
     for candidate in candidates {
-      guard let distance = distance(from: client, to: candidate) else { continue }
+      guard let distance = allowedDistance(from: client, to: candidate) else { continue }
       let standing = Standing(
         candidate: RankedCandidate(id: candidate.id, distance: distance),
         isOverloaded: candidate.isOverloaded,

@@ -24,6 +24,9 @@ public struct MetadataServerSettings: Hashable, Sendable {
 
   /// Where NFS is served; 0.0.0.0:2049 by default, port 0 is "any".
   public var listen: Endpoint
+  /// The address at which peers reach this server, if NAT makes it differ from the local one. By
+  /// default, the local address of the first peer's connection is announced.
+  public var advertise: AdvertisedAddress?
   /// At least one; no two share a pseudo path.
   public var exports: [ExportSettings]
   /// A directory for what must survive a restart.
@@ -50,7 +53,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
   public var logFormat: LogFormat
 
   static let keys = [
-    "role", "listen", "exports", "state_dir", "lease_seconds", "layouts", "placement",
+    "role", "listen", "advertise", "exports", "state_dir", "lease_seconds", "layouts", "placement",
     "locality", "localities", "gossip", "admin", "limits", "log_level", "log_format",
   ]
 
@@ -58,6 +61,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
     listen =
       root.optional("listen", .listener("0.0.0.0:2049"))
       ?? Endpoint(host: "0.0.0.0", port: 2049)
+    advertise = root.list("advertise", .advertised, orOne: true, limit: 1)?.first
     let exportSections = root.sections("exports", keys: ExportSettings.keys, limit: 1000)
     exports = exportSections.map(ExportSettings.init)
     stateDirectory =
@@ -101,6 +105,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
   func keysChanged(since other: MetadataServerSettings) -> [String] {
     let keys = [
       ("listen", listen != other.listen), ("exports", exports != other.exports),
+      ("advertise", advertise != other.advertise),
       ("state_dir", stateDirectory != other.stateDirectory),
       ("lease_seconds", leaseSeconds != other.leaseSeconds),
       ("layouts", layouts != other.layouts),

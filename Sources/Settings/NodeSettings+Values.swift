@@ -15,6 +15,7 @@ extension MetadataServerSettings {
   fileprivate var values: [String: String] {
     var values: [String: String?] = [
       "role": "mds", "listen": "\(listen)", "state_dir": stateDirectory,
+      "advertise": advertise?.description,
       "lease_seconds": "\(leaseSeconds)", "layouts": layouts.rawValue,
       "gossip.listen": "\(gossip.listen)", "gossip.key_file": gossip.keyFile,
       "gossip.preset": gossip.preset.rawValue,

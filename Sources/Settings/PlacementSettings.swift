@@ -2,20 +2,39 @@ public import Placement
 
 /// Who gives what to whom, the same on all nodes; each takes what concerns it.
 public struct PlacementSettings: Hashable, Sendable {
+  /// The values of `max_distance`.
+  public enum MaxDistance: String, CaseIterable, Hashable, Sendable {
+    case node, rack, zone, any
+
+    /// The greatest distance that this value allows.
+    public var distance: Distance {
+      switch self {
+      case .node: .sameNode
+      case .rack: .sameRack
+      case .zone: .sameZone
+      case .any: .elsewhere
+      }
+    }
+  }
+
   /// The smallest file that gets a layout, in bytes; 0 by default. Metadata servers only.
   public var minFileBytes: Int
   /// Files up to this size are read from the metadata server when they are opened first, in bytes;
   /// 16 KiB by default. Metadata servers only.
   public var firstReadBytes: Int
+  /// How far from a client its data server may be; `any` by default. Metadata servers only.
+  public var maxDistance: MaxDistance
   /// What the file gives; the rest has its default.
   public var policy: Policy
 
-  static let keys = ["min_file_bytes", "first_read_bytes"] + Policy.Knob.allCases.map(\.name)
+  static let keys =
+    ["min_file_bytes", "first_read_bytes", "max_distance"] + Policy.Knob.allCases.map(\.name)
 
   init(_ section: Section) {
     minFileBytes = section.optional("min_file_bytes", .bytes(0...Int.max, such: "64KiB")) ?? 0
     firstReadBytes =
       section.optional("first_read_bytes", .bytes(0...Int.max, such: "16KiB")) ?? 16 << 10
+    maxDistance = section.optional("max_distance", .word()) ?? .any
     policy = Policy(section)
   }
 
@@ -24,6 +43,7 @@ public struct PlacementSettings: Hashable, Sendable {
     var values = [
       "placement.min_file_bytes": "\(ByteSize(bytes: minFileBytes))",
       "placement.first_read_bytes": "\(ByteSize(bytes: firstReadBytes))",
+      "placement.max_distance": maxDistance.rawValue,
     ]
     let policy = policy.over(.defaults)
     for knob in Policy.Knob.allCases {

@@ -62,7 +62,8 @@ import Testing
       "listen: 0.0.0.0:1", "exports: [{path: /b}]", "lease_seconds: 30", "layouts: none",
       "placement: {min_file_bytes: 1KiB}", "locality: {rack: a}",
       "localities: [{cidr: 10.0.0.0/8, rack: a}]", "admin: {listen: '127.0.0.1:1'}",
-      "limits: {connections: 5}", "log_level: debug",
+      "limits: {connections: 5}", "log_level: debug", "advertise: 192.0.2.1",
+      "placement: {max_distance: rack}",
     ])
   func names(line: String) throws {
     let exports = line.hasPrefix("exports") ? "" : "exports: [{path: /a}]\n"

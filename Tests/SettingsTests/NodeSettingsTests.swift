@@ -125,7 +125,9 @@ import Testing
 
   @Test("a placement section that is none is told what it could have")
   func noPlacement() {
-    let keys = ", 'first_read_bytes'" + Policy.Knob.allCases.map { ", '\($0.name)'" }.joined()
+    let keys =
+      ", 'first_read_bytes', 'max_distance'"
+      + Policy.Knob.allCases.map { ", '\($0.name)'" }.joined()
     let expected =
       "node.yml:5: placement: read a list, expected a mapping with 'min_file_bytes'" + keys
     #expect(problems(Minimal.mds + "\nplacement: [3]") == [expected])
@@ -273,7 +275,7 @@ import Testing
       ("Lease-Seconds: 9", "Lease-Seconds: read an unknown key, expected 'lease_seconds'"),
       (
         "colour: red",
-        "colour: read an unknown key, expected one of 'role', 'listen', 'exports', "
+        "colour: read an unknown key, expected one of 'role', 'listen', 'advertise', 'exports', "
           + "'state_dir', 'lease_seconds', 'layouts', 'placement', 'locality', 'localities', "
           + "'gossip', 'admin', 'limits', 'log_level', 'log_format'"
       ),
