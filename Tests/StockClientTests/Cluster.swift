@@ -93,7 +93,8 @@ actor Cluster {
 
       """
     if racks > 0 { configuration += "locality: {zone: one, rack: rack1, node: mds}\n" }
-    configuration += "localities:\n"
+    // Clients that mount through a relay come from the address of the MDS.
+    configuration += "localities:\n  - {cidr: \(mdsNode.address)/32, zone: one}\n"
     for (index, (node, address)) in zip(nodes, addresses).enumerated() {
       let place = place(of: node, index, racks: racks)
       for address in [node.address, address] {

@@ -119,6 +119,7 @@ extension MetadataOperations {
     revokeOverdue()
     let now = now()
     issue(withState { $0.noticeOverload(now: now) })
+    checkArrivals()
   }
 
   /// Revokes delegations that are not given back for a lease.

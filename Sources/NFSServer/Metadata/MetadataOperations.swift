@@ -48,6 +48,14 @@ public struct MetadataPolicy: Sendable {
   public var registered: @Sendable (_ connection: UInt64, _ gossip: Netaddr4) -> Void = { _, _ in }
   /// Where clients and data servers are, by address in network byte order.
   public var locality: @Sendable ([UInt8]) -> Locality
+  /// Whether `localities` is configured. Clients without a locality then stay on their own host.
+  public var hasLocalities: @Sendable () -> Bool = { false }
+  /// How far from a client its data server may be.
+  public var maxDistance = Distance.elsewhere
+  /// Whether an advertised address stays unused until `recordProbe` has verified it.
+  public var probesAddresses = false
+  /// Receives changes in how clients use pNFS. Called outside of all locks.
+  public var onLayoutUsage: @Sendable (Clientid4, LayoutUsageEvent) -> Void = { _, _ in }
 
   public init(leaseSeconds: UInt32, locality: @escaping @Sendable ([UInt8]) -> Locality) {
     self.leaseSeconds = leaseSeconds
@@ -160,6 +168,8 @@ public final class MetadataOperations<Tree: FileTree>: Sendable {
     var isOpenedToRead = false
     /// The client was told to read the file here as long as it has it open: see `FirstReads`.
     var isReadHere = false
+    /// The data server that this COMPOUND has registered.
+    var registeredServer: UInt64?
 
     /// - Throws: NFS4ERR_NOFILEHANDLE.
     func object() throws(Nfsstat4) -> Tree.Object {
@@ -189,6 +199,8 @@ public final class MetadataOperations<Tree: FileTree>: Sendable {
     public internal(set) var run: CompoundRun
     var context: Context
     public var clientid: Clientid4 { context.clientid }
+    /// The ID of the data server that this COMPOUND has registered, if any.
+    public var registeredServer: UInt64? { context.registeredServer }
     /// Whether no operation is left to be run.
     public var isDone: Bool { run.remainingOperations == 0 }
     /// When it came.
@@ -380,7 +392,7 @@ public final class MetadataOperations<Tree: FileTree>: Sendable {
     case .OP_REGISTER_DS:
       let (caller, connection) = (run.caller, run.connection)
       try run.run(REGISTER_DS.self, &encoder) { a throws(Nfsstat4) in
-        try registerDs(a, context, caller: caller, connection: connection)
+        try registerDs(a, &context, caller: caller, connection: connection)
       }
     case .OP_UNREGISTER_DS:
       try run.run(UNREGISTER_DS.self, &encoder) { a throws(Nfsstat4) in

@@ -7,15 +7,21 @@ extension MetadataState {
 
   /// Registers a client as a data server. A second registration of the same client replaces the
   /// first: the data server restarted.
-  /// - Throws: NFS4ERR_DELAY at the limit; NFS4ERR_INVAL for an address that another data server
-  ///   calls from, and this one does not.
+  /// - Parameters:
+  ///   - declaredLocality: what the peer's own configuration says.
+  ///   - awaitsProbes: whether its addresses stay unused until `recordProbe` has verified them.
+  ///     The probes then also decide between two connected peers that advertise one address.
+  /// - Throws: NFS4ERR_DELAY at the limit. Without probes, NFS4ERR_INVAL for an address that
+  ///   another data server calls from, and this one does not.
   public mutating func register(
     clientid: Clientid4, name: String, addresses: [Netaddr4], addressBytes: [[UInt8]],
-    origin: [UInt8]? = nil, locality: Locality, member: UInt64 = 0, boot: UInt64 = 0,
-    gossip: Netaddr4 = Netaddr4(netid: Netaddr4.tcp, addr: []), now: Duration
+    origin: [UInt8]? = nil, locality: Locality, declaredLocality: Locality = Locality(),
+    member: UInt64 = 0, boot: UInt64 = 0,
+    gossip: Netaddr4 = Netaddr4(netid: Netaddr4.tcp, addr: []), awaitsProbes: Bool = false,
+    now: Duration
   ) throws(Nfsstat4) -> (DataServer, [MetadataDirective]) {
     for server in dataServers.values where server.isReachable && server.clientid != clientid {
-      guard let origin, let other = server.origin, other != origin else { continue }
+      guard !awaitsProbes, let origin, let other = server.origin, other != origin else { continue }
       let isItsOwn = zip(server.addresses, server.addressBytes).contains {
         $1 == other && addresses.contains($0)
       }
@@ -25,6 +31,7 @@ extension MetadataState {
     if let former = clients[clientid]?.dataServer { directives += unregister(former, now: now) }
     // An address can lead to one process only: who came last has it.
     for server in dataServers.values where !Set(server.addresses).isDisjoint(with: addresses) {
+      if awaitsProbes, server.isReachable, server.member != member { continue }
       directives += revokeGrants(at: server.clientid)
       directives += unregister(server.id, now: now)
     }
@@ -37,7 +44,9 @@ extension MetadataState {
     let server = DataServer(
       id: stateid.other.high & 0xff_ffff_ffff_ffff, stateid: stateid, clientid: clientid,
       name: name, addresses: addresses, addressBytes: addressBytes, origin: origin,
-      locality: locality, member: member, boot: boot, gossip: gossip, registered: now)
+      addressStates: addresses.map { _ in awaitsProbes ? .unprobed : .verified },
+      declaredLocality: declaredLocality, locality: locality, member: member, boot: boot,
+      gossip: gossip, registered: now)
     dataServers[server.id] = server
     clients[clientid, default: ClientState()].dataServer = server.id
     clients[clientid]?.hasServed = true
@@ -102,13 +111,14 @@ extension MetadataState {
     guard let id = clients[clientid]?.dataServer, dataServers[id]?.isReachable != isReachable
     else { return [] }
     dataServers[id]?.isReachable = isReachable
+    dataServers[id]?.lastFault = now
     registryGeneration &+= 1
     return isReachable ? [] : recallLayouts(layouts(naming: id), now: now)
   }
 
   /// Those that can be chosen.
   public var candidates: [Candidate] {
-    dataServers.values.filter { $0.isReachable && !$0.isDraining }.map(\.candidate)
+    dataServers.values.filter(\.isSelectable).map(\.candidate)
   }
 
   /// A data server is new: layouts of clients that it is nearer to than the one they have are
@@ -116,12 +126,13 @@ extension MetadataState {
   public mutating func recallForNearer(
     _ id: UInt64, now: Duration, place: (Clientid4) -> ClientPlace?
   ) -> [MetadataDirective] {
-    guard let candidate = dataServers[id]?.candidate else { return [] }
+    guard let server = dataServers[id], server.isSelectable else { return [] }
+    let candidate = server.candidate
     var places: [Clientid4: (ClientPlace, Distance?)] = [:]
     var moved: [StateidOther] = []
     for layout in layouts.values where layout.dataServer != id {
       if places[layout.clientid] == nil, let client = place(layout.clientid) {
-        places[layout.clientid] = (client, Ranking.distance(from: client, to: candidate))
+        places[layout.clientid] = (client, Ranking.allowedDistance(from: client, to: candidate))
       }
       guard let (client, reach) = places[layout.clientid], let distance = reach,
         let current = dataServers[layout.dataServer]?.candidate
@@ -131,6 +142,28 @@ extension MetadataState {
       }
     }
     return recallLayouts(moved, now: now)
+  }
+
+  /// Applies a change of the MDS's `localities` to the registered data servers.
+  /// - Parameter localities: the new locality of each, by its ID.
+  mutating func setLocalities(_ localities: [UInt64: Locality]) {
+    for (id, locality) in localities { dataServers[id]?.locality = locality }
+    registryGeneration &+= 1
+  }
+
+  /// Recalls the layouts whose data server is too far from the client, or is not among its nearest.
+  /// - Parameter clients: the place of each client, and the distance to its nearest data server.
+  mutating func recallMisplaced(
+    _ clients: [Clientid4: (place: ClientPlace, nearest: Distance?)], now: Duration
+  ) -> [MetadataDirective] {
+    let candidates = dataServers.mapValues(\.candidate)
+    let misplaced = layouts.values.filter { layout in
+      guard let client = clients[layout.clientid], let candidate = candidates[layout.dataServer]
+      else { return false }
+      let distance = Ranking.allowedDistance(from: client.place, to: candidate)
+      return distance == nil || distance != client.nearest
+    }
+    return recallLayouts(misplaced.map(\.stateid.other), now: now)
   }
 
   // MARK: Grants

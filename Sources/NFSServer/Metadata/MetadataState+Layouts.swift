@@ -31,6 +31,7 @@ extension MetadataState {
     let distance = ranked.first { $0.id == choice }?.distance ?? .elsewhere
     if var held {
       held.stateid.seqid = nextSeqid(held.stateid.seqid)
+      if held.dataServer != choice { held.wasUsed = false }
       held.dataServer = choice
       held.distance = distance
       held.recalled = nil

@@ -42,7 +42,7 @@ extension MetadataState {
   private mutating func relieve(_ server: DataServer, now: Duration) -> [MetadataDirective] {
     let id = server.id
     let hasEqual = dataServers.values.contains { other in
-      other.id != id && other.isReachable && !other.isDraining && !other.isOverloaded
+      other.id != id && other.isSelectable && !other.isOverloaded
         // Also where nobody said where they stand.
         && (other.locality.zone, other.locality.rack)
           == (server.locality.zone, server.locality.rack)
@@ -62,6 +62,7 @@ extension MetadataState {
       return []
     }
     dataServers[id]?.isDraining = isDraining
+    dataServers[id]?.lastFault = now
     registryGeneration &+= 1
     return isDraining ? recallLayouts(layouts(naming: id), now: now) : []
   }

@@ -33,7 +33,7 @@ extension MetadataState {
   /// Has the clients leave that read from a data server which is about to stop.
   mutating func part(from server: DataServer, now: Duration) -> [MetadataDirective] {
     let answering = dataServers.values.reduce(into: Set(server.addresses)) {
-      if $1.isReachable { $0.formUnion($1.addresses) }
+      if $1.isReachable, $1.usableAddressIndex != nil { $0.formUnion($1.addresses) }
     }
     let readers = clients.filter { _, client in
       // A client hears nothing while it says good-bye. If one of those that it has read from does

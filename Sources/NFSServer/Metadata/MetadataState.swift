@@ -241,6 +241,8 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
   var closedForGood: Set<NfsFh4> = []
   var watched = WatchQueue()
   var clients: [Clientid4: ClientState] = [:]
+  /// One entry for each client that has opened a file or asked for a layout, until it is dropped.
+  public internal(set) var layoutUsage: [Clientid4: LayoutUsage] = [:]
   public internal(set) var dataServers: [UInt64: DataServer] = [:]
   /// The last that are gone: some clients may just have been given layouts that name them.
   var formerServers = Deque<UInt64>()
@@ -274,6 +276,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
     files.isEmpty && clients.isEmpty && revocations.isEmpty && fileLocks.isEmpty
       && dataServers.isEmpty && grants.isEmpty && layouts.isEmpty && delegations.isEmpty
       && opens.isEmpty && copies.isEmpty && writerAnswers.isEmpty && room.total == 0
+      && layoutUsage.isEmpty
   }
 
   /// Whether the client holds anything that DESTROY_CLIENTID must not drop. What a data server was
@@ -395,6 +398,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
     now: Duration
   ) -> [MetadataDirective] {
     forgetCopies(of: clientid)
+    layoutUsage[clientid] = nil
     clients[clientid]?.parting = nil
     guard let client = clients[clientid] else { return [] }
     var directives: [MetadataDirective] = []

@@ -63,6 +63,8 @@ public struct LayoutState: Sendable {
   /// How far it is from the client.
   var distance = Distance.elsewhere
   public internal(set) var recalled: Duration?
+  /// Whether a data server has asked for a grant on this file for this client.
+  var wasUsed = false
   /// What the client gave back of the file, apart from each other; the rest it holds.
   var returned: [FileLocks.Span] = []
 
@@ -127,7 +129,12 @@ public struct DataServer: Sendable {
   public let addressBytes: [[UInt8]]
   /// Where its session comes from, in network byte order; nil if nobody said.
   public let origin: [UInt8]?
-  public let locality: Locality
+  /// The result of probing each of `addresses`.
+  public internal(set) var addressStates: [AddressState]
+  /// The locality in the peer's own configuration.
+  let declaredLocality: Locality
+  /// `declaredLocality`, overridden by the `localities` of the MDS.
+  public internal(set) var locality: Locality
   /// Its own number in the cluster's gossip.
   public let member: UInt64
   /// Which process of this member it is.
@@ -136,6 +143,8 @@ public struct DataServer: Sendable {
   public let gossip: Netaddr4
   /// When it registered.
   public let registered: Duration
+  /// When it last showed a fault of its own: a missed probe, a lost connection or draining.
+  var lastFault: Duration?
   /// How long a READ that arrives now would wait, in seconds, as gossip says.
   public internal(set) var queueSeconds = 0.0
   /// Since when that has been too long.
@@ -149,8 +158,11 @@ public struct DataServer: Sendable {
 
   /// What it is to a client that needs a data server.
   public var candidate: Candidate {
-    Candidate(
-      id: id, addresses: addressBytes, origin: origin, locality: locality,
+    let verified =
+      addressStates.allSatisfy(\.isUsable)
+      ? addressBytes : zip(addressBytes, addressStates).filter(\.1.isUsable).map(\.0)
+    return Candidate(
+      id: id, addresses: verified, origin: origin, locality: locality,
       queueSeconds: queueSeconds, isOverloaded: isOverloaded)
   }
 }

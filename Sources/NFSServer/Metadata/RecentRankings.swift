@@ -40,9 +40,9 @@ extension MetadataOperations {
   /// - Parameter generation: `MetadataState.choiceGeneration` as it was a moment ago.
   /// - Returns: also the generation that it is of: there may be another one by now.
   func ranked(
-    for object: Tree.Object, _ client: [UInt8], at generation: UInt64
+    for object: Tree.Object, _ client: ClientPlace, at generation: UInt64
   ) -> (ranked: [RankedCandidate], generation: UInt64) {
-    let question = RecentRankings.Question(client: place(of: client), exportID: object.exportID)
+    let question = RecentRankings.Question(client: client, exportID: object.exportID)
     if let known = rankings.withLock({ $0.answer(to: question, at: generation) }) {
       return (known, generation)
     }

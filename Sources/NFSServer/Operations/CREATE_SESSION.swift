@@ -34,12 +34,14 @@ extension SessionTable {
     clients[arguments.clientid]?.createReply = reply
     if case .success = reply {
       clients[arguments.clientid]?.renewed = now
-      confirm(arguments.clientid, mayReclaim)
+      confirm(arguments.clientid, on: connection, mayReclaim)
     }
     return try reply.get()
   }
 
-  private mutating func confirm(_ clientid: Clientid4, _ mayReclaim: (ClientRecord) -> Bool) {
+  private mutating func confirm(
+    _ clientid: Clientid4, on connection: UInt64, _ mayReclaim: (ClientRecord) -> Bool
+  ) {
     guard let record = clients[clientid], !record.isConfirmed else { return }
     if let former = confirmedByOwner[record.owner.ownerid] {
       // Another host of its name: the former one trusts in what it has cached until its lease is
@@ -47,6 +49,11 @@ extension SessionTable {
       let isNamesake = clients[former]?.address != record.address
       clients[former]?.isNamesake = isNamesake
       clients[former]?.isReplaced = true
+      let formerSessions = (clients[former]?.sessions ?? []).compactMap { sessions[$0] }
+      clients[former]?.replacement = ClientReplacement(
+        address: record.address, verifier: record.owner.verifier, connection: connection,
+        formerConnections: formerSessions.flatMap { $0.backConnections + $0.foreConnections },
+        formerCallbackProgram: formerSessions.first?.cbProgram)
       drop(former)
     }
     unconfirmedByOwner[record.owner.ownerid] = nil

@@ -17,6 +17,7 @@ extension MetadataOperations {
     let object = try context.object()
     guard policy.grantsLayouts, object.type == .NF4REG else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
     guard arguments.layoutType == .NFSV4_1_FILES else { throw .NFS4ERR_UNKNOWN_LAYOUTTYPE }
+    noteLayoutRequest(by: context.clientid)
     guard arguments.length != 0, arguments.length >= arguments.minlength,
       Self.isRange(arguments.offset, arguments.length),
       Self.isRange(arguments.offset, arguments.minlength)
@@ -52,23 +53,30 @@ extension MetadataOperations {
     _ arguments: LAYOUTGET4args, _ context: Context, mayServe: Bool
   ) throws(Nfsstat4) -> (LayoutState, UInt32) {
     let (clientid, now) = (context.clientid, now())
-    let (directives, noticed) = withState {
-      ($0.contentChanged(file, change: version.change, now: now), $0.choiceGeneration)
+    let (directives, noticed, wasRestricted) = withState {
+      (
+        $0.contentChanged(file, change: version.change, now: now), $0.choiceGeneration,
+        $0.layoutUsage[clientid]?.restriction != nil
+      )
     }
     issue(directives)
-    var latest = noticed
+    var (latest, isRestricted) = (noticed, wasRestricted)
     while true {
+      let client = place(of: context.caller.address, isRestricted: isRestricted)
       let (ranked, generation) =
-        mayServe
-        ? self.ranked(for: object, context.caller.address, at: latest) : ([], latest)
+        mayServe ? self.ranked(for: object, client, at: latest) : ([], latest)
+      if mayServe, ranked.isEmpty { noteNoDataServer(context) }
       let granted = try withState { state throws(Nfsstat4) -> (LayoutState, UInt32)? in
-        // A data server came or went while they were ranked.
+        // A data server came or went, or the client was restricted, while they were ranked.
+        let assumed = isRestricted
         latest = state.choiceGeneration
-        guard latest == generation else { return nil }
+        isRestricted = state.layoutUsage[clientid]?.restriction != nil
+        guard latest == generation, isRestricted == assumed else { return nil }
         let granted = try state.layoutget(
           file, stateid: stateid, clientid: clientid, ranked: ranked,
           isInOpen: arguments.stateid == .current, now: now)
-        return (granted, state.registryGeneration)
+        let epoch = state.layoutUsage[clientid]?.deviceEpoch ?? 0
+        return (granted, state.registryGeneration &+ epoch << 24)
       }
       if let granted { return granted }
     }
@@ -105,11 +113,6 @@ extension MetadataOperations {
     return Layout4(
       offset: 0, length: NFS4.UINT64_MAX, iomode: .LAYOUTIOMODE4_READ,
       content: LayoutContent4(type: .NFSV4_1_FILES, body: body.xdr))
-  }
-
-  /// Where a client is.
-  func place(of address: [UInt8]) -> ClientPlace {
-    ClientPlace(address: address, locality: policy.locality(address))
   }
 }
 

@@ -60,6 +60,7 @@ extension MetadataOperations {
       attrset.insert(bit: FATTR4.SIZE)
     }
     counters.opens.add(1, ordering: .relaxed)
+    noteOpen(arguments.claim, by: clientid)
     context.set(found.object)
     context.currentStateid = grant.stateid
     context.isOpenedToRead = request.access == OPEN4.SHARE_ACCESS_READ

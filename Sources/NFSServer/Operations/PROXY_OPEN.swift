@@ -19,6 +19,7 @@ extension MetadataOperations {
     guard
       let reader = sessions.withTable({ $0.client(owner: arguments.client)?.clientid })
     else { throw .NFS4ERR_BAD_STATEID }
+    noteArrival(of: reader, at: server, for: try? routing.handle(routed: arguments.fh))
     let caller = try reading(arguments)
     let object = try object(try routing.handle(routed: arguments.fh), for: caller, context)
     guard object.type == .NF4REG else { throw .NFS4ERR_WRONG_TYPE }

@@ -47,8 +47,7 @@ extension MetadataOperations {
     let end = read < wanted ? try tree.version(of: file).size : size
     let isAtEnd = arguments.offset + UInt64(read) >= end
     encoder.setUInt32(isAtEnd ? 1 : 0, at: eofIndex)
-    counters.reads.add(1, ordering: .relaxed)
-    counters.readBytes.add(UInt64(read), ordering: .relaxed)
+    noteRead(UInt64(read), of: object.handle, size: size, by: context.clientid)
   }
 
   /// Has the results go on in another buffer; one for large READs that they leave is free again.

@@ -25,8 +25,7 @@ extension MetadataOperations {
     while try appendSegment(of: file, size: size, &segments, &encoder) {}
     encoder.setUInt32(segments.position >= size ? 1 : 0, at: eofIndex)
     encoder.setUInt32(segments.count, at: countIndex)
-    counters.reads.add(1, ordering: .relaxed)
-    counters.readBytes.add(segments.dataBytes, ordering: .relaxed)
+    noteRead(segments.dataBytes, of: object.handle, size: size, by: context.clientid)
   }
 
   /// How far a reply is.

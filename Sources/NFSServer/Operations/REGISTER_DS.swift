@@ -6,7 +6,7 @@ import Placement
 extension MetadataOperations {
   /// REGISTER_DS: the client of this session becomes a data server.
   func registerDs(
-    _ arguments: REGISTER_DS4args, _ context: Context, caller: Caller, connection: UInt64
+    _ arguments: REGISTER_DS4args, _ context: inout Context, caller: Caller, connection: UInt64
   ) throws(Nfsstat4) -> REGISTER_DS4resok {
     guard isProven(connection, context.ticket.sessionid) else { throw .NFS4ERR_PERM }
     guard policy.grantsLayouts else { throw .NFS4ERR_NOTSUPP }
@@ -22,11 +22,11 @@ extension MetadataOperations {
     }
     let addresses = arguments.addrs.map(\.addr)
     let parsed = addresses.map { Uaddr($0) }
-    let isRemote = !Self.isLoopback(caller.address)
+    let isRemote = AddressScope(of: caller.address) != .host
     guard !parsed.isEmpty,
       parsed.allSatisfy({ address in
         guard let address else { return false }
-        return Self.isReachable(address) && !(isRemote && Self.isLoopback(address.bytes))
+        return Self.isReachable(address) && !(isRemote && AddressScope(of: address.bytes) == .host)
       })
     else { throw .NFS4ERR_INVAL }
     // Stock clients speak both minor versions to data servers, as their mount does.
@@ -35,19 +35,21 @@ extension MetadataOperations {
     let said = Locality(
       zone: Self.text(arguments.zone), rack: Self.text(arguments.rack),
       node: Self.text(arguments.node))
-    let locality = merged(said, configured: policy.locality(addressBytes.first ?? caller.address))
+    let locality = locality(ofServerAt: addressBytes.first ?? caller.address, declared: said)
     let now = now()
     let (server, directives, others) = try withState { state throws(Nfsstat4) in
       state.meet(context.clientid, from: context.caller.address)
       let (server, ended) = try state.register(
         clientid: clientid, name: Self.text(arguments.name) ?? "", addresses: addresses,
         addressBytes: addressBytes, origin: caller.address, locality: locality,
-        member: arguments.member, boot: arguments.verifier, gossip: arguments.gossip, now: now)
+        declaredLocality: said, member: arguments.member, boot: arguments.verifier,
+        gossip: arguments.gossip, awaitsProbes: policy.probesAddresses, now: now)
       return (server, ended, Self.seeds(state.dataServers.values, for: server))
     }
     issue(directives)
     policy.registered(connection, arguments.gossip)
-    moveClients(nearer: server.id)
+    context.registeredServer = server.id
+    if server.isSelectable { moveClients(nearer: server.id) }
     let cluster = policy.cluster()
     let own = Uaddr(bytes: [0, 0, 0, 0], port: cluster.gossipPort)?.netaddr
     return REGISTER_DS4resok(
@@ -71,19 +73,9 @@ extension MetadataOperations {
 
   /// Clients that the data server is nearer to than the one they use choose again.
   public func moveClients(nearer id: UInt64) {
-    let places = sessions.withTable { table in
-      Dictionary(
-        table.confirmedClients.map { ($0.clientid, $0.address) }, uniquingKeysWith: { $1 })
-    }.mapValues { place(of: $0) }
+    let places = clientPlaces()
     let now = now()
     issue(withState { $0.recallForNearer(id, now: now) { places[$0] } })
-  }
-
-  /// What the operator configured at the metadata server goes before what a data server says.
-  private func merged(_ said: Locality, configured: Locality) -> Locality {
-    Locality(
-      zone: configured.zone ?? said.zone, rack: configured.rack ?? said.rack,
-      node: configured.node ?? said.node)
   }
 
   /// Whether a client could connect to it at all.
@@ -92,12 +84,6 @@ extension MetadataOperations {
     // Many hosts' (multicast, RFC 5771 and RFC 4291 §2.7), or nobody's.
     let isShared = bytes.first.map { $0 >= (bytes.count == 4 ? 224 : 255) } ?? true
     return address.port != 0 && bytes.contains { $0 != 0 } && !isShared
-  }
-
-  /// 127.0.0.0/8 or ::1: another host that connects there finds itself.
-  private static func isLoopback(_ address: [UInt8]) -> Bool {
-    let plain = plain(address)
-    return plain.count == 4 ? plain.first == 127 : address == Array(repeating: 0, count: 15) + [1]
   }
 
   /// An IPv4 address may be written as an IPv6 one (RFC 4291 §2.5.5.2).

@@ -26,6 +26,8 @@ public struct ClientRecord: Sendable {
   var isReplaced = false
   /// That one came from another address: two hosts have one name.
   var isNamesake = false
+  /// Set if a client with the same owner and a different verifier has replaced this one.
+  public internal(set) var replacement: ClientReplacement?
   /// What the bound on clients of one address counts it by.
   let host: HostKey
 
@@ -50,6 +52,20 @@ public struct ClientRecord: Sendable {
     host = HostKey(address: address)
     self.renewed = now
   }
+}
+
+/// How a client was replaced. Either its host has rebooted, or a second client uses its name.
+public struct ClientReplacement: Sendable {
+  /// The address of the new client, in network byte order.
+  public let address: [UInt8]
+  /// The verifier of the new client.
+  public let verifier: Verifier4
+  /// The connection on which the new client was confirmed.
+  public let connection: UInt64
+  /// The connections of the replaced client that were still open.
+  public let formerConnections: [UInt64]
+  /// The callback program of the replaced client; nil if it had no session.
+  public let formerCallbackProgram: UInt32?
 }
 
 /// A principal as far as two requests can be compared.
