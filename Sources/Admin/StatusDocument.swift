@@ -7,7 +7,7 @@ public struct StatusDocument: Codable, Hashable, Sendable {
   public struct Peer: Codable, Hashable, Sendable {
     /// Where clients reach it: `ADDRESS:PORT`, the first if there are several.
     public var address: String
-    /// In one word: `registered`, `draining`, `quarantined`, …
+    /// In one word: `registered`, `probing`, `unreachable`, …
     public var state: String
     /// Where it stands, as far as it is known.
     public var zone: String?
@@ -19,11 +19,14 @@ public struct StatusDocument: Codable, Hashable, Sendable {
     public var grants: Int
     /// Layouts that name it.
     public var layouts: Int
+    /// The advertised addresses that failed the MDS's probes, as `ADDRESS:PORT`; nil if none did.
+    public var unreachableAddresses: [String]?
 
     /// One row of the table.
     public init(
       address: String, state: String, zone: String? = nil, rack: String? = nil,
-      node: String? = nil, registeredSeconds: Int, grants: Int = 0, layouts: Int = 0
+      node: String? = nil, registeredSeconds: Int, grants: Int = 0, layouts: Int = 0,
+      unreachableAddresses: [String] = []
     ) {
       self.address = address
       self.state = state
@@ -33,6 +36,7 @@ public struct StatusDocument: Codable, Hashable, Sendable {
       self.registeredSeconds = registeredSeconds
       self.grants = grants
       self.layouts = layouts
+      self.unreachableAddresses = unreachableAddresses.isEmpty ? nil : unreachableAddresses
     }
   }
 

@@ -13,9 +13,8 @@ import Transport
 
 /// The metadata server in the cluster's gossip: how it knows who holds what, and who is busy.
 ///
-/// It starts to gossip when the first peer registers, at the address to which that peer's
-/// connection came, and joins through every peer that registers: nobody has to be told where the
-/// gossip is.
+/// It starts to gossip when the first peer registers, and joins through every peer that registers.
+/// It announces the `advertise` address, or else the local address of that first connection.
 final class MetadataGossip: Sendable {
   private let settings: MetadataServerSettings
   private let member: MemberID
@@ -25,6 +24,7 @@ final class MetadataGossip: Sendable {
   private let listening: SocketAddress?
   private let boot = UInt64.random(in: 1...(.max))
   private let bound = Mutex<UInt16>(0)
+  private let announced = Mutex<String?>(nil)
   /// The start of the gossip, when it was asked for first: many peers may register at once.
   private let starting = Mutex<Task<Void, any Error>?>(nil)
   private let logger: Logger
@@ -56,6 +56,9 @@ final class MetadataGossip: Sendable {
     let port = bound.withLock { $0 }
     return port != 0 ? port : UInt16(clamping: settings.gossip.listen.port)
   }
+
+  /// The NFS address in this server's member record; nil before the gossip has started.
+  var announcedAddress: String? { announced.withLock { $0 } }
 
   /// The members known besides this one.
   var members: [Member] { gossip.members }
@@ -99,18 +102,21 @@ final class MetadataGossip: Sendable {
     let listen = try? SocketAddress(
       ipAddress: settings.gossip.listen.host, port: settings.gossip.listen.port)
     let fixed = listen?.addressBytes ?? []
-    let bytes = fixed.allSatisfy { $0 == 0 } ? own : fixed
+    let advertised = settings.advertise?.address.bytes
+    let bytes = advertised ?? (fixed.allSatisfy { $0 == 0 } ? own : fixed)
+    let servicePort = settings.advertise?.port ?? listening?.port ?? settings.listen.port
     guard
       let endpoint = GossipEndpoint(
         address: bytes, port: UInt16(clamping: settings.gossip.listen.port)),
-      let service = GossipEndpoint(
-        address: own, port: UInt16(clamping: listening?.port ?? settings.listen.port))
+      let service = GossipEndpoint(address: advertised ?? own, port: UInt16(clamping: servicePort))
     else { return }
     let record = MemberRecord(
       id: member, name: "mds", role: .mds, gossip: endpoint, service: service,
       zone: locality.zone, rack: locality.rack, node: locality.node, boot: boot)
     let port = try await gossip.announce(record).port
     bound.withLock { $0 = port }
+    let host = IPAddress(bytes: advertised ?? own)
+    announced.withLock { $0 = host.map { Endpoint(host: "\($0)", port: servicePort).description } }
   }
 
   func stop() async {

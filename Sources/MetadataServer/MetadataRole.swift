@@ -27,7 +27,7 @@ public struct MetadataRole: Service {
 
   /// - Parameters:
   ///   - live: the same settings as they become while it serves: it takes over `exports` and
-  ///     `localities`, the latter for clients and for peers that register from then on.
+  ///     `localities`.
   ///   - keys: the cluster's keys; without one no peer can register.
   ///   - token: what the operator's orders have to show; nil: no orders are taken.
   ///   - events: shows what was logged, and what happens to peers.
@@ -80,8 +80,9 @@ public struct MetadataRole: Service {
       logger: logger)
     let clusterKeys = ClusterKeys(keys.keys)
     keys.onChange { clusterKeys.replace(with: $0) }
+    let localities = TableLock(settings.localities)
     let service = MetadataService(
-      tree: tree, policy: policy(), identity: identity(tree), reclaims: reclaims,
+      tree: tree, policy: policy(localities), identity: identity(tree), reclaims: reclaims,
       keys: clusterKeys,
       cluster: (MemberID(rawValue: tree.memberNumber), ownLocality),
       placement: settings.placement.policy, pool: pool, threads: threads, copying: copying,
@@ -101,6 +102,12 @@ public struct MetadataRole: Service {
       group: group,
       logger: logger)
     service.setGossip(gossip)
+    live.onChange(of: ["localities"]) { settings in
+      guard case .mds(let settings) = settings else { return }
+      localities.withLock { $0 = settings.localities }
+      service.operations.localitiesChanged()
+      service.diagnostics.localitiesChanged(isOutside: service.operations.isOutsideLocalities)
+    }
     let applied = Mutex(settings.exports)
     live.onReload(of: ["exports"]) { settings, isChanged in
       guard case .mds(let settings) = settings else { return }
@@ -152,16 +159,14 @@ public struct MetadataRole: Service {
     return Locality(zone: place.zone, rack: place.rack, node: place.node)
   }
 
-  private func policy() -> MetadataPolicy {
-    let localities = TableLock(settings.localities)
-    live.onChange(of: ["localities"]) { settings in
-      guard case .mds(let settings) = settings else { return }
-      localities.withLock { $0 = settings.localities }
-    }
+  private func policy(_ localities: TableLock<[MetadataServerSettings.Locality]>) -> MetadataPolicy
+  {
     var policy = MetadataPolicy(leaseSeconds: UInt32(settings.leaseSeconds)) { address in
       let place = localities.withLock { $0 }.place(of: address)
       return Locality(zone: place?.zone, rack: place?.rack, node: place?.node)
     }
+    policy.hasLocalities = { localities.withLock { !$0.isEmpty } }
+    policy.maxDistance = settings.placement.maxDistance.distance
     policy.grantsLayouts = grantsLayouts
     policy.minFileBytes = UInt64(settings.placement.minFileBytes)
     policy.firstReadBytes = UInt64(settings.placement.firstReadBytes)

@@ -24,6 +24,8 @@ final class MetadataService: RPCService {
   let blocks: BlockExport<Tree>
   let origin: BlockOrigin<Tree>
   let compounds = CompoundCounters()
+  let prober: DataServerProber
+  let diagnostics: ClientDiagnostics
   private let members: BlockCalls
   private let registrations: Registrations
   private let callbacks: CallbackSender
@@ -74,8 +76,12 @@ final class MetadataService: RPCService {
       hasState: { client in wiring.operations?.withState { $0.hasState(client) } ?? false },
       mayReclaim: { wiring.operations?.recovery.mayReclaim($0) ?? false },
       isNameTaken: { wiring.operations?.recovery.isNameTaken(from: $0) ?? false },
-      onDropped: { wiring.dropped($0) })
+      onDropped: { wiring.dropped($0, connections) })
+    let diagnostics = ClientDiagnostics(sessions: sessions, problems: problems, clock: clock)
+    self.diagnostics = diagnostics
     var policy = policy
+    policy.probesAddresses = true
+    policy.onLayoutUsage = { diagnostics.observed($1, of: $0) }
     let registrations = Registrations()
     let sealKey = tree.blockSigner.publicKey
     policy.cluster = {
@@ -111,11 +117,12 @@ final class MetadataService: RPCService {
       own: cluster.member, locality: cluster.locality, policy: placement, export: blocks,
       exports: { tree.exports(forPeerAt: $0) }, pool: pool, threads: threads,
       metrics: metrics, logger: logger, clock: { clock.now })
-    members = BlockCalls(proofs: proofs, handler: origin) { connection in
-      logger.warning(
-        "a host without the cluster key tried to be a peer",
-        metadata: ["address": "\(connection.remoteAddress.map { "\($0)" } ?? "?")"])
-    }
+    members = BlockCalls(
+      proofs: proofs, handler: origin,
+      identity: IDENTIFY1res(member: cluster.member.rawValue, boot: 0),
+      onIntruder: { diagnostics.keyWasRefused(on: $0) })
+    prober = DataServerProber(
+      operations: operations, loop: loop, problems: problems, logger: logger)
     upkeep = RecoveryUpkeep(
       operations: operations,
       rounds: ExportRounds(operations: operations, sessions: sessions, threads: threads),
@@ -128,7 +135,7 @@ final class MetadataService: RPCService {
     ticked = Mutex(clock.now)
     self.problems = problems
     self.logger = logger
-    wiring.connect(operations, callbacks, origin) { [weak self] in self?.wake($0) }
+    wiring.connect(operations, callbacks, origin, diagnostics) { [weak self] in self?.wake($0) }
     // Whatever it writes makes it another version than anybody has.
     tree.onWriter.withLock { $0 = { wiring.operations?.saw(.max, of: $0) } }
   }
@@ -167,6 +174,9 @@ final class MetadataService: RPCService {
 
   /// What the gossip counts; nothing before it is made.
   var gossipMetrics: [MetricFamily] { registrations.gossip?.metrics ?? [] }
+
+  /// The NFS address that this server announces in gossip; nil before the first registration.
+  var announcedAddress: String? { registrations.gossip?.announcedAddress }
 
   /// The cluster's gossip, in which peers are told to take part from now on.
   func setGossip(_ gossip: MetadataGossip) { registrations.set(gossip) }
@@ -243,6 +253,7 @@ final class MetadataService: RPCService {
   /// The server stops: connections that close from now on are not looked at.
   func stop() {
     isStopping.store(true, ordering: .relaxed)
+    prober.stop()
     upkeeper.async { self.upkeep.stop() }
   }
 
@@ -264,6 +275,8 @@ final class MetadataService: RPCService {
       }
     }
     lookAtConnections()
+    prober.tick()
+    diagnostics.tick()
     WriterWatch.remind()
     threads.putOffSilent()
     tellOfSilentExports()
@@ -464,7 +477,12 @@ final class MetadataService: RPCService {
     compounds.finished(work.run.status, after: clock.now - work.began)
     operations.dropIfGone(work)
     var results = operations.close(&work)
-    reply(&results, to: xid, on: connection)
+    guard let server = work.registeredServer else {
+      return reply(&results, to: xid, on: connection)
+    }
+    diagnostics.peerRegistered(on: connection)
+    prober.registered(server) { [results] in connection.reply(xid: xid, .success, results: results)
+    }
   }
 
   /// - Parameter results: their only owner, so that the buffer of a large READ can be used again.
@@ -515,6 +533,7 @@ private final class Wiring: Sendable {
     var operations: MetadataOperations<PosixTree>?
     var callbacks: CallbackSender?
     var origin: BlockOrigin<PosixTree>?
+    var diagnostics: ClientDiagnostics?
     var wake: (@Sendable ([NfsFh4]) -> Void)?
   }
 
@@ -526,18 +545,22 @@ private final class Wiring: Sendable {
 
   func connect(
     _ operations: MetadataOperations<PosixTree>, _ callbacks: CallbackSender,
-    _ origin: BlockOrigin<PosixTree>, wake: @escaping @Sendable ([NfsFh4]) -> Void
+    _ origin: BlockOrigin<PosixTree>, _ diagnostics: ClientDiagnostics,
+    wake: @escaping @Sendable ([NfsFh4]) -> Void
   ) {
     parts.withLock {
       $0 = Parts(
-        operations: operations, callbacks: callbacks, origin: origin, wake: wake)
+        operations: operations, callbacks: callbacks, origin: origin, diagnostics: diagnostics,
+        wake: wake)
     }
   }
 
   func cleared(_ files: [NfsFh4]) { parts.withLock { $0.wake }?(files) }
 
-  func dropped(_ clients: [ClientRecord]) {
+  func dropped(_ clients: [ClientRecord], _ connections: Connections) {
     guard let operations, let callbacks else { return }
+    let diagnostics = parts.withLock { $0.diagnostics }
+    for client in clients { diagnostics?.dropped(client) { connections[$0] } }
     callbacks.forget(clients.map(\.clientid))
     operations.dropped(clients)
   }

@@ -43,7 +43,7 @@ extension MetadataStatus {
         granted: state.layoutsGranted, recalled: state.layoutsRecalled
       )
     }
-    let away = state.servers.count { !$0.isReachable || $0.isDraining }
+    let away = state.servers.count { !$0.isSelectable }
     return [
       .single("clients", "Clients with a lease, peers among them.", .gauge, clients),
       .single("sessions", "Sessions.", .gauge, sessions),

@@ -85,10 +85,14 @@ struct MetadataStatus: AdminSource {
       peers: state.servers.map { server in
         StatusDocument.Peer(
           address: Self.text(server),
-          state: server.isReachable ? "registered" : "unreachable", zone: server.locality.zone,
+          state: Self.state(of: server),
+          zone: server.locality.zone,
           rack: server.locality.rack, node: server.locality.node,
           registeredSeconds: Int((now - server.registered).components.seconds),
-          grants: state.grantsOf[server.id] ?? 0, layouts: state.layoutsOf[server.id] ?? 0)
+          grants: state.grantsOf[server.id] ?? 0, layouts: state.layoutsOf[server.id] ?? 0,
+          unreachableAddresses: server.unreachableAddresses.compactMap {
+            Endpoint($0.address)?.description
+          })
       },
       detail: [
         "gossip": JSONValue(service.gossipMetrics, without: "p2pnfs_gossip_"),
@@ -96,11 +100,23 @@ struct MetadataStatus: AdminSource {
       ])
   }
 
+  /// The address at which clients reach a data server, or the first that it advertises.
   static func text(_ server: DataServer) -> String {
-    guard let address = server.addresses.first.flatMap({ Uaddr($0) }),
-      let host = IPAddress(bytes: address.bytes)
-    else { return server.name }
-    return Endpoint(host: "\(host)", port: Int(address.port)).description
+    server.addresses.dropFirst(server.usableAddressIndex ?? 0).first.flatMap { Endpoint($0) }?
+      .description ?? server.name
+  }
+
+  private static func state(of server: DataServer) -> String {
+    guard server.isReachable else { return "unreachable" }
+    if server.usableAddressIndex != nil { return "registered" }
+    return server.addressStates.contains(.unprobed) ? "probing" : "unreachable"
+  }
+
+  /// One line for each address of a data server that failed its probes.
+  static func probeFailures(of server: DataServer) -> [String] {
+    server.unreachableAddresses.map {
+      "TCP \(Endpoint($0.address)?.description ?? "?"): \($0.reason)"
+    }
   }
 
   /// Exports that do not answer are a warning: others are served, and what waits for them goes on

@@ -16,6 +16,8 @@ public struct ClientDocument: Codable, Hashable, Sendable {
   public var layouts: Int
   /// Files that peers may read for it.
   public var grants: Int
+  /// What keeps it from working normally, in a few words each.
+  public var notes: [String] = []
 
   /// A client that holds nothing.
   public init(address: String, name: String, isPeer: Bool, leaseSecondsLeft: Int, sessions: Int) {

@@ -25,6 +25,12 @@ extension ClusterBoard {
   public enum Standing: Sendable {
     /// Clients are sent to it.
     case used
+    /// Clients are sent to it, but some of its addresses failed their probes as described.
+    case partlyUnreachable([String])
+    /// The first probes of its addresses have not finished.
+    case probing
+    /// All of its addresses failed their probes as described.
+    case unreachable([String])
     /// It is registered, but no client is sent there.
     case passedOver
     /// It is not in the server's list.
@@ -53,6 +59,12 @@ extension ClusterBoard {
       if peer.state == "serving" {
         switch standing(id) {
         case .used: break
+        case .partlyUnreachable(let failures):
+          peer.warnings += failures.map { "unreachable at \($0)" }
+        case .probing: peer.state = "probing"
+        case .unreachable(let failures):
+          peer.state = "unreachable"
+          peer.warnings = failures + peer.warnings
         case .passedOver:
           peer.warnings.append(
             "no client is sent to it: its connection is down, or other members do not hear it "
@@ -99,7 +111,7 @@ extension ClusterBoard {
   private func hottestFiles(
     now: Duration, path: (String) -> String?
   ) -> [ClusterDocument.File] {
-    var uses: [String: (rate: Double, peers: Int)] = [:]
+    var uses = directFileRates.mapValues { (rate: $0, peers: 0) }
     for entry in entries.values where now - entry.heard <= silence {
       for file in entry.files {
         let use = uses[file.handle] ?? (0, 0)
@@ -109,7 +121,9 @@ extension ClusterBoard {
     return uses.sorted { ($1.value.rate, $0.key) < ($0.value.rate, $1.key) }
       .prefix(Self.fileLimit)
       .map { handle, use in
-        ClusterDocument.File(path: path(handle), bytesPerSecond: use.rate, peers: use.peers)
+        ClusterDocument.File(
+          path: path(handle), bytesPerSecond: use.rate, peers: use.peers,
+          isReadAtMds: directFileRates[handle] != nil)
       }
   }
 }

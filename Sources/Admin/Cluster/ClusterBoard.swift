@@ -42,14 +42,18 @@ public struct ClusterBoard: Sendable {
   var flowBytes: [Way: Int] = [:]
   var mds = ClusterDocument.MetadataServer()
   var history: [ClusterDocument.Point] = []
-  private var pointAt: (now: Duration, egress: Int, withoutPeers: Int)
+  /// Bytes per second that clients read at the MDS, by filehandle in base64.
+  private(set) var directFileRates: [String: Double] = [:]
+  private var directFilesAt: Duration
+  private var pointAt: (now: Duration, egress: Int, withoutPeers: Int, read: Int)
 
   /// A board of a metadata server that starts now.
   /// - Parameter address: where it serves NFS.
   public init(address: String, now: Duration) {
     start = now
     mds.address = address
-    pointAt = (now, 0, 0)
+    directFilesAt = now
+    pointAt = (now, 0, 0, 0)
   }
 
   /// Seconds after which a peer is to report again.
@@ -102,6 +106,13 @@ public struct ClusterBoard: Sendable {
   /// A peer has said good-bye: it is not missed.
   public mutating func left(_ peer: UInt64) { entries[peer] = nil }
 
+  /// Records the files that clients have read at the MDS since the last call.
+  public mutating func servedDirectly(_ files: [PeerReport.FileUse], now: Duration) {
+    let seconds = max(0.2, (now - directFilesAt) / .seconds(1))
+    directFileRates = Dictionary(files.map { ($0.handle, Double($0.bytes) / seconds) }) { $0 + $1 }
+    directFilesAt = now
+  }
+
   /// To be called about once a second with what left the metadata server since it started.
   /// - Parameters:
   ///   - readBytes: to clients that read here.
@@ -118,7 +129,8 @@ public struct ClusterBoard: Sendable {
     mds.egressBytesPerSecond = Double(mds.egressBytes - pointAt.egress) / seconds
     mds.withoutPeersBytesPerSecond =
       Double(max(0, mds.withoutPeersBytes - pointAt.withoutPeers)) / seconds
-    pointAt = (now, mds.egressBytes, mds.withoutPeersBytes)
+    mds.readBytesPerSecond = Double(readBytes.growth(since: pointAt.read)) / seconds
+    pointAt = (now, mds.egressBytes, mds.withoutPeersBytes, readBytes)
     history.append(
       ClusterDocument.Point(
         time: time, egress: mds.egressBytesPerSecond,

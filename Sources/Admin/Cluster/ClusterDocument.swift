@@ -15,6 +15,7 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
     public var withoutPeersBytesPerSecond = 0.0
     /// Of `egressBytes`, what clients read here.
     public var readBytes = 0
+    public var readBytesPerSecond = 0.0
     /// The placement policy that it runs in place of its file's.
     public var policy: Policy?
 
@@ -65,7 +66,8 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
     public var zone: String?
     public var rack: String?
     public var node: String?
-    /// A `PeerReport.State`, or `silent`: it does not report any more.
+    /// A `PeerReport.State`; `silent` if it no longer reports; `probing` or `unreachable` if the
+    /// MDS has verified none of its addresses.
     public var state: String
     /// Since its last report.
     public var silentSeconds: Int
@@ -97,6 +99,8 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
     public var bytesPerSecond: Double
     /// Peers through which it is read.
     public var peers: Int
+    /// Whether clients read it from the MDS directly.
+    public var isReadAtMds = false
   }
 
   /// A moment of the last half hour.

@@ -137,6 +137,24 @@ public struct PeerReport: Codable, Hashable, Sendable {
   public func json() throws -> [UInt8] { try JSONText.encoded(self) }
 }
 
+/// What the MDS has decided about a registered peer. The peer announces it to the other members.
+public struct PeerAssignment: Codable, Hashable, Sendable {
+  /// The peer's locality, after the `localities` of the MDS have been applied.
+  public var zone: String?
+  public var rack: String?
+  public var node: String?
+  /// The index of its first advertised address that the MDS has verified; nil if there is none.
+  public var addressIndex: Int?
+
+  /// Creates an assignment.
+  public init(zone: String?, rack: String?, node: String?, addressIndex: Int?) {
+    self.zone = zone
+    self.rack = rack
+    self.node = node
+    self.addressIndex = addressIndex
+  }
+}
+
 /// What the metadata server answers to a report.
 public struct ReportAnswer: Codable, Hashable, Sendable {
   /// When to report again.
@@ -147,6 +165,10 @@ public struct ReportAnswer: Codable, Hashable, Sendable {
   public var policy: PolicyOrder?
   /// Somebody records what peers read: reports are to tell of it.
   public var wantsReads: Bool?
+  /// The peer's locality and verified address; nil while it is not registered.
+  public var assignment: PeerAssignment?
+  /// The NFS address that the MDS announces in gossip, as `ADDRESS:PORT`.
+  public var mdsAddress: String?
 
   /// An answer.
   public init(

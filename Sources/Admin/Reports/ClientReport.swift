@@ -7,7 +7,8 @@ public enum ClientReport {
       [
         client.address, client.isPeer ? "peer" : "client", "\(client.opens)", "\(client.locks)",
         "\(client.delegations)", "\(client.layouts)", "\(client.grants)",
-        Quantity.duration(client.leaseSecondsLeft), client.name,
+        Quantity.duration(client.leaseSecondsLeft),
+        ([client.name] + client.notes).joined(separator: "; "),
       ]
     }
     let headings = [

@@ -53,7 +53,7 @@ public struct ClusterReport: Sendable {
   }
 
   private static func urgency(_ peer: ClusterDocument.Peer) -> Int {
-    if peer.state == "silent" { return 3 }
+    if peer.state == "silent" || peer.state == "unreachable" { return 3 }
     if !peer.warnings.isEmpty || peer.state == "unregistered" { return 2 }
     return peer.state == "serving" ? 0 : 1
   }
@@ -78,7 +78,7 @@ public struct ClusterReport: Sendable {
       lines += TextTable.lines(
         document.files.prefix(5).map { file in
           [
-            "  " + (file.path ?? "(no name)"), file.peers == 1 ? "1 peer" : "\(file.peers) peers",
+            "  " + (file.path ?? "(no name)"), Self.servers(of: file),
             Quantity.rate(file.bytesPerSecond),
           ]
         }, alignedRight: [1, 2])
@@ -86,6 +86,11 @@ public struct ClusterReport: Sendable {
     lines.append("")
     lines.append(table(limit: max(1, min(document.peers.count, lineCount - lines.count - 3))))
     return lines.joined(separator: "\n")
+  }
+
+  private static func servers(of file: ClusterDocument.File) -> String {
+    let peers = file.peers == 1 ? "1 peer" : "\(file.peers) peers"
+    return !file.isReadAtMds ? peers : file.peers == 0 ? "mds" : peers + ", mds"
   }
 
   private var saving: String {
@@ -108,7 +113,8 @@ public struct ClusterReport: Sendable {
   }
 
   private var sources: [String] {
-    let total = Double(document.bytesBySource.values.reduce(0) { $0.addingReportingOverflow($1).0 })
+    let direct = Double(document.mds.readBytes)
+    let total = document.bytesBySource.values.reduce(direct) { $0 + Double($1) }
     let known = [
       ("ram", "peers' memory"), ("disk", "peers' disks"), ("peer", "other peers"),
       ("mds", "the mds, by peers"),
@@ -121,8 +127,12 @@ public struct ClusterReport: Sendable {
         Quantity.latency(document.speeds[source]?.p99Seconds),
       ]
     }
+    let directRow = [
+      "  the mds, directly", Quantity.rate(document.mds.readBytesPerSecond),
+      total > 0 ? Quantity.percent(direct / total) : "-", "-", "-",
+    ]
     return TextTable.lines(
-      [["clients read from", "NOW", "SO FAR", "MEDIAN", "1 OF 100"]] + rows,
+      [["clients read from", "NOW", "SO FAR", "MEDIAN", "1 OF 100"]] + rows + [directRow],
       alignedRight: [1, 2, 3, 4])
   }
 }

@@ -45,6 +45,12 @@ public struct StatusReport: Sendable {
     }
     if !document.peers.isEmpty {
       lines += ["", "\(document.peers.count) peers (p2pnfs peers lists them)"]
+      let unreachable = document.peers.filter { $0.state == "unreachable" }.map(\.address)
+      if !unreachable.isEmpty {
+        lines.append(
+          "\(unreachable.count) unreachable: " + unreachable.prefix(8).joined(separator: ", ")
+            + (unreachable.count > 8 ? ", …" : ""))
+      }
     }
     return lines.joined(separator: "\n")
   }

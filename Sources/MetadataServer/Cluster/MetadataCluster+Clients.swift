@@ -2,6 +2,7 @@ import Admin
 import NFSServer
 import NFSv4
 import Settings
+import Telemetry
 
 /// Who holds what, and an end to it.
 extension MetadataCluster {
@@ -10,6 +11,8 @@ extension MetadataCluster {
     let now = now
     let lease = Duration.seconds(Int64(operations.policy.leaseSeconds))
     let records = service.sessions.withTable { $0.confirmedClients }
+    let listed = Dictionary(grouping: service.problems.active, by: \.kind)
+    let outside = Set(records.map(\.address).filter(operations.isOutsideLocalities))
     let documents = operations.withState { state in
       records.map { record in
         let held = state.holdings(of: record.clientid)
@@ -24,10 +27,33 @@ extension MetadataCluster {
         document.delegations = held.delegations
         document.layouts = held.layouts
         document.grants = held.grants
+        document.notes = Self.notes(
+          on: document, state.layoutUsage[record.clientid],
+          isOutside: outside.contains(record.address), problems: listed)
         return document
       }
     }
     return documents.sorted { ($0.address, $0.name) < ($1.address, $1.name) }
+  }
+
+  /// What keeps a client from working normally, in a few words each.
+  /// - Parameter problems: the current problems by the name of their kind.
+  private static func notes(
+    on client: ClientDocument, _ usage: LayoutUsage?, isOutside: Bool, problems: [String: [Problem]]
+  ) -> [String] {
+    func listed(_ kind: Problem.Kind, _ subject: String) -> Problem? {
+      problems[kind.name]?.first { $0.subject == Problem(kind, subject: subject).subject }
+    }
+    var notes: [String] = []
+    if usage?.lacksLayoutSupport == true { notes.append("asks for no layouts") }
+    if let restriction = usage?.restriction {
+      notes.append("did not reach \(Endpoint(restriction.address)?.description ?? "its peer")")
+    }
+    if isOutside, usage?.hasRequestedLayout == true { notes.append("outside localities") }
+    if let duplicate = listed(.duplicateClientName, client.name) {
+      notes.append("duplicate name (\(duplicate.detail))")
+    }
+    return notes
   }
 
   func expire(client: String) throws(AdminRefusal) {

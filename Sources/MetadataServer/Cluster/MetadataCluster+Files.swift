@@ -168,8 +168,9 @@ extension MetadataCluster {
 
   func choice(_ path: String, client: IPAddress) throws(AdminRefusal) -> ChoiceDocument {
     let found = try find(path)
-    let place = ClientPlace(
-      address: client.bytes, locality: service.operations.policy.locality(client.bytes))
+    let restriction = restriction(ofClientsAt: client.bytes)
+    let place = service.operations.place(of: client.bytes, isRestricted: restriction != nil)
+    let limit = distanceLimit(of: client, restriction)
     let (servers, candidates, hysteresis) = service.operations.withState { state in
       (Array(state.dataServers.values), state.candidates, state.clientHysteresis)
     }
@@ -189,11 +190,15 @@ extension MetadataCluster {
       reason: "no peer is registered")
     document.candidates = sorted.map { server in
       let distance = Ranking.distance(from: place, to: server.candidate)
+      var excluded = Self.exclusion(of: server, isInReach: distance != nil, of: client)
+      if excluded == nil, !allowed.contains(server.id) {
+        excluded = "the export's 'serve.peers' does not include it"
+      }
+      if excluded == nil, let distance, distance > place.maxDistance { excluded = limit }
       return ChoiceDocument.Candidate(
         name: server.name, address: MetadataStatus.text(server),
         distance: distance.map(Self.words) ?? "-",
-        excluded: Self.exclusion(of: server, isInReach: distance != nil, of: client)
-          ?? (allowed.contains(server.id) ? nil : "the export's 'serve.peers' does not include it"),
+        excluded: excluded,
         queueSeconds: server.queueSeconds, isOverloaded: server.isOverloaded,
         heldBlocks: held[server.member] ?? 0)
     }
@@ -205,6 +210,8 @@ extension MetadataCluster {
     } else if let best = ranked.first, let server = servers.first(where: { $0.id == best.id }) {
       document.choice = MetadataStatus.text(server)
       document.reason = Self.reason(document.candidates)
+    } else if permitted.contains(where: { Ranking.distance(from: place, to: $0) != nil }) {
+      document.reason = "no peer is near enough: \(limit)"
     } else if !servers.isEmpty {
       document.reason =
         candidates.isEmpty || !allowed.isEmpty
@@ -212,6 +219,32 @@ extension MetadataCluster {
         : "the export's 'serve.peers' includes no registered peer"
     }
     return document
+  }
+
+  private func restriction(ofClientsAt address: [UInt8]) -> LayoutUsage.Restriction? {
+    let clients = service.sessions.withTable { $0.confirmedClients }.filter {
+      $0.address == address
+    }
+    return service.operations.withState { state in
+      clients.compactMap { state.layoutUsage[$0.clientid]?.restriction }.first
+    }
+  }
+
+  /// Why a client is not sent to peers beyond its maximum distance.
+  private func distanceLimit(
+    of client: IPAddress, _ restriction: LayoutUsage.Restriction?
+  ) -> String {
+    if service.operations.isOutsideLocalities(client.bytes) {
+      return "no entry of 'localities' covers the client, so it is not sent to another host"
+    }
+    if let restriction {
+      let seconds = Int(max(.zero, restriction.until - now) / .seconds(1))
+      return
+        "the client did not arrive at \(Endpoint(restriction.address)?.description ?? "a peer")"
+        + ", so it is not sent to another host for \(seconds) more seconds"
+    }
+    return "placement.max_distance limits the client to the "
+      + Self.words(service.operations.policy.maxDistance)
   }
 
   private func isAllowed(_ address: [UInt8], _ object: PosixObject) -> Bool {
@@ -224,10 +257,18 @@ extension MetadataCluster {
     of server: DataServer, isInReach: Bool, of client: IPAddress
   ) -> String? {
     if !server.isReachable { return "its connection is down" }
+    if server.usableAddressIndex == nil {
+      let failures = MetadataStatus.probeFailures(of: server)
+      return failures.isEmpty
+        ? "its address is being probed" : "unreachable: " + failures.joined(separator: "; ")
+    }
     if server.isDraining { return "draining, or silent for the other members" }
     guard !isInReach else { return nil }
     let family = client.bytes.count == 4 ? "IPv4" : "IPv6"
-    return "the client comes by \(family), and its 'advertise' has no such address"
+    if server.candidate.addresses.contains(where: { $0.count == client.bytes.count }) {
+      return "its reachable \(family) addresses are loopback or link-local"
+    }
+    return "the client uses \(family), and the peer advertises no reachable address of that version"
   }
 
   /// Why the first of some candidates is the first.

@@ -67,7 +67,12 @@ final class MetadataCluster: ClusterSource {
       Int(clamping: service.blocks.storedBytes.value)
     )
     let now = now
+    let files = service.operations.readCounters.takeFileSamples().map { file, byteCount in
+      PeerReport.FileUse(
+        handle: Data(file.bytes.readableBytesView).base64EncodedString(), bytes: byteCount)
+    }
     state.withLock { state in
+      state.board.servedDirectly(files, now: now)
       state.board.tick(
         readBytes: readBytes, blockBytes: blockBytes, time: EventLog.wallClock(), now: now)
       state.handOverOrders(now: now)
@@ -98,7 +103,7 @@ final class MetadataCluster: ClusterSource {
     let (now, time) = (now, EventLog.wallClock())
     let reads = report.reads.take()
     let decisions = report.decisions.take()
-    let answer = state.withLock { state in
+    var answer = state.withLock { state in
       let isKnown = state.board.reported(report, by: member, now: now)
       if let reads { state.reads.reported(reads, by: member, time: time, now: now) }
       if let decisions { state.decisions.reported(decisions, by: "\(member)", time: time) }
@@ -112,6 +117,12 @@ final class MetadataCluster: ClusterSource {
         policy: state.policies.order(to: member, running: report.policy),
         wantsReads: isRecording ? true : nil)
     }
+    answer.assignment = server.map { server in
+      PeerAssignment(
+        zone: server.locality.zone, rack: server.locality.rack, node: server.locality.node,
+        addressIndex: server.usableAddressIndex)
+    }
+    answer.mdsAddress = service.announcedAddress
     return try? answer.json()
   }
 
@@ -120,19 +131,23 @@ final class MetadataCluster: ClusterSource {
   func cluster(namesFiles: Bool) async -> ClusterDocument {
     let document = await onThread { () throws(AdminRefusal) in
       let (board, policy) = self.state.withLock { ($0.board, $0.policies.own) }
-      let isUsed = self.service.operations.withState { state in
-        Dictionary(
-          state.dataServers.values.map { ($0.member, $0.isReachable && !$0.isDraining) },
-          uniquingKeysWith: { $0 || $1 })
-      }
+      let servers = self.service.operations.withState { Array($0.dataServers.values) }
+      let byMember = Dictionary(servers.map { ($0.member, $0) }) { $0.isSelectable ? $0 : $1 }
       var document = board.document(
         time: EventLog.wallClock(), now: self.now,
-        standing: { isUsed[$0].map { $0 ? .used : .passedOver } ?? .unregistered },
+        standing: { byMember[$0].map(Self.standing) ?? .unregistered },
         path: { namesFiles ? self.path($0) : nil })
       document.mds.policy = policy
       return document
     }
     return (try? document.get()) ?? ClusterDocument()
+  }
+
+  private static func standing(of server: DataServer) -> ClusterBoard.Standing {
+    let failures = MetadataStatus.probeFailures(of: server)
+    if server.isSelectable { return failures.isEmpty ? .used : .partlyUnreachable(failures) }
+    guard server.isReachable, server.usableAddressIndex == nil else { return .passedOver }
+    return failures.isEmpty ? .probing : .unreachable(failures)
   }
 
   /// The name of a file by its filehandle in base64. Blocks the caller for the disk.

@@ -1,3 +1,4 @@
+import Admin
 import ClusterTransport
 import Glibc
 import Membership
@@ -19,6 +20,19 @@ struct ClusterRegistration: Sendable {
   let gossip: ClusterGossip
   let exchange: BlockExchange
   let listening: @Sendable () -> SocketAddress?
+  let announcement = Announcement()
+
+  /// What the MDS has last assigned to this peer.
+  final class Announcement: Sendable {
+    struct Values: Equatable {
+      /// Nil before the first registration.
+      var locality: Locality?
+      /// The advertised address at which other members are told to reach this peer.
+      var addressIndex = 0
+    }
+
+    let values = Mutex(Values())
+  }
 
   /// What to register with. Starts the gossip, the first time.
   func arguments(on connection: RPCConnection) async throws -> REGISTER_DS4args {
@@ -26,7 +40,8 @@ struct ClusterRegistration: Sendable {
       advertised: settings.advertise, listening: listening(), local: connection.localAddress)
     let place = Locality(
       zone: settings.locality.zone, rack: settings.locality.rack, node: settings.locality.node)
-    guard let record = record(addresses, connection, place) else {
+    let assigned = announcement.values.withLock { $0.locality }
+    guard let record = record(addresses, connection, assigned ?? place) else {
       throw ConnectionFailure.noAnswer("no address of this host that others could use")
     }
     let endpoint: GossipEndpoint
@@ -56,13 +71,8 @@ struct ClusterRegistration: Sendable {
     }
     let place = Locality(
       zone: text(answer.zone), rack: text(answer.rack), node: text(answer.node))
-    exchange.insert(Neighbor(id: member, locality: place, isServing: true))
-    let addresses = PeerAddresses.choose(
-      advertised: settings.advertise, listening: listening(), local: connection.localAddress)
-    if let record = record(addresses, connection, place) {
-      // It was accepted a moment ago, with another place.
-      _ = try? await gossip.announce(record)
-    }
+    announcement.values.withLock { $0.locality = place }
+    await announce(place, on: connection)
     let server = connection.remoteAddressBytes
     let seeds = answer.seeds.compactMap { seed -> GossipEndpoint? in
       guard let address = Uaddr(seed) else { return nil }
@@ -72,10 +82,34 @@ struct ClusterRegistration: Sendable {
     gossip.join(seeds + settings.gossip.seeds.compactMap(Self.endpoint))
   }
 
+  /// Follows the MDS when it has reloaded its `localities`, or has verified a different one of
+  /// this peer's addresses than the one that other members were told.
+  func apply(_ assignment: PeerAssignment, on connection: RPCConnection) async {
+    let place = Locality(zone: assignment.zone, rack: assignment.rack, node: assignment.node)
+    let hasChanged = announcement.values.withLock { values in
+      let former = values
+      values.locality = place
+      values.addressIndex = max(0, assignment.addressIndex ?? former.addressIndex)
+      return values != former
+    }
+    if hasChanged { await announce(place, on: connection) }
+  }
+
+  private func announce(_ place: Locality, on connection: RPCConnection) async {
+    exchange.insert(Neighbor(id: member, locality: place, isServing: true))
+    let addresses = PeerAddresses.choose(
+      advertised: settings.advertise, listening: listening(), local: connection.localAddress)
+    if let record = record(addresses, connection, place) {
+      // The socket is bound already, and a record with other values was accepted before.
+      _ = try? await gossip.announce(record)
+    }
+  }
+
   private func record(
     _ addresses: [DsregAddr4], _ connection: RPCConnection, _ place: Locality
   ) -> MemberRecord? {
-    let service = addresses.first.flatMap { Uaddr($0.addr) }
+    let index = announcement.values.withLock { $0.addressIndex }
+    let service = (addresses.dropFirst(index).first ?? addresses.first).flatMap { Uaddr($0.addr) }
     let serviceBytes = service?.bytes ?? connection.localAddress?.addressBytes ?? [127, 0, 0, 1]
     // The gossip goes where blocks go, unless it listens on one address of its own.
     let listen = try? SocketAddress(

@@ -88,7 +88,10 @@ struct PeerProcess {
       gossip.replaceKeys(with: keys)
       links.keysChanged()
     }
-    let client = makeClient(gossip, exchange, listening: listeningAddress)
+    let registration = ClusterRegistration(
+      settings: settings, member: member, name: identity.name, boot: boot,
+      serverOwner: serverOwner, gossip: gossip, exchange: exchange, listening: listeningAddress)
+    let client = makeClient(registration)
     let reader = BlockReader(
       blockBytes: settings.cache.blockBytes, memory: exchange.memory, store: store,
       exchange: exchange, threads: threads, counters: counters)
@@ -131,6 +134,7 @@ struct PeerProcess {
           reader: reader, exchange: exchange, store: store, threads: threads,
           quotaBytes: settings.cache.bytes),
         service: service, blockBytes: settings.cache.blockBytes, logger: logger),
+      registration: registration, mdsCheck: MDSAddressCheck(client: client, problems: problems),
       boot: boot, logger: logger)
     try await serve(client, exchange, gossip, admin, reporter, listener)
   }
@@ -139,11 +143,13 @@ struct PeerProcess {
   private var member: MemberID { MemberID(rawValue: UInt64(identity.number, radix: 16) ?? boot) }
 
   private func memberCalls(_ exchange: BlockExchange) -> BlockCalls {
-    let logger = logger
-    return BlockCalls(proofs: ConnectionProofs(keys: keys), handler: exchange) { connection in
-      logger.warning(
-        "a host without the cluster key tried to be a peer",
-        metadata: ["address": "\(connection.remoteAddress.map { "\($0)" } ?? "?")"])
+    BlockCalls(
+      proofs: ConnectionProofs(keys: keys), handler: exchange,
+      identity: IDENTIFY1res(member: member.rawValue, boot: boot)
+    ) { [problems] connection in
+      problems.report(
+        Problem(.wrongClusterKey, subject: connection.remoteAddress?.ipAddress ?? "?"),
+        for: .seconds(30))
     }
   }
 
@@ -181,6 +187,7 @@ struct PeerProcess {
     try await withThrowingTaskGroup(of: Void.self) { tasks in
       tasks.addTask { try await client.run() }
       if settings.serve { tasks.addTask { try await reporter.run() } }
+      tasks.addTask { try await reporter.mdsCheck.run() }
       tasks.addTask { try await admin.run() }
       tasks.addTask { [threads] in
         // Going through a large cache takes both processors from clients that wait for this start.
@@ -225,14 +232,8 @@ struct PeerProcess {
     }
   }
 
-  private func makeClient(
-    _ gossip: ClusterGossip, _ exchange: BlockExchange,
-    listening: @escaping @Sendable () -> SocketAddress?
-  ) -> MetadataClient {
+  private func makeClient(_ cluster: ClusterRegistration) -> MetadataClient {
     let machine = Array(identity.name.utf8.prefix(AuthsysParms.machinenameLimitBytes))
-    let cluster = ClusterRegistration(
-      settings: settings, member: member, name: identity.name, boot: boot,
-      serverOwner: serverOwner, gossip: gossip, exchange: exchange, listening: listening)
     var configuration = MetadataClient.Configuration(
       host: settings.mds.host, port: settings.mds.port, owner: identity.owner(verifier: verifier),
       credential: AuthsysParms(machinename: machine, uid: 0, gid: 0).credential, keys: keys)

@@ -22,6 +22,8 @@ struct PeerReporter: Sendable {
   let status: PeerStatus
   let links: BlockLinks
   let orders: OrderDesk
+  let registration: ClusterRegistration
+  let mdsCheck: MDSAddressCheck
   let boot: UInt64
   let logger: Logger
 
@@ -53,6 +55,12 @@ struct PeerReporter: Sendable {
       interval = min(60, max(0.5, answer.intervalSeconds))
       status.exchange.reads.turn(on: answer.wantsReads == true)
       if let order = answer.policy, order.policy != status.exchange.policy { run(order.policy) }
+      mdsCheck.setAnnounced(answer.mdsAddress)
+      if let assignment = answer.assignment,
+        let connection = status.client.state.withLock({ $0.connection })
+      {
+        await registration.apply(assignment, on: connection)
+      }
       await orders.take(answer.orders)
     }
   }

@@ -46,6 +46,18 @@ import Testing
     #expect(text.split(separator: "\n", omittingEmptySubsequences: false).count <= 13)
   }
 
+  @Test("top shows the rate, the share and the files of reads that the MDS serves itself")
+  func directReads() {
+    var board = ClusterBoard(address: "mds:2049", now: .zero)
+    board.servedDirectly([.init(handle: "h", bytes: 5 << 20)], now: .seconds(5))
+    board.tick(readBytes: 5 << 20, blockBytes: 0, time: 0, now: .seconds(5))
+    let lines = ClusterReport(board.document(time: 0, now: .seconds(5)) { _ in "/file" }).top()
+      .split(separator: "\n")
+    #expect(
+      lines.contains { $0.contains("directly") && $0.contains("1.0 MiB/s") && $0.contains("100") })
+    #expect(lines.contains { $0.contains("/file") && $0.contains("mds") })
+  }
+
   @Test("a cluster without peers says what to do next")
   func empty() {
     #expect(ClusterReport(ClusterDocument()).peers().contains("p2pnfsd --config peer.yml"))

@@ -1,0 +1,77 @@
+import DequeModule
+
+/// Decides which advertised address is probed next, with a bound on concurrent probes.
+///
+///     waiting ── due ──▶ queued ── a slot is free ──▶ running ── finished ──▶ waiting
+///
+/// An entry exists from the registration of its data server until `retain` no longer names it.
+struct ProbeSchedule: Sendable {
+  /// The pause after a probe. With 1,000 peers, the MDS opens about 200 short connections a second.
+  /// A longer pause costs less, and sends clients to a blocked port for longer.
+  static let interval = Duration.seconds(5)
+
+  /// One advertised address.
+  struct Target: Hashable, Sendable {
+    let server: UInt64
+    let addressIndex: Int
+  }
+
+  private enum Phase: Equatable {
+    case waiting(until: Duration)
+    case queued
+    case running
+  }
+
+  private let concurrency: Int
+  private var phases: [Target: Phase] = [:]
+  private var queue = Deque<Target>()
+  private var runningCount = 0
+
+  /// - Parameter concurrency: the maximum number of probes at one time. Each holds a descriptor,
+  ///   and one to a blocked port holds it until the timeout.
+  init(concurrency: Int = 256) { self.concurrency = concurrency }
+
+  /// The number of addresses that are being watched.
+  var count: Int { phases.count }
+
+  /// Adds the addresses of a data server, unless they are known. They go before all queued ones,
+  /// so that unresponsive peers do not delay a new one.
+  mutating func add(server: UInt64, addressCount: Int) {
+    for index in (0..<addressCount).reversed() {
+      let target = Target(server: server, addressIndex: index)
+      guard phases[target] == nil else { continue }
+      phases[target] = .queued
+      queue.prepend(target)
+    }
+  }
+
+  /// Forgets all other data servers, and queues the addresses that are due.
+  mutating func retain(servers: Set<UInt64>, now: Duration) {
+    phases = phases.filter { servers.contains($0.key.server) }
+    queue.removeAll { !servers.contains($0.server) }
+    for (target, phase) in phases {
+      guard case .waiting(let until) = phase, until <= now else { continue }
+      phases[target] = .queued
+      queue.append(target)
+    }
+  }
+
+  /// Takes the probes that may start now. Each must be ended with `finished`.
+  mutating func start() -> [Target] {
+    var started: [Target] = []
+    while runningCount < concurrency, let target = queue.popFirst() {
+      phases[target] = .running
+      runningCount += 1
+      started.append(target)
+    }
+    return started
+  }
+
+  /// Ends a probe.
+  /// - Parameter isSettled: false if the address should be probed again without a pause.
+  mutating func finished(_ target: Target, isSettled: Bool, now: Duration) {
+    runningCount -= 1
+    guard phases[target] == .running else { return }
+    phases[target] = .waiting(until: isSettled ? now + Self.interval : now)
+  }
+}
