@@ -228,7 +228,7 @@ let package = Package(
     program("p2pnfs-exercise", ["CLinux", arguments], path: "Tools/Exercise"),
 
     // Tests
-    swiftTarget("Lab", [], path: "Tests/TestSupport"),
+    swiftTarget("Lab", ["Transport"], path: "Tests/TestSupport"),
     tests("SupportTests", ["Support"]),
     tests("TelemetryTests", ["Telemetry", logging]),
     tests("XDRTests", ["XDR", nioCore]),

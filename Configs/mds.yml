@@ -33,11 +33,25 @@ exports:
     # The systemd unit may write nowhere that it does not name: rw needs ReadWritePaths= with the path
     # (systemctl edit p2pnfs-mds). Default ro.
     access: ro
-    # Who may mount it: ranges or single addresses, IPv4 and IPv6. Default: everyone.
+    # The clients that may use it: ranges or single addresses, IPv4 and IPv6. Include the peers. An
+    # entry such as {cidr: 10.0.5.0/24, access: rw} overrides "access" for its range; where ranges
+    # nest, the longest prefix decides. [0.0.0.0/0, "::/0"] admits every host. Required.
     clients: [10.0.0.0/8, "fd00::/8"]
+    # Whether requests must come from a source port below 1024, here and at the peers. Only root can
+    # use such a port, and Linux mounts do by default. With false, every user of a client can claim
+    # any user ID; it is needed for noresvport mounts and for NAT that changes ports. Default true.
+    secure: true
     # Whose requests are taken as nobody's: root, all or none. "none" lets root on any client read
     # everything. Default root.
     squash: root
+    # The user ID under which squashed and unauthenticated requests are carried out. Default 65534.
+    anonuid: 65534
+    # The group ID for the same requests. Default 65534.
+    anongid: 65534
+    # Whether this server looks up a user's supplementary groups in its own user database instead of
+    # using the list in the request, which holds at most 16. A user that this host does not know has
+    # only the primary group. Results are cached for a minute, or until SIGHUP. Default false.
+    manage_gids: false
     # Whether a client that writes a file which nobody else has open may keep it to itself: it opens,
     # locks, reads and writes it again without a word to this server, until somebody else wants it.
     # Other clients notice nothing of that; programs on this machine see what was written only when

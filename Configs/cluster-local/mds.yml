@@ -13,6 +13,7 @@ listen: 127.0.0.1:20049
 exports:
   - path: /usr/share
     pseudo: /share
+    clients: [127.0.0.1]
 state_dir: /tmp/p2pnfs/state
 gossip:
   listen: 127.0.0.1:7946

@@ -11,6 +11,9 @@ data:
     exports:
       - path: /export
         pseudo: /
+        # The addresses of the nodes, whose kernels mount and on which the peers run. Narrow this
+        # to your node network: root in any pod that these ranges cover can claim any user.
+        clients: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16]
     state_dir: /var/lib/p2pnfs/state
     gossip:
       listen: 0.0.0.0:7946

@@ -36,6 +36,7 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
   private let export: BlockExport<Tree>
   /// The exports whose files the peer at an address may keep.
   private let exports: @Sendable (_ address: [UInt8]) -> [UInt32]
+  private let secureExports: @Sendable () -> SecureExports1
   private let readers = Mutex<Reporting?>(nil)
   private let pool: NIOThreadPool
   private let threads: ExportThreads
@@ -48,7 +49,8 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
 
   init(
     own: MemberID, locality: Locality, policy: Policy, export: BlockExport<Tree>,
-    exports: @escaping @Sendable (_ address: [UInt8]) -> [UInt32], pool: NIOThreadPool,
+    exports: @escaping @Sendable (_ address: [UInt8]) -> [UInt32],
+    secureExports: @escaping @Sendable () -> SecureExports1 = { .SECURE1_ALL }, pool: NIOThreadPool,
     threads: ExportThreads, metrics: MetricRegistry, logger: Logger,
     clock: @escaping @Sendable () -> Duration
   ) {
@@ -61,6 +63,7 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
           contents: ContentsView(own: own), settings: settings)))
     self.export = export
     self.exports = exports
+    self.secureExports = secureExports
     self.pool = pool
     self.threads = threads
     self.logger = logger
@@ -176,9 +179,10 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
     guard let arguments = try? KEEP1args(xdr: call.body) else { return call.refuse() }
     pool.submit { status in
       guard case .active = status else { return call.refuse() }
-      call.answer(
-        self.forbidden.answer(
-          arguments, exports: self.exports(call.connection.remoteAddressBytes)))
+      var reply = self.forbidden.answer(
+        arguments, exports: self.exports(call.connection.remoteAddressBytes))
+      reply.secure = self.secureExports()
+      call.answer(reply)
     }
   }
 

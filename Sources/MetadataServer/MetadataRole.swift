@@ -54,6 +54,7 @@ public struct MetadataRole: Service {
   public func run() async throws {
     let problems = ProblemTracker(logger: logger)
     var options = PosixTree.Options()
+    options.problems = problems
     // Each object in the cache takes a descriptor, as each open file and each connection does.
     options.descriptorLimit = DescriptorLimit.raise()
     options.cachedObjectLimit = min(options.cachedObjectLimit, options.descriptorLimit / 4)
@@ -111,6 +112,7 @@ public struct MetadataRole: Service {
     let applied = Mutex(settings.exports)
     live.onReload(of: ["exports"]) { settings, isChanged in
       guard case .mds(let settings) = settings else { return }
+      tree.groups.invalidate()
       let exports = settings.exports.map(ExportDefinition.init)
       guard isChanged || !service.operations.tree.serves(exports) else { return }
       let former = applied.withLock { $0 }
@@ -223,7 +225,8 @@ extension ExportDefinition {
     let serve = export.serve
     self.init(
       path: export.path, pseudo: export.pseudo, squash: squash,
-      isWritable: export.access == .readWrite,
+      isWritable: export.hasWriters, anonymousUID: export.anonymousUID,
+      anonymousGID: export.anonymousGID,
       isClientAllowed: { export.admits(addressBytes: $0) },
       mayServe: { path, bytes in
         guard let path else {
@@ -231,9 +234,12 @@ extension ExportDefinition {
         }
         return serve.allows(path, bytes: bytes)
       })
-    if serve.peers != CIDR.everyone || export.clients != CIDR.everyone {
+    if serve.peers != CIDR.everyone || export.clients.map(\.cidr) != CIDR.everyone {
       isPeerAllowed = { export.admits(addressBytes: $0) && serve.admits(peerAddressBytes: $0) }
     }
+    isWriter = { export.access(ofAddressBytes: $0) == .readWrite }
+    isSecure = export.isSecure
+    managesGroups = export.managesGroups
     delegatesWriting = export.delegatesWriting
     hasServeRules = !serve.include.isEmpty || !serve.exclude.isEmpty || serve.maxBytes != nil
   }

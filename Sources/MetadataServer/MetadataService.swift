@@ -76,7 +76,9 @@ final class MetadataService: RPCService {
       hasState: { client in wiring.operations?.withState { $0.hasState(client) } ?? false },
       mayReclaim: { wiring.operations?.recovery.mayReclaim($0) ?? false },
       isNameTaken: { wiring.operations?.recovery.isNameTaken(from: $0) ?? false },
+      onUnprivileged: { problems.reportUnprivileged($0, using: "another client's session") },
       onDropped: { wiring.dropped($0, connections) })
+    sessions.withTable { $0.secureExports = tree.table.secureExports }
     let diagnostics = ClientDiagnostics(sessions: sessions, problems: problems, clock: clock)
     self.diagnostics = diagnostics
     var policy = policy
@@ -115,7 +117,8 @@ final class MetadataService: RPCService {
     blocks = BlockExport(tree: tree, signer: tree.blockSigner, metrics: metrics)
     origin = BlockOrigin(
       own: cluster.member, locality: cluster.locality, policy: placement, export: blocks,
-      exports: { tree.exports(forPeerAt: $0) }, pool: pool, threads: threads,
+      exports: { tree.exports(forPeerAt: $0) }, secureExports: { tree.table.secureExports },
+      pool: pool, threads: threads,
       metrics: metrics, logger: logger, clock: { clock.now })
     members = BlockCalls(
       proofs: proofs, handler: origin,
@@ -323,6 +326,8 @@ final class MetadataService: RPCService {
   /// - Throws: as at the start; then nothing has changed.
   func reload(_ exports: [ExportDefinition], changed: Set<UInt32>) throws(PosixTreeError) {
     let (added, withdrawn) = try operations.tree.reload(exports)
+    let secureExports = operations.tree.table.secureExports
+    sessions.withTable { $0.secureExports = secureExports }
     if withdrawn > 0 { operations.endWithdrawn() }
     logger.notice(
       "exports were read again",
@@ -374,9 +379,10 @@ final class MetadataService: RPCService {
       } catch {
         return connection.reply(xid: call.xid, .authError(error))
       }
-      compound(
-        call, Caller(principal: principal, address: connection.remoteAddressBytes),
-        on: connection)
+      let caller = Caller(
+        principal: principal, address: connection.remoteAddressBytes,
+        isPrivileged: members.isPrivileged(connection))
+      compound(call, caller, on: connection)
     default:
       connection.reply(xid: call.xid, .procUnavail)
     }

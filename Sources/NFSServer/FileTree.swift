@@ -6,10 +6,16 @@ public struct Caller: Hashable, Sendable {
   public var principal: RPCPrincipal
   /// The client's address in network byte order: 4 bytes, or 16 for IPv6.
   public var address: [UInt8]
+  /// Whether the request came from a source port below 1024, which only root can bind, or over a
+  /// connection that has itself proved the cluster key. Any other caller can forge its principal.
+  public var isPrivileged: Bool
 
-  public init(principal: RPCPrincipal, address: [UInt8]) {
+  /// - Parameter isPrivileged: the default is for the server's own lookups. For a request from the
+  ///   network it must be derived from the connection that carried the request.
+  public init(principal: RPCPrincipal, address: [UInt8], isPrivileged: Bool = true) {
     self.principal = principal
     self.address = address
+    self.isPrivileged = isPrivileged
   }
 }
 
@@ -17,7 +23,8 @@ public struct Caller: Hashable, Sendable {
 ///
 /// Every function may block on a disk and is called outside of all locks. Each answers with the
 /// status of RFC 8881 for what went wrong. Rights are those of the caller after the export's
-/// squash rule; an export that the caller's address may not use is NFS4ERR_ACCESS.
+/// squash rule; an export that the caller's address or port may not use is NFS4ERR_ACCESS. While
+/// the caller's groups are being looked up, the result is NFS4ERR_DELAY.
 ///
 /// Whatever changes something is NFS4ERR_ROFS in an export that is read-only and in the pseudo
 /// file system. It is on stable storage when it is acknowledged, except for what `write`,
@@ -194,8 +201,8 @@ public protocol FileTree: Sendable {
   /// it writes that back.
   func delegatesWriting(_ object: Object) -> Bool
 
-  /// Whether nothing in the object's export can be changed by anybody.
-  func isReadOnly(_ object: Object) -> Bool
+  /// Whether the object's export is read-only for the caller's address.
+  func isReadOnly(_ object: Object, for caller: Caller) -> Bool
 
   /// Whether a caller may do to an object what only its owner may: he is that, or the superuser.
   func isOwner(_ caller: Caller, of object: Object) throws(Nfsstat4) -> Bool

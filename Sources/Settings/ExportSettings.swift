@@ -18,30 +18,64 @@ public struct ExportSettings: Hashable, Sendable {
     case none
   }
 
+  /// A range of addresses that may use an export.
+  public struct ClientRange: Hashable, Sendable, CustomStringConvertible {
+    /// The addresses.
+    public var cidr: CIDR
+    /// Overrides the export's `access` for these addresses; nil if it does not.
+    public var access: Access?
+
+    /// The entry as the configuration file would have it.
+    public var description: String {
+      access.map { "{cidr: \(cidr), access: \($0.rawValue)}" } ?? "\(cidr)"
+    }
+  }
+
   /// The directory on this machine: absolute, without a slash at its end.
   public var path: String
   /// Where clients see it: absolute; `path` by default. No two exports share one.
   public var pseudo: String
-  /// `readOnly` by default.
+  /// The access of clients whose range does not set its own; `readOnly` by default.
   public var access: Access
-  /// Who may mount it; everyone by default. The first 4 or 16 bytes of a client's address decide.
-  public var clients: [CIDR]
+  /// The clients that may use the export. Required, so that no export is open by omission.
+  public var clients: [ClientRange]
+  /// Whether requests must come from a source port below 1024; true by default.
+  public var isSecure: Bool
   /// `root` by default.
   public var squash: Squash
+  /// The user ID of squashed and unauthenticated requests; 65534 by default.
+  public var anonymousUID: UInt32
+  /// The group ID of squashed and unauthenticated requests; 65534 by default.
+  public var anonymousGID: UInt32
+  /// Whether the server looks up a user's supplementary groups itself; false by default.
+  public var managesGroups: Bool
   /// Whether clients that write a file alone may keep it to themselves meanwhile; false by default.
   public var delegatesWriting: Bool
   /// Which of its files peers may serve; the others come from the metadata server only.
   public var serve: ServeSettings
 
   static let keys = [
-    "path", "pseudo", "access", "clients", "squash", "write_delegations", "serve",
+    "path", "pseudo", "access", "clients", "secure", "squash", "anonuid", "anongid", "manage_gids",
+    "write_delegations", "serve",
   ]
 
   /// Whether a client with this address (4 or 16 bytes, network byte order) may use the export.
   public func admits(addressBytes: [UInt8]) -> Bool {
     guard let address = IPAddress(bytes: addressBytes) else { return false }
-    return clients.contains { $0.contains(address) }
+    return clients.contains { $0.cidr.contains(address) }
   }
+
+  /// The access of the client at an address (4 or 16 bytes, network byte order), or nil if it may
+  /// not use the export. Where ranges nest, the longest prefix decides.
+  public func access(ofAddressBytes bytes: [UInt8]) -> Access? {
+    guard let address = IPAddress(bytes: bytes) else { return nil }
+    return clients.lazy.filter { $0.cidr.contains(address) }
+      .max { $0.cidr.prefixLength < $1.cidr.prefixLength }
+      .map { $0.access ?? access }
+  }
+
+  /// Whether at least one range of clients may write.
+  public var hasWriters: Bool { clients.contains { $0.access ?? access == .readWrite } }
 
   init(_ section: Section) {
     path =
@@ -51,10 +85,46 @@ public struct ExportSettings: Hashable, Sendable {
       section.optional(
         "pseudo", .absolutePath("the absolute path clients mount, such as /images")) ?? path
     access = section.optional("access", .word()) ?? .readOnly
-    clients = section.list("clients", .cidr, orOne: true) ?? CIDR.everyone
+    clients = Self.clientRanges(section, defaultAccess: access)
+    isSecure = section.optional("secure", .boolean) ?? true
     squash = section.optional("squash", .word()) ?? .root
+    // To the kernel, 2^32 - 1 means "leave the ID unchanged".
+    let ids = 0...Int(UInt32.max - 1)
+    anonymousUID = UInt32(section.optional("anonuid", .number("a user ID", ids)) ?? 65534)
+    anonymousGID = UInt32(section.optional("anongid", .number("a group ID", ids)) ?? 65534)
+    managesGroups = section.optional("manage_gids", .boolean) ?? false
     delegatesWriting = section.optional("write_delegations", .boolean) ?? false
     serve = ServeSettings(section.section("serve", keys: ServeSettings.keys))
+  }
+
+  private static func clientRanges(_ section: Section, defaultAccess: Access) -> [ClientRange] {
+    guard section.has("clients") else {
+      section.missing(
+        "clients",
+        "the addresses that may use this export: add 'clients: [10.0.0.0/8]' with your network, "
+          + "or 'clients: [0.0.0.0/0, \"::/0\"]' for every host")
+      return []
+    }
+    let kind = Kind<ClientRange>(expected: Kind<CIDR>.cidr.expected) {
+      text throws(Kind<ClientRange>.Unfit) in
+      do throws(Kind<CIDR>.Unfit) {
+        return try Kind<CIDR>.cidr.read(text).map { ClientRange(cidr: $0) }
+      } catch {
+        throw Kind<ClientRange>.Unfit(expected: error.expected)
+      }
+    }
+    let ranges = section.mixedList("clients", kind, keys: ["cidr", "access"]) { entry in
+      let access: Access? = entry.optional("access", .word())
+      return entry.required("cidr", .cidr).map { ClientRange(cidr: $0, access: access) }
+    }
+    var seen: [CIDR: Access] = [:]
+    for range in ranges {
+      let access = range.access ?? defaultAccess
+      if let earlier = seen.updateValue(access, forKey: range.cidr), earlier != access {
+        section.refuse("clients", expected: "either 'ro' or 'rw' for \(range.cidr), not both")
+      }
+    }
+    return ranges
   }
 }
 

@@ -96,7 +96,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
         "layouts", expected: "'none', or a gossip.key_file with which peers can register")
     }
     if !root.has("exports") {
-      root.missing("exports", "a list of at least one mapping with 'path'")
+      root.missing("exports", "a list of at least one mapping with 'path' and 'clients'")
     }
     checkPseudoPaths(exportSections)
   }

@@ -32,6 +32,10 @@ extension MetadataServerSettings {
       values["\(key).access"] = export.access.rawValue
       values["\(key).squash"] = export.squash.rawValue
       values["\(key).clients"] = list(export.clients)
+      values["\(key).secure"] = "\(export.isSecure)"
+      values["\(key).anonuid"] = "\(export.anonymousUID)"
+      values["\(key).anongid"] = "\(export.anonymousGID)"
+      values["\(key).manage_gids"] = "\(export.managesGroups)"
       values["\(key).write_delegations"] = "\(export.delegatesWriting)"
       values["\(key).serve.include"] = list(export.serve.include)
       values["\(key).serve.exclude"] = list(export.serve.exclude)

@@ -98,6 +98,30 @@ package struct Section {
     }
   }
 
+  /// A non-empty list whose entries are scalars of `kind` or mappings with `keys`. A single entry
+  /// needs no list. The result is empty if the key is left out.
+  package func mixedList<Value>(
+    _ key: String, _ kind: Kind<Value>, keys: [String], limit: Int = 10_000,
+    mapping read: (Section) -> Value?
+  ) -> [Value] {
+    guard let node = present(key) else { return [] }
+    let path = Self.join(path, key)
+    func entry(_ node: YAMLDocument.Node, _ path: String) -> Value? {
+      guard case .mapping(let entries) = node.content else { return scalar(node, path, kind) }
+      return read(Section(entries, line: node.line, path: path, keys: keys, log: log))
+    }
+    guard case .sequence(let nodes) = node.content else {
+      return entry(node, path).map { [$0] } ?? []
+    }
+    guard (1...limit).contains(nodes.count) else {
+      log.add(
+        line: node.line, key: path, found: Self.count(nodes.count),
+        expected: "1 to \(limit) entries, each \(kind.expected)")
+      return []
+    }
+    return nodes.enumerated().compactMap { entry($1, "\(path)[\($0)]") }
+  }
+
   /// A mapping; one without entries if it is left out.
   package func section(_ key: String, keys: [String]) -> Section {
     let path = Self.join(path, key)

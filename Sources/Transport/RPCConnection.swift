@@ -79,6 +79,8 @@ public final class RPCConnection: Sendable {
   /// The other side's address in network byte order; empty when unknown.
   public let remoteAddressBytes: [UInt8]
   public let remoteAddress: SocketAddress?
+  /// Whether the other side's port is below 1024.
+  public let hasReservedPort: Bool
   public let localAddress: SocketAddress?
   private let handler: NIOLoopBound<RPCChannelHandler>
   private let lastReceived = Atomic<Int64>(0)
@@ -90,6 +92,7 @@ public final class RPCConnection: Sendable {
     self.id = Self.nextID.add(1, ordering: .relaxed).oldValue
     self.channel = channel
     self.remoteAddress = channel.remoteAddress
+    self.hasReservedPort = channel.remoteAddress?.port.map { $0 < reservedPortLimit } ?? false
     self.localAddress = channel.localAddress
     self.remoteAddressBytes = channel.remoteAddress?.addressBytes ?? []
     self.handler = NIOLoopBound(handler, eventLoop: channel.eventLoop)

@@ -102,13 +102,43 @@ public final class RPCListener: Sendable {
 
 /// Opens connections to other nodes.
 public enum RPCConnector {
-  /// - Throws: what the connect failed with, after `timeout` at the latest; `RPCCallError.closed`
-  ///   when the other side accepted the connection and closed it at once.
-  public static func connect(
+  /// Connects from a port below 1024 if that is possible: see `ReservedPort`.
+  public static func connectFromReservedPort(
     host: String, port: Int, group: any EventLoopGroup, service: any RPCService,
     limits: RPCConnectionLimits, timeout: TimeAmount, logger: Logger
   ) async throws -> RPCConnection {
-    let bootstrap = ClientBootstrap(group: group)
+    var resolved = try? SocketAddress(ipAddress: host, port: port)
+    if resolved == nil {
+      // Binding needs the address family, so find out which of the name's addresses is reachable.
+      let probe = try await ClientBootstrap(group: group).connectTimeout(timeout)
+        .connect(host: host, port: port).get()
+      resolved = probe.remoteAddress
+      probe.close(promise: nil)
+    }
+    guard let destination = resolved, let address = destination.ipAddress else {
+      throw RPCCallError.closed
+    }
+    var search = ReservedPort.Search()
+    while true {
+      do {
+        return try await connect(
+          host: address, port: port,
+          from: search.port == 0 ? nil : ReservedPort.source(search.port, for: destination),
+          group: group, service: service, limits: limits, timeout: timeout, logger: logger)
+      } catch let error as IOError {
+        guard search.advance(after: error.errnoCode) else { throw error }
+      }
+    }
+  }
+
+  /// - Parameter source: the local address to bind; nil lets the kernel choose.
+  /// - Throws: what the connect failed with, after `timeout` at the latest; `RPCCallError.closed`
+  ///   when the other side accepted the connection and closed it at once.
+  public static func connect(
+    host: String, port: Int, from source: SocketAddress? = nil, group: any EventLoopGroup,
+    service: any RPCService, limits: RPCConnectionLimits, timeout: TimeAmount, logger: Logger
+  ) async throws -> RPCConnection {
+    var bootstrap = ClientBootstrap(group: group)
       .connectTimeout(timeout)
       .channelOption(.tcpOption(.tcp_nodelay), value: 1)
       .channelOption(.socketOption(.so_keepalive), value: 1)
@@ -124,6 +154,9 @@ public enum RPCConnector {
               service: service, limits: limits, logger: logger, firstXid: .random(in: 0...(.max))))
         }
       }
+    if let source {
+      bootstrap = bootstrap.channelOption(.socketOption(.so_reuseaddr), value: 1).bind(to: source)
+    }
     // A name is looked up on threads that may be busy for long; an address needs none.
     let channel =
       if let address = try? SocketAddress(ipAddress: host, port: port) {

@@ -10,7 +10,7 @@ import Testing
       role: mds
       state_dir: /state
       exports:
-        - {path: /a, pseudo: /open}
+        - {path: /a, pseudo: /open, clients: [0.0.0.0/0, '::/0']}
         - {path: /b, pseudo: /clients, clients: [10.0.0.0/8]}
         - {path: /c, pseudo: /peers, clients: [10.0.0.0/8], serve: {peers: [10.1.0.0/16]}}
       """

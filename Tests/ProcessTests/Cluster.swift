@@ -70,6 +70,7 @@ struct Cluster: Sendable {
     exports:
       - path: \(export ?? exportPath)
         pseudo: /
+        clients: [0.0.0.0/0, '::/0']
         access: \(access)
     gossip:
       key_file: \(key ?? keyPath)

@@ -20,7 +20,7 @@ extension ProcessTests {
       var connections: [RawConnection] = []
       connections.reserveCapacity(count)
       for number in 1...count {
-        let connection = try RawConnection(to: address)
+        let connection = try RawConnection(to: address, fromReservedPort: false)
         connections.append(connection)
         if number % 256 == 0 || number == count { _ = try connection.call(null) }
       }

@@ -1,4 +1,5 @@
 import Glibc
+import Lab
 import NIOCore
 import ONCRPC
 import XDR
@@ -15,34 +16,15 @@ final class RawConnection {
   /// - Parameters:
   ///   - receiveBytes: the receive buffer's size, if it matters.
   ///   - seconds: how long to wait for anything at most.
-  init(to address: String, port: UInt16 = 2049, receiveBytes: Int32? = nil, seconds: Int = 20)
-    throws
-  {
+  ///   - fromReservedPort: whether to use a source port below 1024, as a kernel does.
+  init(
+    to address: String, port: UInt16 = 2049, receiveBytes: Int32? = nil, seconds: Int = 20,
+    fromReservedPort: Bool = true
+  ) throws {
     self.address = address
-    let closeOnExec: Int32 = 0o2000000
-    descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | closeOnExec, 0)
-    guard descriptor >= 0 else {
-      throw ProcessTestError("no socket: \(String(cString: strerror(errno)))")
-    }
-    var limit = timeval(tv_sec: seconds, tv_usec: 0)
-    let length = socklen_t(MemoryLayout<timeval>.size)
-    setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, length)
-    setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &limit, length)
-    if var receiveBytes {
-      setsockopt(descriptor, SOL_SOCKET, SO_RCVBUF, &receiveBytes, 4)
-    }
-    var target = sockaddr_in()
-    target.sin_family = sa_family_t(AF_INET)
-    target.sin_port = port.bigEndian
-    inet_pton(AF_INET, address, &target.sin_addr)
-    let status = withUnsafePointer(to: &target) {
-      $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-        connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-      }
-    }
-    guard status == 0 else {
-      throw ProcessTestError("connect to \(address): \(String(cString: strerror(errno)))")
-    }
+    descriptor = try Node.connectHere(
+      to: address, port: port, fromReservedPort: fromReservedPort, seconds: seconds,
+      receiveBytes: receiveBytes)
   }
 
   deinit { close(descriptor) }

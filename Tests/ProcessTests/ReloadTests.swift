@@ -7,6 +7,8 @@ extension ServiceTests {
   /// Exports that change while the metadata server serves.
   @Suite("Exports and SIGHUP", .timeLimit(.minutes(1)))
   struct ReloadTests {
+    private let anyone = "clients: [0.0.0.0/0, '::/0']"
+
     /// Writes another configuration and has it read.
     /// - Parameter word: what the daemon says of it.
     private func reload(
@@ -63,15 +65,15 @@ extension ServiceTests {
     @Test("a peer forgets what it may not keep any more: by its address, by name, by export")
     func caches() async throws {
       let cluster = try await Cluster.create()
-      let all = "{path: \(cluster.exportPath), pseudo: /}"
+      let all = "{\(anyone), path: \(cluster.exportPath), pseudo: /}"
       let mds = try await Daemon.start(
         "mds", on: cluster.mdsNode,
         configuration: configuration(all, cluster) + "gossip: {key_file: \(cluster.keyPath)}\n")
       let peer = try await cluster.startPeer()
       let forbidding = [
-        "{path: \(cluster.exportPath), pseudo: /, serve: {peers: [192.0.2.1/32]}}",
-        "{path: \(cluster.exportPath), pseudo: /, serve: {exclude: [large]}}",
-        "{path: \(cluster.exportPath), pseudo: /elsewhere}",
+        "{\(anyone), path: \(cluster.exportPath), pseudo: /, serve: {peers: [192.0.2.1/32]}}",
+        "{\(anyone), path: \(cluster.exportPath), pseudo: /, serve: {exclude: [large]}}",
+        "{\(anyone), path: \(cluster.exportPath), pseudo: /elsewhere}",
       ]
       for (number, exports) in forbidding.enumerated() {
         try await cluster.stranger.inside {
@@ -89,7 +91,7 @@ extension ServiceTests {
     @Test("a peer forgets files that were removed before there were rules")
     func removed() async throws {
       let cluster = try await Cluster.create()
-      let all = "{path: \(cluster.exportPath), pseudo: /}"
+      let all = "{\(anyone), path: \(cluster.exportPath), pseudo: /}"
       let mds = try await Daemon.start(
         "mds", on: cluster.mdsNode,
         configuration: configuration(all, cluster) + "gossip: {key_file: \(cluster.keyPath)}\n")
@@ -98,7 +100,7 @@ extension ServiceTests {
       let count = { try await peer.status(as: PeerStatus.self).detail.cache.blocks }
       try await eventually("the file is on disk") { try await count() == 16 }
       try FileManager.default.removeItem(atPath: cluster.exportPath + "/large")
-      let ruled = "{path: \(cluster.exportPath), pseudo: /, serve: {exclude: [large]}}"
+      let ruled = "{\(anyone), path: \(cluster.exportPath), pseudo: /, serve: {exclude: [large]}}"
       try await reload(mds, ruled, cluster, until: "was read again")
       try await eventually("nothing is left of it") { try await count() == 0 }
       await cluster.close()
@@ -107,8 +109,8 @@ extension ServiceTests {
     @Test("exports come, go and change their rules while a client has files of them open")
     func exports() async throws {
       let cluster = try await Cluster.create()
-      let one = "{path: \(cluster.exportPath), pseudo: /one}"
-      let two = "{path: \(cluster.exportPath)/dir, pseudo: /two}"
+      let one = "{\(anyone), path: \(cluster.exportPath), pseudo: /one}"
+      let two = "{\(anyone), path: \(cluster.exportPath)/dir, pseudo: /two}"
       let mds = try await Daemon.start(
         "mds", on: cluster.mdsNode, configuration: configuration(one + ", " + two, cluster))
       let files = try await cluster.stranger.inside {
@@ -122,7 +124,8 @@ extension ServiceTests {
       #expect(try await read(files[1], cluster) == "NFS4ERR_STALE")
 
       // A mistake is said, and nothing changes.
-      try await reload(mds, "{path: /nowhere, pseudo: /one}", cluster, until: "does not exist")
+      try await reload(
+        mds, "{\(anyone), path: /nowhere, pseudo: /one}", cluster, until: "does not exist")
       #expect(try await read(files[0], cluster) == "small")
 
       let shut = "{path: \(cluster.exportPath), pseudo: /one, clients: 192.0.2.1}"

@@ -6,7 +6,7 @@ enum Minimal {
     role: mds
     state_dir: /var/lib/p2pnfs
     exports:
-      - path: /srv
+      - {path: /srv, clients: [0.0.0.0/0, "::/0"]}
     """
   static let peer = """
     role: peer

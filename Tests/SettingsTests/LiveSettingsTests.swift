@@ -13,13 +13,13 @@ import Testing
 
   @Test("keys that somebody takes over are told to him, and the others wait for a restart")
   func kinds() throws {
-    let live = LiveSettings(try Self.settings("exports: [{path: /a}]"))
+    let live = LiveSettings(try Self.settings("exports: [{path: /a, clients: 10.0.0.1}]"))
     let told = Mutex<[[String]]>([])
     live.onChange(of: ["exports"]) { settings in
       guard case .mds(let settings) = settings else { return }
       told.withLock { $0.append(settings.exports.map(\.path)) }
     }
-    let next = try Self.settings("exports: [{path: /b}]\nlease_seconds: 30")
+    let next = try Self.settings("exports: [{path: /b, clients: 10.0.0.1}]\nlease_seconds: 30")
     #expect(try live.replace(with: next) == (["exports"], ["lease_seconds"]))
     #expect(live.settings == next)
     #expect(live.valuesInUse["lease_seconds"] == "90")
@@ -32,24 +32,27 @@ import Testing
 
   @Test("who asks for it is called at each reload, and told whether his keys have changed")
   func reviews() throws {
-    let former = try Self.settings("exports: [{path: /a}]")
+    let former = try Self.settings("exports: [{path: /a, clients: 10.0.0.1}]")
     let live = LiveSettings(former)
     let told = Mutex<[Bool]>([])
     live.onReload(of: ["exports"]) { _, isChanged in told.withLock { $0.append(isChanged) } }
     #expect(try live.replace(with: former) == ([], []))
-    #expect(try live.replace(with: try Self.settings("exports: [{path: /b}]")) == (["exports"], []))
+    #expect(
+      try live.replace(with: try Self.settings("exports: [{path: /b, clients: 10.0.0.1}]")) == (
+        ["exports"], []
+      ))
     #expect(told.withLock { $0 } == [false, true])
   }
 
   @Test("what cannot be taken over leaves the former settings, and is tried again")
   func refused() throws {
-    let former = try Self.settings("exports: [{path: /a}]")
+    let former = try Self.settings("exports: [{path: /a, clients: 10.0.0.1}]")
     let live = LiveSettings(former)
     let isGood = Atomic(false)
     live.onChange(of: ["exports"]) { _ in
       if !isGood.load(ordering: .relaxed) { throw Refusal() }
     }
-    let next = try Self.settings("exports: [{path: /b}]")
+    let next = try Self.settings("exports: [{path: /b, clients: 10.0.0.1}]")
     #expect(throws: Refusal.self) { _ = try live.replace(with: next) }
     #expect(live.settings == former)
     isGood.store(true, ordering: .relaxed)
@@ -59,15 +62,16 @@ import Testing
   @Test(
     "every key of a metadata server that changes is named",
     arguments: [
-      "listen: 0.0.0.0:1", "exports: [{path: /b}]", "lease_seconds: 30", "layouts: none",
+      "listen: 0.0.0.0:1", "exports: [{path: /b, clients: 10.0.0.1}]", "lease_seconds: 30",
+      "layouts: none",
       "placement: {min_file_bytes: 1KiB}", "locality: {rack: a}",
       "localities: [{cidr: 10.0.0.0/8, rack: a}]", "admin: {listen: '127.0.0.1:1'}",
       "limits: {connections: 5}", "log_level: debug", "advertise: 192.0.2.1",
       "placement: {max_distance: rack}",
     ])
   func names(line: String) throws {
-    let exports = line.hasPrefix("exports") ? "" : "exports: [{path: /a}]\n"
-    let before = try Self.settings("exports: [{path: /a}]")
+    let exports = line.hasPrefix("exports") ? "" : "exports: [{path: /a, clients: 10.0.0.1}]\n"
+    let before = try Self.settings("exports: [{path: /a, clients: 10.0.0.1}]")
     let after = try Self.settings(exports + line)
     #expect(after.keysChanged(since: before) == [String(line.prefix { $0 != ":" })])
     #expect(after.keysChanged(since: after) == [])

@@ -102,7 +102,7 @@ import Testing
 
   @Test("a byte order mark in front is passed over")
   func mark() throws {
-    let text = "\u{feff}role: mds\nstate_dir: /s\nexports: [{path: /a}]\n"
+    let text = "\u{feff}role: mds\nstate_dir: /s\nexports: [{path: /a, clients: 10.0.0.1}]\n"
     let settings = try NodeSettings.read(Array(text.utf8), file: "mds.yml")
     #expect(settings.values["state_dir"] == "/s")
   }
@@ -312,8 +312,9 @@ import Testing
       ),
       (
         "clients:  # - 10.0.0.0/8",
-        "clients: read nothing, expected a list, each entry a range "
-          + "such as 10.0.0.0/8 or 2001:db8::/32, or one address"
+        "clients: read nothing, expected the addresses that may use this export: add "
+          + "'clients: [10.0.0.0/8]' with your network, or 'clients: [0.0.0.0/0, \"::/0\"]' for "
+          + "every host"
       ),
       (
         "clients: [10.0.0.1, 10.0.0.256]",
@@ -364,8 +365,10 @@ import Testing
       ("path: /again", "path: read the key again (first on line 4), expected each key once"),
     ])
   func badExportValue(_ line: String, _ expected: String) {
+    let start = "role: mds\nstate_dir: /s\nexports:\n  - path: /srv\n"
+    let clients = line.hasPrefix("clients") ? "" : "    clients: 10.0.0.1\n"
     #expect(
-      problems(Minimal.mds + "\n    \(line)\n") == ["node.yml:5: exports[0].\(expected)"])
+      problems(start + "    \(line)\n" + clients) == ["node.yml:5: exports[0].\(expected)"])
   }
 
   @Test(
@@ -462,14 +465,16 @@ import Testing
   @Test("a missing key is told on the line of the mapping that should hold it")
   func missingKeys() {
     #expect(
-      problems("# a comment\nrole: mds\nexports:\n  - pseudo: /a\n  - path:\n") == [
-        "node.yml:2: state_dir: read nothing, expected the absolute path of a directory, such as "
-          + "/var/lib/p2pnfs",
-        "node.yml:4: exports[0].path: read nothing, expected the absolute path of a directory, "
-          + "such as /srv/images",
-        "node.yml:5: exports[1].path: read nothing, expected the absolute path of a directory, "
-          + "such as /srv/images",
-      ])
+      problems(
+        "# a comment\nrole: mds\nexports:\n  - {pseudo: /a, clients: 10.0.0.1}\n  - path:\n"
+          + "    clients: 10.0.0.1\n") == [
+          "node.yml:2: state_dir: read nothing, expected the absolute path of a directory, such as "
+            + "/var/lib/p2pnfs",
+          "node.yml:4: exports[0].path: read nothing, expected the absolute path of a directory, "
+            + "such as /srv/images",
+          "node.yml:5: exports[1].path: read nothing, expected the absolute path of a directory, "
+            + "such as /srv/images",
+        ])
     #expect(
       problems("role: peer\ncache:\n  bytes: 16MiB\n") == [
         "node.yml:1: mds: read nothing, expected the metadata server as HOST or HOST:PORT, port 1 "
@@ -485,19 +490,21 @@ import Testing
   func noExports() {
     #expect(
       problems("role: mds\nstate_dir: /s\n") == [
-        "node.yml:1: exports: read nothing, expected a list of at least one mapping with 'path'"
+        "node.yml:1: exports: read nothing, expected a list of at least one mapping with 'path' "
+          + "and 'clients'"
       ])
     #expect(
       problems("role: mds\nstate_dir: /s\nexports: []\n") == [
         "node.yml:3: exports: read an empty list, expected a list of 1 to 1000 mappings with "
-          + "'path', 'pseudo', 'access', 'clients', 'squash', 'write_delegations', 'serve'"
+          + "'path', 'pseudo', 'access', 'clients', 'secure', 'squash', 'anonuid', 'anongid', "
+          + "'manage_gids', 'write_delegations', 'serve'"
       ])
   }
 
   @Test("without a role the rest is checked as the role it looks like")
   func noRole() {
     #expect(
-      problems("state_dir: /s\nexports: [{path: x}]\n") == [
+      problems("state_dir: /s\nexports: [{path: x, clients: 10.0.0.1}]\n") == [
         "node.yml:1: role: read nothing, expected one of 'mds', 'peer'",
         "node.yml:2: exports[0].path: read 'x', expected the absolute path of a directory, such "
           + "as /srv/images",
@@ -516,10 +523,10 @@ import Testing
       role: mds
       state_dir: /s
       exports:
-        - path: /a
-        - path: /b
-          pseudo: /a/
-        - {path: /a}
+        - {path: /a, clients: 10.0.0.1}
+        - {path: /b, clients: 10.0.0.1,
+           pseudo: /a/}
+        - {path: /a, clients: 10.0.0.1}
       """
     #expect(
       problems(text) == [

@@ -104,7 +104,7 @@ import Testing
       role: mds
       state_dir: /s
       'role': mds
-      exports: [{path: /a, path: /b, "path": /c}]
+      exports: [{path: /a, path: /b, "path": /c, clients: 10.0.0.1}]
       """
     let again = "read the key again (first on line"
     #expect(

@@ -19,6 +19,8 @@ actor Cluster {
   static let mountPoint = "/mnt/nfs"
   /// What clients mount.
   static let pseudoPath = "/export"
+  /// The line of the MDS's configuration that admits every host.
+  static let allClients = "clients: [0.0.0.0/0, '::/0']"
 
   nonisolated let network: Network
   nonisolated let mdsNode: Node
@@ -34,7 +36,7 @@ actor Cluster {
   /// The MDS that was started last.
   nonisolated var mds: Daemon { runningMds.withLock { $0 } }
   private nonisolated let runningMds: Mutex<Daemon>
-  private nonisolated let mdsConfiguration: String
+  nonisolated let mdsConfiguration: String
 
   private var runningPeers: [Daemon?]
   private var startCount = 0
@@ -53,10 +55,12 @@ actor Cluster {
   ///   - breaks: so many of the clients' connections to the MDS break while they are used.
   ///   - delegatesWriting: clients get write delegations.
   ///   - sharesAddresses: each client uses its node's address, as its peer does.
+  ///   - isolatesMounts: the MDS first runs in a mount namespace of its own.
   static func start(
     fileCount: Int, byteCount: Int, access: String = "ro", squash: String = "root",
     files: [MadeFile] = [], nodeCount: Int = 2, racks: Int = 0, leaseSeconds: Int = 90,
-    breaks: Int = 0, delegatesWriting: Bool = false, sharesAddresses: Bool = false
+    breaks: Int = 0, delegatesWriting: Bool = false, sharesAddresses: Bool = false,
+    isolatesMounts: Bool = false
   ) async throws -> Cluster {
     let network = try await Network.create()
     let mdsNode = try await network.node("mds")
@@ -82,6 +86,7 @@ actor Cluster {
       exports:
         - path: \(exportPath)
           pseudo: \(pseudoPath)
+          \(allClients)
           access: \(access)
           squash: \(squash)
           write_delegations: \(delegatesWriting)
@@ -101,7 +106,9 @@ actor Cluster {
         configuration += "  - {cidr: \(address)/32, \(place)}\n"
       }
     }
-    let mds = try await Daemon.start("mds", on: mdsNode, configuration: configuration)
+    let mds = try await Daemon.start(
+      "mds", on: mdsNode, configuration: configuration,
+      prefix: isolatesMounts ? ["unshare", "--mount"] : [])
     let guests = try await booted
     // What was written a moment ago may be written again before its change attribute tells: for
     // that the MDS sends nobody to a peer.
@@ -261,6 +268,9 @@ actor Cluster {
     return guest
   }
 
+  /// Notes that a test has unmounted the export on a client.
+  func forgetMount(_ index: Int) { mountedOptions[index] = nil }
+
   /// Mounts the export again, which was unmounted there.
   func mountAgain(_ index: Int) async throws {
     let options = mountedOptions[index]
@@ -340,6 +350,7 @@ struct SharedCluster: SuiteTrait, TestScoping {
   var breaks = 0
   var delegatesWriting = false
   var sharesAddresses = false
+  var isolatesMounts = false
 
   @TaskLocal static var current: Cluster?
 
@@ -355,7 +366,8 @@ struct SharedCluster: SuiteTrait, TestScoping {
     let cluster = try await Cluster.start(
       fileCount: fileCount, byteCount: byteCount, access: access, squash: squash, files: files,
       nodeCount: nodeCount, racks: racks, leaseSeconds: leaseSeconds, breaks: breaks,
-      delegatesWriting: delegatesWriting, sharesAddresses: sharesAddresses)
+      delegatesWriting: delegatesWriting, sharesAddresses: sharesAddresses,
+      isolatesMounts: isolatesMounts)
     do {
       try await Self.$current.withValue(cluster) { try await body() }
     } catch {
@@ -371,11 +383,13 @@ extension Trait where Self == SharedCluster {
   static func cluster(
     fileCount: Int, byteCount: Int, access: String = "ro", squash: String = "root",
     files: [MadeFile] = [], nodeCount: Int = 2, racks: Int = 0, leaseSeconds: Int = 90,
-    breaks: Int = 0, delegatesWriting: Bool = false, sharesAddresses: Bool = false
+    breaks: Int = 0, delegatesWriting: Bool = false, sharesAddresses: Bool = false,
+    isolatesMounts: Bool = false
   ) -> Self {
     SharedCluster(
       fileCount: fileCount, byteCount: byteCount, access: access, squash: squash, files: files,
       nodeCount: nodeCount, racks: racks, leaseSeconds: leaseSeconds, breaks: breaks,
-      delegatesWriting: delegatesWriting, sharesAddresses: sharesAddresses)
+      delegatesWriting: delegatesWriting, sharesAddresses: sharesAddresses,
+      isolatesMounts: isolatesMounts)
   }
 }

@@ -23,9 +23,10 @@ extension WorkingClients {
         role: mds
         state_dir: /tmp/relay-state
         exports:
-          - {path: \(Cluster.mountPoint), pseudo: /filer, access: rw, squash: none}
-          - {path: /tmp/local, pseudo: /local, access: rw, squash: none}
-          - {path: /tmp/below, pseudo: /local/below, access: rw, squash: none}
+          - {path: \(Cluster.mountPoint), pseudo: /filer, access: rw, squash: none,
+             clients: 0.0.0.0/0}
+          - {path: /tmp/local, pseudo: /local, access: rw, squash: none, clients: 0.0.0.0/0}
+          - {path: /tmp/below, pseudo: /local/below, access: rw, squash: none, clients: 0.0.0.0/0}
 
         """
       let name = "relay\(UInt32.random(in: 0...(.max)))"

@@ -10,7 +10,7 @@ extension WorkingClients.WorkTests {
     let configuration = """
       role: mds
       state_dir: /tmp/relay-state
-      exports: [{path: \(Self.mount), pseudo: /, access: rw, squash: none}]
+      exports: [{path: \(Self.mount), pseudo: /, access: rw, squash: none, clients: 0.0.0.0/0}]
 
       """
     let path = try relay.put(Array(configuration.utf8), as: "relay")

@@ -10,7 +10,7 @@ public final class BreakingRelay: Sendable {
   private let left: Mutex<Int>
   private let broken = Atomic<Int>(0)
   private let listener: Int32
-  private let target: sockaddr_in
+  private let target: (address: String, port: UInt16)
   private let scale: Int
 
   /// Connections that were broken.
@@ -42,8 +42,7 @@ public final class BreakingRelay: Sendable {
     var own = sockaddr_in()
     own.sin_family = sa_family_t(AF_INET)
     inet_pton(AF_INET, address, &own.sin_addr)
-    own.sin_port = target.bigEndian
-    self.target = own
+    self.target = (address, target)
     own.sin_port = port.bigEndian
     listener = socket(AF_INET, Sockets.streamCloseOnExec, 0)
     var one: Int32 = 1
@@ -71,11 +70,9 @@ public final class BreakingRelay: Sendable {
     while true {
       let client = Glibc.accept(listener, nil, nil)
       guard client >= 0 else { break }
-      let server = socket(AF_INET, Sockets.streamCloseOnExec, 0)
-      var address = target
-      guard Self.with(&address, { connect(server, $0, $1) }) == 0 else {
+      guard let server = try? Node.connectHere(to: target.address, port: target.port, seconds: 0)
+      else {
         Glibc.close(client)
-        Glibc.close(server)
         continue
       }
       number += 1

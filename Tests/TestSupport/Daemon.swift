@@ -226,7 +226,8 @@ public final class Daemon: Sendable {
     guard let admin = ready.admin else { throw LabError("\(name) told no admin address") }
     let response: HTTPResponse
     do {
-      let descriptor = try await node.connect(to: admin.address, port: admin.port)
+      let descriptor = try await node.connect(
+        to: admin.address, port: admin.port, fromReservedPort: false)
       response = try await onThread {
         defer { Glibc.close(descriptor) }
         return try HTTPResponse.get(path, host: "\(admin)", over: descriptor)

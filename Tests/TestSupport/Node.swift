@@ -1,5 +1,6 @@
 import Foundation
 import Glibc
+import Transport
 
 /// One machine of a ``Network``: a network namespace with one address and one link.
 ///
@@ -91,31 +92,37 @@ public final class Node: Sendable {
   }
 
   /// Connects from this node.
+  /// - Parameter fromReservedPort: whether to use a source port below 1024, as a kernel does.
   /// - Returns: a blocking stream socket with send and receive timeouts of 30 s; the caller closes
   ///   it.
-  public func connect(to address: String, port: UInt16) async throws -> Int32 {
+  public func connect(
+    to address: String, port: UInt16, fromReservedPort: Bool = true
+  ) async throws -> Int32 {
     try await inside {
-      let descriptor = socket(AF_INET, Sockets.streamCloseOnExec, 0)
-      guard descriptor >= 0 else { throw LabError("no socket") }
-      var limit = timeval(tv_sec: 30, tv_usec: 0)
-      let length = socklen_t(MemoryLayout<timeval>.size)
-      setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, length)
-      setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &limit, length)
-      var target = sockaddr_in()
-      target.sin_family = sa_family_t(AF_INET)
-      target.sin_port = port.bigEndian
-      inet_pton(AF_INET, address, &target.sin_addr)
-      let status = withUnsafePointer(to: &target) {
-        $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-          Glibc.connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-        }
+      try Node.connectHere(to: address, port: port, fromReservedPort: fromReservedPort)
+    }
+  }
+
+  /// Connects from the calling thread's network namespace.
+  /// - Parameters:
+  ///   - seconds: the send and receive timeout; 0 for none.
+  ///   - receiveBytes: the size of the receive buffer, if it matters.
+  public static func connectHere(
+    to address: String, port: UInt16, fromReservedPort: Bool = true, seconds: Int = 30,
+    receiveBytes: Int32? = nil
+  ) throws -> Int32 {
+    do {
+      return try ReservedPort.connect(
+        toAddress: address, port: Int(port), isWanted: fromReservedPort
+      ) { descriptor in
+        var limit = timeval(tv_sec: seconds, tv_usec: 0)
+        let length = socklen_t(MemoryLayout<timeval>.size)
+        setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, length)
+        setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &limit, length)
+        if var receiveBytes { setsockopt(descriptor, SOL_SOCKET, SO_RCVBUF, &receiveBytes, 4) }
       }
-      guard status == 0 else {
-        let reason = String(cString: strerror(errno))
-        Glibc.close(descriptor)
-        throw LabError("connect to \(address):\(port): \(reason)")
-      }
-      return descriptor
+    } catch {
+      throw LabError("connect to \(address):\(port): \(error)")
     }
   }
 }

@@ -108,7 +108,11 @@ struct CompareSite {
     var tree = ConfigurationTree()
     tree.set("role", "mds")
     tree.set("listen", "\(node.address):2049")
-    tree.set("exports", "[{path: \"\(root(node))\", pseudo: /\(exportPath), access: rw}]")
+    // Some cases open more connections than there are reserved ports.
+    tree.set(
+      "exports",
+      "[{path: \"\(root(node))\", pseudo: /\(exportPath), access: rw, secure: false, "
+        + "clients: [0.0.0.0/0, '::/0']}]")
     tree.set("state_dir", "\"\(node.network.directory)/mds-state\"")
     tree.set("gossip.listen", "\(node.address):7946")
     tree.set("gossip.key_file", "\"\(key)\"")

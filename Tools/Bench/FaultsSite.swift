@@ -48,7 +48,9 @@ final class FaultsSite: Sendable {
     var configuration = CompareSite.mds(origin, key: key)
     configuration.set("lease_seconds", "\(leaseSeconds)")
     configuration.set(
-      "exports", "[{path: \"\(root)\", pseudo: /export, access: rw, squash: none}]")
+      "exports",
+      "[{path: \"\(root)\", pseudo: /export, access: rw, squash: none, "
+        + "clients: [0.0.0.0/0, '::/0']}]")
     configuration.set("localities", "[\(places.joined(separator: ", "))]")
     let mds = try await Daemon.start("mds", on: origin, configuration: configuration.yaml)
     var peers: [Daemon] = []

@@ -85,6 +85,7 @@ final class Cluster: Sendable {
         - path: "\(quoted)"
           pseudo: \(pseudoPath)
           access: ro
+          clients: [0.0.0.0/0, '::/0']
       state_dir: \(state)
       layouts: files
       gossip:

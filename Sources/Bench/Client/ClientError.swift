@@ -1,4 +1,5 @@
 public import NFSv4
+import Transport
 
 /// Why a client has no answer.
 public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
@@ -24,6 +25,9 @@ public enum ClientError: Error, Equatable, Sendable, CustomStringConvertible {
         + "another run is sent where it is served now"
     case .status(.NFS4ERR_STALE, _):
       "the file is not there any more, or the peer that served it was started anew; run it again"
+    case .status(let status, let operation)
+    where [.NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_CLID_INUSE].contains(status):
+      "\(operation): \(status)" + (ReservedPort.explanation.map { "; \($0)" } ?? "")
     case .status(let status, let operation): "\(operation): \(status)"
     case .malformed(let what): "not NFS: \(what)"
     case .disconnected(let why): "no connection: \(why)"

@@ -142,7 +142,7 @@ public final class ClientSession: Sendable {
   public func setLease(seconds: UInt32) { state.withLock { $0.leaseSeconds = max(1, seconds) } }
 
   func connect() async throws -> RPCConnection {
-    try await RPCConnector.connect(
+    try await RPCConnector.connectFromReservedPort(
       host: configuration.server.host, port: configuration.server.port, group: group,
       service: self, limits: RPCConnectionLimits(), timeout: configuration.connectTimeout,
       logger: logger)

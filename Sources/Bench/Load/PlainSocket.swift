@@ -1,4 +1,6 @@
 import Glibc
+import NIOCore
+import Transport
 
 /// A blocking TCP connection, whose unsafe calls are all here and in `LoadLoop`.
 ///
@@ -42,24 +44,26 @@ final class PlainSocket {
 
   /// A connection whose calls wait for 20 seconds at most; nil, and `errno`, without one.
   private static func connected(to address: addrinfo) -> Int32? {
-    let descriptor = socket(
-      address.ai_family, address.ai_socktype | Int32(SOCK_CLOEXEC.rawValue), address.ai_protocol)
-    guard descriptor >= 0 else { return nil }
-    var limit = timeval(tv_sec: 20, tv_usec: 0)
-    for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
-      setsockopt(
-        descriptor, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))
-    }
-    var one: Int32 = 1
-    setsockopt(
-      descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &one, socklen_t(MemoryLayout<Int32>.size))
-    guard connect(descriptor, address.ai_addr, address.ai_addrlen) == 0 else {
-      let reason = errno
-      close(descriptor)
-      errno = reason
+    let destination: SocketAddress =
+      if address.ai_family == AF_INET6 {
+        address.ai_addr.withMemoryRebound(to: sockaddr_in6.self, capacity: 1) { .init($0.pointee) }
+      } else {
+        address.ai_addr.withMemoryRebound(to: sockaddr_in.self, capacity: 1) { .init($0.pointee) }
+      }
+    do {
+      return try ReservedPort.connect(to: destination) { descriptor in
+        var limit = timeval(tv_sec: 20, tv_usec: 0)
+        for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
+          setsockopt(descriptor, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))
+        }
+        var one: Int32 = 1
+        setsockopt(
+          descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &one, socklen_t(MemoryLayout<Int32>.size))
+      }
+    } catch {
+      errno = (error as? IOError)?.errnoCode ?? EINVAL
       return nil
     }
-    return descriptor
   }
 
   deinit { close(descriptor) }

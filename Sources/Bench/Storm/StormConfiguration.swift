@@ -62,7 +62,9 @@ public struct StormConfiguration: Sendable {
     tree.set("role", "mds")
     tree.set("listen", "\(mdsAddress):2049")
     tree.set(
-      "exports", "[{path: \(Self.quoted(root)), pseudo: \(Self.exportPath), access: ro}]")
+      "exports",
+      "[{path: \(Self.quoted(root)), pseudo: \(Self.exportPath), access: ro, "
+        + "clients: [0.0.0.0/0, '::/0']}]")
     tree.set("state_dir", Self.quoted(mdsStatePath))
     tree.set("layouts", "files")
     tree.set("gossip.listen", "\(mdsAddress):7946")

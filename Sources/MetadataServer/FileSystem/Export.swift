@@ -1,5 +1,6 @@
 import Glibc
 import Logging
+import NFSServer
 import NFSv4
 import ONCRPC
 import Synchronization
@@ -71,11 +72,29 @@ final class Export: Sendable {
     rules.withLock { $0 }.definition.isClientAllowed(address)
   }
 
+  /// Whether both the caller's address and its source port may use the export.
+  func admits(_ caller: Caller) -> Bool {
+    let rules = rules.withLock { $0 }
+    return (caller.isPrivileged || !rules.definition.isSecure)
+      && rules.definition.isClientAllowed(caller.address)
+  }
+
+  /// Whether at least some clients may write.
   var isWritable: Bool { rules.withLock { $0 }.definition.isWritable }
 
-  /// Whose rights count when a client's user asks.
-  func identity(of principal: RPCPrincipal) -> CallerIdentity {
-    CallerIdentity(principal, rules.withLock { $0 }.identityRule)
+  func isWritable(for caller: Caller) -> Bool {
+    let rules = rules.withLock { $0 }
+    return rules.definition.isWritable && rules.definition.isWriter(caller.address)
+  }
+
+  /// The identity under which a principal's requests are carried out.
+  /// - Throws: NFS4ERR_DELAY while its groups are being looked up.
+  func identity(of principal: RPCPrincipal, groups: GroupCache) throws(Nfsstat4) -> CallerIdentity {
+    let rule = rules.withLock { $0 }.identityRule
+    guard rule.managesGroups, rule.squash != .all, case .sys(let uid, let gid, _) = principal else {
+      return CallerIdentity(principal, rule)
+    }
+    return CallerIdentity(.sys(uid: uid, gid: gid, gids: try groups.groups(of: uid)), rule)
   }
 
   /// Serves by other rules from now on.

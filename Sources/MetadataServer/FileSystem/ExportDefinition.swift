@@ -17,8 +17,14 @@ public struct ExportDefinition: Sendable {
   /// Where clients find it: "/" or "/a/b".
   public var pseudo: String
   public var squash: Squash
-  /// Whether clients may change what is exported.
+  /// Whether at least some clients may change what is exported.
   public var isWritable: Bool
+  /// Whether the client at an address may write, provided that `isWritable` is set.
+  public var isWriter: @Sendable (_ address: [UInt8]) -> Bool = { _ in true }
+  /// Whether only privileged callers may use the export: see `Caller.isPrivileged`.
+  public var isSecure = true
+  /// Whether supplementary groups come from this host's user database instead of the request.
+  public var managesGroups = false
   /// Whether clients that do not say what they want get write delegations.
   public var delegatesWriting = false
   /// Whether names and attributes are on stable storage before a change of them is acknowledged, as
@@ -66,10 +72,13 @@ public struct ExportDefinition: Sendable {
     let squash: Squash
     let anonymousUID: UInt32
     let anonymousGID: UInt32
+    var managesGroups = false
   }
 
   var identityRule: IdentityRule {
-    IdentityRule(squash: squash, anonymousUID: anonymousUID, anonymousGID: anonymousGID)
+    IdentityRule(
+      squash: squash, anonymousUID: anonymousUID, anonymousGID: anonymousGID,
+      managesGroups: managesGroups)
   }
 
   /// The export's number in filehandles and fsids: by its pseudo path alone, so that it stays when

@@ -1,4 +1,5 @@
 import Glibc
+import NFSServer
 import NFSv4
 
 /// The exports in service and the name space that they make, as they are between two reloads.
@@ -58,6 +59,12 @@ final class ExportTable: Sendable {
 
   func export(id: UInt32) -> Export? { byID[id].map { exports[$0.export] } }
 
+  /// How many of the exports are secure.
+  var secureExports: SecureExports1 {
+    let count = exports.count { $0.definition.isSecure }
+    return count == 0 ? .SECURE1_NONE : count == exports.count ? .SECURE1_ALL : .SECURE1_SOME
+  }
+
   var root: Place { Place(table: self, index: 0) }
 
   /// The pseudo directory with this number.
@@ -89,8 +96,9 @@ struct Place: Sendable {
     table.pseudo.child(name, of: index).map { Place(table: table, index: $0) }
   }
 
-  /// Whether a client at an address may use any export here or below.
-  func isVisible(to address: [UInt8]) -> Bool {
-    directory.exportsBelow.contains { table.exports[$0].isAllowed(address) }
-  }
+  /// The exports here and below.
+  var exports: some Sequence<Export> { directory.exportsBelow.lazy.map { table.exports[$0] } }
+
+  /// Whether the caller may use any export here or below.
+  func isVisible(to caller: Caller) -> Bool { exports.contains { $0.admits(caller) } }
 }

@@ -22,9 +22,9 @@ extension PosixTree {
     case .pseudo:
       return wanted & (Access.read | Access.lookup)
     case .file(let file):
-      if !file.export.isAllowed(caller.address) { return wanted & (Access.read | Access.lookup) }
+      if !file.export.admits(caller) { return wanted & (Access.read | Access.lookup) }
       let seen = try liveStatus(of: object, file)
-      let identity = file.export.identity(of: caller.principal)
+      let identity = try file.export.identity(of: caller.principal, groups: groups)
       var granted: UInt32 = 0
       let readable = wanted & (Access.read | Access.readXattr | Access.listXattr)
       if readable != 0, try isGranted(R_OK, to: identity, object, file, seen: seen) {
@@ -33,6 +33,7 @@ extension PosixTree {
       if wanted & searchBit != 0, try isGranted(X_OK, to: identity, object, file, seen: seen) {
         granted |= searchBit
       }
+      guard file.export.isWritable(for: caller) else { return granted }
       granted |= try changes(wanted, grantedTo: identity, object, file, seen)
       return granted
     }
@@ -46,7 +47,7 @@ extension PosixTree {
     let isDirectory = object.type == .NF4DIR
     let entries = Access.modify | Access.extend | (isDirectory ? Access.delete : 0)
     let wanted = wanted & (entries | Access.writeXattr)
-    guard wanted != 0, file.export.isWritable else { return 0 }
+    guard wanted != 0 else { return 0 }
     do {
       guard try isGranted(W_OK, to: identity, object, file, seen: seen) else { return 0 }
     } catch {

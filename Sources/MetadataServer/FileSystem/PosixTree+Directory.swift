@@ -26,13 +26,13 @@ extension PosixTree {
       cookie = 0
     }
     guard case .file(let file) = directory.backing else { return true }
-    guard file.export.isAllowed(caller.address) else {
+    guard file.export.admits(caller) else {
       // The way to the exports below has been listed.
-      if let place, place.isVisible(to: caller.address) { return true }
+      if let place, place.isVisible(to: caller) { return true }
       throw .NFS4ERR_ACCESS
     }
     guard cookie == 0 || cookie >= Self.cookieOffset else { throw .NFS4ERR_BAD_COOKIE }
-    let identity = file.export.identity(of: caller.principal)
+    let identity = try file.export.identity(of: caller.principal, groups: groups)
     let status = try liveStatus(of: directory, file)
     guard file.export.contains(file.descriptor, names) else {
       forget(directory)
@@ -66,7 +66,7 @@ extension PosixTree {
     of directory: PosixObject, for caller: Caller
   ) throws(Nfsstat4) -> Int64? {
     guard directory.type == .NF4DIR, case .file(let file) = directory.backing, file.mount.isLocal,
-      file.export.isAllowed(caller.address), place(of: directory)?.children.isEmpty ?? true
+      file.export.admits(caller), place(of: directory)?.children.isEmpty ?? true
     else { return nil }
     let changed = try liveStatus(of: directory, file).changed
     // Another change may come in the same tick of the clock.
@@ -119,7 +119,7 @@ extension PosixTree {
     }
     while position < children.count {
       let child = children[position]
-      if child.isVisible(to: caller.address) {
+      if child.isVisible(to: caller) {
         let attributes: FileAttributes
         do throws(Nfsstat4) {
           attributes = try self.attributes(

@@ -104,10 +104,10 @@ extension PosixTree {
   ) throws(Nfsstat4) -> (PosixObject.File, CallerIdentity, FileStatus) {
     try checkAllowed(object, caller)
     guard case .file(let file) = object.backing else { throw .NFS4ERR_NOTSUPP }
-    guard file.export.isAllowed(caller.address) else { throw .NFS4ERR_ACCESS }
+    try checkAdmitted(caller, to: file.export)
     let status = try liveStatus(of: object, file)
     guard file.mount.hasExtendedAttributes else { throw .NFS4ERR_NOTSUPP }
-    return (file, file.export.identity(of: caller.principal), status)
+    return (file, try file.export.identity(of: caller.principal, groups: groups), status)
   }
 
   /// In a sticky directory only its owner sets any.

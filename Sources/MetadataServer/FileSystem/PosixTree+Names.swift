@@ -23,14 +23,17 @@ extension PosixTree {
     }
     try Self.checkName(name)
     if let child = place(of: directory)?.child(name) {
-      guard child.isVisible(to: caller.address) else { throw .NFS4ERR_NOENT }
+      guard child.isVisible(to: caller) else {
+        try checkPort(of: caller, for: child.exports)
+        throw .NFS4ERR_NOENT
+      }
       return try objectAt(child, for: caller)
     }
     guard case .file(let file) = directory.backing, name != RemovedFiles.directoryName else {
       throw .NFS4ERR_NOENT
     }
-    guard file.export.isAllowed(caller.address) else { throw .NFS4ERR_ACCESS }
-    let identity = file.export.identity(of: caller.principal)
+    try checkAdmitted(caller, to: file.export)
+    let identity = try file.export.identity(of: caller.principal, groups: groups)
     let now = Self.fileClock
     let above = try liveStatus(of: directory, file)
     let question = NameQuestion(
@@ -83,13 +86,13 @@ extension PosixTree {
   ) throws(Nfsstat4) -> PosixObject? {
     guard directory.type == .NF4DIR, place(of: directory)?.child(name) == nil,
       case .file(let file) = directory.backing, file.mount.isLocal,
-      file.export.isAllowed(caller.address)
+      file.export.admits(caller)
     else { return nil }
     let now = Self.fileClock
     let above = try liveStatus(of: directory, file)
     let question = NameQuestion(
       directory: file.identity, device: above.device, exportID: file.export.id,
-      caller: file.export.identity(of: caller.principal), name: name)
+      caller: try file.export.identity(of: caller.principal, groups: groups), name: name)
     guard let found = recentObject(question, above, now: now),
       case .file(let child) = found.backing, child.mount.isLocal
     else { return nil }
@@ -107,12 +110,12 @@ extension PosixTree {
       return try objectAt(above, for: caller)
     }
     guard case .file(let file) = directory.backing else { throw .NFS4ERR_NOENT }
-    guard file.export.isAllowed(caller.address) else { throw .NFS4ERR_ACCESS }
+    try checkAdmitted(caller, to: file.export)
     guard file.export.contains(file.descriptor, names) else {
       forget(directory)
       throw .NFS4ERR_STALE
     }
-    let identity = file.export.identity(of: caller.principal)
+    let identity = try file.export.identity(of: caller.principal, groups: groups)
     if case .checking = callers {
       let status = try liveStatus(of: directory, file)
       guard identity.isGranted(X_OK, by: status) else { throw .NFS4ERR_ACCESS }
@@ -149,7 +152,7 @@ extension PosixTree {
   /// What a caller sees at a place: the export there if he may use it, else the pseudo directory
   /// that leads to those below.
   func objectAt(_ place: Place, for caller: Caller) throws(Nfsstat4) -> PosixObject {
-    guard let export = place.export, place.isRoot || export.isAllowed(caller.address) else {
+    guard let export = place.export, place.isRoot || export.admits(caller) else {
       return pseudoObject(place)
     }
     return try rootObject(of: export)

@@ -149,7 +149,7 @@ extension PosixTree {
     _ name: [UInt8], in directory: PosixObject, for caller: Caller
   ) throws(Nfsstat4) {
     guard let place = place(of: directory)?.child(name) else { return }
-    throw place.isVisible(to: caller.address) ? .NFS4ERR_FILE_OPEN : .NFS4ERR_EXIST
+    throw place.isVisible(to: caller) ? .NFS4ERR_FILE_OPEN : .NFS4ERR_EXIST
   }
 
   private func unchanged(_ status: FileStatus, _ file: PosixObject.File) -> ChangeInfo4 {

@@ -97,9 +97,9 @@ extension PosixTree {
   ) throws(Nfsstat4) -> PosixFile {
     let file = try regularFile(object)
     try checkAllowed(object, caller)
-    if access.contains(.write) { try checkWritable(file) }
+    if access.contains(.write), !file.export.isWritable(for: caller) { throw .NFS4ERR_ROFS }
     let status = try liveStatus(of: object, file)
-    let identity = file.export.identity(of: caller.principal)
+    let identity = try file.export.identity(of: caller.principal, groups: groups)
     let isGranted = try isGranted(access, to: identity, object, file, status)
     guard isGranted || (ownerOverride && status.uid == identity.uid) else {
       throw .NFS4ERR_ACCESS

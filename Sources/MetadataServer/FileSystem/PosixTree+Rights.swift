@@ -1,19 +1,38 @@
 import CLinux
+import ClusterTransport
 import Glibc
 import NFSServer
 import NFSv4
+import Telemetry
 
 /// Whether something may be changed: by the export, and, where the kernel cannot be asked as the
 /// caller, by rules of the kernel's written out here.
 extension PosixTree {
-  public func isReadOnly(_ object: PosixObject) -> Bool {
+  public func isReadOnly(_ object: PosixObject, for caller: Caller) -> Bool {
     guard case .file(let file) = object.backing else { return true }
-    return !file.export.isWritable
+    return !file.export.isWritable(for: caller)
+  }
+
+  /// - Throws: NFS4ERR_ACCESS if the export does not admit the caller's address or source port.
+  func checkAdmitted(_ caller: Caller, to export: Export) throws(Nfsstat4) {
+    if export.admits(caller) { return }
+    try checkPort(of: caller, for: [export])
+    throw .NFS4ERR_ACCESS
+  }
+
+  /// Reports a caller that is kept out of one of these exports by its source port alone.
+  /// - Throws: NFS4ERR_ACCESS in that case.
+  func checkPort(of caller: Caller, for exports: some Sequence<Export>) throws(Nfsstat4) {
+    guard !caller.isPrivileged,
+      let export = exports.first(where: { $0.definition.isSecure && $0.isAllowed(caller.address) })
+    else { return }
+    problems.reportUnprivileged(caller, using: "export \(export.definition.pseudo)")
+    throw .NFS4ERR_ACCESS
   }
 
   public func isOwner(_ caller: Caller, of object: PosixObject) throws(Nfsstat4) -> Bool {
     guard case .file(let file) = object.backing else { return false }
-    let identity = file.export.identity(of: caller.principal)
+    let identity = try file.export.identity(of: caller.principal, groups: groups)
     let owner = try liveStatus(of: object, file).uid
     return identity.uid == 0 || identity.uid == owner
   }
@@ -28,9 +47,9 @@ extension PosixTree {
   ) throws(Nfsstat4) -> (PosixObject.File, CallerIdentity) {
     try checkAllowed(object, caller)
     guard case .file(let file) = object.backing else { throw .NFS4ERR_ROFS }
-    guard file.export.isAllowed(caller.address) else { throw .NFS4ERR_ACCESS }
-    try checkWritable(file)
-    return (file, file.export.identity(of: caller.principal))
+    try checkAdmitted(caller, to: file.export)
+    guard file.export.isWritable(for: caller) else { throw .NFS4ERR_ROFS }
+    return (file, try file.export.identity(of: caller.principal, groups: groups))
   }
 
   /// The directory as one that the caller may try to change entries of.

@@ -5,6 +5,7 @@ public import Logging
 public import NFSServer
 public import NFSv4
 import Synchronization
+import Telemetry
 
 /// The exported directories of this host as one name space (RFC 8881 §7).
 ///
@@ -34,6 +35,8 @@ public final class PosixTree: FileTree {
     var cachedStreamLimit = 64
     /// How many files and connections the process can have open.
     var descriptorLimit = Int.max
+    /// Where problems are reported; nil for a tracker of the tree's own.
+    var problems: ProblemTracker?
     /// Seconds and nanoseconds since 1970.
     var now: @Sendable () -> (seconds: Int64, nanoseconds: UInt32) = {
       var time = timespec()
@@ -80,6 +83,7 @@ public final class PosixTree: FileTree {
   let ways = Mutex(WaysIn())
   let hasManyWays = Atomic<Bool>(false)
   let options: Options
+  let problems: ProblemTracker
   let logger: Logger
   /// When the state directory was first used: the times of the pseudo directories.
   let birth: Nfstime4
@@ -89,6 +93,7 @@ public final class PosixTree: FileTree {
   let rights = TableLock(
     RecentAnswers<RightsQuestion, Bool>(limit: 16_384, lifetime: 10 * 1_000_000_000))
   let lookups = TableLock(RecentLookups(limit: 16_384))
+  let groups: GroupCache
   let mountWatch = MountWatch()
   let localWriters = LocalWriters()
   /// Is told of files that a program of this host is about to write to: see `watched`.
@@ -130,6 +135,8 @@ public final class PosixTree: FileTree {
   ) throws(PosixTreeError) {
     self.options = options
     self.logger = logger
+    problems = options.problems ?? ProblemTracker(logger: logger)
+    groups = GroupCache(problems: problems) { GroupCache.systemGroups(of: $0) }
     if mkdir(stateDirectory, 0o700) != 0, errno != EEXIST {
       throw Self.stateDirectoryError(stateDirectory, Errno(errno))
     }
@@ -267,7 +274,7 @@ public final class PosixTree: FileTree {
       return object
     }
     guard let export = table.export(id: filehandle.exportID) else { throw .NFS4ERR_STALE }
-    if let caller, !export.isAllowed(caller.address) { throw .NFS4ERR_ACCESS }
+    if let caller { try checkAdmitted(caller, to: export) }
     return try resolve(filehandle, handle, export)
   }
 
@@ -276,7 +283,9 @@ public final class PosixTree: FileTree {
   ) throws(Nfsstat4) -> PosixObject? {
     guard let object = cache.withLock({ $0.object(handle) }), case .file(let file) = object.backing,
       // What is open may be of an export that was withdrawn, and served by another one now.
-      file.mount.isLocal, !file.export.isWithdrawn
+      file.mount.isLocal, !file.export.isWithdrawn,
+      // Left to the slow path, which would otherwise count the refusal a second time.
+      caller.isPrivileged || file.export.admits(caller)
     else { return nil }
     try checkAllowed(object, caller)
     return object
@@ -464,14 +473,15 @@ public final class PosixTree: FileTree {
   func checkAllowed(_ object: PosixObject, _ caller: Caller) throws(Nfsstat4) {
     switch object.backing {
     case .pseudo(let place):
-      guard place.isRoot || place.isVisible(to: caller.address) else { throw .NFS4ERR_ACCESS }
+      if place.isVisible(to: caller) { return }
+      try checkPort(of: caller, for: place.exports)
+      guard place.isRoot else { throw .NFS4ERR_ACCESS }
     case .file(let file):
       guard !file.export.isWithdrawn else { throw .NFS4ERR_STALE }
-      if file.export.isAllowed(caller.address) { return }
+      if file.export.admits(caller) { return }
       // The root export's own root is the way to the others.
-      guard let place = place(of: object), place.isRoot, place.isVisible(to: caller.address) else {
-        throw .NFS4ERR_ACCESS
-      }
+      if let place = place(of: object), place.isRoot, place.isVisible(to: caller) { return }
+      try checkAdmitted(caller, to: file.export)
     }
   }
 

@@ -15,6 +15,7 @@ public final class SessionService: Sendable {
   private let mayReclaim: @Sendable (ClientRecord) -> Bool
   private let isNameTaken: @Sendable (ReclaimKey) -> Bool
   private let onDropped: @Sendable ([ClientRecord]) -> Void
+  private let onUnprivileged: @Sendable (Caller) -> Void
   public let limits: SessionLimits
   public let identity: ServerIdentity
 
@@ -36,6 +37,7 @@ public final class SessionService: Sendable {
   ///     called with the table locked.
   ///   - isNameTaken: whether another client of that name may still come back after a restart;
   ///     called with the table locked.
+  ///   - onUnprivileged: called when a request is refused because of its source port.
   ///   - onDropped: called with clients that are gone: expired, destroyed or restarted.
   public init(
     identity: ServerIdentity, limits: SessionLimits = SessionLimits(),
@@ -43,6 +45,7 @@ public final class SessionService: Sendable {
     hasState: @escaping @Sendable (Clientid4) -> Bool,
     mayReclaim: @escaping @Sendable (ClientRecord) -> Bool = { _ in false },
     isNameTaken: @escaping @Sendable (ReclaimKey) -> Bool = { _ in false },
+    onUnprivileged: @escaping @Sendable (Caller) -> Void = { _ in },
     onDropped: @escaping @Sendable ([ClientRecord]) -> Void
   ) {
     self.table = TableLock(SessionTable(identity: identity, limits: limits))
@@ -52,6 +55,7 @@ public final class SessionService: Sendable {
     self.hasState = hasState
     self.mayReclaim = mayReclaim
     self.isNameTaken = isNameTaken
+    self.onUnprivileged = onUnprivileged
     self.onDropped = onDropped
   }
 
@@ -137,6 +141,7 @@ public final class SessionService: Sendable {
       maxResponseBytes: Int(limits.maxResponseBytes))
     run.step { _, run, encoder throws(OperationFailure) in
       try run.run(SEQUENCE.self, &encoder) { arguments throws(Nfsstat4) in
+        try self.checkPort(of: caller, for: .session(arguments.sessionid))
         // RPC header and COMPOUND header count too (RFC 8881 §18.36.3).
         let outcome = self.table.withLock { table -> Result<SequenceVerdict, Nfsstat4> in
           Result { () throws(Nfsstat4) in
@@ -239,14 +244,17 @@ public final class SessionService: Sendable {
       throw OperationFailure(.NFS4ERR_SEQUENCE_POS)
     case .OP_EXCHANGE_ID:
       try run.run(EXCHANGE_ID.self, &encoder) { arguments throws(Nfsstat4) in
-        try self.change { table throws(Nfsstat4) in
+        try self.checkPort(of: caller, for: .owner(arguments.clientowner))
+        return try self.change { table throws(Nfsstat4) in
           try table.exchangeId(
             arguments, principal: caller.principal, address: caller.address, now: now,
+            isPrivileged: caller.isPrivileged,
             hasState: self.hasState, isNameTaken: self.isNameTaken)
         }
       }
     case .OP_CREATE_SESSION:
       try run.run(CREATE_SESSION.self, &encoder) { arguments throws(Nfsstat4) in
+        try self.checkPort(of: caller, for: .client(arguments.clientid))
         var random = SystemRandomNumberGenerator()
         return try self.change { table throws(Nfsstat4) in
           try table.createSession(
@@ -258,7 +266,8 @@ public final class SessionService: Sendable {
       // Alone in its COMPOUND, without SEQUENCE (RFC 8881 §18.34.3).
       guard run.operationCount == 1 else { throw OperationFailure(.NFS4ERR_NOT_ONLY_OP) }
       try run.run(BIND_CONN_TO_SESSION.self, &encoder) { arguments throws(Nfsstat4) in
-        try self.change { table throws(Nfsstat4) in
+        try self.checkPort(of: caller, for: .session(arguments.sessid))
+        return try self.change { table throws(Nfsstat4) in
           try table.bindConnToSession(arguments, connection: connection, now: now)
         }
       }
@@ -266,6 +275,7 @@ public final class SessionService: Sendable {
       try performDestroySession(&run, &encoder)
     case .OP_DESTROY_CLIENTID:
       try run.run(DESTROY_CLIENTID.self, &encoder) { arguments throws(Nfsstat4) in
+        try self.checkPort(of: caller, for: .client(arguments.clientid))
         let hasState = self.hasState(arguments.clientid)
         return try self.change { table throws(Nfsstat4) in
           try table.destroyClientid(arguments, hasState: hasState)
@@ -286,6 +296,7 @@ public final class SessionService: Sendable {
     let (ticket, connection, isLast) = (run.ticket, run.connection, run.isLastOperation)
     let caller = run.caller
     try run.run(DESTROY_SESSION.self, &encoder) { arguments throws(Nfsstat4) in
+      try self.checkPort(of: caller, for: .session(arguments.sessionid))
       // A session may only be destroyed by its own COMPOUND at its end (RFC 8881 §18.37.3).
       guard ticket?.sessionid != arguments.sessionid || isLast else { throw .NFS4ERR_NOT_ONLY_OP }
       return try self.change { table throws(Nfsstat4) in
@@ -317,6 +328,29 @@ public final class SessionService: Sendable {
     default:
       // SET_SSV without SP4_SSV (RFC 8881 §18.47.3).
       try run.refuse(.OP_SET_SSV, .NFS4ERR_INVAL)
+    }
+  }
+
+  /// Refuses an unprivileged caller that refers to a privileged client.
+  /// - Throws: NFS4ERR_CLID_INUSE for an owner; a client ID or session appears not to exist.
+  private func checkPort(of caller: Caller, for target: SessionTable.Target) throws(Nfsstat4) {
+    guard !caller.isPrivileged else { return }
+    let isRefused = table.withLock { table in
+      if table.isProtected(target) { return true }
+      // After a restart the table is empty. If all exports are secure, every client with state to
+      // reclaim was privileged, and an impostor's RECLAIM_COMPLETE would cost it that state.
+      guard table.secureExports == .SECURE1_ALL, case .owner(let owner) = target else {
+        return false
+      }
+      // Two different keys, because a key does not conflict with its own record.
+      return [nil, UInt32.max].contains { isNameTaken(ReclaimKey(ownerid: owner.ownerid, uid: $0)) }
+    }
+    guard isRefused else { return }
+    onUnprivileged(caller)
+    switch target {
+    case .owner: throw .NFS4ERR_CLID_INUSE
+    case .client: throw .NFS4ERR_STALE_CLIENTID
+    case .session: throw .NFS4ERR_BADSESSION
     }
   }
 

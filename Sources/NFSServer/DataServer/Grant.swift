@@ -13,14 +13,19 @@ package struct GrantKey: Hashable, Sendable {
   package var handle: NfsFh4
   /// Who reads.
   package var principal: RPCPrincipal
+  /// See `Caller.isPrivileged`. Part of the key, so that a grant obtained from a reserved port
+  /// never serves a connection from another port.
+  package var isPrivileged: Bool
 
   package init(
-    client: Clientid4, stateid: StateidOther, handle: NfsFh4, principal: RPCPrincipal
+    client: Clientid4, stateid: StateidOther, handle: NfsFh4, principal: RPCPrincipal,
+    isPrivileged: Bool = true
   ) {
     self.client = client
     self.stateid = stateid
     self.handle = handle
     self.principal = principal
+    self.isPrivileged = isPrivileged
   }
 }
 

@@ -129,6 +129,8 @@ extension MetadataOperations {
   ) throws(Nfsstat4) -> (file: Tree.OpenFile, isSpecial: Bool, isBrief: Bool) {
     let file = object.handle
     let use = try use(of: object, stateid, access.rawValue, context)
+    // The file may have been opened before a reload, or from another address of the same client.
+    if access == .write, tree.isReadOnly(object, for: context.caller) { throw .NFS4ERR_ROFS }
     var isSpecial = false
     switch use {
     case .open(let openFile, let opener):

@@ -11,7 +11,7 @@ extension MetadataOperations {
   func checkNaming(
     in directory: Tree.Object, losing victim: Tree.Object? = nil, _ context: Context
   ) throws(Nfsstat4) {
-    guard !tree.isReadOnly(directory) else { throw .NFS4ERR_ROFS }
+    guard !tree.isReadOnly(directory, for: context.caller) else { throw .NFS4ERR_ROFS }
     guard try mayModify(directory, context) else { throw .NFS4ERR_ACCESS }
     guard let victim else { return }
     let mode = try tree.attributes(of: directory, mask: Bitmap4(attributes: [FATTR4.MODE])).mode
@@ -40,7 +40,7 @@ extension MetadataOperations {
   func checkSetting(
     _ mask: Bitmap4, of object: Tree.Object, isOpen: Bool, _ context: Context
   ) throws(Nfsstat4) {
-    guard !tree.isReadOnly(object) else { throw .NFS4ERR_ROFS }
+    guard !tree.isReadOnly(object, for: context.caller) else { throw .NFS4ERR_ROFS }
     let others = Bitmap4(attributes: [
       FATTR4.SIZE, FATTR4.TIME_ACCESS_SET, FATTR4.TIME_MODIFY_SET,
     ])
@@ -54,7 +54,7 @@ extension MetadataOperations {
   /// Whether an object's extended attributes may be set.
   /// - Throws: NFS4ERR_ROFS, NFS4ERR_ACCESS.
   func checkSettingExtended(of object: Tree.Object, _ context: Context) throws(Nfsstat4) {
-    guard !tree.isReadOnly(object) else { throw .NFS4ERR_ROFS }
+    guard !tree.isReadOnly(object, for: context.caller) else { throw .NFS4ERR_ROFS }
     guard try mayModify(object, context) else { throw .NFS4ERR_ACCESS }
   }
 

@@ -4,11 +4,12 @@ public import ONCRPC
 extension SessionTable {
   /// EXCHANGE_ID: a client introduces itself, again or anew (RFC 8881 §18.35.4, cases 1 to 9).
   /// - Parameters:
+  ///   - isPrivileged: see `Caller.isPrivileged`.
   ///   - hasState: whether a client holds anything but sessions; asked of those that have none.
   ///   - isNameTaken: whether another client of that name may still come back after a restart.
   public mutating func exchangeId(
     _ arguments: EXCHANGE_ID4args, principal: RPCPrincipal, address: [UInt8], now: Duration,
-    hasState: (Clientid4) -> Bool = { _ in false },
+    isPrivileged: Bool = true, hasState: (Clientid4) -> Bool = { _ in false },
     isNameTaken: (ReclaimKey) -> Bool = { _ in false }
   ) throws(Nfsstat4) -> EXCHANGE_ID4resok {
     guard isWellFormed(arguments.flags) else { throw .NFS4ERR_INVAL }
@@ -34,10 +35,13 @@ extension SessionTable {
       if confirmed.principal != key {
         // Somebody else uses this owner: theirs stays while it is in use, also when it has lost its
         // sessions and is about to make another one.
-        guard confirmed.sessions.isEmpty, !hasState(confirmed.clientid) else {
+        // But an unprivileged user must not lock out the kernel by taking its owner first.
+        let outranks = isPrivileged && !confirmed.isPrivileged && secureExports != .SECURE1_NONE
+        guard outranks || (confirmed.sessions.isEmpty && !hasState(confirmed.clientid)) else {
           throw .NFS4ERR_CLID_INUSE
         }
-        drop(confirmed.clientid)
+        // It may still hold delegations, which it must be given time to give up.
+        if outranks { cutOff(confirmed.clientid) } else { drop(confirmed.clientid) }
       } else if confirmed.owner.verifier == owner.verifier {
         if let stale = unconfirmedByOwner[owner.ownerid] { drop(stale) }
         clients[confirmed.clientid]?.address = address
@@ -47,9 +51,10 @@ extension SessionTable {
       // confirmed by CREATE_SESSION.
     }
     if let stale = unconfirmedByOwner[owner.ownerid] { drop(stale) }
-    let record = ClientRecord(
+    var record = ClientRecord(
       clientid: UInt64(identity.instance) << 32 | UInt64(nextClient), owner: owner,
       principal: key, address: address, now: now)
+    record.isPrivileged = isPrivileged
     nextClient &+= 1
     try admit(record, hasState: hasState)
     return resok(record)

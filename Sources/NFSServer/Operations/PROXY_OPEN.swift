@@ -44,6 +44,7 @@ extension MetadataOperations {
     }
     if isToBeKept { keep(object) }
     // The file, and the rules, may have changed between the look at them and the grant.
+    _ = try self.object(file, for: caller, context)
     guard tree.mayBeServed(object, byPeerAt: context.caller.address) else {
       throw .NFS4ERR_PNFS_NO_LAYOUT
     }
@@ -58,12 +59,14 @@ extension MetadataOperations {
       size: version.size, lease: .max, delegation: delegation.stateid)
   }
 
-  /// The caller that the data server speaks of.
+  /// The client on whose behalf the data server asks. The client's own source port counts: the
+  /// data server's proof of the cluster key does not extend to its clients.
   private func reading(_ arguments: PROXY_OPEN4args) throws(Nfsstat4) -> Caller {
     guard let credential = try? OpaqueAuth(xdr: arguments.cred),
       let principal = try? RPCPrincipal(credential),
       let from = Uaddr(arguments.from)
     else { throw .NFS4ERR_INVAL }
-    return Caller(principal: principal, address: from.bytes)
+    return Caller(
+      principal: principal, address: from.bytes, isPrivileged: Int(from.port) < reservedPortLimit)
   }
 }

@@ -3,7 +3,12 @@ import NFSv4
 extension MetadataOperations {
   /// PUTROOTFH and PUTPUBFH (RFC 8881 §18.21, §18.20): the pseudo root.
   func putrootfh(_ context: inout Context) throws(Nfsstat4) -> Void4 {
-    context.set(try tree.root())
+    let root = try tree.root()
+    // The root may belong to a secure export, which PUTFH checks.
+    guard context.caller.isPrivileged else {
+      return try putfh(PUTFH4args(object: root.handle), &context)
+    }
+    context.set(root)
     return Void4()
   }
 }

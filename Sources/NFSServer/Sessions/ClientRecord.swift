@@ -36,6 +36,8 @@ public struct ClientRecord: Sendable {
 
   /// Who may use the client ID (RFC 8881 §2.4.3).
   var principal: PrincipalKey
+  /// Whether a privileged caller created the client ID: see `SessionTable.isProtected`.
+  var isPrivileged = false
   /// `eir_sequenceid`: what the next CREATE_SESSION has to carry.
   var createSequence: UInt32 = 1
   /// The reply of the last CREATE_SESSION, for its retry.

@@ -9,6 +9,8 @@ import NIOCore
 public struct SessionTable: Sendable {
   public let identity: ServerIdentity
   public let limits: SessionLimits
+  /// Decides what unprivileged callers may do with client IDs and sessions: see `isProtected`.
+  public var secureExports = SecureExports1.SECURE1_ALL
 
   var clients: [Clientid4: ClientRecord] = [:]
   /// At most one confirmed and one unconfirmed record for an owner.

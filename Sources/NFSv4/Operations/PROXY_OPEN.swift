@@ -33,7 +33,7 @@ public enum PROXY_OPEN: NfsOperation {
 ///         uint32_t      poa_access;     /* OPEN4_SHARE_ACCESS_READ */
 ///         client_owner4 poa_client;     /* of the client's EXCHANGE_ID at the data server */
 ///         opaque        poa_cred<400>;  /* the READ's credential: flavor and body */
-///         netaddr4      poa_from;       /* whence; for logging and policy only */
+///         netaddr4      poa_from;       /* the client's address and port: `clients`, `secure` */
 ///     };
 public struct PROXY_OPEN4args: XDRCodable, Hashable, Sendable {
   public var fh: NfsFh4

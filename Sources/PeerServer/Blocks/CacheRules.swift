@@ -24,6 +24,8 @@ struct CacheRules: Sendable {
   let logger: Logger
   /// Between two questions.
   var interval = Duration.seconds(5)
+  /// Called with what each reply says about the `secure` option.
+  var onSecureExports: @Sendable (SecureExports1) -> Void = { _ in }
 
   /// Until cancelled.
   func run() async throws {
@@ -32,6 +34,7 @@ struct CacheRules: Sendable {
     while true {
       let current = await ask(applied)
       if let current {
+        onSecureExports(current.secure)
         let exports = Set(current.exports)
         let isNews = exchange.keepable.withLock { keepable in
           defer { keepable = exports }

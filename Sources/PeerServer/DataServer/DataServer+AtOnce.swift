@@ -31,7 +31,8 @@ extension DataServer {
     {
       if run?.known.isFor(frame, in: record, generation: grants.generation) != true {
         end(run, on: connection, unsentBytes: replies.readableBytes)
-        run = grant(for: frame, in: record, now: began).map { Run(known: $0) }
+        run = grant(for: frame, in: record, isPrivileged: connection.hasReservedPort, now: began)
+          .map { Run(known: $0) }
       }
       guard let known = run?.known,
         let readBytes = answer(frame, known, on: connection.id, into: &replies, now: began)
@@ -78,11 +79,13 @@ extension DataServer {
 
   /// The grant that such a READ has, if it may be used now.
   private func grant(
-    for frame: ReadFrame, in record: UnsafeRawBufferPointer, now: Duration
+    for frame: ReadFrame, in record: UnsafeRawBufferPointer, isPrivileged: Bool, now: Duration
   ) -> RecentGrants.Entry? {
     let generation = grants.generation
     let recent = recentGrants.value(making: RecentGrants.init)
-    if let entry = recent.entry(for: frame, in: record, generation: generation) {
+    if let entry = recent.entry(for: frame, in: record, generation: generation),
+      entry.isPrivileged == isPrivileged
+    {
       return grants.lease.isValid(now: now) && now < entry.grant.expires ? entry : nil
     }
     let handle = NfsFh4(ByteBuffer(bytes: record[frame.handle]))
@@ -92,10 +95,11 @@ extension DataServer {
       let client = sessions.withTable({ $0.clientid(of: frame.sequence.sessionid) })
     else { return nil }
     let key = GrantKey(
-      client: client, stateid: frame.read.stateid.other, handle: handle, principal: principal)
+      client: client, stateid: frame.read.stateid.other, handle: handle, principal: principal,
+      isPrivileged: isPrivileged)
     guard let grant = grants.grant(for: key, now: now) else { return nil }
     let entry = RecentGrants.Entry(
-      frame, in: record, generation: generation, grant: grant,
+      frame, in: record, generation: generation, grant: grant, isPrivileged: isPrivileged,
       fingerprint: SessionService.fingerprint(
         operationCount: ReadFrame.operationCount, requestBytes: frame.argumentBytes,
         principal: principal))

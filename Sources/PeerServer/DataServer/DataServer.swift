@@ -6,6 +6,7 @@ import NFSv4
 import NIOCore
 import NIOPosix
 import ONCRPC
+import Telemetry
 import Transport
 import XDR
 
@@ -47,6 +48,7 @@ final class DataServer: RPCService {
   let reader: BlockReader
   let counters: PeerCounters
   let limits: Limits
+  let problems: ProblemTracker
   private let members: BlockCalls
   private let logger: Logger
   private let patterns: TableLock<ReaderPatterns>
@@ -56,7 +58,8 @@ final class DataServer: RPCService {
 
   init(
     sessions: SessionService, grants: GrantStore, broker: GrantBroker, reader: BlockReader,
-    members: BlockCalls, counters: PeerCounters, limits: Limits = Limits(), logger: Logger
+    members: BlockCalls, counters: PeerCounters, limits: Limits = Limits(),
+    problems: ProblemTracker, logger: Logger
   ) {
     self.sessions = sessions
     self.grants = grants
@@ -65,6 +68,7 @@ final class DataServer: RPCService {
     self.members = members
     self.counters = counters
     self.limits = limits
+    self.problems = problems
     self.logger = logger
     self.patterns = TableLock(
       ReaderPatterns(limit: limits.readers, windowLimit: limits.readAheadBlocks))
@@ -138,7 +142,8 @@ final class DataServer: RPCService {
     let caller: Caller
     do throws(AuthStat) {
       caller = Caller(
-        principal: try RPCPrincipal(call.cred), address: connection.remoteAddressBytes)
+        principal: try RPCPrincipal(call.cred), address: connection.remoteAddressBytes,
+        isPrivileged: members.isPrivileged(connection))
     } catch {
       return connection.reply(xid: call.xid, .authError(error))
     }
@@ -175,7 +180,7 @@ final class DataServer: RPCService {
       else { continue }
       let key = GrantKey(
         client: ticket.clientid, stateid: plans[index].arguments.stateid.other, handle: handle,
-        principal: run.caller.principal)
+        principal: run.caller.principal, isPrivileged: run.caller.isPrivileged)
       plans[index].key = key
       guard let grant = grants.grant(for: key, now: now) else {
         isComplete = false

@@ -1,8 +1,10 @@
 import BlockCache
+import ClusterTransport
 import NFSServer
 import NFSv4
 import NIOCore
 import ONCRPC
+import Telemetry
 import Transport
 
 /// A COMPOUND whose READs lack grants or blocks: gets them without blocking, and answers when all
@@ -64,7 +66,7 @@ final class PendingCall: @unchecked Sendable {
     // What outlives the request must not keep the buffer it came in.
     let ownKey = GrantKey(
       client: key.client, stateid: key.stateid, handle: key.handle.detached(),
-      principal: key.principal)
+      principal: key.principal, isPrivileged: key.isPrivileged)
     plans[index].key = ownKey
     let stateid = plans[index].arguments.stateid
     let (from, cred) = (fromAddress, credential.xdr)
@@ -79,16 +81,26 @@ final class PendingCall: @unchecked Sendable {
     }
   }
 
+  /// The client's address, by which the MDS applies `clients` and `secure`. Port 0 stands for a
+  /// connection that is privileged because it has proved the cluster key.
   private var fromAddress: Netaddr4 {
-    let port = UInt16(clamping: connection.remoteAddress?.port ?? 0)
+    let isExempt = run.caller.isPrivileged && !connection.hasReservedPort
+    let port = isExempt ? 0 : UInt16(clamping: connection.remoteAddress?.port ?? .max)
     return Uaddr(bytes: connection.remoteAddressBytes, port: port)?.netaddr
-      ?? Netaddr4(netid: Netaddr4.tcp, addr: Array("0.0.0.0.0.0".utf8))
+      ?? Netaddr4(netid: Netaddr4.tcp, addr: Array("0.0.0.0.255.255".utf8))
   }
 
   private func granted(_ index: Int, _ outcome: GrantBroker.Outcome) {
     guard !isAnswered else { return }
     switch outcome {
-    case .failure(let status): plans[index].refusal = status
+    case .failure(let status):
+      plans[index].refusal = status
+      // If only some exports are secure, only the MDS knows the reason, and reports it.
+      if status == .NFS4ERR_ACCESS, !run.caller.isPrivileged,
+        server.sessions.withTable({ $0.secureExports }) == .SECURE1_ALL
+      {
+        server.problems.reportUnprivileged(run.caller, using: "READ")
+      }
     case .success(let grant):
       plans[index].grant = grant
       if !server.takeFromMemory(&plans[index], grant) { load(index) }

@@ -20,17 +20,20 @@ final class RecentGrants: @unchecked Sendable {
     let names: [UInt8]
     let generation: UInt64
     let grant: Grant
+    /// See `GrantKey.isPrivileged`.
+    let isPrivileged: Bool
     /// Of requests of so many bytes: see `SessionService.fingerprint`.
     let fingerprint: UInt64
     let argumentBytes: Int
 
     init(
       _ frame: ReadFrame, in record: UnsafeRawBufferPointer, generation: UInt64, grant: Grant,
-      fingerprint: UInt64
+      isPrivileged: Bool, fingerprint: UInt64
     ) {
       (sessionid, stateid) = (frame.sequence.sessionid, frame.read.stateid.other)
       names = Array(record[frame.credential]) + Array(record[frame.handle])
       (self.generation, self.grant, self.fingerprint) = (generation, grant, fingerprint)
+      self.isPrivileged = isPrivileged
       argumentBytes = frame.argumentBytes
     }
 

@@ -159,13 +159,13 @@ final class MetadataClient: Sendable {
     defer { connection.close() }
     let wakeUp = wakeUp
     connection.channel.closeFuture.whenComplete { _ in wakeUp.yield() }
+    // A peer connects from an ordinary port. Proving the key first makes its client ID privileged,
+    // so that other users of this host cannot replace it.
+    let former = state.withLock { $0.session }
+    try await prove(on: connection, for: former ?? ClusterProof.member(0))
     let isNew = try await ensureSession(on: connection)
     guard let session = state.withLock({ $0.session }) else { throw ConnectionFailure.sessionLost }
-    do {
-      try await ClusterProof.prove(on: connection, session: session, keys: configuration.keys)
-    } catch ProofError.unknownProgram {
-      throw MetadataClientError.serverKnowsNoPeers
-    }
+    if session != former { try await prove(on: connection, for: session) }
     activate(connection)
     defer { deactivate(connection) }
     if isNew {
@@ -175,6 +175,14 @@ final class MetadataClient: Sendable {
     }
     try await compareAddresses(connection)
     try await keepAlive(connection, established: established)
+  }
+
+  private func prove(on connection: RPCConnection, for session: Sessionid4) async throws {
+    do {
+      try await ClusterProof.prove(on: connection, session: session, keys: configuration.keys)
+    } catch ProofError.unknownProgram {
+      throw MetadataClientError.serverKnowsNoPeers
+    }
   }
 
   /// Registers, renews and repairs until the connection or the session is gone.

@@ -69,6 +69,7 @@ struct PeerProcess {
         owner: serverOwner, scope: Array("p2pnfs".utf8), roles: .USE_PNFS_DS, implementation: nil,
         instance: .random(in: 1...(.max)), leaseSeconds: Self.clientLeaseSeconds),
       now: { MonotonicClock.now() }, hasState: { _ in false },
+      onUnprivileged: { problems.reportUnprivileged($0, using: "another client's session") },
       onDropped: { DataServer.dropped($0, from: grants) })
     ready = ReadyLine(onReady, onListening: onListening)
     self.events = events
@@ -99,7 +100,8 @@ struct PeerProcess {
       sessions: sessions, grants: grants,
       broker: GrantBroker(
         store: grants, client: client, counters: counters, blockBytes: settings.cache.blockBytes),
-      reader: reader, members: memberCalls(exchange), counters: counters, logger: logger)
+      reader: reader, members: memberCalls(exchange), counters: counters, problems: problems,
+      logger: logger)
     server.watchLease(on: group.next())
     for loop in group.makeIterator() { server.watchBacklog(on: loop) }
     let listener = try await listen(server)
@@ -194,7 +196,9 @@ struct PeerProcess {
         try await Task.sleep(for: .seconds(1))
         try await threads.runIfActive { exchange.loadHoldings() }
       }
-      let rules = CacheRules(exchange: exchange, threads: threads, logger: logger)
+      let rules = CacheRules(
+        exchange: exchange, threads: threads, logger: logger,
+        onSecureExports: { [sessions] secure in sessions.withTable { $0.secureExports = secure } })
       tasks.addTask { try await rules.run() }
       tasks.addTask { [sessions] in
         while !Task.isCancelled {

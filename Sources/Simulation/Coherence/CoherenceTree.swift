@@ -198,7 +198,7 @@ final class CoherenceTree: FileTree {
     return AttributeChange(status: .NFS4_OK, set: Fattr4(attributes).attrmask)
   }
 
-  func isReadOnly(_ object: Object) -> Bool { false }
+  func isReadOnly(_ object: Object, for caller: Caller) -> Bool { false }
   func isOwner(_ caller: Caller, of object: Object) throws(Nfsstat4) -> Bool { true }
 
   func supportedAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4 {

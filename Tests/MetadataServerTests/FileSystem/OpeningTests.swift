@@ -13,14 +13,14 @@ import Testing
     try fixture.file("export/f", mode: 0o666)
     let tree = try fixture.tree(nil, mode.options)
     let object = try tree.walk("f")
-    #expect(tree.isReadOnly(object))
+    #expect(tree.isReadOnly(object, for: rootCaller))
     for access: FileAccess in [.write, [.read, .write]] {
       #expect(
         tree.status { () throws(Nfsstat4) in
           try tree.open(object, access: access, ownerOverride: true, for: rootCaller)
         } == .NFS4ERR_ROFS)
     }
-    #expect(try !fixture.writable(mode).isReadOnly(fixture.writable(mode).root()))
+    #expect(try !fixture.writable(mode).isReadOnly(fixture.writable(mode).root(), for: rootCaller))
   }
 
   @Test(

@@ -129,7 +129,7 @@ import Testing
   func rules() throws {
     let tree = try fixture.tree([export("/")])
     let object = try tree.walk("f")
-    #expect(tree.isReadOnly(object))
+    #expect(tree.isReadOnly(object, for: rootCaller))
     try tree.reload([export("/", isWritable: true)])
     let file = try tree.open(object, access: .write, ownerOverride: false, for: rootCaller)
     try tree.put("more", at: 4, to: file)

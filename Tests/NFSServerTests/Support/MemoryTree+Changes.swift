@@ -35,7 +35,7 @@ extension MemoryTree {
     }
   }
 
-  func isReadOnly(_ object: Object) -> Bool { isReadOnly }
+  func isReadOnly(_ object: Object, for caller: Caller) -> Bool { isReadOnly }
 
   func isOwner(_ caller: Caller, of object: Object) throws(Nfsstat4) -> Bool {
     owns(try node(object.id), caller)

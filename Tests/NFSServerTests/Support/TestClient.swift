@@ -20,12 +20,12 @@ final class TestClient {
   init(
     _ server: TestServer, _ name: String = "client", verifier: Verifier4 = 1, uid: UInt32 = 1000,
     address: [UInt8] = [10, 0, 0, 1], back: Bool = true, maxResponseBytes: UInt32 = 1 << 20,
-    maxCachedResponseBytes: UInt32 = 4096, isThrough: Bool = true
+    maxCachedResponseBytes: UInt32 = 4096, isThrough: Bool = true, isPrivileged: Bool = true
   ) throws {
     self.server = server
     owner = ClientOwner4(verifier: verifier, ownerid: Array(name.utf8))
     connection = server.newConnection()
-    caller = Caller(principal: sys(uid), address: address)
+    caller = Caller(principal: sys(uid), address: address, isPrivileged: isPrivileged)
     var results = try Self.single(
       EXCHANGE_ID.self, .test(owner), server, caller, connection)
     let identity = try results.next(EXCHANGE_ID.self)

@@ -44,7 +44,7 @@ import XDR
       KEEP1args(rules: 7, export: 9, files: [0x1_0000_0002]), [0, 7, 9, 1, 1, 2],
       [Corruption(3, 0x2001, .tooLong(claimed: 0x2001, limit: 8192))])
     expectWire(
-      KEEP1res(rules: 7, forbidden: [0x1_0000_0002], exports: [9]), [0, 7, 1, 1, 2, 1, 9],
+      KEEP1res(rules: 7, forbidden: [0x1_0000_0002], exports: [9]), [0, 7, 1, 1, 2, 1, 9, 2],
       [
         Corruption(2, 0x2001, .tooLong(claimed: 0x2001, limit: 8192)),
         Corruption(5, 0x1_0001, .tooLong(claimed: 0x1_0001, limit: 65_536)),

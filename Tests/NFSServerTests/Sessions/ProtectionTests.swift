@@ -1,0 +1,71 @@
+import NFSServer
+import NFSv4
+import NIOCore
+import ONCRPC
+import Testing
+
+/// What an unprivileged process can do to the client ID and sessions of its host's kernel.
+@Suite struct ProtectionTests {
+  private let server = TestServer()
+
+  /// Makes the client's further requests come from an unprivileged port of the same host.
+  private func moveToUnprivilegedPort(_ client: TestClient) {
+    client.connection = server.newConnection()
+    client.caller.isPrivileged = false
+  }
+
+  @Test(
+    "an unprivileged connection cannot use, destroy or replace a privileged client",
+    arguments: [SecureExports1.SECURE1_ALL, .SECURE1_SOME])
+  func refused(secureExports: SecureExports1) throws {
+    server.sessions.withTable { $0.secureExports = secureExports }
+    let client = try TestClient(server)
+    moveToUnprivilegedPort(client)
+    let bind = BIND_CONN_TO_SESSION4args(
+      sessid: client.session, dir: .CDFC4_FORE_OR_BOTH, useConnInRdmaMode: false)
+    let destroy = DESTROY_SESSION4args(sessionid: client.session)
+    #expect(status { _ = try client.flags() } == .NFS4ERR_BADSESSION)
+    #expect(status { try client.alone(BIND_CONN_TO_SESSION.self, bind) } == .NFS4ERR_BADSESSION)
+    #expect(status { try client.alone(DESTROY_SESSION.self, destroy) } == .NFS4ERR_BADSESSION)
+    // Sequence 1 would replay the reply that contains the session ID.
+    for sequence: UInt32 in [1, 2] {
+      let create = CREATE_SESSION4args.test(client.clientid, sequence: sequence)
+      #expect(status { try client.alone(CREATE_SESSION.self, create) } == .NFS4ERR_STALE_CLIENTID)
+    }
+    let leave = DESTROY_CLIENTID4args(clientid: client.clientid)
+    #expect(status { try client.alone(DESTROY_CLIENTID.self, leave) } == .NFS4ERR_STALE_CLIENTID)
+    for verifier: Verifier4 in [1, 2] {
+      let restart = status { _ = try TestClient(server, verifier: verifier, isPrivileged: false) }
+      #expect(restart == .NFS4ERR_CLID_INUSE)
+    }
+    // The same holds for an operation that follows SEQUENCE in the caller's own session.
+    let other = try TestClient(server, "other", isPrivileged: false)
+    #expect(status { try other.run(DESTROY_SESSION.self, destroy) } == .NFS4ERR_BADSESSION)
+    #expect(server.droppedClients.isEmpty)
+    #expect(server.sessions.withTable { $0.clientid(of: client.session) } == client.clientid)
+  }
+
+  @Test("source ports do not matter if no export is secure")
+  func noSecureExport() throws {
+    server.sessions.withTable { $0.secureExports = .SECURE1_NONE }
+    let client = try TestClient(server)
+    moveToUnprivilegedPort(client)
+    #expect(status { _ = try client.flags() } == .NFS4_OK)
+  }
+
+  @Test("an unprivileged process cannot lock the kernel out by taking its owner first")
+  func squatter() throws {
+    let squatter = try TestClient(server, uid: 1234, isPrivileged: false)
+    _ = try TestClient(server, uid: 0)
+    #expect(server.droppedClients == [squatter.clientid])
+  }
+
+  @Test("after a restart an unprivileged process cannot pose as a client that may reclaim")
+  func restart() throws {
+    let key = ReclaimKey(ownerid: Array("client".utf8), uid: 1000)
+    let history = ReclaimHistory(records: [ReclaimRecord(key: key)], leaseSeconds: 90)
+    let server = TestServer(past: TestPast(history: history))
+    #expect(status { _ = try TestClient(server, isPrivileged: false) } == .NFS4ERR_CLID_INUSE)
+    #expect(status { _ = try TestClient(server) } == .NFS4_OK)
+  }
+}

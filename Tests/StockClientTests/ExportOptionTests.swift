@@ -1,0 +1,130 @@
+import Foundation
+import Glibc
+import Lab
+import Testing
+
+extension WorkingClients {
+  /// The options of exports(5) as a stock client sees them, at the MDS and through a peer.
+  @Suite(
+    "Export options", .serialized, .timeLimit(.minutes(4)),
+    .cluster(
+      fileCount: 5, byteCount: 100_000, access: "rw",
+      files: [MadeFile(path: "large", byteCount: 500_000)]
+        + (1...20).map { MadeFile(path: "groups/\($0)", byteCount: 50_000, mode: 0o640) },
+      isolatesMounts: true))
+  struct ExportOptionTests {
+    /// False in a user namespace with a single user, where files cannot have other owners.
+    private static let hasOtherUsers =
+      (try? String(contentsOfFile: "/proc/self/uid_map", encoding: .utf8))?.contains("4294967295")
+      == true
+
+    /// Reloads the MDS with the export's `clients` line replaced by these lines.
+    private func configure(_ cluster: Cluster, _ lines: String...) async throws {
+      let mds = cluster.mds
+      func reloads() throws -> Int {
+        try String(contentsOfFile: mds.logPath, encoding: .utf8)
+          .ranges(of: "the configuration was read again").count
+      }
+      let before = try reloads()
+      try cluster.mdsConfiguration
+        .replacing(Cluster.allClients, with: lines.joined(separator: "\n    "))
+        .write(toFile: cluster.network.directory + "/mds.yml", atomically: true, encoding: .utf8)
+      mds.reload()
+      try await eventually("the MDS has reloaded") { try reloads() > before }
+    }
+
+    /// Runs a command with cold caches, and returns how many bytes the peer served meanwhile.
+    private func bytesFromPeer(
+      _ command: String, as user: Guest.User? = nil, _ guest: Guest, _ peer: Daemon
+    ) async throws -> Int {
+      try await guest.dropCaches()
+      let before = try await peer.status(as: NodeStatus.self).readBytes
+      let result = try await guest.run(command, as: user)
+      #expect(result.status == 0, "\(result.error)")
+      return try await peer.status(as: NodeStatus.self).readBytes - before
+    }
+
+    @Test("a noresvport mount is refused by default, and reads through a peer with secure: false")
+    func secure() async throws {
+      let cluster = try SharedCluster.get()
+      let peer = try await cluster.peer(0)
+      try await configure(cluster, Cluster.allClients)
+      // This guest has no other mount, whose connection it would share.
+      await #expect(throws: LabError.self) {
+        try await cluster.client(1, options: "vers=4.2,noresvport")
+      }
+      #expect(cluster.mds.logTail.contains("unprivileged_port"))
+      try await configure(cluster, Cluster.allClients, "secure: false")
+      let guest = try await cluster.client(1, options: "vers=4.2,noresvport")
+      let read = "cat \(Cluster.mountPoint)/large > /dev/null"
+      #expect(try await bytesFromPeer(read, guest, peer) >= 500_000)
+      try await guest.unmount(Cluster.mountPoint)
+      try await configure(cluster, Cluster.allClients)
+      await cluster.forgetMount(1)
+    }
+
+    @Test(
+      "only the read-write range can write, and root's files belong to anonuid and anongid",
+      .enabled(if: hasOtherUsers, "needs real root"))
+    func accessByRange() async throws {
+      let cluster = try SharedCluster.get()
+      #expect(chmod(cluster.exportPath, 0o777) == 0)
+      try await configure(
+        cluster, "clients: [0.0.0.0/0, {cidr: \(cluster.guests[1].address), access: ro}]",
+        "anonuid: 4321", "anongid: 4322")
+      let (writer, reader) = (try await cluster.client(0), try await cluster.client(1))
+      let file = Cluster.mountPoint + "/written"
+      try await writer.check("umask 0; echo text > \(file)")
+      #expect(try await reader.check("stat -c %u:%g \(file); cat \(file)") == "4321:4322\ntext\n")
+      for command in ["echo more >> \(file)", "touch \(file)-new", "rm -f \(file)"] {
+        #expect(try await reader.run(command).status != 0, "\(command)")
+      }
+      #expect(try await writer.check("cat \(file)*") == "text\n")
+      try await reader.unmount(Cluster.mountPoint)
+      await cluster.forgetMount(1)
+    }
+
+    @Test(
+      "with manage_gids a user in 20 groups reads the files of all of them through a peer",
+      .enabled(if: hasOtherUsers, "needs real root"))
+    func manageGroups() async throws {
+      let cluster = try SharedCluster.get()
+      let directory = cluster.network.directory
+      let groups = (1...20).map { UInt32(5000 + $0) }
+      for group in groups {
+        #expect(chown(cluster.exportPath + "/groups/\(group - 5000)", 0, group) == 0)
+      }
+      let changed = ContinuousClock.now
+      try "member:x:1234:1234::/:/bin/sh\n"
+        .write(toFile: directory + "/passwd", atomically: true, encoding: .utf8)
+      try groups.map { "group\($0):x:\($0):member\n" }.joined()
+        .write(toFile: directory + "/group", atomically: true, encoding: .utf8)
+      // The MDS has a mount namespace of its own, so the host's files are not affected.
+      let pid = cluster.mds.pid
+      let namespaces = try ["self", "\(pid)"].map {
+        try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\($0)/ns/mnt")
+      }
+      try #require(namespaces[0] != namespaces[1])
+      for name in ["passwd", "group"] {
+        try await cluster.mdsNode.run([
+          "nsenter", "-t", "\(pid)", "-m", "mount", "--bind", "\(directory)/\(name)",
+          "/etc/\(name)",
+        ])
+      }
+      let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
+      let member = Guest.User(uid: 1234, gid: 1234, groups: groups)
+      let folder = Cluster.mountPoint + "/groups"
+      try await configure(cluster, Cluster.allClients)
+      #expect(try await guest.run("cat \(folder)/20", as: member).status != 0)
+
+      try await configure(cluster, Cluster.allClients, "manage_gids: true")
+      // Peers do not serve a file for two seconds after it has changed.
+      try await Task.sleep(until: changed + .seconds(3))
+      let read = "cat \(folder)/* > /dev/null"
+      #expect(try await bytesFromPeer(read, as: member, guest, peer) >= 20 * 50_000)
+      // Groups that only the client claims do not count.
+      let claimant = Guest.User(uid: 1235, gid: 1235, groups: [5001])
+      #expect(try await guest.run("cat \(folder)/1", as: claimant).status != 0)
+    }
+  }
+}
