@@ -49,7 +49,9 @@ struct DelegationWish {
           stateid: held.stateid, recall: false, spaceLimit: .filesize(NFS4.UINT64_MAX),
           permissions: .everybody))
     }
-    if wantsReading, version.isSettled,
+    // A client's delegation is recalled before anybody writes, so unlike a peer's cache it does
+    // not depend on timestamps. But a new file is likely to change again, so the client has to ask.
+    if wantsReading, version.isSettled || isExplained,
       let held = state.delegate(file, change: version.change, to: clientid)
     {
       return .read(

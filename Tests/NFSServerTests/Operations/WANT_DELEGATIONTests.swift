@@ -87,12 +87,18 @@ import Testing
       try want(0x200, another) == .noneExt(.contention(serverWillPushDeleg: false)))
   }
 
-  @Test("without a backchannel, and of what still changes, none is given")
+  @Test("without a backchannel none is given")
   func none() throws {
     let deaf = try TestClient(server, "deaf", back: false)
     #expect(
       try want(0x100, file, .fh, deaf) == .noneExt(.resource(serverWillSignalAvail: false)))
+  }
+
+  @Test("a read delegation is granted on a file that has just changed")
+  func recentlyChanged() throws {
     server.tree.change(file) { $0.isSettled = false }
-    #expect(try want(0x100) == .noneExt(.resource(serverWillSignalAvail: false)))
+    let delegation = try want(0x100)
+    if case .read = delegation { return }
+    Issue.record("\(delegation)")
   }
 }
