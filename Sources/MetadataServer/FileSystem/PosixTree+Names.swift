@@ -4,24 +4,13 @@ public import NFSv4
 
 /// Names: LOOKUP and LOOKUPP.
 extension PosixTree {
-  /// - Throws: NFS4ERR_INVAL for an empty name, NFS4ERR_NAMETOOLONG beyond 255 bytes,
-  ///   NFS4ERR_BADCHAR for a slash or NUL in it, NFS4ERR_BADNAME for `.` and `..`
-  ///   (RFC 8881 §14.5, §18.13). All other bytes are allowed.
-  static func checkName(_ name: [UInt8]) throws(Nfsstat4) {
-    if name.isEmpty { throw .NFS4ERR_INVAL }
-    if name.count > NFS4.nameLimitBytes { throw .NFS4ERR_NAMETOOLONG }
-    if name.contains(0) || name.contains(UInt8(ascii: "/")) { throw .NFS4ERR_BADCHAR }
-    let dot = UInt8(ascii: ".")
-    if name == [dot] || name == [dot, dot] { throw .NFS4ERR_BADNAME }
-  }
-
   public func lookup(
     _ name: [UInt8], in directory: PosixObject, for caller: Caller
   ) throws(Nfsstat4) -> PosixObject {
     guard directory.type == .NF4DIR else {
       throw directory.type == .NF4LNK ? .NFS4ERR_SYMLINK : .NFS4ERR_NOTDIR
     }
-    try Self.checkName(name)
+    try NFS4.checkName(name)
     if let child = place(of: directory)?.child(name) {
       guard child.isVisible(to: caller) else {
         try checkPort(of: caller, for: child.exports)

@@ -51,7 +51,7 @@ extension PosixTree {
     _ name: [UInt8], of directory: PosixObject
   ) throws(Nfsstat4) -> PosixObject {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
-    try Self.checkName(name)
+    try NFS4.checkName(name)
     if let place = place(of: directory)?.child(name) {
       guard let export = place.export else { return pseudoObject(place) }
       return try rootObject(of: export)

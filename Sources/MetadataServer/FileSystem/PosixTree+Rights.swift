@@ -60,7 +60,7 @@ extension PosixTree {
     guard directory.type == .NF4DIR else {
       throw directory.type == .NF4LNK ? .NFS4ERR_SYMLINK : .NFS4ERR_NOTDIR
     }
-    for name in names { try Self.checkName(name) }
+    for name in names { try NFS4.checkName(name) }
     if names.contains(RemovedFiles.directoryName) { throw .NFS4ERR_ACCESS }
     let (file, identity) = try changeable(directory, caller)
     _ = try liveStatus(of: directory, file)

@@ -7,6 +7,7 @@ extension MetadataOperations {
     guard let object = context.saved else { throw .NFS4ERR_NOFILEHANDLE }
     guard object.type != .NF4DIR else { throw .NFS4ERR_ISDIR }
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
+    try NFS4.checkName(arguments.newname)
     let changed = try beginChange(of: [object], &context) { context throws(Nfsstat4) in
       try checkNaming(in: directory, context)
     }

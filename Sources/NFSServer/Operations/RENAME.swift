@@ -9,6 +9,8 @@ extension MetadataOperations {
     let target = try context.object()
     guard let source = context.saved else { throw .NFS4ERR_NOFILEHANDLE }
     guard source.type == .NF4DIR, target.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
+    try NFS4.checkName(arguments.oldname)
+    try NFS4.checkName(arguments.newname)
     let moved = try tree.lookup(arguments.oldname, in: source, for: context.caller)
     let replaced = try existing(arguments.newname, in: target, context)
     let changed = try beginChange(of: [moved] + (replaced.map { [$0] } ?? []), &context) {

@@ -95,4 +95,10 @@ import Testing
     #expect(status { try rename("file", "new") } == .NFS4ERR_DELAY)
     #expect(throws: Never.self) { try rename("file", "new") }
   }
+
+  @Test("both names are validated before the source is looked up")
+  func namesFirst() {
+    #expect(status { try rename("missing", "") } == .NFS4ERR_INVAL)
+    #expect(status { try rename("missing", "..") } == .NFS4ERR_BADNAME)
+  }
 }
