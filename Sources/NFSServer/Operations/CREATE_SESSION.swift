@@ -14,12 +14,14 @@ extension SessionTable {
     mayReclaim: (ClientRecord) -> Bool = { _ in false }
   ) throws(Nfsstat4) -> CREATE_SESSION4resok {
     guard let record = clients[arguments.clientid] else { throw .NFS4ERR_STALE_CLIENTID }
-    // Before anything is told of the client: a session ID is all that a stranger would need.
-    guard record.principal == PrincipalKey(principal) else { throw .NFS4ERR_CLID_INUSE }
     if arguments.sequence == record.createSequence &- 1, let reply = record.createReply {
       return try reply.get()
     }
     guard arguments.sequence == record.createSequence else { throw .NFS4ERR_SEQ_MISORDERED }
+    // Only the request that confirms the client ID must come from its principal (§18.36.4).
+    guard record.isConfirmed || record.principal == PrincipalKey(principal) else {
+      throw .NFS4ERR_CLID_INUSE
+    }
     // Not kept as this request's reply: the client sends it again with the same sequence.
     guard sessions.count < limits.sessions else { throw .NFS4ERR_DELAY }
     let reply: Result<CREATE_SESSION4resok, Nfsstat4>

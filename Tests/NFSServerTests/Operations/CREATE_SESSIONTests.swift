@@ -88,6 +88,15 @@ import Testing
     #expect(throws: Never.self) { try table.create(.test(identity.clientid, sequence: 1), uid: 1) }
   }
 
+  @Test("another principal can create a further session for a confirmed client ID")
+  func otherPrincipalLater() throws {
+    var table = TestTable()
+    let identity = try table.exchange(uid: 1)
+    _ = try table.create(.test(identity.clientid, sequence: 1), uid: 1)
+    _ = try table.create(.test(identity.clientid, sequence: 2), uid: 2)
+    #expect(table.table.sessionCount == 2)
+  }
+
   @Test("nothing is granted beyond what was asked for or what the server has")
   func negotiation() throws {
     var table = TestTable()
