@@ -73,7 +73,7 @@ extension SessionTable {
     guard client.sessions.count < limits.sessionsPerClient else { throw .NFS4ERR_NOSPC }
     let wantsBackchannel = arguments.flags.contains(.CONN_BACK_CHAN)
     let fore = try negotiatedFore(arguments.foreChanAttrs)
-    let back = negotiatedBack(arguments.backChanAttrs)
+    let back = try negotiatedBack(arguments.backChanAttrs)
     // Without a usable flavor there is no backchannel; the session itself is made all the same.
     let credential = callbackCredential(arguments.secParms)
     let sessionid = Sessionid4(high: client.clientid, low: random.next())
@@ -95,7 +95,7 @@ extension SessionTable {
   private func negotiatedFore(_ wanted: ChannelAttrs4) throws(Nfsstat4) -> ChannelAttrs4 {
     guard wanted.maxrequestsize >= SessionLimits.minRequestBytes,
       wanted.maxresponsesize >= SessionLimits.minResponseBytes,
-      wanted.maxoperations >= SessionLimits.minOperations, wanted.maxrequests > 0
+      wanted.maxoperations > 0, wanted.maxrequests > 0
     else { throw .NFS4ERR_TOOSMALL }
     return ChannelAttrs4(
       headerpadsize: 0,
@@ -107,13 +107,16 @@ extension SessionTable {
   }
 
   private static func takesCallbacks(_ back: ChannelAttrs4) -> Bool {
-    back.maxoperations >= SessionLimits.minOperations
-      && back.maxrequestsize >= SessionLimits.minBackRequestBytes
-      && back.maxresponsesize >= SessionLimits.minBackResponseBytes
+    back.maxrequestsize >= SessionLimits.usableBackRequestBytes
+      && back.maxresponsesize >= SessionLimits.usableBackResponseBytes
   }
 
-  private func negotiatedBack(_ wanted: ChannelAttrs4) -> ChannelAttrs4 {
-    ChannelAttrs4(
+  private func negotiatedBack(_ wanted: ChannelAttrs4) throws(Nfsstat4) -> ChannelAttrs4 {
+    guard wanted.maxrequestsize >= SessionLimits.minBackRequestBytes,
+      wanted.maxresponsesize >= SessionLimits.minBackResponseBytes,
+      wanted.maxoperations >= SessionLimits.minBackOperations
+    else { throw .NFS4ERR_TOOSMALL }
+    return ChannelAttrs4(
       headerpadsize: 0, maxrequestsize: wanted.maxrequestsize,
       maxresponsesize: wanted.maxresponsesize,
       maxresponsesizeCached: wanted.maxresponsesizeCached, maxoperations: wanted.maxoperations,

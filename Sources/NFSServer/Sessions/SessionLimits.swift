@@ -33,13 +33,17 @@ public struct SessionLimits: Sendable {
 
   public init() {}
 
-  /// The smallest values with which a client can work at all.
-  static let minRequestBytes: UInt32 = 512
-  static let minResponseBytes: UInt32 = 512
-  static let minOperations: UInt32 = 2
-  /// The least that callbacks need: a session with less has none.
-  static let minBackRequestBytes: UInt32 = 512
-  static let minBackResponseBytes: UInt32 = 256
+  /// The sizes of a lone SEQUENCE and of its reply: RPC header, COMPOUND header and operation. A
+  /// smaller fore channel is NFS4ERR_TOOSMALL (RFC 8881 §18.36.3).
+  static let minRequestBytes: UInt32 = 40 + 12 + 36
+  static let minResponseBytes: UInt32 = 24 + 12 + 44
+  /// The same for CB_SEQUENCE and the backchannel. Every callback has a second operation.
+  static let minBackRequestBytes: UInt32 = 40 + 16 + 40
+  static let minBackResponseBytes: UInt32 = 24 + 12 + 40
+  static let minBackOperations: UInt32 = 2
+  /// What this server's callbacks need. A session with less is created without a backchannel.
+  static let usableBackRequestBytes: UInt32 = 512
+  static let usableBackResponseBytes: UInt32 = 256
 }
 
 /// Who the server says it is in EXCHANGE_ID (RFC 8881 §18.35).

@@ -36,7 +36,7 @@ import Testing
   @Test("channels too small to work with are refused, and a retry gets the same refusal")
   func tooSmall() throws {
     let changes: [(inout ChannelAttrs4) -> Void] = [
-      { $0.maxrequestsize = 511 }, { $0.maxresponsesize = 511 }, { $0.maxoperations = 1 },
+      { $0.maxrequestsize = 87 }, { $0.maxresponsesize = 79 }, { $0.maxoperations = 0 },
       { $0.maxrequests = 0 },
     ]
     for change in changes {
@@ -53,10 +53,33 @@ import Testing
     }
   }
 
-  @Test("a backchannel that no callback fits through is none")
+  @Test("a session that fits only a lone SEQUENCE is accepted, and larger replies are refused")
+  func smallest() throws {
+    let client = try TestClient(TestServer(), maxResponseBytes: 80)
+    #expect(status { _ = try client.flags() } == .NFS4_OK)
+    #expect(try client.compound { $0.append(PUTROOTFH.self, Void4()) }.status != .NFS4_OK)
+    var arguments = CREATE_SESSION4args.test(client.clientid, sequence: 2)
+    (arguments.foreChanAttrs.maxrequestsize, arguments.foreChanAttrs.maxoperations) = (88, 1)
+    #expect(status { try client.alone(CREATE_SESSION.self, arguments) } == .NFS4_OK)
+  }
+
+  @Test("a backchannel that is too small for any call is refused")
+  func backchannelTooSmall() throws {
+    let changes: [(inout ChannelAttrs4) -> Void] = [
+      { $0.maxrequestsize = 95 }, { $0.maxresponsesize = 75 }, { $0.maxoperations = 1 },
+    ]
+    for change in changes {
+      var table = TestTable()
+      var arguments = CREATE_SESSION4args.test(try table.exchange().clientid, sequence: 1)
+      change(&arguments.backChanAttrs)
+      #expect(throws: Nfsstat4.NFS4ERR_TOOSMALL) { try table.create(arguments) }
+    }
+  }
+
+  @Test("a backchannel that is too small for this server's callbacks is not used")
   func noRoomForCallbacks() throws {
     let changes: [(inout ChannelAttrs4) -> Void] = [
-      { $0.maxrequestsize = 511 }, { $0.maxresponsesize = 255 }, { $0.maxoperations = 1 },
+      { $0.maxrequestsize = 511 }, { $0.maxresponsesize = 255 },
     ]
     for change in changes {
       var table = TestTable()
