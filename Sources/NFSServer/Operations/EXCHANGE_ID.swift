@@ -61,8 +61,9 @@ extension SessionTable {
   }
 
   private func isWellFormed(_ flags: Exchgid4Flags) -> Bool {
+    // SUPP_FENCE_OPS describes a server. The kernel's server also rejects it in arguments.
     let known: Exchgid4Flags = [
-      .SUPP_MOVED_REFER, .SUPP_MOVED_MIGR, .SUPP_FENCE_OPS, .BIND_PRINC_STATEID, .MASK_PNFS,
+      .SUPP_MOVED_REFER, .SUPP_MOVED_MIGR, .BIND_PRINC_STATEID, .MASK_PNFS,
       .UPD_CONFIRMED_REC_A,
     ]
     return flags.isSubset(of: known)

@@ -55,7 +55,7 @@ struct TestTable {
   @Test("flags that no client may send are refused")
   func badFlags() {
     var table = TestTable()
-    for flags: Exchgid4Flags in [.CONFIRMED_R, Exchgid4Flags(rawValue: 0x8)] {
+    for flags: Exchgid4Flags in [.CONFIRMED_R, .SUPP_FENCE_OPS, Exchgid4Flags(rawValue: 0x8)] {
       #expect(throws: Nfsstat4.NFS4ERR_INVAL) { try table.exchange(flags: flags) }
     }
     #expect(table.table.clientCount == 0)
