@@ -63,6 +63,20 @@ extension WorkingClients {
       await cluster.forgetMount(1)
     }
 
+    @Test("writing sends no separate LAYOUTGET, and reads still go to the peer")
+    func writeHint() async throws {
+      let cluster = try SharedCluster.get()
+      try await configure(cluster, Cluster.allClients, "anonuid: 0", "anongid: 0")
+      let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
+      let before = try await guest.operationCounts()
+      try await guest.check("for n in $(seq 10); do echo $n > \(Cluster.mountPoint)/hint$n; done")
+      let after = try await guest.operationCounts()
+      #expect((after["WRITE"] ?? 0) - (before["WRITE"] ?? 0) >= 10)
+      #expect(after["LAYOUTGET"] == before["LAYOUTGET"])
+      let read = "cat \(Cluster.mountPoint)/large > /dev/null"
+      #expect(try await bytesFromPeer(read, guest, peer) >= 500_000)
+    }
+
     @Test(
       "only the read-write range can write, and root's files belong to anonuid and anongid",
       .enabled(if: hasOtherUsers, "needs real root"))

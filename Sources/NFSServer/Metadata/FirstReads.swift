@@ -88,10 +88,15 @@ extension MetadataOperations {
 }
 
 extension ThresholdItem4 {
-  /// Files of fewer bytes are to be read from the metadata server.
+  /// Files of fewer bytes are to be read from the metadata server, and all files are to be written
+  /// there. Without the write hint, Linux sends a LAYOUTGET before each file's first WRITE,
+  /// although layouts are never granted for writing.
   static func reading(below bytes: UInt64) -> ThresholdItem4 {
     ThresholdItem4(
-      layoutType: Layouttype4.NFSV4_1_FILES.rawValue, hintset: Bitmap4(attributes: [TH4.READ_SIZE]),
-      hintlist: (0..<8).map { UInt8(truncatingIfNeeded: bytes >> (56 - 8 * $0)) })
+      layoutType: Layouttype4.NFSV4_1_FILES.rawValue,
+      hintset: Bitmap4(attributes: [TH4.READ_SIZE, TH4.WRITE_SIZE]),
+      hintlist: [bytes, UInt64(Int64.max)].flatMap { size in
+        (0..<8).map { UInt8(truncatingIfNeeded: size >> (56 - 8 * $0)) }
+      })
   }
 }

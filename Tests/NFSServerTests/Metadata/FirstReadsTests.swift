@@ -25,9 +25,9 @@ import Testing
     let attributes = try FileAttributes(decoding: results.next(GETATTR.self).objAttributes)
     let hints = try #require(attributes.mdsthreshold?.first)
     #expect(hints.layoutType == Layouttype4.NFSV4_1_FILES.rawValue)
-    #expect(hints.hintset == Bitmap4(attributes: [TH4.READ_SIZE]))
-    #expect(hints.hintlist.count == 8)
-    let bytes = hints.hintlist.reduce(0) { $0 << 8 | UInt64($1) }
+    #expect(hints.hintset == Bitmap4(attributes: [TH4.READ_SIZE, TH4.WRITE_SIZE]))
+    #expect(hints.hintlist.dropFirst(8) == [0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff])
+    let bytes = hints.hintlist.prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
     return (bytes, status { _ = try results.next(LAYOUTGET.self) })
   }
 
