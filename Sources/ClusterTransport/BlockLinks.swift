@@ -125,9 +125,14 @@ public final class BlockLinks: Sendable {
   private let silenceLimit: TimeAmount
   private let logger: Logger
   private let addresses = Mutex<[UInt64: (host: String, port: Int)]>([:])
-  private let onClosed = Mutex<(@Sendable (UInt64) -> Void)?>(nil)
+  private let hooks = Mutex(Hooks())
   private let nextNumber = Atomic<UInt64>(1)
   private let state = Mutex(State())
+
+  /// A closure that is the value of a `Mutex` gains a wrapper at each access; a field does not.
+  private struct Hooks {
+    var onClosed: (@Sendable (UInt64) -> Void)?
+  }
 
   /// - Parameters:
   ///   - own: this member.
@@ -153,7 +158,7 @@ public final class BlockLinks: Sendable {
 
   /// Has it said when the connection to a member broke, or could not be made for a call.
   public func onClosed(_ body: @escaping @Sendable (UInt64) -> Void) {
-    onClosed.withLock { $0 = body }
+    hooks.withLock { $0.onClosed = body }
   }
 
   /// How many connections there are.
@@ -353,7 +358,7 @@ public final class BlockLinks: Sendable {
     if case .connecting(let queue) = link.state, queue.allSatisfy({ $0.procedure == .NULL }) {
       return
     }
-    onClosed.withLock { $0 }?(name.member)
+    hooks.withLock { $0.onClosed }?(name.member)
   }
 
   private func send(_ waiting: Waiting, on connection: RPCConnection, _ seal: MessageSeal) {

@@ -29,6 +29,11 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
   typealias Reporting =
     @Sendable (_ member: UInt64, _ address: [UInt8], _ json: [UInt8]) -> [UInt8]?
 
+  /// A closure that is the value of a `Mutex` gains a wrapper at each access; a field does not.
+  private struct Hooks {
+    var onReport: Reporting?
+  }
+
   /// Members whose accusers are remembered.
   private static var accusedLimit: Int { 4096 }
 
@@ -37,7 +42,7 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
   /// The exports whose files the peer at an address may keep.
   private let exports: @Sendable (_ address: [UInt8]) -> [UInt32]
   private let secureExports: @Sendable () -> SecureExports1
-  private let readers = Mutex<Reporting?>(nil)
+  private let hooks = Mutex(Hooks())
   private let pool: NIOThreadPool
   private let threads: ExportThreads
   private let logger: Logger
@@ -157,11 +162,12 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
 
   /// Has peers' reports read.
   func onReport(_ body: @escaping Reporting) {
-    readers.withLock { $0 = body }
+    hooks.withLock { $0.onReport = body }
   }
 
   private func reported(_ call: MemberCall) {
-    guard let arguments = try? REPORT1(xdr: call.body), let read = readers.withLock({ $0 }) else {
+    guard let arguments = try? REPORT1(xdr: call.body), let read = hooks.withLock({ $0.onReport })
+    else {
       return call.refuse()
     }
     pool.submit { status in

@@ -19,6 +19,11 @@ import XDR
 final class MetadataService: RPCService {
   typealias Tree = PosixTree
 
+  /// A closure that is the value of a `Mutex` gains a wrapper at each access; a field does not.
+  private struct Hooks {
+    var onLeave: (@Sendable (_ member: UInt64) -> Void)?
+  }
+
   let sessions: SessionService
   let operations: MetadataOperations<Tree>
   let blocks: BlockExport<Tree>
@@ -43,7 +48,7 @@ final class MetadataService: RPCService {
   private let silentNames = Mutex<Set<String>>([])
   /// So many directories had got other names when the rules were last applied.
   private let appliedMoves = Atomic<Int>(0)
-  private let leavers = Mutex<(@Sendable (_ member: UInt64) -> Void)?>(nil)
+  private let hooks = Mutex(Hooks())
   private let upkeep: RecoveryUpkeep
   private let waiting = WaitingRoom<Job>()
   private let walks = DispatchQueue(label: "p2pnfs.ForbiddenFiles", qos: .utility)
@@ -140,7 +145,7 @@ final class MetadataService: RPCService {
     self.logger = logger
     wiring.connect(operations, callbacks, origin, diagnostics) { [weak self] in self?.wake($0) }
     // Whatever it writes makes it another version than anybody has.
-    tree.onWriter.withLock { $0 = { wiring.operations?.saw(.max, of: $0) } }
+    tree.hooks.withLock { $0.onWriter = { wiring.operations?.saw(.max, of: $0) } }
   }
 
   /// The way to the records of who may reclaim. What was given to a disk that does not answer may
@@ -204,12 +209,12 @@ final class MetadataService: RPCService {
       case .load, .suspected, .delivered, .conflict: []
       }
     callbacks.issue(directives)
-    if case .left(let id, _) = event { leavers.withLock { $0 }?(id.rawValue) }
+    if case .left(let id, _) = event { hooks.withLock { $0.onLeave }?(id.rawValue) }
   }
 
   /// Has somebody told of peers that stopped in order.
   func onLeave(_ body: @escaping @Sendable (_ member: UInt64) -> Void) {
-    leavers.withLock { $0 = body }
+    hooks.withLock { $0.onLeave = body }
   }
 
   /// When upkeep was last done: each second.

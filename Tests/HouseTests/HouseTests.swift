@@ -67,6 +67,41 @@ private enum Repository {
     #expect(violations.isEmpty, "\(violations.joined(separator: "\n"))")
   }
 
+  /// Swift 6.3 converts a function that is passed `inout` through a generic parameter, and stores
+  /// the converted function back. Each access therefore adds stack frames to every later call.
+  @Test("a lock or box holds closures only as fields of a named type")
+  func closuresInLocks() throws {
+    let code = try Repository.files("Sources", "Tools").map { file in
+      (path: file.path, text: file.lines.joined(separator: "\n"))
+    }
+    let alias = try NSRegularExpression(
+      pattern: #"typealias (\w+)(?:<.*>)? =\s+(?:@Sendable|.*->)"#)
+    let aliases = Set(code.flatMap { Self.matches(of: alias, in: $0.text, group: 1) })
+    #expect(aliases.contains("Sender"))
+    let box = #"\b(?:Mutex|TableLock|NIOLockedValueBox|NIOLoopBoundBox|NIOLoopBound|Slot)"#
+    let function = #"(?:->|@Sendable|\b(?:"# + aliases.sorted().joined(separator: "|") + #")\b)"#
+    let pattern = try NSRegularExpression(
+      pattern: box + #"(?:<\s*(?:[^<>\n]|<[^<>\n]*>)*?"# + function + #"|\(\s*\{)"#)
+    for sample in [
+      "Mutex<Sender>(body)", "Mutex<(@Sendable () -> Void)?>(nil)", "TableLock({ 1 })",
+      "Mutex<[Set<Int>: () -> Void]>([:])", "Mutex<(Int, GrantStore.Sender?)>",
+    ] {
+      #expect(!Self.matches(of: pattern, in: sample).isEmpty, "\(sample)")
+    }
+    let violations = code.flatMap { file in
+      Self.matches(of: pattern, in: file.text).map { "\(file.path): \($0)" }
+    }
+    #expect(violations.isEmpty, "\(violations.joined(separator: "\n"))")
+  }
+
+  private static func matches(
+    of pattern: NSRegularExpression, in text: String, group: Int = 0
+  ) -> [String] {
+    let source = text as NSString
+    return pattern.matches(in: text, range: NSRange(location: 0, length: source.length))
+      .map { source.substring(with: $0.range(at: group)) }
+  }
+
   @Test("no line is longer than 100 columns")
   func columns() throws {
     let violations = Repository.violations(in: try others()) { $0.count > 100 }

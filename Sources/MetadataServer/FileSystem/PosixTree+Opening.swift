@@ -35,7 +35,7 @@ extension PosixTree {
     let backing = file.backing
     // Another server tells nobody here of its other clients.
     guard backing.mount.isLocal, let reading = file.reading,
-      let tell = onWriter.withLock({ $0 }),
+      let tell = hooks.withLock({ $0.onWriter }),
       let lease = WriterWatch.lease(on: reading, of: file.object.handle, tell)
     else { return nil }
     return PosixFile(

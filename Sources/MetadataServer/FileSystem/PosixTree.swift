@@ -96,8 +96,13 @@ public final class PosixTree: FileTree {
   let groups: GroupCache
   let mountWatch = MountWatch()
   let localWriters = LocalWriters()
-  /// Is told of files that a program of this host is about to write to: see `watched`.
-  let onWriter = Mutex<WriterWatch.Telling?>(nil)
+  let hooks = Mutex(Hooks())
+
+  /// A closure that is the value of a `Mutex` gains a wrapper at each access; a field does not.
+  struct Hooks {
+    /// Called when a local program is about to write to a file: see `watched`.
+    var onWriter: WriterWatch.Telling?
+  }
 
   /// Opens the exported directories.
   ///

@@ -18,7 +18,7 @@ package final class GrantStore: Sendable {
   /// The routing cookie of the registration; 0 while there is none.
   private let currentCookie = Atomic<UInt64>(0)
   private let changes = Atomic<UInt64>(0)
-  private let sender = Mutex<Sender>({ $2() })
+  private let hooks = Mutex(Hooks())
 
   /// Calls the body when clients have all answers on these topics (nil: on any) that the current
   /// event loop has given, or will never have them. If nobody waits for them, that is at once.
@@ -26,6 +26,11 @@ package final class GrantStore: Sendable {
     @Sendable (
       _ topics: Set<UInt64>?, _ isOver: Bool, @escaping @Sendable () -> Void
     ) -> Void
+
+  /// A closure that is the value of a `Mutex` gains a wrapper at each access; a field does not.
+  private struct Hooks {
+    var sender: Sender = { $2() }
+  }
 
   /// - Parameter loops: every event loop that answers READs.
   package init(loops: [any EventLoop], lease: LeaseClock, limit: Int = 100_000) {
@@ -122,7 +127,7 @@ package final class GrantStore: Sendable {
   }
 
   /// Who sends the answers says when they have arrived.
-  package func setSender(_ sender: @escaping Sender) { self.sender.withLock { $0 = sender } }
+  package func setSender(_ sender: @escaping Sender) { hooks.withLock { $0.sender = sender } }
 
   /// Calls `body` when every answer that is in progress now has been given, and those on `topics`
   /// (nil: on any) have arrived, or never will.
@@ -132,7 +137,7 @@ package final class GrantStore: Sendable {
     on topics: Set<UInt64>?, isOver: Bool = false, _ body: @escaping @Sendable () -> Void
   ) {
     let left = Countdown(loops.count, body)
-    let sender = sender.withLock { $0 }
+    let sender = hooks.withLock { $0.sender }
     for loop in loops { loop.execute { sender(topics, isOver) { left.step() } } }
     if loops.isEmpty { body() }
   }

@@ -15,12 +15,16 @@ final class GrantBroker: Sendable {
   /// READs that wait for one grant; more are refused.
   static let waiterLimit = 4096
 
+  private struct Waiter {
+    let completion: @Sendable (Outcome) -> Void
+  }
+
   private let store: GrantStore
   private let client: MetadataClient
   private let counters: PeerCounters
   private let blockBytes: Int
   private let keyLimit: Int
-  private let asking = Mutex<[GrantKey: [@Sendable (Outcome) -> Void]]>([:])
+  private let asking = Mutex<[GrantKey: [Waiter]]>([:])
 
   /// - Parameter keyLimit: grants that are asked for at one time; more are refused. No more than
   ///   requests may wait in `client`, which has others to send as well.
@@ -49,11 +53,11 @@ final class GrantBroker: Sendable {
     let isFirst = asking.withLock { asking -> Bool? in
       if let waiters = asking[key] {
         guard waiters.count < Self.waiterLimit else { return nil }
-        asking[key]?.append(completion)
+        asking[key]?.append(Waiter(completion: completion))
         return false
       }
       guard asking.count < keyLimit else { return nil }
-      asking[key] = [completion]
+      asking[key] = [Waiter(completion: completion)]
       return true
     }
     switch isFirst {
@@ -70,7 +74,7 @@ final class GrantBroker: Sendable {
     client.call(PROXY_OPEN.self, arguments, kind: .repeatable) { result in
       let outcome = self.outcome(result, key, sentAt: sentAt, mark: mark)
       let waiters = self.asking.withLock { $0.removeValue(forKey: key) ?? [] }
-      for waiter in waiters { waiter(outcome) }
+      for waiter in waiters { waiter.completion(outcome) }
     }
   }
 

@@ -236,8 +236,8 @@ import Testing
     let file = try tree.open(try tree.walk("f"), for: rootCaller)
     #expect(tree.watched(file) == nil, "there is nobody to tell")
     let told = Mutex<[NfsFh4]>([])
-    tree.onWriter.withLock {
-      $0 = { file in told.withLock { $0.append(file) } }
+    tree.hooks.withLock {
+      $0.onWriter = { file in told.withLock { $0.append(file) } }
     }
     var first = tree.watched(file)
     var second = tree.watched(file)

@@ -30,4 +30,25 @@ import Testing
     #expect(wasAnswered)
     try await group.shutdownGracefully()
   }
+
+  @Test("the 2,000th revocation uses no more stack than the first")
+  func constantStackDepth() async throws {
+    let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+    let store = GrantStore(loops: Array(group.makeIterator()), lease: LeaseClock())
+    let addresses = Mutex<[Int]>([])
+    store.setSender { _, _, done in
+      var local = 0
+      let address = withUnsafeMutablePointer(to: &local) { Int(bitPattern: $0) }
+      addresses.withLock { $0.append(address) }
+      done()
+    }
+    for _ in 0..<2000 {
+      await withCheckedContinuation { continuation in
+        store.afterAnswers(on: []) { continuation.resume() }
+      }
+    }
+    let growthBytes = addresses.withLock { ($0.max() ?? 0) - ($0.min() ?? 0) }
+    #expect(growthBytes < 4096)
+    try await group.shutdownGracefully()
+  }
 }
