@@ -195,6 +195,14 @@ limits:
   # have few, so that none keeps out all others. Each costs a file descriptor (raise LimitNOFILE with
   # it) and some tens of kilobytes. Default 16384.
   connections: 16384
+  # The maximum number of delegations that one client holds; it opens further files without one.
+  # Keep this below 5000: at that number Linux 7.2 returns all its delegations at once, which costs
+  # more RPCs than having none. 0 gives clients no delegations. Default 4500.
+  delegations_per_client: 4500
+  # How many layouts a client keeps. Linux keeps a layout after it closes the file, so beyond this
+  # number each new layout causes the recall of the oldest idle one. A higher value saves that
+  # callback and costs about 1 KB for each layout. Default 16384.
+  layouts_per_client: 16384
 
 # trace, debug, info, notice, warning, error or critical. "debug" adds a line for every connection,
 # "trace" one for every operation. Default notice.

@@ -1,3 +1,4 @@
+import CLinux
 import NFSServer
 import NFSv4
 import Synchronization
@@ -8,16 +9,19 @@ import Synchronization
 /// Each export is looked at by its own threads, and not again before the last round there is over.
 final class ExportRounds: Sendable {
   private let operations: MetadataOperations<PosixTree>
+  private let sessions: SessionService
   private let watch: ChangeWatch<PosixTree>
   private let threads: ExportThreads
   private let busy = Mutex<Set<UInt32>>([])
   private let busyWithCache = Mutex<Set<UInt32>>([])
+  private let hadClients = Atomic<Bool>(false)
   private let count = Atomic<UInt>(0)
 
   init(
     operations: MetadataOperations<PosixTree>, sessions: SessionService, threads: ExportThreads
   ) {
     self.operations = operations
+    self.sessions = sessions
     self.watch = ChangeWatch(operations: operations, sessions: sessions)
     self.threads = threads
   }
@@ -53,6 +57,21 @@ final class ExportRounds: Sendable {
     }
   }
 
+  /// When the last client has left, closes the cached descriptors and returns freed memory to the
+  /// operating system. Peers do not count as clients.
+  private func releaseCachesIfUnused() {
+    let (peerCount, isHeld) = operations.withState {
+      ($0.dataServers.count, $0.delegationCount > 0)
+    }
+    let hasClients = isHeld || sessions.withTable { $0.clientCount } > peerCount
+    guard hadClients.exchange(hasClients, ordering: .relaxed), !hasClients else { return }
+    threads.submit(0) { [operations] turn in
+      guard case .now = turn else { return }
+      operations.tree.releaseCachedDescriptors()
+      clinux_return_freed_memory()
+    }
+  }
+
   /// Exports that are still being looked at.
   private struct Round {
     var left: Int
@@ -63,6 +82,7 @@ final class ExportRounds: Sendable {
   func begin(onAll: @escaping @Sendable () -> Void) {
     let number = count.wrappingAdd(1, ordering: .relaxed).newValue
     if number % 5 == 0 { forgetIdle(withMounts: number % 30 == 0) }
+    releaseCachesIfUnused()
     let (files, isAll) = watch.next()
     let exports = operations.exportsWithLockWaiters.union(files.keys)
     let round = TableLock(Round(left: exports.count + 1, isAll: isAll))

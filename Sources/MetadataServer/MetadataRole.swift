@@ -55,9 +55,10 @@ public struct MetadataRole: Service {
     let problems = ProblemTracker(logger: logger)
     var options = PosixTree.Options()
     options.problems = problems
-    // Each object in the cache takes a descriptor, as each open file and each connection does.
-    options.descriptorLimit = DescriptorLimit.raise()
-    options.cachedObjectLimit = min(options.cachedObjectLimit, options.descriptorLimit / 4)
+    let descriptors = DescriptorBudget(limit: DescriptorLimit.raise())
+    options.descriptors = descriptors
+    options.cachedObjectLimit = min(options.cachedObjectLimit, descriptors.cachedObjects)
+    options.cachedStreamLimit = min(options.cachedStreamLimit, descriptors.cachedStreams)
     let tree: PosixTree
     do throws(PosixTreeError) {
       tree = try PosixTree(
@@ -173,6 +174,8 @@ public struct MetadataRole: Service {
     policy.minFileBytes = UInt64(settings.placement.minFileBytes)
     policy.firstReadBytes = UInt64(settings.placement.firstReadBytes)
     policy.rememberedLimit = Self.rememberedLimit
+    policy.delegationsPerClient = settings.limits.delegationsPerClient
+    policy.retainedLayoutsPerClient = settings.limits.layoutsPerClient
     return policy
   }
 

@@ -89,6 +89,7 @@ final class MetadataService: RPCService {
     var policy = policy
     policy.probesAddresses = true
     policy.onLayoutUsage = { diagnostics.observed($1, of: $0) }
+    policy.delegatedFiles = tree.options.descriptors.delegatedFiles
     let registrations = Registrations()
     let sealKey = tree.blockSigner.publicKey
     policy.cluster = {
@@ -279,6 +280,7 @@ final class MetadataService: RPCService {
     if !isExpiring.exchange(true, ordering: .acquiringAndReleasing) {
       clients.async {
         if !self.isStopping.load(ordering: .relaxed) { self.operations.advanceTime() }
+        self.checkStateLimits()
         self.isExpiring.store(false, ordering: .releasing)
       }
     }

@@ -40,7 +40,8 @@ extension MetadataStatus {
       (
         servers: Array(state.dataServers.values), opens: state.openCount,
         delegations: state.delegationCount, layouts: state.layoutCount, grants: state.grantCount,
-        granted: state.layoutsGranted, recalled: state.layoutsRecalled
+        granted: state.layoutsGranted, recalled: state.layoutsRecalled,
+        revocations: state.revocationsIssued, limitHits: state.limitHits
       )
     }
     let away = state.servers.count { !$0.isSelectable }
@@ -63,6 +64,17 @@ extension MetadataStatus {
       .single("grants", "Grants held by peers.", .gauge, state.grants),
       .single("layouts_granted_total", "Layouts granted.", .counter, state.granted),
       .single("layouts_recalled_total", "Layouts recalled.", .counter, state.recalled),
+      .single(
+        "revocations_total", "Revocations of grants sent to peers.", .counter, state.revocations),
+      .family(
+        "state_limit_hits_total", "Requests that reached a limit on client state.", .counter,
+        "limit", StateLimit.allCases.map { ($0.rawValue, state.limitHits[$0] ?? 0) }),
+      .single(
+        "descriptors", "File descriptors in use, connections included.", .gauge,
+        service.operations.tree.options.descriptors.used),
+      .single(
+        "descriptor_limit", "The maximum number of file descriptors.", .gauge,
+        service.operations.tree.options.descriptors.limit),
       .family(
         "build_info", "1, labelled with the program's version.", .gauge, "version",
         [(programVersion, 1)]),

@@ -155,6 +155,9 @@ public protocol FileTree: Sendable {
   /// of descriptors; nil: it is not. Never waits for anything.
   var scarceShare: Int? { get }
 
+  /// Closes the descriptors that are open only to make later requests cheaper. May block.
+  func releaseCachedDescriptors()
+
   /// The handle of an open file whose last name is gone; nil: it has one.
   func handleIfRemoved(_ file: OpenFile) -> NfsFh4?
 
@@ -448,6 +451,8 @@ extension FileTree {
   public func otherHandles(of object: Object) -> [NfsFh4] { [] }
 
   public var scarceShare: Int? { nil }
+
+  public func releaseCachedDescriptors() {}
 
   public func handleIfRemoved(_ file: OpenFile) -> NfsFh4? { nil }
 

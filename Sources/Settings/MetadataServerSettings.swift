@@ -20,6 +20,10 @@ public struct MetadataServerSettings: Hashable, Sendable {
   public struct Limits: Hashable, Sendable {
     /// TCP connections at one time, 16384 by default; more are closed at once.
     public var connections: Int
+    /// The maximum number of delegations that one client holds, 4500 by default.
+    public var delegationsPerClient: Int
+    /// How many layouts a client keeps before its oldest idle ones are recalled, 16384 by default.
+    public var layoutsPerClient: Int
   }
 
   /// Where NFS is served; 0.0.0.0:2049 by default, port 0 is "any".
@@ -86,9 +90,14 @@ public struct MetadataServerSettings: Hashable, Sendable {
     gossip = GossipSettings(root.section("gossip", keys: ["listen", "key_file", "preset"]))
     admin = AdminSettings(root.section("admin", keys: AdminSettings.keys))
     root.checkPorts(listen, admin)
+    let bounds = root.section(
+      "limits", keys: ["connections", "delegations_per_client", "layouts_per_client"])
     limits = Limits(
-      connections: root.section("limits", keys: ["connections"])
-        .optional("connections", .number("a number", 1...1_000_000)) ?? 16_384)
+      connections: bounds.optional("connections", .number("a number", 1...1_000_000)) ?? 16_384,
+      delegationsPerClient: bounds.optional(
+        "delegations_per_client", .number("a number", 0...1_000_000)) ?? 4500,
+      layoutsPerClient: bounds.optional("layouts_per_client", .number("a number", 1...1_000_000))
+        ?? 16_384)
     logLevel = root.optional("log_level", .word()) ?? .notice
     logFormat = root.optional("log_format", .word()) ?? .text
     if givenLayouts == .files, !root.has("gossip") {

@@ -66,11 +66,7 @@ extension PosixTree {
     return file.object.handle
   }
 
-  /// A quarter is left for others than those who have most, and for connections.
-  public var scarceShare: Int? {
-    let free = options.descriptorLimit - Descriptor.count
-    return free > options.descriptorLimit / 4 ? nil : max(0, free) / 8
-  }
+  public var scarceShare: Int? { options.descriptors.scarceShare }
 
   public func openUnchecked(_ object: PosixObject) throws(Nfsstat4) -> PosixFile {
     try openShared(object, try regularFile(object), writer: nil, extending: nil)

@@ -33,10 +33,9 @@ public final class PosixTree: FileTree {
     var forcesChecking = false
     var cachedObjectLimit = 4096
     var cachedStreamLimit = 64
-    /// How many files and connections the process can have open.
-    var descriptorLimit = Int.max
     /// Where problems are reported; nil for a tracker of the tree's own.
     var problems: ProblemTracker?
+    var descriptors = DescriptorBudget(limit: .max)
     /// Seconds and nanoseconds since 1970.
     var now: @Sendable () -> (seconds: Int64, nanoseconds: UInt32) = {
       var time = timespec()
@@ -441,12 +440,19 @@ public final class PosixTree: FileTree {
     } catch {
       guard error.code == EMFILE || error.code == ENFILE else { throw Nfsstat4(error) }
     }
-    let dropped = (
-      cache.withLock { $0.removeAll() }, streams.withLock { $0.removeAll() }
-    )
-    logger.warning("no free descriptors: caches of open files emptied; raise the limit")
+    releaseCachedDescriptors()
+    do throws(Errno) {
+      return try body()
+    } catch {
+      if error.code == EMFILE || error.code == ENFILE { options.descriptors.noteExhaustion() }
+      throw Nfsstat4(error)
+    }
+  }
+
+  public func releaseCachedDescriptors() {
+    // Closed outside the locks.
+    let dropped = (cache.withLock { $0.removeAll() }, streams.withLock { $0.removeAll() })
     withExtendedLifetime(dropped) {}
-    do throws(Errno) { return try body() } catch { throw Nfsstat4(error) }
   }
 
   // MARK: Checks

@@ -116,6 +116,9 @@ extension MetadataOperations {
   /// To be called about once a second: ends what is over by now.
   public func advanceTime() {
     sessions.expire()
+    if withState({ $0.isShortOfDescriptors }) {
+      elsewhere(0) { [self] in tree.releaseCachedDescriptors() }
+    }
     revokeOverdue()
     let now = now()
     issue(withState { $0.noticeOverload(now: now) })

@@ -42,6 +42,12 @@ public struct MetadataPolicy: Sendable {
   /// How many opens, locks, delegations, layouts and the like are remembered of all clients
   /// together, about 1.3 KB each.
   public var rememberedLimit = 4_000_000
+  /// The maximum number of delegations that one client holds.
+  public var delegationsPerClient = 100_000
+  /// The number of delegated files above which clients get no delegations on further files.
+  public var delegatedFiles = Int.max
+  /// The number of layouts of one client above which its oldest idle layouts are recalled.
+  public var retainedLayoutsPerClient = 100_000
   /// What a registering peer is told of the cluster.
   public var cluster: @Sendable () -> ClusterIdentity = { ClusterIdentity() }
   /// Is told of every registration: over which connection, and where the peer gossips.
@@ -119,6 +125,10 @@ public final class MetadataOperations<Tree: FileTree>: Sendable {
     self.sessions = sessions
     var limits = State.Limits()
     limits.remembered = policy.rememberedLimit
+    limits.delegationsPerClient = policy.delegationsPerClient
+    limits.delegatedFiles = policy.delegatedFiles
+    limits.retainedLayoutsPerClient = policy.retainedLayoutsPerClient
+    limits.layoutsPerClient = max(limits.layoutsPerClient, 2 * policy.retainedLayoutsPerClient)
     limits.scarceShare = { tree.scarceShare }
     self.state = TableLock(State(instance: sessions.identity.instance, limits: limits))
     self.now = now
@@ -453,6 +463,7 @@ public final class MetadataOperations<Tree: FileTree>: Sendable {
     unlock(events.releasedLocks)
     if !events.notices.isEmpty { issue(events.notices.map { .notifyLock($0) }) }
     if !events.forgotten.isEmpty { issue(events.forgotten.map { .forgetDevices($0) }) }
+    issue(events.recalls)
     // First: who waits for a file may need that it is closed.
     letGo(&events.closed)
     if !events.cleared.isEmpty { onCleared(events.cleared) }

@@ -180,13 +180,16 @@ extension MetadataState {
     if open == nil { open = try openOrDelegation(stateid, clientid: reader, file: file) }
     if let open, open.access & OPEN4.SHARE_ACCESS_READ == 0 { throw .NFS4ERR_OPENMODE }
     guard holdsLayout(file, clientid: reader) else { throw .NFS4ERR_PNFS_NO_LAYOUT }
-    guard let delegation = delegate(file, change: change, to: server),
+    let key = GrantKey(server: server, reader: reader, file: file, state: stateid.other)
+    let granted = grantByKey[key].flatMap { grants[$0] }
+    // Checked first, because nothing would release a delegation that never had a grant.
+    guard granted != nil || admitsGrant(at: server, for: reader) else {
+      throw .NFS4ERR_PNFS_NO_LAYOUT
+    }
+    guard let delegation = delegate(file, change: change, to: server, for: .dataServer),
       delegation.recalled == nil
     else { throw .NFS4ERR_PNFS_NO_LAYOUT }
-    let key = GrantKey(server: server, reader: reader, file: file, state: stateid.other)
-    if let granted = grantByKey[key].flatMap({ grants[$0] }) { return (granted, delegation) }
-    guard clients[server]?.serverGrants.count ?? 0 < limits.grantsPerServer, hasRoom(for: reader)
-    else { throw .NFS4ERR_PNFS_NO_LAYOUT }
+    if let granted { return (granted, delegation) }
     let grant = ProxyGrant(
       stateid: newStateid(.grant), server: server, reader: reader, file: file,
       state: stateid.other, basis: open?.stateid.other ?? stateid.other)
@@ -196,7 +199,8 @@ extension MetadataState {
     touchFile(file) { $0.grants.insert(grant.stateid.other) }
     clients[reader, default: ClientState()].readerGrants.insert(grant.stateid.other)
     clients[server, default: ClientState()].serverGrants.insert(grant.stateid.other)
-    remember(of: reader)
+    delegationUses.retain(file, at: server)
+    chargeRecallable(1, to: reader)
     return (grant, delegation)
   }
 }

@@ -5,7 +5,7 @@ extension MetadataState {
   /// - Returns: nil while the file is closed to readers or others hold a delegation on another
   ///   version, and when the client has too many.
   public mutating func delegate(
-    _ file: NfsFh4, change: Changeid4, to clientid: Clientid4
+    _ file: NfsFh4, change: Changeid4, to clientid: Clientid4, for purpose: DelegationPurpose = .new
   ) -> DelegationState? {
     guard !isClosedToReaders(file) else { return nil }
     let key = ClientFile(clientid: clientid, file: file)
@@ -13,22 +13,18 @@ extension MetadataState {
       return held.change == change ? held : nil
     }
     guard files[file]?.delegated ?? change == change else { return nil }
+    guard admitsDelegation(on: file, to: clientid, for: purpose) else { return nil }
     let delegation = newDelegation(file, change: change, to: clientid, isWriting: false)
-    if delegation != nil {
-      touchFile(file) {
-        $0.delegated = change
-        if $0.grants.isEmpty, $0.revocations.isEmpty { $0.served = change }
-      }
+    touchFile(file) {
+      $0.delegated = change
+      if $0.grants.isEmpty, $0.revocations.isEmpty { $0.served = change }
     }
     return delegation
   }
 
   private mutating func newDelegation(
     _ file: NfsFh4, change: Changeid4, to clientid: Clientid4, isWriting: Bool
-  ) -> DelegationState? {
-    guard clients[clientid]?.delegations.count ?? 0 < limits.delegationsPerClient,
-      hasRoom(for: clientid)
-    else { return nil }
+  ) -> DelegationState {
     let delegation = DelegationState(
       stateid: newStateid(.delegation), clientid: clientid, file: file, change: change,
       isWriting: isWriting)
@@ -36,17 +32,22 @@ extension MetadataState {
     delegations[other] = delegation
     delegationByKey[ClientFile(clientid: clientid, file: file)] = other
     watched.add(file)
+    var isFirst = false
     touchFile(file) {
+      isFirst = $0.delegations.isEmpty
       $0.delegations.insert(other)
       if isWriting { $0.writeDelegation = other }
     }
+    if isFirst { delegatedFileCount += 1 }
     if isWriting {
       writerCount += 1
       writersEver += 1
     }
-    clients[clientid, default: ClientState()].delegations.insert(other)
-    enterLatest(other, of: clientid)
-    remember(of: clientid)
+    changeClient(clientid) {
+      $0.delegations.insert(other)
+      $0.delegationOrder.append(other, held: $0.delegations)
+    }
+    chargeRecallable(1, to: clientid)
     return delegation
   }
 
@@ -56,7 +57,8 @@ extension MetadataState {
   /// - Returns: nil when others use the file or wait for it, when the client holds a delegation
   ///   for reading, and when it has too many.
   public mutating func delegateWriting(
-    _ file: NfsFh4, change: Changeid4, to clientid: Clientid4, isOpening: Bool
+    _ file: NfsFh4, change: Changeid4, to clientid: Clientid4, isOpening: Bool,
+    for purpose: DelegationPurpose = .new
   ) -> DelegationState? {
     if let state = files[file] {
       if let own = state.writeDelegation.flatMap({ delegations[$0] }), own.clientid == clientid {
@@ -68,6 +70,7 @@ extension MetadataState {
         state.opens.allSatisfy({ opens[$0]?.clientid == clientid })
       else { return nil }
     }
+    guard admitsDelegation(on: file, to: clientid, for: purpose) else { return nil }
     return newDelegation(file, change: change, to: clientid, isWriting: true)
   }
 
@@ -243,7 +246,7 @@ extension MetadataState {
     var directives = endVoidRevocations(now: now)
     forgetAwaited(now: now)
     forgetLockWaiters(now: now)
-    directives += recallForRoom(now: now)
+    directives += recallUnderPressure(now: now)
     directives += recallClosed(now: now)
     var losers: Set<Clientid4> = []
     for other in recalledDelegations {
@@ -283,9 +286,11 @@ extension MetadataState {
     delegationByKey[ClientFile(clientid: delegation.clientid, file: delegation.file)] = nil
     var kept: OpenFile?
     var written: OpenFile?
+    var isLast = false
     touchFile(delegation.file) {
       $0.delegations.remove(other)
-      if $0.delegations.isEmpty {
+      isLast = $0.delegations.isEmpty
+      if isLast {
         kept = $0.kept
         ($0.kept, $0.isWatched) = (nil, false)
       }
@@ -297,13 +302,14 @@ extension MetadataState {
       if delegation.recalled != nil { $0.recalledCount -= 1 }
       if $0.recalledCount == $0.delegations.count { $0.delegated = nil }
     }
+    if isLast { delegatedFileCount -= 1 }
     if let kept { events.closed.append(kept) }
     if let written { events.closed.append(written) }
     clients.change(delegation.clientid) {
       $0.delegations.remove(other)
       if delegation.recalled != nil { $0.recalledCount -= 1 }
     }
-    forget(of: delegation.clientid)
+    chargeRecallable(-1, to: delegation.clientid)
     // Readers may wait for a writer, whether or not somebody waits to change the file.
     if delegation.isWriting {
       writerCount -= 1

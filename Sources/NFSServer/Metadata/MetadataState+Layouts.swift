@@ -36,23 +36,26 @@ extension MetadataState {
       held.distance = distance
       held.recalled = nil
       held.returned = []
-      recalledLayouts.remove(held.stateid.other)
+      if recalledLayouts.remove(held.stateid.other) != nil {
+        changeClient(clientid) { $0.layoutOrder.append(held.stateid.other, held: $0.layouts) }
+      }
       layouts[held.stateid.other] = held
       notePartingOf(held)
       layoutsGranted += 1
       return held
     }
-    guard clients[clientid]?.layouts.count ?? 0 < limits.layoutsPerClient,
-      hasRoom(for: clientid)
-    else { throw .NFS4ERR_BADLAYOUT }
+    guard admitsLayout(to: clientid, now: now) else { throw .NFS4ERR_BADLAYOUT }
     let layout = LayoutState(
       stateid: newStateid(.layout), clientid: clientid, file: file, dataServer: choice,
       distance: distance)
     layouts[layout.stateid.other] = layout
     layoutByKey[key] = layout.stateid.other
     touchFile(file) { $0.layouts.insert(layout.stateid.other) }
-    changeClient(clientid) { $0.layouts.insert(layout.stateid.other) }
-    remember(of: clientid)
+    changeClient(clientid) {
+      $0.layouts.insert(layout.stateid.other)
+      $0.layoutOrder.append(layout.stateid.other, held: $0.layouts)
+    }
+    chargeRecallable(1, to: clientid)
     layoutsGranted += 1
     return layout
   }
@@ -188,6 +191,6 @@ extension MetadataState {
     touchFile(layout.file) { $0.layouts.remove(other) }
     clients.change(layout.clientid) { $0.layouts.remove(other) }
     notePartingOf(layout)
-    forget(of: layout.clientid)
+    chargeRecallable(-1, to: layout.clientid)
   }
 }

@@ -36,7 +36,11 @@ extension MetadataState {
       setShares(&open, access: open.access | access, deny: open.deny | deny)
       return open.stateid
     }
-    try checkOpenRoom(owner.clientid, room)
+    // A client must be able to open what it has in use before it returns a recalled delegation.
+    let replacesDelegation =
+      room == .exchanged && hasDelegation(file, clientid: owner.clientid)
+      && (access == OPEN4.SHARE_ACCESS_READ || files[file]?.shares.writers == 0)
+    try checkOpenRoom(owner.clientid, room, needsDescriptor: !replacesDelegation)
     let stateid = newStateid(.open)
     opens[stateid.other] = OpenState(
       stateid: stateid, clientid: owner.clientid, owner: owner.owner, file: file, access: access,

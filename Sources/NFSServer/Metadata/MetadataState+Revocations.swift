@@ -6,6 +6,8 @@ extension MetadataState {
     let server: Clientid4
     /// The files that grants were for.
     let files: [NfsFh4]
+    /// False if it stands for a client's lost delegation: see `holdBack`.
+    var isOfGrants = false
     /// Nothing will be acknowledged any more: the grants are void at this time, by the data
     /// server's own clock.
     var voidAt: Duration?
@@ -47,8 +49,12 @@ extension MetadataState {
   ) -> MetadataDirective {
     let id = nextRevocation
     nextRevocation += 1
-    revocations[id] = PendingRevocation(server: server, files: Array(files))
-    for file in files { touchFile(file) { $0.revocations.insert(id) } }
+    revocations[id] = PendingRevocation(server: server, files: Array(files), isOfGrants: true)
+    revocationsIssued += 1
+    for file in files {
+      touchFile(file) { $0.revocations.insert(id) }
+      delegationUses.retain(file, at: server)
+    }
     clients[server, default: ClientState()].revocations.insert(id)
     return .revokeGrants(
       ProxyRevocation(id: id, server: server, reader: reader, stateids: stateids))
@@ -117,7 +123,9 @@ extension MetadataState {
     touchFile(grant.file) { $0.grants.remove(other) }
     clients[grant.reader]?.readerGrants.remove(other)
     clients[grant.server]?.serverGrants.remove(other)
-    forget(of: grant.reader)
+    // The revocation that every caller issues next keeps the delegation until it is acknowledged.
+    delegationUses.release(grant.file, at: grant.server)
+    chargeRecallable(-1, to: grant.reader)
   }
 
   /// A data server has acknowledged a revocation: no READ under it is in progress or will begin.
@@ -134,8 +142,22 @@ extension MetadataState {
         directives += recallFromDataServers(file, now: now)
       }
       noteIfClear(file)
+      if revocation.isOfGrants, delegationUses.release(file, at: revocation.server) {
+        endUnusedDelegation(on: file, of: revocation.server)
+      }
     }
     return directives
+  }
+
+  /// A data server returns its delegation by acknowledging the revocation of its last grant on the
+  /// file. It serves nothing without a grant, and its next PROXY_OPEN brings a new delegation. If
+  /// a change of the file is waiting, the delegation is recalled and returned explicitly instead.
+  private mutating func endUnusedDelegation(on file: NfsFh4, of server: Clientid4) {
+    guard let other = delegationByKey[ClientFile(clientid: server, file: file)],
+      delegations[other]?.recalled == nil,
+      files[file]?.awaited == nil || clients[server]?.dataServer == nil
+    else { return }
+    removeDelegation(other)
   }
 
   /// A data server is gone. What it was granted, and what it has not acknowledged, is void when its

@@ -1,4 +1,3 @@
-import DequeModule
 public import NFSv4
 import ONCRPC
 
@@ -30,47 +29,64 @@ extension MetadataState {
     clients[clientid] = client
   }
 
-  private mutating func host(of clientid: Clientid4) -> HostKey {
+  mutating func host(of clientid: Clientid4) -> HostKey {
     (clients.change(clientid) { $0.host } ?? nil) ?? HostKey(unknown: clientid)
   }
 
   /// How many things are remembered of all clients.
   public var rememberedCount: Int { room.total }
 
-  /// Whether one more thing of a client can be remembered.
-  /// - Parameter times: so many times as much as others may have, for once.
-  mutating func hasRoom(for clientid: Clientid4, times: Int = 1) -> Bool {
+  /// Whether a client may have one more open or lock. Delegations, layouts and grants do not count
+  /// against it, because the server can recall them.
+  /// - Parameters:
+  ///   - times: a factor on the host's usual share.
+  ///   - needsDescriptor: false if the new state keeps no additional file open.
+  mutating func hasRoom(
+    for clientid: Clientid4, times: Int = 1, needsDescriptor: Bool = true
+  ) -> Bool {
     let host = host(of: clientid)
-    guard room.has(1, for: host, times: times) else { return false }
-    return limits.scarceShare().map { room.taken(by: host) < $0 * times } ?? true
+    guard requiredRoom.has(1, for: host, times: times) else {
+      pressure.reached(.memory, by: clientid)
+      return false
+    }
+    if needsDescriptor, let share = limits.scarceShare(),
+      requiredRoom.taken(by: host) >= share * times
+    {
+      pressure.reached(.descriptors, by: clientid)
+      pressure.areDescriptorsShort = true
+      return false
+    }
+    return true
   }
 
-  /// Something of a client is remembered.
+  /// Charges opens or locks to a client's host.
   mutating func remember(_ count: Int = 1, of clientid: Clientid4) {
-    room.take(count, for: host(of: clientid))
+    let host = host(of: clientid)
+    room.take(count, for: host)
+    requiredRoom.take(count, for: host)
   }
 
-  /// Something of a client is gone.
+  /// Releases what `remember` charged.
   mutating func forget(_ count: Int = 1, of clientid: Clientid4) {
-    room.giveBack(count, of: host(of: clientid))
+    remember(-count, of: clientid)
   }
 
   /// Whether a client can have one more open.
-  /// - Throws: NFS4ERR_DELAY; then its oldest delegations are recalled soon.
-  mutating func checkOpenRoom(_ clientid: Clientid4, _ claim: OpenRoom) throws(Nfsstat4) {
+  /// - Throws: NFS4ERR_DELAY.
+  mutating func checkOpenRoom(
+    _ clientid: Clientid4, _ claim: OpenRoom, needsDescriptor: Bool = true
+  ) throws(Nfsstat4) {
     let times: Int
     switch claim {
     case .reserved: return
     case .needed: times = 1
     case .exchanged: times = 2
     }
-    guard clients.change(clientid, { $0.openCount }) ?? 0 < limits.opensPerClient * times,
-      hasRoom(for: clientid, times: times)
-    else {
-      // A data server needs its delegations for its readers.
-      if let client = clients[clientid], !client.delegations.isEmpty, client.dataServer == nil {
-        cramped.insert(clientid)
-      }
+    guard clients.change(clientid, { $0.openCount }) ?? 0 < limits.opensPerClient * times else {
+      pressure.reached(.opensPerClient, by: clientid)
+      throw .NFS4ERR_DELAY
+    }
+    guard hasRoom(for: clientid, times: times, needsDescriptor: needsDescriptor) else {
       throw .NFS4ERR_DELAY
     }
   }
@@ -87,45 +103,9 @@ extension MetadataState {
   public mutating func endReservation(_ clientid: Clientid4) {
     clients[clientid]?.reservedOpens -= 1
   }
-
-  /// Delegations of one client that are recalled in one round, to make room for its opens.
-  private static var recallLimit: Int { 256 }
-
-  /// To be called about once a second: clients that had no room for an open are asked for their
-  /// oldest delegations.
-  mutating func recallForRoom(now: Duration) -> [MetadataDirective] {
-    guard !cramped.isEmpty else { return [] }
-    defer { cramped = [] }
-    var directives: [MetadataDirective] = []
-    for clientid in cramped {
-      var count = 0
-      while count < Self.recallLimit,
-        let other = clients[clientid]?.delegationOrder.popFirst()
-      {
-        let recalled = recallDelegation(other, now: now)
-        count += recalled.count
-        directives += recalled
-      }
-    }
-    return directives
-  }
-
-  mutating func enterLatest(_ delegation: StateidOther, of clientid: Clientid4) {
-    clients[clientid]?.enterLatest(delegation)
-  }
 }
 
 extension MetadataState.ClientState {
   /// With those that are about to be entered.
   fileprivate var openCount: Int { opens.count + reservedOpens }
-
-  /// Remembers which delegation is the latest. Those that are gone are passed over, and go when
-  /// there are more of them than others.
-  fileprivate mutating func enterLatest(_ delegation: StateidOther) {
-    if delegationOrder.count >= 2 * delegations.count + 16 {
-      let held = delegations
-      delegationOrder.removeAll { !held.contains($0) }
-    }
-    delegationOrder.append(delegation)
-  }
 }

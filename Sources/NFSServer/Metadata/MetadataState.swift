@@ -16,8 +16,15 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
     public var opensPerClient = 100_000
     /// Lock-owners, each counted for each file.
     public var locksPerClient = 100_000
+    /// Does not apply to data servers, whose delegations last only as long as their grants.
     public var delegationsPerClient = 100_000
+    /// Files with any delegation, above which clients get no delegations on further files. Each
+    /// file costs up to two descriptors.
+    public var delegatedFiles = Int.max
+    /// Layouts of one client above which LAYOUTGET is refused.
     public var layoutsPerClient = 100_000
+    /// Layouts of one client above which each new one causes the recall of an idle one.
+    public var retainedLayoutsPerClient = 100_000
     /// Locks that it waits for; more are not remembered, and it asks again by itself.
     public var lockWaitsPerClient = 1024
     public var dataServers = 16_384
@@ -29,8 +36,8 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
     /// All of that, of all clients together, each locked range counted. A host may have more while
     /// it has less than an eighth of what is left. About 1.3 KB each.
     public var remembered = 4_000_000
-    /// How much a host may have while files are running out that the process can have open; nil:
-    /// they are not. Looked at under the state's lock.
+    /// How many opens and locks a host may hold while descriptors are scarce; nil if they are not.
+    /// Called under the state's lock.
     public var scarceShare: @Sendable () -> Int? = { nil }
     public init() {}
   }
@@ -125,8 +132,8 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
     /// How many locks of each file it waits for, and of all.
     var lockWaits: [NfsFh4: Int] = [:]
     var lockWaitCount = 0
-    /// Its delegations, oldest first, and some that are gone.
-    var delegationOrder = Deque<StateidOther>()
+    var delegationOrder = EvictionQueue()
+    var layoutOrder = EvictionQueue()
     /// Opens that are about to be entered.
     var reservedOpens = 0
     /// Layouts this client dropped without returning them, lately: see `recordForgotten`.
@@ -231,8 +238,15 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
   var events = StateEvents<OpenFile>()
   /// What is remembered of each host's clients, counted.
   var room: SharedRoom
-  /// Clients that hold delegations and had no room for an open.
-  var cramped: Set<Clientid4> = []
+  /// The part of `room` that the server cannot recall: opens and locks.
+  var requiredRoom: SharedRoom
+  var pressure = StatePressure()
+  /// Files on which any client or data server holds a delegation.
+  public internal(set) var delegatedFileCount = 0
+  /// Why each data server still needs its delegations.
+  var delegationUses = DelegationUses()
+  /// Revocations of grants since the start.
+  public internal(set) var revocationsIssued = 0
   /// What was recalled and is not back, so that looking for overdue ones costs no scan of all.
   var recalledDelegations: Set<StateidOther> = []
   var recalledLayouts: Set<StateidOther> = []
@@ -262,6 +276,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
     self.instance = instance
     self.limits = limits
     room = SharedRoom(limit: limits.remembered)
+    requiredRoom = SharedRoom(limit: limits.remembered)
   }
 
   public var openCount: Int { opens.count }
@@ -277,6 +292,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
       && dataServers.isEmpty && grants.isEmpty && layouts.isEmpty && delegations.isEmpty
       && opens.isEmpty && copies.isEmpty && writerAnswers.isEmpty && room.total == 0
       && layoutUsage.isEmpty
+      && requiredRoom.total == 0 && delegatedFileCount == 0 && delegationUses.isEmpty
   }
 
   /// Whether the client holds anything that DESTROY_CLIENTID must not drop. What a data server was

@@ -20,9 +20,11 @@ struct StateEvents<OpenFile: Sendable>: Sendable {
   var closed: [OpenFile] = []
   /// Devices that clients are to forget: nothing of theirs names them any more.
   var forgotten: [DeviceNotice] = []
+  /// Recalls of idle layouts that new layouts have displaced.
+  var recalls: [MetadataDirective] = []
 
   var isEmpty: Bool {
     cleared.isEmpty && releasedLocks.isEmpty && notices.isEmpty && closed.isEmpty
-      && forgotten.isEmpty
+      && forgotten.isEmpty && recalls.isEmpty
   }
 }

@@ -11,6 +11,7 @@ extension MetadataOperations {
     let request = try OpenRequest(
       arguments, hasLayouts: sessions.identity.roles.contains(.USE_PNFS_MDS))
     guard context.mayBlock || request.isReading else { throw .NFS4ERR_DELAY }
+    try relieveDescriptorShortage(context)
     var mayDelegate = try admitOpen(arguments, context)
     let isReserved = request.creation != nil
     if isReserved { try reserveOpen(context) }

@@ -148,7 +148,7 @@ extension MetadataOperations {
     case .OPEN_DELEGATE_WRITE:
       guard hasBackchannel,
         let held = state.delegateWriting(
-          file, change: version.change, to: clientid, isOpening: true)
+          file, change: version.change, to: clientid, isOpening: true, for: .reclaim)
       else { throw .NFS4ERR_RECLAIM_BAD }
       let isKnown = recovery.isSeen(version.change)
       if !isKnown { state.recallByReply(held.stateid.other, now: now()) }
@@ -159,7 +159,7 @@ extension MetadataOperations {
     case .OPEN_DELEGATE_READ: break
     }
     guard hasBackchannel, recovery.isSeen(version.change),
-      let held = state.delegate(file, change: version.change, to: clientid)
+      let held = state.delegate(file, change: version.change, to: clientid, for: .reclaim)
     else { throw .NFS4ERR_RECLAIM_BAD }
     return .read(
       OpenReadDelegation4(stateid: held.stateid, recall: false, permissions: .everybody))

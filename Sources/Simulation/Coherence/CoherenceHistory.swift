@@ -121,7 +121,7 @@ public struct CoherenceHistory {
     let world = cast.world
     let hosts = cast.peers.map(\.host) + cast.clients.map(\.host) + [cast.serverHost]
     let until = world.now + world.duration(100...9000)
-    switch Int.random(in: 0..<13, using: &world.random) {
+    switch Int.random(in: 0..<14, using: &world.random) {
     case 0, 1: killServer(cast)
     case 2:
       guard let peer = world.pick(cast.peers) else { return }
@@ -160,6 +160,9 @@ public struct CoherenceHistory {
     case 11:
       world.note("the server's disk fails until \(until.inSeconds - 1000)")
       cast.disk.value.failsUntil = until
+    case 12:
+      world.note("the server is short of descriptors until \(until.inSeconds - 1000)")
+      cast.tree.makeDescriptorsScarce(until: until)
     default: changeLocally(cast)
     }
   }

@@ -60,9 +60,11 @@ final class CoherenceServer: @unchecked Sendable {
       mayReclaim: { link.server?.operations.recovery.mayReclaim($0) ?? false },
       isNameTaken: { link.server?.operations.recovery.isNameTaken(from: $0) ?? false },
       onDropped: { link.server?.operations.dropped($0) })
+    var policy = MetadataPolicy(leaseSeconds: leaseSeconds) { _ in Locality() }
+    // With limits this low, idle layouts are recalled and delegations refused all the time.
+    if world.chance(1, in: 4) { (policy.retainedLayoutsPerClient, policy.delegatedFiles) = (1, 1) }
     operations = MetadataOperations(
-      tree: tree, policy: MetadataPolicy(leaseSeconds: leaseSeconds) { _ in Locality() },
-      sessions: sessions,
+      tree: tree, policy: policy, sessions: sessions,
       recovery: Recovery(
         ledger: ReclaimLedger(
           history: history, leaseSeconds: leaseSeconds, now: world.now, clock: tree.wallClock),

@@ -40,6 +40,7 @@ final class CoherenceTree: FileTree {
     var files: [UInt64: File] = [:]
     var nextStamp: UInt64 = 1
     var oracle: CoherenceOracle
+    var scarceUntil = Duration.zero
   }
 
   private let world: CoherenceWorld
@@ -58,6 +59,11 @@ final class CoherenceTree: FileTree {
   var files: [Object] { state.withLock { $0.files.keys.sorted().map { Object(id: $0) } } }
 
   func blockCount(of file: UInt64) -> Int { state.withLock { $0.files[file]?.blocks.count ?? 0 } }
+
+  /// Simulates a shortage of descriptors, during which the server recalls delegations.
+  func makeDescriptorsScarce(until end: Duration) { state.withLock { $0.scarceUntil = end } }
+
+  var scarceShare: Int? { state.withLock { world.now < $0.scarceUntil ? 16 : nil } }
 
   var wallClock: UInt64 {
     let (seconds, attoseconds) = (world.now + world.wallClockOffset).components

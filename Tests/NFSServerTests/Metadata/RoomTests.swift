@@ -31,16 +31,18 @@ import Testing
       state.meet(clientid, from: [10, 0, 0, 1])
       for number in 0..<100 { _ = state.delegate(file(number), change: 1, to: clientid) }
     }
-    #expect(state.delegationCount == 1000)
-    #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try open(&state, 1, by: 1000) }
+    // Four fifths of the host's share: the rest is for layouts and grants.
+    #expect(state.delegationCount == 819)
+    while (try? open(&state, state.openCount, by: 1000)) != nil {}
+    #expect(state.openCount == 1000)
     state.meet(2000, from: [10, 0, 0, 2])
-    for number in 0..<400 {
+    for number in 0..<300 {
       try open(&state, number, by: 2000)
       try #require(state.delegate(file(number), change: 1, to: 2000) != nil)
     }
   }
 
-  @Test("who has no room for an open is asked for its oldest delegations, and has room then")
+  @Test("a host near its share of memory opens files and is asked for its oldest delegations")
   func oldestRecalled() throws {
     var state = state(9000)
     state.meet(1, from: [10, 0, 0, 1])
@@ -51,7 +53,7 @@ import Testing
     // Those that are back already are passed over.
     for other in held.prefix(3) { state.forgetDelegation(other) }
     while state.delegate(file(5000 + held.count), change: 1, to: 1) != nil { held.append(held[0]) }
-    #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try open(&state, 1, by: 1) }
+    #expect(throws: Never.self) { try open(&state, 2, by: 1) }
     let asked = state.revokeOverdue(now: .seconds(1), lease: .seconds(90)).directives
     let recalled = asked.compactMap { directive -> StateidOther? in
       guard case .recallDelegation(let delegation) = directive else { return nil }
