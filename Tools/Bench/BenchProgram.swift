@@ -11,6 +11,7 @@ struct BenchProgram: AsyncParsableCommand {
     version: programVersion,
     subcommands: [
       CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
-      GossipCommand.self, FaultsCommand.self, StateCommand.self, ReaderCommand.self,
+      GossipCommand.self, FaultsCommand.self, SoakCommand.self, StateCommand.self,
+      ReaderCommand.self,
     ])
 }

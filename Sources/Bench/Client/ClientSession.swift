@@ -40,6 +40,8 @@ public final class ClientSession: Sendable {
     public var patience = TimeAmount.seconds(60)
     /// How long one attempt to connect may take.
     public var connectTimeout = TimeAmount.seconds(5)
+    /// Where sockets are created, which decides their network namespace; nil means on any thread.
+    public var socketExecutor: (any TaskExecutor)?
 
     public init(server: ServerAddress, identity: ClientIdentity, role: Role) {
       self.server = server
@@ -108,7 +110,7 @@ public final class ClientSession: Sendable {
   public func start(handler: (any CallbackHandler)? = nil) async throws {
     state.withLock { $0.handler = handler }
     do {
-      let connection = try await connect()
+      let connection = try await openConnection()
       do {
         try await establish(on: connection)
       } catch {
@@ -146,6 +148,11 @@ public final class ClientSession: Sendable {
       host: configuration.server.host, port: configuration.server.port, group: group,
       service: self, limits: RPCConnectionLimits(), timeout: configuration.connectTimeout,
       logger: logger)
+  }
+
+  /// Connects on the configured executor.
+  func openConnection() async throws -> RPCConnection {
+    try await withTaskExecutorPreference(configuration.socketExecutor) { try await connect() }
   }
 
   /// Sends SEQUENCE alone when nothing else was sent for two thirds of the lease.
@@ -214,7 +221,7 @@ public final class ClientSession: Sendable {
     while isUsable {
       let reason: String
       do {
-        adopt(try await connect())
+        adopt(try await openConnection())
         return
       } catch {
         reason = "\(error)"

@@ -217,7 +217,7 @@ struct LayoutTable: Sendable {
     guard entry.readsInFlight > 0 else {
       entry.layout = nil
       entry.isReturning = false
-      entries[wanted.fh] = entry
+      entries[wanted.fh] = entry.isAsking || entry.refusedUntil != nil ? entry : nil
       return .NFS4ERR_NOMATCHING_LAYOUT
     }
     layout.stateid.seqid = wanted.stateid.seqid

@@ -70,16 +70,19 @@ extension PnfsClient {
   /// - Parameters:
   ///   - name: in `directory`.
   ///   - wantsLayout: LAYOUTGET goes with it.
+  ///   - wantsDelegation: false declines a delegation, as Linux does for O_DIRECT.
   public func open(
-    _ name: Component4, in directory: NfsFh4, wantsLayout: Bool = true
+    _ name: Component4, in directory: NfsFh4, wantsLayout: Bool = true,
+    wantsDelegation: Bool = true
   ) async throws -> OpenFile {
     let owner = StateOwner4(clientid: 0, owner: Array("open id:user".utf8))
+    let access = OPEN4.SHARE_ACCESS_READ | (wantsDelegation ? 0 : OPEN4.SHARE_ACCESS_WANT_NO_DELEG)
     return try await mds.call(as: identity.user) { builder in
       builder.append(PUTFH.self, PUTFH4args(object: directory))
       builder.append(
         OPEN.self,
         OPEN4args(
-          seqid: 0, shareAccess: OPEN4.SHARE_ACCESS_READ, shareDeny: OPEN4.SHARE_DENY_NONE,
+          seqid: 0, shareAccess: access, shareDeny: OPEN4.SHARE_DENY_NONE,
           owner: owner, openhow: .nocreate, claim: .null(name)))
       builder.append(GETFH.self, Void4())
       builder.append(ACCESS.self, ACCESS4args(access: [.READ, .MODIFY, .EXTEND, .EXECUTE]))

@@ -115,9 +115,9 @@ extension PnfsClient {
   }
 
   private func connect(_ server: ServerAddress, of device: Deviceid4) {
-    let session = ClientSession(
-      ClientSession.Configuration(server: server, identity: identity, role: .data),
-      group: group, logger: logger)
+    var configuration = ClientSession.Configuration(server: server, identity: identity, role: .data)
+    configuration.socketExecutor = mds.configuration.socketExecutor
+    let session = ClientSession(configuration, group: group, logger: logger)
     Task {
       do {
         session.setLease(seconds: self.state.withLock { $0.leaseSeconds })

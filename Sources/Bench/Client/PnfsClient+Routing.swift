@@ -61,6 +61,8 @@ extension PnfsClient.State {
     guard let (address, index, byteCount) = device.server(for: read.offset, of: layout),
       let handle = Self.handle(of: read.file, layout, device, index: index)
     else { return failed(read, layout, now: now) }
+    // A session that ended while it was idle says nothing about the server that listens there now.
+    if case .ready(let session) = servers[address], !session.isUsable { servers[address] = nil }
     switch servers[address] {
     case .none:
       guard servers.count < PnfsClient.serverLimit else { return failed(read, layout, now: now) }

@@ -99,13 +99,15 @@ public final class PnfsClient: Sendable {
   }
 
   /// Makes a session with the metadata server and learns its lease.
+  /// - Parameter socketExecutor: where all sockets are created; nil means on any thread.
   public static func mount(
     _ server: ServerAddress, as identity: ClientIdentity, group: any EventLoopGroup,
-    logger: Logger
+    socketExecutor: (any TaskExecutor)? = nil, logger: Logger
   ) async throws -> PnfsClient {
-    let mds = ClientSession(
-      ClientSession.Configuration(server: server, identity: identity, role: .metadata),
-      group: group, logger: logger)
+    var configuration = ClientSession.Configuration(
+      server: server, identity: identity, role: .metadata)
+    configuration.socketExecutor = socketExecutor
+    let mds = ClientSession(configuration, group: group, logger: logger)
     let client = PnfsClient(mds: mds, identity: identity, group: group, logger: logger)
     try await mds.start(handler: client)
     let lease = try await mds.call { builder in

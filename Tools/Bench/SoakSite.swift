@@ -1,0 +1,282 @@
+import Bench
+import Foundation
+import Lab
+import NIOPosix
+import Synchronization
+
+/// The cluster of a soak run: an MDS, and two nodes that each have a peer, a stock client and a
+/// userspace client on one address.
+///
+/// On the steady node, the peer and the userspace mount last for the whole run, so that anything
+/// that accumulates shows there. On the other node, each tenth has a new mount and the peer is
+/// restarted under load.
+final class SoakSite: Sendable {
+  private static let steady = 0
+  private static let restarting = 1
+  private static let roles = ["mds", "peer"]
+  /// A single open, read and close that takes longer counts as a stall.
+  private static let stallSeconds = 20.0
+
+  private let plan: SoakPlan
+  private let nodes: [Node]
+  private let loops: [NodeLoop]
+  private let guests: [Guest]
+  private let mds: Daemon
+  private let steadyPeer: Daemon
+  private let restartingPeer: Mutex<Daemon>
+  private let progress: Progress
+  private let tally = SoakTally()
+
+  // MARK: Setup
+
+  static func start(
+    _ plan: SoakPlan, on network: Network, _ progress: Progress
+  ) async throws -> SoakSite {
+    let origin = try await network.node("mds")
+    let nodes = [try await network.node("node1"), try await network.node("node2")]
+    progress.note("Creating \(plan.totalFiles) files")
+    try plan.makeFiles(in: network.directory + "/export", progress)
+    // Peers do not serve a file that changed in the last two seconds.
+    let settled = ContinuousClock.now + .seconds(3)
+    progress.note(
+      "Starting an MDS with \(plan.descriptors) descriptors, 2 peers and 2 stock clients")
+    var configuration = CompareSite.mds(origin, key: try CompareSite.makeKey(network))
+    let clients = nodes.map { "\($0.address)/32" }.joined(separator: ", ")
+    configuration.set(
+      "exports",
+      "[{path: \"\(network.directory)/export\", pseudo: /export, access: rw, squash: none, "
+        + "clients: [\(clients)]}]")
+    configuration.set("placement.first_read_bytes", "0")
+    configuration.set("limits.layouts_per_client", "\(plan.layoutsPerClient)")
+    let mds = try await Daemon.start(
+      "mds", on: origin, configuration: configuration.yaml,
+      prefix: ["prlimit", "--nofile=\(plan.descriptors):\(plan.descriptors)"])
+    var (peers, guests, loops) = ([Daemon](), [Guest](), [NodeLoop]())
+    for (index, node) in nodes.enumerated() {
+      peers.append(try await startPeer(on: node, mds: origin))
+      guests.append(try await Guest.boot("client\(index + 1)", on: node, sharesNodeAddress: true))
+      loops.append(try await NodeLoop(on: node))
+    }
+    try await Task.sleep(until: settled)
+    return SoakSite(
+      plan: plan, nodes: nodes, loops: loops, guests: guests, mds: mds, peers: peers, progress)
+  }
+
+  private init(
+    plan: SoakPlan, nodes: [Node], loops: [NodeLoop], guests: [Guest],
+    mds: Daemon, peers: [Daemon], _ progress: Progress
+  ) {
+    self.plan = plan
+    self.nodes = nodes
+    self.loops = loops
+    self.guests = guests
+    self.mds = mds
+    steadyPeer = peers[Self.steady]
+    restartingPeer = Mutex(peers[Self.restarting])
+    self.progress = progress
+  }
+
+  /// The caches are small, so that they are full before the second tenth of a full run.
+  private static func startPeer(on node: Node, mds: Node) async throws -> Daemon {
+    let directory = node.network.directory
+    var tree = CompareSite.peer(
+      node, key: directory + "/key", megabytes: 0, memory: "256KiB", mds: mds)
+    tree.set("cache.path", "\"\(directory)/cache-\(node.name)\"")
+    tree.set("locality.node", node.name)
+    tree.set("cache.bytes", "32MiB")
+    return try await Daemon.start("peer-\(node.name)", on: node, configuration: tree.yaml)
+  }
+
+  // MARK: The run
+
+  func run() async throws -> [Figure] {
+    let initial = try await SoakSample(of: mds)
+    let longLived = try await mount(Self.steady)
+    var verdicts: [SoakVerdict] = []
+    var last: [SoakTenth] = []
+    for tenth in 0..<SoakPlan.tenths {
+      last = try await measure(tenth, longLived)
+      guard tenth == 1 else { continue }
+      verdicts = zip(Self.roles, try await settle(last)).map {
+        SoakVerdict(role: $0, isShort: plan.isShort, second: $1)
+      }
+    }
+    var figures = totals(last[0].end)
+    figures += try await figuresOnceMet { samples in
+      zip(verdicts, samples).flatMap { $0.countGrowth($1) }
+    }
+    figures += zip(verdicts, last).flatMap { $0.costGrowth($1) }
+    progress.note("The last client unmounts")
+    await longLived.unmount()
+    figures += try await figuresOnceMet { samples in
+      verdicts[0].fallback(samples[0], initial: initial)
+        + verdicts[1].fallback(samples[1], initial: nil)
+    }
+    for loop in loops { try await loop.group.shutdownGracefully() }
+    return figures
+  }
+
+  private func totals(_ sample: SoakSample) -> [Figure] {
+    let (counts, revocations) = (tally.counts, sample.revocations)
+    return [
+      Figure("files", "distinct files read", Double(plan.totalFiles), .number),
+      Figure("revocations", "revocations", Double(revocations), .number),
+      Figure(
+        "revocations_missing", "revocations short of the target",
+        Double(max(0, plan.revocations - revocations)), .number, must: 0),
+      Figure(
+        "limit_reports", "reports that descriptors limit delegations", Double(sample.limitReports),
+        .number),
+      Figure(
+        "longest", "longest open, read and close", counts.longest / .seconds(1), .seconds,
+        must: Self.stallSeconds),
+      Figure(
+        "mds_share", "reads served by the MDS instead of a peer",
+        Double(counts.servedByMDS) / Double(counts.total), .share,
+        must: plan.isShort ? 0.25 : 0.05),
+    ]
+  }
+
+  private func mount(_ node: Int) async throws -> SoakClient {
+    try await SoakClient(node: node, mds: mds.node.address, loop: loops[node])
+  }
+
+  // MARK: Measuring
+
+  /// The MDS and the steady peer, in the order of `roles`.
+  private func sample() async throws -> [SoakSample] {
+    [try await SoakSample(of: mds), try await SoakSample(of: steadyPeer)]
+  }
+
+  private func measure(_ tenth: Int, _ longLived: SoakClient) async throws -> [SoakTenth] {
+    let (start, visitsBefore) = (ContinuousClock.now, tally.counts.total)
+    let before = try await sample()
+    var peaks = before.map(\.tables)
+    func notePeaks(_ samples: [SoakSample]) {
+      peaks = zip(peaks, samples).map { $0.merging($1.tables) { max($0, $1) } }
+    }
+    try await withThrowingTaskGroup(of: Void.self) { tasks in
+      let isDone = Atomic<Bool>(false)
+      tasks.addTask {
+        defer { isDone.store(true, ordering: .relaxed) }
+        try await self.runJobs(tenth, longLived)
+      }
+      var nextSample = start
+      while !isDone.load(ordering: .relaxed) {
+        try await Task.sleep(for: .milliseconds(100))
+        guard ContinuousClock.now >= nextSample else { continue }
+        nextSample = .now + .seconds(1)
+        notePeaks(try await sample())
+        progress.show("Tenth \(tenth + 1): \(tally.counts.total - visitsBefore) reads")
+      }
+      try await tasks.waitForAll()
+    }
+    let after = try await sample()
+    notePeaks(after)
+    let visits = tally.counts.total - visitsBefore
+    let results = after.indices.map { index in
+      SoakTenth(
+        end: after[index], peakTables: peaks[index],
+        cpuMicrosecondsPerVisit: (after[index].cpuSeconds - before[index].cpuSeconds) * 1e6
+          / Double(visits))
+    }
+    let summaries = zip(Self.roles, results).map { role, result in
+      "\(role) \(result.end.descriptors) descriptors, \(Text.bytes(result.end.residentBytes)), "
+        + "\(Int(result.cpuMicrosecondsPerVisit)) us/read"
+    }
+    let seconds = Text.seconds((ContinuousClock.now - start) / .seconds(1))
+    progress.note(
+      "Tenth \(tenth + 1): \(visits) reads in \(seconds); " + summaries.joined(separator: "; "))
+    return results
+  }
+
+  /// Waits until the MDS has closed the descriptors of recently read files, which it does every
+  /// five seconds, and counts the descriptors again.
+  private func settle(_ tenths: [SoakTenth]) async throws -> [SoakTenth] {
+    try await Task.sleep(for: .seconds(6))
+    return zip(tenths, try await sample()).map { tenth, sample in
+      var settled = tenth
+      settled.end.descriptors = sample.descriptors
+      return settled
+    }
+  }
+
+  /// Samples until all figures meet their criteria. A full run judges caches too, whose entries
+  /// expire after up to a minute.
+  private func figuresOnceMet(_ judge: ([SoakSample]) -> [Figure]) async throws -> [Figure] {
+    let deadline = ContinuousClock.now + .seconds(plan.isShort ? 20 : 75)
+    while true {
+      let figures = judge(try await sample())
+      if SoakVerdict.missed(figures).isEmpty || ContinuousClock.now > deadline { return figures }
+      try await Task.sleep(for: .milliseconds(500))
+    }
+  }
+
+  // MARK: Jobs
+
+  private func runJobs(_ tenth: Int, _ longLived: SoakClient) async throws {
+    let workers = plan.visits(tenth: tenth, node: Self.restarting)
+    let restartAt = tally.counts.visits[Self.restarting] + workers.joined().count / 4
+    try await withThrowingTaskGroup(of: Void.self) { tasks in
+      tasks.addTask { [self] in
+        // It never returns a delegation unasked, so it would leave none to the other clients.
+        try await longLived.run(
+          plan.visits(tenth: tenth, node: Self.steady), wantsDelegations: false, tally)
+      }
+      tasks.addTask { [self] in
+        let client = try await mount(Self.restarting)
+        try await client.run(workers, wantsDelegations: true, tally)
+        await client.unmount()
+      }
+      tasks.addTask { [self] in try await runStockJob(tenth, node: Self.steady) }
+      tasks.addTask { [self] in
+        while tally.counts.visits[Self.restarting] < restartAt {
+          try await Task.sleep(for: .milliseconds(20))
+        }
+        // The second and the last tenth are compared, so both have the same kind of restart.
+        if tenth % 2 == 1 { try await restartPeer(isKilled: tenth % 4 == 1) }
+        try await runStockJob(tenth, node: Self.restarting)
+      }
+      while try await tasks.next() != nil {}
+    }
+  }
+
+  private func restartPeer(isKilled: Bool) async throws {
+    let peer = restartingPeer.withLock { $0 }
+    if isKilled { await peer.kill() } else { try await peer.terminate() }
+    let started = try await Self.startPeer(on: nodes[Self.restarting], mds: mds.node)
+    restartingPeer.withLock { $0 = started }
+  }
+
+  /// Mounts, verifies new and old files, reads one file repeatedly with O_DIRECT, reads and then
+  /// overwrites the previous job's output, and unmounts.
+  private func runStockJob(_ tenth: Int, node: Int) async throws {
+    let guest = guests[node]
+    let files = plan.stockFiles(tenth: tenth, node: node)
+    let content = files.flatMap { SoakPlan.content(of: $0) }
+    let list = try guest.put(
+      Array(files.map { SoakPlan.path(of: $0) + "\n" }.joined().utf8), as: "list\(tenth)")
+    let expected = try guest.put(content, as: "content\(tenth)")
+    let output = "out/\(guest.name)"
+    let previous = tenth > 0 ? "cmp \(output) /tmp/previous" : "true"
+    try await guest.mount(mds.node.address, path: "/export")
+    try await guest.check(
+      """
+      set -e
+      cd /mnt/nfs
+      xargs cat < \(list) | cmp - \(expected)
+      for round in 1 2 3 4 5; do
+        dd if=\(SoakPlan.path(of: 0)) of=/dev/null bs=4096 iflag=direct
+      done
+      \(previous)
+      cat \(expected) > \(output)
+      cp \(expected) /tmp/previous
+      """, within: .seconds(120))
+    try await guest.unmount()
+    let written = FileManager.default.contents(
+      atPath: "\(mds.node.network.directory)/export/\(output)")
+    guard written == Data(content) else {
+      throw LabError("\(output) on the MDS differs from what \(guest.name) wrote")
+    }
+  }
+}

@@ -1,0 +1,125 @@
+import Bench
+import Foundation
+import Lab
+
+/// The resources that one daemon uses at one moment.
+struct SoakSample: Sendable {
+  /// Gauges of protocol state, which must be zero when all clients have left.
+  static let stateGauges = ["opens", "delegations", "layouts", "grants"]
+  private static let tablePrefix = "p2pnfs_table_entries{table=\""
+
+  var descriptors: Int
+  var residentBytes: Int
+  var cpuSeconds: Double
+  /// The number of entries, by the name of the table.
+  var tables: [String: Int] = [:]
+  var revocations = 0
+  /// How often the problem `delegations_limited` was reported.
+  var limitReports = 0
+
+  init(of daemon: Daemon) async throws {
+    let pid = daemon.pid
+    descriptors = try FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count
+    residentBytes = ServerProcess(pid: pid).residentBytes
+    cpuSeconds = ServerProcess(pid: pid).cpuSeconds
+    for line in try await daemon.get("/metrics").split(separator: UInt8(ascii: "\n"))
+    where line.first != UInt8(ascii: "#") {
+      guard let space = line.lastIndex(of: UInt8(ascii: " ")),
+        let value = Double(String(decoding: line[(space + 1)...], as: UTF8.self)), value.isFinite
+      else { continue }
+      let series = String(decoding: line[..<space], as: UTF8.self)
+      if series.hasPrefix(Self.tablePrefix) {
+        tables[String(series.dropFirst(Self.tablePrefix.count).prefix { $0 != "\"" })] = Int(value)
+      } else if let name = Self.stateGauges.first(where: { series == "p2pnfs_" + $0 }) {
+        tables[name] = Int(value)
+      } else if series == "p2pnfs_revocations_total" {
+        revocations = Int(value)
+      } else if series == #"p2pnfs_problems_total{kind="delegations_limited"}"# {
+        limitReports = Int(value)
+      }
+    }
+  }
+}
+
+/// The measurements of one daemon over one tenth of the run.
+struct SoakTenth: Sendable {
+  /// Taken when the jobs have ended, while the long-lived client is still mounted.
+  var end: SoakSample
+  /// The largest size of each table. Caches evict in batches, so one sample could be a trough.
+  var peakTables: [String: Int]
+  var cpuMicrosecondsPerVisit: Double
+}
+
+/// Turns the measurements of one daemon into figures with pass criteria.
+struct SoakVerdict: Sendable {
+  /// Allowed on top of 10%, so that counts near zero do not fail because of a few entries.
+  private static let slack = (descriptors: 16, entries: 64)
+
+  /// "mds" or "peer".
+  let role: String
+  let isShort: Bool
+  let second: SoakTenth
+
+  /// The keys of the figures that miss their criterion.
+  static func missed(_ figures: [Figure]) -> [String] {
+    figures.filter { $0.must != nil && $0.isReached != true }.map(\.key)
+  }
+
+  private static func allowed(_ count: Int, slack: Int = Self.slack.descriptors) -> Int {
+    count + count / 10 + slack
+  }
+
+  private func count(_ key: String, _ title: String, _ value: Int, atMost limit: Int?) -> Figure {
+    Figure(
+      "\(role)_\(key)", "\(role): \(title)", Double(value), .number, must: limit.map { Double($0) })
+  }
+
+  /// Compares the counts at the end of the last tenth with the second tenth.
+  func countGrowth(_ last: SoakSample) -> [Figure] {
+    let before = second.end.descriptors
+    let descriptors = count(
+      "descriptors", "descriptors (second tenth: \(before))", last.descriptors,
+      atMost: isShort && role != "mds" ? nil : Self.allowed(before))
+    return [descriptors]
+      + last.tables.sorted { $0.key < $1.key }.map { name, size in
+        let peak = second.peakTables[name] ?? 0
+        let isJudged = !isShort || SoakSample.stateGauges.contains(name)
+        return count(
+          "table_\(name)", "table \(name) (second tenth: up to \(peak))", size,
+          atMost: isJudged ? Self.allowed(peak, slack: Self.slack.entries) : nil)
+      }
+  }
+
+  /// Compares memory and CPU time of the last tenth with the second tenth.
+  func costGrowth(_ last: SoakTenth) -> [Figure] {
+    let cpu = second.cpuMicrosecondsPerVisit
+    return [
+      memory("memory", "resident memory", last.end),
+      Figure(
+        "\(role)_cpu", "\(role): CPU microseconds per file read (second tenth: \(Int(cpu)))",
+        last.cpuMicrosecondsPerVisit, .number, must: isShort ? nil : 1.1 * cpu),
+    ]
+  }
+
+  private func memory(_ key: String, _ title: String, _ sample: SoakSample) -> Figure {
+    let before = second.end.residentBytes
+    return Figure(
+      "\(role)_\(key)", "\(role): \(title) (second tenth: \(Text.bytes(before)))",
+      Double(sample.residentBytes), .bytes, must: isShort ? nil : 1.1 * Double(before))
+  }
+
+  /// Checks that resources fell back after all clients left.
+  /// - Parameter initial: the daemon before the first client came; nil for a peer, which keeps the
+  ///   files of its cache open.
+  func fallback(_ idle: SoakSample, initial: SoakSample?) -> [Figure] {
+    let limit =
+      initial.map { $0.descriptors + Self.slack.descriptors }
+      ?? (isShort ? nil : Self.allowed(second.end.descriptors))
+    let state = SoakSample.stateGauges.reduce(0) { $0 + (idle.tables[$1] ?? 0) }
+    return [
+      count("idle_descriptors", "descriptors without clients", idle.descriptors, atMost: limit),
+      count("idle_state", "opens, delegations, layouts, grants without clients", state, atMost: 0),
+      memory("idle_memory", "resident memory without clients", idle),
+    ]
+  }
+}
