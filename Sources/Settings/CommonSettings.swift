@@ -74,7 +74,8 @@ public struct GossipSettings: Hashable, Sendable {
     listen =
       section.optional("listen", .listener("0.0.0.0:7946"))
       ?? Endpoint(host: "0.0.0.0", port: Self.port)
-    seeds = section.list("seeds", .remote("a member", defaultPort: Self.port), orOne: true) ?? []
+    let member = Kind<Endpoint>.remote("a member", defaultPort: Self.port)
+    seeds = section.list("seeds", member, orOne: true, mayBeEmpty: true) ?? []
     keyFile = section.optional("key_file", .absolutePath(Self.keyFileExpected))
     preset = section.optional("preset", .word()) ?? .lan
   }

@@ -160,9 +160,9 @@ public struct ServeSettings: Hashable, Sendable {
   }
 
   init(_ section: Section) {
-    include = section.list("include", .glob, orOne: true, limit: 256) ?? []
-    exclude = section.list("exclude", .glob, orOne: true, limit: 256) ?? []
+    include = section.list("include", .glob, orOne: true, mayBeEmpty: true, limit: 256) ?? []
+    exclude = section.list("exclude", .glob, orOne: true, mayBeEmpty: true, limit: 256) ?? []
     maxBytes = section.optional("max_size", .bytes(1...Int.max, such: "4GiB"))
-    peers = section.list("peers", .cidr, orOne: true) ?? CIDR.everyone
+    peers = section.list("peers", .cidr, orOne: true, mayBeEmpty: true) ?? CIDR.everyone
   }
 }

@@ -79,7 +79,8 @@ public struct MetadataServerSettings: Hashable, Sendable {
     layouts = givenLayouts ?? .files
     placement = PlacementSettings(root.section("placement", keys: PlacementSettings.keys))
     locality = LocalitySettings(root.section("locality", keys: LocalitySettings.keys))
-    localities = root.sections("localities", keys: ["cidr"] + LocalitySettings.keys)
+    let localityKeys = ["cidr"] + LocalitySettings.keys
+    localities = root.sections("localities", keys: localityKeys, mayBeEmpty: true)
       .compactMap { section in
         let place = LocalitySettings(section)
         if place == LocalitySettings() {

@@ -73,18 +73,20 @@ package struct Section {
   }
 
   /// A list of scalars; nil if it is left out. With `orOne`, a scalar is a list of one. A key alone
-  /// is a mistake: its entries may have been commented out, and everybody let in.
+  /// is a mistake: its entries may have been commented out, and everybody let in. An explicit
+  /// `[]` is accepted with `mayBeEmpty`.
   package func list<Value>(
-    _ key: String, _ kind: Kind<Value>, orOne: Bool = false, limit: Int = 10_000
+    _ key: String, _ kind: Kind<Value>, orOne: Bool = false, mayBeEmpty: Bool = false,
+    limit: Int = 10_000
   ) -> [Value]? {
     guard let node = entries[key]?.value else { return nil }
     let path = Self.join(path, key)
     switch node.content {
     case .sequence(let nodes):
-      guard !nodes.isEmpty, nodes.count <= limit else {
+      guard mayBeEmpty || !nodes.isEmpty, nodes.count <= limit else {
         log.add(
           line: node.line, key: path, found: Self.count(nodes.count),
-          expected: "1 to \(limit) entries, each \(kind.expected)")
+          expected: "\(mayBeEmpty ? 0 : 1) to \(limit) entries, each \(kind.expected)")
         return nil
       }
       return nodes.enumerated().compactMap { scalar($1, "\(path)[\($0)]", kind) }
@@ -137,17 +139,20 @@ package struct Section {
     return Section(entries, line: line(of: key), path: path, keys: keys, log: log)
   }
 
-  /// A list of mappings, of which there must be at least one; empty if it is left out.
-  package func sections(_ key: String, keys: [String], limit: Int = 10_000) -> [Section] {
+  /// A list of mappings, empty if it is left out. An explicit `[]` is accepted with `mayBeEmpty`.
+  package func sections(
+    _ key: String, keys: [String], mayBeEmpty: Bool = false, limit: Int = 10_000
+  ) -> [Section] {
+    let least = mayBeEmpty ? 0 : 1
     guard let node = entries[key]?.value else { return [] }
     let path = Self.join(path, key)
-    guard case .sequence(let nodes) = node.content, (1...limit).contains(nodes.count)
+    guard case .sequence(let nodes) = node.content, (least...limit).contains(nodes.count)
     else {
       var found = Self.describe(node.content)
       if case .sequence(let nodes) = node.content { found = Self.count(nodes.count) }
       log.add(
         line: node.line, key: path, found: found,
-        expected: "a list of 1 to \(limit) mappings with \(Self.enumerate(keys))")
+        expected: "a list of \(least) to \(limit) mappings with \(Self.enumerate(keys))")
       return []
     }
     return nodes.enumerated().compactMap { index, node in

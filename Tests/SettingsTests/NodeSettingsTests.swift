@@ -229,7 +229,7 @@ import Testing
       ),
       (
         "localities: {cidr: 10.0.0.0/8}",
-        "localities: read a mapping, expected a list of 1 to "
+        "localities: read a mapping, expected a list of 0 to "
           + "10000 mappings with 'cidr', 'zone', 'rack', 'node'"
       ),
       (
@@ -386,7 +386,7 @@ import Testing
       ),
       (
         "advertise: [\((1...9).map { "192.0.2.\($0)" }.joined(separator: ", "))]",
-        "advertise: read a list of 9 entries, expected 1 to 8 entries, each "
+        "advertise: read a list of 9 entries, expected 0 to 8 entries, each "
           + "ADDRESS or ADDRESS:PORT, such as 192.0.2.7:2049 or \"[2001:db8::7]:2049\""
       ),
       (

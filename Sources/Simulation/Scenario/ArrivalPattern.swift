@@ -49,7 +49,7 @@ public struct ArrivalPattern: Hashable, Sendable {
     if pattern != .barrier, !section.has("over") {
       section.missing("over", "the period of the pattern '\(pattern)', such as 10s")
     }
-    late = section.sections("late", keys: ["whom", "at"]).compactMap { entry in
+    late = section.sections("late", keys: ["whom", "at"], mayBeEmpty: true).compactMap { entry in
       if !entry.has("whom") { entry.missing("whom", places.expected) }
       if !entry.has("at") { entry.missing("at", "a moment, such as 60s") }
       guard let nodes = entry.nodes("whom", places), let at = entry.duration("at") else {

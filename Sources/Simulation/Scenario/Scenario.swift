@@ -138,7 +138,8 @@ public struct Scenario: Hashable, Sendable {
     readers = ReaderSettings(root.section("readers", keys: ReaderSettings.keys))
     arrival = ArrivalPattern(
       root.section("arrival", keys: ArrivalPattern.keys), plan.places)
-    faults = root.sections("faults", keys: ScheduledFault.keys).flatMap { section in
+    faults = root.sections("faults", keys: ScheduledFault.keys, mayBeEmpty: true).flatMap {
+      section in
       ScheduledFault.read(section, plan.places, topology)
     }
     limit = root.duration("limit") ?? .seconds(3600)

@@ -14,7 +14,8 @@ struct TopologyPlan {
 
   init(_ root: Section) {
     let section = root.section("topology", keys: Self.keys)
-    let nodes = section.sections("nodes", keys: Self.nodeKeys, limit: Scenario.peerLimit)
+    let nodes = section.sections(
+      "nodes", keys: Self.nodeKeys, mayBeEmpty: true, limit: Scenario.peerLimit)
     places = nodes.isEmpty ? Self.places(root, section) : Self.places(nodes, section)
     let link = section.link("link")
     let rackLink = section.link("rack_link")
