@@ -4,7 +4,7 @@
 #
 # Every key is here. Those marked "required" must be given; any other may be left out and then has
 # the value shown after "default". Sizes are bytes, or 512KiB, 512MiB, 10GiB (powers of 1024), or
-# 10MB, 10GB (powers of 1000).
+# 10MB, 10GB (powers of 1000). Keys that are commented out show sample values.
 
 # Which of the two kinds of node this is. Required.
 role: mds
@@ -36,7 +36,8 @@ exports:
     # The clients that may use it: ranges or single addresses, IPv4 and IPv6. Include the peers. An
     # entry such as {cidr: 10.0.5.0/24, access: rw} overrides "access" for its range; where ranges
     # nest, the longest prefix decides. [0.0.0.0/0, "::/0"] admits every host. Required.
-    clients: [10.0.0.0/8, "fd00::/8"]
+    # This value admits only the server itself: add your networks, such as 10.0.0.0/8.
+    clients: [127.0.0.1]
     # Whether requests must come from a source port below 1024, here and at the peers. Only root can
     # use such a port, and Linux mounts do by default. With false, every user of a client can claim
     # any user ID; it is needed for noresvport mounts and for NAT that changes ports. Default true.
@@ -63,14 +64,15 @@ exports:
     # * within a name, ** across directories, ? and [a-z]. Quote them: a bare * means something else
     # in YAML.
     serve:
-      # A file must match one of these. Default: every file does.
-      include: ["**"]
+      # A file must match one of these. Default, and with []: every file does.
+      # include: ["**"]
       # A file must match none of these. Default: none.
-      exclude: ["**/*.key", "private/**"]
+      # exclude: ["**/*.key", "private/**"]
       # The largest file peers serve, in bytes. Default: any.
-      max_size: 1TiB
+      # max_size: 1TiB
       # The peers that may keep and serve them, by address: ranges or single addresses. Default: all.
-      peers: [10.1.0.0/16]
+      # With [] no peer may.
+      # peers: [10.1.0.0/16]
 
 # A directory of the server's own, for what must survive a restart: the secret in its filehandles,
 # with which it also signs blocks, and an index of files where it cannot open them by handle. On a
@@ -148,11 +150,11 @@ placement:
 # may be left out, and so may all. Default: not known; then any peer may be chosen.
 locality:
   # The largest tier, such as a data centre.
-  zone: a
+  # zone: a
   # Within the zone. A rack of storage with no peers in it is fine.
-  rack: storage
+  # rack: storage
   # Within the rack: this machine.
-  node: mds
+  # node: mds
 
 # Where clients and peers stand, by address: clients are sent to a peer on the same node, else in
 # the same rack, else in the same zone, and peers take blocks from each other in this order. Of
@@ -161,15 +163,13 @@ locality:
 # with the client's own address is near, and peers are where their own files say. If there is any
 # entry, a client that none covers is never sent to a peer on another host. SIGHUP reloads the list
 # and applies it to running clients and peers.
-localities:
-  - {cidr: 10.1.0.0/16, zone: a}
-  - {cidr: 10.1.7.0/24, zone: a, rack: a7}
-  - {cidr: 10.2.0.0/16, zone: b}
+# localities: [{cidr: 10.1.0.0/16, zone: a}, {cidr: 10.1.7.0/24, zone: a, rack: a7}]
 
 gossip:
   # Where this server gossips with the peers, by UDP (what they hold is compared over the port of
   # NFS). It begins when the first peer registers, at the address which that peer connected to
   # unless one is given here; peers are told. Port 0 is any. Default 0.0.0.0:7946.
+  # Where UDP is blocked, gossip uses the NFS port as well and a problem is listed.
   listen: 0.0.0.0:7946
   # The cluster's keys, one a line, at most 16: all are accepted, the first is used. Only a host
   # that holds one can become a peer or take blocks. Make it with "p2pnfs key new --output FILE" and

@@ -4,13 +4,15 @@
 #
 # Every key is here. Those marked "required" must be given; any other may be left out and then has
 # the value shown after "default". Sizes are bytes, or 512KiB, 512MiB, 10GiB (powers of 1024), or
-# 10MB, 10GB (powers of 1000). The same file does for every node of a cluster, apart from "locality"
-# (which the metadata server can say for all) and, where it is needed, "advertise".
+# 10MB, 10GB (powers of 1000). Keys that are commented out show sample values; for a list, []
+# is the same as leaving the key out. The same file works on every node of a cluster, apart from
+# "locality" (which the metadata server can set for all) and, where it is needed, "advertise".
 
 # Which of the two kinds of node this is. Required.
 role: peer
 
-# The metadata server: HOST or HOST:PORT. Required; the port is 2049 by default.
+# The metadata server: HOST or HOST:PORT. Required, so replace this placeholder. The port is 2049 by
+# default.
 mds: mds.example.org:2049
 
 # Where NFS is served: ADDRESS:PORT, "[::]:2049" for IPv6 and IPv4, port 0 for any free port (it is
@@ -23,7 +25,7 @@ listen: 0.0.0.0:2049
 # translation, on machines with several networks, and where some clients mount by IPv4 and others by
 # IPv6: a client is sent only to a peer with an address of its IP version.
 # Default: the address from which this peer reaches the metadata server, and the port of listen.
-advertise: [10.1.7.21, "[fd00::7:21]:2049"]
+# advertise: [10.1.7.21, "[fd00::7:21]:2049"]
 
 # Whether clients and other peers are sent here. false: the peer does not register, so it takes no
 # part in the gossip, serves nobody and fetches nothing. Default true.
@@ -114,18 +116,18 @@ placement:
 # not known.
 locality:
   # The largest tier, such as a data centre.
-  zone: a
+  # zone: a
   # Within the zone.
-  rack: a7
+  # rack: a7
   # Within the rack: this machine.
-  node: a7-21
+  # node: a7-21
 
 limits:
   # What this peer gives to other peers in a second at most, in bytes of blocks as they are when
   # unpacked: at least 64KiB. What it sends to clients is not limited. A limit makes those wait
   # longer who were told to take a block from here, and others are preferred. Leave it out for no
   # limit, which is the default.
-  egress_bytes_per_second: 1GB
+  # egress_bytes_per_second: 1GB
   # TCP connections at one time; more are closed at once. Of each 1,024 the last 64 are for hosts that
   # have few, so that none keeps out all others. Each costs a file descriptor (raise LimitNOFILE with
   # it) and some tens of kilobytes. Default 16384.
@@ -135,10 +137,11 @@ gossip:
   # Where this peer gossips with the others, by UDP (blocks, and what is held, go over the port of
   # NFS). Port 0 is any; an address other than 0.0.0.0 is where the others send to, else it is the
   # one of "advertise". Default 0.0.0.0:7946.
+  # Where UDP is blocked, gossip uses the NFS port as well and a problem is listed.
   listen: 0.0.0.0:7946
   # Members to join through, HOST or HOST:PORT (7946 by default), besides the metadata server and
   # some peers that it names at every registration. Rarely needed. Default: none.
-  seeds: [mds.example.org:7946]
+  # seeds: [mds.example.org:7946]
   # The cluster's keys, the same as on the metadata server, one a line, mode 0600: all are accepted,
   # the first is used. SIGHUP has it read again. Required.
   key_file: /etc/p2pnfs/key

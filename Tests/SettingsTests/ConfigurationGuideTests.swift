@@ -2,6 +2,13 @@ import Testing
 
 @testable import Settings
 
+extension ConfigurationGuide.Role {
+  /// The example with its commented-out sample values switched on.
+  var exampleWithSamples: String {
+    example.replacing(/(?m)^( *)# ([a-z_]+: (?:\S+|\[.*\]))$/) { "\($0.1)\($0.2)" }
+  }
+}
+
 @Suite struct ConfigurationGuideTests {
   @Test(
     "every key of a configuration is explained, and nothing else is",
@@ -9,7 +16,8 @@ import Testing
       ConfigurationGuide.Role.mds, .peer,
     ])
   func complete(role: ConfigurationGuide.Role) throws {
-    let settings = try NodeSettings.read(Array(role.example.utf8), file: "example")
+    let text = role.exampleWithSamples
+    let settings = try NodeSettings.read(Array(text.utf8), file: "example")
     // `exports[0].path` is explained as `exports.path`.
     let used = Set(settings.values.keys.map { $0.replacing(/\[\d+\]/, with: "") })
     let explained = Set(ConfigurationGuide.all.filter { $0.role == role }.map(\.key))
@@ -17,7 +25,33 @@ import Testing
     }
     #expect(missing.isEmpty)
     let unused = explained.filter { key in !used.contains { $0 == key || $0.hasPrefix(key + ".") } }
-    #expect(unused.subtracting(["admin.token_file"]).isEmpty)
+    #expect(unused.isEmpty)
+  }
+
+  @Test("the examples differ from the defaults only in keys that every site must fill in")
+  func examplesAreDefaults() throws {
+    let minimal: [ConfigurationGuide.Role: String] = [
+      .mds: """
+      role: mds
+      exports: [{path: /srv/images, pseudo: /images, clients: [127.0.0.1]}]
+      state_dir: /var/lib/p2pnfs
+      gossip: {key_file: /etc/p2pnfs/key}
+      """,
+      .peer: """
+      role: peer
+      mds: mds.example.org
+      cache: {path: /var/cache/p2pnfs, bytes: 100GiB}
+      gossip: {key_file: /etc/p2pnfs/key}
+      """,
+    ]
+    for (role, text) in minimal {
+      let example = try NodeSettings.read(Array(role.example.utf8), file: "example").values
+      let defaults = try NodeSettings.read(Array(text.utf8), file: "minimal").values
+      let differences = Set(example.keys).union(defaults.keys).filter {
+        example[$0] != defaults[$0]
+      }
+      #expect(differences.isEmpty, "\(role)")
+    }
   }
 
   @Test("a comment belongs to the key behind it, also in a list and where the key is only shown")

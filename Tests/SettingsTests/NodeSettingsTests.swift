@@ -69,7 +69,8 @@ import Testing
 
   @Test("the complete metadata server file reads as it says")
   func mdsComplete() throws {
-    guard case .mds(let settings) = try NodeSettings.load(file: Configs.directory + "mds.yml")
+    let text = ConfigurationGuide.Role.mds.exampleWithSamples
+    guard case .mds(let settings) = try NodeSettings.read(Array(text.utf8), file: "mds.yml")
     else {
       Issue.record("another role")
       return
@@ -77,8 +78,8 @@ import Testing
     let export = try #require(settings.exports.first)
     #expect(export.path == "/srv/images")
     #expect(export.pseudo == "/images")
-    #expect(export.admits(addressBytes: [10, 255, 0, 1]))
-    #expect(!export.admits(addressBytes: [11, 0, 0, 1]))
+    #expect(export.admits(addressBytes: [127, 0, 0, 1]))
+    #expect(!export.admits(addressBytes: [10, 255, 0, 1]))
     #expect(export.serve.maxBytes == 1 << 40)
     #expect(export.serve.allows("lib/libc.so", bytes: 5))
     #expect(!export.serve.allows("lib/tls.key", bytes: 5))
