@@ -32,42 +32,61 @@ struct Drain: AsyncParsableCommand {
 
   func run() async throws {
     let node = options.node
-    guard options.peers.isEmpty else {
-      guard let order = try await options.run(.drain, []), wait else { return }
-      let drained = Set(order.peers.map(\.address))
-      return try await waitForClients {
-        let cluster = try await node.get("/v1/cluster") { try ClusterDocument(json: $0) }
-        let grants = cluster.peers.filter { drained.contains($0.address) }.map { $0.grants ?? 0 }
-        return grants.reduce(0, +)
-      }
-    }
+    let deadline = ContinuousClock.now + .seconds(timeout)
+    guard options.peers.isEmpty else { return try await drainPeers(until: deadline) }
     try await node.perform(.drain, token: options.token.read())
     guard wait else {
       return try options.tell(
         .draining, "draining. Watch it with: p2pnfs drain --wait --admin \(node.node)")
     }
-    try await waitForClients {
+    while true {
       let detail = try await node.status().detail
       let grants = if case .int(let count)? = detail["grants"] { count } else { 0 }
-      return detail["registered"] == .bool(false) ? grants : max(1, grants)
+      if grants == 0, detail["registered"] == .bool(false) { break }
+      guard ContinuousClock.now < deadline else {
+        try options.tell(.draining, "still draining")
+        throw timedOut(grants > 0 ? "\(grants) grants are left" : "the peer is still registered")
+      }
+      try await Task.sleep(for: .milliseconds(200))
     }
     try options.tell(.drained, "drained, nobody reads here")
   }
 
-  /// - Parameter grants: how many files clients may still read there.
-  private func waitForClients(_ grants: () async throws -> Int) async throws {
-    let start = ContinuousClock.now
+  /// A peer completes the job as soon as it starts to drain. It is shown as done only when no
+  /// client reads from it any more.
+  private func drainPeers(until deadline: ContinuousClock.Instant) async throws {
+    guard let job = try await options.submit(.drain, [], deadline: wait ? deadline : nil) else {
+      return
+    }
     while true {
-      let left = try await grants()
-      guard left > 0 else { return }
-      guard ContinuousClock.now - start < .seconds(timeout) else {
-        printError(
-          "p2pnfs: after \(timeout) s there are \(left) grants left: clients that do not answer "
-            + "keep theirs until their leases end. Wait longer with --timeout.")
-        throw Exit.failed
+      let cluster = try await options.node.get("/v1/cluster") { try ClusterDocument(json: $0) }
+      var shown = job
+      for index in job.peers.indices where job.peers[index].state == "done" {
+        let peer = cluster.peers.first { $0.address == job.peers[index].address }
+        guard let reason = peer.flatMap(Self.obstacle) else { continue }
+        (shown.peers[index].state, shown.peers[index].reason) = ("draining", reason)
+      }
+      guard job.isComplete else { return try options.conclude(shown) }
+      if shown.isComplete || !wait { return try options.printResult(shown) }
+      guard ContinuousClock.now < deadline else {
+        try options.printResult(shown)
+        throw timedOut("\(shown.peers.count { $0.state != "done" }) peers are still draining")
       }
       try await Task.sleep(for: .milliseconds(200))
     }
+  }
+
+  /// Why a peer cannot be stopped yet; nil if it can.
+  private static func obstacle(_ peer: ClusterDocument.Peer) -> String? {
+    if let grants = peer.grants, grants > 0 { return "\(grants) grants are left" }
+    return ["serving", "silent"].contains(peer.state) ? "its state is \(peer.state)" : nil
+  }
+
+  private func timedOut(_ reason: String) -> ExitCode {
+    printError(
+      "p2pnfs: timed out after \(timeout) s: \(reason). Unresponsive clients keep their grants "
+        + "until their leases end. Wait longer with --timeout.")
+    return Exit.failed
   }
 }
 

@@ -47,6 +47,20 @@ struct OrderOptions: ParsableArguments {
   func run(
     _ action: OrderAction, _ paths: [String], bytesPerSecond: Int? = nil
   ) async throws -> OrderDocument? {
+    guard let order = try await submit(action, paths, bytesPerSecond: bytesPerSecond) else {
+      return nil
+    }
+    try conclude(order)
+    return order
+  }
+
+  /// Submits the job and waits for its end, without printing the result.
+  /// - Parameter deadline: when to stop waiting.
+  /// - Returns: its last state; nil with --background.
+  func submit(
+    _ action: OrderAction, _ paths: [String], bytesPerSecond: Int? = nil,
+    deadline: ContinuousClock.Instant? = nil
+  ) async throws -> OrderDocument? {
     let token = try token.read()
     let request = OrderRequest(
       action: action, paths: paths, peers: peerList == nil ? nil : peers,
@@ -61,7 +75,7 @@ struct OrderOptions: ParsableArguments {
       return nil
     }
     let isTerminal = isatty(STDERR_FILENO) == 1
-    while !order.hasEnded {
+    while !order.hasEnded, deadline.map({ .now < $0 }) ?? true {
       if isTerminal { show("\r\u{1b}[K\(OrderReport(order).progress)") }
       try await Task.sleep(for: .milliseconds(500))
       order = try await node.get("/v1/orders/\(order.id)", token: token) {
@@ -69,7 +83,17 @@ struct OrderOptions: ParsableArguments {
       }
     }
     if isTerminal { show("\r\u{1b}[K") }
+    return order
+  }
+
+  /// Prints a job as a table or as JSON.
+  func printResult(_ order: OrderDocument) throws {
     print(json ? String(decoding: try order.json(), as: UTF8.self) : OrderReport(order).table)
+  }
+
+  /// Prints a job, and ends the program with status 1 unless every peer completed it.
+  func conclude(_ order: OrderDocument) throws {
+    try printResult(order)
     guard order.isComplete else {
       printError("p2pnfs: not every peer did all of it")
       if order.peers.contains(where: { $0.state == "silent" }) {
@@ -84,7 +108,6 @@ struct OrderOptions: ParsableArguments {
         "p2pnfs: damaged blocks were dropped and are fetched again when read: look at the disks")
       throw Exit.failed
     }
-    return order
   }
 
   /// What the node that was asked itself is from now on, where no other peers were named.
