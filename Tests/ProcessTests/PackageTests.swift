@@ -37,6 +37,7 @@ extension ServiceTests {
         p2pnfs config example mds >/etc/p2pnfs/mds.yml
         p2pnfs config check /etc/p2pnfs/mds.yml
         test -s /usr/share/bash-completion/completions/p2pnfs
+        grep -q '^options nfs_layout_nfsv41_files dataserver_timeo' /usr/lib/modprobe.d/p2pnfs.conf
         systemd-analyze verify /usr/lib/systemd/system/p2pnfs-*.service
         systemctl enable p2pnfs-peer
         dpkg --install "$2"
