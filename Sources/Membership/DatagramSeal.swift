@@ -39,6 +39,8 @@ public struct DatagramSeal: Sendable {
     case opened([UInt8])
     /// Send this. Nothing else happened.
     case send([UInt8], to: GossipEndpoint)
+    /// The reply to ``echoRequest(to:)`` for this address.
+    case echoed(GossipEndpoint)
     /// Nothing happened.
     case refused(SealRefusal)
   }
@@ -53,7 +55,8 @@ public struct DatagramSeal: Sendable {
   private struct Recent: Sendable {
     let counter: UInt64
     let endpoint: GossipEndpoint
-    let payload: [UInt8]
+    /// Nil for an echo request.
+    let payload: [UInt8]?
   }
 
   /// What was counted since the start.
@@ -128,6 +131,15 @@ public struct DatagramSeal: Sendable {
     }
     recent[Int(counter % UInt64(Self.recentCount))] = Recent(
       counter: counter, endpoint: endpoint, payload: payload)
+    return datagram
+  }
+
+  /// Makes a datagram that tests the path to an address. Any holder of a key replies to it without
+  /// changing its state, and the reply opens as ``Verdict/echoed(_:)``.
+  public mutating func echoRequest(to endpoint: GossipEndpoint) -> [UInt8]? {
+    let datagram = encode(.question, [UInt8](repeating: 0, count: Self.helloPayloadBytes), for: 0)
+    recent[Int(counter % UInt64(Self.recentCount))] = Recent(
+      counter: counter, endpoint: endpoint, payload: nil)
     return datagram
   }
 
@@ -235,7 +247,8 @@ public struct DatagramSeal: Sendable {
     recent[index] = nil
     learn(session, at: sent.endpoint)
     statistics.hellosTaken += 1
-    guard let again = encode(.payload, sent.payload, for: session) else {
+    guard let payload = sent.payload else { return .echoed(sent.endpoint) }
+    guard let again = encode(.payload, payload, for: session) else {
       return refuse(.unasked)
     }
     return .send(again, to: sent.endpoint)

@@ -16,8 +16,10 @@ public struct MemberFlags: OptionSet, Hashable, Sendable {
   public static let serving = MemberFlags(rawValue: 1)
   /// It is about to stop: nothing new is to be sent to it.
   public static let draining = MemberFlags(rawValue: 2)
+  /// UDP is blocked between this member and most others, so datagrams for it should use TCP.
+  public static let prefersTCP = MemberFlags(rawValue: 4)
   /// Every flag that there is; others are refused by the decoder.
-  static let all: MemberFlags = [.serving, .draining]
+  static let all: MemberFlags = [.serving, .draining, .prefersTCP]
 }
 
 /// The versions of the cluster's protocols that a member speaks, both ends included.
@@ -36,8 +38,8 @@ public struct VersionRange: Hashable, Sendable {
     minimum <= other.maximum && other.minimum <= maximum
   }
 
-  /// Version 1 only.
-  public static let current = VersionRange(minimum: 1, maximum: 1)
+  /// Version 2 only, which added the TCP fallback.
+  public static let current = VersionRange(minimum: 2, maximum: 2)
 }
 
 /// What a member says about itself. Changes slowly; every change is spread under a new incarnation.

@@ -32,7 +32,7 @@ extension Swim {
       if gossipAt == nil { gossipAt = max(now, lastGossipAt + settings.gossipInterval) }
       return
     }
-    let targets = table.randomLive(settings.gossipFanout, using: &random)
+    let targets = newsTargets(random: &random)
     var isFull = true
     for _ in 0..<max(1, settings.gossipBurst) where isFull && hasNews {
       var writer = datagram(.gossip)
@@ -46,6 +46,23 @@ extension Swim {
     }
     lastGossipAt = now
     gossipAt = hasNews ? now + settings.gossipInterval : nil
+  }
+
+  /// How many members can receive news from a member that gossips over TCP. A higher value needs
+  /// more connections; with a lower one, some members are the target of no other member.
+  static let recentlyProbedLimit = 16
+
+  /// Over TCP, random targets would need a connection to every member. News then goes to the
+  /// members that were probed last, to which connections are open already.
+  private func newsTargets(random: inout some RandomNumberGenerator) -> [MemberTable.Row] {
+    if record.flags.contains(.prefersTCP), table.liveCount > Self.recentlyProbedLimit {
+      let rows = Set(recentlyProbed).sorted().compactMap { table.row(of: $0) }
+        .filter { $0.state.isLive }
+      if rows.count >= settings.gossipFanout {
+        return Array(rows.shuffled(using: &random).prefix(settings.gossipFanout))
+      }
+    }
+    return table.randomLive(settings.gossipFanout, using: &random)
   }
 
   /// Claims before payloads before loads.

@@ -18,6 +18,8 @@ extension Swim {
     guard let row = table.nextToProbe(using: &random) else { return }
     sequence &+= 1
     statistics.probes += 1
+    if recentlyProbed.count == Self.recentlyProbedLimit { recentlyProbed.removeFirst() }
+    recentlyProbed.append(row.id)
     probe = Probe(
       sequence: sequence, target: row.id, sentAt: now,
       timeoutAt: now + health.scaled(settings.probeTimeout),

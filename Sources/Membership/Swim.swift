@@ -62,6 +62,8 @@ public struct Swim: Sendable {
   var probe: Probe?
   var nextProbeAt: Duration
   var sequence: UInt32
+  /// The members that were probed last, at most `Swim.recentlyProbedLimit`.
+  var recentlyProbed: [MemberID] = []
   var relays: [UInt32: Relay] = [:]
   /// In order of their deadlines.
   var relayOrder = FIFO<UInt32>()

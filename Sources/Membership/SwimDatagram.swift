@@ -38,7 +38,7 @@ struct SwimDatagram {
   let bootTag: UInt32
   let incarnation: UInt64
   let head: SwimHead
-  let rumors: [Rumor]
+  private(set) var rumors: [Rumor] = []
 
   fileprivate enum Kind: UInt8 {
     case ping = 1
@@ -48,6 +48,17 @@ struct SwimDatagram {
 
   init(decoding bytes: [UInt8]) throws(GossipError) {
     var reader = ByteReader(bytes)
+    try self.init(headFrom: &reader)
+    while !reader.isAtEnd { rumors.append(try Rumor(decoding: &reader)) }
+  }
+
+  /// Decodes the sender and the head without the rumors; nil if they are malformed.
+  static func head(of bytes: [UInt8]) -> (sender: MemberID, head: SwimHead)? {
+    var reader = ByteReader(bytes)
+    return (try? SwimDatagram(headFrom: &reader)).map { ($0.sender, $0.head) }
+  }
+
+  private init(headFrom reader: inout ByteReader) throws(GossipError) {
     guard try reader.uint8() == Self.format else { throw .otherFormat }
     guard let kind = Kind(rawValue: try reader.uint8()) else { throw .unknownValue }
     sender = MemberID(rawValue: try reader.uint64())
@@ -55,9 +66,6 @@ struct SwimDatagram {
     incarnation = try reader.varint()
     guard incarnation <= Rumor.incarnationLimit else { throw .badValue }
     head = try Self.head(kind, &reader)
-    var rumors: [Rumor] = []
-    while !reader.isAtEnd { rumors.append(try Rumor(decoding: &reader)) }
-    self.rumors = rumors
   }
 
   private static func head(

@@ -37,7 +37,7 @@ private final class SealNetwork {
     case .send(let answer, let target):
       #expect(target == endpoint(from))
       return deliver(answer, from: to, to: from)
-    case .refused: return []
+    case .echoed, .refused: return []
     }
   }
 
@@ -49,6 +49,20 @@ private final class SealNetwork {
 }
 
 @Suite struct DatagramSealTests {
+  @Test("an echo request is answered once, by holders of the key only")
+  func echo() throws {
+    let network = try SealNetwork([keyA], [keyA], [keyB])
+    let made = network.seals[0].echoRequest(to: endpoint(1))
+    let request = try #require(made)
+    #expect(network.open(request, from: 0, at: 2) == .refused(.unknownKey))
+    guard case .send(let reply, _) = network.open(request, from: 0, at: 1) else {
+      Issue.record("no reply")
+      return
+    }
+    #expect(network.open(reply, from: 1, at: 0) == .echoed(endpoint(1)))
+    #expect(network.open(reply, from: 1, at: 0) == .refused(.replayed))
+  }
+
   @Test("keys have to be there and 32 bytes long")
   func keys() {
     var random = SeededGenerator(1)

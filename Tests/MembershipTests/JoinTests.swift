@@ -100,7 +100,7 @@ import Testing
   func versions() {
     let cluster = VirtualCluster(2, seed: 10)
     var strange = record(2)
-    strange.versions = VersionRange(minimum: 2, maximum: 4)
+    strange.versions = VersionRange(minimum: 3, maximum: 4)
     cluster.add(strange)
     cluster.join(1, 0)
     cluster.join(2, 0)

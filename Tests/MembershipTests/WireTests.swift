@@ -32,7 +32,7 @@ private func failure(_ body: () throws(GossipError) -> Void) -> GossipError? {
   static let sample: [UInt8] = [
     0, 0, 0, 0, 0, 0, 0, 3,  // id
     0, 0, 0xb0, 7, 0, 0, 0, 2,  // boot
-    2, 1, 1, 1, 4,  // role, flags, versions, shape: one address
+    2, 1, 2, 2, 4,  // role, flags, versions, shape: one address
     10, 0, 2, 1, 0x1f, 0x0a, 0x08, 0x01,  // 10.0.2.1, ports 7946 and 2049
     2, 0x6e, 0x32,  // name "n2"
     4, 0x65, 0x61, 0x73, 0x74,  // zone "east"
@@ -93,8 +93,8 @@ private func failure(_ body: () throws(GossipError) -> Void) -> GossipError? {
     }
     #expect(change(16, 0) == .unknownValue)  // role
     #expect(change(16, 3) == .unknownValue)
-    #expect(change(17, 4) == .unknownValue)  // flags
-    #expect(change(18, 2) == .badValue)  // versions the wrong way round
+    #expect(change(17, 8) == .unknownValue)  // flags
+    #expect(change(18, 3) == .badValue)  // versions the wrong way round
     #expect(change(20, 8) == .unknownValue)  // shape
     #expect(change(20, 6) == .badValue)
     #expect(change(21, 0) == .badValue)  // 0.0.2.1

@@ -1,6 +1,7 @@
 import Logging
 import Membership
 import NIOCore
+import Support
 
 /// What a ``GossipNode`` owns on its event loop.
 final class GossipCore {
@@ -10,6 +11,8 @@ final class GossipCore {
   private static var leaveLimit: TimeAmount { .seconds(2) }
   /// How often what other threads see is brought up to date where no event tells: round-trip times.
   private static var refreshInterval: Duration { .seconds(5) }
+  /// How often the list of members without UDP is recomputed at most.
+  private static var pathsPublishInterval: Duration { .milliseconds(500) }
 
   /// What the socket's buffer holds of what arrives while the process gets no CPU: some seconds.
   static var receiveBytes: Int { 1 << 20 }
@@ -25,6 +28,11 @@ final class GossipCore {
   private var swim: Swim
   private var seal: DatagramSeal
   private var statistics = GossipStatistics()
+  private let tunnel: (any GossipTunnel)?
+  private var paths: GossipPaths
+  /// TCP destinations by gossip address. Those of dead members stay until they are evicted, because
+  /// dead members are contacted again after a partition.
+  private var routes: BoundedCache<GossipEndpoint, GossipRoute>
 
   private var socket: UDPSocket?
   private var channel: (any Channel)?
@@ -33,11 +41,12 @@ final class GossipCore {
   private var timer: Scheduled<Void>?
   private var timerAt: Duration?
   private var refreshedAt: Duration = .zero
+  private var pathsPublishedAt: Duration = .zero
 
   /// - Parameter address: what is bound when the socket has to be opened again.
   init(
     record: MemberRecord, seal: DatagramSeal, settings: SwimSettings, address: SocketAddress,
-    eventLoop: any EventLoop, shared: GossipSnapshot, logger: Logger,
+    eventLoop: any EventLoop, tunnel: (any GossipTunnel)?, shared: GossipSnapshot, logger: Logger,
     onEvent: @escaping @Sendable (GossipEvent) -> Void
   ) {
     self.address = address
@@ -46,6 +55,9 @@ final class GossipCore {
     self.logger = logger
     self.onEvent = onEvent
     self.seal = seal
+    self.tunnel = tunnel
+    paths = GossipPaths(settings: settings)
+    routes = BoundedCache(capacity: settings.memberLimit)
     swim = Swim(record: record, settings: settings, now: .zero, random: &random)
     shared.state.withLock { $0.record = record }
   }
@@ -104,13 +116,22 @@ final class GossipCore {
     statistics.datagramsIn += 1
     statistics.bytesIn += UInt64(buffer.readableBytes)
     guard !isClosed, let source = GossipEndpoint(address) else { return }
+    process(Array(buffer.readableBytesView), from: source, arrivedBy: .udp)
+  }
+
+  private func process(
+    _ datagram: [UInt8], from source: GossipEndpoint, arrivedBy transport: GossipPaths.Transport
+  ) {
     let now = now
-    let bytes = Array(buffer.readableBytesView)
-    switch seal.open(bytes, from: source, now: now, random: &random) {
+    switch seal.open(datagram, from: source, now: now, random: &random) {
     case .opened(let payload):
+      paths.received(payload, from: source)
       carryOut(swim.receive(payload, from: source, now: now, random: &random))
-    case .send(let answer, let target):
-      write(answer, to: target)
+    case .send(let reply, let target):
+      // An echo proves that UDP works only if its reply never takes another transport.
+      transmit(reply, to: target, by: transport)
+    case .echoed(let target):
+      paths.echoReturned(from: target, now: now)
     case .refused:
       break
     }
@@ -125,6 +146,71 @@ final class GossipCore {
     }
     statistics.datagramsOut += 1
     statistics.bytesOut += UInt64(datagram.count)
+  }
+
+  // MARK: TCP fallback
+
+  func setRoute(_ route: GossipRoute, for endpoint: GossipEndpoint) {
+    if tunnel != nil { routes[endpoint] = route }
+  }
+
+  func receivedOverTCP(_ datagram: [UInt8], from source: GossipEndpoint, route: GossipRoute) {
+    guard !isClosed else { return }
+    statistics.tcpDatagramsIn += 1
+    setRoute(route, for: source)
+    paths.arrivedOverTCP(from: source, now: now)
+    process(datagram, from: source, arrivedBy: .tcp)
+    carryOut([])
+  }
+
+  /// The record of the live member that has a gossip address.
+  private func member(at endpoint: GossipEndpoint) -> MemberRecord? {
+    guard let route = routes[endpoint], let record = swim.member(route.member)?.record
+    else { return nil }
+    return record.gossip == endpoint ? record : nil
+  }
+
+  private func send(_ payload: [UInt8], to target: GossipEndpoint, isRetry: Bool = false) {
+    guard let datagram = seal.seal(payload, to: target) else { return }
+    guard routes.use(target) != nil else { return write(datagram, to: target) }
+    let now = now
+    let prefersTCP = member(at: target)?.flags.contains(.prefersTCP) ?? false
+    let transport = paths.transport(to: target, targetPrefersTCP: prefersTCP, now: now)
+    if !isRetry { paths.sent(payload, to: target, by: transport, now: now) }
+    transmit(datagram, to: target, by: transport)
+  }
+
+  private func transmit(
+    _ datagram: [UInt8], to target: GossipEndpoint, by transport: GossipPaths.Transport
+  ) {
+    if transport != .tcp { write(datagram, to: target) }
+    guard transport != .udp, let tunnel, let route = routes.use(target) else { return }
+    if !datagram.isEmpty { statistics.tcpDatagramsOut += 1 }
+    let (core, eventLoop) = (NIOLoopBound(self, eventLoop: eventLoop), eventLoop)
+    tunnel.send(datagram, from: swim.record, to: route) { succeeded in
+      eventLoop.execute { core.value.paths.tcpFinished(target, succeeded: succeeded) }
+    }
+  }
+
+  private func performPathActions() {
+    for action in paths.takeActions() {
+      switch action {
+      case .retry(let payload, let target): send(payload, to: target, isRetry: true)
+      case .echo(let target):
+        if let request = seal.echoRequest(to: target) { write(request, to: target) }
+      case .checkTCP(let target): transmit([], to: target, by: .tcp)
+      }
+    }
+  }
+
+  private func tickPaths(_ now: Duration) {
+    paths.tick(now: now) { member(at: $0) != nil }
+    performPathActions()
+    if paths.prefersTCP != swim.record.flags.contains(.prefersTCP) { update(record: swim.record) }
+    guard now - pathsPublishedAt >= Self.pathsPublishInterval else { return }
+    pathsPublishedAt = now
+    let blocked = paths.blocked.compactMap { member(at: $0) }
+    shared.state.withLock { $0.membersWithoutUDP = blocked }
   }
 
   // MARK: Calls
@@ -142,6 +228,9 @@ final class GossipCore {
   }
 
   func update(record: MemberRecord) {
+    var record = record
+    record.flags.remove(.prefersTCP)
+    if paths.prefersTCP { record.flags.insert(.prefersTCP) }
     call { $0.update(record: record, now: $1, random: &$2) }
   }
 
@@ -165,6 +254,7 @@ final class GossipCore {
 
   func close() -> EventLoopFuture<Void> {
     isClosed = true
+    shared.state.withLock { $0.isClosed = true }
     timer?.cancel()
     leaving?.succeed()
     leaving = nil
@@ -185,8 +275,7 @@ final class GossipCore {
   private func carryOut(_ directives: [SwimDirective]) {
     for directive in directives {
       switch directive {
-      case .send(let payload, let target):
-        if let datagram = seal.seal(payload, to: target) { write(datagram, to: target) }
+      case .send(let payload, let target): send(payload, to: target)
       case .joined(let record): tell(.joined(record), record.id)
       case .updated(let record): tell(.updated(record), record.id)
       case .suspected(let id): tell(.suspected(id), id)
@@ -201,6 +290,7 @@ final class GossipCore {
         onEvent(.conflict(one, other))
       }
     }
+    performPathActions()
     schedule()
     if swim.hasLeft { finishLeaving() }
   }
@@ -211,6 +301,12 @@ final class GossipCore {
     let former = shared.state.withLock { state in
       defer { state.members[id] = member }
       return state.members[id]
+    }
+    switch event {
+    case .joined(let record), .updated(let record):
+      setRoute(GossipRoute(member: id, service: record.service), for: record.gossip)
+    case .failed, .left: if let former { paths.forget(former.record.gossip) }
+    default: break
     }
     // One that is gone is not in the table any more.
     let name = (member ?? former)?.record.name ?? ""
@@ -232,7 +328,7 @@ final class GossipCore {
   /// One timer runs, for the next deadline or earlier.
   private func schedule() {
     guard !isClosed else { return }
-    let due = swim.nextDeadline
+    let due = min(swim.nextDeadline, paths.nextDeadline ?? swim.nextDeadline)
     if let timerAt, timerAt <= due { return }
     timer?.cancel()
     timerAt = due
@@ -248,10 +344,10 @@ final class GossipCore {
     if swim.nextDeadline <= now {
       carryOut(swim.tick(now: now, random: &random))
       if now - refreshedAt >= Self.refreshInterval { refresh(now) }
-      publish()
-    } else {
-      schedule()
     }
+    if !isClosed { tickPaths(now) }
+    publish()
+    schedule()
   }
 
   private func refresh(_ now: Duration) {
@@ -264,7 +360,10 @@ final class GossipCore {
     statistics.seal = seal.statistics
     statistics.swim = swim.statistics
     let (statistics, record, health) = (statistics, swim.record, swim.localHealth)
+    let (pathCount, routeCount) = (paths.count, routes.count)
     shared.state.withLock {
+      $0.pathCount = pathCount
+      $0.routeCount = routeCount
       $0.statistics = statistics
       $0.record = record
       $0.localHealth = health

@@ -9,6 +9,9 @@ extension GossipEndpoint {
     self.init(address: bytes, port: port)
   }
 
+  /// The address without the port, in its usual text form.
+  public var host: String { socketAddress(isIPv6Socket: isIPv6)?.ipAddress ?? "" }
+
   /// The address for a socket of a family.
   /// - Parameter isIPv6: an IPv6 socket reaches IPv4 addresses as mapped ones.
   /// - Returns: nil for an IPv6 address and an IPv4 socket.

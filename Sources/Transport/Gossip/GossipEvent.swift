@@ -30,6 +30,9 @@ public struct GossipStatistics: Hashable, Sendable {
   public var bytesOut: UInt64 = 0
   /// Datagrams dropped because the socket was full or closed, or has no such address family.
   public var datagramsDropped: UInt64 = 0
+  /// Datagrams that were received and sent over TCP because UDP seemed to be blocked.
+  public var tcpDatagramsIn: UInt64 = 0
+  public var tcpDatagramsOut: UInt64 = 0
   /// Times the socket failed and was opened again.
   public var socketsReopened: UInt64 = 0
   /// What was refused as not of this cluster, by reason.

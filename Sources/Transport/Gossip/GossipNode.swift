@@ -32,11 +32,13 @@ public final class GossipNode: Sendable {
   ///   - port: 0 for any free one.
   ///   - record: what to tell others. Port 0 in its gossip endpoint stands for the port bound.
   ///   - keys: of the cluster, 32 bytes each; the first is used, all are accepted.
+  ///   - tunnel: carries datagrams over TCP where UDP is blocked; nil for UDP only.
   ///   - onEvent: is called on the event loop, in order; must not block.
   /// - Throws: `GossipNodeError`, `DatagramSealError`, or `IOError` if the address cannot be bound.
   public static func start(
     host: String, port: Int, record: MemberRecord, keys: [[UInt8]],
-    settings: SwimSettings = .lan, group: any EventLoopGroup, logger: Logger,
+    settings: SwimSettings = .lan, tunnel: (any GossipTunnel)? = nil, group: any EventLoopGroup,
+    logger: Logger,
     onEvent: @escaping @Sendable (GossipEvent) -> Void
   ) async throws -> GossipNode {
     var random = SystemRandomNumberGenerator()
@@ -52,7 +54,7 @@ public final class GossipNode: Sendable {
         bound.port = socket.port
         let core = GossipCore(
           record: record, seal: seal, settings: settings, address: bound, eventLoop: eventLoop,
-          shared: shared, logger: logger, onEvent: onEvent)
+          tunnel: tunnel, shared: shared, logger: logger, onEvent: onEvent)
         let isolated = NIOLoopBound(core, eventLoop: eventLoop)
         return core.open(socket).map { (isolated, record.gossip) }
       } catch {
@@ -95,7 +97,31 @@ public final class GossipNode: Sendable {
 
   public var statistics: GossipStatistics { shared.state.withLock { $0.statistics } }
 
+  /// The live members that reply over TCP but not by UDP, in no particular order.
+  public var membersWithoutUDP: [MemberRecord] { shared.state.withLock { $0.membersWithoutUDP } }
+
+  /// The number of entries in the tables of the TCP fallback.
+  public var fallbackTableSizes: (paths: Int, routes: Int) {
+    shared.state.withLock { ($0.pathCount, $0.routeCount) }
+  }
+
+  /// Whether the node has been closed, and ignores datagrams.
+  public var isClosed: Bool { shared.state.withLock { $0.isClosed } }
+
   // MARK: What to do
+
+  /// Sets the TCP destination for a seed, whose record is not known yet.
+  public func setRoute(_ route: GossipRoute, for seed: GossipEndpoint) {
+    run { $0.setRoute(route, for: seed) }
+  }
+
+  /// Handles a datagram that arrived over TCP.
+  /// - Parameters:
+  ///   - source: the sender's gossip address.
+  ///   - route: where replies over TCP go.
+  public func receive(_ datagram: [UInt8], from source: GossipEndpoint, route: GossipRoute) {
+    run { $0.receivedOverTCP(datagram, from: source, route: route) }
+  }
 
   /// Asks seeds for the members until one answers, and those that are none now and then after that.
   public func join(_ seeds: [GossipEndpoint]) { run { $0.join(seeds) } }
@@ -149,6 +175,10 @@ final class GossipSnapshot: Sendable {
     var record: MemberRecord?
     var localHealth = 0
     var statistics = GossipStatistics()
+    var membersWithoutUDP: [MemberRecord] = []
+    var pathCount = 0
+    var routeCount = 0
+    var isClosed = false
   }
 
   let state = Mutex(State())
