@@ -102,6 +102,8 @@ public final class BlockCalls: Sendable {
     case .IDENTIFY: connection.reply(xid: call.xid, .success, results: [identity.xdr])
     case .CHALLENGE: challenged(call, on: connection)
     case .PROVE: proven(call, on: connection)
+    // The metadata server handles this call before it gets here.
+    case .CLIENT_STATUS: connection.reply(xid: call.xid, .procUnavail)
     case let procedure?: sealed(call, procedure, on: connection)
     case nil: connection.reply(xid: call.xid, .procUnavail)
     }

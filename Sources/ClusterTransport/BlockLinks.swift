@@ -1,4 +1,5 @@
 public import Logging
+public import Membership
 public import NFSServer
 public import NFSv4
 public import NIOCore
@@ -48,15 +49,24 @@ public final class BlockLinks: Sendable {
   /// more when a block is left, so a busy node has that block's time before its link falls idle.
   /// What is more urgent cannot overtake them.
   public static let unsentBytes = 512 << 10
+  /// The number of the link to the metadata server's configured address. No member has it.
+  public static let originLink = UInt64.max
   /// Calls that wait for a connection to be made.
   static let waitingLimit = 4096
   /// Connections at one time; beyond, the one idle for longest is let go.
   static let linkLimit = 2048
   static let idleLimit = TimeAmount.seconds(120)
+  /// Gossip contacts another member every second, so this limits its connections to a few dozen.
+  static let gossipIdleLimit = TimeAmount.seconds(20)
   /// No call is to wait longer for its answer: a link that was not used for so long has none.
   public static let timeoutLimit = TimeAmount.seconds(30)
   /// After so long without use one that is kept open carries a NULL call.
   static let keepAliveAfter = TimeAmount.seconds(60)
+  /// How long a member that is kept open may be idle before one connection to it is tested. A
+  /// longer value notices a new firewall rule later.
+  static let testAfter = TimeAmount.seconds(10)
+  /// Maximum number of failing members that one call of `retryFailing` connects to.
+  static let retryLimit = 8
   static let connectTimeout = TimeAmount.milliseconds(1500)
   /// For so long nothing at all has come on a connection that leads nowhere: the other side is
   /// silent, or this host has another address by now.
@@ -76,10 +86,15 @@ public final class BlockLinks: Sendable {
     case questions
     /// And what must not overtake the question for a block.
     case blocks
+    /// Gossip datagrams, only while UDP is blocked.
+    case gossip
+
+    static let exchange: [Lane] = [.questions, .blocks]
 
     init(_ procedure: BlockProtocol.Procedure) {
       switch procedure {
       case .TAKE, .CANCEL, .URGE: self = .blocks
+      case .GOSSIP: self = .gossip
       default: self = .questions
       }
     }
@@ -108,6 +123,7 @@ public final class BlockLinks: Sendable {
     /// Links of lower generations were proven with former keys.
     var keysGeneration: UInt64 = 0
     var isClosed = false
+    var failures = LinkFailures()
   }
 
   /// What a call does next.
@@ -118,7 +134,7 @@ public final class BlockLinks: Sendable {
     case refuse
   }
 
-  private let own: UInt64
+  let own: UInt64
   private let keys: ClusterKeys
   private let group: any EventLoopGroup
   private let recordBytes: Int
@@ -168,7 +184,7 @@ public final class BlockLinks: Sendable {
   /// came.
   public func lastHeard(from member: UInt64) -> (at: NIODeadline, byteCount: UInt64)? {
     let connections = state.withLock { state in
-      Lane.allCases.compactMap { lane -> RPCConnection? in
+      Lane.exchange.compactMap { lane -> RPCConnection? in
         guard case .open(let connection, _) = state.links[Name(member: member, lane: lane)]?.state
         else { return nil }
         return connection
@@ -180,14 +196,17 @@ public final class BlockLinks: Sendable {
   }
 
   /// Calls a procedure of a member. Any thread.
-  /// - Parameter completion: called once, now or later, on any thread.
+  /// - Parameters:
+  ///   - address: where to connect if the member has no address set.
+  ///   - completion: called once, now or later, on any thread.
   public func call(
     _ member: UInt64, _ procedure: BlockProtocol.Procedure, _ arguments: some XDRCodable,
-    timeout: TimeAmount, completion: @escaping Completion
+    at address: GossipEndpoint? = nil, timeout: TimeAmount, completion: @escaping Completion
   ) {
     call(
       Name(member: member, lane: Lane(procedure)),
-      Waiting(procedure: procedure, body: arguments.xdr, timeout: timeout, completion: completion))
+      Waiting(procedure: procedure, body: arguments.xdr, timeout: timeout, completion: completion),
+      at: address)
   }
 
   /// Makes the connections to members that there are not yet, and keeps them from being let go. To
@@ -198,17 +217,46 @@ public final class BlockLinks: Sendable {
   /// a full queue gets a thirtieth of a link beside one that has known it empty, unless the queue
   /// is fair. Its taker would be taken for slow, and all behind that would wait.
   public func keepOpen(to members: some Sequence<UInt64>) {
-    let stale = NIODeadline.now() - Self.keepAliveAfter
-    let names = members.flatMap { member in Lane.allCases.map { Name(member: member, lane: $0) } }
-    let due = state.withLock { state in
-      names.filter { name in state.links[name].map { $0.lastUse < stale } ?? true }
-    }
-    for name in due {
-      call(name, Waiting(procedure: .NULL, body: ByteBuffer(), timeout: silenceLimit) { _ in })
+    let now = NIODeadline.now()
+    for member in members {
+      let isQuiet = lastHeard(from: member).map { now - $0.at > Self.testAfter } ?? true
+      for lane in Lane.exchange {
+        let name = Name(member: member, lane: lane)
+        let isDue = state.withLock { state in
+          guard let link = state.links[name] else { return true }
+          // A link with former keys has to pause, so that `expire` closes it.
+          let isTested = isQuiet && lane == .questions && link.generation >= state.keysGeneration
+          return now - link.lastUse > (isTested ? Self.testAfter : Self.keepAliveAfter)
+        }
+        if isDue { callNull(name) }
+      }
     }
   }
 
-  private func call(_ name: Name, _ waiting: Waiting) {
+  /// The failed connections to live members so far.
+  var failures: LinkFailures { state.withLock { $0.failures } }
+
+  /// Connects again to members whose last connection failed, which shows whether the fault lasts
+  /// even if no block is needed from them. To be called about once a second.
+  func retryFailing() {
+    let now = NIODeadline.now()
+    let due = failures.failing(for: .zero, now: now).filter { member, entry in
+      now - entry.lastFailure >= .seconds(2) && addresses.withLock { $0[member] != nil }
+    }
+    for (member, _) in due.prefix(Self.retryLimit) {
+      // Only a new connection is a test: a firewall may spare those that are established.
+      let lane = state.withLock { state in
+        Lane.allCases.first { state.links[Name(member: member, lane: $0)] == nil }
+      }
+      if let lane { callNull(Name(member: member, lane: lane)) }
+    }
+  }
+
+  private func callNull(_ name: Name) {
+    call(name, Waiting(procedure: .NULL, body: ByteBuffer(), timeout: silenceLimit) { _ in })
+  }
+
+  private func call(_ name: Name, _ waiting: Waiting, at address: GossipEndpoint? = nil) {
     let next = state.withLock { state -> Next in
       guard !state.isClosed else { return .refuse }
       let now = NIODeadline.now()
@@ -232,7 +280,7 @@ public final class BlockLinks: Sendable {
     }
     switch next {
     case .send(let connection, let seal): send(waiting, on: connection, seal)
-    case .connect(let generation): connect(name, generation)
+    case .connect(let generation): connect(name, generation, fallback: address)
     case .wait: return
     case .refuse: waiting.completion(.failure(.tooManyCalls))
     }
@@ -268,6 +316,7 @@ public final class BlockLinks: Sendable {
       let keysGeneration = state.keysGeneration
       let unused = state.links.filter { link in
         guard case .open = link.value.state else { return false }
+        if link.key.lane == .gossip { return now - link.value.lastUse > Self.gossipIdleLimit }
         let limit = link.value.generation < keysGeneration ? Self.timeoutLimit : Self.idleLimit
         return now - link.value.lastUse > limit
       }.keys
@@ -295,8 +344,9 @@ public final class BlockLinks: Sendable {
 
   // MARK: Connecting
 
-  private func connect(_ name: Name, _ generation: UInt64) {
-    guard let (host, port) = addresses.withLock({ $0[name.member] }) else {
+  private func connect(_ name: Name, _ generation: UInt64, fallback: GossipEndpoint?) {
+    let known = addresses.withLock { $0[name.member] }
+    guard let (host, port) = known ?? fallback.map({ (host: $0.host, port: Int($0.port)) }) else {
       return failed(name, generation)
     }
     Task {
@@ -317,9 +367,28 @@ public final class BlockLinks: Sendable {
         logger.debug(
           "no connection to a member",
           metadata: ["member": "\(name.member)", "address": "\(host):\(port)", "error": "\(error)"])
+        record(ConnectionFault(error), of: name.member)
         failed(name, generation)
       }
     }
+  }
+
+  /// Counts and logs a failure, unless the member is known to be gone. The session with the
+  /// metadata server reports failures of that server itself.
+  private func record(_ fault: ConnectionFault, of member: UInt64) {
+    guard member != Self.originLink, let (host, port) = addresses.withLock({ $0[member] }) else {
+      return
+    }
+    let address = HostPort(host: host, port: port).description
+    let logs = state.withLock { state in
+      !state.isClosed && state.failures.failed(member, at: address, fault, now: .now())
+    }
+    guard logs else { return }
+    logger.notice(
+      "TCP connection to a member failed; if it is running, check firewalls and its advertise key",
+      metadata: [
+        "member": "\(MemberID(member))", "address": "\(address)", "error": "\(fault.text)",
+      ])
   }
 
   private func opened(
@@ -330,6 +399,7 @@ public final class BlockLinks: Sendable {
         case .connecting(let queue) = state.links[name]?.state
       else { return nil }
       state.links[name]?.state = .open(connection, seal)
+      state.failures.connected(name.member)
       return queue
     }
     guard let queue else { return connection.close() }
@@ -344,7 +414,9 @@ public final class BlockLinks: Sendable {
         if case .open(let other, _) = $0.value.state { other.id == connection.id } else { false }
       }
     }
-    if let (name, link) = found { failed(name, link.generation) }
+    guard let (name, link) = found else { return }
+    record(.stalled, of: name.member)
+    failed(name, link.generation)
   }
 
   private func failed(_ name: Name, _ generation: UInt64) {
@@ -354,6 +426,7 @@ public final class BlockLinks: Sendable {
     }
     guard let link else { return }
     end(link)
+    guard name.lane != .gossip else { return }
     // Nothing was wanted of it: it is not to be passed over when it is back.
     if case .connecting(let queue) = link.state, queue.allSatisfy({ $0.procedure == .NULL }) {
       return

@@ -19,7 +19,8 @@ extension ClusterGossip {
         "gossip_members_gone_total", "Members that failed or said good-bye, since the start.",
         .counter, "how", [("failed", gone.failed), ("left", gone.left)]),
     ]
-    guard let statistics else { return families }
+    guard let node else { return families }
+    let (statistics, tables) = (node.statistics, node.fallbackTableSizes)
     let (seal, swim) = (statistics.seal, statistics.swim)
     families += [
       .family(
@@ -28,6 +29,16 @@ extension ClusterGossip {
       .family(
         "gossip_bytes_total", "Bytes in them, without headers.", .counter, "direction",
         [("in", statistics.bytesIn), ("out", statistics.bytesOut)]),
+      .family(
+        "gossip_tcp_datagrams_total", "Datagrams carried over TCP because UDP seemed blocked.",
+        .counter, "direction",
+        [("in", statistics.tcpDatagramsIn), ("out", statistics.tcpDatagramsOut)]),
+      .single(
+        "gossip_members_without_udp", "Live members that reply over TCP but not by UDP.", .gauge,
+        node.membersWithoutUDP.count),
+      .family(
+        "gossip_fallback_entries", "Entries in the tables that choose between UDP and TCP.", .gauge,
+        "table", [("paths", tables.paths), ("routes", tables.routes)]),
       .family(
         "gossip_probes_total", "Probes of other members, and those without any answer.", .counter,
         "result", [("sent", swim.probes), ("failed", swim.probesFailed)]),
@@ -54,5 +65,28 @@ extension ClusterGossip {
         "gossip_refused_total", "Datagrams and news that changed nothing, by why.", .counter,
         "reason", refused))
     return families
+  }
+
+  /// The number of failed TCP connections to live members since the start.
+  public var connectionFailureCount: Int { links.failures.totals.values.reduce(0, +) }
+
+  /// Failed TCP connections by cause, and by address for the 32 members that failed last.
+  public var connectionMetrics: [MetricFamily] {
+    let failures = links.failures
+    let recent = Array(failures.entries).suffix(32).map { ($0.value.address, $0.value.count) }
+    return [
+      .family(
+        "member_connection_failures_total", "Failed TCP connections to members, by cause.",
+        .counter, "reason",
+        ConnectionFault.allCases.map { ($0.rawValue, failures.totals[$0] ?? 0) }),
+      .family(
+        "peer_connection_failures_total",
+        "Failed TCP connections to each of the 32 members that failed last.", .counter, "peer",
+        Dictionary(recent, uniquingKeysWith: +).sorted { $0.key < $1.key }
+          .map { ($0.key, $0.value) }),
+      .single(
+        "member_connection_failure_entries", "Members whose failed connections are remembered.",
+        .gauge, failures.entries.count),
+    ]
   }
 }

@@ -6,6 +6,7 @@ public import NIOCore
 import NFSv4
 public import Placement
 import Synchronization
+public import Telemetry
 public import Transport
 import XDR
 
@@ -55,13 +56,16 @@ public final class ClusterGossip: Sendable {
     var isDraining = false
     var budget = NewsBudget(seed: .random(in: 0 ... .max))
     var pulls = 0
-    var ticks: RepeatedTask?
+    var ticks: [RepeatedTask] = []
     var newcomers: [MemberID] = []
     var gone: (failed: UInt64, left: UInt64) = (0, 0)
   }
 
   private let view: any ClusterView
-  private let links: BlockLinks
+  let links: BlockLinks
+  private let tunnel: LinkTunnel
+  private let tracker: ProblemTracker?
+  private let problems = Mutex(NetworkProblems())
   private let host: String
   private let port: Int
   private let keys: Mutex<[[UInt8]]>
@@ -74,14 +78,18 @@ public final class ClusterGossip: Sendable {
   /// - Parameters:
   ///   - host: and `port`: where to gossip; port 0 is any.
   ///   - keys: the cluster's.
+  ///   - problems: lists blocked UDP paths and failing TCP connections.
   ///   - onNews: called for each event, after `view` was told.
   public init(
     view: any ClusterView, links: BlockLinks, host: String, port: Int, keys: [[UInt8]],
     settings: SwimSettings, group: any EventLoopGroup, logger: Logger,
+    problems: ProblemTracker? = nil,
     onNews: @escaping @Sendable (GossipEvent) -> Void = { _ in }
   ) {
     self.view = view
     self.links = links
+    tunnel = LinkTunnel(links: links)
+    tracker = problems
     self.host = host
     self.port = port
     self.keys = Mutex(keys)
@@ -93,6 +101,12 @@ public final class ClusterGossip: Sendable {
 
   /// The members known besides this one.
   public var members: [Member] { state.withLock { $0.node }?.members ?? [] }
+
+  /// Nil before the start.
+  var node: GossipNode? { state.withLock { $0.node } }
+
+  /// Tests addresses with the current keys.
+  var prober: Prober { Prober(keys: keys.withLock { $0 }, group: group) }
 
   /// How many members failed and left since the start.
   var gone: (failed: UInt64, left: UInt64) { state.withLock { $0.gone } }
@@ -140,14 +154,17 @@ public final class ClusterGossip: Sendable {
     }
     let node = try await GossipNode.start(
       host: host, port: port, record: record, keys: keys.withLock { $0 }, settings: settings,
-      group: group, logger: logger
+      tunnel: tunnel, group: group, logger: logger
     ) { [weak self] event in self?.happened(event) }
     let ticks = group.next().scheduleRepeatedTask(
       initialDelay: TimeAmount(NewsBudget.interval), delay: TimeAmount(NewsBudget.interval)
     ) { [weak self] _ in self?.tick() }
+    let checks = group.next().scheduleRepeatedTask(
+      initialDelay: .seconds(1), delay: .seconds(1)
+    ) { [weak self] _ in self?.checkNetwork() }
     state.withLock { state in
       state.node = node
-      state.ticks = ticks
+      state.ticks = [ticks, checks]
     }
     return node.localEndpoint
   }
@@ -179,10 +196,18 @@ public final class ClusterGossip: Sendable {
   /// Asks seeds for the members.
   public func join(_ seeds: [GossipEndpoint]) { state.withLock { $0.node }?.join(seeds) }
 
+  /// Says how to reach a seed over TCP if it does not reply by UDP. Call it before `join`.
+  /// - Parameter isOrigin: the seed is the metadata server, which is reached at the address of
+  ///   ``BlockLinks/originLink``.
+  public func setRoute(_ route: GossipRoute, for seed: GossipEndpoint, isOrigin: Bool = false) {
+    if isOrigin { tunnel.setOrigin(route.member) }
+    node?.setRoute(route, for: seed)
+  }
+
   /// Says good-bye and stops.
   public func leave() async {
     let (node, ticks) = state.withLock { ($0.node, $0.ticks) }
-    ticks?.cancel()
+    for task in ticks { task.cancel() }
     await node?.leave()
   }
 
@@ -235,6 +260,34 @@ public final class ClusterGossip: Sendable {
       }
       state.newcomers.append(record.id)
     }
+  }
+
+  // MARK: Network faults
+
+  /// How long connections must fail before that is a problem. Gossip suspects a member that has
+  /// died within this time, so its failures are not reported.
+  private var failureGrace: TimeAmount { TimeAmount(max(.seconds(8), settings.probeInterval * 3)) }
+
+  private func checkNetwork() {
+    links.expire()
+    guard let node, let own = node.record else { return }
+    var withoutTCP: [(member: MemberRecord, fault: ConnectionFault)] = []
+    // The metadata server tests its way to each peer separately.
+    if own.role == .peer {
+      links.retryFailing()
+      for (id, entry) in links.failures.failing(for: failureGrace, now: .now()) {
+        guard let member = node.member(MemberID(id)), member.record.role == .peer,
+          member.state == .alive
+        else { continue }
+        withoutTCP.append((member.record, entry.fault))
+      }
+    }
+    guard let tracker else { return }
+    let withoutUDP = node.membersWithoutUDP.filter { node.member($0.id) != nil }
+    // Only this repeated task uses the value, so it need not be locked while the tracker logs.
+    var updated = problems.withLock { $0 }
+    updated.update(own: own, withoutUDP: withoutUDP, withoutTCP: withoutTCP, tracker: tracker)
+    problems.withLock { $0 = updated }
   }
 
   // MARK: Contents

@@ -109,6 +109,7 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
     case .KEEP: keepAsked(call)
     case .REPORT: reported(call)
     case .NULL, .CHALLENGE, .PROVE, .IDENTIFY: call.refuse()
+    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS: call.refuse()
     }
   }
 

@@ -19,7 +19,9 @@ final class MetadataGossip: Sendable {
   private let settings: MetadataServerSettings
   private let member: MemberID
   private let locality: Locality
-  private let gossip: ClusterGossip
+  let gossip: ClusterGossip
+  /// Finds the TCP address of the registered peer that has a gossip address.
+  private let route: @Sendable (Netaddr4) -> GossipRoute?
   private let links: BlockLinks
   private let listening: SocketAddress?
   private let boot = UInt64.random(in: 1...(.max))
@@ -39,12 +41,21 @@ final class MetadataGossip: Sendable {
     self.locality = locality
     self.listening = listening
     self.logger = logger
+    route = { [weak service] address in
+      let server = service?.operations.withState { state in
+        state.dataServers.values.first { $0.gossip == address }
+      }
+      guard let server, let first = server.addresses.first.flatMap({ Uaddr($0) }),
+        let endpoint = GossipEndpoint(address: first.bytes, port: first.port)
+      else { return nil }
+      return GossipRoute(member: MemberID(server.member), service: endpoint)
+    }
     links = BlockLinks(
       own: member.rawValue, keys: clusterKeys, group: group, logger: logger)
     gossip = ClusterGossip(
       view: service.origin, links: links, host: settings.gossip.listen.host,
       port: settings.gossip.listen.port, keys: keys.keys, settings: settings.gossip.preset.settings,
-      group: group, logger: logger
+      group: group, logger: logger, problems: service.problems
     ) { [weak service] event in
       service?.happened(event)
     }
@@ -64,7 +75,7 @@ final class MetadataGossip: Sendable {
   var members: [Member] { gossip.members }
 
   /// What it counts.
-  var metrics: [MetricFamily] { gossip.metrics }
+  var metrics: [MetricFamily] { gossip.metrics + gossip.connectionMetrics }
 
   /// A peer registered over a connection, and gossips there.
   func registered(from connection: RPCConnection?, _ peer: Netaddr4) {
@@ -74,6 +85,7 @@ final class MetadataGossip: Sendable {
     Task {
       do {
         try await announce(at: own)
+        if let route = route(peer) { gossip.setRoute(route, for: seed) }
         gossip.join([seed])
       } catch {
         logger.warning(

@@ -127,7 +127,7 @@ final class MetadataService: RPCService {
       pool: pool, threads: threads,
       metrics: metrics, logger: logger, clock: { clock.now })
     members = BlockCalls(
-      proofs: proofs, handler: origin,
+      proofs: proofs, handler: GossipCalls(gossip: { registrations.gossip?.gossip }, next: origin),
       identity: IDENTIFY1res(member: cluster.member.rawValue, boot: 0),
       onIntruder: { diagnostics.keyWasRefused(on: $0) })
     prober = DataServerProber(
@@ -363,6 +363,10 @@ final class MetadataService: RPCService {
   func received(_ call: RPCCall, on connection: RPCConnection) {
     switch call.prog {
     case NFS4.program: receivedNFS(call, on: connection)
+    case BlockProtocol.program
+    where call.vers == BlockProtocol.version
+      && call.proc == BlockProtocol.Procedure.CLIENT_STATUS.rawValue:
+      replyWithClientStatus(to: call, on: connection)
     case BlockProtocol.program:
       // Whoever proves the key is a peer: clients are to be sent elsewhere when its host is gone.
       if call.proc == BlockProtocol.Procedure.PROVE.rawValue { connection.closeWhenHostIsSilent() }

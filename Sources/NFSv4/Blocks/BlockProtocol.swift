@@ -15,7 +15,7 @@ import XDR
 ///
 /// From then on every call and every answer is a `SealedMessage`: it carries a code that only the
 /// two sides of this very connection can make. On connections that proved nothing the procedures
-/// from LOCATE on answer AUTH_TOOWEAK.
+/// from LOCATE to PROBE answer AUTH_TOOWEAK.
 ///
 ///     program P2P_BLOCK_PROGRAM {
 ///         version P2P_BLOCK_V1 {
@@ -32,6 +32,10 @@ import XDR
 ///             sealed1       CHASE(sealed1) = 10;   /* CHASE1args, void */
 ///             sealed1       REPORT(sealed1) = 11;  /* REPORT1args, REPORT1res: to the same */
 ///             sealed1       KEEP(sealed1) = 12;    /* KEEP1args, KEEP1res: to the same */
+///             sealed1       GOSSIP(sealed1) = 13;  /* GOSSIP1args, void */
+///             sealed1       MEMBERS(sealed1) = 14; /* JSON, as for REPORT */
+///             sealed1       PROBE(sealed1) = 15;   /* JSON, as for REPORT */
+///             REPORT1res    CLIENT_STATUS(void) = 16;  /* to the MDS; needs no proof */
 ///             IDENTIFY1res  IDENTIFY(void) = 17;   /* needs no proof */
 ///         } = 1;
 ///     } = 0x20503250;
@@ -54,6 +58,10 @@ public enum BlockProtocol {
     case CHASE = 10
     case REPORT = 11
     case KEEP = 12
+    case GOSSIP = 13
+    case MEMBERS = 14
+    case PROBE = 15
+    case CLIENT_STATUS = 16
     case IDENTIFY = 17
   }
 

@@ -20,6 +20,7 @@ extension BlockExchange: MemberCallHandler {
     case .STATUS: statusAsked(call)
     case .SYNC: syncAsked(call)
     case .NULL, .CHALLENGE, .PROVE, .IDENTIFY, .ACCUSE, .REPORT, .KEEP: call.refuse()
+    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS: call.refuse()
     }
   }
 

@@ -54,7 +54,7 @@ final class BlockExchange: Sendable {
   static let takeTimeout = BlockLinks.timeoutLimit
   static let locateTimeout = TimeAmount.seconds(4)
   /// The link to the metadata server has a number that no member has.
-  static let originLink: UInt64 = .max
+  static let originLink = BlockLinks.originLink
   static let filesLimit = 65_536
   /// Members of a cluster in which everybody asks every newcomer what it holds.
   static let eagerLimit = 64

@@ -76,8 +76,14 @@ struct ClusterRegistration: Sendable {
     let server = connection.remoteAddressBytes
     let seeds = answer.seeds.compactMap { seed -> GossipEndpoint? in
       guard let address = Uaddr(seed) else { return nil }
-      let bytes = address.bytes.allSatisfy { $0 == 0 } ? server : address.bytes
-      return GossipEndpoint(address: bytes, port: address.port)
+      let isServer = address.bytes.allSatisfy { $0 == 0 }
+      let endpoint = GossipEndpoint(address: isServer ? server : address.bytes, port: address.port)
+      if isServer, let endpoint, let service = connection.remoteAddress.flatMap(GossipEndpoint.init)
+      {
+        let route = GossipRoute(member: MemberID(answer.member), service: service)
+        gossip.setRoute(route, for: endpoint, isOrigin: true)
+      }
+      return endpoint
     }
     gossip.join(seeds + settings.gossip.seeds.compactMap(Self.endpoint))
   }

@@ -84,7 +84,7 @@ struct PeerProcess {
     let gossip = ClusterGossip(
       view: exchange, links: links, host: settings.gossip.listen.host,
       port: settings.gossip.listen.port, keys: ring.keys, settings: settings.gossip.preset.settings,
-      group: group, logger: logger)
+      group: group, logger: logger, problems: problems)
     ring.onChange { keys in
       gossip.replaceKeys(with: keys)
       links.keysChanged()
@@ -100,8 +100,8 @@ struct PeerProcess {
       sessions: sessions, grants: grants,
       broker: GrantBroker(
         store: grants, client: client, counters: counters, blockBytes: settings.cache.blockBytes),
-      reader: reader, members: memberCalls(exchange), counters: counters, problems: problems,
-      logger: logger)
+      reader: reader, members: memberCalls(GossipCalls(gossip: { gossip }, next: exchange)),
+      counters: counters, problems: problems, logger: logger)
     server.watchLease(on: group.next())
     for loop in group.makeIterator() { server.watchBacklog(on: loop) }
     let listener = try await listen(server)
@@ -144,9 +144,9 @@ struct PeerProcess {
   /// This peer's number in the gossip: that of its cache.
   private var member: MemberID { MemberID(rawValue: UInt64(identity.number, radix: 16) ?? boot) }
 
-  private func memberCalls(_ exchange: BlockExchange) -> BlockCalls {
+  private func memberCalls(_ handler: some MemberCallHandler) -> BlockCalls {
     BlockCalls(
-      proofs: ConnectionProofs(keys: keys), handler: exchange,
+      proofs: ConnectionProofs(keys: keys), handler: handler,
       identity: IDENTIFY1res(member: member.rawValue, boot: boot)
     ) { [problems] connection in
       problems.report(

@@ -5,6 +5,7 @@ import Synchronization
 extension PeerStatus {
   func metrics() -> [MetricFamily] {
     clientMetrics + blockMetrics + stateMetrics + cacheMetrics + gossip.metrics
+      + gossip.connectionMetrics
       + [MetricFamily(countsOf: problemTracker)]
   }
 

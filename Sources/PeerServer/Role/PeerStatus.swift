@@ -62,6 +62,7 @@ struct PeerStatus: AdminSource {
         "accusations": load(counters.accusations), "sources_left": counts.left,
         "homes_unanswering": counts.unanswered,
         "last_resorts": counts.lastResort,
+        "connection_failures": gossip.connectionFailureCount,
         "members": gossip.members.count,
       ],
       detail: [

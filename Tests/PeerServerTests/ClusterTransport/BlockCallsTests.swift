@@ -51,7 +51,7 @@ import XDR
       await expect(.progMismatch(low: 1, high: 1)) {
         try await connection.callBlocks(0, version: 2)
       }
-      await expect(.procUnavail) { try await connection.callBlocks(13) }
+      await expect(.procUnavail) { try await connection.callBlocks(99) }
       #expect(try await connection.callBlocks(0).readableBytes == 0)
       connection.close()
     }

@@ -386,6 +386,7 @@ extension ScriptedMetadataServer: MemberCallHandler {
       call.answer([])
     case .CANCEL, .URGE, .CHASE: call.answer([])
     case .NULL, .CHALLENGE, .PROVE, .IDENTIFY, .SYNC, .REPORT: call.refuse()
+    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS: call.refuse()
     case .KEEP: kept(call)
     }
   }
