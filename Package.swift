@@ -143,7 +143,6 @@ let package = Package(
     swiftTarget(
       "Settings", ["BlockCache", "Membership", "Placement", yams],
       resources: [.embedInCode("Guide/mds.yml"), .embedInCode("Guide/peer.yml")]),
-    swiftTarget("Doctor", ["CLinux", "Settings"]),
     swiftTarget(
       "Simulation",
       [
@@ -167,6 +166,9 @@ let package = Package(
         "NFSv4", "ONCRPC",
         "Placement", "Transport", "XDR", logging, nioCore, nioPosix,
       ]),
+    swiftTarget(
+      "Doctor",
+      ["CLinux", "ClusterTransport", "Settings", "Telemetry", "Transport", nioCore, nioPosix]),
 
     // Roles
     swiftTarget(
@@ -249,7 +251,7 @@ let package = Package(
         nioPosix,
       ]),
     tests("SettingsTests", ["Membership", "Placement", "Settings"]),
-    tests("DoctorTests", ["Doctor", "Settings"]),
+    tests("DoctorTests", ["ClusterTransport", "Doctor", "Settings"]),
     tests(
       "SimulationTests",
       ["Simulation", "BlockCache", "Contents", "Membership", "Placement", "Settings"],

@@ -28,6 +28,9 @@ package struct NodeOption: ParsableArguments {
 
   package var node: Endpoint { admin ?? Self.ofThisMachine }
 
+  /// Whether --admin was given.
+  package var isGiven: Bool { admin != nil }
+
   private static let ofThisMachine: Endpoint = {
     for role in ["mds", "peer"] {
       guard let settings = try? NodeSettings.load(file: "/etc/p2pnfs/\(role).yml") else { continue }

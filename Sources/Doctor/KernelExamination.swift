@@ -1,6 +1,6 @@
 /// Whether the kernel's NFS client can read from peers.
 public enum KernelExamination {
-  private static let layoutModule = "nfs_layout_nfsv41_files"
+  static let layoutModule = "nfs_layout_nfsv41_files"
 
   /// Looks at the kernel, its modules and what is mounted.
   public static func findings(_ machine: Machine) -> [Finding] {
@@ -37,6 +37,11 @@ public enum KernelExamination {
     let file = "/" + name + ".ko"
     if (machine.read(folder + "/modules.builtin") ?? "").contains(file) {
       return Finding(.good, "\(name), \(meaning), is built in")
+    }
+    if let source = ModprobeConfiguration(machine).blocker(of: name) {
+      return Finding(
+        .bad, "\(name), \(meaning), is disabled by \(source)",
+        remedy: "remove that entry, then unmount and mount again")
     }
     if (machine.read(folder + "/modules.dep") ?? "").contains(file) {
       return Finding(.good, "\(name), \(meaning), is loaded when it is needed")

@@ -1,46 +1,98 @@
+import Admin
 import ArgumentParser
 import Commands
 import Doctor
 import FoundationEssentials
+import Glibc
 import Settings
+import Telemetry
 
 /// `p2pnfs doctor`
-struct DoctorCommand: ParsableCommand {
+struct DoctorCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "doctor",
-    abstract: "Looks whether this machine can be a client or a node, and says what to type.",
+    abstract: "Tests whether this machine works as a client or a node, and says how to fix it.",
     discussion: """
-      The kernel's NFS client and its layout driver, mounts, interfaces, the clock; with --config \
-      also the node's ports, key, disk and capabilities, and the way to the metadata server. Ends \
-      with status 1 if something does not work like this.
+      On any machine it checks the kernel's NFS client, the layout module and its timeouts, the \
+      host name, interfaces and the clock. For each mount it checks the pNFS state, asks the \
+      server what it knows about this client, and connects to the data servers.
+
+      On a node it also checks ports, files and capabilities, proves the key to the metadata \
+      server, tests TCP and UDP to other members, and has them connect back to this node's \
+      advertised addresses. If the daemon is running, its current problems are listed too.
+
+      The exit status is 1 if any finding is BAD.
       """)
 
   @Option(
-    help: ArgumentHelp("The node's configuration.", valueName: "FILE"), completion: .file())
+    help: ArgumentHelp(
+      "The node's configuration. (default: /etc/p2pnfs/mds.yml and peer.yml, or else the settings "
+        + "of the running daemon)", valueName: "FILE"), completion: .file())
   var config: String?
 
-  @Flag(help: "Do not write 64 MiB to the cache's disk to measure it.")
+  @OptionGroup var node: NodeOption
+
+  @Flag(help: "With --config: do not write 64 MiB to the cache's disk to measure it.")
   var noDisk = false
 
   @Flag(help: "Print the findings as JSON.")
   var json = false
 
-  func run() throws {
-    let settings: NodeSettings?
+  private func loadConfigurations() throws -> [NodeSettings] {
+    let usual: [String] = ["/etc/p2pnfs/mds.yml", "/etc/p2pnfs/peer.yml"]
+    let installed = usual.filter { access($0, R_OK) == 0 }
+    let files = config.map { [$0] } ?? (node.isGiven ? [] : installed)
     do throws(ConfigurationError) {
-      settings = try config.map { file throws(ConfigurationError) in
-        try NodeSettings.load(file: file)
-      }
+      return try files.map { file throws(ConfigurationError) in try NodeSettings.load(file: file) }
     } catch {
       printError("\(error)")
       throw Exit.configuration
     }
-    var findings = NetworkExamination.findings(.this) + ClockExamination.findings()
-    // A metadata server needs no client.
-    if case .mds? = settings {} else { findings = KernelExamination.findings(.this) + findings }
-    if let settings {
-      findings += NodeExamination.findings(settings, writesToDisk: !noDisk)
+  }
+
+  /// Tests the network of one node, and lists the problems of its daemon.
+  /// - Parameter settings: nil to use those of the daemon, if one is running.
+  private func examineNode(_ settings: NodeSettings?) async -> [Finding] {
+    var admin = node.isGiven ? node.node : settings?.admin.listen ?? node.node
+    if admin.isEverywhere { admin.host = "127.0.0.1" }
+    let client = AdminClient(host: admin.host, port: admin.port, timeout: .seconds(3))
+    var values = settings?.values
+    var status = try? await client.status()
+    // Another daemon on this machine may have the admin port.
+    if let role = values?["role"], status?.role != role { status = nil }
+    if values == nil, status != nil, let reply = try? await client.get("/v1/settings") {
+      values = try? JSONValue.texts(json: reply.body)
     }
+    // The configuration may say port 0.
+    if let status, values?["listen"]?.hasSuffix(":0") == true { values?["listen"] = status.nfs }
+    let findings = await values.flatMap { ClusterExamination(values: $0) }?.findings() ?? []
+    guard let status else {
+      guard settings != nil || node.isGiven else { return findings }
+      return findings + [
+        Finding(
+          .advice, "no daemon replies at \(admin), so its problems are not listed",
+          remedy: "start p2pnfsd, or give its admin address with --admin")
+      ]
+    }
+    let name = "the daemon at \(admin)"
+    return findings + status.problems.map { Finding($0, reportedBy: name) }
+      + (status.problems.isEmpty ? [Finding(.good, "\(name) lists no problems")] : [])
+  }
+
+  func run() async throws {
+    let configurations = try loadConfigurations()
+    var findings: [Finding] = []
+    // A metadata server needs no client.
+    if configurations.isEmpty || configurations.contains(where: { $0.values["role"] != "mds" }) {
+      findings += KernelExamination.findings(.this) + ClientExamination.findings(.this)
+    }
+    findings += await MountExamination.findings(.this)
+    findings += NetworkExamination.findings(.this) + ClockExamination.findings()
+    for settings in configurations {
+      findings += NodeExamination.findings(settings, writesToDisk: config != nil && !noDisk)
+      findings += await examineNode(settings)
+    }
+    if configurations.isEmpty { findings += await examineNode(nil) }
     if json {
       let encoder = JSONEncoder()
       encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
