@@ -1,0 +1,37 @@
+import Lab
+import Testing
+
+extension StockClients {
+  /// `p2pnfs doctor` on a client that has neither a configuration nor the key.
+  @Suite(
+    "Doctor", .serialized, .timeLimit(.minutes(4)), .cluster(fileCount: 20, byteCount: 1_000_000))
+  struct DoctorTests {
+    @Test("it reports the mount's pNFS state, an unreachable data server and a missing module")
+    func client() async throws {
+      let cluster = try SharedCluster.get()
+      try await cluster.warm(0)
+      let guest = try await cluster.client(0)
+      let program = try guest.put(copyOf: try Daemon.program("p2pnfs"), as: "doctor")
+      func doctor() async throws -> String { try await guest.run("\(program) doctor").output }
+
+      let healthy = try await doctor()
+      #expect(healthy.contains("uses pNFS (LAYOUT_NFSV4_1_FILES)"), "\(healthy)")
+      #expect(healthy.contains("1 data server(s) reply") && healthy.contains("about 12 minutes"))
+
+      let node = cluster.nodes[0]
+      try await node.setFirewall(
+        input: ["ip saddr \(guest.address) tcp flags syn reject with tcp reset"])
+      let blocked = try await doctor()
+      try await node.setFirewall()
+      #expect(blocked.contains("BAD    the data server \(node.address):2049"), "\(blocked)")
+
+      let other = cluster.guests[1]
+      try await other.check("/bin/busybox rmmod nfs_layout_nfsv41_files")
+      try await other.mount(cluster.mdsNode.address, path: Cluster.pseudoPath)
+      let copy = try other.put(copyOf: try Daemon.program("p2pnfs"), as: "doctor")
+      let plain = try await other.run("\(copy) doctor").output
+      try await other.unmount()
+      #expect(plain.contains("does not use pNFS, so all reads go"), "\(plain)")
+    }
+  }
+}

@@ -1,0 +1,16 @@
+extension Node {
+  /// Replaces this node's packet filter. Without rules, all traffic passes again.
+  /// - Parameters:
+  ///   - input: nftables rules for packets to the node, such as `udp dport 7946 drop`.
+  ///   - output: rules for packets from it.
+  ///   - forward: rules for the packets of guests that share its address.
+  public func setFirewall(
+    input: [String] = [], output: [String] = [], forward: [String] = []
+  ) async throws {
+    let chains = [("input", input), ("output", output), ("forward", forward)].map { hook, rules in
+      "chain \(hook) { type filter hook \(hook) priority 0; \(rules.map { $0 + "; " }.joined())}; "
+    }
+    let table = "table inet lab_firewall"
+    try await run(["nft", "add \(table); delete \(table); \(table) { \(chains.joined())}"])
+  }
+}
