@@ -22,8 +22,7 @@ extension MetadataService {
     let dataServers = Ranking.ranked(candidates, for: place, limit: ClientStatus.entryLimit)
       .compactMap { ranked -> HostPort? in
         guard
-          let target = servers[ranked.id]?.addresses.compactMap({ Uaddr($0) })
-            .first(where: { $0.bytes.count == address.count }),
+          let target = servers[ranked.id]?.multipathList(for: address).first.flatMap({ Uaddr($0) }),
           let targetHost = IPAddress(bytes: target.bytes)
         else { return nil }
         return HostPort(host: "\(targetHost)", port: Int(target.port))

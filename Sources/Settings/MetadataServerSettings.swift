@@ -65,7 +65,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
     listen =
       root.optional("listen", .listener("0.0.0.0:2049"))
       ?? Endpoint(host: "0.0.0.0", port: 2049)
-    advertise = root.list("advertise", .advertised, orOne: true, limit: 1)?.first
+    advertise = root.list("advertise", .advertised, orOne: true, mayBeEmpty: true, limit: 1)?.first
     let exportSections = root.sections("exports", keys: ExportSettings.keys, limit: 1000)
     exports = exportSections.map(ExportSettings.init)
     stateDirectory =

@@ -59,7 +59,7 @@ extension DataServer {
   ///
   /// Linux rejects a device with an empty list. A data server without such an address therefore
   /// keeps its advertised ones, and no stripe index selects it.
-  func multipathList(for client: [UInt8]) -> [Netaddr4] {
+  public func multipathList(for client: [UInt8]) -> [Netaddr4] {
     let offered = zip(addresses, zip(addressBytes, addressStates)).filter { _, entry in
       entry.1.isUsable && AddressScope.isMeaningful(entry.0, to: client)
     }.map { (address: $0.0, isSameVersion: $0.1.0.count == client.count) }
