@@ -59,6 +59,10 @@ exports:
     # the client writes it back, at the latest when it is asked to. Clients that ask for such a
     # delegation get one anyway, Linux does not ask. Default false.
     write_delegations: false
+    # Whether reading a file updates its access time: noatime, or relatime for sites that purge
+    # files by atime. Reads served by peers count too, and the ctime never changes. The systemd unit
+    # needs ReadWritePaths= with the path for relatime. Default noatime.
+    atime: noatime
     # Which files peers may keep and serve; the others come from this server only. Every holder of
     # the cluster's key can take what is allowed here. At most 256 patterns each, relative to path:
     # * within a name, ** across directories, ? and [a-z]. Quote them: a bare * means something else

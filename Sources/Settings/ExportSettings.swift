@@ -31,6 +31,14 @@ public struct ExportSettings: Hashable, Sendable {
     }
   }
 
+  /// Whether reading a file updates its access time.
+  public enum AccessTimes: String, CaseIterable, Hashable, Sendable {
+    /// Never.
+    case noatime
+    /// If the access time is older than the last change, or older than a day.
+    case relatime
+  }
+
   /// The directory on this machine: absolute, without a slash at its end.
   public var path: String
   /// Where clients see it: absolute; `path` by default. No two exports share one.
@@ -51,12 +59,14 @@ public struct ExportSettings: Hashable, Sendable {
   public var managesGroups: Bool
   /// Whether clients that write a file alone may keep it to themselves meanwhile; false by default.
   public var delegatesWriting: Bool
+  /// The key `atime`; `noatime` by default.
+  public var accessTimes: AccessTimes
   /// Which of its files peers may serve; the others come from the metadata server only.
   public var serve: ServeSettings
 
   static let keys = [
     "path", "pseudo", "access", "clients", "secure", "squash", "anonuid", "anongid", "manage_gids",
-    "write_delegations", "serve",
+    "write_delegations", "atime", "serve",
   ]
 
   /// Whether a client with this address (4 or 16 bytes, network byte order) may use the export.
@@ -94,6 +104,7 @@ public struct ExportSettings: Hashable, Sendable {
     anonymousGID = UInt32(section.optional("anongid", .number("a group ID", ids)) ?? 65534)
     managesGroups = section.optional("manage_gids", .boolean) ?? false
     delegatesWriting = section.optional("write_delegations", .boolean) ?? false
+    accessTimes = section.optional("atime", .word()) ?? .noatime
     serve = ServeSettings(section.section("serve", keys: ServeSettings.keys))
   }
 

@@ -39,6 +39,7 @@ extension MetadataServerSettings {
       values["\(key).anongid"] = "\(export.anonymousGID)"
       values["\(key).manage_gids"] = "\(export.managesGroups)"
       values["\(key).write_delegations"] = "\(export.delegatesWriting)"
+      values["\(key).atime"] = export.accessTimes.rawValue
       values["\(key).serve.include"] = list(export.serve.include)
       values["\(key).serve.exclude"] = list(export.serve.exclude)
       values["\(key).serve.peers"] = list(export.serve.peers) ?? "[]"

@@ -43,6 +43,7 @@ import Testing
     #expect(export.access == .readOnly)
     #expect(export.squash == .root)
     #expect(!export.delegatesWriting)
+    #expect(export.accessTimes == .noatime)
     #expect(export.admits(addressBytes: [192, 0, 2, 1]))
     #expect(export.admits(addressBytes: Array(repeating: 7, count: 16)))
     #expect(export.serve.allows("any/file", bytes: .max))
@@ -498,7 +499,7 @@ import Testing
       problems("role: mds\nstate_dir: /s\nexports: []\n") == [
         "node.yml:3: exports: read an empty list, expected a list of 1 to 1000 mappings with "
           + "'path', 'pseudo', 'access', 'clients', 'secure', 'squash', 'anonuid', 'anongid', "
-          + "'manage_gids', 'write_delegations', 'serve'"
+          + "'manage_gids', 'write_delegations', 'atime', 'serve'"
       ])
   }
 
