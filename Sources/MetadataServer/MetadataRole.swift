@@ -115,6 +115,7 @@ public struct MetadataRole: Service {
       guard case .mds(let settings) = settings else { return }
       tree.groups.invalidate()
       let exports = settings.exports.map(ExportDefinition.init)
+      service.operations.tree.retireReplacedMounts()
       guard isChanged || !service.operations.tree.serves(exports) else { return }
       let former = applied.withLock { $0 }
       let changed = zip(settings.exports, exports).filter { !former.contains($0.0) }
@@ -244,6 +245,7 @@ extension ExportDefinition {
     isSecure = export.isSecure
     managesGroups = export.managesGroups
     delegatesWriting = export.delegatesWriting
+    updatesAccessTimes = export.accessTimes == .relatime
     hasServeRules = !serve.include.isEmpty || !serve.exclude.isEmpty || serve.maxBytes != nil
   }
 }

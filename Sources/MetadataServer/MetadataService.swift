@@ -304,9 +304,21 @@ final class MetadataService: RPCService {
       defer { self.isInUpkeep.store(false, ordering: .releasing) }
       guard !self.isStopping.load(ordering: .relaxed) else { return }
       self.operations.tree.localWriters.settle()
+      self.checkFileSystems()
       self.upkeep.tick()
       self.lastUpkeepSeconds.store(Int(self.clock.now / .seconds(1)), ordering: .relaxed)
     }
+  }
+
+  private func checkFileSystems() {
+    for problem in operations.tree.checkFileSystems() {
+      problems.report(problem, for: .seconds(10))
+    }
+    guard operations.tree.hasRetiredMounts.exchange(false, ordering: .acquiringAndReleasing) else {
+      return
+    }
+    // Not on the upkeep queue: it looks at files of all exports, and one may not respond.
+    walks.async { self.operations.endWithdrawn() }
   }
 
   private func tellOfSilentExports() {

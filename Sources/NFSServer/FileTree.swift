@@ -144,6 +144,15 @@ public protocol FileTree: Sendable {
   /// program of the server writes to it, it gets another change attribute once that is done.
   func willTellOfWriter(of file: OpenFile)
 
+  /// Whether another file system has replaced that of an open file, so that its handle may name
+  /// another file now. Never blocks.
+  func isReplaced(_ file: OpenFile) -> Bool
+
+  /// Notes that a client reads a file, here or at a data server, and updates the atime if the
+  /// export asks for that. The file's version does not change.
+  /// - Throws: NFS4ERR_DELAY if the update is due and `mayBlock` is false.
+  func recordRead(of file: OpenFile, mayBlock: Bool) throws(Nfsstat4)
+
   /// The export that an open file belongs to.
   func exportID(of file: OpenFile) -> UInt32
 
@@ -419,6 +428,12 @@ extension FileTree {
 
   public func watched(_ file: OpenFile) -> OpenFile? { isBeingWritten(file) ? nil : file }
 
+  /// Trees whose file systems are never replaced.
+  public func isReplaced(_ file: OpenFile) -> Bool { false }
+
+  /// Trees without access times.
+  public func recordRead(of file: OpenFile, mayBlock: Bool) throws(Nfsstat4) {}
+
   /// Trees without disks.
   public func willRead(_ file: OpenFile, at offset: UInt64, byteCount: Int) {}
   public func isClosedAtOnce(_ file: OpenFile) -> Bool { true }
@@ -488,8 +503,15 @@ public struct ContentVersion: Hashable, Sendable {
   public var isSettled: Bool
   /// False when the file was removed and is there only as long as somebody has it open.
   public var hasName: Bool
+  /// The time since which the handle has named this version: seconds since 1970 in the upper 34
+  /// bits and nanoseconds in the lower 30. Recovery compares it with the end of the previous run.
+  public var changedAt: UInt64
 
-  public init(change: Changeid4, size: UInt64, isSettled: Bool, hasName: Bool = true) {
+  /// - Parameter changedAt: nil if the change attribute is that time.
+  public init(
+    change: Changeid4, size: UInt64, isSettled: Bool, hasName: Bool = true, changedAt: UInt64? = nil
+  ) {
+    self.changedAt = changedAt ?? change
     self.change = change
     self.size = size
     self.isSettled = isSettled

@@ -343,6 +343,7 @@ static inline int clinux_fstatfs(int fd, struct clinux_statfs *out) {
 }
 
 #include "CLinuxChanges.h"
+#include "CLinuxIdentity.h"
 
 // Lets malloc take blocks below large_bytes from memory that was freed before, and keep up to
 // kept_bytes of freed memory (of each of its arenas, at the end): by default every buffer of a

@@ -4,6 +4,7 @@ import NFSServer
 import NFSv4
 import ONCRPC
 import Synchronization
+import Telemetry
 
 /// An exported directory. Its rules may change while it is in service.
 ///
@@ -32,7 +33,9 @@ final class Export: Sendable {
   let rootHandle = Mutex<NfsFh4?>(nil)
   private let mounts: Mutex<[UInt32: FileSystemMount]>
 
-  init(definition: ExportDefinition, forcesIndex: Bool) throws(PosixTreeError) {
+  init(
+    definition: ExportDefinition, forcesIndex: Bool, generations: FileSystemGenerations
+  ) throws(PosixTreeError) {
     rules = Mutex(Rules(definition))
     id = definition.exportID
     do throws(Errno) {
@@ -46,10 +49,10 @@ final class Export: Sendable {
       if let type = try? Linux.fileSystemStatus(of: root).type, KernelFileSystem.contains(type) {
         throw Errno(EXDEV)
       }
-      rootIdentity = FileIdentity(status, mountID: 0)
       rootMount = FileSystemMount(
         id: 0, root: root, status: status, coveredFileid: nil, forcesIndex: forcesIndex,
-        isWritable: definition.isWritable)
+        isWritable: definition.isWritable, export: definition, generations: generations)
+      rootIdentity = rootMount.rootIdentity
     } catch {
       let hint =
         switch error.code {
@@ -81,6 +84,8 @@ final class Export: Sendable {
 
   /// Whether at least some clients may write.
   var isWritable: Bool { rules.withLock { $0 }.definition.isWritable }
+
+  var updatesAccessTimes: Bool { rules.withLock { $0 }.definition.updatesAccessTimes }
 
   func isWritable(for caller: Caller) -> Bool {
     let rules = rules.withLock { $0 }
@@ -118,7 +123,7 @@ final class Export: Sendable {
       let status = try? Linux.status(of: found, asLastSeen: true)
     else { return false }
     return status.mnt_id == rootMount.kernelID && status.device == rootMount.device
-      && FileIdentity(status, mountID: 0) == rootIdentity
+      && rootMount.identity(of: found, status) == rootIdentity
   }
 
   func mount(id: UInt32) -> FileSystemMount? { mounts.withLock { $0[id] } }
@@ -135,7 +140,13 @@ final class Export: Sendable {
   }
 
   /// Adds a mount, or replaces the one that was at its place before.
-  func add(_ mount: FileSystemMount) { mounts.withLock { $0[mount.id] = mount } }
+  /// - Returns: the mount in use at that place now, and the one that it replaced.
+  func add(_ mount: FileSystemMount) -> (current: FileSystemMount, replaced: FileSystemMount?) {
+    mounts.withLock { mounts in
+      if let known = mounts[mount.id], known.kernelID == mount.kernelID { return (known, nil) }
+      return (mount, mounts.updateValue(mount, forKey: mount.id))
+    }
+  }
 
   /// The object's path below the export, without a slash at either end; nil if it lies outside or
   /// the kernel does not know (a file that was opened by its handle, on some file systems).
@@ -190,6 +201,16 @@ final class FileSystemMount: Sendable {
   let coveredFileid: UInt64?
   /// Its root (the export's directory for mount 0), `O_PATH`.
   let root: Descriptor
+  let type: FileSystemType
+  /// Its line of `/proc/self/mountinfo` when the server began to use it.
+  let info: MountInfo?
+  let generation: FileSystemGeneration
+  /// Since when this place has been served from `generation`, in the format of a change attribute.
+  let servedSince: UInt64
+  /// Why its handles may become stale, if it is an overlay.
+  let overlayProblems: [Problem.Kind]
+  /// Whether it was unmounted or mounted over, and the server has noticed.
+  let isRetired = Atomic<Bool>(false)
   /// Whether an object that is open has its attributes in this machine's memory.
   let isLocal: Bool
   /// The most hard links of a file.
@@ -198,11 +219,8 @@ final class FileSystemMount: Sendable {
   let hasACLs: Bool
   /// Whether it has extended attributes that users may set.
   let hasExtendedAttributes: Bool
-  let isTmpfs: Bool
-  private static let tmpfs: UInt64 = 0x0102_1994
-  let isBtrfs: Bool
-  /// The type of btrfs, as statfs(2) has it.
-  private static let btrfs: UInt64 = 0x9123_683e
+  var isTmpfs: Bool { type == .tmpfs }
+  var isBtrfs: Bool { type == .btrfs }
   /// The unit of CLONE; nil where the file system cannot share blocks.
   let cloneBlockBytes: UInt32?
   private let grain: Atomic<TimeGrain>
@@ -212,53 +230,40 @@ final class FileSystemMount: Sendable {
   /// Any object of the mount opened for reading: what `open_by_handle_at` wants. Nil where
   /// handles cannot be used.
   let handleMount: Descriptor?
-  /// What is put behind the kernel's handles where these could name other files of another file
-  /// system that takes this one's place: btrfs numbers its files anew, and does not draw lots.
-  ///
-  /// FUSE does so each time it is mounted, which nothing tells: there handles end with the server.
-  let handleMark: [UInt8]
-  private let isFUSE: Bool
-  private static let fuse: UInt64 = 0x6573_5546
 
   /// - Parameter root: its root, `O_PATH`. Keeping it makes unmounting say "busy".
   init(
     id: UInt32, root: Descriptor, status: FileStatus, coveredFileid: UInt64?, forcesIndex: Bool,
-    isWritable: Bool
+    isWritable: Bool, export: ExportDefinition, generations: FileSystemGenerations
   ) {
     self.id = id
     self.root = root
     linkLimit = Linux.linkLimit(root)
-    isLocal = Self.isLocal(root)
+    let probe = MountProbe(root: root, status: status)
+    type = probe.type
+    info = probe.info
+    isLocal = probe.type.isLocal
     kernelID = status.mnt_id
     device = status.device
-    rootIdentity = FileIdentity(status, mountID: id)
+    rootIdentity = Self.identity(
+      of: root, status, type: probe.type, device: status.device, mountID: id)
     self.coveredFileid = coveredFileid
-    handleMount = forcesIndex ? nil : Self.probeHandles(root)
+    // The kernel cannot open a FUSE handle after evicting its inode, but an image's inode numbers
+    // are stable and never reused, which is all that the index needs.
+    let handleMount = forcesIndex || probe.type == .fuseImage ? nil : Self.probeHandles(root)
+    self.handleMount = handleMount
+    // A snapshot has the inode numbers and birth times that the index knows its source by.
+    let subvolume = probe.type == .btrfs && handleMount == nil ? Linux.fileSystemID(of: root) : 0
+    (generation, servedSince) = generations.generation(
+      of: probe, subvolume: subvolume, export: export, mountID: id)
+    overlayProblems = probe.type == .overlay ? Self.overlayProblems(root, status, probe.info) : []
     hasACLs = Self.hasAttribute(PosixACL.accessName, root)
     hasExtendedAttributes = Self.hasAttribute(Array("user.p2pnfs".utf8), root)
-    let type = (try? Linux.fileSystemStatus(of: root))?.type
-    isTmpfs = type == Self.tmpfs
-    isBtrfs = type == Self.btrfs
-    isFUSE = type == Self.fuse
-    handleMark =
-      switch type {
-      case Self.btrfs: Self.bytes(Linux.fileSystemID(of: root))
-      case Self.fuse: Self.bytes(.random(in: 0...(.max)))
-      default: []
-      }
-    cloneBlockBytes = Self.cloneBlockBytes(root)
+    cloneBlockBytes = probe.type == .xfs || probe.type == .btrfs ? Self.blockBytes(root) : nil
     // What nobody changes through this server is not counted either.
     grain = Atomic(isWritable ? TimeGrain.probe(root) : .fine)
     longest = Atomic(isWritable ? Linux.longestFileBytes(root) : UInt64(Int64.max))
   }
-
-  private static func bytes(_ value: UInt) -> [UInt8] {
-    withUnsafeBytes(of: value.bigEndian) { Array($0) }
-  }
-
-  /// Whether an object is named by the kernel's handle. Not so the root where handles end with the
-  /// server: clients would have to mount it anew.
-  func usesKernelHandle(for status: FileStatus) -> Bool { !isFUSE || status.ino != rootInode }
 
   /// Bytes that a file can have: a client that is told more loses what it writes beyond.
   var longestFileBytes: UInt64 { longest.load(ordering: .relaxed) }
@@ -280,20 +285,8 @@ final class FileSystemMount: Sendable {
     return isBtrfs && status.ino == subvolumeRoot && status.device != device
   }
 
-  /// Others may have to ask somebody: a server, or a process of this machine.
-  private static func isLocal(_ root: Descriptor) -> Bool {
-    let ext4: UInt64 = 0xef53
-    let xfs: UInt64 = 0x5846_5342
-    guard let status = try? Linux.fileSystemStatus(of: root) else { return false }
-    return [ext4, xfs, Self.btrfs, Self.tmpfs].contains(status.type)
-  }
-
-  private static func cloneBlockBytes(_ root: Descriptor) -> UInt32? {
-    let xfs: UInt64 = 0x5846_5342
-    guard let status = try? Linux.fileSystemStatus(of: root),
-      [xfs, Self.btrfs].contains(status.type)
-    else { return nil }
-    return UInt32(clamping: status.block_bytes)
+  private static func blockBytes(_ root: Descriptor) -> UInt32? {
+    (try? Linux.fileSystemStatus(of: root)).map { UInt32(clamping: $0.block_bytes) }
   }
 
   /// Whether a kind of attribute exists here, on this object or not.
@@ -327,9 +320,22 @@ struct MountInfo: Hashable {
   /// Which directory of the file system is mounted.
   var root: [UInt8]
   var point: [UInt8]
+  /// Options of this mount, such as `noatime`.
+  var options: [String] = []
+  /// The type's name, such as `ext4` or `fuse.squashfuse`.
+  var type = ""
+  var source = ""
+  /// Options of the file system, such as `workdir=/work`.
+  var superblockOptions: [String] = []
+
+  /// The value of a file system option of the form `name=value`.
+  func superblockOption(_ name: String) -> String? {
+    superblockOptions.last { $0.hasPrefix(name + "=") }.map { String($0.dropFirst(name.count + 1)) }
+  }
 
   /// All mounts that this process sees, in the order they were made.
-  static func all() -> [MountInfo] {
+  /// - Parameter detailed: the ID of the one mount whose type and options are needed.
+  static func all(detailed: UInt64? = nil) -> [MountInfo] {
     guard let file = try? Linux.open(path: "/proc/self/mountinfo", flags: O_RDONLY | O_CLOEXEC)
     else { return [] }
     var text: [UInt8] = []
@@ -339,11 +345,13 @@ struct MountInfo: Hashable {
       if count <= 0 { break }
       text += chunk.prefix(count)
     }
-    return text.split(separator: UInt8(ascii: "\n")).compactMap { MountInfo(line: $0) }
+    return text.split(separator: UInt8(ascii: "\n")).compactMap {
+      MountInfo(line: $0, detailed: detailed)
+    }
   }
 
   /// `36 35 98:0 /root /mount\040point options …`
-  init?(line: some Collection<UInt8>) {
+  init?(line: some Collection<UInt8>, detailed: UInt64? = nil) {
     let fields = line.split(separator: UInt8(ascii: " "), maxSplits: 5)
     guard fields.count > 4, let id = UInt64(String(decoding: fields[0], as: UTF8.self)) else {
       return nil
@@ -352,6 +360,18 @@ struct MountInfo: Hashable {
     device = Array(fields[2])
     root = Self.unescaped(Array(fields[3]))
     point = Self.unescaped(Array(fields[4]))
+    guard id == detailed, fields.count > 5 else { return }
+    // `rw,noatime master:1 - ext4 /dev/root rw,errors=continue`; the source may be empty.
+    let rest = Array(fields[5]).split(
+      separator: UInt8(ascii: " "), omittingEmptySubsequences: false)
+    guard rest.count >= 5 else { return }
+    func text(_ field: ArraySlice<UInt8>) -> String {
+      String(decoding: Self.unescaped(Array(field)), as: UTF8.self)
+    }
+    options = rest[0].split(separator: UInt8(ascii: ",")).map(text)
+    type = text(rest[rest.count - 3])
+    source = text(rest[rest.count - 2])
+    superblockOptions = rest[rest.count - 1].split(separator: UInt8(ascii: ",")).map(text)
   }
 
   private static func unescaped(_ text: [UInt8]) -> [UInt8] {

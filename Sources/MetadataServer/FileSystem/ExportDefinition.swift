@@ -27,6 +27,8 @@ public struct ExportDefinition: Sendable {
   public var managesGroups = false
   /// Whether clients that do not say what they want get write delegations.
   public var delegatesWriting = false
+  /// Whether reads by clients update the atime as the `relatime` mount option does.
+  public var updatesAccessTimes = false
   /// Whether names and attributes are on stable storage before a change of them is acknowledged, as
   /// clients count on: they do not ask for it again. Content is not meant; that is COMMIT's.
   public var isSynchronous = true

@@ -4,11 +4,12 @@ import NIOCore
 
 /// What a filehandle says.
 ///
-///     byte 0      version (1)
-///     byte 1      kind: 0 pseudo directory, 1 kernel handle, 2 indexed
+///     byte 0      version (2)
+///     byte 1      kind: 0 pseudo directory, 1 kernel handle, 2 indexed, 3 export root
 ///     4 bytes     export id (0 for the pseudo file system); peers read it: see `FileID`
 ///     4 bytes     mount id: 0, or which mount below the export
-///     n bytes     kind 0: fileid; 1: handle type (4), handle and mark; 2: inode, birth time (20)
+///     4 bytes     incarnation
+///     n bytes     kind 0: fileid; 1: handle type (4), handle; 2: inode, birth time (20); 3: none
 ///     16 bytes    HMAC-SHA256 of all that and of the export's generation, cut off
 ///
 /// So it is at most 120 bytes, the same after every restart, equal for equal objects, and cannot
@@ -18,12 +19,15 @@ struct Filehandle: Hashable {
     case pseudo(fileid: UInt64)
     case kernel(type: Int32, bytes: [UInt8])
     case indexed(FileIdentity)
+    /// The directory that the export serves now, on whichever file system.
+    case exportRoot
   }
 
   /// Bytes of a kernel handle that fit; objects with longer ones are indexed.
-  static let kernelLimitBytes = 120 - 10 - 4 - macBytes
+  static let kernelLimitBytes = 120 - headerBytes - 4 - macBytes
+  private static let headerBytes = 14
   private static let macBytes = 16
-  private static let version: UInt8 = 1
+  private static let version: UInt8 = 2
 
   /// What proves that this server made a handle, ready for its bytes.
   typealias Seal = HMAC<SHA256>
@@ -31,6 +35,9 @@ struct Filehandle: Hashable {
   var exportID: UInt32
   var mountID: UInt32
   var body: Body
+  /// Distinguishes the object from one with the same body on a rebuilt or restored file system. See
+  /// `FileSystemMount.incarnation(of:_:)`.
+  var incarnation: UInt32 = 0
   /// How often the export's place was given to another directory before this one: in the proof.
   var generation: UInt32 = 0
 
@@ -48,9 +55,11 @@ struct Filehandle: Hashable {
       case .pseudo: 0
       case .kernel: 1
       case .indexed: 2
+      case .exportRoot: 3
       }
-    buffer.writeMultipleIntegers(Self.version, kind, exportID, mountID)
+    buffer.writeMultipleIntegers(Self.version, kind, exportID, mountID, incarnation)
     switch body {
+    case .exportRoot: break
     case .pseudo(let fileid): buffer.writeInteger(fileid)
     case .kernel(let type, let bytes):
       buffer.writeInteger(type)
@@ -67,10 +76,10 @@ struct Filehandle: Hashable {
   /// - Throws: NFS4ERR_BADHANDLE for anything `sealed` did not make with this seal and generation.
   init(_ handle: NfsFh4, seal: Seal, generation: UInt32) throws(Nfsstat4) {
     var buffer = handle.bytes
-    let bodyBytes = buffer.readableBytes - 10 - Self.macBytes
+    let bodyBytes = buffer.readableBytes - Self.headerBytes - Self.macBytes
     guard bodyBytes >= 0,
       let signed = buffer.getSlice(
-        at: buffer.readerIndex, length: 10 + bodyBytes)
+        at: buffer.readerIndex, length: Self.headerBytes + bodyBytes)
     else { throw .NFS4ERR_BADHANDLE }
     let proof = buffer.readableBytesView.suffix(Self.macBytes)
     var difference: UInt8 = 0
@@ -78,12 +87,13 @@ struct Filehandle: Hashable {
       difference |= ours ^ theirs
     }
     guard difference == 0,
-      let (version, kind, exportID, mountID) = buffer.readMultipleIntegers(
-        as: (UInt8, UInt8, UInt32, UInt32).self),
+      let (version, kind, exportID, mountID, incarnation) = buffer.readMultipleIntegers(
+        as: (UInt8, UInt8, UInt32, UInt32, UInt32).self),
       version == Self.version
     else { throw .NFS4ERR_BADHANDLE }
     self.exportID = exportID
     self.mountID = mountID
+    self.incarnation = incarnation
     self.generation = generation
     switch (kind, bodyBytes) {
     case (0, 8):
@@ -101,6 +111,8 @@ struct Filehandle: Hashable {
       body = .indexed(
         FileIdentity(
           mountID: mountID, inode: inode, birthSeconds: seconds, birthNanoseconds: nanoseconds))
+    case (3, 0):
+      body = .exportRoot
     default:
       throw .NFS4ERR_BADHANDLE
     }
@@ -135,7 +147,7 @@ struct FileIdentity: Hashable, Sendable {
   var mountID: UInt32
   var inode: UInt64
   /// When it was created; 0 on file systems that do not keep it: there a reused inode number is
-  /// not noticed.
+  /// not noticed. On overlayfs, a digest of the object's origin replaces it.
   var birthSeconds: Int64
   var birthNanoseconds: UInt32
 

@@ -148,16 +148,17 @@ enum Linux {
   /// - Parameter name: an entry of the directory `descriptor`; nil: the object itself.
   /// - Returns: the handle and the id of the mount it is on.
   static func handle(
-    of descriptor: borrowing Descriptor, name: UnsafePointer<CChar>? = nil, limitBytes: Int
+    of descriptor: borrowing Descriptor, name: UnsafePointer<CChar>? = nil, limitBytes: Int,
+    flags: Int32 = 0
   ) throws(Errno) -> (type: Int32, bytes: [UInt8], mountID: Int32) {
     var handle = clinux_handle()
     handle.bytes = UInt32(limitBytes)
     var mountID: Int32 = 0
     let result =
       if let name {
-        clinux_name_to_handle(descriptor.number, name, &handle, &mountID, 0)
+        clinux_name_to_handle(descriptor.number, name, &handle, &mountID, flags)
       } else {
-        clinux_name_to_handle(descriptor.number, "", &handle, &mountID, emptyPath)
+        clinux_name_to_handle(descriptor.number, "", &handle, &mountID, emptyPath | flags)
       }
     _ = try check(result)
     let count = min(Int(handle.bytes), limitBytes)

@@ -12,6 +12,9 @@ final class LocalWriters: Sendable {
 
   private let files = Mutex<[NfsFh4: Descriptor]>([:])
 
+  /// The number of files that are waiting for their writers to finish.
+  var count: Int { files.withLock { $0.count } }
+
   /// - Parameter reading: the file, open for reading only.
   func note(_ file: NfsFh4, _ reading: Descriptor) {
     files.withLock { if $0.count < Self.limit { $0[file] = reading } }

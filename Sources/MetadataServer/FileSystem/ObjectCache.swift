@@ -52,12 +52,15 @@ struct ObjectCache {
     return pins[handle]?.object
   }
 
-  /// Adds an object unless there is one with its handle, served by the same export.
+  /// Adds an object unless there is one with its handle, served by the same export and mount.
+  /// - Parameter replacing: whether to add it even then.
   /// - Returns: the object to use from now on, and what was displaced: to be released outside of
   ///   the lock, as that closes its descriptor.
-  mutating func insert(_ object: PosixObject) -> (object: PosixObject, displaced: PosixObject?) {
+  mutating func insert(
+    _ object: PosixObject, replacing: Bool = false
+  ) -> (object: PosixObject, displaced: PosixObject?) {
     if let known = self.object(object.handle) {
-      if known.hasExport(of: object) { return (known, nil) }
+      if !replacing, known.hasExport(of: object) { return (known, nil) }
       if let former = remove(object.handle) {
         indices[object.handle] = slots.count
         slots.append(Slot(object: object, isUsed: false))
@@ -167,13 +170,18 @@ struct ObjectCache {
   }
 
   /// What an open file is read through, if somebody has it open for reading or had a moment ago.
-  func reader(of handle: NfsFh4) -> Descriptor? {
-    if let reader = pins[handle]?.reader { return reader }
-    return indices[handle].flatMap { slots[$0].object.idleReader.withLock { $0 } }
+  /// Another object with the same handle may be on a file system that was replaced.
+  func reader(of object: PosixObject) -> Descriptor? {
+    if let pin = pins[object.handle], pin.object === object, let reader = pin.reader {
+      return reader
+    }
+    return object.idleReader.withLock { $0 }
   }
 
   /// Lets others read an open file through the same descriptor.
-  mutating func share(_ reader: Descriptor, of handle: NfsFh4) { pins[handle]?.reader = reader }
+  mutating func share(_ reader: Descriptor, of object: PosixObject) {
+    if pins[object.handle]?.object === object { pins[object.handle]?.reader = reader }
+  }
 
   /// - Returns: the object if this was the last pin: to be released outside of the lock.
   mutating func unpin(_ object: PosixObject, for access: FileAccess) -> PosixObject? {

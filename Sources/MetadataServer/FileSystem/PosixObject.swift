@@ -43,6 +43,9 @@ public final class PosixObject: FileObject {
       var hashedWords: (UInt64, UInt64) { (inode, device) }
     }
 
+    /// Whether its export was withdrawn or its mount replaced: its handle may lead elsewhere now.
+    var isRetired: Bool { export.isWithdrawn || mount.isRetired.load(ordering: .acquiring) }
+
     var isExportRoot: Bool { identity == export.rootIdentity }
     /// Whether it is the root of a file system mounted below the export.
     var isMountRoot: Bool { mount.id != 0 && identity.inode == mount.rootInode }
@@ -69,12 +72,12 @@ public final class PosixObject: FileObject {
     return File.Key(file.identity, file.mount)
   }
 
-  /// Whether both are served by the same export: not so if that was withdrawn and is back.
+  /// Whether both are served by the same export and mount. Either may have been replaced.
   func hasExport(of other: PosixObject) -> Bool {
     guard case .file(let file) = backing, case .file(let others) = other.backing else {
       return true
     }
-    return file.export === others.export
+    return file.export === others.export && file.mount.kernelID == others.mount.kernelID
   }
 
   init(handle: NfsFh4, type: NfsFtype4, backing: Backing) {
@@ -99,6 +102,8 @@ public final class PosixFile: Sendable {
   let descriptor: Descriptor
   /// Something was written that nobody has put on stable storage through this file.
   let isUncommitted = Atomic<Bool>(false)
+  /// The uptime in seconds at which a read last tried to update the atime.
+  let accessRecordedAt = Atomic<Int64>(-1)
   /// In whose name it is written to; nil: the server's.
   let writer: CallerIdentity?
   /// It was opened while its last name was being removed: nothing keeps it over a restart.
@@ -139,6 +144,11 @@ public final class PosixFile: Sendable {
 /// What somebody has locked of one file: the locks of one open file description.
 public final class PosixRangeLocks: Sendable {
   let descriptor: Descriptor
+  /// Marks a writable descriptor as the server's own, so that it is not taken for a local writer.
+  private let writing: PosixFile?
 
-  init(_ descriptor: Descriptor) { self.descriptor = descriptor }
+  init(_ descriptor: Descriptor, writing: PosixFile?) {
+    self.descriptor = descriptor
+    self.writing = writing
+  }
 }

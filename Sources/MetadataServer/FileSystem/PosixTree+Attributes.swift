@@ -41,8 +41,8 @@ extension PosixTree {
         status, change, file.export, file.mount, file.descriptor, mask: mask, mountedOn: mountedOn)
       attributes.filehandle = object.handle
       // Its entries are also the places of other exports, which come and go by reloads.
-      if let reloaded = place?.directory.reloaded, reloaded > attributes.change ?? 0 {
-        attributes.change = reloaded
+      if let reloaded = place?.directory.reloaded, reloaded > change {
+        attributes.change = file.mount.generation.changeAttribute(reloaded)
       }
       if mask.contains(bit: FATTR4.ACL), file.mount.hasACLs {
         attributes.acl = try acl(of: file.descriptor, status)
@@ -147,13 +147,13 @@ extension PosixTree {
     guard let type = status.type else { throw .NFS4ERR_SERVERFAULT }
     var attributes = Self.constant
     attributes.type = type
-    attributes.change = change
+    attributes.change = mount.generation.changeAttribute(change)
     attributes.size = status.size
     attributes.fsid = Fsid4(
       major: UInt64(export.id) << 32 | UInt64(mount.id),
       minor: status.device == mount.device ? 0 : part(of: mount, descriptor, named: name, status))
-    attributes.fileid = status.ino
-    attributes.mountedOnFileid = mountedOn ?? status.ino
+    attributes.fileid = mount.fileid(status)
+    attributes.mountedOnFileid = mountedOn ?? mount.fileid(status)
     attributes.mode = UInt32(status.mode) & 0o7777
     attributes.numlinks = status.nlink
     // Where a directory's links are counted, there is one for each below it.

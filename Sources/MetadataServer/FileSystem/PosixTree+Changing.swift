@@ -4,8 +4,8 @@ import NFSv4
 
 /// The change attribute (RFC 8881 §5.8.1.4): another one after each change.
 ///
-/// It is made of the inode's times alone, so that it survives restarts and crashes together with
-/// what it stands for. The kernel has a better counter on some file systems (`STATX_CHANGE_COOKIE`)
+/// It is the inode's ctime plus a constant of the ``FileSystemGeneration``, so it survives restarts
+/// of the server. The kernel has a better counter on some file systems (`STATX_CHANGE_COOKIE`)
 /// but shows it to its own NFS server only. Where the kernel's times are fine-grained they are
 /// enough; where they are not, a change that would leave the attribute as it was moves the time of
 /// the last modification on by a nanosecond, if that is in the same tick, and else waits for the
@@ -19,13 +19,18 @@ extension PosixTree {
 
   /// The change attribute of an object whose status was just read.
   func change(_ status: FileStatus, _ mount: FileSystemMount) -> Changeid4 {
+    mount.generation.changeAttribute(changeTime(status, mount))
+  }
+
+  /// The change attribute without the generation.
+  private func changeTime(_ status: FileStatus, _ mount: FileSystemMount) -> Changeid4 {
     changes.seen(status.change(mount.timeGrain), ChangesInFlight.Key(status))
   }
 
   /// How often a status is read again that changes all the time.
   private static var readingLimit: Int { 8 }
 
-  /// A status with the change attribute to tell it with.
+  /// A status with its change attribute, to which the generation is yet to be added.
   ///
   /// A change may have ended since the status was read. The attribute is the new one then, and who
   /// is told it with what was there before takes that for what is there now. So it is read again:
@@ -37,12 +42,12 @@ extension PosixTree {
     _ first: FileStatus, _ mount: FileSystemMount, _ read: () throws(Nfsstat4) -> FileStatus
   ) throws(Nfsstat4) -> (status: FileStatus, change: Changeid4) {
     var status = try settled(first, mount, read)
-    var told = change(status, mount)
+    var told = changeTime(status, mount)
     var readings = 0
     while told != status.change(mount.timeGrain) {
       status = try settled(try read(), mount, read)
       readings += 1
-      let latest = change(status, mount)
+      let latest = changeTime(status, mount)
       guard latest != told, readings < Self.readingLimit else { break }
       told = latest
     }
@@ -86,7 +91,7 @@ extension PosixTree {
       _ = changes.end(key, at: 0, isForced: true)
       throw error
     }
-    let after = complete(key, descriptor, mount) ?? before
+    let after = complete(key, descriptor, mount).map(mount.generation.changeAttribute) ?? before
     return (result, ChangeInfo4(atomic: false, before: before, after: after))
   }
 

@@ -128,7 +128,8 @@ extension PosixTree {
   }
 
   public func version(of file: PosixFile) throws(Nfsstat4) -> ContentVersion {
-    try version(try status(of: file.descriptor), file.backing.mount) { () throws(Nfsstat4) in
+    if isReplaced(file) { throw .NFS4ERR_STALE }
+    return try version(try status(of: file.descriptor), file.backing.mount) { () throws(Nfsstat4) in
       try status(of: file.descriptor)
     }
   }
@@ -150,8 +151,9 @@ extension PosixTree {
   ) throws(Nfsstat4) -> ContentVersion {
     let (status, change) = try told(first, mount, read)
     return ContentVersion(
-      change: change, size: status.size, isSettled: isSettled(status, isLocal: mount.isLocal),
-      hasName: status.nlink > 0)
+      change: mount.generation.changeAttribute(change), size: status.size,
+      isSettled: isSettled(status, isLocal: mount.isLocal) && !mount.generation.isOverwritten,
+      hasName: status.nlink > 0, changedAt: max(change, mount.servedSince))
   }
 
   /// - Parameter isLocal: its file system is known to have this machine's times.

@@ -63,14 +63,9 @@ extension PosixTree {
       }
       try synchronizeNew(made, parent)
       let (object, file) = try named(name, parent, made)
-      setFlags(of: made)
-      // The kernel refuses the lease behind a read delegation while `made` is open for writing.
-      let opened =
-        access == .read && file.mount.isLocal
-        ? try openUnchecked(object)
-        : PosixFile(made, object, file, access: access, writer: identity, tree: self)
       return NewObject(
-        object: object, file: opened,
+        object: object,
+        file: openCreated(made, object, file, access: access, as: identity),
         attributesSet: verifier == nil ? new.asked : new.asked.union(NewAttributes.times),
         directoryChange: change)
     }

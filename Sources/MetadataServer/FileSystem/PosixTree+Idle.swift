@@ -36,7 +36,12 @@ extension PosixTree {
     let below = export.knownMounts.filter { $0.id != 0 }
     guard !below.isEmpty else { return }
     let used = cache.withLock(\.pinnedMounts)
-    let idle = below.filter { !used.contains(ObjectIdentifier($0)) }
+    let idle = below.filter { mount in
+      // One that could not be recognized again would start a new generation each time.
+      let evidence = mount.generation.evidence
+      return !used.contains(ObjectIdentifier(mount))
+        && (evidence.survivesRestart || evidence.mount != nil)
+    }
     guard !idle.isEmpty else { return }
     let dropped = (
       cache.withLock { cache in

@@ -66,7 +66,7 @@ extension PosixTree {
     }
     guard let handle, let found = cache.withLock({ $0.object(handle) }) else { return nil }
     // What is open may be of an export that was withdrawn and is back.
-    if case .file(let file) = found.backing, file.export.isWithdrawn { return nil }
+    if case .file(let file) = found.backing, file.isRetired { return nil }
     return found
   }
 
@@ -186,13 +186,15 @@ extension PosixTree {
   private func mount(
     _ export: Export, where isWanted: (MountInfo) -> Bool
   ) throws(Nfsstat4) -> FileSystemMount {
-    let mount = try find(export, isWritable: export.isWritable, where: isWanted)
+    let (mount, replaced) = export.add(
+      try find(export, isWritable: export.isWritable, where: isWanted))
+    if let replaced { retire(replaced) }
+    logLimitations(of: mount, in: export)
     if mount.handleMount == nil, export.rootMount.handleMount != nil {
       logger.notice(
         "file handles of a mount below an export come from an index in the state directory",
         metadata: ["export": "\(export.definition.pseudo)"])
     }
-    export.add(mount)
     prepareToKeep(on: mount, of: export)
     fileSystems.note(mount.rootIdentity, of: export)
     return mount
@@ -219,7 +221,8 @@ extension PosixTree {
     guard status.mnt_id == info.kernelID else { throw .NFS4ERR_STALE }
     return FileSystemMount(
       id: id, root: root, status: status, coveredFileid: coveredFileid(path, export),
-      forcesIndex: options.forcesIndex, isWritable: isWritable)
+      forcesIndex: options.forcesIndex, isWritable: isWritable, export: export.definition,
+      generations: fileSystemGenerations)
   }
 
   private func relativePath(of info: MountInfo, _ export: Export) -> [UInt8]? {
@@ -370,7 +373,7 @@ extension PosixTree {
     }
     let status = try status(of: descriptor)
     let mount = try mount(of: status, export, near: near)
-    return FileIdentity(status, mountID: mount.id) == identity ? (descriptor, mount) : nil
+    return mount.identity(of: descriptor, status) == identity ? (descriptor, mount) : nil
   }
 }
 

@@ -188,7 +188,7 @@ extension PosixTree {
     _ entry: Entry, of parent: PosixObject.File, _ body: () throws(Nfsstat4) -> Void
   ) throws(Nfsstat4) {
     let mount = parent.mount
-    let file = PosixObject.File.Key(FileIdentity(entry.status, mountID: mount.id), mount)
+    let file = PosixObject.File.Key(mount.identity(of: entry.descriptor, entry.status), mount)
     let isKept =
       cache.withLock { $0.beginLeaving(file) }
       && keep(entry.descriptor, entry.status, on: mount, of: parent.export)

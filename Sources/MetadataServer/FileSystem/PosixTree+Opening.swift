@@ -72,18 +72,37 @@ extension PosixTree {
     try openShared(object, try regularFile(object), writer: nil, extending: nil)
   }
 
+  /// A file that was just created through `made`, which is open for reading and writing.
+  ///
+  /// The kernel counts a writable descriptor as a writer. If the creator only reads, keeping `made`
+  /// would prevent leases and make the server take itself for a local program that writes the file.
+  func openCreated(
+    _ made: Descriptor, _ object: PosixObject, _ file: PosixObject.File, access: FileAccess,
+    as identity: CallerIdentity
+  ) -> PosixFile {
+    var access = access
+    if file.mount.isLocal, !access.contains(.write) {
+      if let reading = try? openShared(object, file, writer: identity, extending: nil) {
+        return reading
+      }
+      access.insert(.write)
+    }
+    setFlags(of: made)
+    return PosixFile(made, object, file, access: access, writer: identity, tree: self)
+  }
+
   /// Opens a file for reading in the server's own name: with those who have it open like this
   /// already.
   private func openShared(
     _ object: PosixObject, _ file: PosixObject.File, writer: CallerIdentity?,
     extending other: PosixFile?
   ) throws(Nfsstat4) -> PosixFile {
-    let shared = cache.withLock { $0.reader(of: object.handle) }
+    let shared = cache.withLock { $0.reader(of: object) }
     let descriptor =
       if let shared { shared } else { try reopen(file.descriptor, access: .read, as: nil) }
     let opened = PosixFile(
       descriptor, object, file, access: .read, writer: writer, extending: other, tree: self)
-    if shared == nil { cache.withLock { $0.share(descriptor, of: object.handle) } }
+    if shared == nil { cache.withLock { $0.share(descriptor, of: object) } }
     return opened
   }
 

@@ -23,7 +23,11 @@ extension PosixTree {
     for mode in modes {
       for identity in [first, second] {
         do {
-          return PosixRangeLocks(try reopen(descriptor, flags: mode | flags, as: identity))
+          let opened = try reopen(descriptor, flags: mode | flags, as: identity)
+          guard mode == O_RDWR else { return PosixRangeLocks(opened, writing: nil) }
+          let writing = PosixFile(
+            opened, file.object, file.backing, access: .write, writer: identity, tree: self)
+          return PosixRangeLocks(opened, writing: writing)
         } catch {
           // Clients trust in what they have of the file: for reading it can be had all the same.
           if error == .NFS4ERR_DELAY, mode == O_RDWR { continue }

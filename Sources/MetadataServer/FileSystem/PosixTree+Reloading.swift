@@ -25,7 +25,9 @@ extension PosixTree {
     let next = try ExportTable(definitions, after: (former, now.change)) {
       definition throws(PosixTreeError) in
       if let same = former.export(id: definition.exportID), same.serves(definition) { return same }
-      let export = try Export(definition: definition, forcesIndex: options.forcesIndex)
+      let export = try Export(
+        definition: definition, forcesIndex: options.forcesIndex,
+        generations: fileSystemGenerations)
       export.generation.store(generations.generation(of: export), ordering: .relaxed)
       _ = try? rootHandle(of: export)
       added.append(export)
@@ -42,6 +44,7 @@ extension PosixTree {
     let withdrawn = former.exports.filter { next.place(of: $0) == nil }
     for export in withdrawn { export.withdraw() }
     logIndexed(added)
+    for export in added { logLimitations(of: export.rootMount, in: export) }
     logUnwritable(next.exports)
     if !withdrawn.isEmpty {
       let dropped = (

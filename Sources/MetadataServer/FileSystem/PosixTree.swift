@@ -31,6 +31,7 @@ public final class PosixTree: FileTree {
   struct Options: Sendable {
     var forcesIndex = false
     var forcesChecking = false
+    var bootID = MountProbe.bootID
     var cachedObjectLimit = 4096
     var cachedStreamLimit = 64
     /// Where problems are reported; nil for a tracker of the tree's own.
@@ -76,6 +77,9 @@ public final class PosixTree: FileTree {
   let movedDirectories = Atomic<Int>(0)
   let fileSystems: KnownFileSystems
   let generations: ExportGenerations
+  let fileSystemGenerations: FileSystemGenerations
+  /// Set when a mount is retired, until the state that clients hold on it has been ended.
+  let hasRetiredMounts = Atomic<Bool>(false)
   let excludedNames = Mutex(ExcludedNames())
   let removedFiles = RemovedFiles()
   let nameLocks = NameLocks()
@@ -150,6 +154,7 @@ public final class PosixTree: FileTree {
     } catch {
       throw Self.stateDirectoryError(stateDirectory, error)
     }
+    let isFirstRun = Glibc.access(stateDirectory + "/" + FilehandleKey.fileName, F_OK) != 0
     key = try FilehandleKey.load(stateDirectory: stateDirectory)
     seal = Filehandle.Seal(key: key)
     do throws(Errno) {
@@ -164,8 +169,14 @@ public final class PosixTree: FileTree {
     }
     let generations = ExportGenerations(path: stateDirectory + "/exports.json", logger: logger)
     self.generations = generations
+    let fileSystemGenerations = FileSystemGenerations(
+      path: stateDirectory + "/generations.json", bootID: options.bootID, isFirstRun: isFirstRun,
+      logger: logger)
+    self.fileSystemGenerations = fileSystemGenerations
     let table = try ExportTable(definitions) { definition throws(PosixTreeError) in
-      let export = try Export(definition: definition, forcesIndex: options.forcesIndex)
+      let export = try Export(
+        definition: definition, forcesIndex: options.forcesIndex,
+        generations: fileSystemGenerations)
       export.generation.store(generations.generation(of: export), ordering: .relaxed)
       return export
     }
@@ -183,6 +194,7 @@ public final class PosixTree: FileTree {
     for export in table.exports { _ = try? rootHandle(of: export) }
     lookForWays(table.exports)
     logModes(table.exports)
+    for export in table.exports { logLimitations(of: export.rootMount, in: export) }
     if definitions.contains(where: \.isWritable) { Self.prepareForWriting() }
     for export in table.exports { prepareToKeep(on: export.rootMount, of: export) }
   }
@@ -262,7 +274,7 @@ public final class PosixTree: FileTree {
     _ handle: NfsFh4, allowedTo caller: Caller?
   ) throws(Nfsstat4) -> PosixObject {
     if let object = cache.withLock({ $0.object(handle) }) {
-      if case .file(let file) = object.backing, file.export.isWithdrawn {
+      if case .file(let file) = object.backing, file.isRetired {
         // The same place may be served again, from another directory.
         guard table.export(id: file.export.id) != nil else { throw .NFS4ERR_STALE }
       } else {
@@ -287,7 +299,7 @@ public final class PosixTree: FileTree {
   ) throws(Nfsstat4) -> PosixObject? {
     guard let object = cache.withLock({ $0.object(handle) }), case .file(let file) = object.backing,
       // What is open may be of an export that was withdrawn, and served by another one now.
-      file.mount.isLocal, !file.export.isWithdrawn,
+      file.mount.isLocal, !file.isRetired,
       // Left to the slow path, which would otherwise count the refusal a second time.
       caller.isPrivileged || file.export.admits(caller)
     else { return nil }
@@ -304,14 +316,14 @@ public final class PosixTree: FileTree {
     switch filehandle.body {
     case .kernel(let type, let bytes):
       mount = try self.mount(id: filehandle.mountID, export)
-      let mark = mount.handleMark
-      guard let handleMount = mount.handleMount, bytes.suffix(mark.count) == mark[...] else {
-        throw .NFS4ERR_STALE
-      }
+      // Checked before opening where possible: a FUSE daemon may crash on another mount's handle.
+      guard let handleMount = mount.handleMount,
+        mount.type.hasStableBirthTimes
+          || mount.incarnation(of: filehandle.body, nil) == filehandle.incarnation
+      else { throw .NFS4ERR_STALE }
       do {
         descriptor = try withDescriptors { () throws(Errno) in
-          try Linux.open(
-            handleType: type, bytes: bytes.dropLast(mark.count), mount: handleMount)
+          try Linux.open(handleType: type, bytes: bytes, mount: handleMount)
         }
       } catch {
         // EINVAL and the like: the file system that was here before made it.
@@ -319,11 +331,15 @@ public final class PosixTree: FileTree {
       }
     case .indexed(let identity):
       (descriptor, mount) = try walk(to: identity, export)
+    case .exportRoot:
+      (descriptor, mount) = (export.root, export.rootMount)
     case .pseudo:
       throw .NFS4ERR_BADHANDLE
     }
     let status = try self.status(of: descriptor)
-    guard let type = status.type else { throw .NFS4ERR_STALE }
+    guard let type = status.type,
+      mount.incarnation(of: filehandle.body, status) == filehandle.incarnation
+    else { throw .NFS4ERR_STALE }
     if isGone(status, handle) { throw .NFS4ERR_STALE }
     if status.isDirectory, !export.contains(descriptor, names) { throw .NFS4ERR_STALE }
     return remember(
@@ -332,7 +348,7 @@ public final class PosixTree: FileTree {
         backing: .file(
           PosixObject.File(
             descriptor: descriptor, export: export, mount: mount,
-            identity: FileIdentity(status, mountID: mount.id)))))
+            identity: mount.identity(of: descriptor, status)))))
   }
 
   /// The object behind a descriptor that was just opened by name.
@@ -358,7 +374,9 @@ public final class PosixTree: FileTree {
         backing: .file(
           PosixObject.File(
             descriptor: descriptor, export: export, mount: mount,
-            identity: FileIdentity(status, mountID: mount.id)))))
+            identity: filehandle.indexed ?? mount.identity(of: descriptor, status)))),
+      // Without index=on, a copy-up of another name turns the cached object into another file.
+      replacing: mount.type == .overlay && type == .NF4REG && status.nlink > 1)
   }
 
   /// The handle of an object, or of an entry of the directory `descriptor`.
@@ -368,8 +386,11 @@ public final class PosixTree: FileTree {
     _ export: Export, _ mount: FileSystemMount
   ) throws(Errno) -> Filehandle {
     if status.isDirectory, ChangesInFlight.Key(status) == stateDirectory { throw Errno(EACCES) }
-    var body = Filehandle.Body.indexed(FileIdentity(status, mountID: mount.id))
-    if mount.handleMount != nil, mount.usesKernelHandle(for: status) {
+    let identity = mount.identity(of: descriptor, name: name, status)
+    var body = Filehandle.Body.indexed(identity)
+    if mount.isReplaceableRoot(identity, status) {
+      body = .exportRoot
+    } else if mount.handleMount != nil {
       do throws(Errno) {
         let handle = try Linux.handle(
           of: descriptor, name: name, limitBytes: Filehandle.kernelLimitBytes)
@@ -377,14 +398,16 @@ public final class PosixTree: FileTree {
         guard UInt64(UInt32(bitPattern: handle.mountID)) == mount.kernelID else {
           throw Errno(EAGAIN)
         }
-        body = .kernel(type: handle.type, bytes: handle.bytes + mount.handleMark)
+        body = .kernel(type: handle.type, bytes: handle.bytes)
       } catch {
         guard error.code == EOVERFLOW || error.code == EOPNOTSUPP else { throw error }
       }
     }
-    return Filehandle(
+    var filehandle = Filehandle(
       exportID: export.id, generation: export.generation.load(ordering: .relaxed),
       mountID: mount.id, body: body)
+    filehandle.incarnation = mount.incarnation(of: body, status)
+    return filehandle
   }
 
   /// Reads a handle that a client sent.
@@ -408,8 +431,8 @@ public final class PosixTree: FileTree {
 
   // MARK: The cache
 
-  func remember(_ object: PosixObject) -> PosixObject {
-    cache.withLock { $0.insert(object) }.object
+  func remember(_ object: PosixObject, replacing: Bool = false) -> PosixObject {
+    cache.withLock { $0.insert(object, replacing: replacing) }.object
   }
 
   /// Drops an object that turned out to be gone.

@@ -98,7 +98,7 @@ extension PosixTree {
           PathIndex.Entry(
             identity: kept.parent,
             place: PathIndex.Place(parent: mount.rootIdentity, name: RemovedFiles.directoryName)),
-          PathIndex.Entry(identity: FileIdentity(status, mountID: mount.id), place: kept),
+          PathIndex.Entry(identity: mount.identity(of: descriptor, status), place: kept),
         ], exportID: export.id)
       return true
     } catch {
@@ -115,9 +115,9 @@ extension PosixTree {
     let name = Self.keptName(status)
     let hasOthers = ((try? Linux.status(of: name, in: directory).nlink) ?? 0) > 1
     let kept = try? keptPlace(of: status, in: directory, on: place.mount)
+    let identity = Linux.withCString(name) { place.mount.identity(of: directory, name: $0, status) }
     try? Linux.remove(name, in: directory, isDirectory: false)
     guard place.mount.handleMount == nil else { return }
-    let identity = FileIdentity(status, mountID: place.mount.id)
     if hasOthers, let kept {
       index.forget(identity, at: kept, exportID: place.export.id)
     } else {
@@ -195,7 +195,8 @@ extension PosixTree {
         continue
       }
       removedFiles.insert(status, RemovedFiles.Place(mount: mount, export: export))
-      let key = PosixObject.File.Key(FileIdentity(status, mountID: mount.id), mount)
+      let identity = Linux.withCString(name) { mount.identity(of: directory, name: $0, status) }
+      let key = PosixObject.File.Key(identity, mount)
       if removedFiles.isSettled, !cache.withLock({ $0.isPinned(key) }) { dropKept(status) }
     }
   }
@@ -206,7 +207,7 @@ extension PosixTree {
     of status: FileStatus, in directory: Descriptor, on mount: FileSystemMount
   ) throws(Errno) -> PathIndex.Place {
     PathIndex.Place(
-      parent: FileIdentity(try Linux.status(of: directory), mountID: mount.id),
+      parent: mount.identity(of: directory, try Linux.status(of: directory)),
       name: Self.keptName(status))
   }
 

@@ -102,7 +102,7 @@ extension PosixTree {
       // Somebody moved it on the server while a client had it open.
       moved = cache.withLock { $0.pinnedTwins(of: object) }
     }
-    guard !others.isEmpty, let known = try? proven(object.handle) else {
+    guard !others.isEmpty, let known = try? proven(object.handle), known.body != .exportRoot else {
       return moved
     }
     let handles = others.map { way in

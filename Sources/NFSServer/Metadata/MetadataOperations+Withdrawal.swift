@@ -1,6 +1,6 @@
 import NFSv4
 
-/// Files that nobody can name any more, as their exports are gone.
+/// Files that nobody can name any more, as their exports are gone or their file systems replaced.
 extension MetadataOperations {
   /// Ends everything that is held of such files: no client could close or return it. Blocks on the
   /// tree: to be called where that is allowed.
@@ -9,22 +9,41 @@ extension MetadataOperations {
   public func endWithdrawn() -> Int {
     var gone = 0
     for file in withState({ $0.heldFiles }) {
-      let nobody = Caller(principal: .none, address: [])
-      do throws(Nfsstat4) {
-        _ = try tree.object(file, for: nobody)
-      } catch {
-        guard error == .NFS4ERR_STALE else { continue }
-        gone += 1
-        issue(withState { $0.endAll(of: file) })
-      }
+      // In this order: resolving the handle makes the tree notice a replacement.
+      guard isStale(file) || withState({ $0.openFiles(of: file) }).contains(where: tree.isReplaced)
+      else { continue }
+      gone += 1
+      issue(withState { $0.endAll(of: file) })
     }
     return gone
+  }
+
+  private func isStale(_ file: NfsFh4) -> Bool {
+    do throws(Nfsstat4) {
+      do throws(Nfsstat4) {
+        _ = try tree.object(file, for: Caller(principal: .none, address: []))
+      } catch {
+        // An export's list of clients is checked before the handle is resolved.
+        guard error == .NFS4ERR_ACCESS else { throw error }
+        _ = try tree.heldObject(file)
+      }
+      return false
+    } catch {
+      return error == .NFS4ERR_STALE
+    }
   }
 }
 
 extension MetadataState {
   /// The files that anybody holds anything of.
   var heldFiles: [NfsFh4] { Array(files.keys) }
+
+  /// Everything that keeps a file open for its opens and delegations.
+  func openFiles(of file: NfsFh4) -> [OpenFile] {
+    guard let state = files[file] else { return [] }
+    return state.opens.compactMap { opens[$0]?.openFile }
+      + [state.kept, state.written?.openFile].compactMap { $0 }
+  }
 
   /// Ends opens, locks, delegations and layouts of a file; data servers are told first.
   mutating func endAll(of file: NfsFh4) -> [MetadataDirective] {

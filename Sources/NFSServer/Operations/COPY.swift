@@ -21,6 +21,7 @@ extension MetadataOperations {
     guard arguments.srcOffset <= size, arguments.count <= size - arguments.srcOffset else {
       throw .NFS4ERR_INVAL
     }
+    try tree.recordRead(of: pair.source.file, mayBlock: context.mayBlock)
     let wanted = arguments.count == 0 ? size - arguments.srcOffset : arguments.count
     if !arguments.synchronous, wanted > policy.maxCopyBytes,
       let begun = try copyInBackground(arguments, count: wanted, pair, &context)

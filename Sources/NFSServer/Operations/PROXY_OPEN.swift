@@ -33,6 +33,8 @@ extension MetadataOperations {
     let file = object.handle.detached()
     saw(version.change, of: file)
     guard version.isSettled else { throw .NFS4ERR_PNFS_NO_LAYOUT }
+    // A data server asks when the first READ of a client arrives.
+    try tree.recordRead(of: openFile, mayBlock: context.mayBlock)
     let others = tree.otherHandles(of: object)
     let (grant, delegation, isToBeKept) = try withState { state throws(Nfsstat4) in
       guard !others.contains(where: state.isClosedToReaders) else {

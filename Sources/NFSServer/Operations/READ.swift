@@ -15,6 +15,7 @@ extension MetadataOperations {
     let stateid = try context.resolve(arguments.stateid)
     let (file, isSpecial, _) = try usable(object, stateid, .read, context)
     if isSpecial { try recallWriter(of: object, &context) }
+    try tree.recordRead(of: file, mayBlock: context.mayBlock)
     let size = try tree.version(of: file).size
     let roomBytes = max(0, context.ticket.maxResponseBytes - encoder.byteCount - 128)
     let count = min(Int(min(arguments.count, policy.maxReadBytes)), roomBytes)

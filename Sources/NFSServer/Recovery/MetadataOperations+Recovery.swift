@@ -150,7 +150,7 @@ extension MetadataOperations {
         let held = state.delegateWriting(
           file, change: version.change, to: clientid, isOpening: true, for: .reclaim)
       else { throw .NFS4ERR_RECLAIM_BAD }
-      let isKnown = recovery.isSeen(version.change)
+      let isKnown = recovery.isSeen(version.changedAt)
       if !isKnown { state.recallByReply(held.stateid.other, now: now()) }
       return .write(
         OpenWriteDelegation4(
@@ -158,7 +158,7 @@ extension MetadataOperations {
           permissions: .everybody))
     case .OPEN_DELEGATE_READ: break
     }
-    guard hasBackchannel, recovery.isSeen(version.change),
+    guard hasBackchannel, recovery.isSeen(version.changedAt),
       let held = state.delegate(file, change: version.change, to: clientid, for: .reclaim)
     else { throw .NFS4ERR_RECLAIM_BAD }
     return .read(

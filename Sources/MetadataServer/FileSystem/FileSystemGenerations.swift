@@ -1,0 +1,214 @@
+import CLinux
+import Foundation
+import Glibc
+import Logging
+import NFSv4
+import Synchronization
+
+/// One period during which a file system is known to have remained the same one.
+///
+/// Within a generation, a filehandle and a ctime identify a file's contents. Across generations
+/// they do not, so every change attribute includes the generation. Peers and clients both key their
+/// caches by change attribute, and a new generation invalidates both without invalidating handles.
+///
+/// All exports and bind mounts of one superblock share one instance.
+final class FileSystemGeneration: Sendable {
+  /// When the generation began, in the format of a change attribute. Also its unique number.
+  let number: UInt64
+  /// What handles contain when nothing else distinguishes their object from one on a replacement.
+  let handleEpoch: UInt32
+  /// Whether `handleEpoch` ends with the generation.
+  let mayReuseHandles: Bool
+  let evidence: MountEvidence
+  private let offset: UInt64
+  private let image: Mutex<ImageFile?>
+  private let isOverwrittenFlag = Atomic<Bool>(false)
+
+  /// - Parameter fixedEpoch: nil if handles can repeat on another file system at the same place.
+  fileprivate init(
+    number: UInt64, offset: UInt64, fixedEpoch: UInt64?, _ evidence: MountEvidence,
+    image: ImageFile?
+  ) {
+    self.number = number
+    self.offset = offset
+    self.evidence = evidence
+    self.image = Mutex(image)
+    mayReuseHandles = fixedEpoch == nil
+    handleEpoch = (fixedEpoch ?? number).folded
+  }
+
+  /// Whether the image file was written while mounted. The kernel then serves a changing mixture of
+  /// both images, which peers must not cache.
+  var isOverwritten: Bool { isOverwrittenFlag.load(ordering: .relaxed) }
+
+  /// The change attribute that clients and peers see for a ctime. Later generations add more, so
+  /// the attribute of an unchanged file increases across a reboot.
+  func changeAttribute(_ ctime: Changeid4) -> Changeid4 {
+    ctime &+ offset &+ (isOverwritten ? 1 : 0)
+  }
+
+  /// Updates `isOverwritten`. Blocks on the disk.
+  /// - Returns: the image's path if it has been overwritten.
+  func checkImage() -> String? {
+    image.withLock { image in
+      if image?.pollForWrites() == true { isOverwrittenFlag.store(true, ordering: .relaxed) }
+      return isOverwritten ? image?.path : nil
+    }
+  }
+}
+
+/// Assigns generations to file systems and keeps them in a file of the state directory.
+///
+/// A generation continues only if ``MountEvidence`` proves that it may. Losing the file, or
+/// restoring an old copy of it, therefore makes caches cold but never wrong.
+final class FileSystemGenerations: Sendable {
+  /// The maximum number of recorded file systems, and of places for each. The oldest is dropped.
+  private static let limit = 4096
+
+  private struct Record: Codable, Hashable {
+    var number: UInt64
+    var evidence: MountEvidence
+    /// Since when it has been served at each place (an export and a mount ID). The record is
+    /// released when other file systems have taken all of its places.
+    var places: [String: UInt64] = [:]
+  }
+
+  private struct Stored: Codable, Hashable {
+    var version = 1
+    /// Before this time, places without a record may have had another file system.
+    var completeSince: UInt64
+    var records: [Record] = []
+  }
+
+  private struct Mounted {
+    weak var generation: FileSystemGeneration?
+  }
+
+  private struct State {
+    var stored: Stored
+    /// By device number, which cannot be reused while the server holds the file system open.
+    var mounted: [String: Mounted] = [:]
+  }
+
+  private let path: String
+  private let bootID: String?
+  private let logger: Logger
+  private let started = FileSystemGenerations.now
+  /// Held while the file is written, which is rare and never happens on an event loop.
+  private let state: Mutex<State>
+
+  /// - Parameter isFirstRun: whether no client can hold anything from this state directory yet.
+  init(path: String, bootID: String?, isFirstRun: Bool, logger: Logger) {
+    self.path = path
+    self.bootID = bootID
+    self.logger = logger
+    let stored = FileManager.default.contents(atPath: path)
+      .flatMap { try? JSONDecoder().decode(Stored.self, from: $0) }
+      .flatMap { $0.version == 1 ? $0 : nil }
+    if stored == nil, !isFirstRun {
+      logger.warning(
+        "cannot read the file system generations; peers will validate their caches again",
+        metadata: ["path": "\(path)"])
+    }
+    state = Mutex(State(stored: stored ?? Stored(completeSince: isFirstRun ? 0 : Self.now)))
+  }
+
+  /// The generation of a file system that is about to be served. Blocks on the disk.
+  /// - Parameter subvolume: the btrfs subvolume if handles do not name it, else 0.
+  /// - Returns: also the time since which the place has had this generation.
+  func generation(
+    of probe: MountProbe, subvolume: UInt, export: ExportDefinition, mountID: UInt32
+  ) -> (generation: FileSystemGeneration, since: UInt64) {
+    // Outside of the lock, because a file system that does not respond must not block the others.
+    let (evidence, image) = probe.evidence(bootID: bootID, subvolume: subvolume)
+    let (device, place) = ("\(probe.device) \(subvolume)", "\(export.exportID) \(mountID)")
+    let fixedEpoch = probe.mayReuseHandles ? nil : probe.uuidDigest
+    // A general FUSE daemon may have changed its source unnoticed while the server was stopped.
+    let notBefore = probe.type == .fuse ? started : 0
+    return state.withLock { state in
+      let before = state.stored
+      state.mounted = state.mounted.filter { $0.value.generation != nil }
+      let generation: FileSystemGeneration
+      if let shared = state.mounted[device]?.generation {
+        generation = shared
+      } else {
+        let record = Self.record(for: evidence, in: state.stored)
+        generation = FileSystemGeneration(
+          number: record.number, offset: max(record.number, notBefore),
+          fixedEpoch: fixedEpoch, record.evidence, image: image)
+        state.mounted[device] = Mounted(generation: generation)
+        if !before.records.contains(where: { $0.number == record.number }) {
+          logger.notice(
+            "starting a new cache generation: the file system is not known to be unchanged",
+            metadata: ["export": "\(export.pseudo)", "type": "\(probe.type.rawValue)"])
+        }
+      }
+      let since = Self.bind(place, to: generation, in: &state.stored)
+      if state.stored != before { write(state.stored) }
+      return (generation, max(since, notBefore))
+    }
+  }
+
+  /// The record that the evidence continues, or else a new one.
+  private static func record(for evidence: MountEvidence, in stored: Stored) -> Record {
+    var evidence = evidence
+    if stored.records.contains(where: { evidence.imageChangedWhileAttached(since: $0.evidence) }) {
+      evidence.isImageConclusive = false
+    }
+    let continued = stored.records.last { evidence.continues($0.evidence) }
+    let latest = stored.records.map(\.number).max() ?? 0
+    return Record(number: continued?.number ?? max(now, latest &+ 1), evidence: evidence)
+  }
+
+  /// Records that a place is served from a generation, and returns since when it has been.
+  private static func bind(
+    _ place: String, to generation: FileSystemGeneration, in stored: inout Stored
+  ) -> UInt64 {
+    var since = stored.completeSince
+    if !stored.records.contains(where: { $0.number == generation.number }) {
+      stored.records.append(Record(number: generation.number, evidence: generation.evidence))
+    }
+    for index in stored.records.indices where stored.records[index].number != generation.number {
+      if stored.records[index].places.removeValue(forKey: place) != nil { since = now }
+    }
+    for index in stored.records.indices where stored.records[index].number == generation.number {
+      var record = stored.records[index]
+      since = record.places[place] ?? since
+      if record.places.count >= limit, let oldest = record.places.min(by: { $0.value < $1.value }) {
+        record.places[oldest.key] = nil
+        stored.completeSince = now
+      }
+      record.places[place] = since
+      record.evidence = generation.evidence
+      stored.records[index] = record
+    }
+    stored.records.removeAll { $0.places.isEmpty }
+    if stored.records.count > limit {
+      stored.records.removeFirst()
+      stored.completeSince = now
+    }
+    return since
+  }
+
+  private static var now: UInt64 {
+    var time = timespec()
+    clock_gettime(CLOCK_REALTIME, &time)
+    return clinux_time(seconds: Int64(time.tv_sec), nanoseconds: UInt32(time.tv_nsec), reserved: 0)
+      .change
+  }
+
+  private func write(_ stored: Stored) {
+    do {
+      try StateFile.replace(path, with: Array(try JSONEncoder().encode(stored)))
+    } catch {
+      logger.warning(
+        "cannot write the file system generations; caches will be cold after a restart",
+        metadata: ["path": "\(path)", "error": "\(error)"])
+    }
+  }
+}
+
+extension UInt64 {
+  /// Both halves combined into 32 bits.
+  var folded: UInt32 { UInt32(truncatingIfNeeded: self ^ (self >> 32)) }
+}

@@ -1,0 +1,49 @@
+/// The types of file system that the server treats differently. docs/exports.md lists how.
+enum FileSystemType: String, Sendable {
+  case ext4, xfs, btrfs, f2fs, zfs, tmpfs, ramfs
+  case squashfs, erofs, iso9660, cramfs, romfs
+  case overlay, nfs, fuse
+  /// A FUSE daemon that serves one immutable image for the life of its mount.
+  case fuseImage
+  case other
+
+  /// - Parameters:
+  ///   - magic: `f_type` from statfs(2). ext2 and ext3 share the number of ext4.
+  ///   - name: the type in `/proc/self/mountinfo`, which also names a FUSE daemon.
+  init(magic: UInt64?, name: String?) {
+    let imageDaemons = ["fuse.squashfuse", "fuse.squashfuse_ll", "fuse.erofsfuse"]
+    self =
+      switch magic {
+      case 0xef53: .ext4
+      case 0x5846_5342: .xfs
+      case 0x9123_683e: .btrfs
+      case 0xf2f5_2010: .f2fs
+      case 0x2fc1_2fc1: .zfs
+      case 0x0102_1994: .tmpfs
+      case 0x8584_58f6: .ramfs
+      case 0x7371_7368: .squashfs
+      case 0xe0f5_e1e2: .erofs
+      case 0x9660: .iso9660
+      case 0x28cd_3d45: .cramfs
+      case 0x7275: .romfs
+      case 0x794c_7630: .overlay
+      case 0x6969: .nfs
+      case 0x6573_5546: imageDaemons.contains(name ?? "") ? .fuseImage : .fuse
+      default: .other
+      }
+  }
+
+  /// Whether a tool builds the file system, choosing all inode numbers and timestamps.
+  var isImage: Bool {
+    switch self {
+    case .squashfs, .erofs, .iso9660, .cramfs, .romfs, .fuseImage: true
+    default: false
+    }
+  }
+
+  /// Whether an open object's attributes are in this machine's memory.
+  var isLocal: Bool { hasStableBirthTimes || self == .tmpfs }
+
+  /// Whether a birth time, where one is reported, never changes during the object's life.
+  var hasStableBirthTimes: Bool { self == .ext4 || self == .xfs || self == .btrfs }
+}
