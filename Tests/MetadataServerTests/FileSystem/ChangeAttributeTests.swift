@@ -169,7 +169,8 @@ import Testing
     tree.changes.begin(ChangesInFlight.Key(before))
     try tree.put("more", at: 0, to: file)
     let after = try Linux.status(of: descriptor)
-    let change = tree.change(after, mount)
+    // `told` leaves it to its callers to add the generation.
+    let change = tree.change(after, mount) - mount.generation.changeAttribute(0)
     #expect(change > before.change(mount.timeGrain))
     var readings = 0
     let told = try tree.told(before, mount) { () throws(Nfsstat4) in

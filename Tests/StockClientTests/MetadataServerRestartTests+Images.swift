@@ -1,0 +1,49 @@
+import Foundation
+import Glibc
+import Lab
+import Testing
+
+extension StockClients.MetadataServerRestartTests {
+  private static let canMountImages =
+    access("/usr/bin/mksquashfs", X_OK) == 0 && access("/dev/loop-control", W_OK) == 0
+
+  /// Starts a second MDS, in a mount namespace of its own, on a new image. Its files have equal
+  /// sizes and times, and each contains its name and the version.
+  private func serveImage(
+    of names: String, version: Int, _ cluster: Cluster
+  ) async throws -> Daemon {
+    let directory = cluster.network.directory + "/image"
+    let script = """
+      mkdir -p \(directory)/export; cd \(directory); rm -rf source image; mkdir source
+      for name in \(names); do echo ${name}\(version) > source/$name; done
+      mksquashfs source image -quiet -no-progress -processors 1 -all-time 1000 -mkfs-time 1000
+      mount -o loop image export
+      cat > mds.yml <<END
+      role: mds
+      listen: \(cluster.mdsNode.address):2051
+      state_dir: \(directory)/state
+      exports: [{path: \(directory)/export, pseudo: /, clients: 0.0.0.0/0}]
+      admin: {listen: 127.0.0.1:9711}
+      END
+      exec \(try Daemon.program("p2pnfsd")) --config \(directory)/mds.yml
+      """
+    return try await Daemon.start(
+      "image\(version)", on: cluster.mdsNode, command: ["unshare", "--mount", "sh", "-ec", script])
+  }
+
+  @Test(
+    "a mounted client reads a rebuilt image, not its page cache, without mounting again",
+    .enabled(if: canMountImages, "needs mksquashfs and loop devices"))
+  func rebuiltImage() async throws {
+    let cluster = try SharedCluster.get()
+    let guest = cluster.guests[0]
+    let first = try await serveImage(of: "b c d", version: 1, cluster)
+    try await guest.mount(cluster.mdsNode.address, at: "/tmp/image", port: 2051)
+    #expect(try await guest.check("cd /tmp/image && cat b c d") == "b1\nc1\nd1\n")
+    _ = try await first.terminate()
+    let second = try await serveImage(of: "a b c d", version: 2, cluster)
+    #expect(try await guest.check("cd /tmp/image && cat b c d a") == "b2\nc2\nd2\na2\n")
+    try await guest.unmount("/tmp/image")
+    _ = try await second.terminate()
+  }
+}
