@@ -86,7 +86,7 @@ extension MetadataStatus {
     return [
       .single(
         "grace_seconds_left",
-        "Seconds until the grace period after a restart is over at the latest.", .gauge,
+        "Seconds until the grace period ends, unless further reclaims extend it.", .gauge,
         Int(recovery.graceSecondsLeft.rounded(.up))),
       .single(
         "clients_reclaimed", "Clients that reclaimed since the start.", .gauge, recovery.reclaimed),

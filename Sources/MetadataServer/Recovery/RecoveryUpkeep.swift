@@ -12,6 +12,7 @@ final class RecoveryUpkeep: Sendable {
 
   private struct State {
     var isInGrace = true
+    var hasLoggedExtension = false
     var storedSeen: Changeid4 = 0
     var seen: Changeid4 = 0
   }
@@ -55,6 +56,10 @@ final class RecoveryUpkeep: Sendable {
 
   private func endGrace() {
     let standing = operations.recovery.standing
+    if standing.isGraceExtended, !state.withLock({ $0.hasLoggedExtension }) {
+      state.withLock { $0.hasLoggedExtension = true }
+      logger.notice("grace period extended because clients are still reclaiming")
+    }
     guard standing.graceLeft == .zero, state.withLock({ $0.isInGrace }) else { return }
     state.withLock { $0.isInGrace = false }
     rounds.settleRemovedFiles()
@@ -74,6 +79,8 @@ final class RecoveryUpkeep: Sendable {
   /// Stores who is gone, lest he is waited for after a restart, and how far files were looked at,
   /// so that what is delegated can be reclaimed although the file had changed shortly before.
   func stop() {
+    // The first pass only marks the clients that the second one examines.
+    for _ in 0..<2 { operations.forgetIdleClients() }
     operations.recovery.flush()
     let seen = state.withLock { $0.seen > $0.storedSeen ? $0.seen : 0 }
     if seen > 0 { _ = disk.run { [store] in store.saw(seen) } }

@@ -42,6 +42,7 @@ extension MetadataState {
     if isWriting {
       writerCount += 1
       writersEver += 1
+      clients[clientid, default: ClientState()].exclusionCount += 1
     }
     changeClient(clientid) {
       $0.delegations.insert(other)
@@ -313,6 +314,7 @@ extension MetadataState {
     // Readers may wait for a writer, whether or not somebody waits to change the file.
     if delegation.isWriting {
       writerCount -= 1
+      clients[delegation.clientid]?.exclusionCount -= 1
       events.cleared.append(delegation.file)
     }
     noteIfClear(delegation.file)

@@ -187,7 +187,9 @@ extension MetadataState {
       events.notices.append(
         LockNotice(clientid: waiter.clientid, file: file, owner: waiter.owner))
     }
-    remember((fileLocks[file]?.heldCount ?? 0) - former, of: clientid)
+    let addedRanges = (fileLocks[file]?.heldCount ?? 0) - former
+    remember(addedRanges, of: clientid)
+    clients[clientid]?.exclusionCount += addedRanges
     for waiter in fileLocks[file]?.takeGone() ?? [] { stoppedWaiting(waiter, for: file) }
     if fileLocks[file]?.waiters.isEmpty != false { lockWaitFiles.remove(file) }
     if fileLocks[file]?.isEmpty == true { fileLocks[file] = nil }

@@ -51,7 +51,10 @@ extension MetadataState {
       $0.opens.insert(stateid.other)
       $0.shares.add(access: access, deny: deny)
     }
-    changeClient(owner.clientid) { $0.opens.insert(stateid.other) }
+    changeClient(owner.clientid) {
+      $0.opens.insert(stateid.other)
+      $0.exclusionCount += Self.exclusions(access: access, deny: deny)
+    }
     remember(of: owner.clientid)
     return stateid
   }
@@ -84,6 +87,9 @@ extension MetadataState {
       $0.shares.remove(access: open.access, deny: open.deny)
       $0.shares.add(access: access, deny: deny)
     }
+    clients[open.clientid]?.exclusionCount +=
+      Self.exclusions(access: access, deny: deny)
+      - Self.exclusions(access: open.access, deny: open.deny)
     open.access = access
     open.deny = deny
     open.stateid.seqid = nextSeqid(open.stateid.seqid)
@@ -223,7 +229,10 @@ extension MetadataState {
       $0.opens.remove(other)
       $0.shares.remove(access: open.access, deny: open.deny)
     }
-    clients.change(open.clientid) { $0.opens.remove(other) }
+    clients.change(open.clientid) {
+      $0.opens.remove(other)
+      $0.exclusionCount -= Self.exclusions(access: open.access, deny: open.deny)
+    }
     forget(of: open.clientid)
   }
 

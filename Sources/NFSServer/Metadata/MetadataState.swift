@@ -129,6 +129,8 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
     /// Where it listened as a data server.
     var servedAt: [Netaddr4] = []
     var lockCount = 0
+    /// The number of its opens for writing or with a denial, write delegations and locked ranges.
+    var exclusionCount = 0
     /// How many locks of each file it waits for, and of all.
     var lockWaits: [NfsFh4: Int] = [:]
     var lockWaitCount = 0

@@ -30,7 +30,8 @@ extension SessionTable {
     }
     try check(arguments, operationCount: operationCount, requestBytes: requestBytes, session)
     if !session.isBound { bind(connection, to: arguments.sessionid, back: false) }
-    if let slot = try take(arguments, session, fingerprint: fingerprint, leaving: .running) {
+    let running = Slot.State.running(since: now)
+    if let slot = try take(arguments, session, fingerprint: fingerprint, leaving: running) {
       return try retry(arguments, of: slot, fingerprint: fingerprint, session: session, now: now)
     }
     let ticket = SlotTicket(

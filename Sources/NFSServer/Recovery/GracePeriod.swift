@@ -4,7 +4,7 @@ public import NFSv4
 /// anything that could be in the way of that (RFC 8881 §8.4.2).
 ///
 ///     grace → over: all that had a right to reclaim have sent RECLAIM_COMPLETE or are gone,
-///                   or a lease has passed
+///                   or a lease has passed and reclaims have stopped, or two leases have passed
 ///
 /// A server without a past is not in grace. One that lost its records is for a whole lease, and
 /// nobody may reclaim.
@@ -23,8 +23,15 @@ public struct GracePeriod: Sendable {
     case exclude
   }
 
-  /// When it is over at the latest.
-  public let end: Duration
+  /// When the grace period ends unless further reclaims extend it.
+  public private(set) var end: Duration
+  /// Whether reclaims have moved `end` beyond the first lease.
+  public private(set) var isExtended = false
+  /// The upper bound of `end`, so that one client cannot block all others indefinitely.
+  private let latestEnd: Duration
+  /// How long the grace period lasts after a reclaim. A shorter time cuts off clients that pause
+  /// between reclaims; a longer one delays writers when a client is absent.
+  private let reclaimGap: Duration
   public private(set) var isOver: Bool
   /// Clients that have not said that they are through: they may reclaim, but for those that had
   /// something revoked. These are waited for all the same, as they may not know it yet, and go on
@@ -50,6 +57,8 @@ public struct GracePeriod: Sendable {
     isWhole = isLost
     isOver = pending.isEmpty && !isLost
     end = now + length
+    latestEnd = end + length
+    reclaimGap = min(.seconds(15), max(.seconds(2), length / 3))
   }
 
   /// Clients that may still reclaim.
@@ -64,7 +73,7 @@ public struct GracePeriod: Sendable {
     names.contains(key.ownerid) && pending[key] == nil
   }
 
-  /// Time until it is over at the latest.
+  /// The time until `end`.
   public func remaining(now: Duration) -> Duration { isOver ? .zero : max(.zero, end - now) }
 
   /// Whether a request may be carried out now.
@@ -87,6 +96,15 @@ public struct GracePeriod: Sendable {
     case .exclude:
       guard isOver else { throw .NFS4ERR_GRACE }
     }
+  }
+
+  /// Records that a reclaim was admitted. Near the end this extends the grace period, because more
+  /// reclaims are likely to follow (RFC 8881 §8.4.2.1).
+  public mutating func noteReclaim(now: Duration) {
+    let extended = min(latestEnd, now + reclaimGap)
+    guard !isOver, extended > end else { return }
+    end = extended
+    isExtended = true
   }
 
   /// RECLAIM_COMPLETE: the client has reclaimed what it wants, and knows what it has lost.

@@ -270,5 +270,25 @@ extension MetadataOperations {
       let idle = withState { state in clients.filter { state.holdsNothing($0.clientid) } }
       recovery.holdNothing(idle.map(\.key))
     }
+    clearReleasedExclusions()
+  }
+
+  /// Updates the records of clients that have released all state that excludes readers, so that
+  /// readers do not wait for these clients after a restart.
+  private func clearReleasedExclusions() {
+    // While records cannot be stored, a client whose flag is cleared could not write again.
+    guard !recovery.standing.isFailing else { return }
+    let (quiet, since) = recovery.takeQuietExcluders()
+    for start in stride(from: 0, to: quiet.count, by: 256) {
+      let batch = quiet[start..<min(start + 256, quiet.count)]
+      // Newer requests do not matter: they tell the ledger before they create such state.
+      let clients = sessions.withTable { table in
+        batch.compactMap { key in
+          table.quietClient(key, ignoringRequestsAfter: since).map { (key: key, clientid: $0) }
+        }
+      }
+      let released = withState { state in clients.filter { !state.excludesReaders($0.clientid) } }
+      recovery.stopExcluding(released.map(\.key))
+    }
   }
 }

@@ -12,4 +12,16 @@ extension MetadataState {
     return client.opens.isEmpty && client.delegations.isEmpty && client.revoked.isEmpty
       && client.dataServer == nil && client.serverGrants.isEmpty && client.revocations.isEmpty
   }
+
+  /// Whether a client holds state that readers must wait for after a restart. A revoked delegation
+  /// counts until the client frees it, because the client may believe that it can still write.
+  func excludesReaders(_ clientid: Clientid4) -> Bool {
+    guard let client = clients[clientid] else { return false }
+    return client.exclusionCount > 0 || !client.revoked.isEmpty
+  }
+
+  /// What an open with these share bits adds to `ClientState.exclusionCount`.
+  static func exclusions(access: UInt32, deny: UInt32) -> Int {
+    access & OPEN4.SHARE_ACCESS_WRITE != 0 || deny != 0 ? 1 : 0
+  }
 }

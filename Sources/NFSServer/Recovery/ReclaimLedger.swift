@@ -25,6 +25,9 @@ public struct ReclaimLedger: Sendable {
     var record: ReclaimRecord
     /// The client may have been granted something since the last `takeQuiet`.
     var isAsking = true
+    /// The client may have been granted state that excludes readers since the last
+    /// `takeQuietExcluders`.
+    var isAskingToExclude = true
   }
 
   public private(set) var grace: GracePeriod
@@ -46,6 +49,8 @@ public struct ReclaimLedger: Sendable {
   private var returning: Set<ReclaimKey> = []
   /// When the last lease of those that were cut off is over.
   private var cutOffUntil: Duration?
+  /// When `takeQuietExcluders` was last called.
+  private var excludersTakenAt = Duration.zero
 
   /// - Parameters:
   ///   - leaseSeconds: ours.
@@ -69,12 +74,23 @@ public struct ReclaimLedger: Sendable {
 
   public func record(of key: ReclaimKey) -> ReclaimRecord? { records[key]?.record }
 
+  /// Decides whether a request may run now. An admitted reclaim may extend the grace period.
+  /// - Throws: see `GracePeriod.admit`.
+  public mutating func admit(
+    _ request: GracePeriod.Request, by key: ReclaimKey?, now: Duration
+  ) throws(Nfsstat4) {
+    advance(now: now)
+    try grace.admit(request, by: key)
+    if request == .reclaim || request == .reclaimExclusion { grace.noteReclaim(now: now) }
+  }
+
   /// The client is about to be granted something.
   /// - Returns: the change that has to be stored first, with all before it.
   public mutating func hold(_ key: ReclaimKey, excludesReaders: Bool) -> UInt64 {
     let place = records.index(forKey: key)
     if let place, records.values[place].record.excludesReaders || !excludesReaders {
       records.values[place].isAsking = true
+      if excludesReaders { records.values[place].isAskingToExclude = true }
     } else {
       var record = place.map { records.values[$0].record } ?? ReclaimRecord(key: key)
       record.excludesReaders = excludesReaders
@@ -160,6 +176,38 @@ public struct ReclaimLedger: Sendable {
       records[key] = nil
       queue(.remove(key), loss: nil)
     }
+  }
+
+  /// Returns the clients whose records exclude readers but that have not requested such state since
+  /// the previous call, and the time of that call. A request that began by then may still be about
+  /// to create such state.
+  mutating func takeQuietExcluders(now: Duration) -> (keys: [ReclaimKey], since: Duration) {
+    defer { excludersTakenAt = now }
+    var quiet: [ReclaimKey] = []
+    for key in records.compactMap({ $0.value.record.excludesReaders ? $0.key : nil }) {
+      if isQuietExcluder(key) { quiet.append(key) }
+      records[key]?.isAskingToExclude = false
+    }
+    return (quiet, excludersTakenAt)
+  }
+
+  /// Records that these clients held no state that excludes readers at some moment since the last
+  /// `takeQuietExcluders`. No client loses anything, so no request waits for this to be stored.
+  mutating func stopExcluding(_ keys: [ReclaimKey]) {
+    for key in keys where isQuietExcluder(key) {
+      let record = ReclaimRecord(key: key)
+      records[key]?.record = record
+      // The stored record allows more than the new one, so the client need not wait either.
+      let awaited = unstored[key]
+      queue(.put(record), loss: nil)
+      unstored[key] = awaited
+    }
+  }
+
+  private func isQuietExcluder(_ key: ReclaimKey) -> Bool {
+    guard let known = records[key] else { return false }
+    return known.record.excludesReaders && !known.isAskingToExclude && !known.record.isRevoked
+      && !grace.isWaiting(for: key) && !returning.contains(key)
   }
 
   private mutating func put(_ record: ReclaimRecord) {

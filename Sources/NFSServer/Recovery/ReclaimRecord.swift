@@ -46,7 +46,8 @@ public struct ReclaimKey: Hashable, Sendable {
 public struct ReclaimRecord: Hashable, Sendable {
   public let key: ReclaimKey
   /// The client may hold what keeps others from reading: an open for writing, one that denies
-  /// others something, a lock. Stays set as long as the record is there.
+  /// others something, a lock, a write delegation. It is set before such state is granted and
+  /// cleared about two seconds after the last of it is released.
   public var excludesReaders: Bool
   /// Something of the client was revoked, and FREE_STATEID has not come for it: it does not know
   /// what it has lost, so it may not reclaim anything.

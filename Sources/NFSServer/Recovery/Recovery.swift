@@ -10,6 +10,8 @@ public final class Recovery: Sendable {
   public struct Standing: Sendable {
     /// Zero when there is no grace period.
     public let graceLeft: Duration
+    /// Whether reclaims have extended the grace period beyond one lease.
+    public let isGraceExtended: Bool
     /// Clients that had a right to reclaim and said that they are through.
     public let reclaimed: Int
     /// Opens that were reclaimed.
@@ -59,7 +61,8 @@ public final class Recovery: Sendable {
     let opens = reclaimedOpens.load(ordering: .relaxed)
     return ledger.withLock {
       Standing(
-        graceLeft: $0.grace.remaining(now: now), reclaimed: $0.grace.completedCount,
+        graceLeft: $0.grace.remaining(now: now), isGraceExtended: $0.grace.isExtended,
+        reclaimed: $0.grace.completedCount,
         reclaimedOpens: opens, pending: $0.grace.pendingCount, recorded: $0.count,
         isFailing: isFailing)
     }
@@ -74,7 +77,12 @@ public final class Recovery: Sendable {
 
   /// Whether a client held something when the server restarted, and may still have it again.
   public func mayReclaim(_ client: ClientRecord) -> Bool {
-    (try? admit(.reclaim, by: ReclaimKey(client))) != nil
+    // Every SEQUENCE asks this. It is not a reclaim, so it must not extend the grace period.
+    let (now, key) = (now(), ReclaimKey(client))
+    return ledger.withLock { ledger in
+      ledger.advance(now: now)
+      return (try? ledger.grace.admit(.reclaim, by: key)) != nil
+    }
   }
 
   /// Whether a client is called like another one that may still come back after the restart.
@@ -90,8 +98,7 @@ public final class Recovery: Sendable {
   public func admit(_ request: GracePeriod.Request, by client: ReclaimKey?) throws(Nfsstat4) {
     let now = now()
     try ledger.withLock { ledger -> Result<Void, Nfsstat4> in
-      ledger.advance(now: now)
-      return Result { () throws(Nfsstat4) in try ledger.grace.admit(request, by: client) }
+      Result { () throws(Nfsstat4) in try ledger.admit(request, by: client, now: now) }
     }.get()
   }
 
@@ -146,6 +153,15 @@ public final class Recovery: Sendable {
 
   /// See `ReclaimLedger.holdNothing`.
   func holdNothing(_ clients: [ReclaimKey]) { ledger.withLock { $0.holdNothing(clients) } }
+
+  /// See `ReclaimLedger.takeQuietExcluders`.
+  func takeQuietExcluders() -> (keys: [ReclaimKey], since: Duration) {
+    // The clock is read under the lock, so every request that has called `hold` began earlier.
+    ledger.withLock { $0.takeQuietExcluders(now: now()) }
+  }
+
+  /// See `ReclaimLedger.stopExcluding`.
+  func stopExcluding(_ clients: [ReclaimKey]) { ledger.withLock { $0.stopExcluding(clients) } }
 
   /// To be called about once a second: ends the grace period when its time has come.
   public func advance() {

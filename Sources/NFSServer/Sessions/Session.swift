@@ -58,7 +58,7 @@ struct Slot: Sendable {
   enum State: Sendable {
     /// Nothing was sent yet with this slot, or its reply was not to be kept.
     case idle
-    case running
+    case running(since: Duration)
     /// The last reply, for a retry.
     case cached([ByteBuffer])
   }

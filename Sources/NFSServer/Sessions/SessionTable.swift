@@ -59,12 +59,16 @@ public struct SessionTable: Sendable {
 
   /// A client that a server's former run may have known, unless a request of it is being carried
   /// out.
-  func quietClient(_ key: ReclaimKey) -> Clientid4? {
+  /// - Parameter cutoff: requests that began after this time do not count.
+  func quietClient(_ key: ReclaimKey, ignoringRequestsAfter cutoff: Duration? = nil) -> Clientid4? {
     guard let clientid = confirmedByOwner[key.ownerid], let record = clients[clientid],
       ReclaimKey(record) == key
     else { return nil }
     let isBusy = record.sessions.contains { session in
-      slots[session]?.contains { if case .running = $0.state { true } else { false } } ?? false
+      (slots[session] ?? []).contains { slot in
+        guard case .running(let since) = slot.state else { return false }
+        return since <= cutoff ?? since
+      }
     }
     return isBusy ? nil : clientid
   }

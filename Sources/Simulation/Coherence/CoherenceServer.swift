@@ -99,6 +99,7 @@ final class CoherenceServer: @unchecked Sendable {
     operations.advanceTime()
     _ = operations.lookAtConnections()
     operations.recovery.advance()
+    operations.forgetIdleClients()
     let settled = tree.wallClock - 1_000_000_000
     if watch.look(), operations.recovery.standing.pending == 0,
       !operations.withState({ $0.hasRecalledDelegations }), world.now >= disk.value.failsUntil

@@ -136,7 +136,8 @@ import Testing
     #expect(status { try done.lock(same, under: finished, reclaim: true) } == .NFS4ERR_NO_GRACE)
     server.pass(.seconds(89))
     #expect(status { try late.lock(same, under: open, .READ_LT, reclaim: true) } == .NFS4_OK)
-    server.pass(.seconds(1))
+    // That reclaim extended the grace period by 15 seconds.
+    server.pass(.seconds(15))
     #expect(status { try late.lock(same, under: open, reclaim: true) } == .NFS4ERR_NO_GRACE)
   }
 }
