@@ -2,6 +2,7 @@ import BlockCache
 import Glibc
 import Logging
 import NIOCore
+import Synchronization
 
 /// How a cache comes back: the checkpoint of each segment, then the records behind it.
 extension BlockStore {
@@ -18,6 +19,42 @@ extension BlockStore {
         quotaBytes: quotaBytes, freeSpaceFloorBytes: freeSpaceFloorBytes,
         segmentBytes: segmentBytes)
     }
+    let recovery = try recover(path, limits: limits, options: options, logger: logger)
+    let store = BlockStore(
+      directory: recovery.directory, state: recovery.state, options: options, logger: logger)
+    store.writer.sync { store.finishOpening(damagedCount: recovery.damagedCount) }
+    return store
+  }
+
+  /// Repeats the whole set-up after the directory was lost. Runs on the writer's queue.
+  func reopen() throws(BlockStoreError) {
+    let former = directory
+    // The lock file may still be the same one.
+    former.unlock()
+    former.recreateParents()
+    let limits = state.withLock { $0.index.limits }
+    let recovery = try Self.recover(former.path, limits: limits, options: options, logger: logger)
+    currentDirectory.withLock { $0 = recovery.directory }
+    state.withLock { state in
+      state.replace(index: recovery.state.index, files: recovery.state.files)
+      state.isDetached = false
+    }
+    finishOpening(damagedCount: recovery.damagedCount)
+    savePins()
+    reopenCount.wrappingAdd(1, ordering: .releasing)
+  }
+
+  private func finishOpening(damagedCount: Int) {
+    damaged.wrappingAdd(UInt64(damagedCount), ordering: .relaxed)
+    restorePins()
+    settle()
+    warnOfSmallDisk(state.withLock { $0.index.limits })
+  }
+
+  /// Creates and locks the directory, and reads what it contains.
+  private static func recover(
+    _ path: String, limits: BlockIndexLimits, options: Options, logger: Logger
+  ) throws(BlockStoreError) -> Recovery {
     let directory = try BlockStoreDirectory(path: path)
     var recovery = Recovery(
       directory: directory, io: options.io, bytesToVerify: options.verifiedBytes,
@@ -35,14 +72,7 @@ extension BlockStore {
     } else {
       logger.notice("the block cache is open", metadata: metadata)
     }
-    let damaged = UInt64(recovery.damagedCount)
-    let store = BlockStore(
-      directory: directory, state: recovery.state, options: options, logger: logger)
-    store.damaged.wrappingAdd(damaged, ordering: .relaxed)
-    store.restorePins()
-    store.writer.sync { store.settle() }
-    store.warnOfSmallDisk(limits)
-    return store
+    return recovery
   }
 
   /// The free-space floor holds whatever the quota is; whoever set the quota should know.

@@ -1,5 +1,6 @@
 import BlockCache
 import Glibc
+import Logging
 
 /// Pinned files, and the file in the cache's directory that keeps their names over a restart: one a
 /// line, 32 hexadecimal digits.
@@ -35,6 +36,15 @@ extension BlockStore {
       else { continue }
       state.withLock { $0.index.setPinned(true, FileID(high: high, low: low)) }
     }
+  }
+
+  /// Writes the pinned files to a directory that was set up again. Runs on the writer's queue.
+  func savePins() {
+    let files = state.withLock { $0.index.pinnedFiles }
+    guard !files.isEmpty, !keep(files) else { return }
+    logger.warning(
+      "cannot write the list of pinned files; pin them again after the next restart",
+      metadata: ["path": "\(pinsPath)"])
   }
 
   private func keep(_ files: Set<FileID>) -> Bool {

@@ -69,7 +69,7 @@ extension BlockStore {
       let now = ContinuousClock.now
       let isStuck = state.writingSince.map { now - $0 > options.patience * 5 } ?? false
       let isDue = state.retryAt.map { $0 <= now } ?? false
-      return (isStuck, isDue && state.writingSince == nil && !state.isClosed)
+      return (isStuck, isDue && state.writingSince == nil && !state.isClosed && !state.isDetached)
     }
     if isStuck {
       passThrough(after: BlockFileError(operation: "write", errno: ETIME))

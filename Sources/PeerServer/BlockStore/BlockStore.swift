@@ -51,6 +51,8 @@ public final class BlockStore: Sendable {
     var isWriterScheduled = false
     var isWriterLingering = false
     var isClosed = false
+    /// The directory was lost and is not set up again yet: see `checkDirectory`.
+    var isDetached = false
     /// Set while the store passes through: when the disk is tried again.
     var retryAt: ContinuousClock.Instant?
     /// When the disk was full last.
@@ -61,7 +63,11 @@ public final class BlockStore: Sendable {
     var isStuck = false
   }
 
-  let directory: BlockStoreDirectory
+  /// Replaced only on the writer's queue.
+  let currentDirectory: Mutex<BlockStoreDirectory>
+  var directory: BlockStoreDirectory { currentDirectory.withLock { $0 } }
+  /// How often the directory was set up again after it was lost.
+  let reopenCount = Atomic<Int>(0)
   let state: TableLock<State>
   let options: Options
   let logger: Logger
@@ -75,7 +81,7 @@ public final class BlockStore: Sendable {
   private let toldOfDamage = Mutex<ContinuousClock.Instant?>(nil)
 
   init(directory: BlockStoreDirectory, state: consuming State, options: Options, logger: Logger) {
-    self.directory = directory
+    currentDirectory = Mutex(directory)
     self.state = TableLock(state)
     self.options = options
     self.logger = logger
@@ -306,7 +312,7 @@ public final class BlockStore: Sendable {
       statistics.waitingBytes = state.queue.bytes
       statistics.evicted = state.index.evictedCount
       statistics.moved = state.index.movedCount
-      statistics.passThrough = state.retryAt != nil || isSilent
+      statistics.passThrough = state.retryAt != nil || state.isDetached || isSilent
       statistics.wasFull = state.fullAt.map { ContinuousClock.now - $0 < .seconds(60) } ?? false
       return statistics
     }
@@ -385,8 +391,9 @@ public final class BlockStore: Sendable {
 }
 
 extension BlockStore.State {
-  /// The disk failed, and is not to be tried again yet.
+  /// The directory is lost, or the disk failed and is not to be tried again yet.
   var isPassingThrough: Bool {
+    if isDetached { return true }
     guard let retryAt else { return false }
     return ContinuousClock.now < retryAt
   }

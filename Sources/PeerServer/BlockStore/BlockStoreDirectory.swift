@@ -12,6 +12,8 @@ final class BlockStoreDirectory: Sendable {
   let path: String
   /// Holds the lock until it is closed.
   private let lock: OpenFile
+  /// The device and inode number of the lock file.
+  private let lockIdentity: (device: dev_t, inode: ino_t)
 
   /// Creates the directory (mode 0700, not those above it) and takes its lock.
   init(path: String) throws(BlockStoreError) {
@@ -26,6 +28,9 @@ final class BlockStoreDirectory: Sendable {
     } catch {
       throw .refused(operation: error.operation, path: path, errno: error.errno)
     }
+    var status = stat()
+    _ = fstat(lock.descriptor, &status)
+    lockIdentity = (status.st_dev, status.st_ino)
     guard flock(lock.descriptor, LOCK_EX | LOCK_NB) == 0 else {
       let code = errno
       guard code == EWOULDBLOCK else {
@@ -46,6 +51,47 @@ final class BlockStoreDirectory: Sendable {
   /// Lets another process have the cache.
   func unlock() {
     _ = flock(lock.descriptor, LOCK_UN)
+  }
+
+  /// Whether `path` no longer leads to the lock file that this process holds: the directory was
+  /// removed, emptied, replaced, unmounted or mounted over. An I/O error does not count.
+  var isLost: Bool {
+    var status = stat()
+    guard stat(path + "/lock", &status) == 0 else { return Self.meansMissing(errno) }
+    return (status.st_dev, status.st_ino) != lockIdentity
+  }
+
+  /// Whether an open segment was removed, replaced or emptied by another process.
+  func hasLost(_ segment: SegmentFile) -> Bool {
+    var (named, held) = (stat(), stat())
+    guard stat(segmentPath(segment.header.number), &named) == 0 else {
+      return Self.meansMissing(errno)
+    }
+    guard fstat(segment.file.descriptor, &held) == 0 else { return false }
+    return (named.st_dev, named.st_ino) != (held.st_dev, held.st_ino) || held.st_size == 0
+  }
+
+  private static func meansMissing(_ code: CInt) -> Bool {
+    code == ENOENT || code == ENOTDIR || code == ESTALE
+  }
+
+  /// Creates the missing directories above `path`, but only on the file system that held the cache.
+  /// If that one was unmounted, the cache must not fill the file system underneath.
+  func recreateParents() {
+    var parents: [String] = []
+    var parent = path.hasPrefix("/") ? "" : "."
+    for name in path.split(separator: "/").dropLast() {
+      parent += "/\(name)"
+      parents.append(parent)
+    }
+    var status = stat()
+    _ = stat(path.hasPrefix("/") ? "/" : ".", &status)
+    for parent in parents {
+      let device = status.st_dev
+      if stat(parent, &status) == 0 { continue }
+      guard device == lockIdentity.device, mkdir(parent, 0o755) == 0, stat(parent, &status) == 0
+      else { return }
+    }
   }
 
   private static func pid(in lock: OpenFile) -> Int32? {

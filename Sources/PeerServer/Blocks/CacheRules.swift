@@ -4,6 +4,7 @@ import Logging
 import NFSv4
 import NIOCore
 import NIOPosix
+import Synchronization
 import XDR
 
 /// Removes from the cache what the metadata server's rules do not let peers keep any more, and what
@@ -31,6 +32,7 @@ struct CacheRules: Sendable {
   func run() async throws {
     var applied: UInt64 = 0
     var roundsLeft: Int?
+    var knownReopenCount = 0
     while true {
       let current = await ask(applied)
       if let current {
@@ -40,7 +42,11 @@ struct CacheRules: Sendable {
           defer { keepable = exports }
           return keepable != exports
         }
-        if isNews { await remove { !exports.contains($0.export) } }
+        // A directory that was set up again may contain blocks that were never checked.
+        let reopenCount = exchange.store.reopenCount.load(ordering: .acquiring)
+        let isReopened = reopenCount != knownReopenCount
+        if isReopened { (knownReopenCount, applied) = (reopenCount, 0) }
+        if isNews || isReopened { await remove { !exports.contains($0.export) } }
       }
       if let current, current.rules != 0 {
         if current.rules != applied {

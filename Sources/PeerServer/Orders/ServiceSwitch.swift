@@ -72,6 +72,9 @@ final class ServiceSwitch: Sendable {
     return .done(["state": .string(reported.rawValue), "draining": .bool(client.isDraining)])
   }
 
+  /// Writes the current state to a cache directory that was set up again.
+  func save() { state.withLock { _ = keep($0.isOff) } }
+
   private func apply() {
     let isAway = state.withLock { $0.isDraining || $0.isOff }
     // The metadata server first: whoever is sent away here must not be sent here again.

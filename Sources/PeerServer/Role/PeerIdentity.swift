@@ -11,12 +11,14 @@ struct PeerIdentity: Sendable {
   var name: String
   /// 16 hexadecimal digits.
   var number: String
+  private let machineID: String
 
   /// Reads the number from the cache's directory, or makes a new one there: when there is none, or
   /// one of another machine. One that cannot be kept is good for this run.
   /// - Parameter machine: what tells this machine from others, in 16 hexadecimal digits.
   init(node: String?, cacheDirectory: String, machine: String = Self.machine()) {
     name = node ?? Self.hostName()
+    machineID = machine
     let path = cacheDirectory + "/identity"
     let kept = Self.read(path)
     if let kept, kept.machine == machine {
@@ -26,7 +28,17 @@ struct PeerIdentity: Sendable {
     // A file without a machine is of a former version.
     let isOwn = kept.map { $0.machine == nil } ?? false
     number = isOwn ? kept?.number ?? "" : Self.digits(.random(in: 0...(.max)))
-    Self.write("\(number) \(machine)\n", to: path)
+    save(in: cacheDirectory)
+  }
+
+  /// Writes the number to the cache directory, so that the peer keeps it across a restart.
+  func save(in cacheDirectory: String) {
+    Self.write("\(number) \(machineID)\n", to: cacheDirectory + "/identity")
+  }
+
+  /// Whether the file that `save` writes does not exist.
+  func isMissing(from cacheDirectory: String) -> Bool {
+    access(cacheDirectory + "/identity", F_OK) != 0 && errno == ENOENT
   }
 
   /// `co_ownerid` of EXCHANGE_ID, for one process of the peer.

@@ -200,11 +200,15 @@ struct PeerProcess {
         exchange: exchange, threads: threads, logger: logger,
         onSecureExports: { [sessions] secure in sessions.withTable { $0.secureExports = secure } })
       tasks.addTask { try await rules.run() }
+      let cacheDirectory = CacheDirectoryMonitor(
+        path: settings.cache.path, exchange: exchange, identity: identity,
+        service: reporter.status.service, problems: problems)
       tasks.addTask { [sessions] in
         while !Task.isCancelled {
           try await Task.sleep(for: .seconds(1))
           sessions.expire()
           exchange.tendLinks()
+          cacheDirectory.tick()
         }
       }
       tasks.addTask { [grants, sessions] in

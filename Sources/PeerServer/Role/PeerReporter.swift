@@ -124,7 +124,6 @@ extension PeerStatus {
     report.capacityBytesPerSecond = exchange.capacityBytesPerSecond
     report.egressLimitBytesPerSecond = settings.limits.egressBytesPerSecond
     report.decisions = exchange.takeDecisions()
-    store.lookAtWriter()
     let disk = store.statistics
     report.cache.blocks = disk.blocks
     report.cache.bytes = disk.bytes
