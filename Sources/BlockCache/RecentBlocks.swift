@@ -10,6 +10,9 @@ import NIOCore
 public struct RecentBlocks: Sendable {
   /// The limit of a peer.
   public static let peerLimitBytes = 64 << 20
+  /// The maximum number of blocks in a daemon. Without it, a workload of small files would take
+  /// hundreds of thousands of files to fill the cache.
+  public static let daemonLimitCount = 8192
   /// What a block is charged beside its bytes.
   static let blockOverheadBytes = 512
 
@@ -39,12 +42,21 @@ public struct RecentBlocks: Sendable {
   }
 
   private let limitBytes: Int
+  /// The minimum charge for a block, which bounds their number.
+  private let leastBytes: Int
   private var blocks: [BlockKey: (block: StoredBlock, stay: Stay, isSent: Bool)] = [:]
   private var stayCount: UInt64 = 0
   private var arrived = Line()
   private var sent = Line()
 
-  public init(limitBytes: Int) { self.limitBytes = limitBytes }
+  /// Creates an empty cache of at most `limitBytes` and about `limitCount` blocks.
+  public init(limitBytes: Int, limitCount: Int = .max) {
+    self.limitBytes = limitBytes
+    leastBytes = limitBytes / max(1, limitCount)
+  }
+
+  /// The number of blocks.
+  public var count: Int { blocks.count }
 
   /// What the blocks are charged together. Looks at all that are kept.
   var bytes: Int { blocks.values.reduce(0) { $0 + $1.stay.bytes } }
@@ -61,7 +73,8 @@ public struct RecentBlocks: Sendable {
   ) -> [BlockKey] {
     guard blocks[key] == nil else { return [] }
     stayCount &+= 1
-    let bytes = (heldBytes ?? block.bytes.storageCapacity) + Self.blockOverheadBytes
+    let bytes = max(
+      leastBytes, (heldBytes ?? block.bytes.storageCapacity) + Self.blockOverheadBytes)
     let stay = Stay(key: key, number: stayCount, bytes: bytes)
     blocks[key] = (block, stay, isSent: false)
     arrived.append(stay)

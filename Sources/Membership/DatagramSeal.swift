@@ -1,4 +1,5 @@
 import Crypto
+import Support
 
 /// Authenticates and encrypts gossip datagrams with the cluster's keys (ChaCha20-Poly1305,
 /// RFC 8439), and refuses those that were seen before.
@@ -50,6 +51,9 @@ public struct DatagramSeal: Sendable {
     var keyID: UInt32
     var key: SymmetricKey
     var window = SlidingWindow()
+    /// Our session that the sender named last. It stays valid for this sender when we begin a new
+    /// one, because `window` still detects replays.
+    var boundSession: UInt64 = 0
   }
 
   private struct Recent: Sendable {
@@ -68,9 +72,10 @@ public struct DatagramSeal: Sendable {
   private var session: UInt64
   private var sessionKey: SymmetricKey
   private var counter: UInt64 = 0
-  private var senders: [UInt64: Sender] = [:]
+  /// Replay windows by the sender's session. Only `remember` may evict one.
+  private var senders: BoundedCache<UInt64, Sender>
   /// The session behind an address, as last learned.
-  private var receivers: [GossipEndpoint: UInt64] = [:]
+  private var receivers: BoundedCache<GossipEndpoint, UInt64>
   private var recent: [Recent?]
   private var hellos: RateLimiter
   private var hellosOfSource: RateLimiter
@@ -78,8 +83,8 @@ public struct DatagramSeal: Sendable {
   /// - Parameters:
   ///   - keys: each ``keyBytes`` long. The first is used, all are accepted.
   ///   - tableLimit: the most senders, and the most receivers, that are remembered, at about 200
-  ///     bytes each. More than the cluster has members. When there are more senders we begin a new
-  ///     session, and all say hello again.
+  ///     bytes each. More than the cluster has members. When there are more senders, the half that
+  ///     was heard least recently is forgotten and has to say hello again.
   ///   - hellosPerSecond: the most hellos sent in a second to all; a tenth of it to one address.
   /// - Throws: when there are no keys, or one of another length.
   public init(
@@ -88,6 +93,8 @@ public struct DatagramSeal: Sendable {
   ) throws(DatagramSealError) {
     self.keys = try Self.sealKeys(keys)
     self.tableLimit = max(1, tableLimit)
+    senders = BoundedCache(capacity: tableLimit)
+    receivers = BoundedCache(capacity: tableLimit)
     // 0 stands for no session.
     session = UInt64.random(in: 1...(.max), using: &random)
     sessionKey = self.keys[0].sessionKey(session)
@@ -123,7 +130,7 @@ public struct DatagramSeal: Sendable {
       return nil
     }
     let datagram: [UInt8]?
-    if let receiver = receivers[endpoint] {
+    if let receiver = receivers.use(endpoint) {
       datagram = encode(.payload, payload, for: receiver)
     } else {
       let zeros = [UInt8](repeating: 0, count: Self.helloPayloadBytes)
@@ -177,7 +184,8 @@ public struct DatagramSeal: Sendable {
       return refuse(.unknownKey)
     }
     guard header.sender != session else { return refuse(.reflected) }
-    guard header.receiver == session else {
+    guard header.receiver == session || header.receiver == senders[header.sender]?.boundSession
+    else {
       guard header.kind != .hello else { return refuse(.unbound) }
       return answerUnbound(datagram, header, key, from: source, now: now)
     }
@@ -192,6 +200,7 @@ public struct DatagramSeal: Sendable {
     }
     guard let payload = decrypt(datagram, header, sender.key) else { return refuse(.forged) }
     guard sender.window.insert(header.counter) else { return refuse(.replayed) }
+    sender.boundSession = header.receiver
     remember(sender, session: header.sender, at: source, random: &random)
     switch header.kind {
     case .payload:
@@ -245,7 +254,7 @@ public struct DatagramSeal: Sendable {
     let index = Int(answered % UInt64(Self.recentCount))
     guard let sent = recent[index], sent.counter == answered else { return refuse(.unasked) }
     recent[index] = nil
-    learn(session, at: sent.endpoint)
+    receivers[sent.endpoint] = session
     statistics.hellosTaken += 1
     guard let payload = sent.payload else { return .echoed(sent.endpoint) }
     guard let again = encode(.payload, payload, for: session) else {
@@ -262,8 +271,9 @@ public struct DatagramSeal: Sendable {
     random: inout some RandomNumberGenerator
   ) {
     if senders[other] == nil, senders.count >= tableLimit {
-      // What was seen is forgotten together with the session that it was bound to.
-      senders.removeAll()
+      // A sender without a window must name the current session, so a new session makes recordings
+      // of the evicted senders worthless. Evicting many at once keeps new sessions rare.
+      while senders.count > tableLimit / 2 { senders.removeOldest() }
       session = UInt64.random(in: 1...(.max), using: &random)
       sessionKey = keys[0].sessionKey(session)
       counter = 0
@@ -271,12 +281,7 @@ public struct DatagramSeal: Sendable {
       statistics.sessionsRenewed += 1
     }
     senders[other] = sender
-    learn(other, at: source)
-  }
-
-  private mutating func learn(_ session: UInt64, at endpoint: GossipEndpoint) {
-    if receivers[endpoint] == nil, receivers.count >= tableLimit { receivers.removeAll() }
-    receivers[endpoint] = session
+    receivers[source] = other
   }
 
   private mutating func refuse(_ reason: SealRefusal) -> Verdict {

@@ -33,6 +33,8 @@ final class BlockExport<Tree: FileTree>: Sendable {
   private let tree: Tree
   private let signer: BlockSigner
   private let kept: Mutex<RecentBlocks>
+  /// The value of `blocks` when it was last seen to change, and the time of that.
+  private let lastActivity = Mutex((blocks: 0, at: Duration.zero))
   private let batches = Mutex(BatchTable<SealedBatch>())
   let blocks: Counter
   let plainBytes: Counter
@@ -41,12 +43,28 @@ final class BlockExport<Tree: FileTree>: Sendable {
   init(tree: Tree, signer: BlockSigner, metrics: MetricRegistry) {
     self.tree = tree
     self.signer = signer
-    self.kept = Mutex(RecentBlocks(limitBytes: Self.keptBytes))
+    self.kept = Mutex(Self.emptyCache)
     blocks = metrics.counter("blocks_served", "Blocks sent to peers.")
     plainBytes = metrics.counter(
       "blocks_served_plain_bytes", "Bytes of file data in blocks sent to peers.")
     storedBytes = metrics.counter(
       "blocks_served_stored_bytes", "Bytes that blocks sent to peers took on the network.")
+  }
+
+  private static var emptyCache: RecentBlocks {
+    RecentBlocks(limitBytes: keptBytes, limitCount: RecentBlocks.daemonLimitCount)
+  }
+
+  /// Releases unused batches, and the compressed blocks when no block was sent for 30 seconds. Call
+  /// it about once a second.
+  func expire(now: Duration) {
+    batches.withLock { $0.expire(now: now) }
+    let sent = Int(clamping: blocks.value)
+    let isIdle = lastActivity.withLock { last in
+      if last.blocks != sent { last = (sent, now) }
+      return now - last.at >= .seconds(30)
+    }
+    if isIdle { kept.withLock { $0 = Self.emptyCache } }
   }
 
   /// What verifies the seals.

@@ -9,6 +9,7 @@ import NFSv4
 import NIOCore
 import NIOPosix
 import Placement
+import Support
 import Synchronization
 import Transport
 import XDR
@@ -21,7 +22,7 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
     var calls: [ExchangeToken: MemberCall] = [:]
     var nextToken: ExchangeToken = 1
     /// Who said of whom that it sent wrong bytes.
-    var accusers: [MemberID: Set<MemberID>] = [:]
+    var accusers = BoundedCache<MemberID, Set<MemberID>>(capacity: 4096)
   }
 
   /// Reads a peer's report, which came from an address, and answers with what there is for the peer
@@ -33,9 +34,6 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
   private struct Hooks {
     var onReport: Reporting?
   }
-
-  /// Members whose accusers are remembered.
-  private static var accusedLimit: Int { 4096 }
 
   private let state: Mutex<State>
   private let export: BlockExport<Tree>
@@ -211,9 +209,6 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
     let isMember = withExchange { $0.neighborhood.members[accused] != nil }
     let (isNew, count) = state.withLock { state -> (Bool, Int) in
       guard isMember else { return (false, 0) }
-      if state.accusers.count >= Self.accusedLimit, state.accusers[accused] == nil {
-        state.accusers = [:]
-      }
       let isNew = state.accusers[accused, default: []].insert(accuser).inserted
       return (isNew, state.accusers[accused]?.count ?? 0)
     }
@@ -225,6 +220,9 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
     }
     call.answer([])
   }
+
+  /// Forgets who reported corrupt blocks from a member that has left.
+  func forgetReports(about member: MemberID) { state.withLock { $0.accusers[member] = nil } }
 
   private func takeAsked(_ call: MemberCall) {
     guard let arguments = try? TAKE1args(xdr: call.body) else { return call.refuse() }

@@ -77,10 +77,13 @@ final class ForbiddenFiles: Sendable {
   }
 
   /// Whether it is time for a walk.
-  var isDue: Bool {
+  var isDue: Bool { isDue(after: Self.interval) }
+
+  /// Whether no walk is running and the last one ended at least `interval` ago.
+  func isDue(after interval: Duration) -> Bool {
     let now = now()
     return state.withLock { state in
-      !state.isWalking && (state.walkedAt.map { now - $0 >= Self.interval } ?? true)
+      !state.isWalking && (state.walkedAt.map { now - $0 >= interval } ?? true)
     }
   }
 

@@ -131,6 +131,9 @@ final class MetadataGossip: Sendable {
     announced.withLock { $0 = host.map { Endpoint(host: "\($0)", port: servicePort).description } }
   }
 
+  /// Closes the connections to peers that are idle or were authenticated with a former key.
+  func closeIdleLinks() { links.expire() }
+
   func stop() async {
     await gossip.leave()
     links.close()
@@ -142,7 +145,10 @@ extension BlockOrigin: ClusterView {
 
   func insert(_ member: Neighbor) { withExchange { $0.insert(member) } }
 
-  func remove(_ id: MemberID) { carryOut(withExchange { $0.remove(id) }) }
+  func remove(_ id: MemberID) {
+    forgetReports(about: id)
+    carryOut(withExchange { $0.remove(id) })
+  }
 
   func setOrigin(_ id: MemberID, locality: Locality) {}
 

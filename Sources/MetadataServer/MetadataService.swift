@@ -298,7 +298,11 @@ final class MetadataService: RPCService {
       }
     }
     origin.forbidden.add(operations.tree.excludedNames.withLock { $0.takeNew() })
-    if origin.forbidden.isDue { findForbiddenFiles() }
+    let needsEarlyWalk = operations.tree.excludedNames.withLock { $0.needsWalk }
+    if origin.forbidden.isDue || needsEarlyWalk && origin.forbidden.isDue(after: .seconds(10)) {
+      findForbiddenFiles()
+    }
+    expireCaches(now: now)
     guard !isInUpkeep.exchange(true, ordering: .acquiringAndReleasing) else { return }
     upkeeper.async {
       defer { self.isInUpkeep.store(false, ordering: .releasing) }
@@ -319,6 +323,16 @@ final class MetadataService: RPCService {
     }
     // Not on the upkeep queue: it looks at files of all exports, and one may not respond.
     walks.async { self.operations.endWithdrawn() }
+  }
+
+  /// Releases cache entries and connections that are no longer used.
+  private func expireCaches(now: Duration) {
+    operations.expireCaches(now: now)
+    operations.tree.rights.withLock { $0.expire(now: now) }
+    operations.tree.lookups.withLock { $0.expire(now: now) }
+    origin.withExchange { $0.expire(now: now) }
+    blocks.expire(now: now)
+    registrations.gossip?.closeIdleLinks()
   }
 
   private func tellOfSilentExports() {

@@ -57,8 +57,6 @@ struct ChunkMembers: Sendable {
   private var linedUpCount = 0
   /// When the last one is expected to have it.
   private(set) var lastReadyAt = 0.0
-  /// Grows with every question about any chunk.
-  var lastAsked: UInt64 = 0
 
   subscript(member: MemberID) -> Entry? { indices[member].map { entries[$0] } }
 

@@ -463,10 +463,7 @@ extension Exchange {
     if state.wanted == 0 {
       if let call = state.locating { calls[call] = nil }
       chunks[chunk] = nil
-      if let parent = state.assigned {
-        if formerParents.count >= Self.formerParentsLimit { formerParents = [:] }
-        formerParents[chunk] = parent
-      }
+      if let parent = state.assigned { formerParents[chunk] = parent }
     } else {
       chunks[chunk] = state
     }

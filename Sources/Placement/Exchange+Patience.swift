@@ -127,7 +127,6 @@ extension Exchange {
   }
 
   private mutating func note(_ known: Signs, of member: MemberID) {
-    if signs[member] == nil, signs.count >= Self.signsLimit { signs = [:] }
     signs[member] = known
   }
 }

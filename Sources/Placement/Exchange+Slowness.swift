@@ -46,7 +46,7 @@ extension Exchange {
     let isNews = isSlow && !wasSlow
     wasSlow = isSlow
     guard isNews else { return }
-    formerParents = [:]
+    formerParents.removeAll()
     var touched: Set<Chunk> = []
     for key in pending.keys.sorted() where mayBeAskedAnew(key) {
       guard let asked = pending[key]?.asked, !asked.isEmpty else { continue }

@@ -44,7 +44,6 @@ extension Exchange {
     } else if canBeSource(asker) {
       source.member = asker
     }
-    if sourcesOfRegions.count >= Self.regionLimit { sourcesOfRegions = [:] }
     sourcesOfRegions[chunk.region] = source
     tracker.note(
       source.member, of: chunk, readyAt: now + .milliseconds(50),

@@ -1,6 +1,7 @@
 import BlockCache
 public import Contents
 public import Membership
+import Support
 
 /// One peer's part in the exchange of blocks: what it wants, whom it asks, whom it serves.
 ///
@@ -164,14 +165,12 @@ public struct Exchange: Sendable {
   var calls: [ExchangeCall: Call] = [:]
   var sources: [MemberID: SourceState] = [:]
   var avoided: [MemberID: Duration] = [:]
-  var signs: [MemberID: Signs] = [:]
+  var signs = BoundedCache<MemberID, Signs>(capacity: Self.signsLimit)
   /// Whom a home named for a chunk, after the chunk's wishes were met: its other blocks are asked
   /// of the same member without another question, and no circle comes of them.
-  var formerParents: [Chunk: MemberID] = [:]
-  static let formerParentsLimit = 4096
+  var formerParents = BoundedCache<Chunk, MemberID>(capacity: 4096)
   /// Who gets the chunks of a region for all near here, where this member is the region's home.
-  var sourcesOfRegions: [Chunk: (member: MemberID, isCompared: Bool)] = [:]
-  static let regionLimit = 4096
+  var sourcesOfRegions = BoundedCache<Chunk, (member: MemberID, isCompared: Bool)>(capacity: 4096)
   /// LOCATEs that are not answered yet: see `Exchange+Naming`.
   var putOff: [Chunk: [Locating]] = [:]
   /// TAKEs of blocks that are wanted here too, by block.
@@ -242,6 +241,22 @@ public struct Exchange: Sendable {
 
   /// The members that blocks are asked of now.
   public var sourcesAsked: [MemberID] { Array(sources.keys) }
+
+  /// The file versions of which blocks are wanted now.
+  public var wantedVersions: Set<FileVersion> { Set(chunks.keys.lazy.map(\.version)) }
+
+  /// Forgets what was learned about files that are no longer read. Call it about once a second.
+  public mutating func expire(now: Duration) {
+    // By then the transfers have ended or timed out, and gossip names the holders.
+    let age = max(settings.promiseLimit, neighborhood.gossipDelay)
+    for chunk in chunks.keys.sorted() { tracker.chunks.use(chunk) }
+    tracker.expire(unusedFor: age, now: now)
+    formerParents.expire(unusedFor: age, now: now)
+    sourcesOfRegions.expire(unusedFor: age, now: now)
+    stream.expire(unusedFor: age, now: now)
+    neighborhood.expire(now: now)
+    avoided = avoided.filter { $0.value > now }
+  }
 
   // MARK: Members
 

@@ -1,5 +1,6 @@
 import BlockCache
 import Membership
+import Support
 
 /// Blocks that the metadata server gave as a last resort, and to whom.
 ///
@@ -10,10 +11,13 @@ struct HedgedBlocks: Sendable {
   private static let askersForOneCopy = 16
   /// Less than a peer waits before it asks again: it is not sent twice to one that fails it.
   private static let memory = Duration.seconds(2)
-  /// At so many blocks all are forgotten.
-  private static let limit = 4096
 
-  private var copies: [BlockKey: (holder: MemberID, at: Duration, askerCount: Int)] = [:]
+  private var copies = BoundedCache<BlockKey, (holder: MemberID, at: Duration, askerCount: Int)>(
+    capacity: 4096)
+
+  var count: Int { copies.count }
+
+  mutating func expire(now: Duration) { copies.expire(now: now) }
 
   /// Whom to send an asker to.
   /// - Parameter canServe: others may be sent to the asker.
@@ -28,7 +32,6 @@ struct HedgedBlocks: Sendable {
       copies[key]?.askerCount += 1
       return copy.holder
     }
-    if copies.count >= Self.limit { copies = [:] }
     if canServe { copies[key] = (asker, now, 1) }
     return nil
   }

@@ -1,4 +1,5 @@
 public import Membership
+import Support
 
 /// A member of the cluster as placement sees it.
 public struct Neighbor: Hashable, Sendable {
@@ -59,10 +60,9 @@ public struct Neighborhood: Sendable {
   private var mostReceived = 0.0
   private var reportsSinceMedian = 0
   private var takers = SlowTakers()
-  private var homes: [Chunk: [MemberID]] = [:]
+  private var homes = BoundedCache<Chunk, [MemberID]>(capacity: 4096)
   /// Weights of members whose share is less than whole; nil: to be found again.
   private var lessened: [MemberID: Double]?
-  private static let homesLimit = 16_384
   /// For so many members of a tier one home is enough.
   private static let askersLimit = 64
   private static let leastWeight = 0.0156_25
@@ -235,7 +235,6 @@ public struct Neighborhood: Sendable {
     if let known = homes[chunk] { return known }
     findTiers()
     let found = tiers.map { best($0.members, chunk) { _ in true } ?? own }
-    if homes.count >= Self.homesLimit { homes = [:] }
     homes[chunk] = found
     return found
   }
@@ -294,6 +293,13 @@ public struct Neighborhood: Sendable {
     return slowness(of: member) == 1
   }
 
+  /// Forgets the trackers that were computed for regions a while ago.
+  mutating func expire(now: Duration) { homes.expire(now: now) }
+
+  /// How long gossip may take to spread what a member holds: each member has a turn about once in
+  /// as many seconds as there are members.
+  var gossipDelay: Duration { .seconds(members.count) }
+
   /// Somebody came, left or moved.
   private mutating func arrange() {
     forgetHomes()
@@ -303,7 +309,7 @@ public struct Neighborhood: Sendable {
 
   /// Members' shares have changed.
   private mutating func forgetHomes() {
-    homes = [:]
+    homes.removeAll()
     lessened = nil
   }
 

@@ -1,6 +1,7 @@
 public import BlockCache
 public import Contents
 public import Membership
+import Support
 
 /// The metadata server's part in the exchange of blocks: it gives each block about once, and says
 /// where it is to everybody else who asks.
@@ -187,6 +188,16 @@ public struct OriginExchange: Sendable {
   public mutating func tick(now: Duration) -> [Directive] {
     sending.look(now: now)
     return pump(now: now)
+  }
+
+  /// Forgets the holders of blocks that are no longer requested; gossip names them by then. Call it
+  /// about once a second.
+  public mutating func expire(now: Duration) {
+    for request in waiting.lazy.map(\.request) {
+      tracker.chunks.use(Chunk(version: request.file.version, number: request.index))
+    }
+    tracker.expire(unusedFor: max(.seconds(30), neighborhood.gossipDelay), now: now)
+    hedged.expire(now: now)
   }
 
   /// A block was sent, or could not be.

@@ -1,5 +1,6 @@
 import BlockCache
 import Membership
+import Support
 
 /// Who reads a file at the moment, as far as a home is asked, in an order that is the same at every
 /// home: a ring.
@@ -62,22 +63,16 @@ struct ReaderRing: Sendable {
     }
   }
 
-  private var files: [FileVersion: Readers] = [:]
+  private var files = BoundedCache<FileVersion, Readers>(capacity: Self.fileLimit)
 
   /// Files that are remembered.
   var fileCount: Int { files.count }
 
+  mutating func expire(now: Duration) { files.expire(now: now) }
+
   /// A member asked about a file.
   mutating func note(_ member: MemberID, at place: RingPlace, of version: FileVersion, now: Double)
   {
-    if files.count >= Self.fileLimit, files[version] == nil {
-      files = files.compactMapValues { readers in
-        var readers = readers
-        readers.clear(now)
-        return readers.sorted.isEmpty ? nil : readers
-      }
-      if files.count >= Self.fileLimit { files = [:] }
-    }
     let reader = Reader(member: member, place: place, askedAt: now)
     // Taken out, so that it is changed where it is, not copied: thousands may be in it.
     var readers = files.removeValue(forKey: version) ?? Readers()

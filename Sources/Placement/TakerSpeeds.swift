@@ -1,4 +1,5 @@
 import Membership
+import Support
 
 /// Which members take blocks many times more slowly than others.
 ///
@@ -17,8 +18,7 @@ struct TakerSpeeds: Sendable {
   private static let leastCount = 8
 
   /// How long a block takes, on the average of the last ones, by taker, and when the last was sent.
-  private var averages: [MemberID: (seconds: Double, at: Duration)] = [:]
-  private static let averagesLimit = 64
+  private(set) var averages = BoundedCache<MemberID, (seconds: Double, at: Duration)>(capacity: 64)
   private var sentCount = 0
   private var leaving = Pace()
   private var arriving = Pace()
@@ -51,7 +51,7 @@ struct TakerSpeeds: Sendable {
   /// In a line each sends to one other and has none to compare it with, but the pace at which
   /// blocks come here.
   private var usualSeconds: Double? {
-    let sent = averages.values.lazy.map { $0.seconds }.min()
+    let sent = averages.lazy.map { $0.value.seconds }.min()
     return isPaceKnown ? min(sent ?? .infinity, arriving.best.seconds) : sent
   }
 
@@ -90,7 +90,6 @@ struct TakerSpeeds: Sendable {
       return
     }
     sentCount = min(sentCount + 1, Self.leastCount)
-    if averages.count >= Self.averagesLimit, averages[member] == nil { averages = [:] }
     let average = averages[member].map { $0.seconds + (seconds - $0.seconds) / 8 } ?? seconds
     averages[member] = (average, now)
   }
@@ -123,8 +122,8 @@ struct TakerSpeeds: Sendable {
   /// Those that count as slow now. To be called now and then: what is older is forgotten.
   @discardableResult
   mutating func slow(now: Duration) -> Set<MemberID> {
-    for (member, average) in averages where now - average.at >= Self.memory {
-      averages[member] = nil
+    while let oldest = averages.oldest, now - oldest.value.at >= Self.memory {
+      averages.removeOldest()
     }
     if seenSlow.isEmpty { return [] }
     seenSlow = seenSlow.filter { now - $0.value < Self.memory }

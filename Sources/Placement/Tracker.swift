@@ -1,6 +1,7 @@
 import Glibc
 public import BlockCache
 public import Membership
+import Support
 
 /// Who gives a chunk to whom: a home keeps, for each chunk that it was asked about, the members
 /// that have it or are about to have it, and gives every asker a parent among them.
@@ -37,7 +38,8 @@ public struct Tracker: Sendable {
     public var turnLength = 16
     /// As a storm begins, parents are named when the ring has formed: after these seconds at most.
     public var formingSeconds = 0.2
-    /// Chunks that are remembered; the one asked about longest ago is forgotten.
+    /// Chunks that are remembered; the one asked about longest ago is forgotten. A tracker keeps
+    /// the value that it was created with.
     public var chunkLimit = 8192
     /// Members remembered for one chunk; further ones are given a parent and not remembered.
     public var memberLimit = 2048
@@ -53,15 +55,23 @@ public struct Tracker: Sendable {
 
   public internal(set) var settings: Settings
   var decisions = DecisionLog()
-  var chunks: [Chunk: ChunkMembers] = [:]
+  var chunks: BoundedCache<Chunk, ChunkMembers>
   private(set) var ring = ReaderRing()
-  private var turn: UInt64 = 0
   /// How often each member was made a parent lately, fading by half in `recentHalfLife`.
-  private var recent: [MemberID: (count: Double, at: Double)] = [:]
+  private var recent = BoundedCache<MemberID, (count: Double, at: Double)>(capacity: 32_768)
   static let recentHalfLife = 0.25
-  private static let recentLimit = 32_768
 
-  public init(settings: Settings = Settings()) { self.settings = settings }
+  public init(settings: Settings = Settings()) {
+    self.settings = settings
+    chunks = BoundedCache(capacity: settings.chunkLimit)
+  }
+
+  /// Forgets the chunks that no member has asked about for `age`.
+  mutating func expire(unusedFor age: Duration, now: Duration) {
+    chunks.expire(unusedFor: age, now: now)
+    recent.expire(now: now)
+    ring.expire(now: now)
+  }
 
   /// Chunks that are remembered.
   public var count: Int { chunks.count }
@@ -76,11 +86,9 @@ public struct Tracker: Sendable {
   public mutating func note(
     _ member: MemberID, of chunk: Chunk, readyAt: Duration, askedAt: Duration? = nil
   ) {
-    makeRoom(for: chunk)
     // Taken out, so that it is changed where it is, not copied: thousands may be in it.
     var members = chunks.removeValue(forKey: chunk) ?? ChunkMembers()
     defer { chunks[chunk] = members }
-    touch(&members)
     let readyAt = readyAt.inSeconds
     if members[member] == nil {
       members.append(
@@ -121,18 +129,20 @@ public struct Tracker: Sendable {
 
   /// Nobody has anything of a version any more, as far as is known here.
   public mutating func forget(_ version: FileVersion) {
-    chunks = chunks.filter { $0.key.version != version }
+    chunks.removeAll { $0.key.version == version }
   }
 
   /// A member turned out not to have the chunk, or not to send it.
   public mutating func strike(_ member: MemberID, of chunk: Chunk) {
-    chunks[chunk]?.change(member) { $0.strikes += 1 }
+    chunks.update(chunk) { members in _ = members.change(member) { $0.strikes += 1 } }
   }
 
   /// A member says itself that it will not get the chunk as it was to: nobody is sent to it, until
   /// it has another place.
   mutating func strikeOut(_ member: MemberID, of chunk: Chunk) {
-    chunks[chunk]?.change(member) { $0.strikes = max($0.strikes, ChunkMembers.Entry.strikesOut) }
+    chunks.update(chunk) { members in
+      _ = members.change(member) { $0.strikes = max($0.strikes, ChunkMembers.Entry.strikesOut) }
+    }
   }
 
   /// Chooses the parent for `asker` and remembers that it will have the chunk.
@@ -148,7 +158,6 @@ public struct Tracker: Sendable {
     blockBytes: Int, turn: UInt16 = 0, in neighborhood: Neighborhood, now: Duration
   ) -> Assignment? {
     guard var members = chunks.removeValue(forKey: chunk) else { return nil }
-    touch(&members)
     defer { chunks[chunk] = members }
     let now = now.inSeconds
     ring.note(asker, at: neighborhood.place(of: asker), of: chunk.version, now: now)
@@ -294,7 +303,6 @@ public struct Tracker: Sendable {
   }
 
   private mutating func noteRecent(_ member: MemberID, _ blocks: Int, _ now: Double) {
-    if recent.count >= Self.recentLimit, recent[member] == nil { recent = [:] }
     recent[member] = (recentCount(member, now) + Double(blocks), now)
   }
 
@@ -311,19 +319,6 @@ public struct Tracker: Sendable {
         ChunkMembers.Entry(asker, readyAt: readyAt, cameAt: now), limit: settings.memberLimit)
     }
     members.setParent(parent, of: asker)
-  }
-
-  private mutating func touch(_ members: inout ChunkMembers) {
-    turn &+= 1
-    members.lastAsked = turn
-  }
-
-  /// At the limit an eighth of all chunks goes, those asked about longest ago.
-  private mutating func makeRoom(for chunk: Chunk) {
-    guard chunks[chunk] == nil, chunks.count >= settings.chunkLimit else { return }
-    let turns = chunks.values.map(\.lastAsked).sorted()
-    let bound = turns[turns.count / 8]
-    chunks = chunks.filter { $0.value.lastAsked > bound }
   }
 }
 

@@ -12,6 +12,8 @@ public struct BoundedCache<Key: Hashable, Value> {
     @usableFromInline var value: Value
     @usableFromInline var older = -1
     @usableFromInline var newer = -1
+    /// The value of `clockSeconds` at the last use.
+    @usableFromInline var usedAt: Int64 = 0
 
     @inlinable init(key: Key, value: Value) { (self.key, self.value) = (key, value) }
   }
@@ -22,6 +24,8 @@ public struct BoundedCache<Key: Hashable, Value> {
   @usableFromInline var indices: [Key: Int] = [:]
   @usableFromInline var oldestIndex = -1
   @usableFromInline var newestIndex = -1
+  /// The time of the last call of `expire`. Using an entry therefore reads no clock.
+  @usableFromInline var clockSeconds: Int64 = 0
 
   /// Creates an empty cache. Memory is allocated as entries are added.
   @inlinable public init(capacity: Int) { self.capacity = Swift.max(1, capacity) }
@@ -73,6 +77,7 @@ public struct BoundedCache<Key: Hashable, Value> {
     let evicted = count == capacity ? removeOldest() : nil
     indices[key] = nodes.count
     nodes.append(Node(key: key, value: value))
+    nodes[nodes.count - 1].usedAt = clockSeconds
     linkAsNewest(nodes.count - 1)
     return evicted
   }
@@ -105,9 +110,27 @@ public struct BoundedCache<Key: Hashable, Value> {
   }
 
   /// Removes all entries and releases their memory.
-  @inlinable public mutating func removeAll() { self = Self(capacity: capacity) }
+  @inlinable public mutating func removeAll() {
+    (nodes, indices, oldestIndex, newestIndex) = ([], [:], -1, -1)
+  }
+
+  /// Removes the entries that have not been used for `age`, and frees the memory of a cache that
+  /// becomes empty. Call it about once a second: a use is dated to the preceding call.
+  /// - Parameter now: a monotonic clock that starts near zero.
+  @inlinable public mutating func expire(unusedFor age: Duration = .seconds(30), now: Duration) {
+    clockSeconds = now.components.seconds
+    let cutoff = clockSeconds - age.components.seconds
+    while oldestIndex >= 0, nodes[oldestIndex].usedAt < cutoff { removeOldest() }
+    if isEmpty { removeAll() }
+  }
+
+  /// Changes a value in place, if there is one. This does not count as a use.
+  @inlinable public mutating func update(_ key: Key, _ body: (inout Value) -> Void) {
+    if let index = indices[key] { body(&nodes[index].value) }
+  }
 
   @inlinable mutating func promote(_ index: Int) {
+    nodes[index].usedAt = clockSeconds
     guard index != newestIndex else { return }
     unlink(index)
     linkAsNewest(index)

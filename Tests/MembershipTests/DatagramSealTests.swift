@@ -310,6 +310,37 @@ private final class SealNetwork {
     #expect(network.send(words(3), from: 0, to: 1) == [words(3)])
   }
 
+  @Test("an active sender keeps its session and replay window when others fill the table")
+  func activeSenderSurvives() throws {
+    let network = try SealNetwork([keyA], [keyA], tableLimit: 4)
+    #expect(network.send(words(1), from: 0, to: 1) == [words(1)])
+    let first = network.sent.last?.bytes ?? []
+    for number in 2..<12 {
+      let next = try DatagramSeal(keys: [keyA], random: &network.random)
+      network.seals.append(next)
+      _ = network.send(words(2), from: number, to: 1)
+      let count = network.sent.count
+      #expect(network.send(words(3), from: 0, to: 1) == [words(3)])
+      #expect(network.sent.count == count + 1)
+    }
+    #expect(network.seals[1].statistics.sessionsRenewed >= 2)
+    #expect(network.open(first, from: 0, at: 1) == .refused(.replayed))
+  }
+
+  @Test("an evicted sender's datagrams cannot be replayed, even after it has returned")
+  func evictedSender() throws {
+    let network = try SealNetwork([keyA], [keyA], tableLimit: 4)
+    _ = network.send(words(1), from: 0, to: 1)
+    let recorded = network.sent.last?.bytes ?? []
+    for number in 2..<7 {
+      let next = try DatagramSeal(keys: [keyA], random: &network.random)
+      network.seals.append(next)
+      _ = network.send(words(2), from: number, to: 1)
+    }
+    #expect(network.send(words(3), from: 0, to: 1) == [words(3)])
+    #expect(network.open(recorded, from: 0, at: 1) != .opened(words(1)))
+  }
+
   @Test("10,000 datagrams of noise are counted and change nothing")
   func noise() throws {
     let network = try SealNetwork([keyA], [keyA])

@@ -43,4 +43,22 @@ import Testing
       try #require(cache.elementsEqual(list) { $0 == $1 } && cache.count == list.count)
     }
   }
+
+  @Test("entries expire when they have not been used for the given time")
+  func expiry() {
+    var cache = BoundedCache<Int, Int>(capacity: 8)
+    cache.expire(now: .seconds(100))
+    for key in 1...3 { cache[key] = key }
+    cache.expire(now: .seconds(120))
+    cache.use(1)
+    cache.update(2) { $0 += 1 }
+    cache.expire(now: .seconds(130))
+    #expect(cache.map(\.value) == [3, 3, 1])
+    cache.expire(now: .seconds(131))
+    #expect(cache.map(\.key) == [1])
+    cache.expire(now: .seconds(151))
+    cache[4] = 4
+    cache.expire(now: .seconds(152))
+    #expect(cache.map(\.key) == [4])
+  }
 }

@@ -1,3 +1,5 @@
+import Support
+
 /// What the metadata server knows of all peers, from their reports.
 ///
 ///     a report ─▶ heard of ── `silence` without another ─▶ silent ── `memory` more ─▶ forgotten
@@ -19,6 +21,8 @@ public struct ClusterBoard: Sendable {
   /// Seconds between two points of the history, and how many are kept: half an hour.
   static let pointSeconds = 5
   static let pointLimit = 360
+  /// Where the bytes that a peer sends to its clients can come from.
+  static let sources: Set<String> = ["ram", "disk", "peer", "mds"]
 
   struct Entry: Sendable {
     var report: PeerReport
@@ -39,7 +43,7 @@ public struct ClusterBoard: Sendable {
   private let start: Duration
   var entries: [UInt64: Entry] = [:]
   var bytesBySource: [String: Int] = [:]
-  var flowBytes: [Way: Int] = [:]
+  var flowBytes = BoundedCache<Way, Int>(capacity: 4 * Self.peerLimit)
   var mds = ClusterDocument.MetadataServer()
   var history: [ClusterDocument.Point] = []
   /// Bytes per second that clients read at the MDS, by filehandle in base64.
@@ -199,14 +203,15 @@ public struct ClusterBoard: Sendable {
   // MARK: Differences
 
   private mutating func count(_ delta: PeerReport.Counts, to rack: String) {
-    bytesBySource.merge(delta.bytesBySource, uniquingKeysWith: Self.sum)
-    if bytesBySource.count > 64 { bytesBySource = [:] }
+    // These are running totals, so unknown sources are ignored instead of displacing them.
+    for (source, bytes) in delta.bytesBySource where Self.sources.contains(source) {
+      bytesBySource[source] = Self.sum(bytesBySource[source] ?? 0, bytes)
+    }
     for (from, bytes) in delta.takenBytes { count(bytes, on: Way(from: from, to: rack)) }
     count(delta.fetchedBytes, on: Way(from: "mds", to: rack))
   }
 
   private mutating func count(_ bytes: Int, on way: Way) {
-    if flowBytes.count >= 4 * Self.peerLimit, flowBytes[way] == nil { flowBytes = [:] }
     flowBytes[way] = Self.sum(flowBytes[way] ?? 0, bytes)
   }
 

@@ -99,6 +99,11 @@ public struct PolicyBook: Sendable {
     return orders[peer]
   }
 
+  /// Forgets what was sent to peers that left before they confirmed it.
+  public mutating func forgetPeers(where isGone: (UInt64) -> Bool) {
+    orders = orders.filter { !isGone($0.key) }
+  }
+
   /// Whether a peer that ran `policy` when it last reported does what it should, and was told
   /// nothing else since.
   public func isCurrent(_ peer: UInt64, running policy: Policy?) -> Bool {

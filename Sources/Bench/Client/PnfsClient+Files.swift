@@ -17,7 +17,7 @@ extension PnfsClient {
   /// The filehandle of a directory, found name by name from the root and remembered.
   /// - Parameter path: names from the root; empty for the root itself.
   public func directory(_ path: [Component4]) async throws -> NfsFh4 {
-    if let known = state.withLock({ $0.directories[path] }) { return known }
+    if let known = state.withLock({ $0.directories.use(path) }) { return known }
     let handle: NfsFh4
     if let name = path.last {
       let parent = try await directory(Array(path.dropLast()))
@@ -42,10 +42,7 @@ extension PnfsClient {
         return try results.next(GETFH.self).object.detached()
       }
     }
-    state.withLock { state in
-      if state.directories.count >= Self.directoryLimit { state.directories = [:] }
-      state.directories[path] = handle
-    }
+    state.withLock { $0.directories[path] = handle }
     return handle
   }
 

@@ -2,6 +2,7 @@ import BlockCache
 public import Logging
 public import NFSv4
 public import NIOCore
+import Support
 import Synchronization
 import XDR
 
@@ -72,7 +73,7 @@ public final class PnfsClient: Sendable {
     var servers: [ServerAddress: DataServer] = [:]
     /// Read delegations by file.
     var delegations: [NfsFh4: Stateid4] = [:]
-    var directories: [[Component4]: NfsFh4] = [:]
+    var directories = BoundedCache<[Component4], NfsFh4>(capacity: PnfsClient.directoryLimit)
     var waiting: [Awaited: [PendingRead]] = [:]
     var counters = Counters()
     /// The metadata server's; data servers have the same (RFC 8881 §13.1.1).
@@ -80,7 +81,7 @@ public final class PnfsClient: Sendable {
     var isClosed = false
   }
 
-  /// Directories whose handles are remembered; at the limit all are forgotten.
+  /// The maximum number of cached directory handles. The least recently used one is evicted.
   static let directoryLimit = 16_384
 
   let state = Mutex(State())

@@ -76,6 +76,8 @@ final class MetadataCluster: ClusterSource {
       state.board.tick(
         readBytes: readBytes, blockBytes: blockBytes, time: EventLog.wallClock(), now: now)
       state.handOverOrders(now: now)
+      let board = state.board
+      state.policies.forgetPeers { board.name(of: $0, now: now) == nil }
     }
     tickTuning(now)
   }

@@ -7,8 +7,10 @@ import NFSv4
 /// the name that it was reached by is not enough: by another it may be excluded. The names are
 /// found by the walks of ``ForbiddenFiles``; between them, those are noted that clients give.
 struct ExcludedNames: Sendable {
-  /// Files that clients gave an excluded name between two walks: beyond, nothing is known.
-  static let limit = 1 << 20
+  /// The maximum number of files that clients gave an excluded name between two walks. If one more
+  /// cannot be recorded, peers serve no file with several names until the next walk.
+  private let limit: Int
+  private var hasOverflowed = false
 
   /// The exports that were gone through by their present rules.
   private var known: Set<UInt32> = []
@@ -20,6 +22,11 @@ struct ExcludedNames: Sendable {
   /// How often the rules have changed.
   private var changes = 0
 
+  init(limit: Int = 1 << 20) { self.limit = limit }
+
+  /// Whether a walk should start ahead of schedule, because only a walk releases entries.
+  var needsWalk: Bool { hasOverflowed || named.count > limit / 2 }
+
   /// Whether peers may serve a file by all of its names. Not so while these are not known.
   func allow(_ file: FileID) -> Bool {
     known.contains(file.export) && !files.hasSorted(file.high) && !named.contains(file.high)
@@ -27,11 +34,13 @@ struct ExcludedNames: Sendable {
 
   /// A file has an excluded name now, or has grown too large.
   mutating func insert(_ file: FileID) {
-    guard !files.hasSorted(file.high), named.insert(file.high).inserted else { return }
+    guard !files.hasSorted(file.high), !named.contains(file.high) else { return }
     new.append(file.high)
-    if named.count > Self.limit {
+    if named.count < limit {
+      named.insert(file.high)
+    } else {
+      hasOverflowed = true
       forget()
-      named = []
     }
   }
 
@@ -48,10 +57,12 @@ struct ExcludedNames: Sendable {
   mutating func found(
     _ files: [UInt64], in exports: Set<UInt32>, since former: ExcludedNames
   ) {
+    // If the result is discarded, `known` stays empty until a later walk has seen these names.
+    named.subtract(former.named)
     guard changes == former.changes else { return }
     self.files = files
     known = exports
-    named.subtract(former.named)
+    hasOverflowed = false
   }
 
   /// The rules have changed.

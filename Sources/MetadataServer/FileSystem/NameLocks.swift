@@ -13,7 +13,13 @@ final class NameLocks: Sendable {
     let files = (0..<NameLocks.count).map { _ in NSLock() }
   }
 
-  private let devices = Mutex<[UInt64: Locks]>([:])
+  /// Beyond this number of file systems, the locks that no thread is using are released.
+  private static let deviceLimit = 64
+
+  private let devices = Mutex<[UInt64: (locks: Locks, users: Int)]>([:])
+
+  /// The number of file systems that have locks.
+  var deviceCount: Int { devices.withLock { $0.count } }
 
   /// - Parameters:
   ///   - file: what the name is taken from; nil: it stands for nothing, or for no file.
@@ -22,11 +28,14 @@ final class NameLocks: Sendable {
   ) throws(Failure) {
     guard let device = directories.first?.device else { return try body() }
     let locks = devices.withLock { devices in
-      if let known = devices[device] { return known }
-      let new = Locks()
-      devices[device] = new
-      return new
+      if devices[device] == nil, devices.count >= Self.deviceLimit {
+        devices = devices.filter { $0.value.users > 0 }
+      }
+      let known = devices[device] ?? (locks: Locks(), users: 0)
+      devices[device] = (known.locks, known.users + 1)
+      return known.locks
     }
+    defer { devices.withLock { devices -> Void in devices[device]?.users -= 1 } }
     // Always in this order: directories by their place, then the file.
     let places = Set(directories.map { Int($0.ino % UInt64(Self.count)) }).sorted()
     let held =

@@ -2,6 +2,7 @@ import Foundation
 import GRDB
 import Logging
 import NFSv4
+import Support
 import Synchronization
 
 /// Where indexed objects were seen: identity → parent and name, in SQLite.
@@ -31,8 +32,8 @@ final class PathIndex: Sendable {
 
   private struct State {
     var database: DatabaseQueue?
-    /// The latest place of as many objects as `memoryLimit`: forgotten all at once beyond.
-    var known: [Key: Place] = [:]
+    /// The latest place of as many objects as `memoryLimit`.
+    var known = BoundedCache<Key, Place>(capacity: PathIndex.memoryLimit)
     /// What could not be written of as many objects.
     var unwritten: [Key: Set<Place>] = [:]
     var hasFailed = false
@@ -56,7 +57,7 @@ final class PathIndex: Sendable {
       var news: [Key: Set<Place>] = [:]
       for entry in entries {
         let key = Key(exportID: exportID, identity: entry.identity)
-        if state.known[key] != entry.place { news[key, default: []].insert(entry.place) }
+        if state.known.use(key) != entry.place { news[key, default: []].insert(entry.place) }
       }
       return news.isEmpty ? news : state.unwritten.merging(news) { $0.union($1) }
     }
@@ -88,7 +89,6 @@ final class PathIndex: Sendable {
         return
       }
       if !state.unwritten.isEmpty { for key in news.keys { state.unwritten[key] = nil } }
-      if state.known.count + news.count > Self.memoryLimit { state.known.removeAll() }
       for (key, places) in news { state.known[key] = places.first }
     }
   }

@@ -1,4 +1,5 @@
 import Glibc
+import Support
 
 /// What the kernel answered a moment ago about an object's rights or a directory's names, so that
 /// it need not be asked again in the caller's name, which takes a dozen system calls.
@@ -9,7 +10,7 @@ import Glibc
 /// another one then. What changes without it (a mount on the way, a directory that somebody moved
 /// out of the export, rules of a security module) is noticed after the answer's lifetime.
 ///
-/// At `limit` answers all are forgotten.
+/// Beyond `limit` entries the oldest is evicted.
 struct RecentAnswers<Question: Hashable & Sendable, Answer: Sendable>: Sendable {
   /// In nanoseconds, as all times here.
   static var usualLifetime: Int64 { 1_000_000_000 }
@@ -22,12 +23,11 @@ struct RecentAnswers<Question: Hashable & Sendable, Answer: Sendable>: Sendable 
     var answer: Answer
   }
 
-  private let limit: Int
   private let lifetime: Int64
-  private var entries: [Question: Entry] = [:]
+  private var entries: BoundedCache<Question, Entry>
 
   init(limit: Int, lifetime: Int64 = Self.usualLifetime) {
-    self.limit = limit
+    entries = BoundedCache(capacity: limit)
     self.lifetime = lifetime
   }
 
@@ -43,13 +43,15 @@ struct RecentAnswers<Question: Hashable & Sendable, Answer: Sendable>: Sendable 
     return entry.answer
   }
 
-  mutating func removeAll() { entries.removeAll(keepingCapacity: true) }
+  mutating func removeAll() { entries.removeAll() }
+
+  /// See `BoundedCache.expire`.
+  mutating func expire(now: Duration) { entries.expire(now: now) }
 
   /// Keeps an answer that was got after `now`.
   /// - Parameter changed: the object's ctime, asked for before.
   mutating func note(_ answer: Answer, to question: Question, changed: Int64, now: Int64) {
     guard now &- changed >= Self.tick else { return }
-    if entries.count >= limit { removeAll() }
     entries[question] = Entry(changed: changed, noted: now, answer: answer)
   }
 }

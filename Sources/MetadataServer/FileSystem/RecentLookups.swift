@@ -42,6 +42,12 @@ struct RecentLookups: Sendable {
     return answers.answer(to: question, changed: changed, now: now)
   }
 
+  /// See `BoundedCache.expire`.
+  mutating func expire(now: Duration) {
+    visits.expire(now: now)
+    answers.expire(now: now)
+  }
+
   /// To be called before the kernel is asked.
   /// - Returns: what `note` has to be told.
   mutating func begin(mountsHaveChanged: Bool) -> Int {

@@ -1,5 +1,6 @@
 import Glibc
 import NFSv4
+import Support
 import Synchronization
 
 /// Files whose last name clients removed while others had them open.
@@ -22,7 +23,7 @@ final class RemovedFiles: Sendable {
 
   private let files = Mutex<[ChangesInFlight.Key: Place]>([:])
   /// File systems, by device, where something could not be kept.
-  private let failures = Mutex<Set<UInt64>>([])
+  private let failures = Mutex(BoundedCache<UInt64, Bool>(capacity: 256))
   private let count = Atomic<Int>(0)
   private let settled = Atomic<Bool>(false)
 
@@ -70,7 +71,10 @@ final class RemovedFiles: Sendable {
   }
 
   func isFirstFailure(on mount: FileSystemMount) -> Bool {
-    failures.withLock { $0.insert(mount.device).inserted }
+    failures.withLock { failures in
+      defer { failures[mount.device] = true }
+      return failures[mount.device] == nil
+    }
   }
 }
 

@@ -1,15 +1,21 @@
 public import BlockCache
 import NFSv4
+import Support
 
-/// Something for each batch of blocks that was met lately: at least the last half of `limit`.
+/// Something for each batch of blocks that was met lately: the `limit` most recently used.
 public struct BatchTable<Value: Sendable>: Sendable {
   /// Batches that are remembered: 8 GiB in blocks of 256 KiB.
   public static var limit: Int { 4096 }
 
-  private var newer: [BlockKey: Value] = [:]
-  private var older: [BlockKey: Value] = [:]
+  private var batches = BoundedCache<BlockKey, Value>(capacity: Self.limit)
 
   public init() {}
+
+  /// The number of batches.
+  public var count: Int { batches.count }
+
+  /// Forgets the batches that were not used for a minute. Call it about once a second.
+  public mutating func expire(now: Duration) { batches.expire(unusedFor: .seconds(60), now: now) }
 
   /// The blocks that may be in a batch with this one, itself too, however long the file is.
   public static func indices(around key: BlockKey) -> ClosedRange<UInt32> {
@@ -18,15 +24,14 @@ public struct BatchTable<Value: Sendable>: Sendable {
   }
 
   /// What there is for the batch that a block belongs to.
-  public subscript(key: BlockKey) -> Value? {
-    let name = Self.name(of: key)
-    return newer[name] ?? older[name]
-  }
+  public subscript(key: BlockKey) -> Value? { batches[Self.name(of: key)] }
+
+  /// The same, and marks the batch as used.
+  public mutating func use(_ key: BlockKey) -> Value? { batches.use(Self.name(of: key)) }
 
   /// Remembers something for the batch that a block belongs to, in place of what there was.
   public mutating func set(_ value: Value, for key: BlockKey) {
-    if newer.count >= Self.limit / 2 { (older, newer) = (newer, [:]) }
-    newer[Self.name(of: key)] = value
+    batches[Self.name(of: key)] = value
   }
 
   private static func name(of key: BlockKey) -> BlockKey {

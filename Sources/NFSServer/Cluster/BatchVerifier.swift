@@ -44,7 +44,13 @@ public final class BatchVerifier: Sendable {
   }
 
   /// The batch that a block is passed on with: one that was verified for it or its neighbours.
-  public func batch(of name: BlockKey) -> Batch1? { batches.withLock { $0[name] } }
+  public func batch(of name: BlockKey) -> Batch1? { batches.withLock { $0.use(name) } }
+
+  /// The number of batches that are remembered.
+  public var batchCount: Int { batches.withLock { $0.count } }
+
+  /// See ``BatchTable/expire(now:)``.
+  public func expire(now: Duration) { batches.withLock { $0.expire(now: now) } }
 
   private func isSigned(_ batch: Batch1) -> Bool {
     signatures.wrappingAdd(1, ordering: .relaxed)

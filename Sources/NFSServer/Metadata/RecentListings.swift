@@ -1,6 +1,7 @@
 import NFSv4
 import NIOCore
 import ONCRPC
+import Support
 
 /// Answers to READDIR of a moment ago: when many nodes start the same program, all list the same
 /// directories.
@@ -9,7 +10,7 @@ import ONCRPC
 /// through this server. What programs of the server's host do to files, and not to the directory
 /// itself, shows after `lifetime`.
 ///
-/// At `limitBytes` all are forgotten.
+/// Beyond `limitBytes` the oldest listings are evicted.
 struct RecentListings: Sendable {
   /// Shorter than a tree remembers what it changed: see `FileTree.wasChanged`.
   static let lifetime = Duration.milliseconds(900)
@@ -36,10 +37,15 @@ struct RecentListings: Sendable {
     var fileids: [UInt64]
     /// When the first of them was looked at.
     var asked: Duration
+
+    /// The memory that it takes, with an estimate for the table's overhead.
+    var chargedBytes: Int { bytes.readableBytes + 8 * fileids.count + 512 }
   }
 
-  private var answers: [Question: Answer] = [:]
+  private var answers = BoundedCache<Question, Answer>(capacity: 16_384)
   private var byteCount = 0
+
+  var count: Int { answers.count }
 
   func answer(to question: Question, now: Duration) -> Answer? {
     guard let answer = answers[question], now - answer.asked < Self.lifetime else { return nil }
@@ -47,15 +53,21 @@ struct RecentListings: Sendable {
   }
 
   mutating func note(_ answer: Answer, to question: Question) {
-    // The entries, and what the dictionary needs.
-    let bytes = answer.bytes.readableBytes + 8 * answer.fileids.count + 512
-    if byteCount + bytes > Self.limitBytes {
-      answers = [:]
-      byteCount = 0
+    byteCount -= answers.removeValue(forKey: question)?.chargedBytes ?? 0
+    byteCount -= answers.insert(answer, forKey: question)?.value.chargedBytes ?? 0
+    byteCount += answer.chargedBytes
+    evict { byteCount, _ in byteCount > Self.limitBytes }
+  }
+
+  /// Removes the listings that are too old to be used.
+  mutating func expire(now: Duration) {
+    evict { _, oldest in now - oldest.asked >= Self.lifetime }
+  }
+
+  private mutating func evict(while condition: (_ byteCount: Int, _ oldest: Answer) -> Bool) {
+    while let oldest = answers.oldest?.value, condition(byteCount, oldest) {
+      answers.removeOldest()
+      byteCount -= oldest.chargedBytes
     }
-    if let former = answers.updateValue(answer, forKey: question) {
-      byteCount -= former.bytes.readableBytes + 8 * former.fileids.count + 512
-    }
-    byteCount += bytes
   }
 }

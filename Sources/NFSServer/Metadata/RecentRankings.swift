@@ -1,11 +1,10 @@
 import NFSv4
 import Placement
+import Support
 
 /// The data servers that suit a client best, as long as nothing has changed that they were chosen
 /// by: in a boot storm each client asks for thousands of layouts, and to look at a thousand data
 /// servers takes longer than all else that a LAYOUTGET does.
-///
-/// At `limit` answers all are forgotten.
 struct RecentRankings: Sendable {
   /// Who asks, and for files of which export: it may not let every peer serve its files.
   struct Question: Hashable, Sendable {
@@ -16,10 +15,13 @@ struct RecentRankings: Sendable {
   /// As many as `MetadataState.layoutget` may need: the best, and another one if that one failed.
   static let choiceCount = 2
 
-  private let limit = 16_384
-  private var answers: [Question: [RankedCandidate]] = [:]
+  private var answers = BoundedCache<Question, [RankedCandidate]>(capacity: 16_384)
   /// `MetadataState.choiceGeneration` that the answers are of.
   private var generation: UInt64 = 0
+
+  var count: Int { answers.count }
+
+  mutating func expire(now: Duration) { answers.expire(now: now) }
 
   func answer(to question: Question, at generation: UInt64) -> [RankedCandidate]? {
     generation == self.generation ? answers[question] : nil
@@ -27,9 +29,7 @@ struct RecentRankings: Sendable {
 
   mutating func note(_ ranked: [RankedCandidate], to question: Question, at generation: UInt64) {
     guard generation >= self.generation else { return }
-    if generation > self.generation || answers.count >= limit {
-      answers.removeAll(keepingCapacity: true)
-    }
+    if generation > self.generation { answers.removeAll() }
     self.generation = generation
     answers[question] = ranked
   }

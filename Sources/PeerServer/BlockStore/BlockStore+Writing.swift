@@ -107,7 +107,15 @@ extension BlockStore {
       }
       guard let (key, block) = next else { return false }
       let isStored = store(block, for: key)
-      let wantedCount = state.withLock { $0.queue.finish() }
+      let wantedCount = state.withLock { state in
+        let wantedCount = state.queue.finish()
+        // Blocks that were dropped or removed before they were written leave entries behind.
+        if state.replaced.count > state.queue.count {
+          let queue = state.queue
+          state.replaced = state.replaced.filter { queue.block(for: $0.key) != nil }
+        }
+        return wantedCount
+      }
       if !isStored { drops.wrappingAdd(UInt64(wantedCount), ordering: .relaxed) }
       applyMarks()
     }
@@ -189,10 +197,7 @@ extension BlockStore {
   private func append(_ run: [Record]) -> Bool {
     guard write(run) else { return false }
     let wantedCount = state.withLock { state in
-      let wantedCount = run.count { state.appended($0.header.key, at: $0.location) }
-      // Those that were removed before they were written left theirs.
-      if state.queue.count <= run.count { state.replaced = [:] }
-      return wantedCount
+      run.count { state.appended($0.header.key, at: $0.location) }
     }
     writes.wrappingAdd(UInt64(wantedCount), ordering: .relaxed)
     succeeded()

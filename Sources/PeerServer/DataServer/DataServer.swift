@@ -94,6 +94,9 @@ final class DataServer: RPCService {
     }
   }
 
+  /// Forgets the access patterns of readers that have stopped. Call it about once a second.
+  func expire(now: Duration) { patterns.withLock { $0.expire(now: now) } }
+
   /// Keeps `PeerCounters.backlogBytes` up to date, as far as the clients of one loop go.
   func watchBacklog(on loop: any EventLoop) {
     loop.scheduleTask(in: .milliseconds(500)) { [weak self] in

@@ -1,21 +1,26 @@
 import QuickHash
+import Support
 
-/// The access patterns of readers, each named by its grant. At the limit all are forgotten: each
-/// is found again within two READs.
+/// The access patterns of readers, each named by its grant. A pattern that was evicted is found
+/// again within two READs.
 struct ReaderPatterns: Sendable {
   private struct Reader: QuicklyHashed {
     var grant: UInt64
     var hashedWords: (UInt64, UInt64) { (grant, 0) }
   }
 
-  private let limit: Int
   private let windowLimit: UInt32
-  private var patterns: [Reader: ReadAhead] = [:]
+  private var patterns: BoundedCache<Reader, ReadAhead>
 
   init(limit: Int, windowLimit: UInt32) {
-    self.limit = limit
+    patterns = BoundedCache(capacity: limit)
     self.windowLimit = windowLimit
   }
+
+  var count: Int { patterns.count }
+
+  /// See `BoundedCache.expire`.
+  mutating func expire(now: Duration) { patterns.expire(now: now) }
 
   /// See `ReadAhead.access`.
   mutating func access(
@@ -24,7 +29,6 @@ struct ReaderPatterns: Sendable {
     // A file of one block has nothing ahead.
     guard blockCount > 1 else { return 0..<0 }
     let reader = Reader(grant: grant)
-    if patterns.count >= limit, patterns[reader] == nil { patterns = [:] }
     return patterns[reader, default: ReadAhead(limit: windowLimit)]
       .access(blocks, blockCount: blockCount)
   }

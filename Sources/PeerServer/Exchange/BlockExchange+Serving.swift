@@ -52,7 +52,7 @@ extension BlockExchange: MemberCallHandler {
       where state.holdings.contains(BlockKey(version: chunk.version, index: index)) {
         held |= 1 << UInt32(place)
       }
-      state.note(file)
+      state.files.insert(file)
       return state.exchange.locateAsked(
         state.token(for: call), by: MemberID(rawValue: call.member), request, held: held,
         now: MonotonicClock.now(), random: &state.random)
@@ -89,7 +89,7 @@ extension BlockExchange: MemberCallHandler {
     let directives = state.withLock { state in
       // About as many as it has when it is packed; what it is exactly is known when it is sent.
       let bytes = state.holdings.contains(request.key) ? file.plainBytes(of: request.index) : nil
-      state.note(file)
+      if bytes == nil { state.files.insert(file) }
       return state.exchange.takeAsked(
         state.token(for: call), by: MemberID(rawValue: call.member), request, bytes: bytes,
         now: MonotonicClock.now(), random: &state.random)

@@ -43,8 +43,7 @@ final class BlockExchange: Sendable {
     /// Calls of members that are to be answered, and what they want.
     var calls: [ExchangeToken: MemberCall] = [:]
     var nextToken: ExchangeToken = 1
-    /// Files of blocks that are wanted, for CANCEL and for telling that a version is gone.
-    var files: [FileVersion: ExchangedFile] = [:]
+    var files = WantedFiles()
     /// Verifies seals; nil before the first registration.
     var verifier: BatchVerifier?
     var holdings: Holdings
@@ -55,7 +54,6 @@ final class BlockExchange: Sendable {
   static let locateTimeout = TimeAmount.seconds(4)
   /// The link to the metadata server has a number that no member has.
   static let originLink = BlockLinks.originLink
-  static let filesLimit = 65_536
   /// Members of a cluster in which everybody asks every newcomer what it holds.
   static let eagerLimit = 64
 
@@ -111,7 +109,9 @@ final class BlockExchange: Sendable {
     self.counters = counters
     self.logger = logger
     self.onVersionGone = onVersionGone
-    recent = TableLock(RecentBlocks(limitBytes: RecentBlocks.peerLimitBytes))
+    recent = TableLock(
+      RecentBlocks(
+        limitBytes: RecentBlocks.peerLimitBytes, limitCount: RecentBlocks.daemonLimitCount))
     links.onClosed { [weak self] member in self?.disconnected(member) }
   }
 
@@ -148,7 +148,7 @@ final class BlockExchange: Sendable {
       guard !state.holdings.contains(key) else { return nil }
       let now = MonotonicClock.now()
       state.waiting[key] = Waiter(completion: completion, since: now, isDemand: isDemand)
-      state.note(wanted)
+      state.files.insert(wanted)
       return state.exchange.want(
         CollectionOfOne(index), of: wanted, isDemand: isDemand, now: now, random: &state.random)
     }
@@ -213,6 +213,17 @@ final class BlockExchange: Sendable {
     links.expire()
   }
 
+  /// Releases what is remembered about files that are no longer read. Call it about once a second.
+  func expire(now: Duration) {
+    let verifier = state.withLock { state in
+      state.exchange.expire(now: now)
+      let wanted = state.exchange.wantedVersions
+      state.files.sweep(keeping: wanted)
+      return state.verifier
+    }
+    verifier?.expire(now: now)
+  }
+
   /// Has the exchange do something, and keeps time while anything is under way.
   func change(
     _ body: (inout Exchange, inout SystemRandomNumberGenerator, Duration) -> [ExchangeDirective]
@@ -242,13 +253,6 @@ final class BlockExchange: Sendable {
       return state.waiting
     }
     for waiter in waiting.values { waiter.completion(.failure(.unavailable)) }
-  }
-}
-
-extension BlockExchange.State {
-  mutating func note(_ file: ExchangedFile) {
-    if files.count >= BlockExchange.filesLimit, files[file.version] == nil { files = [:] }
-    files[file.version] = file
   }
 }
 

@@ -119,7 +119,8 @@ final class ReadLog: Sendable {
             tookMicroseconds: Int((run.endedAt - run.wantedAt) / .microseconds(1))))
       }
       state.runs.removeFirst(report.runs.count)
-      if state.runs.isEmpty { state.files = [:] }
+      let remaining = Set(state.runs.map(\.version))
+      state.files = state.files.filter { remaining.contains($0.key) }
       (report.lost, report.left, state.lost) = (state.lost, state.runs.count, 0)
       return report
     }

@@ -119,7 +119,8 @@ struct PeerProcess {
     let adminAddress = AdminAddress()
     let status = PeerStatus(
       settings: settings, name: identity.name, nfs: "\(nfs)", counters: counters, grants: grants,
-      client: client, sessions: sessions, reader: reader, store: store, exchange: exchange,
+      client: client, sessions: sessions, server: server, reader: reader, store: store,
+      exchange: exchange,
       gossip: gossip, service: service, events: events, problemTracker: problems,
       adminAddress: adminAddress)
     let admin = AdminServer(
@@ -208,6 +209,8 @@ struct PeerProcess {
           try await Task.sleep(for: .seconds(1))
           sessions.expire()
           exchange.tendLinks()
+          exchange.expire(now: MonotonicClock.now())
+          reporter.status.server.expire(now: MonotonicClock.now())
           cacheDirectory.tick()
         }
       }

@@ -24,6 +24,7 @@ struct PeerStatus: AdminSource {
   let grants: GrantStore
   let client: MetadataClient
   let sessions: SessionService
+  let server: DataServer
   let reader: BlockReader
   let store: BlockStore
   let exchange: BlockExchange

@@ -40,11 +40,11 @@ import Testing
     }
   }
 
-  @Test("at the limit all are forgotten")
+  @Test("at the limit only the oldest entry is evicted")
   func limit() {
     var answers = Self.answers()
     for question in 2...4 { answers.note("no", to: question, changed: 0, now: Self.now) }
-    #expect(answers.count == 1)
-    #expect(answers.answer(to: 4, changed: 0, now: Self.now) == "no")
+    #expect(answers.count == 3)
+    #expect(answers.answer(to: 2, changed: 0, now: Self.now) == "no")
   }
 }

@@ -228,4 +228,24 @@ import XDR
       member.connection.close()
     }
   }
+
+  @Test("a fetch in flight can still be cancelled after 70,000 other files, which are released")
+  func wantedFileSurvives() async throws {
+    try await RunningExchange.with(Self.script()) { running in
+      let exchange = running.exchange
+      let wanted = ExchangedFile(running.file, blockBytes: RunningExchange.blockBytes)
+      exchange.state.withLock { state in
+        // The directives are not carried out, so the block stays in flight.
+        state.files.insert(wanted)
+        _ = state.exchange.want([0], of: wanted, isDemand: true, now: .zero, random: &state.random)
+        for number: UInt64 in 1...70_000 {
+          state.files.insert(
+            ExchangedFile(version: key(number).version, handle: [], size: 1, blockBytes: 65_536))
+        }
+      }
+      for second in 1...3 { exchange.expire(now: .seconds(second)) }
+      #expect(exchange.state.withLock { $0.files[wanted.version]?.handle } == wanted.handle)
+      #expect(exchange.state.withLock { $0.files.count } == 1)
+    }
+  }
 }
