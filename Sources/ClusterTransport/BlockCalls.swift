@@ -2,6 +2,7 @@ public import NFSServer
 public import NFSv4
 public import NIOCore
 public import ONCRPC
+import Support
 public import Telemetry
 public import Transport
 import XDR
@@ -166,4 +167,9 @@ public final class BlockCalls: Sendable {
         procedure: procedure, member: session.high, body: body, connection: connection,
         xid: call.xid, number: number, seal: seal))
   }
+}
+
+extension BlockCalls {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] { proofs.tableSizes }
 }

@@ -4,6 +4,7 @@ public import NFSServer
 public import NFSv4
 public import NIOCore
 import ONCRPC
+import Support
 import Synchronization
 import Transport
 import XDR
@@ -483,4 +484,14 @@ struct NoCalls: RPCService {
     connection.reply(xid: call.xid, .progUnavail)
   }
   func closed(_ connection: RPCConnection) {}
+}
+
+extension BlockLinks {
+  var tableSizes: [TableSize] {
+    [
+      TableSize("member_links", count),
+      TableSize("link_failures", failures.entries.count),
+      TableSize("member_addresses", addresses.withLock { $0.count }),
+    ]
+  }
 }

@@ -20,7 +20,7 @@ extension ClusterGossip {
         .counter, "how", [("failed", gone.failed), ("left", gone.left)]),
     ]
     guard let node else { return families }
-    let (statistics, tables) = (node.statistics, node.fallbackTableSizes)
+    let statistics = node.statistics
     let (seal, swim) = (statistics.seal, statistics.swim)
     families += [
       .family(
@@ -36,9 +36,6 @@ extension ClusterGossip {
       .single(
         "gossip_members_without_udp", "Live members that reply over TCP but not by UDP.", .gauge,
         node.membersWithoutUDP.count),
-      .family(
-        "gossip_fallback_entries", "Entries in the tables that choose between UDP and TCP.", .gauge,
-        "table", [("paths", tables.paths), ("routes", tables.routes)]),
       .family(
         "gossip_probes_total", "Probes of other members, and those without any answer.", .counter,
         "result", [("sent", swim.probes), ("failed", swim.probesFailed)]),

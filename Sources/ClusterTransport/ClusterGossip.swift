@@ -5,6 +5,7 @@ public import Membership
 public import NIOCore
 import NFSv4
 public import Placement
+import Support
 import Synchronization
 public import Telemetry
 public import Transport
@@ -360,5 +361,16 @@ public final class ClusterGossip: Sendable {
       }
       self.go(on: pull)
     }
+  }
+}
+
+extension ClusterGossip {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    let own: [TableSize] = [TableSize("members_to_sync", state.withLock { $0.newcomers.count })]
+    guard let node = state.withLock({ $0.node }) else { return own + links.tableSizes }
+    let (paths, routes) = node.fallbackTableSizes
+    let fallback = [TableSize("gossip_paths", paths), TableSize("gossip_routes", routes)]
+    return own + links.tableSizes + node.statistics.tableSizes + fallback
   }
 }

@@ -1,5 +1,6 @@
 import BlockCache
 public import Membership
+import Support
 
 /// What the other members hold, as far as they told.
 ///
@@ -234,5 +235,17 @@ public struct ContentsView: Sendable {
   mutating func compare(_ slot: Int, now: Duration) {
     guard let isExact = views[slot]?.isExact else { return }
     views[slot]?.schedule.compared(isExact: isExact, now: now)
+  }
+}
+
+extension ContentsView {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    [
+      TableSize("contents_members", slots.count),
+      TableSize("contents_versions", versionCount),
+      TableSize("contents_denials", denials.count),
+      TableSize("contents_former_trust", formerTrust.count),
+    ]
   }
 }

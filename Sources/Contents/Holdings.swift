@@ -1,4 +1,5 @@
 public import BlockCache
+import Support
 
 /// What this node itself holds, and what it has told of it.
 ///
@@ -274,5 +275,15 @@ public struct Holdings: Sendable {
       total += pendingBytes + pending.added.heapBytes + pending.removed.heapBytes
     }
     return total + 2 * (order.count + digests.count) * MemoryLayout<FileVersion>.stride
+  }
+}
+
+extension Holdings {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    [
+      TableSize("held_versions", versionCount),
+      TableSize("unannounced_versions", pending.count + digests.count),
+    ]
   }
 }

@@ -293,3 +293,13 @@ public struct DatagramSeal: Sendable {
     statistics.refused[reason, default: 0] += 1
   }
 }
+
+extension DatagramSeal {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    [
+      TableSize("gossip_senders", senders.count),
+      TableSize("gossip_receivers", receivers.count),
+    ]
+  }
+}

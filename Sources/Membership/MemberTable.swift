@@ -1,3 +1,5 @@
+import Support
+
 /// The other members: alive and suspect ones in a ring, dead and departed ones until they are
 /// forgotten, and the numbers of those after that.
 ///
@@ -266,5 +268,14 @@ struct MemberTable: Sendable {
   private mutating func place(_ slot: Int32, at index: Int) {
     ring[index] = slot
     rows[Int(slot)]?.ringIndex = Int32(index)
+  }
+}
+
+extension MemberTable {
+  var tableSizes: [TableSize] {
+    [
+      TableSize("gossip_members", slotOf.count),
+      TableSize("gossip_tombstones", graves.count),
+    ]
   }
 }

@@ -1,3 +1,5 @@
+import Support
+
 /// One member of the cluster: SWIM (Das, Gupta, Motivala 2002) with Lifeguard (Dadgar, Phillips,
 /// Currey 2017), as a value.
 ///
@@ -308,5 +310,18 @@ public struct Swim: Sendable {
     consider(gossipAt)
     consider(table.oldestDeath.map { $0 + settings.forgetAfter + .milliseconds(1) })
     nextDeadline = clock.outer(max(next, now))
+  }
+}
+
+extension Swim {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    let own: [TableSize] = [
+      TableSize("gossip_suspicions", suspicions.count),
+      TableSize("gossip_relays", relays.count),
+      TableSize("gossip_rumors", claims.count + payloads.count + loads.count),
+      TableSize("gossip_broadcast_windows", windows.count),
+    ]
+    return own + table.tableSizes
   }
 }

@@ -5,6 +5,7 @@ import NFSServer
 import NFSv4
 import NIOCore
 import Placement
+import Support
 import Synchronization
 
 /// Reads blocks of exported files for peers: compressed, with their digest and the seal that says
@@ -204,5 +205,14 @@ final class BlockExport<Tree: FileTree>: Sendable {
     if let failure { throw Self.failure(failure) }
     // Shorter than its size said: it is being changed.
     guard plain.readableBytes == length else { throw .gone }
+  }
+}
+
+extension BlockExport {
+  var tableSizes: [TableSize] {
+    [
+      TableSize("recent_blocks", kept.withLock { $0.count }),
+      TableSize("signature_batches", batches.withLock { $0.count }),
+    ]
   }
 }

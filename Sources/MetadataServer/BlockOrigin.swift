@@ -300,3 +300,18 @@ final class BlockOrigin<Tree: FileTree>: MemberCallHandler {
     carryOut(state.withLock { $0.exchange.sent(token, now: now) })
   }
 }
+
+extension BlockOrigin {
+  var tableSizes: [TableSize] {
+    let own: [TableSize] = state.withLock { state -> [TableSize] in
+      [
+        TableSize("member_calls", state.calls.count),
+        TableSize("corruption_reports", state.accusers.count),
+      ]
+    }
+    let parts: [[TableSize]] = [
+      withExchange { $0.tableSizes }, forbidden.tableSizes, export.tableSizes,
+    ]
+    return own + parts.joined()
+  }
+}

@@ -4,6 +4,7 @@ import NFSServer
 import NFSv4
 import NIOCore
 import ONCRPC
+import Support
 import Synchronization
 import Transport
 
@@ -307,5 +308,14 @@ extension MetadataDirective {
             Notify4(NotifyDeviceidDelete4(layouttype: .NFSV4_1_FILES, deviceid: $0))
           }))
     }
+  }
+}
+
+extension CallbackSender {
+  var tableSizes: [TableSize] {
+    [
+      TableSize("callbacks", queues.withLock { $0.values.reduce(0) { $0 + $1.waiting.count } }),
+      TableSize("callback_queues", queues.withLock { $0.count }),
+    ]
   }
 }

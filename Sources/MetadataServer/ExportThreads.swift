@@ -1,6 +1,7 @@
 import DequeModule
 import Dispatch
 import NIOPosix
+import Support
 import Synchronization
 
 /// Threads that may wait for a disk, the same number for each export that has something to do: a
@@ -175,5 +176,14 @@ final class ExportThreads: Sendable {
     for work in waiting { work(.never) }
     for pool in others { pool.shutdownGracefully(queue: .global()) { _ in } }
     for pool in answering { try? await pool.shutdownGracefully() }
+  }
+}
+
+extension ExportThreads {
+  var tableSizes: [TableSize] {
+    [
+      TableSize(
+        "export_work", table.withLock { $0.crews.values.reduce(0) { $0 + $1.waiting.count } })
+    ]
   }
 }

@@ -2,6 +2,7 @@ import BlockCache
 import Logging
 import NFSv4
 import NIOCore
+import Support
 import Synchronization
 
 /// The files that peers may not keep by the rules as they are now: what peers go by to clean their
@@ -203,5 +204,16 @@ final class ForbiddenFiles: Sendable {
         || isWhole && !files.allowed.hasSorted(file) && !given.contains(file)
     }
     return KEEP1res(rules: number, forbidden: forbidden, exports: exports)
+  }
+}
+
+extension ForbiddenFiles {
+  var tableSizes: [TableSize] {
+    state.withLock { state -> [TableSize] in
+      [
+        TableSize("rule_files", state.files.allowed.count + state.files.forbidden.count),
+        TableSize("rule_new_files", state.given.count + state.late.count),
+      ]
+    }
   }
 }

@@ -8,6 +8,7 @@ import NFSv4
 import NIOCore
 import Placement
 import Settings
+import Support
 import Synchronization
 import Transport
 
@@ -173,4 +174,8 @@ extension BlockOrigin: ClusterView {
     carryOut(directives)
     return MemberLoad(slowTaker: slowTaker)
   }
+}
+
+extension MetadataGossip {
+  var tableSizes: [TableSize] { gossip.tableSizes }
 }

@@ -48,6 +48,7 @@ extension MetadataStatus {
     return [
       .single("clients", "Clients with a lease, peers among them.", .gauge, clients),
       .single("sessions", "Sessions.", .gauge, sessions),
+      .tables(tableSizes()),
       .single("connections", "TCP connections.", .gauge, service.connectionCount),
       .single(
         "silent_exports", "Exports whose file system has not answered for a minute.", .gauge,

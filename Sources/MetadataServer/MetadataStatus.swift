@@ -3,6 +3,7 @@ import NFSServer
 import NFSv4
 import Placement
 import Settings
+import Support
 import Telemetry
 
 extension Problem.Kind {
@@ -28,6 +29,7 @@ struct MetadataStatus: AdminSource {
   let cluster: (any ClusterSource)?
   private let ownPolicy: @Sendable () -> Policy?
   private let peerProblems: @Sendable () -> [Problem]
+  let tableSizes: @Sendable () -> [TableSize]
   private let live: LiveSettings
   private let nfs: String
   private let start = ContinuousClock.now
@@ -45,6 +47,7 @@ struct MetadataStatus: AdminSource {
       let now = cluster.now
       return cluster.state.withLock { $0.board.problems(now: now) }
     }
+    tableSizes = { service.tableSizes + cluster.tableSizes }
     self.live = live
     self.nfs = nfs
   }

@@ -1,4 +1,5 @@
 public import BlockCache
+import Support
 
 /// What an operator, or a simulation, can be told of one block.
 extension Exchange {
@@ -31,5 +32,28 @@ extension Exchange {
         "waiting: " + waiting.map { "\($0.member.rawValue)" }.joined(separator: ", "))
     }
     return parts.joined(separator: "; ") + uploads.account(of: key)
+  }
+}
+
+extension Exchange {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    let own: [TableSize] = [
+      TableSize("wanted_blocks", pending.count),
+      TableSize("wanted_chunks", chunks.count),
+      TableSize("exchange_calls", calls.count),
+      TableSize("exchange_sources", sources.count),
+      TableSize("skipped_members", avoided.count),
+      TableSize("member_activity", signs.count),
+      TableSize("former_parents", formerParents.count),
+      TableSize("region_seeders", sourcesOfRegions.count),
+      TableSize("stream_regions", stream.regions.count),
+      TableSize("deferred_locates", putOff.count),
+      TableSize("parked_requests", parkedCount),
+    ]
+    let parts: [[TableSize]] = [
+      tracker.tableSizes, neighborhood.tableSizes, uploads.tableSizes, contents.tableSizes,
+    ]
+    return own + parts.joined()
   }
 }

@@ -1,4 +1,5 @@
 import Membership
+import Support
 
 /// The blocks that a peer or the metadata server is sending, and which of them get on.
 ///
@@ -71,5 +72,11 @@ struct LeavingBlocks: Sendable {
 
   private func getsOn(_ block: Block, _ now: Duration) -> Bool {
     block.farDeadline.map { now < $0 } ?? !takers.isSlow(block.member)
+  }
+}
+
+extension LeavingBlocks {
+  var tableSizes: [TableSize] {
+    [TableSize("upload_speeds", takers.averages.count)]
   }
 }

@@ -347,3 +347,12 @@ extension Double {
     return Double(sign: .plus, exponent: exponent, significand: 1)
   }
 }
+
+extension Neighborhood {
+  var tableSizes: [TableSize] {
+    [
+      TableSize("neighbors", members.count),
+      TableSize("region_trackers", homes.count),
+    ]
+  }
+}

@@ -245,3 +245,17 @@ public struct OriginExchange: Sendable {
     return waiting.remove(at: turn)
   }
 }
+
+extension OriginExchange {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    let own: [TableSize] = [
+      TableSize("origin_requests", waiting.count + active.count),
+      TableSize("hedged_blocks", hedged.count),
+    ]
+    let parts: [[TableSize]] = [
+      tracker.tableSizes, neighborhood.tableSizes, sending.tableSizes, contents.tableSizes,
+    ]
+    return own + parts.joined()
+  }
+}

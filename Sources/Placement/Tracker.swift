@@ -327,3 +327,13 @@ extension Duration {
     Double(components.seconds) + Double(components.attoseconds) * 1e-18
   }
 }
+
+extension Tracker {
+  var tableSizes: [TableSize] {
+    [
+      TableSize("tracker_chunks", chunks.count),
+      TableSize("tracker_files", ring.fileCount),
+      TableSize("tracker_parents", recent.count),
+    ]
+  }
+}

@@ -1,6 +1,7 @@
 import BlockCache
 import DequeModule
 import Membership
+import Support
 
 /// What a member has to send to others: what somebody waits for first, then in the order in which
 /// it was asked for, a few blocks at a time in all and fewer to each member, so that one that takes
@@ -241,5 +242,12 @@ public struct UploadQueue: Sendable {
     allowanceAt = now
     allowance = min(limit / 2, allowance + elapsed * limit)
     return allowance >= 0
+  }
+}
+
+extension UploadQueue {
+  var tableSizes: [TableSize] {
+    let own: [TableSize] = [TableSize("uploads", count)]
+    return own + leaving.tableSizes
   }
 }

@@ -37,9 +37,9 @@ import Testing
   @Test("a full table of hedged blocks still redirects requests for the recent ones")
   func hedged() {
     var hedged = HedgedBlocks()
-    func ask(_ file: UInt64, by asker: UInt64) -> MemberID? {
+    func ask(_ file: UInt64, by requester: UInt64) -> MemberID? {
       hedged.holder(
-        of: BlockKey(version: version(file), index: 0), for: member(asker), canServe: true,
+        of: BlockKey(version: version(file), index: 0), for: member(requester), canServe: true,
         excluding: [], now: .zero)
     }
     for file: UInt64 in 1...4097 { _ = ask(file, by: 1) }

@@ -248,3 +248,13 @@ extension Int {
     Swift.min(Swift.max(0, subtractingReportingOverflow(former).partialValue), 1 << 50)
   }
 }
+
+extension ClusterBoard {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    [
+      TableSize("peer_reports", entries.count),
+      TableSize("rack_flows", flowBytes.count),
+    ]
+  }
+}

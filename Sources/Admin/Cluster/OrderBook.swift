@@ -1,3 +1,5 @@
+import Support
+
 /// The orders that peers carry out, at the metadata server: who has been told what, and how far
 /// each is.
 ///
@@ -184,5 +186,12 @@ public struct OrderBook: Sendable {
         totalBytes: order.totalBytes, ageSeconds: Int((now - order.issued) / .seconds(1)),
         peers: peers)
     }
+  }
+}
+
+extension OrderBook {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    [TableSize("jobs", orders.count)]
   }
 }

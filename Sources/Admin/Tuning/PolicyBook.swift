@@ -1,4 +1,5 @@
 public import Placement
+import Support
 
 /// Which placement policy each node is to run, at the metadata server.
 ///
@@ -127,5 +128,12 @@ public struct PolicyOrder: Codable, Hashable, Sendable {
   public init(from decoder: any Decoder) throws {
     let members = try decoder.container(keyedBy: CodingKeys.self)
     policy = try? members.decodeIfPresent(Policy.self, forKey: .policy)
+  }
+}
+
+extension PolicyBook {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    [TableSize("policy_updates", orders.count)]
   }
 }

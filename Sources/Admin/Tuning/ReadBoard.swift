@@ -1,3 +1,5 @@
+import Support
+
 /// What peers got, at the metadata server, while somebody asks for it.
 ///
 ///     off ── asked ─▶ on: peers tell with their reports ── `memory` without a question ─▶ off
@@ -153,5 +155,15 @@ extension ReadsDocument.Use {
     case .ahead: self = .ahead
     case .waited: self = .waited
     }
+  }
+}
+
+extension ReadBoard {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    [
+      TableSize("recorded_reads", runs.count),
+      TableSize("recorded_files", files.count),
+    ]
   }
 }

@@ -10,6 +10,7 @@ import NIOCore
 import NIOPosix
 import Placement
 import Settings
+import Support
 import Synchronization
 
 /// The cluster as its operator sees it, and his orders: peers report here, and take orders with the
@@ -250,6 +251,18 @@ final class MetadataCluster: ClusterSource {
       }
     } catch {
       return .failure(.conflict("the server is stopping"))
+    }
+  }
+}
+
+extension MetadataCluster {
+  var tableSizes: [TableSize] {
+    state.withLock { state -> [TableSize] in
+      let parts = [
+        state.board.tableSizes, state.orders.tableSizes, state.policies.tableSizes,
+        state.reads.tableSizes,
+      ]
+      return Array(parts.joined())
     }
   }
 }

@@ -1,5 +1,6 @@
 import DequeModule
 import NFSv4
+import Support
 import Synchronization
 
 /// Which objects this server is changing at the moment, and the highest change attribute that
@@ -158,4 +159,10 @@ final class ChangesInFlight: Sendable {
 
   /// The number of objects that are being changed.
   var count: Int { state.withLock { $0.entries.values.count { $0.count > 0 } } }
+}
+
+extension ChangesInFlight {
+  var tableSizes: [TableSize] {
+    [TableSize("changing_objects", state.withLock { $0.entries.count })]
+  }
 }

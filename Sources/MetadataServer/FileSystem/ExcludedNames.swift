@@ -1,5 +1,6 @@
 import BlockCache
 import NFSv4
+import Support
 
 /// Files that peers may not serve by one of their names, as far as names are known.
 ///
@@ -116,5 +117,11 @@ extension [UInt64] {
       if self[middle] < element { low = middle + 1 } else { high = middle }
     }
     return low < count && self[low] == element
+  }
+}
+
+extension ExcludedNames {
+  var tableSizes: [TableSize] {
+    [TableSize("excluded_files", files.count + named.count)]
   }
 }

@@ -149,3 +149,10 @@ final class GroupCache: Sendable {
     }
   }
 }
+
+extension GroupCache {
+  var tableSizes: [TableSize] {
+    let (users, lookups) = state.withLock { ($0.entries.count, $0.pending.count) }
+    return [TableSize("user_groups", users), TableSize("group_lookups", lookups)]
+  }
+}

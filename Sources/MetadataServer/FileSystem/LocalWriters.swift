@@ -1,4 +1,5 @@
 import NFSv4
+import Support
 import Synchronization
 
 /// Files that clients opened while a program of this host had them open for writing.
@@ -27,5 +28,11 @@ final class LocalWriters: Sendable {
       try? Linux.setTimes(of: reading, access: .now, modify: .unchanged)
       _ = files.withLock { $0.removeValue(forKey: file) }
     }
+  }
+}
+
+extension LocalWriters {
+  var tableSizes: [TableSize] {
+    [TableSize("local_writers", files.withLock { $0.count })]
   }
 }

@@ -1,5 +1,6 @@
 import NFSServer
 import NFSv4
+import Support
 
 /// The objects used last, by filehandle, and those that are open.
 ///
@@ -198,5 +199,14 @@ struct ObjectCache {
       if pinnedHandles[key]?.isEmpty == true { pinnedHandles[key] = nil }
     }
     return pin.object
+  }
+}
+
+extension ObjectCache {
+  var tableSizes: [TableSize] {
+    [
+      TableSize("cached_objects", slots.count),
+      TableSize("pinned_objects", pins.count),
+    ]
   }
 }

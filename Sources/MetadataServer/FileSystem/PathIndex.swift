@@ -227,3 +227,14 @@ final class PathIndex: Sendable {
     columns(place.parent) + [Data(place.name).databaseValue]
   }
 }
+
+extension PathIndex {
+  var tableSizes: [TableSize] {
+    state.withLock { state -> [TableSize] in
+      [
+        TableSize("handle_index", state.known.count),
+        TableSize("handle_index_unwritten", state.unwritten.count),
+      ]
+    }
+  }
+}

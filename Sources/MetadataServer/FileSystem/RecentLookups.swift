@@ -1,5 +1,6 @@
 import Glibc
 import NFSv4
+import Support
 
 /// What names stood for a moment ago, to callers who may look there.
 ///
@@ -76,5 +77,14 @@ final class MountWatch: Sendable {
     guard let list else { return true }
     var entry = pollfd(fd: list.number, events: Int16(POLLPRI), revents: 0)
     return poll(&entry, 1, 0) != 0
+  }
+}
+
+extension RecentLookups {
+  var tableSizes: [TableSize] {
+    [
+      TableSize("lookups", answers.count),
+      TableSize("searched_directories", visits.count),
+    ]
   }
 }

@@ -234,3 +234,9 @@ extension PosixTree {
     return directory
   }
 }
+
+extension RemovedFiles {
+  var tableSizes: [TableSize] {
+    [TableSize("removed_open_files", files.withLock { $0.count })]
+  }
+}

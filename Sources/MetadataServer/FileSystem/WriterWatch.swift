@@ -133,3 +133,8 @@ enum WriterWatch {
     }
   }
 }
+
+extension WriterWatch {
+  /// The number of kernel leases that this process holds.
+  static var leaseCount: Int { table.withLock { $0.entries.count } }
+}

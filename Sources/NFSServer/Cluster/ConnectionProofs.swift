@@ -1,4 +1,5 @@
 public import NFSv4
+import Support
 import Synchronization
 
 /// Which connections have proven that their other side holds the cluster key, and for which
@@ -92,5 +93,12 @@ public final class ConnectionProofs: Sendable {
   /// The connection is gone, and its proof with it.
   public func closed(_ connection: UInt64) {
     states.withLock { $0[connection] = nil }
+  }
+}
+
+extension ConnectionProofs {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    [TableSize("authenticated_connections", states.withLock { $0.count })]
   }
 }

@@ -14,6 +14,7 @@ struct DelegationUses: Sendable {
   private var counts = SpreadTable<Key, Int>()
 
   var isEmpty: Bool { counts.isEmpty }
+  var count: Int { counts.count }
 
   mutating func retain(_ file: NfsFh4, at server: Clientid4) {
     counts[Key(server: server, file: file), default: 0] += 1

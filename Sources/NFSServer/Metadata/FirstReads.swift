@@ -1,5 +1,6 @@
 import BlockCache
 import NFSv4
+import Support
 
 /// The small files that were opened lately: the first client reads one here, and only from the
 /// second time on do peers get and keep it.
@@ -98,5 +99,11 @@ extension ThresholdItem4 {
       hintlist: [bytes, UInt64(Int64.max)].flatMap { size in
         (0..<8).map { UInt8(truncatingIfNeeded: size >> (56 - 8 * $0)) }
       })
+  }
+}
+
+extension FirstReads {
+  var tableSizes: [TableSize] {
+    [TableSize("first_read_filters", [recent, former].count { !$0.isEmpty })]
   }
 }

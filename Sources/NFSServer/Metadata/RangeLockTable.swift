@@ -1,4 +1,5 @@
 import NFSv4
+import Support
 import Synchronization
 
 /// What lock-owners have locked of the file system itself, by file.
@@ -53,5 +54,11 @@ final class RangeLockTable<Tree: FileTree>: Sendable {
   func locks(on handle: NfsFh4) -> Tree.RangeLocks? {
     guard isInUse(handle) else { return nil }
     return try? withFile(handle) { $0.locks }
+  }
+}
+
+extension RangeLockTable {
+  var tableSizes: [TableSize] {
+    [TableSize("host_locked_files", files.withLock { $0.count })]
   }
 }

@@ -1,4 +1,5 @@
 public import NFSv4
+import Support
 
 /// What is to become of the record of one client.
 public enum ReclaimChange: Hashable, Sendable {
@@ -249,5 +250,15 @@ public struct ReclaimLedger: Sendable {
   /// They could not be stored: they are taken again, unless another change came after them.
   public mutating func requeue(_ changes: [ReclaimChange]) {
     for change in changes where queued[change.key] == nil { queued[change.key] = change }
+  }
+}
+
+extension ReclaimLedger {
+  var tableSizes: [TableSize] {
+    [
+      TableSize("recovery_records", records.count),
+      TableSize("recovery_changes", unstored.count),
+      TableSize("reclaiming_clients", grace.pendingCount + returning.count),
+    ]
   }
 }

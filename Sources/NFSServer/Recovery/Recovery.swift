@@ -1,4 +1,5 @@
 public import NFSv4
+import Support
 import Synchronization
 
 /// The ledger of who may reclaim, and the way to stable storage, for the operations.
@@ -180,5 +181,11 @@ public final class Recovery: Sendable {
       isFailing.store(!isStored, ordering: .relaxed)
       return isStored
     }
+  }
+}
+
+extension Recovery {
+  var tableSizes: [TableSize] {
+    ledger.withLock { $0.tableSizes }
   }
 }

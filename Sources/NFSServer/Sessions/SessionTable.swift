@@ -1,6 +1,7 @@
 public import NFSv4
 import ONCRPC
 import NIOCore
+import Support
 
 /// Clients, sessions and slots of one server: a metadata server or a data server.
 ///
@@ -271,5 +272,17 @@ public struct SessionTable: Sendable {
     case .misordered: backSlots[ticket.sessionid]?[slot].sequenceid = ticket.sequenceid &- 2
     }
     backSlots[ticket.sessionid]?[slot].isBusy = false
+  }
+}
+
+extension SessionTable {
+  /// The sizes of its tables (docs/state.md).
+  public var tableSizes: [TableSize] {
+    [
+      TableSize("clients", clients.count),
+      TableSize("client_hosts", byHost.count),
+      TableSize("sessions", sessions.count),
+      TableSize("session_connections", sessionsByConnection.count),
+    ]
   }
 }

@@ -4,6 +4,7 @@ import Glibc
 import NFSServer
 import NIOCore
 public import Logging
+import Support
 import Synchronization
 import Transport
 
@@ -396,5 +397,18 @@ extension BlockStore.State {
     if isDetached { return true }
     guard let retryAt else { return false }
     return ContinuousClock.now < retryAt
+  }
+}
+
+extension BlockStore {
+  var tableSizes: [TableSize] {
+    state.withLock { state -> [TableSize] in
+      [
+        TableSize("disk_blocks", state.index.count),
+        TableSize("disk_segments", state.files.count),
+        TableSize("disk_writes", state.queue.count + state.replaced.count + state.marks.count),
+        TableSize("pinned_files", state.index.pinnedFiles.count),
+      ]
+    }
   }
 }

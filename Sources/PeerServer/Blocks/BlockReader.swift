@@ -3,6 +3,7 @@ import NFSServer
 import NFSv4
 import NIOCore
 import NIOPosix
+import Support
 import Transport
 
 /// Blocks from wherever they are nearest: RAM, disk, other peers, the metadata server.
@@ -221,5 +222,14 @@ final class BlockReader: Sendable {
       return flight.waiters
     }
     for waiter in waiters { waiter(result) }
+  }
+}
+
+extension BlockReader {
+  var tableSizes: [TableSize] {
+    [
+      TableSize("block_loads", state.withLock { $0.flights.count }),
+      TableSize("memory_blocks", memory.usage.blocks),
+    ]
   }
 }

@@ -6,6 +6,8 @@ import NFSv4
 import NIOCore
 import NIOPosix
 import ONCRPC
+import Support
+import Synchronization
 import Telemetry
 import Transport
 import XDR
@@ -51,6 +53,7 @@ final class DataServer: RPCService {
   let problems: ProblemTracker
   private let members: BlockCalls
   private let logger: Logger
+  private let connectionCount = Atomic<Int>(0)
   private let patterns: TableLock<ReaderPatterns>
   /// Of each event loop.
   let recentGrants = ThreadSpecificVariable<RecentGrants>()
@@ -108,6 +111,7 @@ final class DataServer: RPCService {
   }
 
   func opened(_ connection: RPCConnection) {
+    connectionCount.wrappingAdd(1, ordering: .relaxed)
     clients.value(making: ClientConnections.init).insert(connection)
     // Whoever is told that this process is gone may change what it was serving.
     connection.dropUnsent(after: limits.silence) { [lease = grants.lease] in
@@ -116,6 +120,7 @@ final class DataServer: RPCService {
   }
 
   func closed(_ connection: RPCConnection) {
+    connectionCount.wrappingSubtract(1, ordering: .relaxed)
     clients.currentValue?.remove(connection)
     members.closed(connection)
     sessions.connectionClosed(connection.id)
@@ -299,5 +304,20 @@ final class DataServer: RPCService {
   /// Clients are gone: their grants go with them.
   static func dropped(_ records: [ClientRecord], from grants: GrantStore) {
     grants.drop(ownClients: records.map(\.clientid))
+  }
+}
+
+extension DataServer {
+  var tableSizes: [TableSize] {
+    let own: [TableSize] = [
+      TableSize("connections", connectionCount.load(ordering: .relaxed)),
+      TableSize("grants", grants.count),
+      TableSize("read_patterns", patterns.withLock { $0.count }),
+    ]
+    let parts: [[TableSize]] = [
+      sessions.withTable { $0.tableSizes }, broker.tableSizes, reader.tableSizes,
+      members.tableSizes,
+    ]
+    return own + parts.joined()
   }
 }

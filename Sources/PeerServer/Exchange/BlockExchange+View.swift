@@ -5,6 +5,7 @@ import Contents
 import Dispatch
 import Membership
 import Placement
+import Support
 
 /// What gossip says, and what is said to it.
 extension BlockExchange: ClusterView {
@@ -152,5 +153,25 @@ extension BlockExchange {
     state.withLock {
       ($0.exchange.leftCount, $0.exchange.unansweredCount, $0.exchange.lastResortCount)
     }
+  }
+}
+
+extension BlockExchange {
+  var tableSizes: [TableSize] {
+    let own: [TableSize] = state.withLock { state -> [TableSize] in
+      [
+        TableSize("block_waiters", state.waiting.count),
+        TableSize("member_calls", state.calls.count),
+        TableSize("wanted_files", state.files.count),
+      ]
+    }
+    let parts: [[TableSize]] = [
+      state.withLock { $0.exchange.tableSizes + $0.holdings.tableSizes }, reads.tableSizes,
+      [
+        TableSize("recent_blocks", recent.withLock { $0.count }),
+        TableSize("signature_batches", state.withLock { $0.verifier }?.batchCount ?? 0),
+      ],
+    ]
+    return own + parts.joined()
   }
 }

@@ -1,6 +1,7 @@
 import Admin
 import BlockCache
 import FoundationEssentials
+import Support
 import Synchronization
 
 /// What blocks came to this peer and from whom, while the metadata server wants to know: see
@@ -148,6 +149,17 @@ extension ReadLog.Source {
     case .here: "here"
     case .mds: "mds"
     case .peer(let member): "\(member)"
+    }
+  }
+}
+
+extension ReadLog {
+  var tableSizes: [TableSize] {
+    state.withLock { state -> [TableSize] in
+      [
+        TableSize("recorded_reads", state.runs.count),
+        TableSize("recorded_files", state.files.count),
+      ]
     }
   }
 }

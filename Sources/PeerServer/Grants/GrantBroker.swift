@@ -2,6 +2,7 @@ import NFSServer
 import NFSv4
 import NIOCore
 import ONCRPC
+import Support
 import Synchronization
 import XDR
 
@@ -111,5 +112,11 @@ final class GrantBroker: Sendable {
     case .NFS4ERR_BADHANDLE: .NFS4ERR_BADHANDLE
     default: .NFS4ERR_PNFS_NO_LAYOUT
     }
+  }
+}
+
+extension GrantBroker {
+  var tableSizes: [TableSize] {
+    [TableSize("grant_requests", asking.withLock { $0.count })]
   }
 }

@@ -1,4 +1,5 @@
 import Admin
+import Support
 import Synchronization
 
 /// What a peer tells Prometheus.
@@ -75,6 +76,7 @@ extension PeerStatus {
   private var stateMetrics: [MetricFamily] {
     [
       .single("proxy_opens_total", "Grants asked for.", .counter, load(counters.proxyOpens)),
+      .tables(tableSizes),
       .single("grants", "Grants held.", .gauge, grants.count),
       .single(
         "registered", "1 while registered as a data server.", .gauge, client.isRegistered ? 1 : 0),
@@ -113,5 +115,15 @@ extension PeerStatus {
       .single(
         "memory_limit_bytes", "Bytes that they may take.", .gauge, settings.cache.memoryBytes),
     ]
+  }
+}
+
+extension PeerStatus {
+  var tableSizes: [TableSize] {
+    let own: [TableSize] = [TableSize("mds_requests", client.state.withLock { $0.waiting.count })]
+    let parts: [[TableSize]] = [
+      server.tableSizes, store.tableSizes, exchange.tableSizes, gossip.tableSizes,
+    ]
+    return own + parts.joined()
   }
 }

@@ -359,6 +359,7 @@ final class GossipCore {
   func publish() {
     statistics.seal = seal.statistics
     statistics.swim = swim.statistics
+    statistics.tableSizes = swim.tableSizes + seal.tableSizes
     let (statistics, record, health) = (statistics, swim.record, swim.localHealth)
     let (pathCount, routeCount) = (paths.count, routes.count)
     shared.state.withLock {

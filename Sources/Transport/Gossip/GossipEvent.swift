@@ -1,4 +1,5 @@
 public import Membership
+import Support
 
 /// What a ``GossipNode`` tells the application; see `SwimDirective` for what each means.
 public enum GossipEvent: Hashable, Sendable {
@@ -39,6 +40,8 @@ public struct GossipStatistics: Hashable, Sendable {
   public var seal = SealStatistics()
   /// What was refused, and what was done, as a member.
   public var swim = SwimStatistics()
+  /// The sizes of the membership and session tables.
+  public var tableSizes: [TableSize] = []
 
   public init() {}
 }
