@@ -65,7 +65,7 @@ public final class BlockLinks: Sendable {
   static let keepAliveAfter = TimeAmount.seconds(60)
   /// How long a member that is kept open may be idle before one connection to it is tested. A
   /// longer value notices a new firewall rule later.
-  static let testAfter = TimeAmount.seconds(10)
+  static let testAfter = TimeAmount.seconds(8)
   /// Maximum number of failing members that one call of `retryFailing` connects to.
   static let retryLimit = 8
   static let connectTimeout = TimeAmount.milliseconds(1500)
@@ -386,7 +386,7 @@ public final class BlockLinks: Sendable {
     }
     guard logs else { return }
     logger.notice(
-      "TCP connection to a member failed; if it is running, check firewalls and its advertise key",
+      "cannot connect to a member by TCP; if it is running, check firewalls and its advertise key",
       metadata: [
         "member": "\(MemberID(member))", "address": "\(address)", "error": "\(fault.text)",
       ])

@@ -267,7 +267,7 @@ public final class ClusterGossip: Sendable {
 
   /// How long connections must fail before that is a problem. Gossip suspects a member that has
   /// died within this time, so its failures are not reported.
-  private var failureGrace: TimeAmount { TimeAmount(max(.seconds(8), settings.probeInterval * 3)) }
+  private var failureGrace: TimeAmount { TimeAmount(max(.seconds(6), settings.probeInterval * 3)) }
 
   private func checkNetwork() {
     links.expire()

@@ -11,7 +11,7 @@ extension Problem.Kind {
   static let mdsAddressUnreachable = Self(
     "mds_address_unreachable",
     summary:
-      "the MDS announces an address at which peers cannot reach it, so they see it as failed",
+      "the MDS announces an address at which peers cannot reach it",
     remedy: "set 'advertise' on the MDS to the address that peers use, and forward its gossip port")
 }
 
