@@ -66,6 +66,11 @@ extension ProcessTests {
       let cluster = try await Cluster.create()
       let more = "limits: {connections: 40}"
       let mds = try await cluster.startMDS(target == .mds ? cluster.mds(more: more) : nil)
+      // The MDS probes the peer, and its connections would compete for the slots counted here.
+      let rule = "ip saddr \(cluster.mdsNode.address) tcp dport 2049 drop"
+      try await cluster.node(of: .peer).run([
+        "nft", "table ip limits { chain input { type filter hook input priority 0; \(rule); }; }",
+      ])
       let peer =
         target == .peer ? try await cluster.startPeer(cluster.peer(more: more)) : nil
       let address = cluster.node(of: target).address
