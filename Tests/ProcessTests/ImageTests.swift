@@ -89,7 +89,7 @@ extension ServiceTests {
               try RawConnection(to: cluster.peerNode.address), owner: owner),
             let bytes = try? atPeer.read(routed, stateid)
           {
-            return (String(decoding: bytes, as: UTF8.self), try atMDS.change(of: handle))
+            return (String(decoding: bytes, as: UTF8.self), try atMDS.changeAttribute(of: handle))
           }
           usleep(50_000)
         }

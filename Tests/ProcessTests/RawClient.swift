@@ -317,17 +317,21 @@ final class RawClient {
     return try TAKE1res(xdr: body)
   }
 
+  /// A file's current change attribute.
+  func changeAttribute(of handle: NfsFh4) throws -> Changeid4 {
+    var results = try compound {
+      $0.append(PUTFH.self, PUTFH4args(object: handle))
+      $0.append(GETATTR.self, GETATTR4args(attrRequest: Bitmap4(1 << 3)))
+    }
+    _ = try results.next(PUTFH.self)
+    var decoder = XDRDecoder(try results.next(GETATTR.self).objAttributes.attrVals)
+    return try decoder.uint64()
+  }
+
   /// A file's version, once it is one that others may keep.
   func change(of handle: NfsFh4) throws -> Changeid4 {
     for _ in 0..<200 {
-      var results = try compound {
-        $0.append(PUTFH.self, PUTFH4args(object: handle))
-        $0.append(GETATTR.self, GETATTR4args(attrRequest: Bitmap4(1 << 3)))
-      }
-      _ = try results.next(PUTFH.self)
-      let attributes = try results.next(GETATTR.self).objAttributes
-      var decoder = XDRDecoder(attributes.attrVals)
-      let change = try decoder.uint64()
+      let change = try changeAttribute(of: handle)
       if case .block = try taken(try take(handle, change: change)) { return change }
       usleep(20_000)
     }
