@@ -83,5 +83,9 @@ struct AttributeWire: XDRCodable, Equatable {
     all.changeAttrType = .NFS4_CHANGE_TYPE_IS_VERSION_COUNTER
     all.modeUmask = ModeUmask4(mode: 0o666, umask: 0o22)
     all.xattrSupport = true
+    all.timeDelegAccess = Nfstime4(seconds: 84, nseconds: 1)
+    all.timeDelegModify = Nfstime4(seconds: 85, nseconds: 2)
+    all.openArguments = OpenArguments4(
+      shareAccess: 1, shareDeny: 2, shareAccessWant: 3, openClaim: 4, createMode: 5)
   }
 }

@@ -140,4 +140,38 @@ extension SingleAttributeTests {
       00000001  !xattr_support
       """)
   }
+
+  @Test("the attributes of RFC 9754 have its numbers and encodings")
+  func delegationExtensions() throws {
+    try expectWire(
+      AttributeWire {
+        $0.timeDelegAccess = Nfstime4(seconds: 1, nseconds: 2)
+        $0.timeDelegModify = Nfstime4(seconds: 3, nseconds: 4)
+        $0.openArguments = OpenArguments4(
+          shareAccess: 14, shareDeny: 15, shareAccessWant: 0x30_0000, openClaim: 1, createMode: 3)
+      },
+      """
+      00000003  !attrmask words
+      00000000  attrmask[0]
+      00000000  attrmask[1]
+      00700000  attrmask[2]
+      00000040  !attr_vals length
+      00000000  time_deleg_access seconds, high
+      00000001  seconds, low
+      00000002  nseconds
+      00000000  time_deleg_modify seconds, high
+      00000003  seconds, low
+      00000004  nseconds
+      00000001  !oa_share_access words
+      0000000e  oa_share_access
+      00000001  !oa_share_deny words
+      0000000f  oa_share_deny
+      00000001  !oa_share_access_want words
+      00300000  oa_share_access_want
+      00000001  !oa_open_claim words
+      00000001  oa_open_claim
+      00000001  !oa_create_mode words
+      00000003  oa_create_mode
+      """)
+  }
 }

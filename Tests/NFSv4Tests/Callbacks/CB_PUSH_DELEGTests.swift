@@ -18,7 +18,7 @@ import Testing
       ],
       [
         Corruption(0, 0x81, .tooLong(claimed: 0x81, limit: 128)),
-        Corruption(3, 4, .badEnumeration(type: "open_delegation_type4", value: 4)),
+        Corruption(3, 6, .badEnumeration(type: "open_delegation_type4", value: 6)),
         Corruption(8, 2, .badBoolean(2)),
       ])
   }

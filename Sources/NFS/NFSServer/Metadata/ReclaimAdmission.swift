@@ -184,7 +184,9 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
         OpenWriteDelegation4(
           stateid: held.stateid, recall: !isKnown, spaceLimit: .filesize(NFS4.UINT64_MAX),
           permissions: .everybody))
-    case .OPEN_DELEGATE_READ: break
+    case .OPEN_DELEGATE_READ, .OPEN_DELEGATE_READ_ATTRS_DELEG: break
+    // This type is never granted.
+    case .OPEN_DELEGATE_WRITE_ATTRS_DELEG: throw .NFS4ERR_RECLAIM_BAD
     }
     guard hasBackchannel, recovery.isSeen(version.changedAt),
       let held = state.delegations.delegate(

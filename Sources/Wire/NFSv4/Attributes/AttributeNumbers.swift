@@ -1,5 +1,5 @@
 /// The attribute numbers, which are bit positions in a `Bitmap4` (RFC 8881 §5, RFC 7862 §12.2, RFC
-/// 8275 §5, RFC 8276 §8.2).
+/// 8275 §5, RFC 8276 §8.2, RFC 9754).
 public enum FATTR4 {
   public static let SUPPORTED_ATTRS = 0
   public static let TYPE = 1
@@ -84,10 +84,14 @@ public enum FATTR4 {
   public static let SEC_LABEL = 80
   public static let MODE_UMASK = 81
   public static let XATTR_SUPPORT = 82
+  public static let OFFLINE = 83
+  public static let TIME_DELEG_ACCESS = 84
+  public static let TIME_DELEG_MODIFY = 85
+  public static let OPEN_ARGUMENTS = 86
 
   /// Returns all attributes that are defined in the given minor version.
   public static func all(in minorversion: UInt32) -> Bitmap4 {
-    let last = minorversion < 2 ? FS_CHARSET_CAP : XATTR_SUPPORT
+    let last = minorversion < 2 ? FS_CHARSET_CAP : OPEN_ARGUMENTS
     return Bitmap4(.max, .max, 1 << UInt32(last - 64 + 1) - 1)
   }
 }

@@ -124,6 +124,9 @@ extension FileAttributes {
       case FATTR4.CHANGE_ATTR_TYPE: changeAttrType = try ChangeAttrType4(from: &decoder)
       case FATTR4.MODE_UMASK: modeUmask = try ModeUmask4(from: &decoder)
       case FATTR4.XATTR_SUPPORT: xattrSupport = try decoder.bool()
+      case FATTR4.TIME_DELEG_ACCESS: timeDelegAccess = try Nfstime4(from: &decoder)
+      case FATTR4.TIME_DELEG_MODIFY: timeDelegModify = try Nfstime4(from: &decoder)
+      case FATTR4.OPEN_ARGUMENTS: openArguments = try OpenArguments4(from: &decoder)
       default: throw .badValue("attribute number")
       }
     }

@@ -97,6 +97,9 @@ extension FileAttributes {
     if changeAttrType != nil { word |= bit2(FATTR4.CHANGE_ATTR_TYPE) }
     if modeUmask != nil { word |= bit2(FATTR4.MODE_UMASK) }
     if xattrSupport != nil { word |= bit2(FATTR4.XATTR_SUPPORT) }
+    if timeDelegAccess != nil { word |= bit2(FATTR4.TIME_DELEG_ACCESS) }
+    if timeDelegModify != nil { word |= bit2(FATTR4.TIME_DELEG_MODIFY) }
+    if openArguments != nil { word |= bit2(FATTR4.OPEN_ARGUMENTS) }
     return word
   }
 
@@ -225,6 +228,15 @@ extension FileAttributes {
     }
     if chosen & bit2(FATTR4.MODE_UMASK) != 0, let modeUmask { modeUmask.encode(to: &encoder) }
     if chosen & bit2(FATTR4.XATTR_SUPPORT) != 0, let xattrSupport { encoder.bool(xattrSupport) }
+    if chosen & bit2(FATTR4.TIME_DELEG_ACCESS) != 0, let timeDelegAccess {
+      timeDelegAccess.encode(to: &encoder)
+    }
+    if chosen & bit2(FATTR4.TIME_DELEG_MODIFY) != 0, let timeDelegModify {
+      timeDelegModify.encode(to: &encoder)
+    }
+    if chosen & bit2(FATTR4.OPEN_ARGUMENTS) != 0, let openArguments {
+      openArguments.encode(to: &encoder)
+    }
   }
 }
 

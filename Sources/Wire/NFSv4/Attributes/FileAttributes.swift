@@ -1,5 +1,5 @@
 /// The attributes of a file system object, each of which is optional (RFC 8881 §5.6, §5.7, §5.8,
-/// RFC 7862 §12.2, RFC 8275, RFC 8276).
+/// RFC 7862 §12.2, RFC 8275, RFC 8276, RFC 9754).
 ///
 /// Attributes that POSIX file systems lack are omitted. A mask may request them, but they are never
 /// encoded.
@@ -99,6 +99,11 @@ public struct FileAttributes: Hashable, Sendable {
   /// The mode and umask of a new object. This attribute is write-only.
   public var modeUmask: ModeUmask4?
   public var xattrSupport: Bool?
+  /// The access time according to a delegation's holder. It cannot be read with GETATTR.
+  public var timeDelegAccess: Nfstime4?
+  /// The modification time according to a delegation's holder. It cannot be read with GETATTR.
+  public var timeDelegModify: Nfstime4?
+  public var openArguments: OpenArguments4?
 
   public init() {}
 }
@@ -120,7 +125,7 @@ extension FileAttributes {
     FATTR4.FS_LAYOUT_TYPES, FATTR4.LAYOUT_TYPES, FATTR4.LAYOUT_BLKSIZE, FATTR4.LAYOUT_ALIGNMENT,
     FATTR4.MDSTHRESHOLD, FATTR4.MODE_SET_MASKED, FATTR4.SUPPATTR_EXCLCREAT, FATTR4.FS_CHARSET_CAP,
     FATTR4.CLONE_BLKSIZE, FATTR4.SPACE_FREED, FATTR4.CHANGE_ATTR_TYPE, FATTR4.MODE_UMASK,
-    FATTR4.XATTR_SUPPORT,
+    FATTR4.XATTR_SUPPORT, FATTR4.TIME_DELEG_ACCESS, FATTR4.TIME_DELEG_MODIFY, FATTR4.OPEN_ARGUMENTS,
   ])
 
   /// The attributes that can be set but not read. Requesting one fails with NFS4ERR_INVAL (RFC 8881
@@ -137,6 +142,11 @@ extension FileAttributes {
     FATTR4.TIME_CREATE, FATTR4.TIME_MODIFY_SET, FATTR4.DIR_NOTIF_DELAY, FATTR4.DIRENT_NOTIF_DELAY,
     FATTR4.DACL, FATTR4.SACL, FATTR4.LAYOUT_HINT, FATTR4.RETENTION_SET, FATTR4.RETENTEVT_SET,
     FATTR4.RETENTION_HOLD, FATTR4.MODE_SET_MASKED, FATTR4.SEC_LABEL, FATTR4.MODE_UMASK,
+  ])
+
+  /// The times that the holder of a delegation reports with SETATTR (RFC 9754 §5).
+  public static let delegatedTimes = Bitmap4(attributes: [
+    FATTR4.TIME_DELEG_ACCESS, FATTR4.TIME_DELEG_MODIFY,
   ])
 
   /// The attributes that every server must support (RFC 8881 §5.6).

@@ -115,7 +115,14 @@ public enum OPEN4 {
   public static let SHARE_ACCESS_WANT_CANCEL: UInt32 = 0x0500
   public static let SHARE_ACCESS_WANT_SIGNAL_DELEG_WHEN_RESRC_AVAIL: UInt32 = 0x1_0000
   public static let SHARE_ACCESS_WANT_PUSH_DELEG_WHEN_UNCONTENDED: UInt32 = 0x2_0000
-  /// All valid bits of `share_access`.
+  /// The client offers to maintain the file's times while it has a delegation (RFC 9754 §5).
+  public static let SHARE_ACCESS_WANT_DELEG_TIMESTAMPS: UInt32 = 0x10_0000
+  /// The client needs no open stateid if it gets a delegation (RFC 9754 §4).
+  public static let SHARE_ACCESS_WANT_OPEN_XOR_DELEGATION: UInt32 = 0x20_0000
+  /// The bits of `share_access` that RFC 9754 adds to NFSv4.2.
+  public static let extendedShareAccessBits =
+    SHARE_ACCESS_WANT_DELEG_TIMESTAMPS | SHARE_ACCESS_WANT_OPEN_XOR_DELEGATION
+  /// The bits of `share_access` that RFC 8881 defines.
   public static let shareAccessBits =
     SHARE_ACCESS_BOTH | SHARE_ACCESS_WANT_DELEG_MASK
     | SHARE_ACCESS_WANT_SIGNAL_DELEG_WHEN_RESRC_AVAIL
@@ -125,5 +132,7 @@ public enum OPEN4 {
   public static let RESULT_LOCKTYPE_POSIX: UInt32 = 0x4
   /// A file that is removed while it is open remains accessible until it is closed.
   public static let RESULT_PRESERVE_UNLINKED: UInt32 = 0x8
+  /// A delegation was granted in place of the open, so no CLOSE follows (RFC 9754 §4).
+  public static let RESULT_NO_OPEN_STATEID: UInt32 = 0x10
   public static let RESULT_MAY_NOTIFY_LOCK: UInt32 = 0x20
 }

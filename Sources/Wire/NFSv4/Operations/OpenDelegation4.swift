@@ -2,13 +2,16 @@ import XDR
 
 ///     enum open_delegation_type4 {
 ///         OPEN_DELEGATE_NONE = 0, OPEN_DELEGATE_READ = 1, OPEN_DELEGATE_WRITE = 2,
-///         OPEN_DELEGATE_NONE_EXT = 3
+///         OPEN_DELEGATE_NONE_EXT = 3, OPEN_DELEGATE_READ_ATTRS_DELEG = 4,
+///         OPEN_DELEGATE_WRITE_ATTRS_DELEG = 5
 ///     };
 public enum OpenDelegationType4: UInt32, XDRCodable, Sendable {
   case OPEN_DELEGATE_NONE = 0
   case OPEN_DELEGATE_READ = 1
   case OPEN_DELEGATE_WRITE = 2
   case OPEN_DELEGATE_NONE_EXT = 3
+  case OPEN_DELEGATE_READ_ATTRS_DELEG = 4
+  case OPEN_DELEGATE_WRITE_ATTRS_DELEG = 5
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     let value = try decoder.uint32()
@@ -28,6 +31,9 @@ public struct OpenReadDelegation4: XDRCodable, Hashable, Sendable {
   public var recall: Bool
   /// The users who may open the file for reading without an ACCESS check.
   public var permissions: Nfsace4
+  /// Whether the holder maintains the access time (RFC 9754 §5). `OpenDelegation4` encodes this in
+  /// the delegation's type.
+  public var hasTimestamps = false
 
   public init(stateid: Stateid4, recall: Bool, permissions: Nfsace4) {
     self.stateid = stateid
@@ -59,6 +65,9 @@ public struct OpenWriteDelegation4: XDRCodable, Hashable, Sendable {
   public var spaceLimit: NfsSpaceLimit4
   /// The users who may open the file without an ACCESS check.
   public var permissions: Nfsace4
+  /// Whether the holder maintains the access and modification times (RFC 9754 §5).
+  /// `OpenDelegation4` encodes this in the delegation's type.
+  public var hasTimestamps = false
 
   public init(stateid: Stateid4, recall: Bool, spaceLimit: NfsSpaceLimit4, permissions: Nfsace4) {
     self.stateid = stateid
@@ -229,7 +238,9 @@ public enum OpenNoneDelegation4: XDRCodable, Hashable, Sendable {
 ///
 ///     union open_delegation4 switch (open_delegation_type4 delegation_type) {
 ///         case OPEN_DELEGATE_NONE:     void;
+///         case OPEN_DELEGATE_READ_ATTRS_DELEG:
 ///         case OPEN_DELEGATE_READ:     open_read_delegation4 read;
+///         case OPEN_DELEGATE_WRITE_ATTRS_DELEG:
 ///         case OPEN_DELEGATE_WRITE:    open_write_delegation4 write;
 ///         case OPEN_DELEGATE_NONE_EXT: open_none_delegation4 od_whynone;
 ///     };
@@ -244,6 +255,14 @@ public enum OpenDelegation4: XDRCodable, Hashable, Sendable {
     case .OPEN_DELEGATE_NONE: self = .none
     case .OPEN_DELEGATE_READ: self = .read(try OpenReadDelegation4(from: &decoder))
     case .OPEN_DELEGATE_WRITE: self = .write(try OpenWriteDelegation4(from: &decoder))
+    case .OPEN_DELEGATE_READ_ATTRS_DELEG:
+      var value = try OpenReadDelegation4(from: &decoder)
+      value.hasTimestamps = true
+      self = .read(value)
+    case .OPEN_DELEGATE_WRITE_ATTRS_DELEG:
+      var value = try OpenWriteDelegation4(from: &decoder)
+      value.hasTimestamps = true
+      self = .write(value)
     case .OPEN_DELEGATE_NONE_EXT: self = .noneExt(try OpenNoneDelegation4(from: &decoder))
     }
   }
@@ -252,10 +271,14 @@ public enum OpenDelegation4: XDRCodable, Hashable, Sendable {
     switch self {
     case .none: OpenDelegationType4.OPEN_DELEGATE_NONE.encode(to: &encoder)
     case .read(let value):
-      OpenDelegationType4.OPEN_DELEGATE_READ.encode(to: &encoder)
+      let type: OpenDelegationType4 =
+        value.hasTimestamps ? .OPEN_DELEGATE_READ_ATTRS_DELEG : .OPEN_DELEGATE_READ
+      type.encode(to: &encoder)
       value.encode(to: &encoder)
     case .write(let value):
-      OpenDelegationType4.OPEN_DELEGATE_WRITE.encode(to: &encoder)
+      let type: OpenDelegationType4 =
+        value.hasTimestamps ? .OPEN_DELEGATE_WRITE_ATTRS_DELEG : .OPEN_DELEGATE_WRITE
+      type.encode(to: &encoder)
       value.encode(to: &encoder)
     case .noneExt(let value):
       OpenDelegationType4.OPEN_DELEGATE_NONE_EXT.encode(to: &encoder)
