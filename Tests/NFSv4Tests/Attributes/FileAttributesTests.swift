@@ -13,8 +13,8 @@ struct FileAttributesTests {
       00000003  !attrmask words
       fcffbfff  attrmask[0]
       40fdbffe  attrmask[1]
-      0006fc17  attrmask[2]
-      000001f8  !attr_vals length
+      0076fc17  attrmask[2]
+      00000238  !attr_vals length
       00000003  !supported_attrs words
       00000003  supported_attrs[0]
       00000000  supported_attrs[1]
@@ -109,6 +109,20 @@ struct FileAttributesTests {
       000001b6  mode
       00000012  umask
       00000001  !xattr_support
+      0000000000000054  time_deleg_access seconds
+      00000001  nseconds
+      0000000000000055  time_deleg_modify seconds
+      00000002  nseconds
+      00000001  !oa_share_access words
+      00000001  oa_share_access
+      00000001  !oa_share_deny words
+      00000002  oa_share_deny
+      00000001  !oa_share_access_want words
+      00000003  oa_share_access_want
+      00000001  !oa_open_claim words
+      00000004  oa_open_claim
+      00000001  !oa_create_mode words
+      00000005  oa_create_mode
       """)
     #expect(AttributeWire.all.attributes.present == FileAttributes.known)
   }
@@ -214,7 +228,7 @@ struct FileAttributesTests {
   @Test("the attribute masks match RFC 8881 and its extensions")
   func masks() {
     #expect(FileAttributes.required == Bitmap4(0x0008_0FFF, 0, 0x0800))
-    #expect(FileAttributes.writeOnly == Bitmap4(0, 0x8041_0000, 0x0002_0540))
+    #expect(FileAttributes.writeOnly == Bitmap4(0, 0x8041_0000, 0x0032_0540))
     #expect(FileAttributes.required.isSubset(of: FileAttributes.known))
     #expect(FileAttributes.required.intersection(FileAttributes.writable).word0 == 0x10)
     #expect(FileAttributes.writeOnly.isSubset(of: FileAttributes.writable))

@@ -133,7 +133,7 @@ extension FileAttributes {
   public static let writeOnly = Bitmap4(attributes: [
     FATTR4.TIME_ACCESS_SET, FATTR4.TIME_MODIFY_SET, FATTR4.LAYOUT_HINT, FATTR4.RETENTION_SET,
     FATTR4.RETENTEVT_SET, FATTR4.MODE_SET_MASKED, FATTR4.MODE_UMASK,
-  ])
+  ]).union(delegatedTimes)
 
   /// The attributes that SETATTR, OPEN and CREATE may set (RFC 8881 §5.5).
   public static let writable = Bitmap4(attributes: [
@@ -142,7 +142,7 @@ extension FileAttributes {
     FATTR4.TIME_CREATE, FATTR4.TIME_MODIFY_SET, FATTR4.DIR_NOTIF_DELAY, FATTR4.DIRENT_NOTIF_DELAY,
     FATTR4.DACL, FATTR4.SACL, FATTR4.LAYOUT_HINT, FATTR4.RETENTION_SET, FATTR4.RETENTEVT_SET,
     FATTR4.RETENTION_HOLD, FATTR4.MODE_SET_MASKED, FATTR4.SEC_LABEL, FATTR4.MODE_UMASK,
-  ])
+  ]).union(delegatedTimes)
 
   /// The times that the holder of a delegation reports with SETATTR (RFC 9754 §5).
   public static let delegatedTimes = Bitmap4(attributes: [
