@@ -151,8 +151,10 @@ public struct ServeSettings: Hashable, Sendable {
   public var maxBytes: Int?
   /// The addresses of the peers that may serve the files; all peers by default.
   public var peers: [CIDR]
+  /// Whether the peer on a client's node also serves names and attributes; false by default.
+  public var metadata: Bool
 
-  static let keys = ["include", "exclude", "max_size", "peers"]
+  static let keys = ["include", "exclude", "max_size", "peers", "metadata"]
 
   /// Whether a peer with this address may serve files.
   public func admits(peer: HostAddress) -> Bool {
@@ -177,5 +179,6 @@ public struct ServeSettings: Hashable, Sendable {
     exclude = section.list("exclude", .glob, orOne: true, mayBeEmpty: true, limit: 256) ?? []
     maxBytes = section.optional("max_size", .bytes(1...Int.max, such: "4GiB"))
     peers = section.list("peers", .cidr, orOne: true, mayBeEmpty: true) ?? CIDR.everyone
+    metadata = section.optional("metadata", .boolean) ?? false
   }
 }

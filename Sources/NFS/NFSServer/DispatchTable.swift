@@ -108,7 +108,7 @@ extension MetadataOperations {
     // Optional operations that are not implemented, and those that only NFSv4.0 has
     case .OP_COPY_NOTIFY, .OP_DELEGPURGE, .OP_GET_DIR_DELEGATION, .OP_GETDEVICELIST, .OP_OPENATTR,
       .OP_WRITE_SAME, .OP_OPEN_CONFIRM, .OP_RELEASE_LOCKOWNER, .OP_RENEW, .OP_SETCLIENTID,
-      .OP_SETCLIENTID_CONFIRM, .OP_ILLEGAL:
+      .OP_SETCLIENTID_CONFIRM, .OP_PROXY_AS, .OP_PROXY_SYNC, .OP_ILLEGAL:
       try check([])
       try run.refuse(opnum)
     }

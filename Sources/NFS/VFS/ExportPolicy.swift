@@ -22,6 +22,10 @@ public protocol ExportPolicy<Object>: Sendable {
   /// such a delegation is outstanding, local processes see the holder's writes only after it
   /// flushes them.
   func delegatesWriting(_ object: Object) -> Bool
+
+  /// Returns the IDs of the exports whose names and attributes the peer at an address may serve.
+  /// Never blocks.
+  func metadataExports(forPeerAt address: HostAddress) -> [UInt32]
 }
 
 /// The defaults admit every host and grant write delegations only on request.
@@ -33,6 +37,8 @@ extension ExportPolicy {
   public func hasExports(for address: HostAddress) -> Bool { true }
 
   public func delegatesWriting(_ object: Object) -> Bool { false }
+
+  public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] { [] }
 }
 
 extension ExportPolicy {

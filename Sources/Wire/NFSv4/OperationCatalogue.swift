@@ -86,6 +86,8 @@ public enum OperationCatalogue {
     case .OP_REGISTER_DS: try skip(REGISTER_DS.self, &decoder)
     case .OP_UNREGISTER_DS: try skip(UNREGISTER_DS.self, &decoder)
     case .OP_PROXY_OPEN: try skip(PROXY_OPEN.self, &decoder)
+    case .OP_PROXY_AS: try skip(PROXY_AS.self, &decoder)
+    case .OP_PROXY_SYNC: try skip(PROXY_SYNC.self, &decoder)
     }
   }
 

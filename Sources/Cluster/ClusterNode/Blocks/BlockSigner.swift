@@ -39,7 +39,7 @@ public struct BlockSigner: Sendable {
   /// The facts about a block that a signature covers.
   public typealias Content = (key: BlockKey, plainBytes: Int, digest: BlockCache.BlockDigest)
 
-  private let key: P256.Signing.PrivateKey
+  let key: P256.Signing.PrivateKey
 
   /// - Parameter secret: known only to the MDS. It must be the same after a restart, so that the
   ///   blocks in the peers' caches remain valid.
@@ -105,7 +105,7 @@ public struct BlockVerifier: Sendable {
     isSigned(batchText(batch.leaves), batch.signature)
   }
 
-  private func isSigned(_ text: [UInt8], _ rawSignature: [UInt8]) -> Bool {
+  func isSigned(_ text: [UInt8], _ rawSignature: [UInt8]) -> Bool {
     guard let signature = try? P256.Signing.ECDSASignature(rawRepresentation: rawSignature) else {
       return false
     }

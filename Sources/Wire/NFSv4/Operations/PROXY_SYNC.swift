@@ -1,0 +1,137 @@
+import Support
+import XDR
+
+/// Reads the log of changed directories, acknowledges it, and renews the lease under which a peer
+/// replies from directory objects. A peer sends it to the MDS, after SEQUENCE.
+///
+/// The peer applies each reply before it sends the next request, and acknowledges a position only
+/// when no reply that it made from an older object can still reach a client.
+public enum PROXY_SYNC: NfsOperation {
+  public typealias Arguments = PROXY_SYNC4args
+  public typealias Resok = PROXY_SYNC4resok
+  public static let opnum = NfsOpnum4.OP_PROXY_SYNC
+
+  /// The maximum number of open files in one request.
+  public static let openLimit = 256
+  /// The maximum number of log entries in one reply.
+  public static let entryLimit = 2048
+  /// The maximum number of directories in the log. The MDS starts a new epoch beyond it.
+  public static let logLimit = 65_536
+  /// The maximum number of exports in one reply.
+  public static let exportLimit = 1024
+
+  /// Returns the key of a directory in the log. Directories whose keys collide share a version.
+  public static func key(of directory: NfsFh4) -> UInt64 { FileID(hashing: directory.bytes).high }
+}
+
+///     struct PROXY_SYNC4args {
+///         uint64_t psa_epoch;
+///         uint64_t psa_position;
+///         uint32_t psa_state;
+///         nfs_fh4  psa_open<256>;
+///     };
+public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
+  /// What the peer does with its lease.
+  public enum State: UInt32, Sendable {
+    /// The peer has stopped replying from directory objects and gives up its lease.
+    case released = 0
+    /// The peer serves its existing mounts, but the MDS must not refer clients to it.
+    case serving = 1
+    /// The peer also accepts new mounts on port 2049.
+    case accepting = 2
+  }
+
+  /// The epoch of the peer's copy of the log; 0 if it has none.
+  public var epoch: UInt64
+  /// The peer acknowledges all entries of that epoch up to this number.
+  public var position: UInt64
+  public var state: State
+  /// Files that are open on the node. The MDS keeps each readable for two lease periods, even if
+  /// it is removed. It does that before it processes the acknowledgement.
+  public var open: [NfsFh4]
+
+  public init(epoch: UInt64, position: UInt64, state: State, open: [NfsFh4] = []) {
+    (self.epoch, self.position, self.state, self.open) = (epoch, position, state, open)
+  }
+
+  public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    (epoch, position) = (try decoder.uint64(), try decoder.uint64())
+    guard let state = State(rawValue: try decoder.uint32()) else { throw .badValue("psa_state") }
+    self.state = state
+    open = try decoder.array(limit: PROXY_SYNC.openLimit) { d throws(XDRError) in
+      try NfsFh4(from: &d)
+    }
+  }
+
+  public func encode(to encoder: inout XDREncoder) {
+    encoder.uint64(epoch)
+    encoder.uint64(position)
+    encoder.uint32(state.rawValue)
+    encoder.count(open.count)
+    for file in open { file.encode(to: &encoder) }
+  }
+}
+
+///     struct dirlog_entry4 { uint64_t dle_key; uint64_t dle_number; };
+///     struct PROXY_SYNC4resok {
+///         uint64_t      psr_epoch;
+///         uint64_t      psr_position;
+///         uint32_t      psr_lease;
+///         uint32_t      psr_exports<1024>;
+///         dirlog_entry4 psr_entries<2048>;
+///     };
+public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
+  /// Records that the objects of a directory with a version below `number` are outdated.
+  public struct Entry: Hashable, Sendable {
+    /// See `PROXY_SYNC.key(of:)`.
+    public var key: UInt64
+    /// The entry's number in its epoch, from 1. It is the directory's new version.
+    public var number: UInt64
+
+    public init(key: UInt64, number: UInt64) { (self.key, self.number) = (key, number) }
+  }
+
+  /// Never 0. If it differs from the request's, the entries start at the beginning of the log and
+  /// everything that the peer knows about directories and exports is outdated.
+  public var epoch: UInt64
+  /// The peer's position once it has applied `entries`.
+  public var position: UInt64
+  /// For how many seconds after it *sent* the request the peer may reply from directory objects,
+  /// once it has applied `entries`. It is 0 if more entries follow or the lease is not renewed.
+  public var leaseSeconds: UInt32
+  /// The IDs of the exports whose metadata this peer may serve.
+  public var exports: [UInt32]
+  /// The latest entry of each directory that changed after the request's position, in order.
+  public var entries: [Entry]
+
+  public init(
+    epoch: UInt64, position: UInt64, leaseSeconds: UInt32, exports: [UInt32], entries: [Entry]
+  ) {
+    (self.epoch, self.position, self.leaseSeconds) = (epoch, position, leaseSeconds)
+    (self.exports, self.entries) = (exports, entries)
+  }
+
+  public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    (epoch, position) = (try decoder.uint64(), try decoder.uint64())
+    leaseSeconds = try decoder.uint32()
+    exports = try decoder.array(limit: PROXY_SYNC.exportLimit) { d throws(XDRError) in
+      try d.uint32()
+    }
+    entries = try decoder.array(limit: PROXY_SYNC.entryLimit) { d throws(XDRError) in
+      Entry(key: try d.uint64(), number: try d.uint64())
+    }
+  }
+
+  public func encode(to encoder: inout XDREncoder) {
+    encoder.uint64(epoch)
+    encoder.uint64(position)
+    encoder.uint32(leaseSeconds)
+    encoder.count(exports.count)
+    for export in exports { encoder.uint32(export) }
+    encoder.count(entries.count)
+    for entry in entries {
+      encoder.uint64(entry.key)
+      encoder.uint64(entry.number)
+    }
+  }
+}
