@@ -26,7 +26,7 @@ struct ColdSite {
     try FileManager.default.createDirectory(atPath: root, withIntermediateDirectories: true)
     try RandomFiles.make(sizes, seed: 2, in: root)
     let settled = ContinuousClock.now + .seconds(4)
-    let key = try CompareSite.makeKey(network)
+    let key = try network.makeKey()
     let mds = try await Daemon.start(
       "mds", on: origin, configuration: CompareSite.mds(origin, key: key).yaml)
     let peer = try await Daemon.start(

@@ -34,7 +34,7 @@ struct CompareSite {
     try makeFiles(root, megabytes: megabytes, fileCount: fileCount)
     let settled = ContinuousClock.now + .seconds(settlingSeconds)
     progress.note("Starting servers")
-    let key = try makeKey(network)
+    let key = try network.makeKey()
     let mds = try await Daemon.start("mds", on: node, configuration: mds(node, key: key).yaml)
     let peer = try await Daemon.start(
       "peer", on: node,
@@ -48,16 +48,6 @@ struct CompareSite {
     try await site.untilRegistered()
     try await Task.sleep(until: settled)
     return site
-  }
-
-  static func makeKey(_ network: Network) throws -> String {
-    let key = network.directory + "/key"
-    let secret = Data((0..<32).map { _ in UInt8.random(in: 0...255) }).base64EncodedString()
-    guard
-      FileManager.default.createFile(
-        atPath: key, contents: Data((secret + "\n").utf8), attributes: [.posixPermissions: 0o600])
-    else { throw LabError("\(key) cannot be written") }
-    return key
   }
 
   private static func makeFiles(_ root: String, megabytes: Int, fileCount: Int) throws {

@@ -46,7 +46,7 @@ final class FaultsSite: Sendable {
     for number in 0..<6 { chmod("\(root)/d0/f\(number)", 0o666) }
     let settled = ContinuousClock.now + .seconds(4)
     progress.note("Starting a metadata server, \(nodeCount) peers and \(addresses.count) clients")
-    let key = try CompareSite.makeKey(network)
+    let key = try network.makeKey()
     var configuration = CompareSite.mds(origin, key: key)
     configuration.set("lease_seconds", "\(leaseSeconds)")
     configuration.set(

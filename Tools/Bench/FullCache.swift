@@ -28,7 +28,7 @@ struct FullCache {
     let root = network.directory + "/export"
     try FileManager.default.createDirectory(atPath: root, withIntermediateDirectories: true)
     try Data(repeating: 7, count: 1 << 20).write(to: URL(filePath: root + "/file"))
-    let key = try CompareSite.makeKey(network)
+    let key = try network.makeKey()
     let mds = try await Daemon.start(
       "mds", on: origin, configuration: CompareSite.mds(origin, key: key).yaml)
     let quotaBytes = max(64 << 20, 3 * blockCount * blockBytes)

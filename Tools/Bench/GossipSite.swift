@@ -53,7 +53,7 @@ struct GossipSite {
     let root = network.directory + "/export"
     try FileManager.default.createDirectory(atPath: root, withIntermediateDirectories: true)
     try RandomFiles.make(Array(repeating: Self.fileBytes, count: Self.newsCount), seed: 3, in: root)
-    let key = try CompareSite.makeKey(network)
+    let key = try network.makeKey()
     mds = try await Daemon.start(
       "mds", on: node, configuration: CompareSite.mds(node, key: key).yaml)
     for number in 1...peerCount {

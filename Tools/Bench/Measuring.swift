@@ -2,7 +2,6 @@ import ArgumentParser
 import Benchmarks
 import Commands
 import Foundation
-import Lab
 import Terminal
 
 extension AsyncParsableCommand {
@@ -23,21 +22,6 @@ extension AsyncParsableCommand {
     } catch {
       progress.note("\(name): \(error)")
       throw ExitCode(1)
-    }
-  }
-}
-
-extension Network {
-  /// Creates a network for the duration of `body`, then removes it and everything that runs on it.
-  static func temporary<Value>(_ body: (Network) async throws -> Value) async throws -> Value {
-    let network = try await create()
-    do {
-      let value = try await body(network)
-      await network.close()
-      return value
-    } catch {
-      await network.close()
-      throw error
     }
   }
 }

@@ -41,7 +41,7 @@ final class SoakSite: Sendable {
     let settled = ContinuousClock.now + .seconds(3)
     progress.note(
       "Starting an MDS with \(plan.descriptors) descriptors, 2 peers and 2 stock clients")
-    var configuration = CompareSite.mds(origin, key: try CompareSite.makeKey(network))
+    var configuration = CompareSite.mds(origin, key: try network.makeKey())
     let clients = nodes.map { "\($0.address)/32" }.joined(separator: ", ")
     configuration.set(
       "exports",

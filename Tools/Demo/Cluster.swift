@@ -34,7 +34,7 @@ final class Cluster: Sendable {
       nodes.append(try await network.node("node\(number)"))
       addresses.append(try network.reserveAddress())
     }
-    try writeKey(to: network.directory + "/key")
+    try network.makeKey()
     async let mds = Daemon.start(
       "mds", on: mdsNode,
       configuration: mdsConfiguration(
@@ -58,17 +58,6 @@ final class Cluster: Sendable {
       for try await (index, guest) in group { booted[index] = guest }
       return booted.sorted { $0.key < $1.key }.map(\.value)
     }
-  }
-
-  /// Writes a new cluster key file with mode 0600.
-  private static func writeKey(to path: String) throws {
-    var generator = SystemRandomNumberGenerator()
-    let key = Data((0..<32).map { _ in UInt8.random(in: 0...255, using: &generator) })
-    let text = key.base64EncodedString() + "\n"
-    guard
-      FileManager.default.createFile(
-        atPath: path, contents: Data(text.utf8), attributes: [.posixPermissions: 0o600])
-    else { throw LabError("\(path) cannot be written") }
   }
 
   private static func mdsConfiguration(

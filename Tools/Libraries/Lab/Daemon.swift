@@ -219,6 +219,15 @@ public final class Daemon: Sendable {
     throw LabError("/proc reports no VmRSS for \(name)")
   }
 
+  /// Returns the CPU time of all threads since the daemon started, without rounding to clock ticks.
+  public func cpuSeconds() throws -> Double {
+    var (clock, time) = (clockid_t(), timespec())
+    guard clock_getcpuclockid(pid, &clock) == 0, clock_gettime(clock, &time) == 0 else {
+      throw LabError("\(name) has exited", logTail: logTail)
+    }
+    return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
+  }
+
   /// Sends a GET request to the admin API from the daemon's own node.
   /// - Returns: the body of a response with status 200.
   /// - Throws: ``LabError`` for any other status, or if there is no response.

@@ -15,8 +15,9 @@ struct GuestKernel: Sendable {
 
   /// Finds the kernel and the pNFS client modules, in the directory named by the environment
   /// variable LAB_KERNEL (`Tools/test --kernel`) or else as installed on the host.
+  /// - Parameter extra: the names of further modules, such as `loop`.
   /// - Throws: ``LabError`` that names the Debian package to install.
-  static func find() async throws -> GuestKernel {
+  static func find(extra: [String] = []) async throws -> GuestKernel {
     let root = ProcessInfo.processInfo.environment["LAB_KERNEL"]
     guard let program = root.map({ $0 + "/usr/bin/linux.uml" }) ?? Command.locate("linux.uml")
     else {
@@ -36,7 +37,7 @@ struct GuestKernel: Sendable {
       needs[String(parts[0])] = parts[1].split(separator: " ").map(String.init)
     }
     var modules: [String] = []
-    for name in wanted {
+    for name in wanted + extra.map({ $0 + ".ko" }) {
       guard let module = needs.keys.first(where: { $0.hasSuffix("/" + name) }) else {
         throw LabError("\(directory) has no \(name)")
       }

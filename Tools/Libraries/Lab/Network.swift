@@ -66,6 +66,32 @@ public final class Network: Sendable {
     return network
   }
 
+  /// Creates a network for the duration of `body`, then removes it and everything that runs on it.
+  public static func temporary<Value>(_ body: (Network) async throws -> Value) async throws -> Value
+  {
+    let network = try await create()
+    do {
+      let value = try await body(network)
+      await network.close()
+      return value
+    } catch {
+      await network.close()
+      throw error
+    }
+  }
+
+  /// Writes a new cluster key to the file `key` in ``directory``, and returns the file's path.
+  @discardableResult
+  public func makeKey() throws -> String {
+    let path = directory + "/key"
+    let secret = Data((0..<32).map { _ in UInt8.random(in: 0...255) }).base64EncodedString()
+    guard
+      FileManager.default.createFile(
+        atPath: path, contents: Data((secret + "\n").utf8), attributes: [.posixPermissions: 0o600])
+    else { throw LabError("\(path) cannot be written") }
+    return path
+  }
+
   /// Adds a node with an address of its own.
   /// - Parameter name: letters and digits, unique in this network.
   public func node(_ name: String) async throws -> Node {

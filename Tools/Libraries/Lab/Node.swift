@@ -20,7 +20,7 @@ public final class Node: Sendable {
   public let namespace: String
 
   /// The switch's end of the node's link.
-  private let port: String
+  let port: String
 
   init(network: Network, name: String, address: String, namespace: String, port: String) {
     self.network = network
