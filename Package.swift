@@ -250,6 +250,9 @@ let package = Package(
         nioCore, nioPosix,
       ]),
     library(.tools, "Lab", ["RPC"]),
+    library(
+      .tools, "ImportBenchmark",
+      ["ClusterWire", "Lab", "NFSv4", "ONCRPC", "Terminal", "XDR", nioCore]),
     program(
       "p2pnfs",
       ["AdminAPI", "Commands", "Doctor", "Reports", "Settings", "Support", "Telemetry", arguments],
@@ -263,8 +266,8 @@ let package = Package(
     program(
       "p2pnfs-bench",
       [
-        "AdminAPI", "Benchmarks", "BlockStore", "Commands", "Lab", "LoadGenerator", "NFSv4",
-        "Support", "Terminal", arguments, logging, nioCore, nioPosix,
+        "AdminAPI", "Benchmarks", "BlockStore", "Commands", "ImportBenchmark", "Lab",
+        "LoadGenerator", "NFSv4", "Support", "Terminal", arguments, logging, nioCore, nioPosix,
       ], path: "Tools/Bench", exclude: ["Reference"]),
     .executableTarget(name: "p2pnfs-reference", path: "Tools/Bench/Reference"),
     program("p2pnfs-demo", ["Lab", "Terminal", arguments], path: "Tools/Demo"),

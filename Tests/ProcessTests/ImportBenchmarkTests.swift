@@ -1,0 +1,52 @@
+import Foundation
+import Lab
+import Testing
+
+extension ProcessTests {
+  /// A short form of `Tools/bench import`.
+  @Suite("Import benchmark", .timeLimit(.minutes(5)))
+  struct ImportBenchmarkTests {
+    private struct Report: Decodable {
+      struct Run: Decodable {
+        var mode: String
+        var operations: [String: Double]
+        var filesRead: Int
+        var sentBytes: Int
+        var peerRequests: Int?
+      }
+
+      var runs: [Run]
+    }
+
+    private func runs(_ arguments: [String], in folder: String) throws -> [Report.Run] {
+      let process = Process()
+      process.executableURL = URL(filePath: try Daemon.program("p2pnfs-bench"))
+      process.arguments = ["import", "--stages", "cold", "--json", folder + "/json"] + arguments
+      try process.run()
+      process.waitUntilExit()
+      try #require(process.terminationStatus == 0)
+      let data = try Data(contentsOf: URL(filePath: folder + "/json"))
+      return try JSONDecoder().decode(Report.self, from: data).runs
+    }
+
+    @Test("the benchmark counts the calls of a Linux client and of its peer")
+    func counts() throws {
+      let folder = FileManager.default.temporaryDirectory.path + "/import-\(UUID().uuidString)"
+      defer { try? FileManager.default.removeItem(atPath: folder) }
+      try FileManager.default.createDirectory(
+        atPath: folder + "/tree", withIntermediateDirectories: true)
+      for number in 1...5 {
+        try Data(repeating: UInt8(number), count: 100_000)
+          .write(to: URL(filePath: folder + "/tree/\(number)"))
+      }
+      let live = try runs(
+        ["--command", "cksum *", "--directory", folder + "/tree", "--modes", "plain", "layouts"],
+        in: folder)
+      try #require(live.map(\.mode) == ["plain", "layouts"])
+      #expect(live[0].filesRead == 5 && live[0].sentBytes > 500_000)
+      #expect(live[0].operations["OPEN"] == 5 && live[0].peerRequests == 0)
+      #expect(live[1].operations.keys.contains { $0.hasPrefix("member ") })
+      #expect(live[1].peerRequests ?? 0 > 0)
+    }
+  }
+}

@@ -1,0 +1,81 @@
+import ArgumentParser
+import Commands
+import Foundation
+import ImportBenchmark
+import Lab
+import Terminal
+
+extension ImportMode: ExpressibleByArgument {}
+extension ImportRun.Stage: ExpressibleByArgument {}
+
+/// Measures what a node costs the MDS when it starts a program from an export.
+struct ImportCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "import",
+    abstract: "Count the MDS's RPCs, bytes and CPU when Linux clients start real programs.",
+    discussion: """
+      Each run mounts the export, runs a program, checks its output and unmounts. Tools/bench also \
+      accepts --kernel 6.1, 6.12 or newest. docs/benchmarks.md explains the results.
+      """)
+
+  @Option(parsing: .upToNextOption, help: "The workloads to run.")
+  var workloads = ["python", "libraries", "walk", "compiler"]
+
+  @Option(help: "A shell command to run in --directory, instead of the workloads.")
+  var command: String?
+
+  @Option(help: "The directory to export for --command. It must be readable by all users.")
+  var directory: String?
+
+  @Option(parsing: .upToNextOption, help: "The ways to serve the files.")
+  var modes = ImportMode.allCases
+
+  @Option(parsing: .upToNextOption, help: "The runs to make. Each finds what earlier ones cached.")
+  var stages = ImportRun.Stage.allCases
+
+  @Option(help: "Additional NFS mount options, such as noatime,nocto.")
+  var mountOptions: String?
+
+  @Option(help: "The round-trip time to the MDS in the stage 'distant', in milliseconds.")
+  var roundTrip = 2
+
+  @Option(help: "Write the results as JSON to this file.")
+  var json: String?
+
+  func validate() throws {
+    try check("round-trip", roundTrip, 1...1000)
+    guard (command == nil) == (directory == nil) else {
+      throw ValidationError("--command and --directory must be given together")
+    }
+  }
+
+  func run() async throws {
+    let progress = ProgressLine()
+    let work = Task { [self] in try await measure(progress) }
+    let interrupt = Interrupt { work.cancel() }
+    let result = await work.result
+    if interrupt.hasFired { throw ExitCode(130) }
+    let report = try result.get()
+    print(report.lines(isDetailed: true).joined(separator: "\n"))
+    if let json {
+      let encoder = JSONEncoder()
+      encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
+      try encoder.encode(report).write(to: URL(filePath: json))
+    }
+    guard report.failures.isEmpty else { throw ExitCode(1) }
+  }
+
+  private func measure(_ progress: ProgressLine) async throws -> ImportReport {
+    await Network.removeLeftovers()
+    var plan = ImportPlan(workloads: [], modes: ImportMode.allCases.filter(modes.contains))
+    if let command, let directory {
+      plan.workloads = [ImportWorkload(name: "command", root: directory, command: command)]
+    } else {
+      plan.workloads = try workloads.map { try ImportWorkload(named: $0) }
+    }
+    plan.stages = plan.stages.filter(stages.contains)
+    plan.mountOptions = mountOptions
+    plan.roundTrip = .milliseconds(roundTrip)
+    return try await plan.run(progress)
+  }
+}

@@ -1,0 +1,160 @@
+import Foundation
+import Terminal
+
+/// What one node costs the MDS from mount to unmount. If several nodes run at once, costs are means.
+public struct ImportRun: Codable, Sendable {
+  /// The situation of the node.
+  public enum Stage: String, CaseIterable, Codable, Sendable {
+    /// The first node, when no peer has anything.
+    case first
+    /// The first node again. Its peer now fetches the small files that the MDS served the first time.
+    case again
+    /// A further node, whose peer is empty.
+    case cold
+    /// That node again.
+    case warm
+    /// That node again, with a delay on the MDS's link.
+    case distant
+
+    /// Whether the stage shows anything in a mode that the others do not.
+    public func applies(to mode: ImportMode) -> Bool {
+      switch self {
+      case .first, .cold: true
+      case .again: mode == .layouts
+      case .warm: mode != .plain
+      case .distant: !mode.isImage
+      }
+    }
+  }
+
+  public var workload: String
+  public var mode: ImportMode
+  public var stage: Stage
+  /// The time from the start of the mount to the end of the work, on the slowest node.
+  public var seconds = 0.0
+  /// All RPCs to and from the MDS: NFS calls, callbacks and the calls of members.
+  public var rpcs = 0.0
+  /// The same RPCs, by operation.
+  public var operations: [String: Double] = [:]
+  /// The gossip datagrams to and from the MDS.
+  public var datagrams = 0.0
+  public var cpuSeconds = 0.0
+  /// The bytes on the MDS's link, including headers.
+  public var sentBytes = 0
+  public var receivedBytes = 0
+  /// The number of distinct files that were read at the MDS with NFS.
+  public var filesRead = 0
+  /// The RPCs that a further node's peer sent to other members, including the MDS.
+  public var peerRequests: Int?
+
+  /// One line of progress.
+  public var summary: String {
+    "\(workload), \(mode), \(stage): \(Int(rpcs.rounded())) RPCs at the MDS, "
+      + Quantity.latency(seconds)
+  }
+}
+
+/// The results of the benchmark.
+public struct ImportReport: Encodable, Sendable {
+  /// A figure for each further node, and the most that it should be.
+  public struct Target: Encodable, Sendable {
+    public var workload: String
+    public var title: String
+    public var value: Double
+    public var limit: Double
+  }
+
+  /// The kind of client that ran.
+  public var client: String
+  public var roundTripSeconds: Double
+  public var runs: [ImportRun] = [] { didSet { targets = workloads.flatMap(targets(of:)) } }
+  public private(set) var targets: [Target] = []
+  /// The modes that did not run or gave wrong output.
+  public var failures: [String] = []
+
+  public init(client: String, roundTrip: Duration) {
+    self.client = client
+    roundTripSeconds = roundTrip / .seconds(1)
+  }
+
+  private var workloads: [String] {
+    runs.reduce(into: []) { if $0.last != $1.workload { $0.append($1.workload) } }
+  }
+
+  /// Returns the plain NFS run to compare a run with.
+  private func baseline(of run: ImportRun) -> ImportRun? {
+    let stage = run.stage == .again || run.stage == .warm ? .cold : run.stage
+    return runs.first { $0.workload == run.workload && $0.mode == .plain && $0.stage == stage }
+  }
+
+  private func targets(of workload: String) -> [Target] {
+    var targets: [Target] = []
+    for run in runs where run.workload == workload && [.layouts, .metadata].contains(run.mode) {
+      guard let plain = baseline(of: run) else { continue }
+      func add(_ title: String, _ value: Double, _ limit: Double) {
+        guard value.isFinite else { return }
+        targets.append(
+          Target(workload: workload, title: "\(run.mode): \(title)", value: value, limit: limit))
+      }
+      let isMetadata = run.mode == .metadata
+      if run.stage == .cold || run.stage == .warm {
+        add("MDS RPCs, \(run.stage) peer", run.rpcs / plain.rpcs, isMetadata ? 0.02 : 0.8)
+        add(
+          "MDS CPU, \(run.stage) peer", run.cpuSeconds / plain.cpuSeconds, isMetadata ? 0.05 : 0.8)
+      }
+      if isMetadata, run.stage == .cold, let requests = run.peerRequests {
+        add("requests by a cold peer, per file", Double(requests) / Double(plain.filesRead), 0.2)
+      }
+      if isMetadata, run.stage == .distant {
+        let distance = Quantity.latency(roundTripSeconds)
+        add("time, warm peer, MDS \(distance) away", run.seconds / plain.seconds, 0.5)
+      }
+    }
+    return targets
+  }
+
+  /// Formats the runs as one table per workload.
+  /// - Parameter isDetailed: adds the RPCs by operation and the targets.
+  public func lines(isDetailed: Bool) -> [String] {
+    workloads.flatMap { workload -> [String] in
+      let runs = runs.filter { $0.workload == workload }
+      let files = runs.first { $0.mode == .plain }.map { ", \($0.filesRead) files read" } ?? ""
+      let heading = ["", "\(workload) (\(client)\(files)): cost per node, and ratio to plain NFS"]
+      guard isDetailed else { return heading + costs(runs) }
+      let rows = targets.filter { $0.workload == workload }.map {
+        [$0.title, Quantity.ratio($0.value), "\($0.limit)", $0.value <= $0.limit ? "ok" : "missed"]
+      }
+      let verdicts = TextTable.lines([["each further node", "measured", "target", ""]] + rows)
+      return heading + costs(runs) + [""] + operations(runs) + (rows.isEmpty ? [] : [""] + verdicts)
+    } + failures.map { "FAILED: " + $0 }
+  }
+
+  private func costs(_ runs: [ImportRun]) -> [String] {
+    let rows = runs.map { run -> [String] in
+      func ratio(_ value: KeyPath<ImportRun, Double>) -> String {
+        baseline(of: run).map { Quantity.ratio(run[keyPath: value] / $0[keyPath: value]) } ?? ""
+      }
+      return [
+        "\(run.mode), \(run.stage)", "\(Int(run.rpcs.rounded()))", ratio(\.rpcs),
+        Quantity.latency(run.cpuSeconds), ratio(\.cpuSeconds), Quantity.bytes(run.sentBytes),
+        Quantity.latency(run.seconds), ratio(\.seconds), run.peerRequests.map { "\($0)" } ?? "",
+      ]
+    }
+    let header = ["", "MDS RPCs", "", "MDS CPU", "", "MDS sent", "time", "", "peer's requests"]
+    return TextTable.lines([header] + rows)
+  }
+
+  private func operations(_ runs: [ImportRun]) -> [String] {
+    let runs = runs.filter { $0.stage == .cold || $0.stage == .warm && !$0.mode.isImage }
+    let totals = runs.reduce(into: [String: Double]()) {
+      $0.merge($1.operations, uniquingKeysWith: +)
+    }
+    func cell(_ count: Double?) -> String { count.map { "\(Int($0.rounded()))" } ?? "" }
+    var rows = [["RPCs at the MDS"] + runs.map(\.mode.rawValue), [""] + runs.map(\.stage.rawValue)]
+    for (name, _) in totals.sorted(by: { ($1.value, $0.key) < ($0.value, $1.key) }) {
+      rows.append([name] + runs.map { cell($0.operations[name]) })
+    }
+    rows.append(["(gossip datagrams)"] + runs.map { cell($0.datagrams) })
+    return TextTable.lines(rows)
+  }
+}
