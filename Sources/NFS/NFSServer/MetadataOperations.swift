@@ -30,6 +30,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   public let reaper: ClientReaper<FileSystem>
   /// Detects when local processes release locks.
   public let lockWaiters: LockWaiterPoller<FileSystem>
+  /// The leases of the peers that serve metadata, and the log of changed directories.
+  public let directories = DirectoryLeases<FileSystem>()
   /// The counters of served requests.
   public let counters = MetadataCounters()
   /// The buffer pool for large READs. Return each buffer once its reply is sent.
