@@ -25,7 +25,7 @@ public struct SessionParameters: Sendable {
   /// The name of the implementation, which servers use only for diagnostics.
   public var implementation: NfsImplId4?
   /// The flags of EXCHANGE_ID.
-  public var exchangeFlags: Exchgid4Flags = [.SUPP_MOVED_REFER, .BIND_PRINC_STATEID]
+  public var exchangeFlags: Exchgid4Flags = [.BIND_PRINC_STATEID]
   /// The flags of CREATE_SESSION.
   public var sessionFlags: CreateSession4Flags = [.PERSIST, .CONN_BACK_CHAN]
   /// The limits that are requested for the client's calls.

@@ -41,6 +41,8 @@ struct AttributeWire: XDRCodable, Equatable {
     all.filesAvail = 21
     all.filesFree = 22
     all.filesTotal = 23
+    all.fsLocations = FsLocations4(
+      fsRoot: ["a"], locations: [.init(servers: ["::1"], rootpath: ["b", "c"])])
     all.homogeneous = true
     all.maxfilesize = 27
     all.maxlink = 28

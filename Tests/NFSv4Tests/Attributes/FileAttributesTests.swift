@@ -11,10 +11,10 @@ struct FileAttributesTests {
       AttributeWire.all,
       """
       00000003  !attrmask words
-      fcffbfff  attrmask[0]
+      fdffbfff  attrmask[0]
       40fdbffe  attrmask[1]
       0076fc17  attrmask[2]
-      00000238  !attr_vals length
+      00000268  !attr_vals length
       00000003  !supported_attrs words
       00000003  supported_attrs[0]
       00000000  supported_attrs[1]
@@ -48,6 +48,18 @@ struct FileAttributesTests {
       0000000000000015  files_avail
       0000000000000016  files_free
       0000000000000017  files_total
+      00000001  !fs_root count
+      00000001  !component length
+      61000000  component
+      00000001  !locations count
+      00000001  !server count
+      00000003  !server length
+      3a3a3100  server
+      00000002  !rootpath count
+      00000001  !component length
+      62000000  component
+      00000001  !component length
+      63000000  component
       00000001  !homogeneous
       000000000000001b  maxfilesize
       0000001c  maxlink
@@ -160,7 +172,7 @@ struct FileAttributesTests {
       """)
   }
 
-  @Test("an unsupported attribute is rejected", arguments: [14, 24, 31 + 1, 56, 69, 80, 83, 95])
+  @Test("an unsupported attribute is rejected", arguments: [14, 25, 31 + 1, 56, 69, 80, 83, 95])
   func unknownAttribute(number: Int) throws {
     let fattr = Fattr4(
       attrmask: Bitmap4(attributes: [number]), attrVals: ByteBuffer(repeating: 0, count: 4))

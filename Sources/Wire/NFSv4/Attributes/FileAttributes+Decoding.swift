@@ -49,6 +49,7 @@ extension FileAttributes {
       case FATTR4.FILES_AVAIL: filesAvail = try decoder.uint64()
       case FATTR4.FILES_FREE: filesFree = try decoder.uint64()
       case FATTR4.FILES_TOTAL: filesTotal = try decoder.uint64()
+      case FATTR4.FS_LOCATIONS: fsLocations = try FsLocations4(from: &decoder)
       case FATTR4.HOMOGENEOUS: homogeneous = try decoder.bool()
       case FATTR4.MAXFILESIZE: maxfilesize = try decoder.uint64()
       case FATTR4.MAXLINK: maxlink = try decoder.uint32()

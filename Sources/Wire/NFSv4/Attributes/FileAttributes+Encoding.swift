@@ -47,6 +47,7 @@ extension FileAttributes {
     if filesAvail != nil { word |= bit0(FATTR4.FILES_AVAIL) }
     if filesFree != nil { word |= bit0(FATTR4.FILES_FREE) }
     if filesTotal != nil { word |= bit0(FATTR4.FILES_TOTAL) }
+    if fsLocations != nil { word |= bit0(FATTR4.FS_LOCATIONS) }
     if homogeneous != nil { word |= bit0(FATTR4.HOMOGENEOUS) }
     if maxfilesize != nil { word |= bit0(FATTR4.MAXFILESIZE) }
     if maxlink != nil { word |= bit0(FATTR4.MAXLINK) }
@@ -147,6 +148,9 @@ extension FileAttributes {
       if chosen & bit0(FATTR4.FILES_AVAIL) != 0, let filesAvail { fields.uint64(filesAvail) }
       if chosen & bit0(FATTR4.FILES_FREE) != 0, let filesFree { fields.uint64(filesFree) }
       if chosen & bit0(FATTR4.FILES_TOTAL) != 0, let filesTotal { fields.uint64(filesTotal) }
+    }
+    if chosen & bit0(FATTR4.FS_LOCATIONS) != 0, let fsLocations { fsLocations.encode(to: &encoder) }
+    encoder.fields(limitBytes: Self.fieldBytes) { fields in
       if chosen & bit0(FATTR4.HOMOGENEOUS) != 0, let homogeneous { fields.bool(homogeneous) }
       if chosen & bit0(FATTR4.MAXFILESIZE) != 0, let maxfilesize { fields.uint64(maxfilesize) }
       if chosen & bit0(FATTR4.MAXLINK) != 0, let maxlink { fields.uint32(maxlink) }
