@@ -197,10 +197,6 @@ limits:
   # Keep this below 5000: at that number Linux 7.2 returns all its delegations at once, which costs
   # more RPCs than having none. 0 gives clients no delegations. Default 4500.
   delegations_per_client: 4500
-  # How many layouts a client keeps. Linux keeps a layout after it closes the file, so beyond this
-  # number each new layout causes the recall of the oldest idle one. A higher value saves that
-  # callback and costs about 1 KB for each layout. Default 16384.
-  layouts_per_client: 16384
 
 # trace, debug, info, notice, warning, error or critical. "debug" adds a line for every connection,
 # "trace" one for every operation. Default notice.

@@ -25,9 +25,6 @@ struct SoakPlan: Sendable {
   private var firstStockFile: Int { Self.workers + Self.jobs * filesPerJob }
   var totalFiles: Int { firstStockFile + Self.jobs * filesPerStockJob }
 
-  /// Low enough that the long-lived client reaches it in the second tenth, and at most the default.
-  var layoutsPerClient: Int { min(16_384, filesPerJob * 3 / 2) }
-
   /// One open, read and close.
   struct Visit: Sendable {
     var file: Int

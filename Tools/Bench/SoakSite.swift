@@ -48,7 +48,6 @@ final class SoakSite: Sendable {
       "[{path: \"\(network.directory)/export\", pseudo: /export, access: rw, squash: none, "
         + "clients: [\(clients)]}]")
     configuration.set("placement.first_read_bytes", "0")
-    configuration.set("limits.layouts_per_client", "\(plan.layoutsPerClient)")
     let mds = try await Daemon.start(
       "mds", on: origin, configuration: configuration.yaml,
       prefix: ["prlimit", "--nofile=\(plan.descriptors):\(plan.descriptors)"])

@@ -180,7 +180,6 @@ public struct MetadataRole: Service {
     policy.firstReadBytes = UInt64(settings.placement.firstReadBytes)
     policy.rememberedLimit = Self.rememberedLimit
     policy.delegationsPerClient = settings.limits.delegationsPerClient
-    policy.retainedLayoutsPerClient = settings.limits.layoutsPerClient
     return policy
   }
 

@@ -16,8 +16,8 @@ extension Problem.Kind {
     "opens_limited", summary: "a host holds so many opens and locks that further ones are delayed",
     remedy: "look for a program there that leaks open files, or give the MDS more memory")
   static let stateMemoryLow = Self(
-    "state_memory_low", summary: "delegations and layouts are recalled to save memory",
-    remedy: "give the MDS more memory, or lower limits.layouts_per_client")
+    "state_memory_low", summary: "delegations are recalled to save memory",
+    remedy: "give the MDS more memory, or lower limits.delegations_per_client")
   static let peerReadsLimited = Self(
     "peer_reads_limited",
     summary: "a client reads from the MDS because it cannot be given more layouts or grants",
@@ -34,7 +34,7 @@ extension StateLimit {
     case .memory, .opensPerClient: .opensLimited
     case .recallableMemory: .stateMemoryLow
     case .peerReads: .peerReadsLimited
-    case .delegationsPerClient, .layoutsPerClient: nil
+    case .delegationsPerClient: nil
     }
   }
 }

@@ -23,8 +23,6 @@ public struct MetadataServerSettings: Hashable, Sendable {
     public var connections: Int
     /// The maximum number of delegations that one client holds, 4500 by default.
     public var delegationsPerClient: Int
-    /// How many layouts a client keeps before its oldest idle ones are recalled, 16384 by default.
-    public var layoutsPerClient: Int
   }
 
   /// The NFS listen address, 0.0.0.0:2049 by default. Port 0 selects a free port.
@@ -92,14 +90,11 @@ public struct MetadataServerSettings: Hashable, Sendable {
     gossip = GossipSettings(root.section("gossip", keys: ["listen", "key_file", "preset"]))
     admin = AdminSettings(root.section("admin", keys: AdminSettings.keys))
     root.checkPorts(listen, admin)
-    let bounds = root.section(
-      "limits", keys: ["connections", "delegations_per_client", "layouts_per_client"])
+    let bounds = root.section("limits", keys: ["connections", "delegations_per_client"])
     limits = Limits(
       connections: bounds.optional("connections", .number("a number", 1...1_000_000)) ?? 16_384,
       delegationsPerClient: bounds.optional(
-        "delegations_per_client", .number("a number", 0...1_000_000)) ?? 4500,
-      layoutsPerClient: bounds.optional("layouts_per_client", .number("a number", 1...1_000_000))
-        ?? 16_384)
+        "delegations_per_client", .number("a number", 0...1_000_000)) ?? 4500)
     logLevel = root.optional("log_level", .word()) ?? .notice
     logFormat = root.optional("log_format", .word()) ?? .text
     if givenLayouts == .files, !root.has("gossip") {

@@ -22,7 +22,6 @@ extension MetadataServerSettings {
       "gossip.preset": gossip.preset.rawValue,
       "admin.listen": "\(admin.listen)", "admin.token_file": admin.tokenFile,
       "limits.delegations_per_client": "\(limits.delegationsPerClient)",
-      "limits.layouts_per_client": "\(limits.layoutsPerClient)",
       "limits.connections": "\(limits.connections)", "log_level": logLevel.rawValue,
       "log_format": logFormat.rawValue,
     ]

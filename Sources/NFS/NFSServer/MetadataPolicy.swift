@@ -24,8 +24,6 @@ public struct MetadataPolicy: Sendable {
   public var delegationsPerClient = 100_000
   /// The number of delegated files above which clients get no delegations on further files.
   public var delegatedFiles = Int.max
-  /// The number of layouts of one client above which its oldest idle layouts are recalled.
-  public var retainedLayoutsPerClient = 100_000
   /// Returns the locality of a client or data server from its address in network byte order.
   public var locality: @Sendable (HostAddress) -> Locality
   /// Whether `localities` is configured. Clients without a locality then stay on their own host.

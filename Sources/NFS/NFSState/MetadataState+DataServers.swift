@@ -176,8 +176,7 @@ extension MetadataState {
     }
     if let held, !isLayoutStateid, !isInOpen { layouts.recordForgotten(held, now: now, in: &index) }
     return try layouts.grant(
-      file, to: clientid, renewing: held, ranked: ranked, now: now, delegations: delegations,
-      in: &index)
+      file, to: clientid, renewing: held, ranked: ranked, now: now, in: &index)
   }
 
   /// Handles LAYOUTRETURN for a byte range of one file.
@@ -205,6 +204,16 @@ extension MetadataState {
   /// granted again since the recall is kept, because the reply refers to the old one.
   public mutating func layoutGone(_ other: StateidOther) -> [MetadataDirective] {
     guard let layout = layouts[other], layout.recalled != nil else { return [] }
+    return endLayout(layout)
+  }
+
+  /// Ends a client's layout of a file once it has neither an open nor a delegation of the file.
+  /// All layouts are granted with `return_on_close`, which lets the client forget them at that
+  /// point instead of returning them (RFC 8881 §18.43.3, and erratum 3901 of RFC 5661).
+  mutating func endLayoutIfClosed(_ file: NfsFh4, by clientid: Clientid4) -> [MetadataDirective] {
+    guard let layout = layouts.layout(of: file, heldBy: clientid),
+      !layouts.isInUse(file, by: clientid, delegations: delegations, in: index)
+    else { return [] }
     return endLayout(layout)
   }
 

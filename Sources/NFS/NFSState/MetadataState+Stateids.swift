@@ -39,7 +39,7 @@ extension MetadataState {
     removeOpen(stateid.other)
   }
 
-  /// Handles CLOSE, which also ends the grants and locks under the open.
+  /// Handles CLOSE, which also ends the grants and locks under the open, and an unused layout.
   public mutating func close(
     _ stateid: Stateid4, clientid: Clientid4, file: NfsFh4
   ) throws(Nfsstat4) -> (Stateid4, [MetadataDirective]) {
@@ -48,7 +48,7 @@ extension MetadataState {
     removeOpen(stateid.other)
     var closed = open.stateid
     closed.seqid = nextSeqid(closed.seqid)
-    return (closed, directives)
+    return (closed, directives + endLayoutIfClosed(file, by: clientid))
   }
 
   mutating func removeOpen(_ other: StateidOther) {
@@ -56,7 +56,7 @@ extension MetadataState {
   }
 
   /// Handles DELEGRETURN. Ends the grants under the delegation and, if a data server held it, that
-  /// data server's grants on the file.
+  /// data server's grants on the file. The layout ends too unless the client has the file open.
   public mutating func delegreturn(
     _ stateid: Stateid4, clientid: Clientid4, file: NfsFh4
   ) throws(Nfsstat4) -> [MetadataDirective] {
@@ -66,7 +66,7 @@ extension MetadataState {
       directives += grants.revokeAll(of: file, in: &index) { $0.server == clientid }
     }
     delegations.remove(stateid.other, in: &index)
-    return directives
+    return directives + endLayoutIfClosed(file, by: clientid)
   }
 
   /// Resolves the stateid of an I/O operation and checks its access (RFC 8881 §8.2, §9.1.2).

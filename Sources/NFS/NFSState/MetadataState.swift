@@ -171,6 +171,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
       // Place the hold first, or the file would briefly appear free of conflicts.
       let hold = grants.blockChanges(delegation.file, for: holder, in: &index)
       delegations.revoke(delegation, hold: hold, in: &index)
+      directives += endLayoutIfClosed(delegation.file, by: holder)
       directives += void(revocation: hold, at: (heard[holder] ?? now) + lease, now: now)
     }
     for layout in layouts.overdue(now: now, lease: lease) {
@@ -180,8 +181,8 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
     return (losers, directives)
   }
 
-  /// Runs a round of recalls if descriptors or memory are short. Grants, and the delegations of
-  /// data servers, end with the client state that they depend on.
+  /// Runs a round of recalls if descriptors or memory are short. Layouts, grants and the
+  /// delegations of data servers end with the client state that they depend on.
   public mutating func recallUnderPressure(now: Duration) -> [MetadataDirective] {
     let (needsDescriptors, needsMemory) = (
       index.clients.isShortOfDescriptors, index.clients.pressure.isMemoryShort
@@ -195,11 +196,6 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
       let isOverShare = needsMemory && index.clients.isNearShare(clientid)
       if needsDescriptors || isOverShare {
         directives += delegations.recallOldest(of: clientid, now: now, in: &index)
-      }
-      if isOverShare {
-        directives += layouts.recallIdle(
-          of: clientid, count: StatePressure.recallsPerClient, now: now, delegations: delegations,
-          in: &index)
       }
     }
     return directives

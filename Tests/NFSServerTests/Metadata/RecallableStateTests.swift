@@ -229,35 +229,22 @@ import Testing
     #expect(new == nil && reclaimed != nil)
   }
 
-  @Test(
-    "a long-lived client keeps getting layouts and grants, at either limit",
-    arguments: [StateLimit.layoutsPerClient, .recallableMemory])
-  func layoutEviction(limit: StateLimit) throws {
-    let server = TestServer(policy: { policy in
-      policy.delegationsPerClient = 5
-      if limit == .layoutsPerClient { policy.retainedLayoutsPerClient = 40 }
-      if limit == .recallableMemory { policy.rememberedLimit = 450 }
-    })
+  @Test("a long-lived client keeps getting layouts and grants, and none has to be recalled")
+  func layoutTurnover() throws {
+    let server = TestServer(policy: { ($0.delegationsPerClient, $0.rememberedLimit) = (5, 450) })
     let peer = try TestClient(server, "peer")
     try peer.register(9)
     let client = try TestClient(server)
-    let kept = server.tree.add("kept")
-    let keptOpen = try client.open(kept, access: 1 | OPEN4.SHARE_ACCESS_WANT_NO_DELEG).stateid
-    try client.layout(kept, keptOpen)
     for number in 0..<300 {
       let file = server.tree.add("file\(number)")
       let opened = try client.open(file).stateid
       try peer.proxyOpen(try client.layout(file, opened).routed(), opened, for: client)
       _ = try client.close(file, opened)
-      for case .recallLayout(let layout) in server.acknowledge() {
-        #expect(layout.file != kept.handle, "a layout in use was recalled")
-        server.operations.recalls.callbackCompleted(
-          .recallLayout(layout), .replied(.NFS4ERR_NOMATCHING_LAYOUT))
-      }
+      #expect(!server.acknowledge().map(\.kind).contains("layout"))
     }
     let (count, hits) = server.operations.withState {
       ($0.layouts.count, $0.index.clients.limitHits)
     }
-    #expect(count <= 50 && hits[limit] != nil && hits[.peerReads] == nil)
+    #expect(count == 5 && hits[.peerReads] == nil)
   }
 }

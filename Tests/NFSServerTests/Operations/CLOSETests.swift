@@ -1,4 +1,5 @@
 import NFSServer
+import NFSState
 import NFSv4
 import Testing
 
@@ -56,7 +57,7 @@ import Testing
     #expect(try client.run(COMMIT.self, arguments, on: file).writeverf != written.writeverf)
   }
 
-  @Test("CLOSE revokes the open's grants but keeps the layout")
+  @Test("the last CLOSE revokes the open's grants and ends the layout")
   func grants() throws {
     let peer = try TestClient(server, "peer")
     try peer.register(9)
@@ -75,8 +76,30 @@ import Testing
     #expect(directives.count == 1)
     #expect(revocation.server == peer.clientid && revocation.reader == client.clientid)
     #expect(revocation.stateids == [granted.proxyStateid])
-    #expect(self.server.operations.withState { $0.layouts.count } == 1)
+    #expect(self.server.operations.withState { $0.layouts.count } == 0)
     #expect(self.server.operations.withState { $0.grants.count } == 0)
+  }
+
+  @Test("a layout lasts until its client has neither an open nor a delegation", arguments: 0..<3)
+  func layoutLifetime(last: Int) throws {
+    let peer = try TestClient(server, "peer")
+    try peer.register(9)
+    let (client, other) = (try TestClient(server), try TestClient(server, "other"))
+    let file = server.tree.add("file")
+    let (first, second) = (try client.open(file), try client.open(file, owner: "second"))
+    try client.layout(file, first.stateid)
+    try other.layout(file, try other.open(file).stateid)
+    for step in 1...3 {
+      #expect(server.operations.withState { $0.layouts.count } == 2)
+      switch (last + step) % 3 {
+      case 0: try client.close(file, first.stateid)
+      case 1: try client.close(file, second.stateid)
+      default: try client.giveBack(file, first.delegationStateid)
+      }
+    }
+    let (handle, kept) = (file.handle, other.clientid)
+    #expect(server.operations.withState { $0.layouts.count } == 1)
+    #expect(server.operations.withState { $0.layouts.layout(of: handle, heldBy: kept) } != nil)
   }
 
   @Test("CLOSE first stops a copy that writes through the open, without a callback")

@@ -102,7 +102,7 @@ import Testing
     let registered = try peer.register(9)
     let file = server.tree.add("file")
     let layout = try client.layout(file, try client.open(file).stateid)
-    #expect(!layout.returnOnClose)
+    #expect(layout.returnOnClose)
     try #require(layout.layout.count == 1)
     #expect(layout.layout[0].offset == 0 && layout.layout[0].length == .max)
     #expect(layout.layout[0].iomode == .LAYOUTIOMODE4_READ)

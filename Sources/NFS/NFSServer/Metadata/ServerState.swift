@@ -42,8 +42,6 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
     limits.openTimeout = max(limits.openTimeout, .seconds(2 * Int64(policy.leaseSeconds)))
     limits.delegationsPerClient = policy.delegationsPerClient
     limits.delegatedFiles = policy.delegatedFiles
-    limits.retainedLayoutsPerClient = policy.retainedLayoutsPerClient
-    limits.layoutsPerClient = max(limits.layoutsPerClient, 2 * policy.retainedLayoutsPerClient)
     limits.scarceShare = { fileSystem.descriptorQuotaPerHost }
     self.state = TableLock(State(instance: instance, limits: limits))
   }
@@ -84,7 +82,6 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
     unlock(effects.releasedLocks)
     if !effects.notices.isEmpty { issue(effects.notices.map { .notifyLock($0) }) }
     if !effects.forgotten.isEmpty { issue(effects.forgotten.map { .forgetDevices($0) }) }
-    issue(effects.recalls)
     // Close files first, because a waiting operation may need its file to be closed.
     closeFiles(&effects.closed)
     if !effects.cleared.isEmpty { events?.filesCleared(effects.cleared) }

@@ -44,8 +44,9 @@ extension MetadataOperations {
     let (granted, generation) = try choose(
       for: file, object, version, stateid, arguments, context, mayServe: isServable)
     context.currentStateid = granted.stateid
+    // Linux then returns the layout in the COMPOUND of its CLOSE or DELEGRETURN, not in its own.
     return LAYOUTGET4resok(
-      returnOnClose: false, stateid: granted.stateid,
+      returnOnClose: true, stateid: granted.stateid,
       layout: [layout(of: file, dataServer: granted.dataServer, generation: generation)])
   }
 

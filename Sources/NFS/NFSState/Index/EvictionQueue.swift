@@ -1,8 +1,7 @@
 import DequeModule
 import NFSv4
 
-/// A client's delegations or layouts in the order in which they are recalled under pressure,
-/// oldest first.
+/// A client's delegations in the order in which they are recalled under pressure, oldest first.
 ///
 /// An entry stays in the queue when its state ends, so callers must check what `popFirst` returns.
 /// The queue is compacted when it is twice as long as the number of states held.

@@ -18,11 +18,9 @@ public struct StateEvents<OpenFile: Sendable>: Sendable {
   public var closed: [OpenFile] = []
   /// Devices to delete from clients' caches, now that none of their layouts names them.
   public var forgotten: [DeviceNotice] = []
-  /// Recalls of idle layouts that new layouts have displaced.
-  public var recalls: [MetadataDirective] = []
 
   var isEmpty: Bool {
     cleared.isEmpty && releasedLocks.isEmpty && notices.isEmpty && closed.isEmpty
-      && forgotten.isEmpty && recalls.isEmpty
+      && forgotten.isEmpty
   }
 }

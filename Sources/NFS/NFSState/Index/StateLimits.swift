@@ -13,8 +13,6 @@ public struct StateLimits: Sendable {
   public var delegatedFiles = Int.max
   /// Layouts of one client above which LAYOUTGET is refused.
   public var layoutsPerClient = 100_000
-  /// Layouts of one client above which each new one causes the recall of an idle one.
-  public var retainedLayoutsPerClient = 100_000
   /// The maximum number of lock waiters per client. It has to poll for further locks.
   public var lockWaitsPerClient = 1024
   public var dataServers = 16_384

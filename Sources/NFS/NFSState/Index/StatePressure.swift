@@ -10,14 +10,12 @@ public enum StateLimit: String, CaseIterable, Sendable {
   case opensPerClient = "opens_per_client"
   /// A delegation was withheld to save descriptors.
   case delegatedFiles = "delegated_files"
-  /// A delegation was withheld, or a layout recalled, because the host is near its share of memory.
+  /// A delegation was withheld or recalled because the host is near its share of memory.
   case recallableMemory = "recallable_memory"
   /// A layout or a grant was refused, so the client reads from the metadata server.
   case peerReads = "peer_reads"
   /// A delegation was withheld because the client has the maximum number.
   case delegationsPerClient = "delegations_per_client"
-  /// A new layout displaced an idle one of the same client.
-  case layoutsPerClient = "layouts_per_client"
 }
 
 /// Records which limits on client state were reached, and paces the recalls that follow.
@@ -25,13 +23,12 @@ public enum StateLimit: String, CaseIterable, Sendable {
 /// Clients work without recallable state (delegations, layouts and grants), so it must never keep
 /// an OPEN from succeeding. It does not count against the limits on opens and locks, and it is
 /// recalled when resources are short. Delegations are withheld first, because they only save RPCs.
-/// Layouts and grants are what lets peers serve, so a new layout displaces an idle one and is
-/// refused only as a last resort.
+/// Layouts and grants are what lets peers serve, so they are refused only as a last resort.
 struct StatePressure: Sendable {
   /// The minimum time between two rounds of recalls. A round visits every client under the lock,
   /// and Linux retries a delayed OPEN after 100 ms.
   private static let roundInterval = Duration.milliseconds(100)
-  /// The maximum number of delegations, and of layouts, recalled from one client in a round.
+  /// The maximum number of delegations recalled from one client in a round.
   static let recallsPerClient = 256
   /// A round stops after this many recalls, which bounds how long it holds the lock.
   static let recallsPerRound = 4096

@@ -10,7 +10,6 @@ struct FileLayouts: Sendable {
 /// The part of a client's record that `LayoutTable` maintains.
 struct ClientLayouts: Sendable {
   fileprivate(set) var ids: Set<StateidOther> = []
-  fileprivate var evictionOrder = EvictionQueue()
   /// Layouts that this client recently dropped without returning them. See `recordForgotten`.
   fileprivate(set) var forgotten: [NfsFh4: ForgottenLayout] = [:]
 }
@@ -92,8 +91,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
   /// - Throws: NFS4ERR_BADLAYOUT if no data server qualifies or a limit is reached.
   mutating func grant(
     _ file: NfsFh4, to clientid: Clientid4, renewing held: LayoutState?,
-    ranked: [RankedCandidate], now: Duration, delegations: DelegationTable<OpenFile>,
-    in index: inout StateIndex<OpenFile>
+    ranked: [RankedCandidate], now: Duration, in index: inout StateIndex<OpenFile>
   ) throws(Nfsstat4) -> LayoutState {
     let key = ClientFile(clientid: clientid, file: file)
     guard let choice = chooseDataServer(ranked, for: key, now: now, in: &index) else {
@@ -107,29 +105,20 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
       held.distance = distance
       held.recalled = nil
       held.returned = []
-      if recalledLayouts.remove(held.stateid.other) != nil {
-        index.clients.update(clientid) {
-          $0.layouts.evictionOrder.append(held.stateid.other, held: $0.layouts.ids)
-        }
-      }
+      recalledLayouts.remove(held.stateid.other)
       layouts[held.stateid.other] = held
       noteRetirement(of: held, in: &index)
       totalGranted += 1
       return held
     }
-    guard admitsLayout(to: clientid, now: now, delegations: delegations, in: &index) else {
-      throw .NFS4ERR_BADLAYOUT
-    }
+    guard admitsLayout(to: clientid, in: &index) else { throw .NFS4ERR_BADLAYOUT }
     let layout = LayoutState(
       stateid: index.newStateid(.layout), clientid: clientid, file: file, dataServer: choice,
       distance: distance)
     layouts[layout.stateid.other] = layout
     layoutByKey[key] = layout.stateid.other
     index.files.update(file) { $0.layouts.ids.insert(layout.stateid.other) }
-    index.clients.update(clientid) {
-      $0.layouts.ids.insert(layout.stateid.other)
-      $0.layouts.evictionOrder.append(layout.stateid.other, held: $0.layouts.ids)
-    }
+    index.clients.update(clientid) { $0.layouts.ids.insert(layout.stateid.other) }
     index.clients.chargeRecallable(1, to: clientid)
     totalGranted += 1
     return layout
@@ -177,25 +166,11 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
     index.clients[layout.clientid] = client
   }
 
-  /// Whether a client may have one more layout. Recalls idle ones if it holds too many.
-  private mutating func admitsLayout(
-    to clientid: Clientid4, now: Duration, delegations: DelegationTable<OpenFile>,
-    in index: inout StateIndex<OpenFile>
-  ) -> Bool {
+  /// Whether a client may have one more layout.
+  private func admitsLayout(to clientid: Clientid4, in index: inout StateIndex<OpenFile>) -> Bool {
     let count = index.clients.change(clientid) { $0.layouts.ids.count } ?? 0
-    let retained = index.limits.retainedLayoutsPerClient
-    var excess = 0
-    if count >= retained {
-      index.clients.pressure.reached(.layoutsPerClient, by: clientid)
-      // The count includes recalls in flight. Well above the limit, a second recall catches up.
-      excess = count - retained > 64 ? 2 : 1
-    }
-    if index.clients.checkMemoryPressure(clientid) { excess = 2 }
-    if excess > 0 {
-      let recalls = recallIdle(
-        of: clientid, count: excess, now: now, delegations: delegations, in: &index)
-      index.events.recalls += recalls
-    }
+    // A shortage starts the recall of delegations, and their layouts end with them.
+    _ = index.clients.checkMemoryPressure(clientid)
     return index.clients.admitsPeerRead(
       by: clientid, isBelowLimit: count < index.limits.layoutsPerClient)
   }
@@ -292,32 +267,8 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
     return recall(moved.map(\.stateid.other), now: now)
   }
 
-  /// Recalls up to `count` of a client's oldest layouts on files that it is not using. A layout in
-  /// use moves to the end of the queue.
-  mutating func recallIdle(
-    of clientid: Clientid4, count: Int, now: Duration, delegations: DelegationTable<OpenFile>,
-    in index: inout StateIndex<OpenFile>
-  ) -> [MetadataDirective] {
-    var directives: [MetadataDirective] = []
-    var skipsLeft = 4 * count
-    while directives.count < count, skipsLeft > 0,
-      let other = index.clients[clientid]?.layouts.evictionOrder.popFirst()
-    {
-      guard let layout = layouts[other], layout.recalled == nil else { continue }
-      if isInUse(layout.file, by: clientid, delegations: delegations, in: index) {
-        skipsLeft -= 1
-        index.clients.update(clientid) {
-          $0.layouts.evictionOrder.append(other, held: $0.layouts.ids)
-        }
-      } else {
-        directives += recall([other], now: now)
-      }
-    }
-    return directives
-  }
-
   /// Whether a client has a file open, or could have it open under a delegation.
-  private func isInUse(
+  func isInUse(
     _ file: NfsFh4, by clientid: Clientid4, delegations: DelegationTable<OpenFile>,
     in index: StateIndex<OpenFile>
   ) -> Bool {

@@ -50,8 +50,8 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
       owner: ServerOwner4(minorId: 0, majorId: [1]), scope: [1], roles: .USE_PNFS_MDS,
       implementation: nil, instance: disk.value.startCount, leaseSeconds: leaseSeconds)
     var policy = MetadataPolicy(leaseSeconds: leaseSeconds) { _ in Locality() }
-    // With limits this low, idle layouts are recalled and delegations refused all the time.
-    if world.chance(1, in: 4) { (policy.retainedLayoutsPerClient, policy.delegatedFiles) = (1, 1) }
+    // With a limit this low, delegations are refused all the time.
+    if world.chance(1, in: 4) { policy.delegatedFiles = 1 }
     operations = MetadataOperations(
       fileSystem: tree, exportPolicy: tree, policy: policy, identity: identity,
       recovery: Recovery(
