@@ -38,6 +38,12 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
     return current
   }
 
+  /// The bits of `share_access` that are valid in the COMPOUND's minor version.
+  var shareAccessBits: UInt32 {
+    attributes.contains(bit: FATTR4.OPEN_ARGUMENTS)
+      ? OPEN4.shareAccessBits | OPEN4.extendedShareAccessBits : OPEN4.shareAccessBits
+  }
+
   /// Sets the current filehandle and clears the current stateid.
   mutating func set(_ object: FileSystem.Object) {
     current = object

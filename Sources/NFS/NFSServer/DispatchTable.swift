@@ -49,7 +49,7 @@ extension MetadataOperations {
     // RFC 8881: attributes
     case .OP_ACCESS: try row(ACCESS.self, access, [.inline])
     case .OP_GETATTR: try row(performGetattr, [.inline])
-    case .OP_SETATTR: try row(performSetattr)
+    case .OP_SETATTR: try row(performSetattr, [.inline])
     case .OP_VERIFY: try row(VERIFY.self, verify)
     case .OP_NVERIFY: try row(NVERIFY.self, nverify)
 
@@ -64,7 +64,7 @@ extension MetadataOperations {
     case .OP_LOCKT: try row(performLockt)
     case .OP_LOCKU: try row(LOCKU.self, locku, [.allowedIfExcluded])
     case .OP_WANT_DELEGATION: try row(WANT_DELEGATION.self, wantDelegation, [.staleIfExcluded])
-    case .OP_DELEGRETURN: try row(DELEGRETURN.self, delegreturn, [.allowedIfExcluded])
+    case .OP_DELEGRETURN: try row(DELEGRETURN.self, delegreturn, [.inline, .allowedIfExcluded])
     case .OP_TEST_STATEID: try row(TEST_STATEID.self, testStateid, [.allowedIfExcluded])
     case .OP_FREE_STATEID: try row(FREE_STATEID.self, freeStateid, [.allowedIfExcluded])
     case .OP_RECLAIM_COMPLETE: try row(performReclaimComplete, [.allowedIfExcluded])
@@ -73,7 +73,7 @@ extension MetadataOperations {
     case .OP_GETDEVICEINFO: try row(performGetdeviceinfo, [.allowedIfExcluded])
     case .OP_LAYOUTGET: try row(LAYOUTGET.self, layoutget, [.inline])
     case .OP_LAYOUTCOMMIT: try row(LAYOUTCOMMIT.self, layoutcommit)
-    case .OP_LAYOUTRETURN: try row(LAYOUTRETURN.self, layoutreturn, [.allowedIfExcluded])
+    case .OP_LAYOUTRETURN: try row(LAYOUTRETURN.self, layoutreturn, [.inline, .allowedIfExcluded])
     case .OP_LAYOUTERROR: try row(LAYOUTERROR.self, layouterror, [.allowedIfExcluded])
     case .OP_LAYOUTSTATS: try row(LAYOUTSTATS.self, layoutstats, [.allowedIfExcluded])
 

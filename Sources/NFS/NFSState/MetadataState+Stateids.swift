@@ -104,6 +104,9 @@ extension MetadataState {
     {
       return .open(written.openFile, opener: written.opener)
     }
+    if !isWriting, let reader = index.files[file]?.delegations.reader {
+      return .readDelegation(reader, opener: delegations[stateid.other]?.opener)
+    }
     return .delegation
   }
 

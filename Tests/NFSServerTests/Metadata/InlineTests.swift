@@ -45,6 +45,37 @@ import Testing
       })
   }
 
+  @Test("a READ under a delegation, and the COMPOUND that returns it, run inline")
+  func delegated() throws {
+    let server = TestServer()
+    let peer = try TestClient(server, "peer")
+    try peer.register(9)
+    let client = try TestClient(server)
+    let file = server.tree.add("f")
+    let open = try client.open(file, access: 1 | OPEN4.extendedShareAccessBits)
+    let delegation = try #require(open.delegationStateid)
+    let read = READ4args(stateid: delegation, offset: 0, count: 4096)
+    for uid: UInt32 in [1000, 7] {
+      client.caller.principal = sys(uid)
+      #expect(try Self.isDoneAtOnce(server, client, file) { $0.append(READ.self, read) })
+    }
+    let layout = LayoutreturnFile4(
+      offset: 0, length: .max, stateid: try client.layout(file, delegation).stateid,
+      body: ByteBuffer())
+    var times = FileAttributes()
+    times.timeDelegAccess = Nfstime4(seconds: 1, nseconds: 0)
+    let isDone = try Self.isDoneAtOnce(server, client, file) {
+      $0.append(
+        LAYOUTRETURN.self,
+        LAYOUTRETURN4args(
+          reclaim: false, layoutType: .NFSV4_1_FILES, iomode: .LAYOUTIOMODE4_READ,
+          layoutreturn: .file(layout)))
+      $0.append(SETATTR.self, SETATTR4args(stateid: delegation, objAttributes: Fattr4(times)))
+      $0.append(DELEGRETURN.self, DELEGRETURN4args(delegStateid: delegation))
+    }
+    #expect(isDone)
+  }
+
   @Test("an operation that would block has no effect inline, and runs on a worker thread")
   func blocked() throws {
     let server = TestServer()

@@ -123,6 +123,9 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
       attributes.suppattrExclcreat = try fileSystem.exclusiveCreateAttributes(of: object)
         .intersection(context.attributes)
     }
+    if mask.contains(bit: FATTR4.OPEN_ARGUMENTS) {
+      attributes.openArguments = ServerAttributes.openArguments
+    }
     attributes.leaseTime = policy.leaseSeconds
     attributes.maxread = UInt64(policy.maxReadBytes)
     attributes.maxwrite = UInt64(policy.maxReadBytes)
@@ -158,7 +161,9 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     guard mask.isSubset(of: try supportedAttributes(of: object, context)) else {
       throw .NFS4ERR_ATTRNOTSUPP
     }
-    guard mask.isSubset(of: FileAttributes.writable) else { throw .NFS4ERR_INVAL }
+    guard mask.isSubset(of: FileAttributes.writable),
+      mask.intersection(FileAttributes.delegatedTimes).isEmpty
+    else { throw .NFS4ERR_INVAL }
     guard let attributes = try? FileAttributes(decoding: fattr) else { throw .NFS4ERR_BADXDR }
     return attributes
   }
@@ -207,6 +212,14 @@ enum ServerAttributes {
   static let all = Bitmap4(attributes: [
     FATTR4.SUPPORTED_ATTRS, FATTR4.LEASE_TIME, FATTR4.RDATTR_ERROR, FATTR4.MAXREAD,
     FATTR4.MAXWRITE, FATTR4.FS_LAYOUT_TYPES, FATTR4.MDSTHRESHOLD, FATTR4.SUPPATTR_EXCLCREAT,
-    FATTR4.CHANGE_ATTR_TYPE,
+    FATTR4.CHANGE_ATTR_TYPE, FATTR4.TIME_DELEG_ACCESS, FATTR4.TIME_DELEG_MODIFY,
+    FATTR4.OPEN_ARGUMENTS,
   ])
+
+  /// What OPEN supports (RFC 9754 §3): everything except offering a delegation later, claims from
+  /// before a client's restart, and EXCLUSIVE4, which pNFS forbids.
+  static let openArguments = OpenArguments4(
+    shareAccess: 0b1110, shareDeny: 0b1111,
+    shareAccessWant: 0b11_1000 | OPEN4.extendedShareAccessBits, openClaim: 0b11_0111,
+    createMode: 0b1011)
 }

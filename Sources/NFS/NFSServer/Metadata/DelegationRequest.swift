@@ -9,6 +9,11 @@ struct DelegationRequest {
   private let want: UInt32
   /// Whether the request asks only for a delegation, without an open.
   private let isRequired: Bool
+  /// Whether the client offers to maintain the file's times (RFC 9754 §5). Only a read delegation
+  /// includes them: a file's version is its ctime, which the server cannot take from a client.
+  private let offersTimestamps: Bool
+  /// Whether the client needs no open if it gets a delegation (RFC 9754 §4).
+  let mayReplaceOpen: Bool
   /// Whether the client can receive a recall and the claim type allows a delegation.
   var mayHave = true
   /// Whether the client has the file open for writing or is opening it for writing.
@@ -19,6 +24,8 @@ struct DelegationRequest {
   init(_ wants: UInt32, isRequired: Bool) {
     want = wants & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
     self.isRequired = isRequired
+    offersTimestamps = wants & OPEN4.SHARE_ACCESS_WANT_DELEG_TIMESTAMPS != 0
+    mayReplaceOpen = wants & OPEN4.SHARE_ACCESS_WANT_OPEN_XOR_DELEGATION != 0
   }
 
   /// Grants a delegation if possible. The reason for a refusal is returned only to clients that
@@ -60,8 +67,7 @@ struct DelegationRequest {
       let held = state.delegations.delegate(
         file, change: version.change, to: clientid, in: &state.index)
     {
-      return .read(
-        OpenReadDelegation4(stateid: held.stateid, recall: false, permissions: .everybody))
+      return .granting(held.stateid, hasTimestamps: offersTimestamps)
     }
     return refusal(isContended || wantsWriting, isExplained)
   }
@@ -82,6 +88,15 @@ struct DelegationRequest {
     return .noneExt(
       isContended
         ? .contention(serverWillPushDeleg: false) : .resource(serverWillSignalAvail: false))
+  }
+}
+
+extension OpenDelegation4 {
+  /// A read delegation.
+  static func granting(_ stateid: Stateid4, hasTimestamps: Bool) -> OpenDelegation4 {
+    var read = OpenReadDelegation4(stateid: stateid, recall: false, permissions: .everybody)
+    read.hasTimestamps = hasTimestamps
+    return .read(read)
   }
 }
 

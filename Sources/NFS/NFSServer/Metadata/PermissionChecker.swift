@@ -42,10 +42,12 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
       if opener == context.caller.principal { return (openFile, false, false) }
       // The writer's identity affects set-user-ID bits and reserved space, so reopen the file as
       // the caller.
-      guard access == .read else { break }
-      let wanted: Access4 = [.READ, .EXECUTE]
-      let granted = try fileSystem.access(to: object, wanted: wanted.rawValue, for: context.caller)
-      if granted != 0 { return (openFile, false, false) }
+      if access == .read, try mayRead(object, context) { return (openFile, false, false) }
+    case .readDelegation(let openFile, let opener):
+      // A delegation outlasts the replacement of its file system until the client returns it.
+      guard !fileSystem.isReplaced(openFile) else { break }
+      if opener == context.caller.principal { return (openFile, false, false) }
+      if try mayRead(object, context) { return (openFile, false, false) }
     case .delegation: break
     case .special:
       isSpecial = true
@@ -140,6 +142,11 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
   {
     guard !capabilities.isReadOnly(object, for: context.caller) else { throw .NFS4ERR_ROFS }
     guard try mayModify(object, context) else { throw .NFS4ERR_ACCESS }
+  }
+
+  private func mayRead(_ object: FileSystem.Object, _ context: Context) throws(Nfsstat4) -> Bool {
+    let wanted: Access4 = [.READ, .EXECUTE]
+    return try fileSystem.access(to: object, wanted: wanted.rawValue, for: context.caller) != 0
   }
 
   private func mayModify(_ object: FileSystem.Object, _ context: Context) throws(Nfsstat4) -> Bool {

@@ -192,8 +192,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
       let held = state.delegations.delegate(
         file, change: version.change, to: clientid, for: .reclaim, in: &state.index)
     else { throw .NFS4ERR_RECLAIM_BAD }
-    return .read(
-      OpenReadDelegation4(stateid: held.stateid, recall: false, permissions: .everybody))
+    return .granting(held.stateid, hasTimestamps: claimed == .OPEN_DELEGATE_READ_ATTRS_DELEG)
   }
 
   /// Checks that a READ with a special stateid, which no open protects, may be served.

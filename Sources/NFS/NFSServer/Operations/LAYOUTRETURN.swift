@@ -25,6 +25,7 @@ extension MetadataOperations {
       if let left { context.currentStateid = left }
       return LAYOUTRETURN4resok(stateid: left)
     case .fsid, .all:
+      guard context.mayBlock else { throw .wouldBlock }
       // Treat a return for one file system as a return of all layouts. They are cheap to get again,
       // so an index by file system is not worthwhile.
       issue(withState { $0.layoutreturnAll(clientid: clientid) })

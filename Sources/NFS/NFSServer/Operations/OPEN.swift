@@ -9,10 +9,12 @@ extension MetadataOperations {
   ///
   /// Finds or creates the file, opens it with the caller's permissions, and records the open. An
   /// OPEN that writes, denies reading or truncates first recalls other clients' state on the file,
-  /// and modifies the file only afterwards.
+  /// and modifies the file only afterwards. If the client allows it, a read delegation takes the
+  /// place of the open (RFC 9754 §4).
   func open(_ arguments: OPEN4args, _ context: inout Context) throws(Nfsstat4) -> OPEN4resok {
     let request = try OpenRequest(
-      arguments, hasLayouts: sessions.identity.roles.contains(.USE_PNFS_MDS))
+      arguments, validBits: context.shareAccessBits,
+      hasLayouts: sessions.identity.roles.contains(.USE_PNFS_MDS))
     guard context.mayBlock || request.isReading else { throw .wouldBlock }
     try relieveDescriptorShortage(context)
     var mayDelegate = try admission.admitOpen(arguments, context)
@@ -72,9 +74,10 @@ extension MetadataOperations {
     context.currentStateid = grant.stateid
     context.isOpenedToRead = request.access == OPEN4.SHARE_ACCESS_READ
     return OPEN4resok(
-      stateid: grant.stateid, cinfo: found.directoryChange,
-      rflags: OPEN4.RESULT_LOCKTYPE_POSIX | OPEN4.RESULT_MAY_NOTIFY_LOCK, attrset: attrset,
-      delegation: grant.delegation)
+      stateid: grant.isOpen ? grant.stateid : .anonymous, cinfo: found.directoryChange,
+      rflags: OPEN4.RESULT_LOCKTYPE_POSIX | OPEN4.RESULT_MAY_NOTIFY_LOCK
+        | (grant.isOpen ? 0 : OPEN4.RESULT_NO_OPEN_STATEID),
+      attrset: attrset, delegation: grant.delegation)
   }
 
   /// Records the version of a file that is about to be opened, and checks share reservations early
@@ -133,6 +136,8 @@ extension MetadataOperations {
     var isTruncated = false
     /// Whether the file's owner may open it regardless of its mode, because of an earlier open.
     var isOwnerTrusted = false
+    /// Whether the caller already has the file open for reading, in the form of a delegation.
+    var isOpenToCaller = false
   }
 
   /// How many times an OPEN is retried when its name is concurrently replaced.
@@ -178,16 +183,16 @@ extension MetadataOperations {
     case .delegateCur(let claim):
       guard current.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
       let object = try fileSystem.lookup(claim.file, in: current, for: context.caller)
-      try checkDelegation(claim.delegateStateid, on: object, context)
-      return Found(object: try openable(object), isOwnerTrusted: true)
+      let isOpen = try checkDelegation(claim.delegateStateid, on: object, context)
+      return Found(object: try openable(object), isOwnerTrusted: true, isOpenToCaller: isOpen)
     case .fh:
       return Found(object: try openable(current))
     case .previous:
       return Found(object: try openable(current), isOwnerTrusted: true)
     case .delegCurFh(let stateid):
       let object = try openable(current)
-      try checkDelegation(stateid, on: object, context)
-      return Found(object: object, isOwnerTrusted: true)
+      let isOpen = try checkDelegation(stateid, on: object, context)
+      return Found(object: object, isOwnerTrusted: true, isOpenToCaller: isOpen)
     case .delegatePrev, .delegPrevFh:
       // Delegations are not preserved across a client restart (RFC 8881 §10.2.1).
       throw .NFS4ERR_NO_GRACE
@@ -249,14 +254,19 @@ extension MetadataOperations {
     }
   }
 
+  /// - Returns: whether the delegation replaces an open by the caller.
   private func checkDelegation(
     _ stateid: Stateid4, on object: FileSystem.Object, _ context: Context
-  ) throws(Nfsstat4) {
-    let file = object.handle.detached()
+  ) throws(Nfsstat4) -> Bool {
+    let (file, clientid) = (object.handle.detached(), context.clientid)
     let resolved = try context.resolve(stateid)
-    _ = try withState { state throws(Nfsstat4) in
-      try state.delegations.find(resolved, clientid: context.clientid, file: file, in: state.index)
+    let use = try withState { state throws(Nfsstat4) in
+      _ = try state.delegations.find(resolved, clientid: clientid, file: file, in: state.index)
+      return try state.use(
+        resolved, clientid: clientid, file: file, access: OPEN4.SHARE_ACCESS_READ)
     }
+    guard case .readDelegation(let openFile, let opener) = use else { return false }
+    return opener == context.caller.principal && !fileSystem.isReplaced(openFile)
   }
 
   // MARK: Opening the file
@@ -292,6 +302,10 @@ extension MetadataOperations {
         return Opened(file: file, covers: both)
       }
     }
+    // A program keeps its open file even if a local process has changed the mode since.
+    if found.isOpenToCaller, request.access == OPEN4.SHARE_ACCESS_READ {
+      return Opened(file: try fileSystem.openUnchecked(object), covers: request.access)
+    }
     let file = try fileSystem.open(
       object, access: FileAccess(rawValue: request.access),
       ownerOverride: found.isOwnerTrusted, for: caller)
@@ -311,7 +325,10 @@ extension MetadataOperations {
 
   /// The state created by an OPEN.
   private struct OpenGrant: Sendable {
+    /// The stateid of the open, or of the delegation that replaces it.
     let stateid: Stateid4
+    /// False if the delegation replaces the open.
+    let isOpen: Bool
     let delegation: OpenDelegation4
     /// The open-owner's previous open of the file, if any.
     let former: OpenState<FileSystem.OpenFile>?
@@ -342,30 +359,46 @@ extension MetadataOperations {
         try state.index.files.checkShares(other, access: request.access, deny: request.deny)
       }
       let former = state.opens.existing(file, owner: owner, in: &state.index)
-      let stateid = try state.open(
-        file, owner: owner, access: request.access, deny: request.deny, openFile: opened.file,
-        covers: opened.covers, opener: context.caller.principal, capacity: request.capacity)
+      func open(_ state: inout State) throws(Nfsstat4) -> Stateid4 {
+        try state.open(
+          file, owner: owner, access: request.access, deny: request.deny, openFile: opened.file,
+          covers: opened.covers, opener: context.caller.principal, capacity: request.capacity)
+      }
+      var wanted = DelegationRequest(arguments.shareAccess, isRequired: false)
+      wanted.mayHave = mayDelegate && !others.contains(where: state.index.files.isClosedToReaders)
+      // No write delegation for a file with aliases: their users would not see the cached writes.
+      wanted.isWriter = isWriter && others.isEmpty
+      wanted.isUnaskedWriter = isUnaskedWriter
+      let stateid: Stateid4
+      let delegation: OpenDelegation4
+      var isOpen = true
       if case .previous(let claimed) = arguments.claim {
-        let delegation = try admission.reclaimDelegation(
+        stateid = try open(&state)
+        delegation = try admission.reclaimDelegation(
           claimed, with: stateid, former: former, on: file, version: version, clientid: clientid,
           hasBackchannel: hasBackchannel, &state)
-        state.delegations.recordGrantingCall(
-          of: file, clientid: clientid, by: GrantingCall(context.ticket))
-        return OpenGrant(
-          stateid: stateid, delegation: delegation, former: former,
-          isToBeKept: state.index.files.isToBeKept(file))
+      } else if request.isReading, wanted.mayReplaceOpen, former == nil {
+        // No delegation is granted while an open denies reading, so share reservations hold.
+        delegation = wanted.granted(on: file, version: version, to: clientid, &state)
+        if case .read(let read) = delegation {
+          stateid = read.stateid
+          isOpen = false
+        } else {
+          stateid = try open(&state)
+        }
+      } else {
+        stateid = try open(&state)
+        delegation = wanted.granted(on: file, version: version, to: clientid, &state)
       }
-      var delegationRequest = DelegationRequest(arguments.shareAccess, isRequired: false)
-      delegationRequest.mayHave =
-        mayDelegate && !others.contains(where: state.index.files.isClosedToReaders)
-      // No write delegation for a file with aliases: their users would not see the cached writes.
-      delegationRequest.isWriter = isWriter && others.isEmpty
-      delegationRequest.isUnaskedWriter = isUnaskedWriter
-      let delegation = delegationRequest.granted(on: file, version: version, to: clientid, &state)
+      if case .read(let read) = delegation, opened.covers == OPEN4.SHARE_ACCESS_READ {
+        state.delegations.keepReader(
+          opened.file, under: read.stateid, opener: isOpen ? nil : context.caller.principal,
+          in: &state.index)
+      }
       state.delegations.recordGrantingCall(
         of: file, clientid: clientid, by: GrantingCall(context.ticket))
       return OpenGrant(
-        stateid: stateid, delegation: delegation, former: former,
+        stateid: stateid, isOpen: isOpen, delegation: delegation, former: former,
         isToBeKept: state.index.files.isToBeKept(file))
     }
   }
@@ -398,14 +431,16 @@ private struct OpenRequest {
   let creation: Creation?
   let mayHaveDelegation: Bool
 
-  /// - Parameter hasLayouts: whether the server supports pNFS.
+  /// - Parameters:
+  ///   - validBits: the bits that `share_access` may have.
+  ///   - hasLayouts: whether the server supports pNFS.
   /// - Throws: NFS4ERR_INVAL.
-  init(_ arguments: OPEN4args, hasLayouts: Bool) throws(Nfsstat4) {
+  init(_ arguments: OPEN4args, validBits: UInt32, hasLayouts: Bool) throws(Nfsstat4) {
     access = arguments.shareAccess & OPEN4.SHARE_ACCESS_BOTH
     deny = arguments.shareDeny
     let want = arguments.shareAccess & OPEN4.SHARE_ACCESS_WANT_DELEG_MASK
     guard access != 0, deny <= OPEN4.SHARE_DENY_BOTH,
-      arguments.shareAccess & ~OPEN4.shareAccessBits == 0,
+      arguments.shareAccess & ~validBits == 0,
       want <= OPEN4.SHARE_ACCESS_WANT_CANCEL
     else { throw .NFS4ERR_INVAL }
     switch arguments.openhow {

@@ -7,7 +7,8 @@ extension MetadataOperations {
   ) throws(Nfsstat4) -> OPEN_DOWNGRADE4resok {
     let file = try context.object().handle
     let stateid = try context.resolve(arguments.openStateid)
-    guard arguments.shareAccess & ~OPEN4.shareAccessBits == 0 else { throw .NFS4ERR_INVAL }
+    // The bits that ask for a delegation are accepted but ignored.
+    guard arguments.shareAccess & ~context.shareAccessBits == 0 else { throw .NFS4ERR_INVAL }
     let access = arguments.shareAccess & OPEN4.SHARE_ACCESS_BOTH
     let clientid = context.clientid
     let changed = try withState { state throws(Nfsstat4) in

@@ -152,6 +152,7 @@ extension FileAttributes {
   fileprivate mutating func addServerAttributes(from common: FileAttributes) {
     supportedAttrs = common.supportedAttrs
     suppattrExclcreat = common.suppattrExclcreat
+    openArguments = common.openArguments
     leaseTime = common.leaseTime
     maxread = common.maxread
     maxwrite = common.maxwrite

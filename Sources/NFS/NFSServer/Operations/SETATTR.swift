@@ -1,4 +1,5 @@
 import NFSSessions
+import NFSState
 import NFSv4
 import XDR
 
@@ -22,12 +23,21 @@ extension MetadataOperations {
 
   /// SETATTR (RFC 8881 §18.30).
   ///
-  /// The stateid is checked as for WRITE if the size is set, and is ignored otherwise.
+  /// The stateid is checked as for WRITE if the size is set, and must be a delegation's if
+  /// `time_deleg_access` is set. It is ignored otherwise.
   /// - Parameter attrsset: receives the attributes that were set, even if the operation fails.
   func setattr(
     _ arguments: SETATTR4args, _ context: inout Context, attrsset: inout Bitmap4
   ) throws(Nfsstat4) -> SETATTR4resok {
     let object = try context.object()
+    if arguments.objAttributes.attrmask == Self.delegatedAccessTime,
+      context.attributes.contains(bit: FATTR4.TIME_DELEG_ACCESS)
+    {
+      try acknowledgeAccessTime(arguments, of: object, context)
+      attrsset = Self.delegatedAccessTime
+      return SETATTR4resok(attrsset: attrsset)
+    }
+    guard context.mayBlock else { throw .wouldBlock }
     let attributes = try attributeProvider.decodeSettable(
       arguments.objAttributes, on: object, context)
     // The umask attribute is valid only at creation (RFC 8275 §3).
@@ -55,6 +65,30 @@ extension MetadataOperations {
     attrsset = change.set
     guard change.status == .NFS4_OK else { throw change.status }
     return SETATTR4resok(attrsset: attrsset)
+  }
+
+  private static var delegatedAccessTime: Bitmap4 {
+    var mask = Bitmap4()
+    mask.insert(bit: FATTR4.TIME_DELEG_ACCESS)
+    return mask
+  }
+
+  /// Accepts the access time that the holder of a delegation reports (RFC 9754 §5), also on a
+  /// read-only export.
+  ///
+  /// The time is not stored, because utimensat(2) would change the ctime and so invalidate every
+  /// cached copy of the file. The export's `atime` option decides how reads are recorded.
+  private func acknowledgeAccessTime(
+    _ arguments: SETATTR4args, of object: FileSystem.Object, _ context: Context
+  ) throws(Nfsstat4) {
+    guard (try? FileAttributes(decoding: arguments.objAttributes)) != nil else {
+      throw .NFS4ERR_BADXDR
+    }
+    let (file, clientid) = (object.handle, context.clientid)
+    let stateid = try context.resolve(arguments.stateid)
+    _ = try withState { state throws(Nfsstat4) in
+      try state.delegations.find(stateid, clientid: clientid, file: file, in: state.index)
+    }
   }
 
   /// Returns the open file that authorizes setting the size; nil if the caller's permissions

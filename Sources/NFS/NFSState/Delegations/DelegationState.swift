@@ -1,5 +1,6 @@
 import NFSSessions
 import NFSv4
+import ONCRPC
 
 /// A delegation of a file (RFC 8881 §10.4).
 ///
@@ -17,6 +18,9 @@ public struct DelegationState: Sendable {
   public internal(set) var recalled: Duration?
   /// The request whose reply granted the delegation.
   public internal(set) var grantedBy: GrantingCall?
+  /// The user whose open the delegation replaces (RFC 9754 §4). As with an open, this user may
+  /// read the file without a further permission check.
+  public internal(set) var opener: RPCPrincipal?
 }
 
 /// Why a delegation is requested, which decides the limits that apply to it.

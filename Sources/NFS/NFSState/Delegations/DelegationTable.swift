@@ -17,6 +17,8 @@ struct FileDelegations<OpenFile: Sendable>: Sendable {
   fileprivate(set) var kept: OpenFile?
   /// Whether `kept` also blocks local processes that open the file for writing.
   fileprivate(set) var isWatched = false
+  /// The open file for reads under all read delegations.
+  fileprivate(set) var reader: OpenFile?
   /// The open file for writes under the write delegation that have no open of their own.
   fileprivate(set) var written: (openFile: OpenFile, opener: RPCPrincipal)?
 }
@@ -257,6 +259,18 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     index.files.update(file) { ($0.delegations.kept, $0.delegations.isWatched) = (kept, isWatched) }
   }
 
+  /// Keeps a file open for reading until its last delegation ends, so that a READ under a
+  /// delegation need not open it.
+  /// - Parameter opener: the user who opened the file, if the delegation replaces that open.
+  public mutating func keepReader(
+    _ openFile: OpenFile, under stateid: Stateid4, opener: RPCPrincipal?,
+    in index: inout StateIndex<OpenFile>
+  ) {
+    guard let file = delegations[stateid.other]?.file else { return }
+    if let opener { delegations[stateid.other]?.opener = opener }
+    index.files.update(file) { $0.delegations.reader = $0.delegations.reader ?? openFile }
+  }
+
   /// Keeps a file open until its write delegation ends, when the holder writes without an open.
   /// Only then is a COMMIT certain to see writeback errors.
   /// - Returns: false if such a file is already kept or the stateid is not the delegation's.
@@ -488,6 +502,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     recalledDelegations.remove(other)
     delegationByKey[ClientFile(clientid: delegation.clientid, file: delegation.file)] = nil
     var kept: OpenFile?
+    var reader: OpenFile?
     var written: OpenFile?
     var isLast = false
     index.files.update(delegation.file) {
@@ -495,6 +510,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
       isLast = $0.delegations.ids.isEmpty
       if isLast {
         kept = $0.delegations.kept
+        reader = $0.delegations.reader.take()
         ($0.delegations.kept, $0.delegations.isWatched) = (nil, false)
       }
       if delegation.isWriting {
@@ -507,6 +523,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     }
     if isLast { fileCount -= 1 }
     if let kept { index.events.closed.append(kept) }
+    if let reader { index.events.closed.append(reader) }
     if let written { index.events.closed.append(written) }
     index.clients.change(delegation.clientid) {
       $0.delegations.ids.remove(other)

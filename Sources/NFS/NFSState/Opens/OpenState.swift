@@ -22,6 +22,9 @@ public struct OpenState<OpenFile: Sendable>: Sendable {
 public enum FileUse<OpenFile: Sendable>: Sendable {
   /// An open of the client, made by the user `opener`.
   case open(OpenFile, opener: RPCPrincipal)
+  /// A read delegation, with the file that is open for all its holders. `opener` is the user whose
+  /// open the delegation replaces, if any.
+  case readDelegation(OpenFile, opener: RPCPrincipal?)
   /// A delegation, without a usable open.
   case delegation
   /// A special stateid.
