@@ -75,6 +75,11 @@ exports:
       # The addresses or ranges of the peers that may serve this export; [] allows none.
       # Default: all peers.
       # peers: [10.1.0.0/16]
+      # Whether the peer on a client's node also serves names and attributes, so that programs that
+      # open many small files do not load this server. Such a mount waits while its peer is down.
+      # The export must be read-only, below the root, and have no export below it. See "Metadata on
+      # peers" in docs/exports.md. Default false.
+      # metadata: true
 
 # The directory for persistent state: the secret that authenticates filehandles and blocks, client
 # recovery records, and the filehandle index. Put it on a local disk and back it up. If it is lost,

@@ -248,6 +248,7 @@ extension ExportDefinition {
     }
     isWriter = { export.access(ofClient: $0) == .readWrite }
     isSecure = export.isSecure
+    servesMetadata = serve.metadata
     managesGroups = export.managesGroups
     delegatesWriting = export.delegatesWriting
     updatesAccessTimes = export.accessTimes == .relatime

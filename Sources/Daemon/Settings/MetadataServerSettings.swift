@@ -105,6 +105,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
       root.missing("exports", "a list of at least one mapping with 'path' and 'clients'")
     }
     checkPseudoPaths(exportSections)
+    checkMetadataExports(exportSections, hasPeers: layouts != .none && root.has("gossip"))
   }
 
   /// Returns the top-level configuration keys whose values differ from those in `other`.
@@ -124,13 +125,38 @@ public struct MetadataServerSettings: Hashable, Sendable {
     return keys.filter(\.1).map(\.0)
   }
 
-  /// Reports exports that have the same pseudo path.
+  /// Reports exports with `serve.metadata` whose clients cannot be referred to peers.
+  private func checkMetadataExports(_ exportSections: [Section], hasPeers: Bool) {
+    for (export, section) in zip(exports, exportSections) where export.serve.metadata {
+      let reason: String
+      if export.hasWriters {
+        reason = "the export has writers; give them a second export of the same path"
+      } else if export.pseudo == "/" {
+        reason = "only an export below the root can be referred to peers; set 'pseudo'"
+      } else if let inner = exports.firstIndex(where: { $0.pseudo.hasPrefix(export.pseudo + "/") })
+      {
+        reason = "the pseudo path of exports[\(inner)] is below this export"
+      } else if !hasPeers {
+        reason = "peers cannot register without gossip.key_file or with 'layouts: none'"
+      } else {
+        continue
+      }
+      section.section("serve", keys: ServeSettings.keys)
+        .refuse("metadata", expected: "false, because \(reason)")
+    }
+  }
+
+  /// Reports exports that have the same pseudo path, or a reserved one.
   private func checkPseudoPaths(_ exportSections: [Section]) {
     var seen: [String: Int] = [:]
     for (index, export) in exports.enumerated() {
       let section = exportSections[index]
       guard section.has("path") || section.has("pseudo") else { continue }
-      if let first = seen[export.pseudo] {
+      if (export.pseudo + "/").hasPrefix("/.direct/") {
+        section.refuse(
+          section.has("pseudo") ? "pseudo" : "path",
+          expected: "a pseudo path outside /.direct, which is reserved")
+      } else if let first = seen[export.pseudo] {
         section.refuse(
           section.has("pseudo") ? "pseudo" : "path",
           expected: "a pseudo path other than that of exports[\(first)]")

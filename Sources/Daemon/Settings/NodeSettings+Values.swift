@@ -43,6 +43,7 @@ extension MetadataServerSettings {
       values["\(key).serve.include"] = list(export.serve.include)
       values["\(key).serve.exclude"] = list(export.serve.exclude)
       values["\(key).serve.peers"] = list(export.serve.peers) ?? "[]"
+      values["\(key).serve.metadata"] = "\(export.serve.metadata)"
       values["\(key).serve.max_size"] = export.serve.maxBytes.map { "\(ByteSize(bytes: $0))" }
     }
     for (index, locality) in localities.enumerated() {

@@ -166,6 +166,25 @@ extension PosixTree: ExportPolicy {
     registry.exports.contains { !$0.isWithdrawn && $0.isAllowed(address) }
   }
 
+  public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
+    registry.exports.filter { export in
+      let definition = export.definition
+      return definition.servesMetadata && !export.isWithdrawn
+        && definition.isClientAllowed(address) && definition.isPeerAllowed?(address) != false
+    }.map(\.id)
+  }
+
+  public func referralPaths(
+    of object: PosixObject, foundIn directory: PosixObject
+  ) -> ReferralPaths? {
+    guard case .file(let file) = object.backing, file.isExportRoot,
+      case let definition = file.export.definition, definition.servesMetadata,
+      registry.node(of: directory)?.directory.isDirect == false
+    else { return nil }
+    let path = definition.pseudo.split(separator: "/").map(String.init)
+    return ReferralPaths(path: path, directPath: [PseudoFileSystem.directName] + path)
+  }
+
   public func delegatesWriting(_ object: PosixObject) -> Bool {
     guard case .file(let file) = object.backing else { return false }
     return file.export.definition.delegatesWriting

@@ -26,6 +26,10 @@ public protocol ExportPolicy<Object>: Sendable {
   /// Returns the IDs of the exports whose names and attributes the peer at an address may serve.
   /// Never blocks.
   func metadataExports(forPeerAt address: HostAddress) -> [UInt32]
+
+  /// Returns the paths of an export with `serve.metadata`, if `object` is its root and was found
+  /// under its pseudo path. Never blocks.
+  func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths?
 }
 
 /// The defaults admit every host and grant write delegations only on request.
@@ -39,6 +43,8 @@ extension ExportPolicy {
   public func delegatesWriting(_ object: Object) -> Bool { false }
 
   public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] { [] }
+
+  public func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths? { nil }
 }
 
 extension ExportPolicy {

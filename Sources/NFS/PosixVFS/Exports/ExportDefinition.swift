@@ -48,6 +48,8 @@ public struct ExportDefinition: Sendable {
   public var isPeerAllowed: (@Sendable (_ address: HostAddress) -> Bool)?
   /// Whether `mayServe` can reject any file. If not, it need not be called.
   public var hasServeRules: Bool
+  /// Whether the peer on a client's node also serves names and attributes.
+  public var servesMetadata = false
 
   /// - Parameters:
   ///   - path: the absolute path of an existing directory.

@@ -23,12 +23,21 @@ struct PseudoDirectory: Sendable {
   /// When a reload last changed the exports below, in the format of a change attribute; 0 if none
   /// has.
   fileprivate(set) var reloaded: Changeid4 = 0
+  /// Whether this is "/.direct" or a directory below it.
+  fileprivate(set) var isDirect = false
 }
 
 /// The pseudo file system, built once from the exports' pseudo paths.
+///
+/// An export whose metadata peers serve appears a second time below "/.direct", where clients are
+/// not referred. That directory can be looked up but is not listed.
 struct PseudoFileSystem: Sendable {
+  static let directName = ".direct"
+
   private(set) var directories: [PseudoDirectory]
   private let byFileid: [UInt64: Int]
+  /// The index of "/.direct"; nil if no export is below it.
+  private let direct: Int?
 
   /// - Throws: for malformed or duplicate paths, and for hash collisions.
   init(_ definitions: [ExportDefinition]) throws(PosixTreeError) {
@@ -36,17 +45,27 @@ struct PseudoFileSystem: Sendable {
     var byPath: [String: Int] = [:]
     directories.append(Self.directory(name: "", path: "/", parent: nil))
     byPath["/"] = 0
-    for (exportIndex, definition) in definitions.enumerated() {
+    // The second paths come last, so that an export's first directory is at its pseudo path.
+    let places =
+      definitions.indices.map { ($0, false) }
+      + definitions.indices.filter { definitions[$0].servesMetadata }.map { ($0, true) }
+    for (exportIndex, isDirect) in places {
+      let definition = definitions[exportIndex]
+      let names = try Self.components(definition.pseudo)
+      guard names.first != Self.directName else {
+        throw PosixTreeError("pseudo path \(definition.pseudo): /\(Self.directName) is reserved")
+      }
       var index = 0
       var path = ""
-      for name in try Self.components(definition.pseudo) {
+      for name in (isDirect ? [Self.directName] : []) + names {
         path += "/" + name
         if let known = byPath[path] {
           index = known
         } else {
           directories.append(Self.directory(name: name, path: path, parent: index))
-          directories[index].children.append(directories.count - 1)
+          if !isDirect || index != 0 { directories[index].children.append(directories.count - 1) }
           index = directories.count - 1
+          directories[index].isDirect = isDirect
           byPath[path] = index
         }
       }
@@ -55,7 +74,7 @@ struct PseudoFileSystem: Sendable {
       }
       directories[index].export = exportIndex
       var above: Int? = index
-      while let at = above {
+      while let at = above, directories[at].isDirect == isDirect {
         directories[at].exportsBelow.append(exportIndex)
         above = directories[at].parent
       }
@@ -72,6 +91,7 @@ struct PseudoFileSystem: Sendable {
       }
     }
     self.byFileid = byFileid
+    direct = byPath["/" + Self.directName]
   }
 
   /// Carries over each directory's last reload time from the previous namespace, or sets it to
@@ -89,7 +109,8 @@ struct PseudoFileSystem: Sendable {
 
   /// Returns the index of the child with that name.
   func child(_ name: [UInt8], of index: Int) -> Int? {
-    directories[index].children.first { directories[$0].name == name }
+    if index == 0, name.elementsEqual(Self.directName.utf8) { return direct }
+    return directories[index].children.first { directories[$0].name == name }
   }
 
   private static func directory(name: String, path: String, parent: Int?) -> PseudoDirectory {
