@@ -71,7 +71,7 @@ final class MetadataService: RPCService {
       metrics: metrics, logger: logger, clock: { clock.now })
     let peers = PeerDirectory(
       member: cluster.member, signingKey: tree.blockSigner.publicKey, proofs: proofs,
-      origin: origin)
+      origin: origin, connections: connections)
     self.peers = peers
     let store = TimedRecoveryStore(reclaims, logger: logger)
     operations = MetadataOperations(

@@ -33,6 +33,9 @@ extension MetadataStatus {
         "layout_errors_total", "Data server errors reported by clients.", .counter,
         counters.layoutErrorCount),
       .single(
+        "referrals_total", "Replies that referred a client to the peer on its node.", .counter,
+        counters.referralCount),
+      .single(
         "block_requests_waiting", "Block requests from peers that are queued at the MDS.", .gauge,
         UInt64(clamping: origin.withExchange { $0.waitingCount })),
     ]

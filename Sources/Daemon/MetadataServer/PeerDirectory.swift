@@ -12,11 +12,14 @@ final class PeerDirectory: ClusterQueries {
   private let signingKey: [UInt8]
   private let proofs: ConnectionProofs
   private let origin: BlockOrigin<PosixTree>
+  private let connections: Connections
   private let lateGossip = Mutex<MetadataGossip?>(nil)
 
   init(
-    member: MemberID, signingKey: [UInt8], proofs: ConnectionProofs, origin: BlockOrigin<PosixTree>
+    member: MemberID, signingKey: [UInt8], proofs: ConnectionProofs, origin: BlockOrigin<PosixTree>,
+    connections: Connections
   ) {
+    self.connections = connections
     self.member = member
     self.signingKey = signingKey
     self.proofs = proofs
@@ -35,6 +38,10 @@ final class PeerDirectory: ClusterQueries {
 
   func isProven(_ connection: ConnectionID, session: Sessionid4) -> Bool {
     proofs.isProven(connection, session: session)
+  }
+
+  func localAddress(of connection: ConnectionID) -> HostAddress {
+    connections[connection]?.localAddress?.hostAddress ?? .unknown
   }
 
   func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool {

@@ -11,6 +11,13 @@ public protocol ClusterQueries: Sendable {
 
   /// Whether any peer caches a block of this version of a file.
   func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool
+
+  /// Returns the server's own address on a connection; `.unknown` if the connection is closed.
+  func localAddress(of connection: ConnectionID) -> HostAddress
+}
+
+extension ClusterQueries {
+  public func localAddress(of connection: ConnectionID) -> HostAddress { .unknown }
 }
 
 /// The identity of the MDS in the cluster's gossip protocol.

@@ -1,12 +1,13 @@
 import NFSSessions
 import NFSv4
+import Support
 import VFS
 
 /// The state that passes from one operation of a COMPOUND to the next, mainly the current and saved
 /// filehandles with their stateids (RFC 8881 §16.2.3.1).
 struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   let clientid: Clientid4
-  let caller: Caller
+  var caller: Caller
   let ticket: SlotTicket
   /// The attributes defined in the COMPOUND's minor version.
   let attributes: Bitmap4
@@ -31,6 +32,22 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var isReadHere = false
   /// The data server that this COMPOUND has registered.
   var registeredServer: UInt64?
+  /// Whether a peer acts for a client, after PROXY_AS.
+  var isProxied = false
+  /// Set while the current filehandle is the root of an export with `serve.metadata` that LOOKUP
+  /// has found.
+  var referral: Referral?
+
+  /// Whether the current filehandle is in a file system that the client must use at a peer.
+  var isAbsent: Bool { referral?.peer != nil }
+
+  /// Replaces the caller's address and privilege, and forgets what the peer itself had access to.
+  mutating func act(for address: HostAddress, isPrivileged: Bool) {
+    caller.address = address
+    caller.isPrivileged = isPrivileged
+    (current, saved, currentStateid, savedStateid, referral) = (nil, nil, nil, nil, nil)
+    (isExcluded, isProxied) = (false, true)
+  }
 
   /// - Throws: NFS4ERR_NOFILEHANDLE.
   func object() throws(Nfsstat4) -> FileSystem.Object {
@@ -48,6 +65,7 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   mutating func set(_ object: FileSystem.Object) {
     current = object
     currentStateid = nil
+    referral = nil
     isExcluded = false
     isOpenedToRead = false
     isReadHere = false

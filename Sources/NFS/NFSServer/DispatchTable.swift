@@ -97,6 +97,7 @@ extension MetadataOperations {
     // Peers (docs/peer-protocol.md)
     case .OP_REGISTER_DS: try row(REGISTER_DS.self, registerDs)
     case .OP_UNREGISTER_DS: try row(UNREGISTER_DS.self, unregisterDs)
+    case .OP_PROXY_AS: try row(PROXY_AS.self, proxyAs, [.inline, .allowedIfExcluded])
     case .OP_PROXY_OPEN: try row(PROXY_OPEN.self, proxyOpen, [.inline])
 
     // RFC 8881: clients and sessions, which `SessionService` implements
@@ -108,7 +109,7 @@ extension MetadataOperations {
     // Optional operations that are not implemented, and those that only NFSv4.0 has
     case .OP_COPY_NOTIFY, .OP_DELEGPURGE, .OP_GET_DIR_DELEGATION, .OP_GETDEVICELIST, .OP_OPENATTR,
       .OP_WRITE_SAME, .OP_OPEN_CONFIRM, .OP_RELEASE_LOCKOWNER, .OP_RENEW, .OP_SETCLIENTID,
-      .OP_SETCLIENTID_CONFIRM, .OP_PROXY_AS, .OP_PROXY_SYNC, .OP_ILLEGAL:
+      .OP_SETCLIENTID_CONFIRM, .OP_PROXY_SYNC, .OP_ILLEGAL:
       try check([])
       try run.refuse(opnum)
     }
@@ -118,6 +119,8 @@ extension MetadataOperations {
       guard context.mayBlock || flags.contains(.inline) else {
         throw OperationFailure(.wouldBlock)
       }
+      if context.isAbsent, !opnum.isAllowedIfAbsent { try run.refuse(opnum, .NFS4ERR_MOVED) }
+      if context.isProxied, opnum.isPeerExtension { try run.refuse(opnum, .NFS4ERR_PERM) }
       guard context.isExcluded, !flags.contains(.allowedIfExcluded) else { return }
       try run.refuse(opnum, flags.contains(.staleIfExcluded) ? .NFS4ERR_STALE : .NFS4ERR_ACCESS)
     }

@@ -57,6 +57,39 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
     )
   }
 
+  /// Returns the peers on a client's own node that may serve the metadata of an export, each with
+  /// a verified address that the client can mount.
+  ///
+  /// A mount never fails over, so a common source address is not enough here: different nodes share
+  /// one behind NAT.
+  func referralTargets(
+    for root: FileSystem.Object, client address: HostAddress
+  ) -> [(clientid: Clientid4, address: HostAddress)] {
+    let client = location(of: address, isRestricted: true)
+    let near = ranked(for: root, client, at: withState { $0.devices.choiceGeneration }).ranked
+    return withState { state in near.compactMap { state.devices.servers[$0.id] } }
+      .compactMap { server in
+        guard server.isSelectable, let origin = server.origin,
+          exportPolicy.metadataExports(forPeerAt: origin).contains(root.exportID)
+        else { return nil }
+        let hosts = zip(server.addresses, server.addressStates).filter(\.1.isUsable)
+          .compactMap { Uaddr($0.0) }.filter { $0.port == Referral.port }.map(\.host)
+        if hosts.contains(address) { return (server.clientid, address) }
+        guard Distance(from: client.locality, to: server.locality) == .sameNode else { return nil }
+        return hosts.first { $0.hasSameVersion(as: address) && $0.isMeaningful(to: address) }
+          .map { (server.clientid, $0) }
+      }
+  }
+
+  /// Whether an address is on the node of the peer with this client ID and source address. The peer
+  /// need not be registered, because it forwards calls also while it drains.
+  func isOnNode(_ address: HostAddress, ofPeer clientid: Clientid4, at peer: HostAddress) -> Bool {
+    let server = withState { $0.devices.dataServer(of: clientid, in: $0.index.clients) }
+    return server?.hosts.contains(address) == true
+      || Distance(from: policy.locality(address), to: server?.locality ?? policy.locality(peer))
+        == .sameNode
+  }
+
   /// Whether `localities` is configured and none of its entries covers an address.
   public func isOutsideLocalities(_ address: HostAddress) -> Bool {
     policy.hasLocalities() && policy.locality(address) == Locality()

@@ -11,6 +11,7 @@ public final class MetadataCounters: Sendable {
   let opens = Atomic<UInt64>(0)
   let layoutStatistics = Atomic<UInt64>(0)
   let layoutErrors = Atomic<UInt64>(0)
+  let referrals = Atomic<UInt64>(0)
 
   /// The estimated bytes read from each recently sampled file. `takeFileSamples` empties it.
   private let fileSamples = TableLock(BoundedCache<NfsFh4, Int>(capacity: 64))
@@ -31,6 +32,8 @@ public final class MetadataCounters: Sendable {
   public var layoutStatisticCount: UInt64 { layoutStatistics.load(ordering: .relaxed) }
   /// The number of data server errors that clients reported with LAYOUTERROR.
   public var layoutErrorCount: UInt64 { layoutErrors.load(ordering: .relaxed) }
+  /// The number of replies that named a peer as the location of an export.
+  public var referralCount: UInt64 { referrals.load(ordering: .relaxed) }
 
   /// Returns the estimated bytes read of the busiest files since the last call.
   public func takeFileSamples() -> [(file: NfsFh4, byteCount: Int)] {

@@ -28,8 +28,17 @@ extension MetadataOperations {
     guard arguments.attrRequest.intersection(FileAttributes.writeOnly).isEmpty else {
       throw .NFS4ERR_INVAL
     }
-    let mask = arguments.attrRequest.intersection(context.attributes)
+    var mask = arguments.attrRequest.intersection(context.attributes)
+    if context.isAbsent {
+      guard mask.contains(bit: FATTR4.FS_LOCATIONS) else { throw .NFS4ERR_MOVED }
+      mask = mask.intersection(Referral.attributes)
+    }
     var attributes = try attributeProvider.reportableAttributes(of: object, mask: mask, &context)
+    if let referral = context.referral, mask.contains(bit: FATTR4.FS_LOCATIONS) {
+      let server = cluster.localAddress(of: context.ticket.connection)
+      attributes.fsLocations = referral.locations(server: server)
+      if context.isAbsent { counters.referrals.add(1, ordering: .relaxed) }
+    }
     if mask.contains(bit: FATTR4.MDSTHRESHOLD), context.isOpenedToRead {
       attributes.mdsthreshold = [attributeProvider.threshold(of: object, attributes, &context)]
     }

@@ -1,10 +1,27 @@
 import NFSv4
+import Support
 
 extension MetadataOperations {
   /// LOOKUP (RFC 8881 §18.13).
   func lookup(_ arguments: LOOKUP4args, _ context: inout Context) throws(Nfsstat4) -> Void4 {
-    context.set(try object(named: arguments.objname, in: try context.object(), context))
+    let directory = try context.object()
+    let found = try object(named: arguments.objname, in: directory, context)
+    context.set(found)
+    if found.exportID != directory.exportID, !context.isProxied,
+      let paths = exportPolicy.referralPaths(of: found, foundIn: directory)
+    {
+      context.referral = Referral(paths, peer: peerToMount(found, context))
+    }
     return Void4()
+  }
+
+  /// Returns the address of the peer from which the client should mount an export, if any.
+  private func peerToMount(_ root: FileSystem.Object, _ context: Context) -> HostAddress? {
+    let clientid = context.clientid
+    guard sessions.withTable({ $0.client(clientid)?.followsReferrals == true }) else { return nil }
+    return selector.referralTargets(for: root, client: context.caller.address).first {
+      directories.acceptsMounts($0.clientid)
+    }?.address
   }
 
   /// Looks up a name in a directory.

@@ -238,7 +238,7 @@ extension CompoundRun {
 
 extension NfsOpnum4 {
   /// Whether this is one of the extension operations between peers and the MDS.
-  fileprivate var isPeerExtension: Bool { rawValue >= Self.OP_REGISTER_DS.rawValue }
+  public var isPeerExtension: Bool { rawValue >= Self.OP_REGISTER_DS.rawValue }
 
   /// Operations after RECLAIM_COMPLETE were added in minor version 2 (RFC 7862, RFC 8276).
   func exists(in minorversion: UInt32) -> Bool {

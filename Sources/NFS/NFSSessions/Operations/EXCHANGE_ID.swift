@@ -58,6 +58,7 @@ extension SessionTable {
       clientid: UInt64(identity.instance) << 32 | UInt64(nextClient), owner: owner,
       principal: key, address: address, now: now)
     record.isPrivileged = isPrivileged
+    record.followsReferrals = arguments.flags.contains(.SUPP_MOVED_REFER)
     nextClient &+= 1
     try admit(record, hasState: hasState)
     return resok(record)

@@ -41,6 +41,8 @@ public struct ClientRecord: Sendable {
   var principal: PrincipalKey
   /// Whether a privileged caller created the client ID: see `SessionTable.isProtected`.
   public internal(set) var isPrivileged = false
+  /// Whether the client has said that it follows referrals (SUPP_MOVED_REFER).
+  public internal(set) var followsReferrals = false
   /// The sequence ID that the next CREATE_SESSION must carry (`eir_sequenceid`).
   var createSequence: UInt32 = 1
   /// The reply to the last CREATE_SESSION, cached for a retry.

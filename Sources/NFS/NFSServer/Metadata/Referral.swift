@@ -1,0 +1,51 @@
+import NFSv4
+import Support
+import VFS
+
+/// Where a client finds an export with `serve.metadata`, whose root it has just looked up (RFC 8881
+/// §11.5.6). A class, because every COMPOUND has a field for it and few use that field.
+final class Referral: Sendable {
+  /// Linux mounts the target of a referral on this port, whatever the location says.
+  static let port: UInt16 = 2049
+  /// The attributes that an absent file system has (RFC 8881 §11.4.1).
+  static let attributes = Bitmap4(attributes: [
+    FATTR4.FSID, FATTR4.RDATTR_ERROR, FATTR4.FS_LOCATIONS, FATTR4.MOUNTED_ON_FILEID,
+  ])
+
+  private let paths: ReferralPaths
+  /// The peer that the client is sent to. If it is nil, the file system is present, but the client
+  /// may still ask for locations because an earlier COMPOUND referred it.
+  let peer: HostAddress?
+
+  init(_ paths: ReferralPaths, peer: HostAddress?) { (self.paths, self.peer) = (paths, peer) }
+
+  /// Returns the peer, followed by the MDS under the path that is not referred.
+  /// - Parameter server: the address of the MDS.
+  func locations(server: HostAddress) -> FsLocations4 {
+    let both = [Self.location(peer, paths.path), Self.location(server, paths.directPath)]
+    return FsLocations4(fsRoot: paths.path, locations: both.compactMap { $0 })
+  }
+
+  private static func location(_ host: HostAddress?, _ path: [String]) -> FsLocations4.Location? {
+    guard let host, let address = Uaddr(host: host, port: 0) else { return nil }
+    // A universal address is the IP address followed by the port, here ".0.0".
+    let text = String(decoding: address.netaddr.addr.dropLast(4), as: UTF8.self)
+    return FsLocations4.Location(servers: [text], rootpath: path)
+  }
+}
+
+extension NfsOpnum4 {
+  /// Whether the operation may run while the current filehandle is in an absent file system. Apart
+  /// from GETATTR, these do not use that filehandle.
+  var isAllowedIfAbsent: Bool {
+    switch self {
+    case .OP_GETATTR, .OP_PUTFH, .OP_PUTROOTFH, .OP_PUTPUBFH, .OP_RESTOREFH, .OP_TEST_STATEID,
+      .OP_FREE_STATEID, .OP_RECLAIM_COMPLETE, .OP_GETDEVICEINFO, .OP_GETDEVICELIST, .OP_DELEGPURGE,
+      .OP_BACKCHANNEL_CTL, .OP_BIND_CONN_TO_SESSION, .OP_CREATE_SESSION, .OP_DESTROY_CLIENTID,
+      .OP_DESTROY_SESSION, .OP_EXCHANGE_ID, .OP_SEQUENCE, .OP_SET_SSV, .OP_OPEN_CONFIRM,
+      .OP_RELEASE_LOCKOWNER, .OP_RENEW, .OP_SETCLIENTID, .OP_SETCLIENTID_CONFIRM:
+      true
+    default: isPeerExtension
+    }
+  }
+}
