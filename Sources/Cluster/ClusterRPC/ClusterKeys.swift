@@ -74,6 +74,27 @@ public final class ClusterKeys: Sendable {
     }
   }
 
+  /// Returns the code of a signed grant: the first 16 bytes of the HMAC-SHA256 under the first key.
+  /// The message starts with a label that no proof has.
+  public func grantCode(for message: [UInt8]) -> [UInt8]? {
+    keys.first.map { Self.grantCode(for: message, using: $0) }
+  }
+
+  /// Whether a grant's code was made with one of the keys. The comparison takes constant time.
+  public func isGrantCode(_ code: [UInt8], for message: [UInt8]) -> Bool {
+    keys.contains { key in
+      let expected = Self.grantCode(for: message, using: key)
+      return code.count == expected.count
+        && zip(code, expected).reduce(UInt8(0)) { $0 | ($1.0 ^ $1.1) } == 0
+    }
+  }
+
+  private static func grantCode(for message: [UInt8], using key: SymmetricKey) -> [UInt8] {
+    HMAC<SHA256>.authenticationCode(for: message, using: key).withUnsafeBytes {
+      Array($0.prefix(16))
+    }
+  }
+
   /// Returns the authenticator for messages on a connection once the caller has proved its key. The
   /// MAC key is derived from the cluster key and is unique to the connection.
   /// - Parameter proof: the caller's proof, or nil on the caller's side, which uses the first key.

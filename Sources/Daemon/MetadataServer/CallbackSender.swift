@@ -25,6 +25,8 @@ extension RPCConnection: CallbackPath {}
 /// until it gets a reply or a lease period has passed.
 ///
 /// Each client has one queue, with as many callbacks in flight as its backchannel has slots.
+///
+/// Revocations that nobody waits for are deferred briefly, and then share callbacks.
 final class CallbackSender: Sendable {
   private struct Job: Sendable {
     let directive: MetadataDirective
@@ -32,6 +34,8 @@ final class CallbackSender: Sendable {
     /// The slot of an attempt that got no reply. The retry must reuse it.
     var ticket: BackchannelTicket?
     var denials = RecallDenials()
+    /// The revocations that `directive` combines, if there are several.
+    var parts: [MetadataDirective] = []
   }
 
   private struct Queue {
@@ -44,6 +48,10 @@ final class CallbackSender: Sendable {
   private static var waitingLimit: Int { 200_000 }
   private static var replyTimeout: TimeAmount { .seconds(10) }
 
+  /// How long a revocation is deferred. A longer time saves callbacks, but lets a peer serve a
+  /// closed file, and keeps the file's descriptor open, for longer.
+  private static var deferral: TimeAmount { .milliseconds(100) }
+
   private let sessions: SessionService
   private let layoutType: Layouttype4
   private let loop: any EventLoop
@@ -54,6 +62,8 @@ final class CallbackSender: Sendable {
   private let connection: @Sendable (ConnectionID) -> (any CallbackPath)?
   private let settle: @Sendable (MetadataDirective, CallbackOutcome) -> Void
   private let queues = Mutex<[Clientid4: Queue]>([:])
+  /// The deferred revocations of each data server.
+  private let deferred = Mutex<[Clientid4: [ProxyRevocation]]>([:])
 
   /// - Parameters:
   ///   - now: the clock that the lease is measured on.
@@ -78,18 +88,74 @@ final class CallbackSender: Sendable {
     self.settle = settle
   }
 
-  /// Sends callbacks, in order for each client.
+  /// Sends callbacks, in order for each client, except that a deferred revocation may be overtaken.
   func issue(_ directives: [MetadataDirective]) {
     guard !directives.isEmpty else { return }
     let deadline = now() + lease
+    var jobs: [Job] = []
+    let startsTimer = deferred.withLock { deferred in
+      let wasEmpty = deferred.isEmpty
+      for directive in directives {
+        guard case .revokeGrants(let revocation) = directive else {
+          jobs.append(Job(directive: directive, deadline: deadline))
+          continue
+        }
+        deferred[revocation.server, default: []].append(revocation)
+        if !revocation.isDeferrable, let all = deferred.removeValue(forKey: revocation.server) {
+          jobs += Self.jobs(combining: all, deadline: deadline)
+        }
+      }
+      return wasEmpty && !deferred.isEmpty
+    }
+    if startsTimer { loop.scheduleTask(in: Self.deferral) { self.sendDeferred() } }
+    enqueue(jobs)
+  }
+
+  /// Sends all deferred revocations now. Call it when a request starts to wait for a file, because
+  /// it may be waiting for one of them.
+  func sendDeferred() {
+    let all = deferred.withLock { deferred in
+      defer { deferred = [:] }
+      return deferred
+    }
+    let deadline = now() + lease
+    enqueue(all.values.flatMap { Self.jobs(combining: $0, deadline: deadline) })
+  }
+
+  /// Combines one data server's revocations into as few callbacks as possible. A callback that
+  /// lists its grants can revoke those of several readers.
+  private static func jobs(combining revocations: [ProxyRevocation], deadline: NIODeadline) -> [Job]
+  {
+    var jobs: [Job] = []
+    for revocation in revocations {
+      var job = Job(directive: .revokeGrants(revocation), deadline: deadline)
+      if case .revokeGrants(let last)? = jobs.last?.directive, let listed = last.stateids,
+        let added = revocation.stateids,
+        listed.count + added.count <= ProxyRevocation.namedGrantLimit, let former = jobs.popLast()
+      {
+        let parts = (former.parts.isEmpty ? [former.directive] : former.parts) + [job.directive]
+        let combined = ProxyRevocation(
+          id: last.id, server: last.server, reader: last.reader, stateids: listed + added)
+        job = Job(directive: .revokeGrants(combined), deadline: deadline, parts: parts)
+      }
+      jobs.append(job)
+    }
+    return jobs
+  }
+
+  private func complete(_ job: Job, _ outcome: CallbackOutcome) {
+    for directive in job.parts.isEmpty ? [job.directive] : job.parts { settle(directive, outcome) }
+  }
+
+  private func enqueue(_ jobs: [Job]) {
+    guard !jobs.isEmpty else { return }
     var clients: Set<Clientid4> = []
     let excess = queues.withLock { queues in
       var excess: [Job] = []
-      for directive in directives {
-        let client = directive.addressee
+      for job in jobs {
+        let client = job.directive.addressee
         clients.insert(client)
-        queues[client, default: Queue()].waiting.append(
-          Job(directive: directive, deadline: deadline))
+        queues[client, default: Queue()].waiting.append(job)
         if queues[client]?.waiting.count ?? 0 > Self.waitingLimit {
           if let oldest = queues[client]?.waiting.popFirst() { excess.append(oldest) }
         }
@@ -102,6 +168,9 @@ final class CallbackSender: Sendable {
 
   /// Discards the queued callbacks of dropped clients.
   func forget(_ clients: [Clientid4]) {
+    deferred.withLock { deferred in
+      for client in clients { deferred[client] = nil }
+    }
     queues.withLock { queues in
       for client in clients { queues[client] = nil }
     }
@@ -141,7 +210,7 @@ final class CallbackSender: Sendable {
 
   private func abandon(_ job: Job) {
     if let ticket = job.ticket { sessions.withTable { $0.releaseBackSlot(ticket, .seen) } }
-    settle(job.directive, .abandoned)
+    complete(job, .abandoned)
   }
 
   private func putBack(_ job: Job, _ client: Clientid4) {
@@ -231,7 +300,7 @@ final class CallbackSender: Sendable {
       return again(job, ticket.clientid)
     case .attributes(let attributes):
       sessions.withTable { $0.releaseBackSlot(ticket, .seen) }
-      settle(job.directive, .attributes(attributes))
+      complete(job, .attributes(attributes))
       pump(ticket.clientid)
     case .status(let status):
       sessions.withTable { $0.releaseBackSlot(ticket, .seen) }
@@ -239,7 +308,7 @@ final class CallbackSender: Sendable {
       if status == .NFS4ERR_DELAY || job.denials.isTooEarly(status, to: job.directive, sessions) {
         return again(job, ticket.clientid)
       }
-      settle(job.directive, .replied(status))
+      complete(job, .replied(status))
       pump(ticket.clientid)
     }
   }
@@ -289,11 +358,7 @@ extension MetadataDirective {
         CB_GETATTR4args(
           fh: delegation.file, attrRequest: Bitmap4(attributes: [FATTR4.CHANGE, FATTR4.SIZE])))
     case .revokeGrants(let revocation):
-      compound.append(
-        CB_PROXY_REVOKE.self,
-        CB_PROXY_REVOKE4args(
-          clientid: revocation.reader, all: revocation.stateids == nil,
-          stateids: revocation.stateids ?? []))
+      compound.append(CB_PROXY_REVOKE.self, revocation.arguments)
     case .notifyLock(let notice):
       compound.append(
         CB_NOTIFY_LOCK.self,
@@ -319,6 +384,8 @@ extension CallbackSender {
   var tableSizes: [TableSize] {
     [
       TableSize("callbacks", queues.withLock { $0.values.reduce(0) { $0 + $1.waiting.count } }),
+      TableSize(
+        "deferred_revocations", deferred.withLock { $0.values.reduce(0) { $0 + $1.count } }),
       TableSize("callback_queues", queues.withLock { $0.count }),
     ]
   }

@@ -22,6 +22,7 @@ final class CompoundRunner: Sendable {
   private let threads: ExportThreads
   private let connections: Connections
   private let clients: DispatchQueue
+  private let callbacks: CallbackSender
   private let prober: DataServerProber
   private let diagnostics: ClientDiagnostics
   private let loop: any EventLoop
@@ -30,7 +31,8 @@ final class CompoundRunner: Sendable {
   /// - Parameter clients: the serial queue on which clients are created and removed.
   init(
     operations: MetadataOperations<PosixTree>, threads: ExportThreads, connections: Connections,
-    clients: DispatchQueue, prober: DataServerProber, diagnostics: ClientDiagnostics,
+    clients: DispatchQueue, callbacks: CallbackSender, prober: DataServerProber,
+    diagnostics: ClientDiagnostics,
     loop: any EventLoop, clock: MonotonicClock
   ) {
     sessions = operations.sessions
@@ -38,6 +40,7 @@ final class CompoundRunner: Sendable {
     self.threads = threads
     self.connections = connections
     self.clients = clients
+    self.callbacks = callbacks
     self.prober = prober
     self.diagnostics = diagnostics
     self.loop = loop
@@ -113,6 +116,7 @@ final class CompoundRunner: Sendable {
     let file = operations.advance(&job.work, mayWait: mayWait, on: queue)
     var ticket: UInt64?
     if let file {
+      callbacks.sendDeferred()
       ticket = waiting.enter(job, for: file)
       if ticket == nil { _ = operations.advance(&job.work, mayWait: false, on: queue) }
     }

@@ -70,7 +70,7 @@ final class MetadataService: RPCService {
       pool: pool, threads: threads,
       metrics: metrics, logger: logger, clock: { clock.now })
     let peers = PeerDirectory(
-      member: cluster.member, signingKey: tree.blockSigner.publicKey, proofs: proofs,
+      member: cluster.member, signingKey: tree.blockSigner.publicKey, keys: keys, proofs: proofs,
       origin: origin, connections: connections)
     self.peers = peers
     let store = TimedRecoveryStore(reclaims, logger: logger)
@@ -108,7 +108,7 @@ final class MetadataService: RPCService {
     let clients = DispatchQueue(label: "p2pnfs.Clients")
     runner = CompoundRunner(
       operations: operations, threads: threads, connections: connections, clients: clients,
-      prober: prober, diagnostics: diagnostics, loop: loop, clock: clock)
+      callbacks: callbacks, prober: prober, diagnostics: diagnostics, loop: loop, clock: clock)
     maintenance = MetadataMaintenance(
       operations: operations, origin: origin, blocks: blocks, peers: peers, recovery: recovery,
       threads: threads, pool: pool, connections: connections, clients: clients, prober: prober,

@@ -10,18 +10,20 @@ import Synchronization
 final class PeerDirectory: ClusterQueries {
   private let member: MemberID
   private let signingKey: [UInt8]
+  private let keys: ClusterKeys
   private let proofs: ConnectionProofs
   private let origin: BlockOrigin<PosixTree>
   private let connections: Connections
   private let lateGossip = Mutex<MetadataGossip?>(nil)
 
   init(
-    member: MemberID, signingKey: [UInt8], proofs: ConnectionProofs, origin: BlockOrigin<PosixTree>,
-    connections: Connections
+    member: MemberID, signingKey: [UInt8], keys: ClusterKeys, proofs: ConnectionProofs,
+    origin: BlockOrigin<PosixTree>, connections: Connections
   ) {
     self.connections = connections
     self.member = member
     self.signingKey = signingKey
+    self.keys = keys
     self.proofs = proofs
     self.origin = origin
   }
@@ -31,6 +33,8 @@ final class PeerDirectory: ClusterQueries {
     get { lateGossip.withLock { $0 } }
     set { lateGossip.withLock { $0 = newValue } }
   }
+
+  func grantCode(for message: [UInt8]) -> [UInt8]? { keys.grantCode(for: message) }
 
   var identity: ClusterIdentity {
     ClusterIdentity(member: member, gossipPort: gossip?.port ?? 0, signingKey: signingKey)

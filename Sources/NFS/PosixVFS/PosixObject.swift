@@ -58,6 +58,8 @@ public final class PosixObject: FileObject {
   let backing: Backing
   /// The read descriptor from the last open, kept for a few seconds to make the next open cheap.
   let idleReader = Mutex<Descriptor?>(nil)
+  /// The last result of `AccessControl.isWorldReadable`, and the version that it is for.
+  let worldReadable = Mutex<(change: Changeid4, isReadable: Bool)?>(nil)
 
   /// The export's ID; 0 for the pseudo file system.
   public var exportID: UInt32 {

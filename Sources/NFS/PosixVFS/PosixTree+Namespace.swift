@@ -162,6 +162,10 @@ extension PosixTree: ExportPolicy {
     return file.export.definition.isPeerAllowed
   }
 
+  public func isWorldReadable(_ object: PosixObject, change: UInt64) -> Bool {
+    permissions.isWorldReadable(object, change: change)
+  }
+
   public func hasExports(for address: HostAddress) -> Bool {
     registry.exports.contains { !$0.isWithdrawn && $0.isAllowed(address) }
   }

@@ -15,6 +15,11 @@ public protocol ExportPolicy<Object>: Sendable {
   /// export; nil if all may.
   func peersAllowed(for object: Object) -> (@Sendable (_ address: HostAddress) -> Bool)?
 
+  /// Whether every user may read a settled version of a regular file: its owner, its group and
+  /// others have read permission, and it has no ACL. If the file no longer has that version, the
+  /// result is meaningless.
+  func isWorldReadable(_ object: Object, change: UInt64) -> Bool
+
   /// Whether the host at an address may use any export at all.
   func hasExports(for address: HostAddress) -> Bool
 
@@ -37,6 +42,8 @@ extension ExportPolicy {
   public func peersAllowed(for object: Object) -> (@Sendable (_ address: HostAddress) -> Bool)? {
     nil
   }
+
+  public func isWorldReadable(_ object: Object, change: UInt64) -> Bool { false }
 
   public func hasExports(for address: HostAddress) -> Bool { true }
 

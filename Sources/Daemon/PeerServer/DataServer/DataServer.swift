@@ -193,7 +193,10 @@ final class DataServer: RPCService {
         client: ticket.clientid, stateid: plans[index].arguments.stateid.other, handle: handle,
         principal: run.caller.principal, isPrivileged: run.caller.isPrivileged)
       plans[index].key = key
-      guard let grant = grants.grant(for: key, now: now) else {
+      guard
+        let grant = grants.grant(for: key, now: now)
+          ?? broker.signedGrant(for: key, from: run.caller.address, now: now)
+      else {
         isComplete = false
         continue
       }
@@ -230,14 +233,12 @@ final class DataServer: RPCService {
   }
 
   /// Checks that a filehandle belongs to the current registration. A data server filehandle is the
-  /// registration's 8-byte routing cookie followed by the MDS filehandle.
+  /// registration's 8-byte routing cookie, possibly a `SignedGrant`, and the MDS filehandle.
   func check(_ handle: NfsFh4) -> Nfsstat4 {
     guard handle.bytes.readableBytes > 8, handle.bytes.readableBytes <= NFS4.FHSIZE else {
       return .NFS4ERR_BADHANDLE
     }
-    let cookie = handle.bytes.getInteger(at: handle.bytes.readerIndex, as: UInt64.self)
-    guard let current = grants.cookie, cookie == current else { return .NFS4ERR_STALE }
-    return .NFS4_OK
+    return grants.isRoutedHere(handle) ? .NFS4_OK : .NFS4ERR_STALE
   }
 
   // MARK: Replying

@@ -1,3 +1,4 @@
+import ClusterRPC
 import NFSClient
 import NFSState
 import NFSv4
@@ -37,6 +38,16 @@ final class GrantBroker: Sendable {
     self.counters = counters
     self.blockBytes = blockBytes
     self.keyLimit = keyLimit
+  }
+
+  /// Returns the grant that the MDS signed into the key's filehandle, if it is valid for a READ
+  /// from this address.
+  func signedGrant(for key: GrantKey, from address: HostAddress, now: Duration) -> Grant? {
+    let grant = store.insertSigned(
+      key, from: address, blockBytes: blockBytes, now: now,
+      isAuthentic: client.configuration.keys.isGrantCode)
+    if grant != nil { counters.signedGrants.wrappingAdd(1, ordering: .relaxed) }
+    return grant
   }
 
   /// Requests a grant, or joins the request that is already in flight for `key`.

@@ -255,7 +255,7 @@ final class MetadataClient: Sendable {
     guard let arguments = try await configuration.registration?(connection) else { return }
     do {
       let resok = try await session.call(REGISTER_DS.self, arguments)
-      grants.begin(cookie: resok.cookie)
+      grants.begin(cookie: resok.cookie, registration: resok.stateid.other)
       grants.lease.setLease(seconds: resok.leaseTime)
       state.withLock { state in
         state.registration = resok

@@ -33,6 +33,8 @@ final class PeerCounters: Sendable {
   let refusedOther = Atomic<Int>(0)
   /// The number of PROXY_OPEN requests sent.
   let proxyOpens = Atomic<Int>(0)
+  /// The number of grants taken from filehandles, without PROXY_OPEN.
+  let signedGrants = Atomic<Int>(0)
   /// The number of READs that timed out waiting for a grant or blocks.
   let timedOut = Atomic<Int>(0)
   /// `downloadedBytes` broken down by the sender's rack.

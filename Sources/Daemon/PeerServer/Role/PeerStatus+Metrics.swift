@@ -83,6 +83,9 @@ extension PeerStatus {
       .single(
         "proxy_opens_total", "Grants requested from the MDS with PROXY_OPEN.", .counter,
         load(counters.proxyOpens)),
+      .single(
+        "signed_grants_total", "Grants taken from layouts, without PROXY_OPEN.", .counter,
+        load(counters.signedGrants)),
       .tables(tableSizes),
       .single("grants", "Grants held.", .gauge, grants.count),
       .single(

@@ -59,6 +59,8 @@ struct PeerStatus: AdminSource {
         "refused_other": load(counters.refusedOther),
         "reads_timed_out": load(counters.timedOut),
         "proxy_opens": load(counters.proxyOpens),
+        "signed_grants": load(counters.signedGrants),
+        "revocation_callbacks": grants.revokeCallbackCount,
         "received_block_bytes": load(counters.downloadedBytes) + load(counters.fetchedBytes),
         "downloaded_block_bytes": load(counters.downloadedBytes),
         "far_block_bytes": load(counters.farBytes),

@@ -68,7 +68,11 @@ final class LayoutUsageMonitor<FileSystem: VirtualFileSystem>: StateAccess {
         !layout.wasUsed, layout.recalled == nil,
         layout.distance > .sameNode
       {
-        state.layoutUsage[clientid]?.fellBack(from: layout.dataServer, now: now())
+        if layout.isSigned {
+          state.layoutUsage[clientid]?.doubt(layout.dataServer)
+        } else {
+          state.layoutUsage[clientid]?.fellBack(from: layout.dataServer, now: now())
+        }
       }
       return nil
     }

@@ -203,8 +203,8 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   /// - Throws: NFS4ERR_GRACE; NFS4ERR_PNFS_NO_LAYOUT if the record cannot be stored. Without it,
   ///   the grace period after a restart could end and the file could change while the data server
   ///   still serves it.
-  func admitDataServer(_ context: Context) throws(Nfsstat4) {
-    let client = try requestingClient(context.clientid)
+  func admitDataServer(_ server: Clientid4, _ context: Context) throws(Nfsstat4) {
+    let client = try requestingClient(server)
     try recovery.admit(.share, by: nil)
     guard try hold(client, excludesReaders: false, context) else { throw .NFS4ERR_PNFS_NO_LAYOUT }
   }

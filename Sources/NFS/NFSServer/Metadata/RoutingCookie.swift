@@ -1,3 +1,4 @@
+import NFSState
 import NFSv4
 import NIOCore
 
@@ -28,12 +29,17 @@ public struct RoutingCookie: Hashable, Sendable {
     return NfsFh4(bytes)
   }
 
-  /// Strips the cookie and returns the MDS's filehandle.
+  /// Strips the cookie and any `SignedGrant`, and returns the MDS's filehandle.
   /// - Throws: NFS4ERR_BADHANDLE if the handle is too short, NFS4ERR_STALE for another cookie.
   public func handle(routed: NfsFh4) throws(Nfsstat4) -> NfsFh4 {
     var bytes = routed.bytes
     guard let cookie = bytes.readInteger(as: UInt64.self), bytes.readableBytes > 0 else {
       throw .NFS4ERR_BADHANDLE
+    }
+    if cookie == SignedGrant.marked(value) {
+      guard routed.bytes.readableBytes > SignedGrant.prefixBytes else { throw .NFS4ERR_BADHANDLE }
+      bytes.moveReaderIndex(forwardBy: SignedGrant.prefixBytes - Self.byteCount)
+      return NfsFh4(bytes)
     }
     guard cookie == value else { throw .NFS4ERR_STALE }
     return NfsFh4(bytes)

@@ -37,17 +37,20 @@ extension MetadataOperations {
     guard version.size >= policy.minFileBytes else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
     let isServable = version.size > 0 && version.isSettled
     let file = object.handle.detached()
-    // All layouts of a file have the same size.
     let layoutBytes = policy.layoutDriver.layoutByteCount(
       handleBytes: RoutingCookie.byteCount + file.bytes.readableBytes)
     guard layoutBytes <= Int(arguments.maxcount) else { throw .NFS4ERR_TOOSMALL }
     let (granted, generation) = try choose(
       for: file, object, version, stateid, arguments, context, mayServe: isServable)
     context.currentStateid = granted.stateid
+    let isRoomy = layoutBytes + SignedGrant.prefixBytes <= Int(arguments.maxcount)
+    // After any failure the data server sends PROXY_OPEN, which reports the cause.
+    let signed = isRoomy ? try? signedHandle(for: granted, object, version, stateid, context) : nil
+    let handle = signed ?? routing.routed(file)
     // Linux then returns the layout in the COMPOUND of its CLOSE or DELEGRETURN, not in its own.
     return LAYOUTGET4resok(
       returnOnClose: true, stateid: granted.stateid,
-      layout: [layout(of: file, dataServer: granted.dataServer, generation: generation)])
+      layout: [layout(of: handle, dataServer: granted.dataServer, generation: generation)])
   }
 
   /// Grants a layout that names the best data server for the client.
@@ -102,10 +105,10 @@ extension MetadataOperations {
     }
   }
 
-  private func layout(of file: NfsFh4, dataServer: UInt64, generation: UInt32) -> Layout4 {
+  private func layout(of handle: NfsFh4, dataServer: UInt64, generation: UInt32) -> Layout4 {
     let key = DeviceKey(instance: routing.instance, generation: generation, dataServer: dataServer)
     return Layout4(
       offset: 0, length: NFS4.UINT64_MAX, iomode: .LAYOUTIOMODE4_READ,
-      content: policy.layoutDriver.layout(for: routing.routed(file), on: key.deviceid))
+      content: policy.layoutDriver.layout(for: handle, on: key.deviceid))
   }
 }

@@ -14,7 +14,7 @@ extension MetadataOperations {
       withState({ $0.devices.dataServer(of: server, in: $0.index.clients) != nil }),
       sessions.withTable({ $0.hasBackchannel(server) })
     else { throw .NFS4ERR_PERM }
-    try admission.admitDataServer(context)
+    try admission.admitDataServer(server, context)
     guard arguments.access == OPEN4.SHARE_ACCESS_READ else { throw .NFS4ERR_INVAL }
     guard
       let reader = sessions.withTable({ $0.client(owner: arguments.client)?.clientid })

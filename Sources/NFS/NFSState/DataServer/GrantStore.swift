@@ -19,6 +19,7 @@ package final class GrantStore: Sendable {
   /// The routing cookie of the current registration; 0 while unregistered.
   private let currentCookie = Atomic<UInt64>(0)
   private let changes = Atomic<UInt64>(0)
+  private let callbacks = Atomic<Int>(0)
   private let hooks = Mutex(Hooks())
 
   /// Calls the closure once all replies that the current event loop has sent on these topics (nil:
@@ -44,6 +45,9 @@ package final class GrantStore: Sendable {
 
   package var count: Int { table.withLock { $0.count } }
 
+  /// The number of CB_PROXY_REVOKE callbacks since the start.
+  package var revokeCallbackCount: Int { callbacks.load(ordering: .relaxed) }
+
   /// The cookie that prefixes filehandles routed to this data server; nil while unregistered.
   package var cookie: UInt64? {
     let value = currentCookie.load(ordering: .acquiring)
@@ -55,8 +59,9 @@ package final class GrantStore: Sendable {
   package var generation: UInt64 { changes.load(ordering: .acquiring) }
 
   /// Starts a new registration, which invalidates all grants of the previous one.
-  package func begin(cookie: UInt64) {
+  package func begin(cookie: UInt64, registration: StateidOther? = nil) {
     end()
+    if let registration { table.withLock { $0.begin(registration: registration) } }
     currentCookie.store(cookie, ordering: .releasing)
   }
 
@@ -95,13 +100,46 @@ package final class GrantStore: Sendable {
     }
   }
 
+  /// Whether a filehandle starts with the cookie of the current registration.
+  package func isRoutedHere(_ handle: NfsFh4) -> Bool {
+    guard let cookie else { return false }
+    let prefix = handle.bytes.getInteger(at: handle.bytes.readerIndex, as: UInt64.self)
+    return prefix == cookie || prefix == SignedGrant.marked(cookie)
+  }
+
+  /// Stores the `SignedGrant` in the key's filehandle.
+  /// - Parameter client: the source address of the READ.
+  /// - Returns: nil if there is none that is certainly valid for this READ. Ask the MDS then.
+  package func insertSigned(
+    _ key: GrantKey, from client: HostAddress, blockBytes: Int, now: Duration,
+    isAuthentic: (_ code: [UInt8], _ message: [UInt8]) -> Bool
+  ) -> Grant? {
+    guard lease.isValid(now: now), let cookie,
+      let registration = table.withLock({ $0.registration }),
+      let signed = SignedGrant(
+        handle: key.handle, cookie: cookie, registration: registration, client: client,
+        isAuthentic: isAuthentic),
+      key.isPrivileged || !signed.needsReservedPort
+    else { return nil }
+    // Copy the filehandle, so that the long-lived key does not retain the receive buffer.
+    var own = key
+    own.handle = key.handle.detached()
+    let file = BlockFile(
+      handle: signed.file, change: signed.change, size: signed.size, blockBytes: blockBytes)
+    defer { changes.wrappingAdd(1, ordering: .releasing) }
+    return table.withLock {
+      $0.insert(own, signed: signed, file: file, registration: registration, now: now)
+    }
+  }
+
   /// Handles CB_PROXY_REVOKE by removing the grants that it names.
   /// - Returns: the topics to pass to `afterReplies`.
   @discardableResult
   package func revoke(_ arguments: CB_PROXY_REVOKE4args) -> Set<UInt64> {
-    revoke(
-      arguments.all
-        ? [.client(arguments.clientid)] : arguments.stateids.map { .proxyStateid($0.other) })
+    callbacks.wrappingAdd(1, ordering: .relaxed)
+    let named = arguments.stateids.map(\.other)
+    guard arguments.all else { return revoke(named.map { .proxyStateid($0) }) }
+    return revoke([.client(arguments.clientid)] + named.map { .unseen(upTo: $0) })
   }
 
   /// Handles CB_RECALL of this data server's delegation on a file by removing all grants on the

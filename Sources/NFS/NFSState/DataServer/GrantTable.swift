@@ -20,6 +20,8 @@ package struct GrantTable: Sendable {
     case client(Clientid4)
     /// One grant, by its proxy stateid.
     case proxyStateid(StateidOther)
+    /// The signed grants up to this proxy stateid that are not in the table.
+    case unseen(upTo: StateidOther)
     /// Every grant on any version of a file.
     case file(FileID)
     /// Every grant on one version of a file, identified by its change attribute. Grants on newer
@@ -63,6 +65,9 @@ package struct GrantTable: Sendable {
   private var firstRevocation: UInt64 = 0
   /// The most recently removed grants, whatever the cause.
   private var traces = CircularBuffer<Trace>()
+  private var revoked: RevokedGrants
+  /// The stateid of the registration for which signed grants are accepted.
+  package private(set) var registration: StateidOther?
 
   /// - Parameters:
   ///   - limit: the maximum number of grants.
@@ -71,6 +76,28 @@ package struct GrantTable: Sendable {
   package init(limit: Int = 100_000, revocationLimit: Int = 4096) {
     self.limit = max(1, limit)
     self.revocationLimit = max(1, revocationLimit)
+    revoked = RevokedGrants(limit: 4 * self.revocationLimit)
+  }
+
+  /// Accepts the signed grants of a registration until all grants are revoked.
+  package mutating func begin(registration: StateidOther) {
+    self.registration = registration
+    revoked.keepOnly(instance: registration.low)
+  }
+
+  /// Stores a signed grant that was verified for `registration`.
+  /// - Returns: nil if it may have been revoked, or that registration has ended.
+  package mutating func insert(
+    _ key: GrantKey, signed: SignedGrant, file: BlockFile, registration: StateidOther, now: Duration
+  ) -> Grant? {
+    guard registration == self.registration, !revoked.contains(signed.proxyStateid) else {
+      return nil
+    }
+    // Another thread may have stored it, and its READs would fail if it were replaced.
+    return grant(for: key, now: now)
+      ?? insert(
+        key, file: file, clientid: signed.clientid, proxyStateid: signed.proxyStateid,
+        expires: now + .seconds(Int64(UInt32.max)), since: mark)
   }
 
   package var count: Int { entries.count }
@@ -139,15 +166,20 @@ package struct GrantTable: Sendable {
       removeAll(byClient[clientid])
       return topics { $0.client == clientid }
     case .proxyStateid(let stateid):
+      revoked.insert(stateid)
       removeAll(byProxyStateid[stateid])
       return [stateid.topic]
+    case .unseen(let newest):
+      revoked.insert(upTo: newest)
+      return []
     case .file(let file):
-      removeAll(byFile[file])
+      revokeAll(byFile[file])
       return topics { $0.file == file }
     case .version(let file, let change):
-      removeAll(byFile[file]?.filter { entries[$0]?.grant.file.version.change == change })
+      revokeAll(byFile[file]?.filter { entries[$0]?.grant.file.version.change == change })
       return topics { $0.file == file }
     case .all:
+      registration = nil
       for entry in entries.values { leaveTrace(of: entry.grant) }
       entries = [:]
       ids = [:]
@@ -171,6 +203,14 @@ package struct GrantTable: Sendable {
 
   /// Removes the grants of a client that this data server has dropped.
   package mutating func drop(ownClient client: Clientid4) { removeAll(byOwnClient[client]) }
+
+  /// Removes grants, and keeps a client from presenting them again as signed grants.
+  private mutating func revokeAll(_ ids: Set<UInt64>?) {
+    for id in (ids ?? []).sorted() {
+      if let stateid = entries[id]?.grant.proxyStateid { revoked.insert(stateid) }
+      remove(id)
+    }
+  }
 
   private mutating func removeAll(_ ids: Set<UInt64>?) {
     for id in ids ?? [] { remove(id) }

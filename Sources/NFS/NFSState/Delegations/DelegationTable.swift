@@ -89,6 +89,11 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     delegationByKey[ClientFile(clientid: clientid, file: file)] != nil
   }
 
+  /// Returns the stateid of the client's delegation on the file, if it has one.
+  public func stateid(on file: NfsFh4, heldBy clientid: Clientid4) -> Stateid4? {
+    delegationByKey[ClientFile(clientid: clientid, file: file)].flatMap { delegations[$0]?.stateid }
+  }
+
   /// Returns the version of a client's read delegation. Data servers are exempt, because each grant
   /// tells them which version to serve.
   func delegatedChange(

@@ -1,7 +1,7 @@
 import NFSv4
 
-/// The permission, granted by PROXY_OPEN, for a data server to serve one client's READs of one file
-/// under one stateid.
+/// The permission, granted by PROXY_OPEN or LAYOUTGET, for a data server to serve one client's
+/// READs of one file under one stateid.
 public struct ProxyGrant: Sendable {
   public let stateid: Stateid4
   /// The data server's client ID.
@@ -26,8 +26,28 @@ public struct ProxyRevocation: Hashable, Sendable {
   public let reader: Clientid4
   /// The grants to revoke; nil for all grants of the reader.
   public let stateids: [Stateid4]?
+  /// If `stateids` is nil, the newest of the grants. It tells the data server which signed grants
+  /// are meant, including those that it has not seen.
+  public let newest: Stateid4?
+  /// Whether the reader gave the grants up, so that the callback may wait for others to join it.
+  public let isDeferrable: Bool
 
-  public init(id: UInt64, server: Clientid4, reader: Clientid4, stateids: [Stateid4]?) {
+  /// The maximum number of grants listed in one CB_PROXY_REVOKE. Beyond it, all of the reader's
+  /// grants are revoked, and the data server requests the valid ones again.
+  public static let namedGrantLimit = 128
+
+  /// The arguments of the callback.
+  public var arguments: CB_PROXY_REVOKE4args {
+    CB_PROXY_REVOKE4args(
+      clientid: reader, all: stateids == nil, stateids: stateids ?? newest.map { [$0] } ?? [])
+  }
+
+  public init(
+    id: UInt64, server: Clientid4, reader: Clientid4, stateids: [Stateid4]?,
+    newest: Stateid4? = nil, isDeferrable: Bool = false
+  ) {
+    self.newest = newest
+    self.isDeferrable = isDeferrable
     self.id = id
     self.server = server
     self.reader = reader

@@ -18,7 +18,7 @@ struct ClientGrants: Sendable {
   fileprivate(set) var revocations: Set<UInt64> = []
 }
 
-/// The grants that the metadata server has issued by PROXY_OPEN, and their unacknowledged
+/// The grants that the metadata server has issued, and their unacknowledged
 /// revocations. `GrantTable` is the data server's side of the same state.
 public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
   private struct Key: Hashable, Sendable {
@@ -39,10 +39,6 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
         server: grant.server, reader: grant.reader, file: grant.file, state: grant.state)
     }
   }
-
-  /// The maximum number of grants listed in one CB_PROXY_REVOKE. Beyond it, all of the reader's
-  /// grants are revoked, and the data server requests the valid ones again.
-  private static var namedGrantLimit: Int { 128 }
 
   private var grants: [StateidOther: ProxyGrant] = [:]
   private var grantByKey: [Key: StateidOther] = [:]
@@ -97,7 +93,8 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
   /// Revokes grants. They are removed here immediately, and changes to their files wait until the
   /// data server has acknowledged the revocation.
   mutating func revoke(
-    _ others: some Sequence<StateidOther>, in index: inout StateIndex<OpenFile>
+    _ others: some Sequence<StateidOther>, isDeferrable: Bool = false,
+    in index: inout StateIndex<OpenFile>
   ) -> [MetadataDirective] {
     // Issue one directive per data server and reader, in the order of first appearance.
     var pairs: [(server: Clientid4, reader: Clientid4, grants: [ProxyGrant])] = []
@@ -113,11 +110,10 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
       }
     }
     return pairs.map { pair in
-      let isNamed = pair.grants.count <= Self.namedGrantLimit
-      return addRevocation(
-        server: pair.server, reader: pair.reader,
-        stateids: isNamed ? pair.grants.map(\.stateid) : nil,
-        files: Set(pair.grants.map(\.file)), in: &index)
+      addRevocation(
+        of: pair.grants, server: pair.server, reader: pair.reader,
+        isNamed: pair.grants.count <= ProxyRevocation.namedGrantLimit, isDeferrable: isDeferrable,
+        in: &index)
     }
   }
 
@@ -138,14 +134,14 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
     let fewer = ofFile.count < ofReader.count ? ofFile : ofReader
     return revoke(
       fewer.filter { grants[$0].map { $0.file == file && $0.reader == reader } ?? false },
-      in: &index)
+      isDeferrable: true, in: &index)
   }
 
   /// Ends the grants under an open or a delegation.
   mutating func revokeAll(
     under state: StateidOther, in index: inout StateIndex<OpenFile>
   ) -> [MetadataDirective] {
-    revoke(grantsByState[state] ?? [], in: &index)
+    revoke(grantsByState[state] ?? [], isDeferrable: true, in: &index)
   }
 
   /// Ends all grants for one reader.
@@ -153,14 +149,14 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
     of reader: Clientid4, in index: inout StateIndex<OpenFile>
   ) -> [MetadataDirective] {
     let held = index.clients[reader]?.grants.asReader ?? []
-    var filesByServer: [Clientid4: Set<NfsFh4>] = [:]
+    var byServer: [Clientid4: [ProxyGrant]] = [:]
     for other in held {
       guard let grant = grants[other] else { continue }
-      filesByServer[grant.server, default: []].insert(grant.file)
+      byServer[grant.server, default: []].append(grant)
       remove(other, in: &index)
     }
-    return filesByServer.map {
-      addRevocation(server: $0.key, reader: reader, stateids: nil, files: $0.value, in: &index)
+    return byServer.map {
+      addRevocation(of: $0.value, server: $0.key, reader: reader, isNamed: false, in: &index)
     }
   }
 
@@ -179,9 +175,10 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
   }
 
   private mutating func addRevocation(
-    server: Clientid4, reader: Clientid4, stateids: [Stateid4]?, files: Set<NfsFh4>,
-    in index: inout StateIndex<OpenFile>
+    of ended: [ProxyGrant], server: Clientid4, reader: Clientid4, isNamed: Bool,
+    isDeferrable: Bool = false, in index: inout StateIndex<OpenFile>
   ) -> MetadataDirective {
+    let (files, stateids) = (Set(ended.map(\.file)), ended.map(\.stateid))
     let id = nextRevocation
     nextRevocation += 1
     revocations[id] = PendingRevocation(server: server, files: Array(files), isOfGrants: true)
@@ -192,7 +189,10 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
     }
     index.clients[creating: server].grants.revocations.insert(id)
     return .revokeGrants(
-      ProxyRevocation(id: id, server: server, reader: reader, stateids: stateids))
+      ProxyRevocation(
+        id: id, server: server, reader: reader, stateids: isNamed ? stateids : nil,
+        newest: isNamed ? nil : stateids.max { $0.other.high < $1.other.high },
+        isDeferrable: isDeferrable))
   }
 
   private mutating func remove(_ other: StateidOther, in index: inout StateIndex<OpenFile>) {
@@ -226,13 +226,13 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
   mutating func abandon(
     server: Clientid4, at addresses: [Netaddr4], in index: inout StateIndex<OpenFile>
   ) -> Set<UInt64> {
-    var files: Set<NfsFh4> = []
+    var ended: [ProxyGrant] = []
     for other in index.clients[server]?.grants.asServer ?? [] {
-      if let grant = grants[other] { files.insert(grant.file) }
+      if let grant = grants[other] { ended.append(grant) }
       remove(other, in: &index)
     }
-    if !files.isEmpty {
-      _ = addRevocation(server: server, reader: 0, stateids: nil, files: files, in: &index)
+    if !ended.isEmpty {
+      _ = addRevocation(of: ended, server: server, reader: 0, isNamed: false, in: &index)
     }
     let pending = index.clients[server]?.grants.revocations ?? []
     for id in pending { revocations[id]?.addresses = addresses }

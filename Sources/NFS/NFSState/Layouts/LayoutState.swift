@@ -16,6 +16,8 @@ public struct LayoutState: Sendable {
   public internal(set) var recalled: Duration?
   /// Whether a data server has asked for a grant on this file for this client.
   public internal(set) var wasUsed = false
+  /// Whether the layout carries a `SignedGrant`, so that the MDS does not learn of its use.
+  public internal(set) var isSigned = false
   /// The disjoint ranges that the client has returned. It still holds the rest.
   var returned: [FileLocks.Span] = []
 

@@ -101,6 +101,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
     if var held {
       held.stateid.seqid = nextSeqid(held.stateid.seqid)
       if held.dataServer != choice { held.wasUsed = false }
+      held.isSigned = false
       held.dataServer = choice
       held.distance = distance
       held.recalled = nil
@@ -184,6 +185,9 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
       return layout
     }
   }
+
+  /// Records that a layout carries a `SignedGrant`.
+  public mutating func markSigned(_ other: StateidOther) { layouts[other]?.isSigned = true }
 
   // MARK: Recalls
 

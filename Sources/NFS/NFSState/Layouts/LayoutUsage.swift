@@ -74,6 +74,8 @@ public struct LayoutUsage: Sendable {
   private(set) var attempts: [Attempt] = []
   /// The data servers that the client has reached, most recent last.
   private var reached: [UInt64] = []
+  /// Those of `reached` that the client may have lost since.
+  private var doubted: Set<UInt64> = []
   private var hasReachedRemote = false
   /// The data servers of the last restriction, also after it has ended.
   private var lastMissed: [UInt64] = []
@@ -124,6 +126,18 @@ public struct LayoutUsage: Sendable {
     attempts[index].hasFallenBack = true
   }
 
+  /// Whether the client has reached a data server, and nothing suggests that it no longer does.
+  public func isKnownToReach(_ server: UInt64) -> Bool {
+    reached.contains(server) && !doubted.contains(server)
+      && !attempts.contains { $0.server == server }
+  }
+
+  /// Records a READ at the MDS in place of a data server that had a signed grant. The client may
+  /// have used that grant, so this starts no attempt. Its next layouts are unsigned and will tell.
+  public mutating func doubt(_ server: UInt64) {
+    doubted = doubted.union([server]).intersection(reached)
+  }
+
   private mutating func begin(_ attempt: Attempt) {
     guard restriction == nil, attempts.count < Self.serverLimit,
       !attempts.contains(where: { $0.server == attempt.server })
@@ -134,6 +148,7 @@ public struct LayoutUsage: Sendable {
   /// Records that a data server has received a READ from the client.
   public mutating func arrived(at server: UInt64, isRemote: Bool) -> LayoutUsageEvent? {
     attempts.removeAll { $0.server == server }
+    doubted.remove(server)
     if !reached.contains(server) {
       if reached.count >= Self.serverLimit { reached.removeFirst() }
       reached.append(server)

@@ -1,6 +1,7 @@
 import Glibc
 import NFSv4
 import Support
+import Synchronization
 import Telemetry
 import VFS
 
@@ -117,6 +118,24 @@ final class AccessControl: Sendable {
       rights.withLock { $0.insert(isGranted, for: key, changed: changed, now: now) }
       return isGranted
     }
+  }
+
+  /// See `ExportPolicy.isWorldReadable`. The result is cached, because a change of the mode or the
+  /// ACL makes a new version.
+  func isWorldReadable(_ object: PosixObject, change: Changeid4) -> Bool {
+    // The server of a remote file system may apply rules that are not visible here.
+    guard case .file(let file) = object.backing, file.mount.isLocal else { return false }
+    if let known = object.worldReadable.withLock({ $0 }), known.change == change {
+      return known.isReadable
+    }
+    guard let status = try? host.status(of: file.descriptor),
+      let names = try? Linux.extendedAttributes(of: file.descriptor)
+    else { return false }
+    // Every kind of ACL is an attribute in the system namespace.
+    let isReadable =
+      status.mode & 0o444 == 0o444 && !names.contains { $0.starts(with: "system.".utf8) }
+    object.worldReadable.withLock { $0 = (change, isReadable) }
+    return isReadable
   }
 
   private func askKernel(

@@ -332,7 +332,7 @@ final class CoherenceClient: CoherenceParty {
     }
     let read = CoherenceRead(
       reader: UInt64(number) << 32 | session.owner.verifier, owner: session.owner,
-      principal: session.caller.principal, handle: layout.handle,
+      principal: session.caller.principal, address: session.caller.address, handle: layout.handle,
       stateid: Stateid4(seqid: 0, other: stateid.other), index: index, completion: completion)
     world.post(after: world.latency, on: peer.host) { peer.read(read) }
     // Fall back if the peer's process exits. Keep waiting if it is only paused.

@@ -13,6 +13,8 @@ public enum CoherenceFlaw: CaseIterable, Sendable {
   case ignoresRevocations
   /// The peer accepts a grant that was revoked while its request was in flight.
   case takesOvertakenGrants
+  /// The peer accepts a signed grant that has been revoked.
+  case takesRevokedSignedGrants
   /// The peer keeps serving after its lease has expired.
   case ignoresItsLease
 }
@@ -23,6 +25,7 @@ struct CoherenceRead {
   let reader: Clientid4
   let owner: ClientOwner4
   let principal: RPCPrincipal
+  let address: HostAddress
   let handle: NfsFh4
   let stateid: Stateid4
   let index: UInt32
@@ -40,6 +43,7 @@ final class CoherencePeer: CoherenceParty {
   private(set) var registration: UInt64?
   /// The number of blocks that the peer served.
   private(set) var servedCount = 0
+  private var registrationStateid: StateidOther?
   private let world: CoherenceWorld
   private let flaw: CoherenceFlaw?
   private let grants: GrantStore
@@ -109,7 +113,8 @@ final class CoherencePeer: CoherenceParty {
         guard let self, var results, (try? results.next(RECLAIM_COMPLETE.self)) != nil,
           let resok = try? results.next(REGISTER_DS.self)
         else { return }
-        self.grants.begin(cookie: resok.cookie)
+        self.grants.begin(cookie: resok.cookie, registration: resok.stateid.other)
+        self.registrationStateid = resok.stateid.other
         self.grants.lease.setLease(seconds: self.believed(resok.leaseTime))
         self.registration = resok.deviceid.low
       })
@@ -127,10 +132,7 @@ final class CoherencePeer: CoherenceParty {
     switch directive {
     case .revokeGrants(let revocation):
       guard flaw != .ignoresRevocations else { return .NFS4_OK }
-      grants.revoke(
-        CB_PROXY_REVOKE4args(
-          clientid: revocation.reader, all: revocation.stateids == nil,
-          stateids: revocation.stateids ?? []))
+      grants.revoke(revocation.arguments)
       return .NFS4_OK
     case .recallDelegation(let delegation):
       if flaw != .ignoresRevocations { grants.recall(delegation.file) }
@@ -149,14 +151,37 @@ final class CoherencePeer: CoherenceParty {
   // MARK: READ
 
   func read(_ read: CoherenceRead) {
-    let cookie = read.handle.bytes.getInteger(at: read.handle.bytes.readerIndex, as: UInt64.self)
-    guard let current = grants.cookie, cookie == current else { return read.completion(nil) }
+    guard grants.isRoutedHere(read.handle) else { return read.completion(nil) }
     let key = GrantKey(
       client: read.reader, stateid: read.stateid.other, handle: read.handle,
       principal: read.principal)
     if let grant = grants.grant(for: key, now: world.now) { return load(read, key, grant) }
     guard grants.lease.isValid(now: world.now) else { return read.completion(nil) }
+    if let grant = signedGrant(read, key) {
+      world.note("\(host.name) takes a signed grant of change \(grant.file.version.change)")
+      return load(read, key, grant)
+    }
     ask(read, key)
+  }
+
+  private func signedGrant(_ read: CoherenceRead, _ key: GrantKey) -> Grant? {
+    let isAuthentic = { (code: [UInt8], message: [UInt8]) in code == coherenceCode(for: message) }
+    guard flaw == .takesRevokedSignedGrants else {
+      return grants.insertSigned(
+        key, from: read.address, blockBytes: CoherenceTree.blockBytes, now: world.now,
+        isAuthentic: isAuthentic)
+    }
+    guard let cookie = grants.cookie, let registrationStateid,
+      let signed = SignedGrant(
+        handle: read.handle, cookie: cookie, registration: registrationStateid,
+        client: read.address, isAuthentic: isAuthentic)
+    else { return nil }
+    let file = BlockFile(
+      handle: signed.file, change: signed.change, size: signed.size,
+      blockBytes: CoherenceTree.blockBytes)
+    return grants.insert(
+      key, file: file, clientid: signed.clientid, proxyStateid: signed.proxyStateid,
+      expires: world.now + .seconds(3600), since: grants.mark())
   }
 
   private func ask(_ read: CoherenceRead, _ key: GrantKey) {

@@ -191,7 +191,14 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
     // Sort for determinism, because set order differs between processes.
     for directive in directives.sorted(by: { $0.rank < $1.rank }) {
       world.note("callback to \(directive.addressee): \(directive)")
-      deliver(Callback(directive, deadline: world.now + lease), after: world.latency)
+      var delay = world.latency
+      // The real sender defers these, unless a request starts to wait.
+      if case .revokeGrants(let revocation) = directive, revocation.isDeferrable,
+        world.chance(1, in: 2)
+      {
+        delay += .milliseconds(100)
+      }
+      deliver(Callback(directive, deadline: world.now + lease), after: delay)
     }
   }
 
@@ -301,12 +308,19 @@ private struct CoherenceRecoveryStore: RecoveryStore, @unchecked Sendable {
   func setSeenChanges(_ change: Changeid4) { disk.value.seenChanges = change }
 }
 
+/// Stands in for the HMAC of a signed grant. Nobody in a history forges one.
+func coherenceCode(for message: [UInt8]) -> [UInt8] {
+  let hash = message.reduce(UInt64(0xcbf2_9ce4_8422_2325)) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+  return withUnsafeBytes(of: (hash, hash)) { Array($0) }
+}
+
 /// Trusts every peer, knows of no cached blocks, and runs all work on the calling thread.
 private struct CoherenceEnvironment: ClusterQueries, ExportScheduler {
   let identity = ClusterIdentity()
 
   func isProven(_ connection: ConnectionID, session: Sessionid4) -> Bool { true }
   func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool { false }
+  func grantCode(for message: [UInt8]) -> [UInt8]? { coherenceCode(for: message) }
   func runOnExportThread(_ export: UInt32, _ work: @escaping @Sendable () -> Void) { work() }
   func runInBackground(_ queue: UInt64, _ work: @escaping @Sendable () -> Void) { work() }
 }

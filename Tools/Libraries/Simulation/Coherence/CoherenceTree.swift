@@ -33,6 +33,7 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
     /// The change attribute, in nanoseconds.
     var change: UInt64
     var isServed = true
+    var isWorldReadable = false
   }
 
   private struct State {
@@ -52,6 +53,8 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
       state.withLock { $0.files[id] = File(blocks: [], change: 1) }
       for index in 0..<blockCount { _ = set(id, index, isLocal: false) }
       state.withLock { $0.files[id]?.change = 1 }
+      let isWorldReadable = world.chance(1, in: 2)
+      state.withLock { $0.files[id]?.isWorldReadable = isWorldReadable }
     }
   }
 
@@ -168,6 +171,10 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
 
   func mayBeServedByPeers(_ object: Object) -> Bool {
     state.withLock { $0.files[object.id]?.isServed ?? false }
+  }
+
+  func isWorldReadable(_ object: Object, change: UInt64) -> Bool {
+    state.withLock { $0.files[object.id]?.isWorldReadable ?? false }
   }
 
   func read(
