@@ -210,6 +210,24 @@ private let revoke = NfsCbOpnum4.OP_CB_PROXY_REVOKE.rawValue
     #expect(bench.path.calls.map(\.sequenceid) == [1, 2])
   }
 
+  @Test("deferred revocations share callbacks, and go with an urgent one or after a delay")
+  func deferred() async throws {
+    let bench = try Bench([])
+    func revocation(_ number: UInt64, isDeferrable: Bool = true) -> MetadataDirective {
+      .revokeGrants(
+        ProxyRevocation(
+          id: number, server: bench.clientid, reader: number % 3,
+          stateids: [Stateid4(seqid: 1, other: StateidOther(high: number, low: 1))],
+          isDeferrable: isDeferrable))
+    }
+    bench.sender.issue((1..<200).map { revocation($0) } + [revocation(200, isDeferrable: false)])
+    #expect(await bench.outcomes(200) == Array(repeating: "NFS4_OK", count: 200))
+    #expect(bench.path.calls.count == 2)
+    bench.sender.issue([revocation(201), revocation(202)])
+    #expect(await bench.outcomes(2) == ["NFS4_OK", "NFS4_OK"])
+    #expect(bench.path.calls.count == 3)
+  }
+
   @Test("a callback that gets NFS4ERR_DELAY is retried with a new sequence ID")
   func delay() async throws {
     let bench = try Bench([
