@@ -11,7 +11,7 @@ struct BenchProgram: AsyncParsableCommand {
     version: programVersion,
     subcommands: [
       CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
-      GossipCommand.self, FaultsCommand.self, SoakCommand.self, StateCommand.self,
+      GossipCommand.self, IdleCommand.self, FaultsCommand.self, SoakCommand.self, StateCommand.self,
       ImportCommand.self, ReaderCommand.self,
     ])
 }

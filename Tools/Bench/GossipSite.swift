@@ -10,6 +10,7 @@ import Terminal
 /// with 1,024 entries, so a full mesh of 64 nodes would overflow it and lose datagrams.
 struct GossipSite {
   private let node: Node
+  private let key: String
   private let mds: Daemon
   private var peers: [Daemon] = []
   private let progress: ProgressLine
@@ -53,15 +54,20 @@ struct GossipSite {
     let root = network.directory + "/export"
     try FileManager.default.createDirectory(atPath: root, withIntermediateDirectories: true)
     try RandomFiles.make(Array(repeating: Self.fileBytes, count: Self.newsCount), seed: 3, in: root)
-    let key = try network.makeKey()
+    key = try network.makeKey()
     mds = try await Daemon.start(
       "mds", on: node, configuration: CompareSite.mds(node, key: key).yaml)
-    for number in 1...peerCount {
+    try await grow(to: peerCount)
+  }
+
+  /// Adds peers until there are `peerCount`, and waits until membership has converged.
+  mutating func grow(to peerCount: Int) async throws {
+    for number in (peers.count + 1)...peerCount {
       progress.show("Starting peer \(number) of \(peerCount)")
       var tree = CompareSite.peer(node, key: key, megabytes: 1, memory: "1MiB")
       tree.set("listen", "\(node.address):\(3000 + number)")
       tree.set("gossip.listen", "\(node.address):\(8000 + number)")
-      tree.set("cache.path", "\"\(network.directory)/cache-\(number)\"")
+      tree.set("cache.path", "\"\(node.network.directory)/cache-\(number)\"")
       peers.append(try await Daemon.start("peer\(number)", on: node, configuration: tree.yaml))
     }
     try await until(peerCount) { $0.gossip.members["alive"] == Double(peerCount) }
@@ -92,6 +98,18 @@ struct GossipSite {
     return Figure(
       "rest_bytes", "idle gossip traffic per second, busiest peer",
       sent.max().map { $0 / Double(seconds) }, .bytes, must: 4000, aim: 1000)
+  }
+
+  /// Returns the CPU seconds per second of the MDS.
+  /// - Parameter delay: the seconds to wait before measuring.
+  func idleCost(seconds: Int, after delay: Int) async throws -> Double {
+    try await wait(seconds: delay, "Waiting for \(peers.count) peers to become idle")
+    let (start, before) = (ContinuousClock.now, try mds.cpuSeconds())
+    try await wait(seconds: seconds, "Measuring \(peers.count) idle peers")
+    if let ended = peers.first(where: { !$0.isRunning }) {
+      throw LabError("\(ended.name) exited", logTail: ended.logTail)
+    }
+    return (try mds.cpuSeconds() - before) / ((ContinuousClock.now - start) / .seconds(1))
   }
 
   func falseDeaths(seconds: Int) async throws -> Figure {
