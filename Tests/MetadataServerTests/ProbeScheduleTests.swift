@@ -37,6 +37,20 @@ import Testing
     #expect(schedule.start().map(\.addressIndex) == [0])
   }
 
+  @Test("an idle data server is probed rarely, and at once when it is used again")
+  func idle() {
+    var schedule = ProbeSchedule()
+    for server: UInt64 in 1...2 { schedule.add(server: server, addressCount: 1) }
+    for target in schedule.start() { schedule.finished(target, isSettled: true, now: .zero) }
+    let early = ProbeSchedule.idleInterval - .seconds(1)
+    schedule.retain(servers: [1, 2], idle: [1, 2], now: early)
+    #expect(schedule.start().isEmpty)
+    schedule.retain(servers: [1, 2], idle: [2], now: early)
+    #expect(schedule.start().map(\.server) == [1])
+    schedule.retain(servers: [1, 2], idle: [2], now: ProbeSchedule.idleInterval)
+    #expect(schedule.start().map(\.server) == [2])
+  }
+
   @Test("a removed data server leaves no state, even while it is being probed")
   func released() {
     var schedule = ProbeSchedule(concurrency: 1)

@@ -175,8 +175,10 @@ extension MetadataState {
       throw .NFS4ERR_BADLAYOUT
     }
     if let held, !isLayoutStateid, !isInOpen { layouts.recordForgotten(held, now: now, in: &index) }
-    return try layouts.grant(
+    let layout = try layouts.grant(
       file, to: clientid, renewing: held, ranked: ranked, now: now, in: &index)
+    devices.noteLayout(naming: layout.dataServer, now: now)
+    return layout
   }
 
   /// Handles LAYOUTRETURN for a byte range of one file.

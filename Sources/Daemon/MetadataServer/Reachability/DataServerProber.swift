@@ -84,11 +84,16 @@ final class DataServerProber: Sendable {
   /// Updates the schedule and starts the probes that are due. Call it about once a second.
   func tick() {
     let now = operations.currentTime
-    let counts = operations.withState { state in
-      state.devices.servers.compactMapValues { $0.isReachable ? $0.addresses.count : nil }
+    let (counts, idle) = operations.withState { state -> ([UInt64: Int], Set<UInt64>) in
+      var (counts, idle) = ([UInt64: Int](), Set<UInt64>())
+      for (id, server) in state.devices.servers where server.isReachable {
+        counts[id] = server.addresses.count
+        if server.isIdle(since: now - ProbeSchedule.idleAfter) { idle.insert(id) }
+      }
+      return (counts, idle)
     }
     let obsolete = state.withLock { state in
-      state.schedule.retain(servers: Set(counts.keys), now: now)
+      state.schedule.retain(servers: Set(counts.keys), idle: idle, now: now)
       for (id, count) in counts { state.schedule.add(server: id, addressCount: count) }
       let gone = state.reported.filter { counts[$0.key.server] == nil }
       for target in gone.keys { state.reported[target] = nil }

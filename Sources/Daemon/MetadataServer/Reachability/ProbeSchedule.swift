@@ -6,9 +6,13 @@ import DequeModule
 ///
 /// An entry exists from the registration of its data server until `retain` no longer names it.
 struct ProbeSchedule: Sendable {
-  /// The pause after a probe. With 1,000 peers, the MDS opens about 200 short connections a second.
-  /// A longer pause costs less, and sends clients to a blocked port for longer.
+  /// The pause after a probe. A longer pause costs less, and sends clients to a blocked port for
+  /// longer.
   static let interval = Duration.seconds(5)
+  /// The pause for a data server to which no clients are being sent.
+  static let idleInterval = Duration.seconds(30)
+  /// How long after its registration, last fault or last new layout a data server becomes idle.
+  static let idleAfter = Duration.seconds(15)
 
   /// One advertised address.
   struct Target: Hashable, Sendable {
@@ -47,11 +51,13 @@ struct ProbeSchedule: Sendable {
 
   /// Forgets the data servers that are not in `servers`, and queues the addresses whose next probe
   /// is due.
-  mutating func retain(servers: Set<UInt64>, now: Duration) {
+  /// - Parameter idle: the data servers whose pause is `idleInterval`.
+  mutating func retain(servers: Set<UInt64>, idle: Set<UInt64> = [], now: Duration) {
     phases = phases.filter { servers.contains($0.key.server) }
     queue.removeAll { !servers.contains($0.server) }
     for (target, phase) in phases {
       guard case .waiting(let until) = phase, until <= now else { continue }
+      if idle.contains(target.server), now < until - Self.interval + Self.idleInterval { continue }
       phases[target] = .queued
       queue.append(target)
     }

@@ -30,6 +30,8 @@ public struct DataServer: Sendable {
   /// When the data server last had a fault of its own: a missed probe, a lost connection or
   /// draining.
   var lastFault: Duration?
+  /// When a client was last given a layout that names it.
+  var lastLayout: Duration?
   /// The queueing delay of a new READ in seconds, as reported by gossip.
   public internal(set) var queueSeconds = 0.0
   /// When that delay rose above the overload threshold.
@@ -40,6 +42,13 @@ public struct DataServer: Sendable {
   public internal(set) var isDraining = false
   /// False while its connection is down. New layouts do not name an unreachable data server.
   public var isReachable = true
+
+  /// Whether all its addresses are verified, and it has had no fault and no new layout since
+  /// `time`.
+  public func isIdle(since time: Duration) -> Bool {
+    max(registered, lastFault ?? registered, lastLayout ?? registered) < time
+      && addressStates.allSatisfy { $0 == .verified }
+  }
 
   /// This data server as an input to `Ranking`.
   public var candidate: Candidate {

@@ -113,6 +113,9 @@ public struct DeviceRegistry: Sendable {
 
   // MARK: Health
 
+  /// Records that a client was given a layout that names a data server.
+  mutating func noteLayout(naming id: UInt64, now: Duration) { servers[id]?.lastLayout = now }
+
   /// - Returns: whether the data server's state changed.
   mutating func setReachable(_ isReachable: Bool, of id: UInt64, now: Duration) -> Bool {
     guard servers[id]?.isReachable != isReachable else { return false }
