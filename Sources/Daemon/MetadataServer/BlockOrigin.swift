@@ -35,6 +35,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   /// not.
   private struct Hooks {
     var onReport: Reporting?
+    var onUnchanged: (@Sendable (MemberID) -> Bool)?
   }
 
   private let state: Mutex<State>
@@ -51,6 +52,8 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   let forbidden: ForbiddenFiles
   let redirects: Counter
   let accusations: Counter
+  private let decodedReports: Counter
+  private let unchangedReports: Counter
 
   init(
     own: MemberID, locality: Locality, policy: Policy, export: BlockExport<Tree>,
@@ -78,6 +81,9 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       "blocks_redirected", "Block requests that were redirected to a peer that has the block.")
     accusations = metrics.counter(
       "corruption_reports", "Reports that a peer sent a corrupt block.")
+    decodedReports = metrics.counter("reports_decoded", "Whole status reports from peers.")
+    unchangedReports = metrics.counter(
+      "reports_unchanged", "Empty status reports, which idle peers send instead of whole ones.")
   }
 
   /// Calls `body` with the exchange locked.
@@ -166,11 +172,23 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     hooks.withLock { $0.onReport = body }
   }
 
+  /// Sets the handler for empty reports. It runs on an event loop, and returns whether the peer's
+  /// last reply still holds.
+  func onUnchangedReport(_ body: @escaping @Sendable (MemberID) -> Bool) {
+    hooks.withLock { $0.onUnchanged = body }
+  }
+
   private func reported(_ call: MemberCall) {
     guard let arguments = try? REPORT1(xdr: call.body), let read = hooks.withLock({ $0.onReport })
     else {
       return call.refuse()
     }
+    guard arguments != .unchanged else {
+      unchangedReports.add(1)
+      let isCurrent = hooks.withLock { $0 }.onUnchanged?(call.member) ?? false
+      return call.reply(isCurrent ? REPORT1.unchanged : REPORT1.reportNeeded)
+    }
+    decodedReports.add(1)
     pool.submit { status in
       guard case .active = status,
         let json = read(
@@ -184,12 +202,17 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
 
   private func receivedKeep(_ call: MemberCall) {
     guard let arguments = try? KEEP1args(xdr: call.body) else { return call.refuse() }
-    pool.submit { status in
-      guard case .active = status else { return call.refuse() }
+    let answer = { @Sendable in
       var reply = self.forbidden.reply(
         to: arguments, exports: self.exports(call.connection.remoteHost))
       reply.secure = self.secureExports()
       call.reply(reply)
+    }
+    // The periodic poll names no files, and costs less than a change of threads.
+    guard !arguments.files.isEmpty else { return answer() }
+    pool.submit { status in
+      guard case .active = status else { return call.refuse() }
+      answer()
     }
   }
 

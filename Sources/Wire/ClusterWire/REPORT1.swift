@@ -3,13 +3,19 @@ import XDR
 
 /// The body of a REPORT call or reply. A peer sends its status to the MDS, and the reply carries
 /// the operator's jobs. Both bodies are JSON, because operators and their tools read them, and
-/// unknown keys are ignored.
+/// unknown keys are ignored. An empty body means that nothing has changed since the last call.
 ///
 ///     struct REPORT1args { opaque report<65536>; };
 ///     struct REPORT1res  { opaque jobs<65536>; };
 public struct REPORT1: XDRCodable, Hashable, Sendable {
   /// The maximum length of a body, in bytes.
   public static let limitBytes = 65_536
+
+  /// The call of a peer whose status is as last reported, and the reply if the last one still
+  /// holds.
+  public static let unchanged = Self(json: ByteBuffer())
+  /// The other reply to ``unchanged``: the peer must send its whole report.
+  public static let reportNeeded = Self(json: ByteBuffer(string: "{}"))
 
   public var json: ByteBuffer
 

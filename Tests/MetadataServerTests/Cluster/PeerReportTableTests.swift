@@ -19,6 +19,20 @@ import Testing
     board.document(time: 0, now: .seconds(seconds)) { $0 }
   }
 
+  @Test("an empty report keeps a peer responsive, ends its rates and advances its uptime")
+  func unchanged() {
+    var board = board([
+      (Reports.peer("p", ram: 1000), 1, 10), (Reports.peer("p", uptime: 3, ram: 5000), 1, 12),
+    ])
+    for seconds in [14.5, 30] { board.reportedUnchanged(by: 1, now: .seconds(seconds)) }
+    let idle = document(board, at: 31)
+    #expect(idle.peers.map(\.state) == ["serving"])
+    #expect(idle.peers.first?.uptimeSeconds == 21)
+    #expect(idle.rates.read == 0)
+    _ = board.reported(Reports.peer("p", uptime: 23, ram: 7000), by: 1, now: .seconds(32))
+    #expect(document(board, at: 32).rates.read == 1000)
+  }
+
   @Test("rates are computed from the difference between two reports")
   func rates() {
     let board = board([

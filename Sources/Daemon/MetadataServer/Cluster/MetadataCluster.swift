@@ -27,6 +27,20 @@ final class MetadataCluster: ClusterSource {
     var reads = ReadTable()
     var decisions = DecisionTable()
 
+    /// Records a peer's progress and returns the jobs and the policy that it must be sent.
+    /// - Parameter isKnown: whether the peer is in `board`.
+    mutating func reply(
+      to report: PeerReport, by member: MemberID, isKnown: Bool, now: Duration
+    ) -> ReportReply {
+      let isRecording = reads.isWanted(now: now)
+      let parts = isKnown ? jobs.reported(report.jobs, by: member) : []
+      let interval = board.intervalSeconds / (isRecording ? 2 : 1)
+      return ReportReply(
+        intervalSeconds: parts.isEmpty ? interval : min(interval, board.jobIntervalSeconds),
+        jobs: parts, policy: policies.update(for: member, running: report.policy),
+        wantsReads: isRecording ? true : nil)
+    }
+
     /// Reassigns the jobs of departed peers to the peers that replaced them.
     mutating func handOverJobs(now: Duration) {
       board.forgetUnresponsive(now: now)
@@ -55,6 +69,9 @@ final class MetadataCluster: ClusterSource {
       State(board: PeerReportTable(address: nfs, now: service.operations.currentTime)))
     service.origin.onReport { [weak self] member, address, json in
       self?.reported(json, by: member, at: address)
+    }
+    service.origin.onUnchangedReport { [weak self] member in
+      self?.reportedUnchanged(by: member) ?? false
     }
     service.onLeave { [weak self] member in
       guard let self else { return }
@@ -90,9 +107,8 @@ final class MetadataCluster: ClusterSource {
 
   private func reported(_ json: [UInt8], by member: MemberID, at address: HostAddress) -> [UInt8]? {
     guard var report = try? PeerReport(json: json) else { return nil }
-    let server = service.operations.withState { state in
-      state.devices.servers.values.first { $0.member == member }
-    }
+    let last = state.withLock { $0.board.entries[member]?.answer }
+    let server = dataServer(of: member, formerly: last?.server)
     // The MDS knows the address that clients use better than a peer that listens on a wildcard
     // address.
     if let server {
@@ -112,27 +128,55 @@ final class MetadataCluster: ClusterSource {
     let (now, time) = (now, EventLog.wallClock())
     let reads = report.reads.take()
     let decisions = report.decisions.take()
-    var reply = state.withLock { state in
+    let work = state.withLock { state in
       let isKnown = state.board.reported(report, by: member, now: now)
       if let reads { state.reads.reported(reads, by: member, time: time, now: now) }
       if let decisions { state.decisions.reported(decisions, by: "\(member.rawValue)", time: time) }
-      let isRecording = state.reads.isWanted(now: now)
-      let jobs = isKnown ? state.jobs.reported(report.jobs, by: member) : []
-      let interval = state.board.intervalSeconds / (isRecording ? 2 : 1)
-      return ReportReply(
-        intervalSeconds: jobs.isEmpty
-          ? interval : min(interval, state.board.jobIntervalSeconds),
-        jobs: jobs,
-        policy: state.policies.update(for: member, running: report.policy),
-        wantsReads: isRecording ? true : nil)
+      return state.reply(to: report, by: member, isKnown: isKnown, now: now)
     }
+    let reply = addressed(work, to: server)
+    guard let encoded = last?.reply == reply ? last?.json : try? reply.json() else { return nil }
+    // Jobs and policies are sent until the peer confirms them, so such a reply never still holds.
+    if reply.jobs.isEmpty, reply.policy == nil {
+      let answer = PeerReportTable.Answer(reply: reply, json: encoded, server: server?.id)
+      state.withLock { $0.board.entries[member]?.answer = answer }
+    }
+    return encoded
+  }
+
+  /// Handles an empty report without any JSON, on the event loop.
+  /// - Returns: whether the last reply still holds. If not, the peer sends its whole report.
+  private func reportedUnchanged(by member: MemberID) -> Bool {
+    let now = now
+    let known = state.withLock { state -> (last: PeerReportTable.Answer, work: ReportReply)? in
+      guard let entry = state.board.entries[member], let last = entry.answer else { return nil }
+      state.board.reportedUnchanged(by: member, now: now)
+      return (last, state.reply(to: entry.report, by: member, isKnown: true, now: now))
+    }
+    guard let (last, work) = known else { return false }
+    let server = dataServer(of: member, formerly: last.server)
+    return server?.id == last.server && addressed(work, to: server) == last.reply
+  }
+
+  /// Returns a member's registration. A restarted peer has two until the former one expires.
+  private func dataServer(of member: MemberID, formerly id: UInt64?) -> DataServer? {
+    service.operations.withState { state in
+      if let id, let server = state.devices.servers[id], server.isReachable { return server }
+      let own = state.devices.servers.values.filter { $0.member == member }
+      return own.first(where: \.isReachable) ?? own.first
+    }
+  }
+
+  /// Adds the peer's assignment and the address of the MDS to a reply.
+  private func addressed(_ reply: ReportReply, to server: DataServer?) -> ReportReply {
+    var reply = reply
     reply.assignment = server.map { server in
       PeerAssignment(
         zone: server.locality.zone, rack: server.locality.rack, node: server.locality.node,
         addressIndex: server.usableAddressIndex)
     }
     reply.mdsAddress = service.announcedAddress
-    return try? reply.json()
+    return reply
   }
 
   // MARK: Queries

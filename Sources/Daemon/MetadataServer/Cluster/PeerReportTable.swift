@@ -35,6 +35,17 @@ struct PeerReportTable: Sendable {
     var flows: [String: Double] = [:]
     var files: [PeerReport.FileUse] = []
     var seconds = 0.0
+    /// The uptime in the last whole report, and when that arrived.
+    var uptime: (seconds: Int, at: Duration) = (0, .zero)
+    var answer: Answer?
+  }
+
+  /// The reply to a peer's last whole report.
+  struct Answer: Sendable {
+    var reply: ReportReply
+    var json: [UInt8]
+    /// The peer's ID as a data server at the time, which saves a search among all of them.
+    var server: UInt64?
   }
 
   /// The source and destination racks of a traffic flow.
@@ -111,9 +122,19 @@ struct PeerReportTable: Sendable {
       readLatencies[tier.key] = tier.value - (latencies[tier.key] ?? Latencies())
     }
     entry.files = report.files
+    entry.uptime = (report.uptimeSeconds, now)
     entries[peer] = entry
     count(delta, to: report.rackName)
     return true
+  }
+
+  /// Records that a peer's status is as last reported, so that it has had no traffic since.
+  mutating func reportedUnchanged(by peer: MemberID, now: Duration) {
+    guard let known = entries[peer] else { return }
+    var entry = Entry(report: known.report, heard: now, uptime: known.uptime, answer: known.answer)
+    entry.report.uptimeSeconds = Self.sum(
+      known.uptime.seconds, Int((now - known.uptime.at) / .seconds(1)))
+    entries[peer] = entry
   }
 
   /// Forgets a peer that has announced its shutdown. It keeps reporting until its process exits,
@@ -159,6 +180,7 @@ struct PeerReportTable: Sendable {
   /// reinstalled node is a new member at the same address.
   mutating func forgetUnresponsive(now: Duration) {
     let silence = silence
+    guard entries.values.contains(where: { now - $0.heard > silence }) else { return }
     let reporting = Set(
       entries.values.lazy.filter { now - $0.heard <= silence }.map(\.report.address))
     entries = entries.filter { _, entry in

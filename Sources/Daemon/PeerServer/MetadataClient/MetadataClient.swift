@@ -49,6 +49,8 @@ final class MetadataClient: Sendable {
     var isDraining = false
     /// Whether the peer is shutting down and must not reconnect.
     var isStopping = false
+    /// Whether nothing has happened on this peer between its last two reports.
+    var isIdle = false
   }
 
   let state = Mutex(State())
@@ -230,12 +232,15 @@ final class MetadataClient: Sendable {
   }
 
   /// The lease renewal interval: a twentieth of the lease, clamped to 0.5...1 s. Frequent renewal
-  /// maximizes how long clients can keep reading during an MDS outage. It also lets the MDS detect
-  /// within seconds, from undelivered replies, that this host is unreachable.
+  /// maximizes how long clients can keep reading during an MDS outage. An idle peer has no readers,
+  /// and renews after an eighth of the lease, clamped to 0.5...4 s.
   private var renewalInterval: Duration {
-    let lease = state.withLock { $0.leaseSeconds }
-    return .milliseconds(min(1000, max(500, 50 * Int64(lease))))
+    let (lease, isIdle) = state.withLock { (Int64($0.leaseSeconds), $0.isIdle) }
+    return .milliseconds(max(500, isIdle ? min(4000, 125 * lease) : min(1000, 50 * lease)))
   }
+
+  /// Selects the renewal interval of an idle peer or of a busy one.
+  func setIdle(_ isIdle: Bool) { state.withLock { $0.isIdle = isIdle } }
 
   // MARK: Registration
 

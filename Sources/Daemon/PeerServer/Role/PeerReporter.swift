@@ -11,7 +11,7 @@ import Support
 import Synchronization
 
 /// Sends a status report to the MDS every few seconds, and applies the jobs and policy updates in
-/// the reply.
+/// the reply. While the status does not change, the reports are empty.
 struct PeerReporter: Sendable {
   /// The maximum numbers of files and events in a report, which keep it to a few kilobytes.
   static let fileCount = 12
@@ -19,6 +19,9 @@ struct PeerReporter: Sendable {
   static let timeout = TimeAmount.seconds(4)
   /// The maximum size of a report that includes recorded reads.
   static let fullBytes = 60_000
+  /// The maximum number of empty reports in a row. The next whole one corrects the MDS if it has
+  /// processed a report that timed out after a newer one.
+  static let unchangedLimit = 100
 
   let status: PeerStatus
   let links: BlockLinks
@@ -33,21 +36,24 @@ struct PeerReporter: Sendable {
     defer { Task { await jobs.stop() } }
     var lastEventNumber = 0
     var interval = 1.0
+    var last: (report: PeerReport, reply: ReportReply)?
+    var unchangedCount = 0
     while true {
       try await Task.sleep(for: .seconds(interval))
       var report = status.report(boot: boot)
       report.jobs = await jobs.progress
       let events = status.events.events(after: lastEventNumber, limit: Self.eventCount)
       report.events = events
-      if status.exchange.reads.isOn, let bytes = try? report.json() {
-        report.reads = status.exchange.reads.take(
-          limitBytes: Self.fullBytes - bytes.count, blockBytes: status.settings.cache.blockBytes,
-          now: MonotonicClock.now())
+      last?.report.uptimeSeconds = report.uptimeSeconds
+      let isIdle = last?.report == report && !status.exchange.reads.isOn
+      status.client.setIdle(isIdle)
+      if isIdle, unchangedCount < Self.unchangedLimit, await call(.unchanged) == .unchanged {
+        unchangedCount += 1
+      } else {
+        unchangedCount = 0
+        last = await send(report).map { (report, $0) }
       }
-      guard let bytes = try? report.json(), bytes.count <= REPORT1.limitBytes,
-        let reply = await send(bytes)
-      else {
-        if let reads = report.reads { status.exchange.reads.lost(reads) }
+      guard let reply = last?.reply else {
         interval = 2
         continue
       }
@@ -73,17 +79,32 @@ struct PeerReporter: Sendable {
       metadata: ["policy": "\(policy == nil ? "configuration file" : "override")"])
   }
 
-  private func send(_ report: [UInt8]) async -> ReportReply? {
-    let result = await withCheckedContinuation { continuation in
-      links.call(
-        BlockExchange.originLink, .REPORT, REPORT1(json: ByteBuffer(bytes: report)),
-        timeout: Self.timeout
-      ) { continuation.resume(returning: $0) }
+  /// Sends a whole report, with the recorded reads if there are any.
+  private func send(_ report: PeerReport) async -> ReportReply? {
+    var report = report
+    if status.exchange.reads.isOn, let bytes = try? report.json() {
+      report.reads = status.exchange.reads.take(
+        limitBytes: Self.fullBytes - bytes.count, blockBytes: status.settings.cache.blockBytes,
+        now: MonotonicClock.now())
     }
-    guard let body = try? result.get().opened(), let reply = try? REPORT1(xdr: body) else {
+    guard let bytes = try? report.json(), bytes.count <= REPORT1.limitBytes,
+      let body = await call(REPORT1(json: ByteBuffer(bytes: bytes))),
+      let reply = try? ReportReply(json: Array(body.json.readableBytesView))
+    else {
+      if let reads = report.reads { status.exchange.reads.lost(reads) }
       return nil
     }
-    return try? ReportReply(json: Array(reply.json.readableBytesView))
+    return reply
+  }
+
+  private func call(_ arguments: REPORT1) async -> REPORT1? {
+    let result = await withCheckedContinuation { continuation in
+      links.call(BlockExchange.originLink, .REPORT, arguments, timeout: Self.timeout) {
+        continuation.resume(returning: $0)
+      }
+    }
+    guard let body = try? result.get().opened() else { return nil }
+    return try? REPORT1(xdr: body)
   }
 }
 
