@@ -318,7 +318,7 @@ let package = Package(
         "Placement", "RawNFS", "Support", "VFS", "XDR", nioCore,
       ],
       exclude: ["Errors/README.md"]),
-    tests("NFSv4Tests", ["ClusterWire", "NFSv4", "ONCRPC", "XDR", nioCore]),
+    tests("NFSv4Tests", ["ClusterWire", "NFSv4", "ONCRPC", "Support", "XDR", nioCore]),
     tests("ONCRPCTests", ["ONCRPC", "XDR", nioCore]),
     tests(
       "PeerServerTests",

@@ -19,6 +19,7 @@ import Testing
   private static let register = "NFSServerTests/Operations/REGISTER_DS"
   private static let unregister = "NFSServerTests/Operations/UNREGISTER_DS"
   private static let proxyOpen = "NFSServerTests/Operations/PROXY_OPEN"
+  private static let proxyAs = "NFSServerTests/Operations/PROXY_AS"
   private static let peer = "PeerServerTests/Role/PeerRole"
   private static let broker = "PeerServerTests/Grants/GrantBroker"
   private static let callbacks = "MetadataServerTests/CallbackSender"
@@ -216,6 +217,14 @@ import Testing
       Claim("the MDS has restarted and", broker, "replies"),
       Claim("no reply, the lease of", peer, "slowGrant"),
       Claim("no reply, the lease of", broker, "noGrant"),
+    ],
+    "PROXY_AS": [
+      Claim("success", proxyAs, "address"),
+      Claim("success", proxyAs, "filehandles"),
+      Claim("the connection has not proved", proxyAs, "unproven"),
+      Claim("the address is not on", proxyAs, "otherNode"),
+      Claim("the address does not have", proxyAs, "malformed"),
+      Claim("one of the operations", proxyAs, "peerOperations"),
     ],
     "CB_PROXY_REVOKE": [
       Claim("no such grant", revocations, "strayRevocations"),

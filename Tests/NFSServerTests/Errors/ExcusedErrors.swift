@@ -5,7 +5,7 @@ enum ExcusedErrors {
   /// names, and any other line to all operations. "Returns X" means that X is returned instead.
   private static let table = """
     FHEXPIRED: filehandles are persistent
-    MOVED: file systems are never migrated
+    MOVED: one check for all operations after a referral, which ReferralTests covers
     ADMIN_REVOKED EXPIRED: state is revoked only with its client, whose session is then gone
     WRONG_CRED: state protection requires RPCSEC_GSS, which is not supported
     WRONGSEC: every supported flavor is allowed on every export

@@ -68,6 +68,8 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
   let refusedAddress = Mutex<HostAddress?>(nil)
   /// A peer that may serve nothing.
   let refusedPeer = Mutex<HostAddress?>(nil)
+  /// Whether export 1 has `serve.metadata`. Its pseudo path is /env.
+  let servesMetadata = Mutex(false)
   /// Whether writers get a delegation without requesting one.
   let delegatesUnasked = Mutex(false)
   /// The version of every directory, and the recently changed objects.
@@ -365,6 +367,15 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
 
   func wasChanged(anyOf fileids: [UInt64]) -> Bool {
     listing.withLock { !$0.changed.isDisjoint(with: fileids) }
+  }
+
+  func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
+    servesMetadata.withLock { $0 } && refusedPeer.withLock { $0 } != address ? [1] : []
+  }
+
+  func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths? {
+    guard servesMetadata.withLock({ $0 }), object.type == .NF4DIR else { return nil }
+    return ReferralPaths(path: ["env"], directPath: [".direct", "env"])
   }
 
   func mayBeServedByPeers(_ object: Object) -> Bool {

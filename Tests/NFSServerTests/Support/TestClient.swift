@@ -24,13 +24,15 @@ final class TestClient {
   init(
     _ server: TestServer, _ name: String = "client", verifier: Verifier4 = 1, uid: UInt32 = 1000,
     address: HostAddress = [10, 0, 0, 1], back: Bool = true, maxResponseBytes: UInt32 = 1 << 20,
-    maxCachedResponseBytes: UInt32 = 4096, isThrough: Bool = true, isPrivileged: Bool = true
+    maxCachedResponseBytes: UInt32 = 4096, isThrough: Bool = true, isPrivileged: Bool = true,
+    flags: Exchgid4Flags = []
   ) throws {
     self.server = server
     owner = ClientOwner4(verifier: verifier, ownerid: Array(name.utf8))
     let connection = server.newConnection()
     let caller = Caller(principal: sys(uid), address: address, isPrivileged: isPrivileged)
     var parameters = SessionParameters.test(owner)
+    parameters.exchangeFlags = flags
     if !back { parameters.sessionFlags = [] }
     parameters.foreChannel.maxresponsesize = maxResponseBytes
     parameters.foreChannel.maxresponsesizeCached = maxCachedResponseBytes

@@ -55,6 +55,8 @@ final class TestServer: MetadataEvents {
       proven.withLock { $0.contains(connection) }
     }
 
+    func localAddress(of connection: ConnectionID) -> HostAddress { [10, 0, 0, 100] }
+
     func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool {
       heldSizes.withLock { $0.contains(size) }
     }

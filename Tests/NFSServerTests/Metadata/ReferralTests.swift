@@ -1,0 +1,134 @@
+import NFSServer
+import NFSv4
+import Support
+import Testing
+
+@Suite struct ReferralTests {
+  /// 10.0.0.2 and 10.0.0.3 are one node. All hosts are in one rack.
+  private let server = TestServer(policy: { policy in
+    policy.locality = { Locality(rack: "r", node: [2, 3].contains($0.last) ? "a" : nil) }
+  })
+  private let root: MemoryTree.Object
+  private static let direct = FsLocations4.Location(
+    servers: ["10.0.0.100"], rootpath: [".direct", "env"])
+
+  init() {
+    root = server.tree.add("env", .NF4DIR, mode: 0o755)
+    server.tree.servesMetadata.withLock { $0 = true }
+  }
+
+  private func client(_ host: UInt8, follows: Bool = true) throws -> TestClient {
+    try TestClient(
+      server, "client \(host) \(follows)", address: [10, 0, 0, host],
+      flags: follows ? .SUPP_MOVED_REFER : [])
+  }
+
+  /// Returns a peer that connects from 10.0.0.`host` and has its lease.
+  @discardableResult
+  private func peer(
+    _ host: UInt8, at address: String? = nil, state: PROXY_SYNC4args.State = .accepting
+  ) throws -> (client: TestClient, registration: Stateid4) {
+    let peer = try TestClient(
+      server, "peer", address: [10, 0, 0, host], flags: .SUPP_MOVED_REFER)
+    let registration = try peer.register([address ?? "10.0.0.\(host).8.1"]).stateid
+    var arguments = PROXY_SYNC4args(epoch: 0, position: 0, state: state)
+    for _ in 0..<2 {
+      let log = try peer.run(PROXY_SYNC.self, arguments)
+      (arguments.epoch, arguments.position) = (log.epoch, log.position)
+    }
+    return (peer, registration)
+  }
+
+  /// Looks up the export and runs an operation on it.
+  private func afterLookup<Op: NfsOperation>(
+    _ client: TestClient, _ operation: Op.Type, _ arguments: Op.Arguments
+  ) throws -> Op.Resok {
+    var results = try client.compound {
+      $0.append(PUTROOTFH.self, Void4())
+      $0.append(LOOKUP.self, LOOKUP4args(objname: Array("env".utf8)))
+      $0.append(operation, arguments)
+    }
+    _ = (try results.next(PUTROOTFH.self), try results.next(LOOKUP.self))
+    return try results.next(operation)
+  }
+
+  private func getfh(_ client: TestClient) -> Nfsstat4 {
+    status { _ = try afterLookup(client, GETFH.self, Void4()) }
+  }
+
+  private func attributes(_ client: TestClient, _ numbers: Int...) throws -> FileAttributes {
+    let arguments = GETATTR4args(attrRequest: Bitmap4(attributes: numbers))
+    return try FileAttributes(
+      decoding: try afterLookup(client, GETATTR.self, arguments).objAttributes)
+  }
+
+  @Test("a client on the peer's node is sent to the peer, then to the MDS", arguments: [2, 3])
+  func referred(host: Int) throws {
+    try peer(2)
+    let client = try client(UInt8(host))
+    #expect(getfh(client) == .NFS4ERR_MOVED)
+    let found = try attributes(client, FATTR4.FS_LOCATIONS, FATTR4.FSID, FATTR4.SIZE)
+    let atPeer = FsLocations4.Location(servers: ["10.0.0.2"], rootpath: ["env"])
+    #expect(found.fsLocations == FsLocations4(fsRoot: ["env"], locations: [atPeer, Self.direct]))
+    #expect(found.fsid != nil && found.size == nil)
+    #expect(server.operations.counters.referralCount == 1)
+  }
+
+  @Test("an absent file system refuses operations, but its filehandles remain usable")
+  func absent() throws {
+    try peer(2)
+    let client = try client(2)
+    #expect(status { _ = try attributes(client, FATTR4.FSID) } == .NFS4ERR_MOVED)
+    #expect(status { _ = try afterLookup(client, SAVEFH.self, Void4()) } == .NFS4ERR_MOVED)
+    #expect(status { _ = try afterLookup(client, PUTROOTFH.self, Void4()) } == .NFS4_OK)
+    #expect(try client.run(GETFH.self, Void4(), on: root).object == root.handle)
+  }
+
+  @Test("clients on other nodes, and those that do not follow referrals, are not referred")
+  func otherClients() throws {
+    try peer(2)
+    #expect(getfh(try client(4)) == .NFS4_OK)
+    #expect(getfh(try client(2, follows: false)) == .NFS4_OK)
+  }
+
+  @Test("a client that only shares the peer's source address, as behind NAT, is not referred")
+  func sharedSource() throws {
+    try peer(4, at: "10.0.0.5.8.1")
+    #expect(getfh(try client(4)) == .NFS4_OK)
+    #expect(getfh(try client(5)) == .NFS4ERR_MOVED)
+  }
+
+  @Test("a peer that accepts no mounts gets none")
+  func notAccepting() throws {
+    try peer(2, state: .serving)
+    #expect(getfh(try client(2)) == .NFS4_OK)
+  }
+
+  @Test("a peer that advertises another port than 2049 gets no mounts")
+  func otherPort() throws {
+    try peer(2, at: "10.0.0.2.8.2")
+    #expect(getfh(try client(2)) == .NFS4_OK)
+  }
+
+  @Test("a call that a peer forwards is not referred")
+  func forwarded() throws {
+    let peer = try peer(2).client
+    #expect(getfh(peer) == .NFS4ERR_MOVED)
+    let results = try peer.compound {
+      $0.append(PROXY_AS.self, PROXY_AS4args(address: [], isPrivileged: true))
+      $0.append(PUTROOTFH.self, Void4())
+      $0.append(LOOKUP.self, LOOKUP4args(objname: Array("env".utf8)))
+      $0.append(GETFH.self, Void4())
+    }
+    #expect(results.status == .NFS4_OK)
+  }
+
+  @Test("if the peer leaves after a referral, the MDS is the only location")
+  func peerLeaves() throws {
+    let (peer, client) = (try peer(2), try client(2))
+    #expect(getfh(client) == .NFS4ERR_MOVED)
+    try peer.client.run(UNREGISTER_DS.self, UNREGISTER_DS4args(stateid: peer.registration))
+    #expect(try attributes(client, FATTR4.FS_LOCATIONS).fsLocations?.locations == [Self.direct])
+    #expect(getfh(client) == .NFS4_OK)
+  }
+}

@@ -1,0 +1,45 @@
+import Settings
+import Testing
+
+@Suite struct ServeMetadataTests {
+  private static let served = "path: /srv, serve: {metadata: true}"
+
+  private func text(_ exports: [String], _ more: String = "gossip: {key_file: /key}") -> String {
+    let lines = exports.map { "  - {\($0)\($0.contains("clients") ? "" : ", clients: [::/0]")}\n" }
+    return "role: mds\nstate_dir: /state\nexports:\n"
+      + lines.joined().replacing("[::/0]", with: "['::/0']") + more
+  }
+
+  @Test("a second, writable export of the same directory is accepted")
+  func accepted() throws {
+    let exports = [Self.served, "path: /srv, pseudo: /srv-rw, access: rw"]
+    let settings = try #require(try mds(text(exports)))
+    #expect(settings.exports.map(\.serve.metadata) == [true, false])
+    #expect(NodeSettings.mds(settings).values["exports[0].serve.metadata"] == "true")
+  }
+
+  @Test(
+    "an export that cannot be referred is rejected with the reason",
+    arguments: [
+      ([served + ", access: rw"], "has writers"),
+      ([served + ", clients: [{cidr: 10.0.0.0/8, access: rw}]"], "has writers"),
+      ([served + ", pseudo: /"], "below the root"),
+      ([served, "path: /other, pseudo: /srv/inner"], "exports[1] is below this export"),
+    ])
+  func rejected(exports: [String], reason: String) {
+    let found = problems(text(exports))
+    #expect(found.count == 1)
+    #expect(found.allSatisfy { $0.contains("exports[0].serve.metadata") && $0.contains(reason) })
+  }
+
+  @Test("it needs peers", arguments: ["", "layouts: none\ngossip: {key_file: /key}"])
+  func withoutPeers(more: String) {
+    #expect(problems(text([Self.served], more)).map { $0.contains("cannot register") } == [true])
+  }
+
+  @Test("pseudo paths below /.direct are reserved")
+  func reserved() {
+    let found = problems(text(["path: /srv, pseudo: /.direct/a"]))
+    #expect(found.map { $0.contains("reserved") } == [true])
+  }
+}
