@@ -1,0 +1,165 @@
+import Foundation
+import Glibc
+import Lab
+import Testing
+
+extension StockClients {
+  /// Clients mount an export with `serve.metadata` and are referred to the peer on their node. The
+  /// cluster's own export has the same directory and is writable.
+  @Suite(
+    "Metadata on peers", .serialized, .timeLimit(.minutes(4)),
+    .cluster(
+      fileCount: 100, byteCount: 3_000_000, access: "rw", squash: "none",
+      files: [
+        MadeFile(path: "tree/blocks", byteCount: 2_500_000),
+        MadeFile(path: "private/secret", byteCount: 100, mode: 0o600),
+        MadeFile(path: "private/closed/file", byteCount: 100),
+      ], leaseSeconds: 10, sharesAddresses: true))
+  struct PeerMetadataTests {
+    private static let look = "\(Look.find); \(Look.list); \(Look.checksums); cat odd/link | md5sum"
+
+    /// Adds the export /env by a reload, and the files that the tests change. Each change has its
+    /// own directory, which the peer has cached until then.
+    private func prepare() async throws -> Cluster {
+      let cluster = try SharedCluster.get()
+      if FileManager.default.fileExists(atPath: cluster.exportPath + "/changes") { return cluster }
+      _ = try await cluster.expected(
+        """
+        chmod 700 private/closed && mkdir changes && cd changes &&
+        for name in create overwrite chmod rename swap remove local; do
+          mkdir $name && echo old > $name/file
+        done && echo new > swap/other && ln -s file swap/link
+        """, in: ".")
+      let export =
+        "{path: \(cluster.exportPath), pseudo: /env, \(Cluster.allClients), squash: none, "
+        + "serve: {metadata: true}}"
+      try cluster.mdsConfiguration.replacing("exports:\n", with: "exports:\n  - \(export)\n")
+        .write(toFile: cluster.network.directory + "/mds.yml", atomically: true, encoding: .utf8)
+      cluster.mds.reload()
+      try await eventually("the MDS has reloaded") {
+        try String(contentsOfFile: cluster.mds.logPath, encoding: .utf8)
+          .contains("configuration reloaded")
+      }
+      return cluster
+    }
+
+    private func isMounted(_ directory: String, from node: Node, on guest: Guest) async throws
+      -> Bool
+    {
+      let line = try await guest.run("grep ' \(directory) ' /proc/mounts").output
+      return line.split { $0 == "," || $0 == " " }.contains("addr=\(node.address)")
+    }
+
+    /// Mounts /env from the MDS, again and again until the node's peer has its lease and the client
+    /// is referred to it.
+    private func referred(
+      _ index: Int, _ cluster: Cluster, at directory: String = "/mnt/env",
+      options: String = "vers=4.2"
+    ) async throws -> Guest {
+      try await cluster.peer(index)
+      let (guest, node) = (cluster.guests[index], cluster.nodes[index])
+      if try await isMounted(directory, from: node, on: guest) { return guest }
+      try await eventually("\(guest.name) is referred to its peer") {
+        try await guest.mount(
+          cluster.mdsNode.address, path: "/env", at: directory, options: options)
+        if try await isMounted(directory, from: node, on: guest) { return true }
+        try await guest.unmount(directory)
+        return false
+      }
+      return guest
+    }
+
+    private func walk(_ guest: Guest, at directory: String = "/mnt/env") async throws -> String {
+      try await guest.check("export LC_ALL=C.UTF-8; cd \(directory)/tree && { \(Self.look); }")
+    }
+
+    private func compounds(_ cluster: Cluster) async throws -> Int {
+      let metrics = String(decoding: try await cluster.mds.get("/metrics"), as: UTF8.self)
+      return metrics.split(separator: "\n").filter { $0.hasPrefix("p2pnfs_compounds_total") }
+        .compactMap { $0.split(separator: " ").last.flatMap { Double($0) } }
+        .reduce(0) { $0 + Int($1) }
+    }
+
+    @Test("referred clients see the same tree, and a second node costs the MDS few requests")
+    func sameTree() async throws {
+      let cluster = try await prepare()
+      let expected = try await cluster.expected(Self.look)
+      let (first, second) = (try await referred(0, cluster), try await referred(1, cluster))
+      #expect(difference(try await walk(first), expected) == nil)
+      let before = try await compounds(cluster)
+      #expect(difference(try await walk(second), expected) == nil)
+      let cost = try await compounds(cluster) - before
+      // Without peers, each file costs at least an OPEN, a READ and a CLOSE.
+      #expect(cost < cluster.tree.fileCount / 2, "\(cost) for \(cluster.tree.fileCount) files")
+      #expect(try await first.run("cat /mnt/env/tree/missing").error.contains("No such file"))
+    }
+
+    @Test("private files and directories are open to their owner only")
+    func privateFiles() async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(0, cluster)
+      let read = "md5sum secret closed/file; ls closed"
+      let expected = try await cluster.expected(read, in: "private")
+      #expect(try await guest.check("cd /mnt/env/private; \(read)") == expected)
+      let other = try await guest.run(
+        "cd /mnt/env/private; \(read)", as: Guest.User(uid: 4321, gid: 4321))
+      #expect(other.output.isEmpty)
+      #expect(other.error.ranges(of: "Permission denied").count == 3, "\(other.error)")
+    }
+
+    @Test("the path below /.direct is not referred")
+    func direct() async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(1, cluster)
+      try await guest.mount(cluster.mdsNode.address, path: "/.direct/env", at: "/mnt/direct")
+      #expect(try await isMounted("/mnt/direct", from: cluster.mdsNode, on: guest))
+      #expect(try await guest.check("cat /mnt/direct/changes/swap/other") == "new\n")
+    }
+
+    @Test("a change through another export is visible at once, and a local one eventually")
+    func changes() async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(
+        0, cluster, at: "/mnt/fresh", options: "vers=4.2,noac,lookupcache=none")
+      try await cluster.client(0)
+      let steps = [
+        ("cat create/new; echo new > $W/create/new; cat create/new", "new\n"),
+        ("cat overwrite/file; echo new > $W/overwrite/file; cat overwrite/file", "old\nnew\n"),
+        ("chmod 604 $W/chmod/file; stat -c %a chmod/file", "604\n"),
+        ("mv $W/rename/file $W/rename/moved; ls rename; cat rename/*", "moved\nold\n"),
+        ("ln -s other $W/swap/next; mv -T $W/swap/next $W/swap/link; cat swap/link", "new\n"),
+        ("exec 3< remove/file; rm $W/remove/file; ls remove; cat <&3", "old\n"),
+      ]
+      let start = "W=\(Cluster.mountPoint)/changes; cd /mnt/fresh/changes; "
+      try await guest.check(start + "ls -lR; cat swap/link")
+      for (command, expected) in steps {
+        let result = try await guest.run(start + command)
+        #expect(result.output == expected, "\(command): \(result.error)")
+      }
+      #expect(try await guest.check(start + "cat local/*") == "old\n")
+      _ = try await cluster.expected("echo new > file; echo added > more", in: "changes/local")
+      try await eventually("the local change is visible", within: .seconds(30)) {
+        try await guest.run(start + "cat local/*").output == "new\nadded\n"
+      }
+    }
+
+    @Test("a mount and its open files continue after the peer's process is killed")
+    func killed() async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(0, cluster)
+      let expected = try await cluster.expected("md5sum < blocks")
+      try await guest.dropCaches()
+      let job = try guest.start(
+        "exec 3< /mnt/env/tree/blocks; touch /tmp/opened; "
+          + "until [ -e /tmp/killed ]; do sleep 0.05; done; md5sum <&3")
+      try await eventually("the file is open") {
+        try await guest.run("test -e /tmp/opened").status == 0
+      }
+      #expect(kill(try await cluster.peer(0).pid, SIGKILL) == 0)
+      try await guest.check("touch /tmp/killed")
+      let result = try await job.output()
+      #expect(result.output == expected, "\(result.error)")
+      #expect(difference(try await walk(guest), try await cluster.expected(Self.look)) == nil)
+    }
+  }
+}
