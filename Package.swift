@@ -210,8 +210,9 @@ let package = Package(
       [
         "AdminAPI", "AdminServer", "BlockCache", "BlockStore", "CLinux", "ClusterNode",
         "ClusterRPC", "ClusterWire", "Contents", "GossipCipher", "Membership", "NFSClient",
-        "NFSSessions", "NFSState", "NFSv4", "ONCRPC", "Placement", "RPC", "Settings", "Support",
-        "Swarm", "Telemetry", "VFS", "XDR", crypto, lifecycle, logging, nioCore, nioPosix,
+        "NFSServer", "NFSSessions", "NFSState", "NFSv4", "ONCRPC", "Placement", "RPC", "Settings",
+        "Support", "Swarm", "Telemetry", "VFS", "XDR", crypto, lifecycle, logging, nioCore,
+        nioPosix,
       ]),
     program(
       "p2pnfsd",

@@ -50,6 +50,12 @@ public struct ObjectName: Hashable, Sendable {
     return NfsFh4(bytes)
   }
 
+  /// Whether bytes have the form of the MDS's filehandles: its version, and one of its four kinds.
+  public static func isFilehandle(_ bytes: ByteBuffer) -> Bool {
+    guard let start = bytes.getInteger(at: bytes.readerIndex, as: UInt16.self) else { return false }
+    return start >> 8 == handleVersion && start & 0xff < 4 && bytes.readableBytes >= 30
+  }
+
   /// Whether a handle in the block exchange names an object rather than a file.
   public static func isObject(_ handle: NfsFh4) -> Bool {
     handle.bytes.readableBytesView.first.flatMap(Kind.init) != nil

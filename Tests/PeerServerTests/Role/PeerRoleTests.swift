@@ -25,7 +25,7 @@ import Testing
     let script = Self.script()
     try await RunningPeer.with(script) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
-      #expect(reader.roles.intersection(.MASK_PNFS) == .USE_PNFS_DS)
+      #expect(reader.roles.intersection(.MASK_PNFS) == [.USE_PNFS_DS, .USE_NON_PNFS])
       let (status, bytes, eof) = try await reader.read(Self.routed, offset: 100, count: 262_144)
       #expect(status == .NFS4_OK)
       #expect(bytes == Array(script.content[100..<262_244]))

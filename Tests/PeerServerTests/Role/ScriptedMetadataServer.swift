@@ -259,6 +259,10 @@ final class ScriptedMetadataServer: RPCService {
           try run.run(PROXY_OPEN.self, &encoder) { arguments throws(Nfsstat4) in
             try proxyOpen(arguments, script)
           }
+        case .OP_PROXY_SYNC:
+          try run.run(PROXY_SYNC.self, &encoder) { _ throws(Nfsstat4) in
+            PROXY_SYNC4resok(epoch: 1, position: 0, leaseSeconds: 0, exports: [], entries: [])
+          }
         case .OP_PUTFH: try run.run(PUTFH.self, &encoder) { _ throws(Nfsstat4) in Void4() }
         case .OP_DELEGRETURN:
           try run.run(DELEGRETURN.self, &encoder) { arguments throws(Nfsstat4) in

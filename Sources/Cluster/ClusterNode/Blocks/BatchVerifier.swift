@@ -16,7 +16,8 @@ import Synchronization
 /// Verifying a signature takes as long as decompressing a 256 KiB block. Batches are kept only in
 /// memory; a block that arrives without one just costs one signature check.
 public final class BatchVerifier: Sendable {
-  private let verifier: BlockVerifier
+  /// Verifies single signatures.
+  public let verifier: BlockVerifier
   private let batches = Mutex(BatchTable<Batch1>())
   private let signatures = Atomic<Int>(0)
 

@@ -1,5 +1,6 @@
 import BlockCache
 import BlockStore
+import ClusterWire
 import NFSState
 import NIOCore
 import NIOPosix
@@ -158,7 +159,9 @@ final class BlockReader: Sendable {
   }
 
   private func isWhole(_ plain: ByteBuffer, _ index: UInt32, of file: BlockFile) -> Bool {
+    // The size of an object is unknown until its first block has arrived.
     plain.readableBytes == file.plainBytes(ofBlock: index, blockBytes: blockBytes)
+      || index == 0 && ObjectName.isObject(file.handle)
   }
 
   private func start(_ key: BlockKey, of file: BlockFile) {

@@ -47,6 +47,7 @@ final class DataServer: RPCService {
   }
 
   let sessions: SessionService
+  let mounts: MountServer
   let grants: GrantStore
   let broker: GrantBroker
   let reader: BlockReader
@@ -62,11 +63,12 @@ final class DataServer: RPCService {
   private let clients = ThreadSpecificVariable<ClientConnections>()
 
   init(
-    sessions: SessionService, grants: GrantStore, broker: GrantBroker, reader: BlockReader,
+    mounts: MountServer, grants: GrantStore, broker: GrantBroker, reader: BlockReader,
     members: BlockCalls, counters: PeerCounters, limits: Limits = Limits(),
     problems: ProblemTracker, logger: Logger
   ) {
-    self.sessions = sessions
+    self.mounts = mounts
+    sessions = mounts.sessions
     self.grants = grants
     self.broker = broker
     self.reader = reader
@@ -161,6 +163,7 @@ final class DataServer: RPCService {
     switch sessions.open(call.arguments, caller: caller, connection: connection.id) {
     case .reply(let results): connection.reply(xid: call.xid, .success, results: results)
     case .garbage: connection.reply(xid: call.xid, .garbageArgs)
+    case .run(let run) where mounts.handles(run): mounts.start(run, xid: call.xid, on: connection)
     case .run(let run):
       let began = MonotonicClock.now()
       var plans = ReadPlan.lookAhead(run.decoder, operations: run.remainingOperations)
@@ -304,11 +307,6 @@ final class DataServer: RPCService {
       return READ4resok(eof: eof, data: slices)
     }
   }
-
-  /// Drops the grants of clients whose records were removed.
-  static func dropped(_ records: [ClientRecord], from grants: GrantStore) {
-    grants.drop(ownClients: records.map(\.clientid))
-  }
 }
 
 extension DataServer {
@@ -320,7 +318,7 @@ extension DataServer {
     ]
     let parts: [[TableSize]] = [
       sessions.withTable { $0.tableSizes }, broker.tableSizes, reader.tableSizes,
-      members.tableSizes,
+      members.tableSizes, mounts.tableSizes,
     ]
     return own + parts.joined()
   }

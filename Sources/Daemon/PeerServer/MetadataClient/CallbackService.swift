@@ -12,7 +12,7 @@ struct CallbackService: RPCService {
   func closed(_ connection: RPCConnection) {}
 
   func received(_ call: RPCCall, on connection: RPCConnection) {
-    let recalls = Recalls(grants: client.grants)
+    let recalls = Recalls(grants: client.grants, directories: client.directories)
     guard let reply = client.session.execute(call, on: connection, handler: recalls) else { return }
     let finish = { @Sendable [client, delegations = recalls.delegations] in
       reply()
@@ -35,8 +35,15 @@ private final class Recalls: CallbackHandler {
   /// The reply topics of the revoked grants, or nil if the callback revoked nothing.
   private(set) var revoked: Set<UInt64>?
   private let grants: GrantStore
+  private let directories: DirectoryLease
 
-  init(grants: GrantStore) { self.grants = grants }
+  init(grants: GrantStore, directories: DirectoryLease) {
+    self.grants = grants
+    self.directories = directories
+  }
+
+  /// The MDS sends CB_RECALL_ANY when the directory log has a new entry.
+  func someRecalled(_: CB_RECALL_ANY4args) { directories.requestSync() }
 
   func grantsRevoked(_ arguments: CB_PROXY_REVOKE4args) -> Nfsstat4 {
     revoked = (revoked ?? []).union(grants.revoke(arguments))

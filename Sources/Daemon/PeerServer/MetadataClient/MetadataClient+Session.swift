@@ -11,7 +11,8 @@ extension MetadataClient {
     parameters.exchangeFlags = []
     parameters.sessionFlags = .CONN_BACK_CHAN
     parameters.foreChannel = ChannelAttrs4(
-      requestBytes: 64 << 10, replyBytes: 64 << 10, cachedBytes: 4096, operations: 8, slots: 32)
+      requestBytes: 64 << 10, replyBytes: (1 << 20) + 4096, cachedBytes: 4096, operations: 8,
+      slots: 32)
     parameters.backChannel = ChannelAttrs4(
       requestBytes: 128 << 10, replyBytes: 4096, cachedBytes: 4096, operations: 8, slots: 16)
     parameters.recovery = .probe

@@ -59,6 +59,7 @@ final class MetadataClient: Sendable {
   /// bound to the session.
   let session: ClientSession
   let grants: GrantStore
+  let directories: DirectoryLease
   let group: any EventLoopGroup
   let logger: Logger
   let wakeUps: AsyncStream<Void>
@@ -72,6 +73,7 @@ final class MetadataClient: Sendable {
   ) {
     self.configuration = configuration
     self.grants = grants
+    directories = DirectoryLease(grants: grants)
     self.group = group
     self.logger = logger
     self.onRegistered = onRegistered
@@ -180,6 +182,7 @@ final class MetadataClient: Sendable {
       await repliesArrived()
       try await session.reclaimComplete()
     }
+    directories.requestSync()
     try await compareAddresses(connection)
     try await keepAlive(connection, established: established)
   }
@@ -226,7 +229,11 @@ final class MetadataClient: Sendable {
         established()
       }
       if let drained { try await unregister(drained) }
-      if now - (grants.lease.lastRenewal ?? .zero) >= renewalInterval { session.renewLease() }
+      if !directories.syncIfOlder(than: renewalInterval, now: now),
+        now - (grants.lease.lastRenewal ?? .zero) >= renewalInterval
+      {
+        session.renewLease()
+      }
     }
     throw CancellationError()
   }
@@ -339,6 +346,7 @@ final class MetadataClient: Sendable {
   func sessionLost(_ sessionid: Sessionid4?) {
     session.end(sessionid) {
       state.withLock { $0.registration = nil }
+      directories.end()
       grants.lease.end()
       grants.end()
     }
@@ -366,6 +374,7 @@ final class MetadataClient: Sendable {
       }
       await drain()
     }
+    await directories.release(in: session)
     state.withLock { state in
       state.isStopping = true
       state.registration = nil

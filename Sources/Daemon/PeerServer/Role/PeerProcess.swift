@@ -23,6 +23,8 @@ struct PeerProcess {
   /// The lease of the peer's clients, which is at least the maximum MDS lease. Linux clients renew
   /// at the MDS's rate, so the peer never expires a client before the MDS does.
   static let clientLeaseSeconds: UInt32 = 3600
+  /// The number of calls of mounts that can wait for the network or the disk at a time.
+  private static let mountThreadCount = 16
 
   private let settings: PeerSettings
   private let token: String?
@@ -37,7 +39,6 @@ struct PeerProcess {
   private let boot = UInt64.random(in: 1...(.max))
   private let counters = PeerCounters()
   private let grants: GrantStore
-  private let sessions: SessionService
   private let store: BlockStore
   private let threads: NIOThreadPool
   private let ready: ReadyLine
@@ -61,19 +62,11 @@ struct PeerProcess {
     self.problems = problems
     self.logger = logger
     identity = PeerIdentity(node: settings.locality.node, cacheDirectory: settings.cache.path)
-    // Clients treat servers with the same owner as one server, so each process picks a random one.
-    serverOwner = ServerOwner4(
-      minorId: 0, majorId: (0..<16).map { _ in UInt8.random(in: .min ... .max) })
+    // Clients treat servers with the same owner as one server. A mount expects its server to keep
+    // the owner across restarts.
+    serverOwner = ServerOwner4(minorId: 0, majorId: Array(identity.number.utf8))
     verifier = .random(in: 1...(.max))
-    let grants = GrantStore(loops: Array(group.makeIterator()), lease: LeaseClock())
-    self.grants = grants
-    sessions = SessionService(
-      identity: ServerIdentity(
-        owner: serverOwner, scope: Array("p2pnfs".utf8), roles: .USE_PNFS_DS, implementation: nil,
-        instance: .random(in: 1...(.max)), leaseSeconds: Self.clientLeaseSeconds),
-      now: { MonotonicClock.now() }, hasState: { _ in false },
-      onUnprivileged: { problems.reportUnprivileged($0, using: "another client's session") },
-      onDropped: { DataServer.dropped($0, from: grants) })
+    grants = GrantStore(loops: Array(group.makeIterator()), lease: LeaseClock())
     ready = ReadyLine(onReady, onListening: onListening)
     self.events = events
   }
@@ -99,15 +92,18 @@ struct PeerProcess {
     let reader = BlockReader(
       blockBytes: settings.cache.blockBytes, memory: exchange.memory, store: store,
       exchange: exchange, threads: threads, counters: counters)
+    let mountThreads = NIOThreadPool(numberOfThreads: Self.mountThreadCount)
+    mountThreads.start()
+    defer { mountThreads.shutdownGracefully { _ in } }
     let server = DataServer(
-      sessions: sessions, grants: grants,
+      mounts: makeMountServer(client, reader, exchange, mountThreads), grants: grants,
       broker: GrantBroker(
         store: grants, client: client, counters: counters, blockBytes: settings.cache.blockBytes),
       reader: reader, members: memberCalls(GossipCalls(gossip: { gossip }, next: exchange)),
       counters: counters, problems: problems, logger: logger)
     server.watchLease(on: group.next())
     for loop in group.makeIterator() { server.watchBacklog(on: loop) }
-    let listener = try await listen(server)
+    let listener = try await listen(server, port: settings.listen.port)
     listening.withLock { $0 = listener.localAddress }
     let watchdog = LoopWatchdog.start(loops: Array(group.makeIterator()), logger: logger)
     defer { watchdog.stop() }
@@ -122,7 +118,7 @@ struct PeerProcess {
     let adminAddress = AdminAddress()
     let status = PeerStatus(
       settings: settings, name: identity.name, nfs: "\(nfs)", counters: counters, grants: grants,
-      client: client, sessions: sessions, server: server, reader: reader, store: store,
+      client: client, sessions: server.sessions, server: server, reader: reader, store: store,
       exchange: exchange,
       gossip: gossip, service: service, events: events, problemTracker: problems,
       adminAddress: adminAddress)
@@ -175,14 +171,32 @@ struct PeerProcess {
       onVersionGone: { file in grants.revoke([.version(file.id, file.version.change)]) })
   }
 
-  private func listen(_ server: DataServer) async throws -> RPCListener {
+  private func makeMountServer(
+    _ client: MetadataClient, _ reader: BlockReader, _ exchange: BlockExchange,
+    _ threads: NIOThreadPool
+  ) -> MountServer {
+    let (lease, mountCounters) = (client.directories, MountCounters())
+    return MountServer(
+      identity: ServerIdentity(
+        owner: serverOwner, scope: Array("p2pnfs".utf8), roles: [.USE_PNFS_DS, .USE_NON_PNFS],
+        implementation: nil, instance: .random(in: 1...(.max)),
+        leaseSeconds: Self.clientLeaseSeconds),
+      fileSystem: ReplicaFileSystem(
+        lease: lease,
+        forwarder: CallForwarder(session: client.session, lease: lease, counters: mountCounters),
+        contents: ReplicaContents(
+          reader: reader, exchange: exchange, counters: counters, mountCounters: mountCounters)),
+      lease: lease, counters: mountCounters, grants: grants, threads: threads, problems: problems)
+  }
+
+  private func listen(_ server: DataServer, port: Int) async throws -> RPCListener {
     do {
       return try await RPCListener.bind(
-        host: settings.listen.host, port: settings.listen.port, group: group, service: server,
+        host: settings.listen.host, port: port, group: group, service: server,
         limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
         logger: logger)
     } catch {
-      throw PeerListenError(settings.listen, error)
+      throw PeerListenError(Endpoint(host: settings.listen.host, port: port), error)
     }
   }
 
@@ -190,8 +204,14 @@ struct PeerProcess {
     _ client: MetadataClient, _ exchange: BlockExchange, _ gossip: ClusterGossip,
     _ admin: AdminServer<PeerStatus>, _ reporter: PeerReporter, _ listener: RPCListener
   ) async throws {
+    let (server, sessions) = (reporter.status.server, reporter.status.sessions)
+    let mountPort = MountPort(
+      lease: client.directories, client: client, problems: problems,
+      listeningPort: listener.localAddress?.port, listen: { try await listen(server, port: $0) })
     try await withThrowingTaskGroup(of: Void.self) { tasks in
+      if settings.serve { tasks.addTask { try await mountPort.run() } }
       tasks.addTask { try await client.run() }
+      tasks.addTask { await client.directories.run(in: client.session) }
       if settings.serve { tasks.addTask { try await reporter.run() } }
       tasks.addTask { try await reporter.mdsCheck.run() }
       tasks.addTask { try await admin.run() }
@@ -208,13 +228,13 @@ struct PeerProcess {
       let cacheDirectory = CacheDirectoryMonitor(
         path: settings.cache.path, exchange: exchange, identity: identity,
         service: reporter.status.service, problems: problems)
-      tasks.addTask { [sessions] in
+      tasks.addTask {
         while !Task.isCancelled {
           try await Task.sleep(for: .seconds(1))
-          sessions.expire()
+          server.mounts.expire(now: MonotonicClock.now())
           exchange.maintainLinks()
           exchange.expire(now: MonotonicClock.now())
-          reporter.status.server.expire(now: MonotonicClock.now())
+          server.expire(now: MonotonicClock.now())
           cacheDirectory.tick()
         }
       }

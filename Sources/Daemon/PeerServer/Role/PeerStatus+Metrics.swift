@@ -5,7 +5,7 @@ import Telemetry
 /// The peer's Prometheus metrics.
 extension PeerStatus {
   func metrics() -> [MetricFamily] {
-    clientMetrics + blockMetrics + stateMetrics + cacheMetrics + gossip.metrics
+    clientMetrics + mountMetrics + blockMetrics + stateMetrics + cacheMetrics + gossip.metrics
       + gossip.connectionMetrics
       + [MetricFamily(countsOf: problemTracker)]
   }
@@ -35,6 +35,22 @@ extension PeerStatus {
         load(counters.timedOut)),
       .single(
         "clients", "Clients with a session.", .gauge, sessions.withTable { $0.clientCount }),
+    ]
+  }
+
+  /// Metrics about the mounts that this peer serves itself.
+  private var mountMetrics: [MetricFamily] {
+    let counters = server.mounts.counters
+    return [
+      .single(
+        "mount_calls_total", "COMPOUNDs that mounts on this node sent to the peer.", .counter,
+        load(counters.calls)),
+      .single(
+        "mount_forwarded_calls_total", "COMPOUNDs sent to the MDS on behalf of mounts.", .counter,
+        load(counters.forwarded)),
+      .family(
+        "mount_objects_loaded_total", "Objects that were loaded for mounts, by kind.", .counter,
+        "kind", [("directory", load(counters.directories)), ("bundle", load(counters.bundles))]),
     ]
   }
 

@@ -1,0 +1,118 @@
+import NFSClient
+import NFSv4
+import ONCRPC
+import Support
+import Synchronization
+import VFS
+
+/// Sends a mount's calls to the MDS, under the identity and the address of their caller.
+///
+/// Its methods block. While the MDS is unreachable they throw NFS4ERR_DELAY, so that the client
+/// waits as it would on a hard mount of the MDS.
+final class CallForwarder: Sendable {
+  private let session: ClientSession
+  private let lease: DirectoryLease
+  private let counters: MountCounters
+  /// The addresses of this host from which clients have connected.
+  private let ownAddresses = TableLock(BoundedCache<HostAddress, Bool>(capacity: 64))
+
+  init(session: ClientSession, lease: DirectoryLease, counters: MountCounters) {
+    (self.session, self.lease, self.counters) = (session, lease, counters)
+  }
+
+  /// Records that an address belongs to this host.
+  func noteOwn(_ address: HostAddress) { ownAddresses.withLock { $0[address] = true } }
+
+  /// Returns the operation that makes the MDS treat a COMPOUND as the caller's.
+  func proxyArguments(for caller: Caller) -> PROXY_AS4args {
+    let isOwn = caller.address.scope == .host || ownAddresses.withLock { $0[caller.address] != nil }
+    return PROXY_AS4args(
+      address: isOwn ? .unknown : caller.address, isPrivileged: caller.isPrivileged)
+  }
+
+  /// Runs one operation on an object.
+  func call<Op: NfsOperation & SendableMetatype>(
+    _ operation: Op.Type, _ arguments: Op.Arguments, on handle: NfsFh4, for caller: Caller
+  ) throws(Nfsstat4) -> Op.Resok {
+    try call(on: handle, for: caller) { builder in
+      builder.append(Op.self, arguments)
+    } read: { results throws(CompoundError) in
+      try results.next(Op.self)
+    }
+  }
+
+  /// Runs operations on an object, or on the pseudo root if `handle` is nil.
+  func call<Value: Sendable>(
+    on handle: NfsFh4?, for caller: Caller,
+    _ build: @escaping @Sendable (inout CompoundBuilder) -> Void,
+    read: @escaping @Sendable (inout CompoundResults) throws(CompoundError) -> Value
+  ) throws(Nfsstat4) -> Value {
+    try requireWorkerThread()
+    let proxy = proxyArguments(for: caller)
+    return try send(as: caller.principal.credential) { builder in
+      builder.append(PROXY_AS.self, proxy)
+      if let handle {
+        builder.append(PUTFH.self, PUTFH4args(object: handle))
+      } else {
+        builder.append(PUTROOTFH.self, Void4())
+      }
+      build(&builder)
+    } read: { results throws(CompoundError) in
+      _ = try results.next(PROXY_AS.self)
+      _ = handle == nil ? try results.next(PUTROOTFH.self) : try results.next(PUTFH.self)
+      return try read(&results)
+    }
+  }
+
+  /// Makes the MDS keep an open file readable, without waiting for the next renewal.
+  func announce(_ handle: NfsFh4) throws(Nfsstat4) {
+    let (arguments, now) = (lease.announcement(of: [handle]), MonotonicClock.now())
+    _ = try send(as: nil) { builder in
+      builder.append(PROXY_SYNC.self, arguments)
+    } read: { results throws(CompoundError) in
+      try results.next(PROXY_SYNC.self)
+    }
+    lease.openFiles.markAnnounced([handle], at: now)
+  }
+
+  private func send<Value: Sendable>(
+    as credential: OpaqueAuth?, _ build: @escaping @Sendable (inout CompoundBuilder) -> Void,
+    read: @escaping @Sendable (inout CompoundResults) throws(CompoundError) -> Value
+  ) throws(Nfsstat4) -> Value {
+    try requireWorkerThread()
+    // Do not tie up the threads that cached files need.
+    guard session.connection != nil, !lease.isStalled else { throw .NFS4ERR_DELAY }
+    counters.forwarded.add(1, ordering: .relaxed)
+    let result: Result<Value, Nfsstat4> = try waitFor { completion in
+      session.submit(
+        ClientSession.Request(credential: credential, isRepeatable: true, build: build) {
+          completion(Self.decode($0, read))
+        })
+    }
+    return try result.get()
+  }
+
+  /// Decodes a reply. Anything but a status that is meant for the client becomes NFS4ERR_DELAY.
+  static func decode<Value>(
+    _ reply: Result<CompoundResults, ClientError>,
+    _ read: (inout CompoundResults) throws(CompoundError) -> Value
+  ) -> Result<Value, Nfsstat4> {
+    guard case .success(var results) = reply else { return .failure(.NFS4ERR_DELAY) }
+    do throws(CompoundError) {
+      return .success(try read(&results))
+    } catch {
+      guard case .status(let status, _) = error, status != .NFS4ERR_GRACE else {
+        return .failure(.NFS4ERR_DELAY)
+      }
+      return .failure(status)
+    }
+  }
+}
+
+extension RPCPrincipal {
+  /// A credential that stands for this principal.
+  var credential: OpaqueAuth {
+    guard case .sys(let uid, let gid, let gids) = self else { return .none }
+    return AuthsysParms(uid: uid, gid: gid, gids: gids).credential
+  }
+}

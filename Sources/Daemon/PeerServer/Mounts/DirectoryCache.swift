@@ -1,0 +1,173 @@
+import ClusterWire
+import NFSv4
+import Support
+import VFS
+
+/// A verified directory object, indexed for lookups.
+final class Directory: Sendable {
+  let handle: NfsFh4
+  /// The number of the directory's latest log entry when the object was named.
+  let version: UInt64
+  let object: DirectoryObject
+  /// The directory's own attributes.
+  let attributes: FileAttributes
+  let byName: [[UInt8]: Int]
+  let byHandle: [NfsFh4: Int]
+  /// Whether the attributes of all entries may be used.
+  let isStable: Bool
+
+  /// - Returns: nil if the attributes cannot be decoded.
+  init?(_ object: DirectoryObject, handle: NfsFh4, version: UInt64) {
+    guard let attributes = try? FileAttributes(decoding: object.attributes) else { return nil }
+    (self.handle, self.version, self.object, self.attributes) = (
+      handle, version, object, attributes
+    )
+    let entries = object.entries.enumerated()
+    byName = Dictionary(entries.map { ($1.name, $0) }) { first, _ in first }
+    byHandle = Dictionary(entries.map { ($1.handle, $0) }) { first, _ in first }
+    isStable = object.entries.allSatisfy { $0.flags.contains(.stable) }
+  }
+
+  /// Returns an entry's own attributes together with those of its file system.
+  func attributes(of entry: DirectoryObject.Entry) -> FileAttributes? {
+    guard entry.flags.contains(.stable), let own = try? FileAttributes(decoding: entry.attributes)
+    else { return nil }
+    var all = attributes
+    (all.type, all.change, all.size, all.fsid) = (own.type, own.change, own.size, own.fsid)
+    (all.fileid, all.mountedOnFileid) = (own.fileid, own.mountedOnFileid)
+    (all.mode, all.owner, all.ownerGroup) = (own.mode, own.owner, own.ownerGroup)
+    (all.numlinks, all.rawdev, all.spaceUsed) = (own.numlinks, own.rawdev, own.spaceUsed)
+    (all.timeAccess, all.timeCreate) = (own.timeAccess, own.timeCreate)
+    (all.timeMetadata, all.timeModify) = (own.timeMetadata, own.timeModify)
+    all.filehandle = entry.handle
+    return all
+  }
+}
+
+/// The peer's copy of the MDS's directory log, and the directory objects that are current according
+/// to it. Nothing here may be used unless the directory lease is valid.
+struct DirectoryCache: Sendable {
+  /// What the cache knows about a directory.
+  enum Lookup: Sendable {
+    case found(Directory)
+    /// The object with this name is current, but has not been loaded.
+    case missing(ObjectName)
+    /// The directory has no object at the moment, so calls on it are forwarded.
+    case unavailable
+  }
+
+  /// An export that the MDS has let a client use.
+  private struct Admission: Hashable {
+    let address: HostAddress
+    let isPrivileged: Bool
+    let export: UInt32
+
+    init(_ caller: Caller, _ handle: NfsFh4) {
+      (address, isPrivileged, export) = (caller.address, caller.isPrivileged, handle.exportID)
+    }
+  }
+
+  /// How long the peer forwards calls on a directory before it asks for its object again.
+  static let retryInterval = Duration.seconds(2)
+
+  /// The epoch of the log; 0 if the peer has no copy.
+  private(set) var epoch: UInt64 = 0
+  /// The exports whose metadata the peer may serve; nil before the MDS's first reply.
+  private(set) var exports: [UInt32]?
+  private var versions: [UInt64: UInt64] = [:]
+  private var directories: BoundedCache<NfsFh4, Directory>
+  private var entryCount = 0
+  private let entryLimit: Int
+  /// For each object, a directory that listed it. This is only a hint, so it outlives the epoch.
+  private var parents: BoundedCache<FileID, NfsFh4>
+  /// When directories that had no object may be requested again.
+  private var retries = BoundedCache<ObjectName, Duration>(capacity: 4096)
+  private var admissions = BoundedCache<Admission, Bool>(capacity: 4096)
+
+  /// - Parameter entryLimit: the maximum number of entries in all cached directories. Each takes
+  ///   about 600 bytes.
+  init(entryLimit: Int = 131_072) {
+    self.entryLimit = entryLimit
+    directories = BoundedCache(capacity: entryLimit)
+    parents = BoundedCache(capacity: 2 * entryLimit)
+  }
+
+  /// Applies a reply to PROXY_SYNC.
+  /// - Returns: false if the log exceeds its limit. The copy has then been discarded.
+  mutating func apply(_ reply: PROXY_SYNC4resok) -> Bool {
+    if reply.epoch != epoch { reset() }
+    (epoch, exports) = (reply.epoch, reply.exports)
+    for entry in reply.entries {
+      versions[entry.key] = max(entry.number, versions[entry.key] ?? 0)
+    }
+    guard versions.count > 2 * PROXY_SYNC.logLimit else { return true }
+    reset()
+    return false
+  }
+
+  /// Discards the log and everything that depends on it.
+  mutating func reset() {
+    (epoch, versions, entryCount) = (0, [:], 0)
+    directories.removeAll()
+    retries.removeAll()
+    admissions.removeAll()
+  }
+
+  /// Whether the peer may decide a caller's requests in the export of a filehandle.
+  func isServed(_ handle: NfsFh4, to caller: Caller) -> Bool {
+    exports?.contains(handle.exportID) == true && admissions[Admission(caller, handle)] != nil
+  }
+
+  /// Records that the MDS accepted a forwarded call that was sent in `epoch`.
+  mutating func admit(_ caller: Caller, to handle: NfsFh4, epoch: UInt64) {
+    if epoch == self.epoch, epoch != 0 { admissions[Admission(caller, handle)] = true }
+  }
+
+  mutating func directory(_ handle: NfsFh4, now: Duration) -> Lookup {
+    let version = versions[PROXY_SYNC.key(of: handle)] ?? 0
+    if let known = directories.use(handle), known.version == version { return .found(known) }
+    guard epoch != 0 else { return .unavailable }
+    let name = ObjectName(.directory, directory: handle.detached(), high: epoch, low: version)
+    return retries[name].map { now < $0 } == true ? .unavailable : .missing(name)
+  }
+
+  /// Records the result of loading an object.
+  /// - Parameter directory: nil if it could not be loaded.
+  mutating func insert(_ directory: Directory?, named name: ObjectName, now: Duration) {
+    guard name.high == epoch else { return }
+    guard let directory else { return retries[name] = now + Self.retryInterval }
+    guard directory.version == versions[PROXY_SYNC.key(of: name.directory)] ?? 0 else { return }
+    if let old = directories.removeValue(forKey: name.directory) { entryCount -= old.weight }
+    while entryCount + directory.weight > entryLimit, let oldest = directories.removeOldest() {
+      entryCount -= oldest.value.weight
+    }
+    directories[name.directory] = directory
+    entryCount += directory.weight
+    for entry in directory.object.entries { setParent(of: entry.handle, to: name.directory) }
+  }
+
+  /// Returns a directory whose object probably describes `handle`. It may be that object itself.
+  mutating func parent(of handle: NfsFh4) -> NfsFh4? { parents.use(FileID(hashing: handle.bytes)) }
+
+  mutating func setParent(of handle: NfsFh4, to directory: NfsFh4?) {
+    parents[FileID(hashing: handle.bytes)] = directory
+  }
+
+  var tableSizes: [TableSize] {
+    [
+      TableSize("directory_log", versions.count), TableSize("directory_entries", entryCount),
+      TableSize("directory_parents", parents.count), TableSize("directory_retries", retries.count),
+      TableSize("mount_admissions", admissions.count),
+    ]
+  }
+}
+
+extension Directory {
+  /// Its cost in the cache, in entries. The directory's own attributes take as much as four.
+  fileprivate var weight: Int { object.entries.count + 4 }
+}
+
+extension NfsFh4 {
+  /// The export that a filehandle of the MDS belongs to; 0 for the pseudo file system.
+  var exportID: UInt32 { bytes.getInteger(at: bytes.readerIndex + 2) ?? 0 }
+}

@@ -1,0 +1,211 @@
+import NFSClient
+import NFSState
+import NFSv4
+import Support
+import Synchronization
+
+/// Follows the MDS's directory log with PROXY_SYNC, which also renews the peer's leases.
+///
+///     reply ─▶ outdated objects are dropped ─▶ calls that began earlier end and their replies
+///              are delivered ─▶ open files are announced ─▶ the next request acknowledges
+///
+/// The MDS lets a change proceed when every peer has acknowledged it or lost its lease.
+final class DirectoryLease: Sendable {
+  /// The tag of all replies to mounts. See `RPCConnection.repliesArrived`.
+  static let topic = UInt64.max
+
+  private struct State: Sendable {
+    /// The position that the peer may acknowledge.
+    var acknowledged = (epoch: UInt64(0), position: UInt64(0))
+    var mode = PROXY_SYNC4args.State.serving
+    /// Counts the lost sessions, so that a late reply from one is ignored.
+    var resets = 0
+    var leaseSeconds: UInt32 = 0
+    var lastSent: Duration?
+    var isAwaitingReply = false
+    /// Counts the replies that changed the log.
+    var generation: UInt64 = 0
+    /// The number of running calls of mounts, by the generation in which they began.
+    var calls: [UInt64: Int] = [:]
+  }
+
+  let cache = TableLock(DirectoryCache())
+  let openFiles = OpenFiles()
+  private let clock = LeaseClock()
+  private let state = TableLock(State())
+  private let grants: GrantStore
+  private let wakeUps: AsyncStream<Void>
+  private let wakeUp: AsyncStream<Void>.Continuation
+
+  init(grants: GrantStore) {
+    self.grants = grants
+    (wakeUps, wakeUp) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
+  }
+
+  /// Whether the peer may reply from directory objects.
+  var isValid: Bool { clock.isValid(now: MonotonicClock.now()) }
+
+  /// The exports whose metadata the peer serves; nil before the MDS's first reply.
+  var exports: [UInt32]? { cache.withLock { $0.exports } }
+
+  /// Whether the MDS has left a request unanswered for so long that others should not wait for it.
+  var isStalled: Bool {
+    let now = MonotonicClock.now()
+    return state.withLock { $0.isAwaitingReply && now - ($0.lastSent ?? now) > .seconds(2) }
+  }
+
+  /// Sets whether the MDS may refer clients to this peer.
+  func setAccepting(_ isAccepting: Bool) {
+    let mode: PROXY_SYNC4args.State = isAccepting ? .accepting : .serving
+    let isNew = state.withLock { state in
+      guard state.mode != mode, state.mode != .released else { return false }
+      state.mode = mode
+      return true
+    }
+    if isNew { requestSync() }
+  }
+
+  /// Reads the log now, because the MDS has announced a new entry.
+  func requestSync() { wakeUp.yield() }
+
+  /// Reads the log if the last request is older than `interval`.
+  /// - Returns: whether a request will be sent, which renews the session's lease too.
+  func syncIfOlder(than interval: Duration, now: Duration) -> Bool {
+    let (isDue, isIdle) = state.withLock { state in
+      let age = state.lastSent.map { now - $0 } ?? interval
+      return (age >= interval, age < interval * 2)
+    }
+    if isDue { requestSync() }
+    return isDue && isIdle
+  }
+
+  /// Ends the lease, because the session that it belongs to has ended.
+  func end() {
+    state.withLock { state in
+      state.resets += 1
+      state.acknowledged = (0, 0)
+      state.lastSent = nil
+      clock.end()
+      cache.withLock { $0.reset() }
+    }
+    openFiles.forgetAnnouncements()
+  }
+
+  /// Gives the lease back before the peer exits, so that changes need not wait for it to expire.
+  func release(in session: ClientSession) async {
+    state.withLock { $0.mode = .released }
+    end()
+    guard exports?.isEmpty == false, session.connection != nil else { return }
+    await repliesDelivered()
+    let arguments = PROXY_SYNC4args(epoch: 0, position: 0, state: .released)
+    _ = try? await session.call(PROXY_SYNC.self, arguments, timeout: .seconds(1))
+  }
+
+  /// Returns a request that announces open files and acknowledges nothing new.
+  func announcement(of files: [NfsFh4]) -> PROXY_SYNC4args {
+    state.withLock { state in
+      PROXY_SYNC4args(
+        epoch: state.acknowledged.epoch, position: state.acknowledged.position, state: state.mode,
+        open: files)
+    }
+  }
+
+  // MARK: Calls of mounts
+
+  /// Records that a call begins, which may read objects that a later reply makes outdated.
+  /// - Returns: the argument for `endCall`.
+  func beginCall() -> UInt64 {
+    state.withLock { state in
+      state.calls[state.generation, default: 0] += 1
+      return state.generation
+    }
+  }
+
+  /// Records that the reply to a call has been written to its connection.
+  func endCall(_ generation: UInt64) {
+    state.withLock { state in
+      let left = (state.calls[generation] ?? 1) - 1
+      state.calls[generation] = left == 0 ? nil : left
+    }
+  }
+
+  // MARK: Following the log
+
+  /// Sends the requests until the task is cancelled.
+  func run(in session: ClientSession) async {
+    for await _ in wakeUps {
+      while session.connection != nil, await sync(in: session) {}
+    }
+  }
+
+  /// Sends one request and applies its reply.
+  /// - Returns: whether another request must follow immediately.
+  private func sync(in session: ClientSession) async -> Bool {
+    guard let (reply, sentAt, resets) = await send(in: session) else { return false }
+    let hasNews = state.withLock { state -> Bool in
+      guard state.resets == resets else { return false }
+      guard cache.withLock({ $0.apply(reply) }) else {
+        state.acknowledged = (0, 0)
+        clock.end()
+        return false
+      }
+      // A new epoch has an incomplete log until a reply grants a lease.
+      if reply.epoch != state.acknowledged.epoch { clock.end() }
+      if reply.leaseSeconds > 0 {
+        state.leaseSeconds = reply.leaseSeconds
+        grants.lease.setLease(seconds: reply.leaseSeconds)
+        clock.setLease(seconds: reply.leaseSeconds)
+        clock.renewed(sentAt: sentAt)
+      }
+      guard (reply.epoch, reply.position) != state.acknowledged else { return false }
+      state.generation += 1
+      return true
+    }
+    guard hasNews else { return dueFiles().count == PROXY_SYNC.openLimit }
+    await earlierCallsEnded()
+    await repliesDelivered()
+    // The request that acknowledges must be able to name all remaining open files.
+    while openFiles.unannouncedCount > PROXY_SYNC.openLimit {
+      guard await send(in: session) != nil else { return false }
+    }
+    state.withLock { if $0.resets == resets { $0.acknowledged = (reply.epoch, reply.position) } }
+    return true
+  }
+
+  private func send(
+    in session: ClientSession
+  ) async -> (reply: PROXY_SYNC4resok, sentAt: Duration, resets: Int)? {
+    let now = MonotonicClock.now()
+    let resets = state.withLock { state -> Int? in
+      guard state.mode != .released else { return nil }
+      (state.lastSent, state.isAwaitingReply) = (now, true)
+      return state.resets
+    }
+    guard let resets else { return nil }
+    defer { state.withLock { $0.isAwaitingReply = false } }
+    let files = dueFiles()
+    guard let reply = try? await session.call(PROXY_SYNC.self, announcement(of: files)) else {
+      return nil
+    }
+    openFiles.markAnnounced(files, at: now)
+    return (reply, now, resets)
+  }
+
+  private func dueFiles() -> [NfsFh4] {
+    let lease = Duration.seconds(Int64(max(5, state.withLock { $0.leaseSeconds })))
+    return openFiles.due(announcedBefore: MonotonicClock.now() - lease / 2)
+  }
+
+  /// Waits for the calls that began before the log last changed. Each has a timeout.
+  private func earlierCallsEnded() async {
+    while state.withLock({ state in state.calls.keys.contains { $0 < state.generation } }) {
+      guard (try? await Task.sleep(for: .milliseconds(1))) != nil else { return }
+    }
+  }
+
+  private func repliesDelivered() async {
+    await withCheckedContinuation { continuation in
+      grants.afterReplies(on: [Self.topic]) { continuation.resume() }
+    }
+  }
+}

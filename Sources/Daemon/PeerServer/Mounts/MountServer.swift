@@ -1,0 +1,176 @@
+import ClusterWire
+import NFSServer
+import NFSSessions
+import NFSState
+import NFSv4
+import NIOCore
+import NIOPosix
+import RPC
+import Support
+import Synchronization
+import Telemetry
+import VFS
+import XDR
+
+/// The counters of the calls that mounts make at a peer.
+final class MountCounters: Sendable {
+  /// The COMPOUNDs that mounts have sent.
+  let calls = Atomic<Int>(0)
+  /// The COMPOUNDs that the peer has sent to the MDS on their behalf.
+  let forwarded = Atomic<Int>(0)
+  /// The directory objects that were loaded.
+  let directories = Atomic<Int>(0)
+  /// The bundles that were loaded.
+  let bundles = Atomic<Int>(0)
+}
+
+/// The read-only NFS server that a peer runs for mounts on its own node: the MDS's operations over
+/// a ``ReplicaFileSystem``.
+///
+/// Linux uses one session for a mount and a data server at the same address, so ``DataServer``
+/// shares `sessions` and passes on the COMPOUNDs whose filehandle has no routing cookie.
+final class MountServer: Sendable {
+  typealias Operations = MetadataOperations<ReplicaFileSystem>
+
+  /// The lease time that mounts are told. An idle client notices a restart after two thirds of it.
+  static let leaseSeconds: UInt32 = 6
+
+  let operations: Operations
+  let lease: DirectoryLease
+  let counters: MountCounters
+  private let threads: NIOThreadPool
+  private let grants: GrantStore
+  private let problems: ProblemTracker
+
+  var sessions: SessionService { operations.sessions }
+
+  /// - Parameter threads: for calls that wait for the network or the disk.
+  init(
+    identity: ServerIdentity, fileSystem: ReplicaFileSystem, lease: DirectoryLease,
+    counters: MountCounters, grants: GrantStore, threads: NIOThreadPool, problems: ProblemTracker
+  ) {
+    var policy = MetadataPolicy(leaseSeconds: Self.leaseSeconds) { _ in Locality() }
+    policy.grantsLayouts = false
+    let now: @Sendable () -> Duration = { MonotonicClock.now() }
+    let ledger = ReclaimLedger(
+      history: ReclaimHistory(), leaseSeconds: Self.leaseSeconds, now: now())
+    operations = Operations(
+      fileSystem: fileSystem, exportPolicy: fileSystem, policy: policy, identity: identity,
+      recovery: Recovery(ledger: ledger, now: now, store: NoRecords()), cluster: NoCluster(),
+      scheduler: PoolScheduler(threads: threads), now: now)
+    (self.lease, self.counters, self.grants) = (lease, counters, grants)
+    (self.threads, self.problems) = (threads, problems)
+    operations.serverState.events = self
+  }
+
+  /// Whether a COMPOUND comes from a mount, judged by the operation that follows SEQUENCE.
+  func handles(_ run: CompoundRun) -> Bool {
+    var decoder = run.decoder
+    guard run.remainingOperations > 0, let number = try? decoder.uint32() else { return false }
+    switch NfsOpnum4(rawValue: number) {
+    case .OP_PUTFH:
+      guard let bytes = (try? NfsFh4(from: &decoder))?.bytes else { return false }
+      return ObjectName.isFilehandle(bytes)
+        && bytes.getInteger(at: bytes.readerIndex) != grants.cookie
+    case .OP_PUTROOTFH, .OP_PUTPUBFH, .OP_TEST_STATEID, .OP_FREE_STATEID:
+      return lease.exports?.isEmpty != true
+    default: return false
+    }
+  }
+
+  /// Runs a COMPOUND and replies. Call it on the event loop of the connection.
+  func start(_ run: CompoundRun, xid: UInt32, on connection: RPCConnection) {
+    guard var work = operations.begin(run) else { return connection.reply(xid: xid, .systemErr) }
+    counters.calls.add(1, ordering: .relaxed)
+    if connection.localAddress?.hostAddress == connection.remoteHost {
+      operations.fileSystem.forwarder.noteOwn(connection.remoteHost)
+    }
+    let call = Call(
+      xid: xid, connection: connection, generation: lease.beginCall(), hadLease: lease.isValid)
+    if operations.advanceInline(&work, readsLarge: connection.isWithinTurn) {
+      return finish(work, call)
+    }
+    threads.submit { [work] state in
+      var work = work
+      if state == .active {
+        _ = self.operations.advance(&work, mayWait: false)
+      } else {
+        self.operations.delay(&work)
+      }
+      connection.eventLoop.execute { [work] in self.finish(work, call) }
+    }
+  }
+
+  private struct Call: Sendable {
+    let xid: UInt32
+    let connection: RPCConnection
+    let generation: UInt64
+    let hadLease: Bool
+  }
+
+  private func finish(_ work: Operations.Work, _ call: Call) {
+    defer { lease.endCall(call.generation) }
+    var work = work
+    operations.dropIfGone(work)
+    let results = operations.close(&work)
+    let hasLease = lease.isValid
+    // The results may be from an object that the MDS has since replaced. The client asks again.
+    guard hasLease || !call.hadLease else { return call.connection.close() }
+    call.connection.reply(
+      xid: call.xid, .success, results: results, on: hasLease ? [DirectoryLease.topic] : [])
+  }
+
+  /// Expires clients and cache entries. Call it about once a second.
+  func expire(now: Duration) {
+    operations.advanceTime()
+    operations.expireCaches(now: now)
+    operations.admission.forgetIdleClients()
+    operations.fileSystem.contents.expire(now: now)
+  }
+
+  var tableSizes: [TableSize] {
+    lease.cache.withLock { $0.tableSizes } + operations.fileSystem.contents.tableSizes
+      + [TableSize("mount_open_files", lease.openFiles.count)]
+  }
+}
+
+extension MountServer: MetadataEvents {
+  /// The peer grants nothing that it could recall.
+  func send(_ directives: [MetadataDirective]) {}
+
+  func clientsDropped(_ clients: [ClientRecord]) {
+    grants.drop(ownClients: clients.map(\.clientid))
+  }
+
+  func refusedUnprivileged(_ caller: Caller) {
+    problems.reportUnprivileged(caller, using: "another client's session")
+  }
+}
+
+/// Opens for reading conflict with nothing, so clients simply open their files again after a
+/// restart.
+private struct NoRecords: RecoveryStore {
+  var history: ReclaimHistory { ReclaimHistory() }
+  func commit(_ changes: [ReclaimChange]) -> Bool { true }
+  func setLease(_ seconds: UInt32) {}
+  func setSeenChanges(_ change: Changeid4) {}
+}
+
+/// No data server can register at a peer.
+private struct NoCluster: ClusterQueries {
+  var identity: ClusterIdentity { ClusterIdentity() }
+  func isProven(_ connection: ConnectionID, session: Sessionid4) -> Bool { false }
+  func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool { false }
+}
+
+private struct PoolScheduler: ExportScheduler {
+  let threads: NIOThreadPool
+
+  func runOnExportThread(_ export: UInt32, _ work: @escaping @Sendable () -> Void) {
+    threads.submit { _ in work() }
+  }
+
+  func runInBackground(_ queue: UInt64, _ work: @escaping @Sendable () -> Void) {
+    threads.submit { _ in work() }
+  }
+}

@@ -1,0 +1,96 @@
+import NFSv4
+import Support
+import Synchronization
+import VFS
+
+/// One open of a file by a mount of this peer. It ends when the last reference is released.
+final class ReplicaFile: Sendable {
+  let handle: NfsFh4
+  /// The user under whose identity reads are forwarded.
+  let opener: Caller
+  private let table: OpenFiles
+
+  fileprivate init(_ node: ReplicaNode, table: OpenFiles) {
+    (handle, opener, self.table) = (node.handle, node.caller, table)
+  }
+
+  deinit { table.close(handle) }
+}
+
+/// The files that are open on this node. The MDS keeps them readable after they are removed, as
+/// long as the peer keeps announcing them.
+final class OpenFiles: Sendable {
+  private struct Entry: Sendable {
+    var openCount = 0
+    /// The latest description of the file. The PUTFH before each READ renews it.
+    var node: ReplicaNode
+    var announcedAt: Duration?
+    /// Until when reads are forwarded, because the file's blocks could not be fetched.
+    var forwardsUntil = Duration.zero
+  }
+
+  private let entries = TableLock([NfsFh4: Entry]())
+
+  func open(_ node: ReplicaNode) -> ReplicaFile {
+    entries.withLock { $0[node.handle, default: Entry(node: node)].openCount += 1 }
+    update(node)
+    return ReplicaFile(node, table: self)
+  }
+
+  fileprivate func close(_ handle: NfsFh4) {
+    entries.withLock { entries in
+      entries[handle]?.openCount -= 1
+      if entries[handle]?.openCount == 0 { entries[handle] = nil }
+    }
+  }
+
+  /// Returns the latest description of a file; nil if it is not open.
+  func node(_ handle: NfsFh4) -> ReplicaNode? { entries.withLock { $0[handle]?.node } }
+
+  /// Replaces the description of an open file, unless a later call has already done so.
+  func update(_ node: ReplicaNode) {
+    entries.withLock { entries in
+      guard let known = entries[node.handle]?.node, known.ticket < node.ticket else { return }
+      entries[node.handle]?.node = node
+    }
+  }
+
+  func isForwarded(_ handle: NfsFh4, now: Duration) -> Bool {
+    entries.withLock { now < $0[handle]?.forwardsUntil ?? .zero }
+  }
+
+  func forward(_ handle: NfsFh4, until end: Duration) {
+    entries.withLock { $0[handle]?.forwardsUntil = end }
+  }
+
+  // MARK: Announcements
+
+  func isAnnounced(_ handle: NfsFh4) -> Bool { entries.withLock { $0[handle]?.announcedAt != nil } }
+
+  var unannouncedCount: Int { entries.withLock { $0.values.count { $0.announcedAt == nil } } }
+
+  /// Returns the files for the next PROXY_SYNC, starting with those that were never announced.
+  func due(announcedBefore limit: Duration) -> [NfsFh4] {
+    entries.withLock { entries in
+      let new = entries.lazy.filter { $0.value.announcedAt == nil }.map(\.key)
+      let old = entries.lazy.filter { $0.value.announcedAt.map { $0 < limit } == true }.map(\.key)
+      let first = Array(new.prefix(PROXY_SYNC.openLimit))
+      return first + old.prefix(PROXY_SYNC.openLimit - first.count)
+    }
+  }
+
+  func markAnnounced(_ handles: [NfsFh4], at time: Duration) {
+    entries.withLock { entries in
+      for handle in handles { entries[handle]?.announcedAt = time }
+    }
+  }
+
+  /// Makes all files due again, because the MDS may have restarted.
+  func forgetAnnouncements() {
+    entries.withLock { entries in
+      for handle in Array(entries.keys) { entries[handle]?.announcedAt = nil }
+    }
+  }
+
+  var count: Int { entries.withLock { $0.count } }
+}

@@ -1,0 +1,164 @@
+import ClusterNode
+import ClusterWire
+import NFSState
+import NFSv4
+import NIOCore
+import Support
+import Synchronization
+
+/// Loads directory objects, bundles and file data for mounts, through the block exchange.
+///
+/// A method returns nil if the data cannot be had that way, and the caller then asks the MDS. It
+/// throws NFS4ERR_DELAY if it would have to wait on an event loop.
+final class ReplicaContents: Sendable {
+  private let reader: BlockReader
+  private let exchange: BlockExchange
+  private let counters: PeerCounters
+  private let mountCounters: MountCounters
+  /// The verified bodies of recently used bundles, 32 MiB at most.
+  private let bundles = TableLock(BoundedCache<ObjectName, ByteBuffer>(capacity: 128))
+  private let patterns = TableLock(ReaderPatterns(limit: 4096, windowLimit: 64))
+
+  init(
+    reader: BlockReader, exchange: BlockExchange, counters: PeerCounters,
+    mountCounters: MountCounters
+  ) {
+    (self.reader, self.exchange) = (reader, exchange)
+    (self.counters, self.mountCounters) = (counters, mountCounters)
+  }
+
+  func directory(_ name: ObjectName) throws(Nfsstat4) -> Directory? {
+    guard let (body, _) = try object(name), let object = try? DirectoryObject(xdr: body) else {
+      return nil
+    }
+    mountCounters.directories.add(1, ordering: .relaxed)
+    return Directory(object, handle: name.directory, version: name.low)
+  }
+
+  /// Returns the bytes of a regular file in a range that lies within it.
+  func data(of node: ReplicaNode, _ range: Range<UInt64>) throws(Nfsstat4) -> [ByteBuffer]? {
+    guard let change = node.attributes.change, let size = node.attributes.size else { return nil }
+    var parts = try node.bundle.flatMap { location throws(Nfsstat4) in
+      try bundled(range, at: location)
+    }
+    if parts == nil {
+      let file = BlockFile(
+        handle: node.handle, change: change, size: size, blockBytes: reader.blockBytes)
+      parts = try unbundled(range, of: file)
+    }
+    guard let parts else { return nil }
+    for part in parts { counters.replied(part.bytes.readableBytes, from: part.source) }
+    counters.read(range.count, of: node.handle)
+    return parts.map(\.bytes)
+  }
+
+  private func bundled(
+    _ range: Range<UInt64>, at location: ReplicaNode.BundleLocation
+  ) throws(Nfsstat4) -> [LoadedBlock]? {
+    var found = bundles.withLock { $0.use(location.name) }.map { ($0, BlockSource.memory) }
+    if found == nil, let loaded = try object(location.name) {
+      mountCounters.bundles.add(1, ordering: .relaxed)
+      bundles.withLock { $0[location.name] = loaded.body }
+      found = (loaded.body, loaded.source)
+    }
+    guard let (body, source) = found,
+      let start = Int(exactly: UInt64(location.offset) + range.lowerBound),
+      let bytes = body.getSlice(at: body.readerIndex + start, length: range.count)
+    else { return nil }
+    return [LoadedBlock(bytes: bytes, source: source)]
+  }
+
+  private func unbundled(
+    _ range: Range<UInt64>, of file: BlockFile
+  ) throws(Nfsstat4) -> [LoadedBlock]? {
+    let blockBytes = UInt64(reader.blockBytes)
+    guard let first = UInt32(exactly: range.lowerBound / blockBytes),
+      let last = UInt32(exactly: (range.upperBound - 1) / blockBytes)
+    else { return nil }
+    let cached = (first...last).compactMap { reader.inMemory($0, of: file) }
+    let isCached = cached.count == (first...last).count
+    if !isCached { try requireWorkerThread() }
+    let blockCount = file.blockCount(blockBytes: reader.blockBytes)
+    let ahead = patterns.withLock { $0.access(file.id.high, first...last, blockCount: blockCount) }
+    let missing = reader.missing(ahead, of: file)
+    var blocks = cached.map { LoadedBlock(bytes: $0, source: .memory) }
+    if isCached {
+      reader.prefetch(missing, of: file)
+    } else {
+      guard let loaded = try load(first...last, of: file, thenPrefetch: missing) else { return nil }
+      blocks = loaded
+    }
+    var parts: [LoadedBlock] = []
+    for (index, block) in zip(first...last, blocks) {
+      let start = UInt64(index) * blockBytes
+      let part = range.clamped(to: start..<start + blockBytes)
+      guard
+        let bytes = block.bytes.getSlice(
+          at: block.bytes.readerIndex + Int(part.lowerBound - start), length: part.count)
+      else { return nil }
+      parts.append(LoadedBlock(bytes: bytes, source: block.source))
+    }
+    return parts
+  }
+
+  /// Loads and verifies an object. Its first block states its size.
+  private func object(
+    _ name: ObjectName
+  ) throws(Nfsstat4) -> (body: ByteBuffer, source: BlockSource)? {
+    func file(size: Int) -> BlockFile {
+      BlockFile(
+        handle: name.handle, change: name.low, size: UInt64(size), blockBytes: reader.blockBytes)
+    }
+    try requireWorkerThread()
+    guard let verifier = exchange.state.withLock({ $0.verifier?.verifier }),
+      let first = try load(0...0, of: file(size: reader.blockBytes))?.first,
+      let size = SignedObject.size(startingWith: first.bytes),
+      size <= DirectoryObject.limitBytes + SignedObject.headerBytes
+    else { return nil }
+    var whole = first.bytes
+    let blockCount = file(size: size).blockCount(blockBytes: reader.blockBytes)
+    if blockCount > 1 {
+      guard let rest = try load(1...blockCount - 1, of: file(size: size)) else { return nil }
+      for block in rest { whole.writeImmutableBuffer(block.bytes) }
+    }
+    guard let body = SignedObject.body(of: whole, named: name, verifier: verifier) else {
+      counters.fetchErrors.wrappingAdd(1, ordering: .relaxed)
+      return nil
+    }
+    return (body, first.source)
+  }
+
+  /// Loads blocks in parallel and waits for all of them.
+  private func load(
+    _ indices: ClosedRange<UInt32>, of file: BlockFile, thenPrefetch ahead: Range<UInt32> = 0..<0
+  ) throws(Nfsstat4) -> [LoadedBlock]? {
+    let arrived = TableLock([UInt32: LoadedBlock]())
+    let isComplete: Bool = try waitFor { completion in
+      for index in indices {
+        reader.load(index, of: file) { result in
+          guard case .success(let block) = result else { return completion(false) }
+          let count = arrived.withLock { arrived in
+            arrived[index] = block
+            return arrived.count
+          }
+          if count == indices.count { completion(true) }
+        }
+      }
+      reader.prefetch(ahead, of: file)
+    }
+    return isComplete ? arrived.withLock { arrived in indices.compactMap { arrived[$0] } } : nil
+  }
+
+  /// Releases the bundles and access patterns that are no longer used.
+  func expire(now: Duration) {
+    bundles.withLock { $0.expire(now: now) }
+    patterns.withLock { $0.expire(now: now) }
+  }
+
+  var tableSizes: [TableSize] {
+    [
+      TableSize("bundles", bundles.withLock { $0.count }),
+      TableSize("mount_read_patterns", patterns.withLock { $0.count }),
+    ]
+  }
+}
