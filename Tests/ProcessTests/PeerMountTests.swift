@@ -1,0 +1,219 @@
+import Foundation
+import Lab
+import NFSv4
+import NIOCore
+import ONCRPC
+import RawNFS
+import Testing
+
+extension ProcessTests {
+  /// Sends the same random requests to the MDS and to a peer, and compares the replies.
+  @Suite("Mounts of a peer", .timeLimit(.minutes(3)))
+  struct PeerMountTests {
+    /// Builds a tree with mixed owners, modes, ACLs, extended attributes and links. All names are
+    /// single letters, so that random lookups find some and miss others.
+    private static let treeScript = """
+      import os, random, struct, sys
+      random.seed(1)
+      ids, files = [0, 1000, 1001, 65534], []
+      def acl():
+          entries = [(1, 7, 0), (2, random.randrange(8), random.choice(ids)),
+                     (4, 5, 0), (16, 7, 0), (32, random.choice([0, 5]), 0)]
+          return struct.pack('<I', 2) + b''.join(struct.pack('<HHI', *e) for e in entries)
+      def fill(directory, depth):
+          for name in 'abcdefg':
+              path, kind = directory + '/' + name, random.random()
+              if kind < 0.35 and depth < 3:
+                  os.mkdir(path)
+                  fill(path, depth + 1)
+                  mode = random.choice([0o755] * 6 + [0o750, 0o711, 0o705, 0o744, 0o055, 0o1777])
+              elif kind < 0.45:
+                  os.symlink(random.choice(['a', '../b', '/missing']), path)
+                  continue
+              elif kind < 0.55 and files:
+                  os.link(random.choice(files), path)
+                  continue
+              else:
+                  with open(path, 'wb') as file:
+                      file.write(random.randbytes(random.choice([0, 10, 5000, 150000, 600000])))
+                  files.append(path)
+                  mode = random.choice([0o644, 0o755, random.randrange(0o1000)])
+              os.chown(path, random.choice(ids), random.choice(ids))
+              os.chmod(path, mode)
+              if random.random() < 0.15: os.setxattr(path, 'system.posix_acl_access', acl())
+              if random.random() < 0.15: os.setxattr(path, 'user.a', b'value')
+      os.chmod(sys.argv[1], 0o755)
+      fill(sys.argv[1], 0)
+      """
+
+    private static let exports = [
+      "root": "squash: root", "none": "squash: none",
+      "all": "squash: all, anonuid: 1000, anongid: 1001", "insecure": "secure: false",
+    ]
+
+    /// The access time is left out, because the MDS's own reads can change it.
+    private static let attributes = Bitmap4(attributes: [
+      FATTR4.TYPE, FATTR4.CHANGE, FATTR4.SIZE, FATTR4.FSID, FATTR4.FILEID, FATTR4.MODE,
+      FATTR4.NUMLINKS, FATTR4.OWNER, FATTR4.OWNER_GROUP, FATTR4.TIME_METADATA, FATTR4.TIME_MODIFY,
+      FATTR4.MOUNTED_ON_FILEID, FATTR4.FILEHANDLE, FATTR4.RDATTR_ERROR,
+    ])
+
+    /// A reproducible generator (SplitMix64).
+    private struct Random: RandomNumberGenerator {
+      var state: UInt64
+
+      mutating func next() -> UInt64 {
+        state &+= 0x9e37_79b9_7f4a_7c15
+        var value = (state ^ state >> 30) &* 0xbf58_476d_1ce4_e5b9
+        value = (value ^ value >> 27) &* 0x94d0_49bb_1331_11eb
+        return value ^ value >> 31
+      }
+
+      mutating func pick<Element>(_ elements: [Element]) -> Element {
+        elements[Int.random(in: elements.indices, using: &self)]
+      }
+    }
+
+    private enum Request {
+      case lookup([UInt8]), open([UInt8]), getattr, acl, access, readdir, readlink, parent
+      case read(UInt64), getxattr
+
+      func append(to builder: inout CompoundBuilder, clientid: Clientid4) {
+        let attributes = PeerMountTests.attributes
+        switch self {
+        case .lookup(let name):
+          builder.append(LOOKUP.self, LOOKUP4args(objname: name))
+          builder.append(GETFH.self, Void4())
+        case .open(let name):
+          builder.append(
+            OPEN.self, RawClient.open(String(decoding: name, as: UTF8.self), clientid: clientid))
+          builder.append(CLOSE.self, CLOSE4args(seqid: 0, openStateid: .current))
+        case .getattr: builder.append(GETATTR.self, GETATTR4args(attrRequest: attributes))
+        case .acl:
+          builder.append(GETATTR.self, GETATTR4args(attrRequest: Bitmap4(attributes: [FATTR4.ACL])))
+        case .access: builder.append(ACCESS.self, ACCESS4args(access: Access4(rawValue: 0x1ff)))
+        case .readdir:
+          builder.append(
+            READDIR.self,
+            READDIR4args(
+              cookie: 0, cookieverf: 0, dircount: 0, maxcount: 32_768, attrRequest: attributes))
+        case .readlink: builder.append(READLINK.self, Void4())
+        case .parent:
+          builder.append(LOOKUPP.self, Void4())
+          builder.append(GETFH.self, Void4())
+        case .read(let offset):
+          builder.append(READ.self, READ4args(stateid: .anonymous, offset: offset, count: 300_000))
+        case .getxattr: builder.append(GETXATTR.self, GETXATTR4args(name: Array("a".utf8)))
+        }
+      }
+    }
+
+    /// - Returns: the status, and the results after SEQUENCE unless they contain a stateid.
+    private static func send(
+      _ request: Request, on handle: NfsFh4, as user: OpaqueAuth, by client: RawClient
+    ) throws -> (status: Nfsstat4, results: ByteBuffer?) {
+      for _ in 0..<300 {
+        let compound = client.request { builder in
+          builder.append(PUTFH.self, PUTFH4args(object: handle))
+          request.append(to: &builder, clientid: client.clientid)
+        }
+        var reply = try client.connection.results(
+          of: client.connection.compoundCall(compound, as: user))
+        let status = try CompoundResults(reply).status
+        guard status == .NFS4ERR_DELAY else {
+          if case .open = request { return (status, nil) }
+          reply.moveReaderIndex(forwardBy: 56)
+          return (status, reply)
+        }
+        usleep(100_000)
+      }
+      throw ProcessTestError("\(request) is always delayed")
+    }
+
+    private static func root(of export: String, _ cluster: Cluster) throws -> NfsFh4 {
+      let client = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: export)
+      let reply = try send(
+        .lookup(Array(export.utf8)), on: try client.lookup(".direct"), as: RawClient.credential,
+        by: client)
+      return try #require(found(in: reply.results))
+    }
+
+    /// Returns the filehandle in the results of PUTFH, LOOKUP and GETFH.
+    private static func found(in results: ByteBuffer?) -> NfsFh4? {
+      guard var results, results.readSlice(length: 24) != nil else { return nil }
+      return try? NfsFh4(xdr: results)
+    }
+
+    private static func compare(_ cluster: Cluster, starting handles: [NfsFh4]) throws {
+      var (random, handles, statuses) = (Random(state: 1), handles, Set<Nfsstat4>())
+      let clients = try [true, false].map { isReserved in
+        try [cluster.mdsNode, cluster.peerNode].map {
+          try RawClient(
+            try RawConnection(to: $0.address, fromReservedPort: isReserved), owner: "\(isReserved)")
+        }
+      }
+      let ids: [UInt32] = [0, 1000, 1001, 1002]
+      for _ in 0..<4000 {
+        let name = [random.pick(Array("abcdefgh".utf8))]
+        let request = random.pick([
+          Request.lookup(name), .lookup(name), .lookup(name), .open(name), .getattr, .acl, .access,
+          .readdir, .readlink, .parent, .read(random.pick([0, 7, 200_000])), .getxattr,
+        ])
+        let user = AuthsysParms(uid: random.pick(ids), gid: random.pick(ids), gids: [1001])
+        let credential = random.pick([.none] + Array(repeating: user.credential, count: 9))
+        let (handle, pair) = (random.pick(handles), clients[random.pick([0, 0, 0, 0, 1])])
+        let expected = try send(request, on: handle, as: credential, by: pair[0])
+        let actual = try send(request, on: handle, as: credential, by: pair[1])
+        let context: Comment = "\(request) as \(user.uid):\(user.gid) on \(handle)"
+        try #require(actual.status == expected.status, context)
+        statuses.insert(expected.status)
+        guard expected.status == .NFS4_OK else { continue }
+        let isSame = actual.results == expected.results
+        try #require(isSame, context)
+        if case .lookup = request, let new = found(in: expected.results), !handles.contains(new) {
+          handles.append(new)
+        }
+      }
+      #expect(handles.count > 50)
+      #expect(statuses.isSuperset(of: [.NFS4_OK, .NFS4ERR_ACCESS, .NFS4ERR_NOENT]))
+    }
+
+    @Test("a peer gives every user the MDS's replies, and refuses mounts from other nodes")
+    func sameReplies() async throws {
+      let cluster = try await Cluster.create()
+      _ = try await cluster.mdsNode.run(["python3", "-c", Self.treeScript, cluster.exportPath])
+      func export(_ name: String, clients: String, _ options: String) -> String {
+        "  - {path: \(cluster.exportPath), pseudo: /\(name), clients: [\(clients)], \(options), "
+          + "serve: {metadata: true}}\n"
+      }
+      let exports =
+        Self.exports.map { export($0, clients: "0.0.0.0/0", $1) }.joined()
+        + export("other", clients: cluster.stranger.address + "/32", "squash: none")
+      let mds = try await cluster.startMDS(
+        cluster.mds().replacing(/exports:\n(?s).*gossip:/, with: "exports:\n\(exports)gossip:"))
+      let peer = try await cluster.startPeer()
+      let roots = try await cluster.stranger.inside {
+        try (Self.exports.keys.sorted() + ["other"]).map { try Self.root(of: $0, cluster) }
+      }
+      // The MDS distributes a directory once it has been unchanged for two seconds.
+      try await eventually("the peer has loaded a directory object", within: .seconds(30)) {
+        try await cluster.peerNode.inside {
+          let client = try RawClient(try RawConnection(to: cluster.peerNode.address), owner: "wait")
+          _ = try Self.send(.readdir, on: roots[0], as: RawClient.credential, by: client)
+        }
+        let metrics = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
+        return !metrics.contains(#"mount_objects_loaded_total{kind="directory"} 0"#)
+      }
+      try await cluster.peerNode.inside { try Self.compare(cluster, starting: roots) }
+      try await cluster.stranger.inside {
+        let client = try RawClient(try RawConnection(to: cluster.peerNode.address), owner: "far")
+        for root in roots {
+          let reply = try Self.send(.getattr, on: root, as: RawClient.credential, by: client)
+          #expect(reply.status == .NFS4ERR_ACCESS)
+        }
+      }
+      #expect(mds.isRunning && peer.isRunning)
+      await cluster.close()
+    }
+  }
+}
