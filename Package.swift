@@ -271,7 +271,7 @@ let package = Package(
         "LoadGenerator", "NFSv4", "Support", "Terminal", arguments, logging, nioCore, nioPosix,
       ], path: "Tools/Bench", exclude: ["Reference"]),
     .executableTarget(name: "p2pnfs-reference", path: "Tools/Bench/Reference"),
-    program("p2pnfs-demo", ["Lab", "Terminal", arguments], path: "Tools/Demo"),
+    program("p2pnfs-demo", ["ImportBenchmark", "Lab", "Terminal", arguments], path: "Tools/Demo"),
     program("p2pnfs-exercise", ["CLinux", arguments], path: "Tools/Exercise"),
 
     library(.testSupport, "RawNFS", ["NFSClient", "NFSv4", "ONCRPC", "XDR", nioCore]),

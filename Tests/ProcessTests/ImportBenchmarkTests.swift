@@ -29,7 +29,7 @@ extension ProcessTests {
       return try JSONDecoder().decode(Report.self, from: data).runs
     }
 
-    @Test("the benchmark counts the calls of a Linux client and of its peer")
+    @Test("the benchmark counts the calls of a Linux client and its peer, and replays them")
     func counts() throws {
       let folder = FileManager.default.temporaryDirectory.path + "/import-\(UUID().uuidString)"
       defer { try? FileManager.default.removeItem(atPath: folder) }
@@ -40,13 +40,21 @@ extension ProcessTests {
           .write(to: URL(filePath: folder + "/tree/\(number)"))
       }
       let live = try runs(
-        ["--command", "cksum *", "--directory", folder + "/tree", "--modes", "plain", "layouts"],
+        ["--command", "cksum *", "--directory", folder + "/tree", "--modes", "plain", "layouts"] + [
+          "--record", folder + "/trace",
+        ],
         in: folder)
       try #require(live.map(\.mode) == ["plain", "layouts"])
       #expect(live[0].filesRead == 5 && live[0].sentBytes > 500_000)
       #expect(live[0].operations["OPEN"] == 5 && live[0].peerRequests == 0)
       #expect(live[1].operations.keys.contains { $0.hasPrefix("member ") })
       #expect(live[1].peerRequests ?? 0 > 0)
+
+      let replayed = try runs(
+        ["--replay", folder + "/trace", "--clients", "2", "--modes", "plain"], in: folder)
+      for name in ["OPEN", "READ", "READDIR", "CLOSE"] {
+        #expect(replayed.first?.operations[name] == live[0].operations[name], "\(name)")
+      }
     }
   }
 }

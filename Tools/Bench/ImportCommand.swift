@@ -3,6 +3,7 @@ import Commands
 import Foundation
 import ImportBenchmark
 import Lab
+import LoadGenerator
 import Terminal
 
 extension ImportMode: ExpressibleByArgument {}
@@ -39,11 +40,26 @@ struct ImportCommand: AsyncParsableCommand {
   @Option(help: "The round-trip time to the MDS in the stage 'distant', in milliseconds.")
   var roundTrip = 2
 
+  @Option(help: "Save the operations of one workload's plain NFS run in this file.")
+  var record: String?
+
+  @Option(help: "Replay a recorded file from userspace clients, instead of the workloads.")
+  var replay: String?
+
+  @Option(help: "The number of further nodes that replay at once.")
+  var clients = 4
+
   @Option(help: "Write the results as JSON to this file.")
   var json: String?
 
   func validate() throws {
     try check("round-trip", roundTrip, 1...1000)
+    try check("clients", clients, 1...200)
+    if record != nil {
+      guard command != nil || workloads.count == 1, replay == nil, modes.contains(.plain),
+        stages.contains(.cold)
+      else { throw ValidationError("--record needs one workload, mode plain and stage cold") }
+    }
     guard (command == nil) == (directory == nil) else {
       throw ValidationError("--command and --directory must be given together")
     }
@@ -68,14 +84,21 @@ struct ImportCommand: AsyncParsableCommand {
   private func measure(_ progress: ProgressLine) async throws -> ImportReport {
     await Network.removeLeftovers()
     var plan = ImportPlan(workloads: [], modes: ImportMode.allCases.filter(modes.contains))
+    plan.stages = plan.stages.filter(stages.contains)
+    plan.mountOptions = mountOptions
+    plan.roundTrip = .milliseconds(roundTrip)
+    if let replay { return try await plan.replay(replay, clientCount: clients, progress) }
     if let command, let directory {
       plan.workloads = [ImportWorkload(name: "command", root: directory, command: command)]
     } else {
       plan.workloads = try workloads.map { try ImportWorkload(named: $0) }
     }
-    plan.stages = plan.stages.filter(stages.contains)
-    plan.mountOptions = mountOptions
-    plan.roundTrip = .milliseconds(roundTrip)
-    return try await plan.run(progress)
+    return try await plan.run(progress) { [root = plan.workloads[0].root] run, calls, mds in
+      guard let record, run.mode == .plain, run.stage == .cold else { return }
+      let encoder = JSONEncoder()
+      encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+      let trace = try await ImportTrace(calls, root: root, mds: mds)
+      try encoder.encode(trace).write(to: URL(filePath: record))
+    }
   }
 }

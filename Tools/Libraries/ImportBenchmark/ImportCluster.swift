@@ -14,7 +14,8 @@ public enum ImportMode: String, CaseIterable, Codable, Sendable {
   /// The files are in an image, which clients read through layouts.
   case squashfs, erofs
 
-  var isImage: Bool { self == .squashfs || self == .erofs }
+  /// Whether clients loop-mount an image.
+  public var isImage: Bool { self == .squashfs || self == .erofs }
 }
 
 /// The machines of the benchmark: one for the MDS, and nodes whose client and peer share an address.
@@ -49,7 +50,7 @@ public struct ImportCluster: Sendable {
   public func measure(
     _ stages: [ImportRun.Stage], of workload: String, _ mode: ImportMode, root: String,
     roundTrip: Duration, client: @escaping @Sendable (Int) async throws -> Duration,
-    report: (ImportRun, [ObservedCall]) throws -> Void
+    report: (ImportRun, [ObservedCall]) async throws -> Void
   ) async throws {
     let scratch = origin.network.directory + "/daemons"
     defer { try? FileManager.default.removeItem(atPath: scratch) }
@@ -66,7 +67,7 @@ public struct ImportCluster: Sendable {
         defer { originLink.setRoundTrip(.zero) }
         var run = ImportRun(workload: workload, mode: mode, stage: stage)
         let calls = try await measure(&run, at: mds, client)
-        try report(run, calls)
+        try await report(run, calls)
       }
     } catch {
       for daemon in daemons { await daemon.kill() }

@@ -20,9 +20,10 @@ public struct ImportPlan: Sendable {
   }
 
   /// Measures every workload in every mode. A mode that fails is listed in the report.
-  /// - Parameter observer: receives each run with the RPCs that crossed the MDS's link.
+  /// - Parameter observer: receives each run, the RPCs at the MDS, and the node of the MDS.
   public func run(
-    _ progress: ProgressLine, observer: (ImportRun, [ObservedCall]) throws -> Void = { _, _ in }
+    _ progress: ProgressLine,
+    observer: (ImportRun, [ObservedCall], Node) async throws -> Void = { _, _, _ in }
   ) async throws -> ImportReport {
     try await Network.temporary { network in
       let cluster = try await ImportCluster(on: network, nodeCount: 2)
@@ -48,7 +49,7 @@ public struct ImportPlan: Sendable {
             } report: { run, calls in
               progress.note(run.summary)
               report.runs.append(run)
-              try observer(run, calls)
+              try await observer(run, calls, cluster.origin)
             }
           } catch let error as LabError {
             report.failures.append("\(workload.name), \(mode): \(error)")

@@ -14,8 +14,7 @@ public struct ObservedCall: Sendable {
   public var isBetweenMembers: Bool
   public var call: RPCCall
   public var sent: ContinuousClock.Instant
-  /// The beginning of the reply's results, and the time at which the reply ended.
-  public var reply: (results: ByteBuffer, time: ContinuousClock.Instant)?
+  public var replied: ContinuousClock.Instant?
 
   /// The operations of an NFS COMPOUND, each with a decoder that is positioned at its arguments.
   /// The list ends at an operation that is not in the standard.
@@ -192,7 +191,7 @@ final class RPCLog: Sendable {
           state.traffic.calls.append(observed)
         case .reply(let reply):
           if let index = state.streams[flow.reversed]?.unanswered.removeValue(forKey: reply.xid) {
-            state.traffic.calls[index].reply = (reply.results, .now)
+            state.traffic.calls[index].replied = .now
           }
         case nil: state.traffic.malformedCount += 1
         }

@@ -20,19 +20,7 @@ extension PnfsClient {
     if let known = state.withLock({ $0.directories.use(path) }) { return known }
     let handle: NfsFh4
     if let name = path.last {
-      let parent = try await directory(Array(path.dropLast()))
-      handle = try await mds.session.call(as: identity.user) { builder in
-        builder.append(PUTFH.self, PUTFH4args(object: parent))
-        builder.append(LOOKUP.self, LOOKUP4args(objname: name))
-        builder.append(GETFH.self, Void4())
-        builder.append(GETATTR.self, GETATTR4args(attrRequest: Self.revalidated))
-      } read: { results throws(CompoundError) in
-        _ = try results.next(PUTFH.self)
-        _ = try results.next(LOOKUP.self)
-        let handle = try results.next(GETFH.self).object.detached()
-        _ = try results.attributes()
-        return handle
-      }
+      handle = try await lookUp(name, in: directory(Array(path.dropLast())))
     } else {
       handle = try await mds.session.call(as: identity.user) { builder in
         builder.append(PUTROOTFH.self, Void4())
@@ -44,6 +32,22 @@ extension PnfsClient {
     }
     state.withLock { $0.directories[path] = handle }
     return handle
+  }
+
+  /// Sends one LOOKUP.
+  func lookUp(_ name: Component4, in parent: NfsFh4) async throws -> NfsFh4 {
+    try await mds.session.call(as: identity.user) { builder in
+      builder.append(PUTFH.self, PUTFH4args(object: parent))
+      builder.append(LOOKUP.self, LOOKUP4args(objname: name))
+      builder.append(GETFH.self, Void4())
+      builder.append(GETATTR.self, GETATTR4args(attrRequest: Self.revalidated))
+    } read: { results throws(CompoundError) in
+      _ = try results.next(PUTFH.self)
+      _ = try results.next(LOOKUP.self)
+      let handle = try results.next(GETFH.self).object.detached()
+      _ = try results.attributes()
+      return handle
+    }
   }
 
   /// The attributes that a stock client requests with every LOOKUP and OPEN.

@@ -1,0 +1,171 @@
+import ArgumentParser
+import Benchmarks
+import Foundation
+import ImportBenchmark
+import Lab
+import LoadGenerator
+import Logging
+import NFSv4
+import NIOCore
+import NIOPosix
+import Terminal
+
+extension ImportTrace {
+  /// Converts the calls of a plain NFS client. The MDS must still be running.
+  /// - Parameter root: the exported directory.
+  init(_ calls: [ObservedCall], root: String, mds: Node) async throws {
+    self.init()
+    let all = try FileManager.default.subpathsOfDirectory(atPath: root).sorted()
+    let paths = try await mds.inside {
+      let identity = ClientIdentity(name: "recorder", verifier: 1)
+      let session = try PlainClient(ServerAddress(host: mds.address), as: identity)
+        .session(slotCount: 1)
+      var paths: [NfsFh4: String] = [:]
+      for path in [""] + all {
+        // What this user cannot look up, the squashed root of the client could not either.
+        if let handle = try? session.lookup(ImportCluster.exportPath + "/" + path) {
+          paths[handle] = path
+        }
+      }
+      return paths
+    }
+    var idleSince = calls.first?.sent ?? .now
+    for call in calls {
+      defer { idleSince = max(idleSince, call.replied ?? call.sent) }
+      guard let path = call.handle.flatMap({ paths[$0] }), var step = Self.step(call, at: path)
+      else { continue }
+      step.thinkMicroseconds = max(0, Int((call.sent - idleSince) / .microseconds(1)))
+      steps.append(step)
+    }
+    let used = Set(steps.map(\.path))
+    let listed = Set(steps.filter { $0.operation == .readdir }.map(\.path))
+    for path in all {
+      let parent = path.split(separator: "/").dropLast().joined(separator: "/")
+      guard used.contains(path) || listed.contains(parent) else { continue }
+      let details = try FileManager.default.attributesOfItem(atPath: root + "/" + path)
+      switch details[.type] as? FileAttributeType {
+      case .typeDirectory?: directories.append(path)
+      case .typeSymbolicLink?:
+        links[path] = try FileManager.default.destinationOfSymbolicLink(atPath: root + "/" + path)
+      default: files[path] = (details[.size] as? NSNumber)?.intValue ?? 0
+      }
+    }
+  }
+
+  private static func step(_ call: ObservedCall, at path: String) -> Step? {
+    func child(_ name: Component4) -> String {
+      (path.isEmpty ? "" : path + "/") + String(decoding: name, as: UTF8.self)
+    }
+    if let name = call.arguments(of: LOOKUP.self)?.objname { return Step(.lookup, child(name)) }
+    if case .null(let name) = call.arguments(of: OPEN.self)?.claim {
+      return Step(.open, child(name))
+    }
+    guard
+      let operation = Step.Operation(rawValue: call.name.replacing("_PLUS", with: "").lowercased())
+    else { return nil }
+    var step = Step(operation, path)
+    if let read = call.arguments(of: READ.self) {
+      (step.offset, step.count) = (read.offset, read.count)
+    } else if let read = call.arguments(of: READ_PLUS.self) {
+      (step.offset, step.count) = (read.offset, read.count)
+    } else if let list = call.arguments(of: READDIR.self) {
+      (step.offset, step.count) = (min(list.cookie, 1), list.maxcount)
+    }
+    return step
+  }
+
+  /// Reads a trace from a file.
+  init(path: String) throws {
+    self = try JSONDecoder().decode(Self.self, from: Data(contentsOf: URL(filePath: path)))
+  }
+
+  /// Creates the trace's tree. Files have random content; those that are never read are sparse.
+  func makeTree(at root: String) throws {
+    let manager = FileManager.default
+    let paths = directories + files.keys + links.keys
+    guard !paths.contains(where: { $0.split(separator: "/").contains("..") }) else {
+      throw LabError("a path of the trace leaves the export")
+    }
+    for path in [""] + directories {
+      try manager.createDirectory(atPath: root + "/" + path, withIntermediateDirectories: true)
+    }
+    let read = Set(steps.filter { $0.operation == .read }.map(\.path))
+    let random = try FileHandle(forReadingFrom: URL(filePath: "/dev/urandom"))
+    for (path, size) in files {
+      let content = read.contains(path) ? try random.read(upToCount: size) : nil
+      try (content ?? Data()).write(to: URL(filePath: root + "/" + path))
+      truncate(root + "/" + path, size)
+    }
+    for (path, target) in links {
+      try manager.createSymbolicLink(atPath: root + "/" + path, withDestinationPath: target)
+    }
+  }
+}
+
+extension ImportPlan {
+  /// Replays a trace on a first node, and then on `clientCount` further nodes at once.
+  func replay(_ path: String, clientCount: Int, _ progress: ProgressLine) async throws
+    -> ImportReport
+  {
+    try await Network.temporary { network in
+      let root = network.directory + "/export"
+      try ImportTrace(path: path).makeTree(at: root)
+      let cluster = try await ImportCluster(on: network, nodeCount: 1 + clientCount)
+      let program = try Daemon.program("p2pnfs-bench")
+      var report = ImportReport(client: "\(clientCount) replaying at once", roundTrip: roundTrip)
+      for mode in modes where !mode.isImage {
+        let command = [program, "replay", path, root, cluster.origin.address, mode.rawValue]
+        do {
+          try await cluster.measure(
+            stages.filter { $0.applies(to: mode) }, of: "replay", mode, root: root,
+            roundTrip: roundTrip
+          ) { index in
+            let node = cluster.nodes[index]
+            let output = try await node.run(command + [node.name], within: .seconds(1800))
+            guard let seconds = Double(output) else { throw LabError("unexpected: \(output)") }
+            return .seconds(seconds)
+          } report: { run, _ in
+            progress.note(run.summary)
+            report.runs.append(run)
+          }
+        } catch let error as LabError {
+          report.failures.append("\(mode): \(error)")
+        }
+      }
+      return report
+    }
+  }
+}
+
+/// One replaying client, which `import --replay` starts on a node. It prints its time in seconds.
+struct ReplayCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(commandName: "replay", shouldDisplay: false)
+
+  @Argument var trace: String
+  /// The exported directory, with which the data is compared.
+  @Argument var root: String
+  @Argument var server: String
+  @Argument var mode: ImportMode
+  @Argument var name: String
+
+  func run() async throws {
+    let trace = try ImportTrace(path: trace)
+    let start = ContinuousClock.now
+    var replay = try await TraceReplay.mount(
+      String(ImportCluster.exportPath.dropFirst()), at: ServerAddress(host: server),
+      as: ClientIdentity(name: name, verifier: .random(in: 1...UInt64.max)),
+      usesLayouts: mode == .layouts, group: MultiThreadedEventLoopGroup.singleton,
+      logger: Logger(label: name) { StreamLogHandler.standardError(label: $0) })
+    guard replay.isReferred == (mode == .metadata) else { throw LabError("there was no referral") }
+    try await replay.run(trace) { step, data in
+      let file = try FileHandle(forReadingFrom: URL(filePath: root + "/" + step.path))
+      try file.seek(toOffset: step.offset ?? 0)
+      let expected = try file.read(upToCount: Int(step.count ?? 0)) ?? Data()
+      guard data.withUnsafeReadableBytes({ Data($0) }) == expected else {
+        throw LabError("wrong data in \(step.path)")
+      }
+    }
+    print((ContinuousClock.now - start) / .seconds(1), terminator: "")
+    try await replay.unmount()
+  }
+}
