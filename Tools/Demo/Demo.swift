@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import ImportBenchmark
 import Lab
 import Terminal
 
@@ -12,7 +13,8 @@ struct Demo: AsyncParsableCommand {
     discussion: """
       Starts a metadata server, three peers and three Linux clients on a virtual network. The \
       clients read the same files three times: without peers, with cold peer caches, and with \
-      warm peer caches after dropping their page caches. All numbers are measured in this run.
+      warm peer caches after dropping their page caches. Before that, clients import Python \
+      packages with plain NFS and with metadata on peers. All numbers are measured in this run.
       """)
 
   @Option(help: "The directory to export, read-only. (default: the system's libraries)")
@@ -23,6 +25,9 @@ struct Demo: AsyncParsableCommand {
 
   @Option(help: "The number of nodes, each with a peer and a client (1 to 8).")
   var nodes = 3
+
+  @Flag(help: "Skip the Python import.")
+  var noImport = false
 
   @Flag(help: "Keep the cluster running afterwards and accept commands.")
   var keep = false
@@ -64,19 +69,20 @@ struct Demo: AsyncParsableCommand {
       export: export, limitBytes: megabytes << 20, fileLimit: 20_000)
     progress.note(
       "\(workload.files.count) files, \(Quantity.bytes(workload.byteCount)) below \(workload.root)")
-    let network = try await Network.create()
-    do {
-      let matched = try await show(workload, on: network, progress)
-      await network.close()
-      return matched
-    } catch {
-      await network.close()
-      throw error
-    }
+    let imports = noImport ? nil : try await importPackages(progress)
+    return try await Network.temporary { try await show(workload, imports, on: $0, progress) }
+  }
+
+  private func importPackages(_ progress: ProgressLine) async throws -> ImportReport {
+    progress.note("Importing Python packages on two nodes: plain NFS, then metadata on peers")
+    var plan = ImportPlan(
+      workloads: [try ImportWorkload(named: "python")], modes: [.plain, .metadata])
+    plan.stages = [.first, .cold]
+    return try await plan.run(progress)
   }
 
   private func show(
-    _ workload: Workload, on network: Network, _ progress: ProgressLine
+    _ workload: Workload, _ imports: ImportReport?, on network: Network, _ progress: ProgressLine
   ) async throws -> Bool {
     progress.note("Starting the MDS and booting \(nodes) Linux clients")
     let cluster = try await Cluster.start(
@@ -97,10 +103,10 @@ struct Demo: AsyncParsableCommand {
 
     let report = Report(
       root: workload.root, clientCount: nodes, fileCount: workload.files.count,
-      byteCount: workload.byteCount, waves: waves)
+      byteCount: workload.byteCount, waves: waves, imports: imports)
     let text = json ? try report.json() : report.table(inColour: progress.isTerminal)
     try FileHandle.standardOutput.write(contentsOf: Data((text + "\n").utf8))
     if keep { try await Prompt(cluster: cluster, progress: progress).run() }
-    return report.allMatch
+    return report.allMatch && imports?.failures.isEmpty != false
   }
 }

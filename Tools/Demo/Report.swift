@@ -1,4 +1,5 @@
 import Foundation
+import ImportBenchmark
 import Terminal
 
 /// The result of one wave, in which every client reads every file.
@@ -23,6 +24,7 @@ struct Report: Sendable {
   var fileCount: Int
   var byteCount: Int
   var waves: [Wave]
+  var imports: ImportReport?
 
   /// Whether every checksum matched in every wave.
   var allMatch: Bool { waves.allSatisfy { $0.matchedCount == $0.fileCount } }
@@ -70,6 +72,7 @@ struct Report: Sendable {
       lines.append(style.red("Checksums: \(right) of \(all) match"))
       for wave in waves { lines += wave.failures.map { "  \(wave.name): \($0)" } }
     }
+    lines += imports?.lines(isDetailed: false) ?? []
     return lines.joined(separator: "\n")
   }
 
@@ -97,6 +100,7 @@ struct Report: Sendable {
       var bytes: Int
       var all_match: Bool
       var waves: [Row]
+      var imports: ImportReport?
     }
     let rows = waves.map { wave in
       Row(
@@ -112,7 +116,7 @@ struct Report: Sendable {
     let data = try encoder.encode(
       Document(
         export: root, clients: clientCount, files: fileCount, bytes: byteCount,
-        all_match: allMatch, waves: rows))
+        all_match: allMatch, waves: rows, imports: imports))
     return String(decoding: data, as: UTF8.self)
   }
 }
