@@ -10,6 +10,25 @@ import Synchronization
 import Telemetry
 import VFS
 
+/// The reason why a block cannot be served.
+enum BlockFailure: Error, Hashable {
+  /// The file does not exist or has another version now.
+  case gone
+  /// Peers may not cache the file, or the block does not exist.
+  case refused
+  /// The failure is temporary.
+  case busy
+
+  init(_ status: Nfsstat4) {
+    switch status {
+    case .NFS4ERR_STALE, .NFS4ERR_BADHANDLE, .NFS4ERR_NOENT: self = .gone
+    case .NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_INVAL, .NFS4ERR_ISDIR, .NFS4ERR_WRONG_TYPE:
+      self = .refused
+    default: self = .busy
+    }
+  }
+}
+
 /// Reads blocks of exported files for peers, compresses them, and adds their digest and signature.
 ///
 /// A block is compressed on its first request and then cached for a while, so that successive
@@ -22,15 +41,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   /// The size limit of the compressed block cache, in bytes.
   static var keptBytes: Int { 128 * 1024 * 1024 }
 
-  /// The reason why a block cannot be served.
-  enum Failure: Error, Hashable {
-    /// The file does not exist or has another version now.
-    case gone
-    /// Peers may not cache the file, or the block does not exist.
-    case refused
-    /// The failure is temporary.
-    case busy
-  }
+  typealias Failure = BlockFailure
 
   private let tree: Tree
   private let signer: BlockSigner
@@ -38,6 +49,8 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   /// The value of `blocks` when it was last seen to change, and the time of that.
   private let lastActivity = Mutex((blocks: 0, at: Duration.zero))
   private let batches = Mutex(BatchTable<SignedBatch>())
+  private let lateDirectories = Mutex<DirectoryExport?>(nil)
+  private let objectBlocks: Counter
   let blocks: Counter
   let plainBytes: Counter
   let storedBytes: Counter
@@ -47,10 +60,18 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     self.signer = signer
     self.kept = Mutex(Self.emptyCache)
     blocks = metrics.counter("blocks_served", "Blocks sent to peers.")
+    objectBlocks = metrics.counter(
+      "object_blocks_served", "Blocks of directory objects and bundles sent to peers.")
     plainBytes = metrics.counter(
       "blocks_served_plain_bytes", "Uncompressed bytes of the blocks sent to peers.")
     storedBytes = metrics.counter(
       "blocks_served_stored_bytes", "Bytes of the blocks sent to peers, after compression.")
+  }
+
+  /// The source of directory objects. It needs the NFS server, which is created later.
+  var directories: DirectoryExport? {
+    get { lateDirectories.withLock { $0 } }
+    set { lateDirectories.withLock { $0 = newValue } }
   }
 
   private static var emptyCache: RecentBlocks {
@@ -72,16 +93,113 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   /// The public key that verifies block signatures.
   var signingKey: [UInt8] { signer.publicKey }
 
-  /// Reads a block of one version of a file. May block on disk I/O.
+  /// Reads a block of one version of a file, or of an object. May block on disk I/O.
   ///
   /// The version is checked before and after the read.
   /// - Parameter isAhead: whether this is a prefetch, for which no client is waiting yet.
   func read(
     _ file: ExchangedFile, _ index: UInt32, isAhead: Bool = false, for caller: Caller
   ) throws(Failure) -> Block1 {
+    let handle = NfsFh4(ByteBuffer(bytes: file.handle))
+    let key = BlockKey(version: file.version, index: index)
+    let block: StoredBlock
+    if let name = ObjectName(handle: handle.bytes, change: file.version.change) {
+      block = try read(name, key, blockBytes: file.blockBytes, for: caller)
+      objectBlocks.add(1)
+    } else {
+      do throws(Failure) {
+        block = try read(handle, key, blockBytes: file.blockBytes, isAhead: isAhead, for: caller)
+      } catch {
+        if error == .gone { directories?.suspect(handle) }
+        throw error
+      }
+    }
+    blocks.add(1)
+    plainBytes.add(block.plainBytes)
+    return block.wire(index: index, in: batches.withLock { $0[key] }?.wire)
+  }
+
+  // MARK: Directory objects and bundles
+
+  /// Reads a block of a `SignedObject`. The size in the request is ignored, because a peer learns it
+  /// from the first block.
+  private func read(
+    _ name: ObjectName, _ key: BlockKey, blockBytes: Int, for caller: Caller
+  ) throws(Failure) -> StoredBlock {
+    guard let directories,
+      tree.metadataExports(forPeerAt: caller.address).contains(key.version.file.export)
+    else { throw .refused }
+    let object: ByteBuffer
+    switch name.kind {
+    case .directory:
+      object = try directories.object(name, for: caller)
+      if let packed = kept.withLock({ $0[key] }) { return packed }
+    case .bundle:
+      let members = try directories.members(of: name)
+      if let packed = kept.withLock({ $0[key] }) { return packed }
+      let body = try read(members, for: caller)
+      guard let signed = SignedObject.sign(body, as: name, by: signer) else { throw .busy }
+      object = signed
+    }
+    let offset = Int(key.index) * blockBytes
+    guard offset < object.readableBytes,
+      let plain = object.getSlice(
+        at: object.readerIndex + offset, length: min(blockBytes, object.readableBytes - offset))
+    else { throw .refused }
+    var stored = StoredBlock.compressing(plain)
+    stored.bytes = stored.bytes.compact
+    stored.signature = signer.sign(key, plainBytes: stored.plainBytes, digest: stored.digest)
+    guard stored.signature != nil else { throw .busy }
+    kept.withLock { [stored] in _ = $0.insert(stored, for: key) }
+    return stored
+  }
+
+  /// Returns the concatenated contents of a bundle's files.
+  private func read(
+    _ members: [DirectorySnapshot.Member], for caller: Caller
+  ) throws(Failure) -> ByteBuffer {
+    var (body, plain) = (ByteBuffer(), ByteBuffer())
+    for member in members {
+      do throws(Failure) {
+        let (file, version) = try open(member.handle, change: member.change, for: caller)
+        guard version.size == member.size, !tree.isBeingWritten(file) else { throw .gone }
+        let whole = Sized(file: file, size: member.size, blockBytes: Int(member.size))
+        try read(0, of: whole, into: &plain)
+        try confirm(version, of: file)
+      } catch {
+        guard error != .busy else { throw error }
+        directories?.suspect(member.handle)
+        throw .gone
+      }
+      body.writeImmutableBuffer(plain)
+    }
+    return body
+  }
+
+  // MARK: Files
+
+  private func read(
+    _ handle: NfsFh4, _ key: BlockKey, blockBytes: Int, isAhead: Bool, for caller: Caller
+  ) throws(Failure) -> StoredBlock {
+    let (file, version) = try open(handle, change: key.version.change, for: caller)
+    let sized = Sized(file: file, size: version.size, blockBytes: blockBytes)
+    guard sized.range(of: key.index) != nil else { throw .refused }
+    if let packed = kept.withLock({ $0[key] }) { return packed }
+    // Check for writers before reading. A writer that starts later changes the version.
+    guard !tree.isBeingWritten(file) else { throw .busy }
+    let block = try pack(key, of: sized, isAhead: isAhead)
+    try confirm(version, of: file)
+    kept.withLock { _ = $0.insert(block, for: key) }
+    return block
+  }
+
+  /// Opens a file that the peer may cache, if it has this version.
+  private func open(
+    _ handle: NfsFh4, change: Changeid4, for caller: Caller
+  ) throws(Failure) -> (file: Tree.OpenFile, version: ContentVersion) {
     let opened: (file: Tree.OpenFile, version: ContentVersion)
     do throws(Nfsstat4) {
-      let object = try tree.object(NfsFh4(ByteBuffer(bytes: file.handle)), for: caller)
+      let object = try tree.object(handle, for: caller)
       guard object.type == .NF4REG else { throw .NFS4ERR_ACCESS }
       let openFile = try tree.openUnchecked(object)
       opened = (openFile, try tree.version(of: openFile))
@@ -90,39 +208,18 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
         throw opened.version.hasName ? .NFS4ERR_ACCESS : .NFS4ERR_STALE
       }
     } catch {
-      throw Self.failure(error)
+      throw Failure(error)
     }
-    guard opened.version.change == file.version.change, opened.version.isSettled else {
-      throw .gone
-    }
-    let sized = Sized(file: opened.file, size: opened.version.size, blockBytes: file.blockBytes)
-    guard sized.range(of: index) != nil else { throw .refused }
-    let key = BlockKey(version: file.version, index: index)
-    let block: StoredBlock
-    if let packed = kept.withLock({ $0[key] }) {
-      block = packed
-    } else {
-      // Check for writers before reading. A writer that starts later changes the version.
-      guard !tree.isBeingWritten(opened.file) else { throw .busy }
-      block = try pack(key, of: sized, isAhead: isAhead)
-      do throws(Nfsstat4) {
-        guard try tree.version(of: opened.file) == opened.version else { throw .NFS4ERR_STALE }
-      } catch {
-        throw Self.failure(error)
-      }
-      kept.withLock { _ = $0.insert(block, for: key) }
-    }
-    blocks.add(1)
-    plainBytes.add(block.plainBytes)
-    return block.wire(index: index, in: batches.withLock { $0[key] }?.wire)
+    guard opened.version.change == change, opened.version.isSettled else { throw .gone }
+    return opened
   }
 
-  private static func failure(_ status: Nfsstat4) -> Failure {
-    switch status {
-    case .NFS4ERR_STALE, .NFS4ERR_BADHANDLE, .NFS4ERR_NOENT: .gone
-    case .NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_INVAL, .NFS4ERR_ISDIR, .NFS4ERR_WRONG_TYPE:
-      .refused
-    default: .busy
+  /// Checks that a file has not changed while it was read.
+  private func confirm(_ version: ContentVersion, of file: Tree.OpenFile) throws(Failure) {
+    do throws(Nfsstat4) {
+      guard try tree.version(of: file) == version else { throw .NFS4ERR_STALE }
+    } catch {
+      throw Failure(error)
     }
   }
 
@@ -204,7 +301,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
       }
       return filled
     }
-    if let failure { throw Self.failure(failure) }
+    if let failure { throw Failure(failure) }
     // A short read means that the file is being modified.
     guard plain.readableBytes == length else { throw .gone }
   }
@@ -215,6 +312,6 @@ extension BlockExport {
     [
       TableSize("recent_blocks", kept.withLock { $0.count }),
       TableSize("signature_batches", batches.withLock { $0.count }),
-    ]
+    ] + (directories?.tableSizes ?? [])
   }
 }

@@ -335,6 +335,7 @@ extension MetadataDirective {
     case .notifyLock(let notice): notice.clientid
     case .notifyCopy(let notice): notice.clientid
     case .forgetDevices(let notice): notice.clientid
+    case .announceDirectories(let peer): peer
     }
   }
 
@@ -369,6 +370,10 @@ extension MetadataDirective {
       compound.append(
         CB_OFFLOAD.self,
         CB_OFFLOAD4args(fh: notice.file, stateid: notice.stateid, offloadInfo: notice.outcome))
+    case .announceDirectories:
+      compound.append(
+        CB_RECALL_ANY.self,
+        CB_RECALL_ANY4args(objectsToKeep: 0, typeMask: Bitmap4(1 << UInt32(Rca4TypeMask.DIR_DLG))))
     case .forgetDevices(let notice):
       compound.append(
         CB_NOTIFY_DEVICEID.self,

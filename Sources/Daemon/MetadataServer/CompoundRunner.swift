@@ -127,10 +127,7 @@ final class CompoundRunner: Sendable {
       if let job = self.waiting.leave(ticket) { self.submit(job) }
     }
     // The conflict may have cleared before the request was queued.
-    let clientid = job.work.clientid
-    if operations.withState({ $0.delegations.isClear(file, for: clientid, in: $0.index) }),
-      let job = waiting.leave(ticket)
-    {
+    if operations.isClear(file, for: job.work.clientid), let job = waiting.leave(ticket) {
       submit(job)
     }
   }

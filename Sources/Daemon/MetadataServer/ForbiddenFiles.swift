@@ -12,6 +12,8 @@ import Synchronization
 /// change, and hourly, because files are renamed and grow. A cached file that a complete walk did
 /// not find has been deleted and is purged too, because the path that the rules apply to is no
 /// longer known. Each file takes eight bytes.
+///
+/// No walk finds directory objects and bundles, so peers purge those that were served before it.
 final class ForbiddenFiles: Sendable {
   /// The maximum number of files remembered. Beyond it, deleted files and the omitted forbidden
   /// ones stay on the peers' disks, although they are not served.

@@ -136,6 +136,7 @@ final class MetadataMaintenance: Sendable {
       guard !self.isStopping.load(ordering: .relaxed) else { return }
       self.operations.fileSystem.localWriters.settle()
       self.checkFileSystems()
+      self.blocks.directories?.tick()
       self.recovery.tick()
       self.lastMaintenanceSeconds.store(Int(self.clock.now / .seconds(1)), ordering: .relaxed)
     }
@@ -172,6 +173,7 @@ final class MetadataMaintenance: Sendable {
     guard operations.fileSystem.mountTracker.takeRetirement() else {
       return
     }
+    operations.directories.logging { $0.renewEpoch() }
     // This blocks if any export stops responding, so it must not run on the maintenance queue.
     walks.async { self.operations.revoker.endWithdrawn() }
   }
@@ -239,9 +241,10 @@ final class MetadataMaintenance: Sendable {
     applyRules(of: changed)
   }
 
-  /// Revokes the state that the exports' current rules do not allow.
+  /// Revokes the state that the exports' current rules do not allow, and all directory objects.
   /// - Parameter changed: the exports whose rules changed.
   private func applyRules(of changed: Set<UInt32>) {
+    operations.directories.logging { $0.renewEpoch() }
     pool.submit { status in
       guard case .active = status else { return }
       self.operations.revoker.rulesChanged(in: changed)

@@ -85,6 +85,13 @@ final class MetadataService: RPCService {
       cluster: peers,
       scheduler: ExportThreadScheduler(threads: threads, copying: copying, loop: loop),
       now: { clock.now })
+    blocks.directories = DirectoryExport(
+      operations: operations, signer: tree.blockSigner, metrics: metrics, problems: problems
+    ) { export, work in
+      threads.submit(UInt64(export)) { turn in
+        if case .now = turn { work(true) } else { work(false) }
+      }
+    }
     sessions = operations.sessions
     sessions.withTable { $0.secureExports = tree.secureExports }
     let diagnostics = ClientDiagnostics(sessions: sessions, problems: problems, clock: clock)

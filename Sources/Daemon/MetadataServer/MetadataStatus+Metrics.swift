@@ -71,6 +71,12 @@ extension MetadataStatus {
       .single("opens", "Opens held by clients.", .gauge, state.opens),
       .single("delegations", "Delegations held by clients and peers.", .gauge, state.delegations),
       .single("layouts", "Layouts held by clients.", .gauge, state.layouts),
+      .single(
+        "directory_log_entries_total", "Directory objects that were outdated or withdrawn.",
+        .counter, service.operations.directories.withLog { $0.totalLogged }),
+      .single(
+        "directory_waits_total", "Times that a change waited for peers that serve metadata.",
+        .counter, service.operations.directories.waitCount),
       .single("grants", "Grants held by peers.", .gauge, state.grants),
       .single("layouts_granted_total", "Layouts granted.", .counter, state.granted),
       .single("layouts_recalled_total", "Layouts recalled.", .counter, state.recalled),

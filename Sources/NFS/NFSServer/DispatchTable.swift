@@ -99,6 +99,7 @@ extension MetadataOperations {
     case .OP_UNREGISTER_DS: try row(UNREGISTER_DS.self, unregisterDs)
     case .OP_PROXY_AS: try row(PROXY_AS.self, proxyAs, [.inline, .allowedIfExcluded])
     case .OP_PROXY_OPEN: try row(PROXY_OPEN.self, proxyOpen, [.inline])
+    case .OP_PROXY_SYNC: try row(PROXY_SYNC.self, proxySync, [.inline])
 
     // RFC 8881: clients and sessions, which `SessionService` implements
     case .OP_BACKCHANNEL_CTL: try sessionRow([.allowedIfExcluded])
@@ -109,7 +110,7 @@ extension MetadataOperations {
     // Optional operations that are not implemented, and those that only NFSv4.0 has
     case .OP_COPY_NOTIFY, .OP_DELEGPURGE, .OP_GET_DIR_DELEGATION, .OP_GETDEVICELIST, .OP_OPENATTR,
       .OP_WRITE_SAME, .OP_OPEN_CONFIRM, .OP_RELEASE_LOCKOWNER, .OP_RENEW, .OP_SETCLIENTID,
-      .OP_SETCLIENTID_CONFIRM, .OP_PROXY_SYNC, .OP_ILLEGAL:
+      .OP_SETCLIENTID_CONFIRM, .OP_ILLEGAL:
       try check([])
       try run.refuse(opnum)
     }

@@ -31,7 +31,9 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// Detects when local processes release locks.
   public let lockWaiters: LockWaiterPoller<FileSystem>
   /// The leases of the peers that serve metadata, and the log of changed directories.
-  public let directories = DirectoryLeases<FileSystem>()
+  public let directories: DirectoryLeases<FileSystem>
+  /// The files that are open on the nodes of those peers.
+  public let keptFiles: KeptFiles<FileSystem>
   /// The counters of served requests.
   public let counters = MetadataCounters()
   /// The buffer pool for large READs. Return each buffer once its reply is sent.
@@ -68,8 +70,11 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       fileSystem: fileSystem, exportPolicy: exportPolicy, policy: policy,
       instance: identity.instance,
       scheduler: scheduler, now: now)
+    directories = DirectoryLeases(serverState: serverState, leaseSeconds: identity.leaseSeconds)
+    keptFiles = KeptFiles(serverState: serverState, leaseSeconds: identity.leaseSeconds)
     reaper = ClientReaper(
-      serverState: serverState, recovery: recovery, lease: .seconds(Int64(identity.leaseSeconds)))
+      serverState: serverState, recovery: recovery, directories: directories,
+      lease: .seconds(Int64(identity.leaseSeconds)))
     sessions = SessionService(
       identity: identity, limits: sessionLimits, now: now,
       hasState: { [serverState] client in
@@ -83,8 +88,10 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
         serverState.events?.clientsDropped(clients)
         reaper.dropped(clients)
       })
-    admission = ReclaimAdmission(serverState: serverState, sessions: sessions, recovery: recovery)
-    barrier = ChangeBarrier(serverState: serverState, admission: admission)
+    admission = ReclaimAdmission(
+      serverState: serverState, sessions: sessions, recovery: recovery, directories: directories)
+    barrier = ChangeBarrier(
+      serverState: serverState, admission: admission, directories: directories)
     permissions = PermissionChecker(serverState: serverState, admission: admission)
     attributeProvider = AttributeProvider(
       serverState: serverState, policy: policy, cluster: cluster)
@@ -179,6 +186,12 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     return nil
   }
 
+  /// Whether nothing blocks a client any more that waits for the result of `advance`.
+  public func isClear(_ awaited: NfsFh4, for clientid: Clientid4) -> Bool {
+    directories.isAcknowledged(awaited)
+      ?? withState { $0.delegations.isClear(awaited, for: clientid, in: $0.index) }
+  }
+
   /// Fails the next operation with NFS4ERR_DELAY, which ends the COMPOUND.
   public func delay(_ work: inout Work) {
     work.run.step { _, _, _ throws(OperationFailure) in throw OperationFailure(.NFS4ERR_DELAY) }
@@ -216,6 +229,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       serverState.scheduler.runOnExportThread(0) { [self] in fileSystem.releaseCachedDescriptors() }
     }
     recalls.revokeOverdue()
+    directories.advanceTime()
+    keptFiles.expire()
     let now = now()
     issue(withState { $0.noticeOverload(now: now) })
     layoutMonitor.checkArrivals()
@@ -232,10 +247,11 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     let own: [TableSize] = [
       TableSize("listings", listings.withLock { $0.count }),
       TableSize("rankings", selector.rankingCount),
+      TableSize("kept_files", keptFiles.count),
     ]
     let parts: [[TableSize]] = [
       withState { $0.tableSizes }, recovery.tableSizes, rangeLocks.tableSizes,
-      attributeProvider.tableSizes,
+      attributeProvider.tableSizes, directories.withLog { $0.tableSizes },
     ]
     return own + parts.joined()
   }

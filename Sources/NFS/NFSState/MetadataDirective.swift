@@ -1,3 +1,5 @@
+import NFSv4
+
 /// A callback that the state tables ask the caller to send. Directives are carried out in order.
 public enum MetadataDirective: Sendable {
   /// Recall a layout with CB_LAYOUTRECALL.
@@ -14,4 +16,6 @@ public enum MetadataDirective: Sendable {
   case notifyCopy(CopyNotice)
   /// Delete devices from a client's cache with CB_NOTIFY_DEVICEID.
   case forgetDevices(DeviceNotice)
+  /// Tell a peer to read the directory log, with CB_RECALL_ANY. It is only a hint.
+  case announceDirectories(to: Clientid4)
 }

@@ -170,6 +170,15 @@ extension PosixTree: ExportPolicy {
     registry.exports.contains { !$0.isWithdrawn && $0.isAllowed(address) }
   }
 
+  public var hasMetadataExports: Bool {
+    registry.exports.contains { $0.definition.servesMetadata }
+  }
+
+  /// Whether other exports are nested in a directory, so that its listing depends on the caller.
+  public func containsExports(_ directory: PosixObject) -> Bool {
+    registry.node(of: directory)?.children.isEmpty == false
+  }
+
   public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
     registry.exports.filter { export in
       let definition = export.definition

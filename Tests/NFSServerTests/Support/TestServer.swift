@@ -180,6 +180,7 @@ extension MetadataDirective {
     case .notifyCopy: "copied"
     case .queryWriter: "ask"
     case .forgetDevices: "devices"
+    case .announceDirectories: "directories"
     }
   }
 }

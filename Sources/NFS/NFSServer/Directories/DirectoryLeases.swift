@@ -1,8 +1,166 @@
+import NFSState
 import NFSv4
+import NIOCore
+import Support
+import Synchronization
 import VFS
 
-/// The leases under which peers reply from directory objects.
-public final class DirectoryLeases<FileSystem: VirtualFileSystem>: Sendable {
+/// The shell of the `DirectoryLog`. It tells lease holders about new entries, and resumes the
+/// changes that wait for their acknowledgements. Thread-safe.
+public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
+  /// A running change, as the log knows it.
+  enum Change: Sendable {
+    case untracked
+    case tracked(fileids: [UInt64])
+  }
+
+  private struct Table {
+    var log: DirectoryLog
+    /// The points in the log that requests wait for.
+    var awaited: Set<DirectoryLog.Serial> = []
+  }
+
+  public let serverState: ServerState<FileSystem>
+  private let table: TableLock<Table>
+  private let waits = Atomic<UInt64>(0)
+
+  init(serverState: ServerState<FileSystem>, leaseSeconds: UInt32) {
+    self.serverState = serverState
+    let log = DirectoryLog(epoch: .random(in: 1...(.max)), leaseSeconds: leaseSeconds)
+    table = TableLock(Table(log: log))
+  }
+
+  /// Calls `body` with the log locked. The closure must neither block nor call out.
+  public func withLog<Value: Sendable>(_ body: (inout DirectoryLog) -> Value) -> Value {
+    table.withLock { body(&$0.log) }
+  }
+
+  /// Like `withLog`, for calls that make entries. The holders are told to read them.
+  public func logging<Value: Sendable>(_ body: (inout DirectoryLog) -> Value) -> Value {
+    let (value, lagging) = withLog { log in (body(&log), log.takeLagging()) }
+    issue(lagging.map { .announceDirectories(to: $0) })
+    return value
+  }
+
   /// Whether a peer holds a valid lease and accepts new mounts. Never blocks.
-  public func acceptsMounts(_ clientid: Clientid4) -> Bool { false }
+  public func acceptsMounts(_ clientid: Clientid4) -> Bool {
+    let now = now()
+    return withLog { $0.acceptsMounts(clientid, now: now) }
+  }
+
+  /// Returns when a peer's lease ends; nil if it has none.
+  func leaseEnd(of clientid: Clientid4) -> Duration? {
+    let now = now()
+    return withLog { $0.leaseEnd(of: clientid, now: now) }
+  }
+
+  /// The number of times that an operation had to wait for lease holders.
+  public var waitCount: UInt64 { waits.load(ordering: .relaxed) }
+
+  /// See `DirectoryLog.sync`.
+  func sync(
+    _ request: PROXY_SYNC4args, from clientid: Clientid4, as peer: DirectoryLog.Peer?
+  ) -> PROXY_SYNC4resok {
+    let now = now()
+    defer { resumeWaiters(now: now) }
+    return withLog { $0.sync(request, from: clientid, as: peer, now: now) }
+  }
+
+  /// Ends the leases that have run out. Call it about once a second.
+  func advanceTime() {
+    let now = now()
+    logging { $0.expire(now: now) }
+    resumeWaiters(now: now)
+  }
+
+  // MARK: Changes
+
+  /// Whether changes must consult the log.
+  var isTracking: Bool { withLog { $0.isTracking } }
+
+  /// Logs the distributed directories that describe objects that are about to change.
+  /// - Parameter check: throws if the change is bound to fail. Called before peers are affected.
+  /// - Returns: the value to pass to `endChange`; nil if the operation must wait for
+  ///   `context.awaited`.
+  func beginChange(
+    of objects: [FileSystem.Object], _ context: inout Context,
+    check: (Context) throws(Nfsstat4) -> Void
+  ) throws(Nfsstat4) -> Change? {
+    if withLog({ $0.beginUntrackedChange() }) { return .untracked }
+    let fileids = try fileids(of: objects)
+    var isChecked = false
+    while true {
+      let now = now()
+      let outcome = table.withLock { [isChecked] table -> (isTried: Bool, awaited: UInt64?) in
+        guard isChecked || !table.log.isAffected(by: fileids) else { return (false, nil) }
+        let awaited = table.log.beginChange(of: fileids, now: now)
+        if let awaited { table.awaited.insert(awaited) }
+        return (true, awaited)
+      }
+      guard outcome.isTried else {
+        try check(context)
+        isChecked = true
+        continue
+      }
+      guard let awaited = outcome.awaited else { return .tracked(fileids: fileids) }
+      waits.add(1, ordering: .relaxed)
+      logging { _ in }
+      context.awaited = Self.token(for: awaited)
+      return nil
+    }
+  }
+
+  func endChange(_ change: Change) {
+    switch change {
+    case .untracked: withLog { $0.endUntrackedChange() }
+    case .tracked(let fileids): withLog { $0.endChange(of: fileids) }
+    }
+  }
+
+  private func fileids(of objects: [FileSystem.Object]) throws(Nfsstat4) -> [UInt64] {
+    var fileids: [UInt64] = []
+    for object in objects {
+      do throws(Nfsstat4) {
+        let attributes = try serverState.fileSystem.attributes(
+          of: object, mask: Bitmap4(attributes: [FATTR4.FILEID]))
+        if let fileid = attributes.fileid { fileids.append(fileid) }
+      } catch {
+        // The operation itself reports an object that no longer exists.
+        guard error == .NFS4ERR_STALE else { throw error }
+      }
+    }
+    return fileids
+  }
+
+  // MARK: Waiting
+
+  /// The first byte of a token. No filehandle starts with it.
+  private static var tokenMark: UInt8 { 0xd0 }
+
+  /// Requests wait for filehandles, so a point in the log is given the form of one.
+  private static func token(for serial: DirectoryLog.Serial) -> NfsFh4 {
+    var bytes = ByteBuffer(integer: tokenMark)
+    bytes.writeInteger(serial)
+    return NfsFh4(bytes)
+  }
+
+  /// Whether the holders have acknowledged what a request waits for; nil if it waits for a file.
+  public func isAcknowledged(_ awaited: NfsFh4) -> Bool? {
+    var bytes = awaited.bytes
+    guard bytes.readableBytes == 9, bytes.readInteger(as: UInt8.self) == Self.tokenMark,
+      let serial = bytes.readInteger(as: UInt64.self)
+    else { return nil }
+    let now = now()
+    return withLog { $0.isAcknowledged(serial, now: now) }
+  }
+
+  private func resumeWaiters(now: Duration) {
+    let cleared = table.withLock { table -> [DirectoryLog.Serial] in
+      guard !table.awaited.isEmpty else { return [] }
+      let cleared = table.awaited.sorted().prefix { table.log.isAcknowledged($0, now: now) }
+      table.awaited.subtract(cleared)
+      return Array(cleared)
+    }
+    if !cleared.isEmpty { serverState.events?.filesCleared(cleared.map(Self.token)) }
+  }
 }

@@ -41,8 +41,8 @@ final class BackgroundCopier<FileSystem: VirtualFileSystem>: StateAccess {
     let source: FileSystem.OpenFile
     let target: FileSystem.OpenFile
     let queue: UInt64
-    /// The files to pass to `endChange`. Until then no state is granted on the target.
-    let changed: [NfsFh4]
+    /// The value to pass to `endChange`. Until then no state is granted on the target.
+    let changed: ChangeBarrier<FileSystem>.Change
   }
 
   /// Starts a copy that continues after the reply to COPY.

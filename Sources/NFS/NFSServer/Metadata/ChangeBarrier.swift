@@ -5,32 +5,48 @@ import Support
 import VFS
 
 /// Delays a change to a file until other clients and data servers have returned their state on it,
-/// and keeps new delegations, layouts and grants from being issued until the change ends.
+/// and keeps new delegations, layouts and grants from being issued until the change ends. A
+/// change to an object of any type also waits until no peer replies from a directory object that
+/// describes it.
 final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
+  /// A change that has begun. `endChange` must follow.
+  struct Change: Sendable {
+    /// The handles of the regular files on which no state is granted meanwhile.
+    var files: [NfsFh4] = []
+    var logged: DirectoryLeases<FileSystem>.Change?
+  }
+
   let serverState: ServerState<FileSystem>
   private let fileSystem: FileSystem
   private let admission: ReclaimAdmission<FileSystem>
+  private let directories: DirectoryLeases<FileSystem>
 
-  init(serverState: ServerState<FileSystem>, admission: ReclaimAdmission<FileSystem>) {
+  init(
+    serverState: ServerState<FileSystem>, admission: ReclaimAdmission<FileSystem>,
+    directories: DirectoryLeases<FileSystem>
+  ) {
     self.serverState = serverState
     self.fileSystem = serverState.fileSystem
     self.admission = admission
+    self.directories = directories
   }
 
   /// Recalls other clients' state on files that are about to change, and grants no new state on
   /// them until `endChange`.
-  /// - Returns: the files to pass to `endChange`. Only regular files need this protection.
   /// - Parameters:
+  ///   - objects: everything that changes, including the directories that gain or lose a name.
+  ///   - logsDirectories: false if no directory object can describe the result.
   ///   - isAdmitted: whether the grace period has already been checked.
-  ///   - check: throws if the change is bound to fail. Called only if state would be recalled.
+  ///   - check: throws if the change is bound to fail. Called only if others would be affected.
   /// - Throws: NFS4ERR_DELAY until the state has been returned; the errors of `admitChange` and
   ///   `check`.
   func beginChange(
-    of objects: [FileSystem.Object], isAdmitted: Bool = false, _ context: inout Context,
+    of objects: [FileSystem.Object], isAdmitted: Bool = false, logsDirectories: Bool = true,
+    _ context: inout Context,
     check: (Context) throws(Nfsstat4) -> Void = { _ throws(Nfsstat4) in }
-  ) throws(Nfsstat4) -> [NfsFh4] {
+  ) throws(Nfsstat4) -> Change {
     if !isAdmitted { try admission.admitChange() }
-    var begun: [NfsFh4] = []
+    var begun = Change()
     var awaited: NfsFh4?
     let (clientid, now) = (context.clientid, now())
     let regular = objects.filter { $0.type == .NF4REG }
@@ -40,14 +56,18 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     }) {
       try check(context)
     }
+    if logsDirectories {
+      begun.logged = try directories.beginChange(of: objects, &context, check: check)
+      if begun.logged == nil { awaited = context.awaited }
+    }
     for file in files {
-      guard !begun.contains(file), file != awaited else { continue }
+      guard !begun.files.contains(file), file != awaited else { continue }
       let (isReady, directives) = withState {
         $0.beginChange(file, by: clientid, now: now)
       }
       issue(directives)
       // Keep going after the first conflict, so that all recalls run in parallel.
-      if isReady { begun.append(file) } else { awaited = awaited ?? file }
+      if isReady { begun.files.append(file) } else { awaited = awaited ?? file }
     }
     guard let awaited else { return begun }
     endChange(of: begun)
@@ -84,12 +104,19 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
   /// - Throws: NFS4ERR_DELAY if the change must be repeated before it is acknowledged.
   func confirmExclusive(with object: FileSystem.Object, _ context: inout Context) throws(Nfsstat4) {
     let (file, clientid) = (object.handle, context.clientid)
-    guard !withState({ $0.delegations.isAlone(clientid, with: file, in: $0.index) }) else { return }
-    endChange(of: try beginChange(of: [object], isAdmitted: true, &context))
+    guard withState({ $0.delegations.isAlone(clientid, with: file, in: $0.index) }) else {
+      return endChange(of: try beginChange(of: [object], isAdmitted: true, &context))
+    }
+    guard directories.isTracking else { return }
+    guard let logged = try directories.beginChange(of: [object], &context, check: { _ in }) else {
+      throw .NFS4ERR_DELAY
+    }
+    directories.endChange(logged)
   }
 
-  func endChange(of files: [NfsFh4]) {
-    guard !files.isEmpty else { return }
+  func endChange(of change: Change?) {
+    if let logged = change?.logged { directories.endChange(logged) }
+    guard let files = change?.files, !files.isEmpty else { return }
     withState { state in
       for file in files { state.index.files.endChange(file) }
     }

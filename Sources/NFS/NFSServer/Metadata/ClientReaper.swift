@@ -8,11 +8,16 @@ import VFS
 public final class ClientReaper<FileSystem: VirtualFileSystem>: StateAccess {
   public let serverState: ServerState<FileSystem>
   private let recovery: Recovery
+  private let directories: DirectoryLeases<FileSystem>
   private let lease: Duration
 
-  init(serverState: ServerState<FileSystem>, recovery: Recovery, lease: Duration) {
+  init(
+    serverState: ServerState<FileSystem>, recovery: Recovery,
+    directories: DirectoryLeases<FileSystem>, lease: Duration
+  ) {
     self.serverState = serverState
     self.recovery = recovery
+    self.directories = directories
     self.lease = lease
   }
 
@@ -28,7 +33,8 @@ public final class ClientReaper<FileSystem: VirtualFileSystem>: StateAccess {
         client.isCutOff || client.isDuplicateID
         || client.isReplaced && withState { $0.index.clients.hasServed(client.clientid) }
       let trustsUntil = client.isCutOff || client.isDuplicateID ? end : nil
-      recovery.gone(client, knows: mayServe ? end : nil)
+      let ends = [mayServe ? end : nil, directories.leaseEnd(of: client.clientid)]
+      recovery.gone(client, knows: ends.compactMap { $0 }.max())
       issue(withState { $0.grants.revokeAll(of: client.clientid, in: &$0.index) })
       while withState({
         $0.removeSome(of: client.clientid, trustsUntil: trustsUntil, now: now)

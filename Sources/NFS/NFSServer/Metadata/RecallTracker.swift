@@ -39,6 +39,9 @@ public final class RecallTracker<FileSystem: VirtualFileSystem>: StateAccess {
       // A client that fails a recall may keep using the delegation, so it is revoked after a lease
       // period.
       break
+    case (.announceDirectories, _):
+      // The peer also reads the log whenever it renews its lease.
+      break
     case (.notifyCopy(let notice), .abandoned):
       // The client waits for this notification indefinitely, so retry.
       if withState({ $0.copies[notice.stateid.other] != nil }) { issue([directive]) }

@@ -11,12 +11,17 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   private let fileSystem: FileSystem
   private let sessions: SessionService
   private let recovery: Recovery
+  private let directories: DirectoryLeases<FileSystem>
 
-  init(serverState: ServerState<FileSystem>, sessions: SessionService, recovery: Recovery) {
+  init(
+    serverState: ServerState<FileSystem>, sessions: SessionService, recovery: Recovery,
+    directories: DirectoryLeases<FileSystem>
+  ) {
     self.serverState = serverState
     self.fileSystem = serverState.fileSystem
     self.sessions = sessions
     self.recovery = recovery
+    self.directories = directories
   }
 
   /// A client that is requesting state.
@@ -265,6 +270,13 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     guard recovery.storeLosses() else { throw .NFS4ERR_DELAY }
   }
 
+  /// Checks that no peer still lists directories under a lease from before the restart.
+  /// - Throws: NFS4ERR_DELAY, because CREATE may not return NFS4ERR_GRACE (RFC 8881 §15.2).
+  func admitCreation() throws(Nfsstat4) {
+    guard serverState.exportPolicy.hasMetadataExports else { return }
+    guard (try? recovery.admit(.exclude, by: nil)) != nil else { throw .NFS4ERR_DELAY }
+  }
+
   /// Checks that a layout may be granted. RFC 8881 §18.43.3 specifies NFS4ERR_GRACE for the whole
   /// grace period, but that makes a stock client sleep for seconds when it could read from the MDS.
   /// - Throws: NFS4ERR_BADLAYOUT.
@@ -313,7 +325,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
       let idle = withState { state in
         clients.filter { state.index.clients.holdsNothing($0.clientid) }
       }
-      recovery.holdNothing(idle.map(\.key))
+      recovery.holdNothing(idle.filter { directories.leaseEnd(of: $0.clientid) == nil }.map(\.key))
     }
     clearReleasedExclusions()
   }

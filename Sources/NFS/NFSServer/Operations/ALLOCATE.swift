@@ -24,7 +24,7 @@ extension MetadataOperations {
     let (file, isSpecial, _) = try unlocked { () throws(Nfsstat4) in
       try permissions.fileForIO(object, stateid, .write, context)
     }
-    let changed = isSpecial ? try barrier.beginChange(of: [object], &context) : []
+    let changed = isSpecial ? try barrier.beginChange(of: [object], &context) : nil
     defer { barrier.endChange(of: changed) }
     try body(file)
     if !isSpecial { try barrier.confirmExclusive(with: object, &context) }

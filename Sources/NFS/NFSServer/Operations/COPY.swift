@@ -80,11 +80,11 @@ extension MetadataOperations {
   }
 
   /// Recalls conflicting state on the destination, and any write delegation on the source.
-  /// - Returns: the files to pass to `endChange`.
+  /// - Returns: the value to pass to `endChange`.
   func beginCopy(
     _ pair: (source: CopySide, target: CopySide), _ context: inout Context
-  ) throws(Nfsstat4) -> [NfsFh4] {
+  ) throws(Nfsstat4) -> ChangeBarrier<FileSystem>.Change? {
     if pair.source.isSpecial { try barrier.recallWriter(of: pair.source.object, &context) }
-    return pair.target.isSpecial ? try barrier.beginChange(of: [pair.target.object], &context) : []
+    return pair.target.isSpecial ? try barrier.beginChange(of: [pair.target.object], &context) : nil
   }
 }

@@ -19,6 +19,15 @@ extension MetadataOperations {
     let attributes = try attributeProvider.decodeSettable(
       arguments.createattrs, on: directory, context)
     guard attributes.size == nil else { throw .NFS4ERR_INVAL }
+    try admission.admitCreation()
+    let changed = try barrier.beginChange(of: [directory], isAdmitted: true, &context) {
+      context throws(Nfsstat4) in
+      guard try existing(arguments.objname, in: directory, context) == nil else {
+        throw .NFS4ERR_EXIST
+      }
+      try permissions.checkDirectoryChange(in: directory, context)
+    }
+    defer { barrier.endChange(of: changed) }
     let made = try capabilities.namespace().makeNode(
       arguments.objtype, named: arguments.objname, in: directory, attributes: attributes,
       for: context.caller)

@@ -46,11 +46,11 @@ extension MetadataOperations {
       mayDelegate = watched != nil
       if watched == nil, !rangeLocks.isInUse(file) { fileSystem.trackLocalWriter(of: opened.file) }
     }
-    let changed = isClear ? [] : try beginOpening(found, request, &context)
+    let changed = isClear ? nil : try beginOpening(found, request, &context)
     defer { barrier.endChange(of: changed) }
     let grant = try enter(
       found, opened, request, owner: owner, version: version, arguments, others: others,
-      changes: changed.isEmpty ? 0 : 1, mayDelegate: mayDelegate, hasBackchannel: hasBackchannel,
+      changes: changed == nil ? 0 : 1, mayDelegate: mayDelegate, hasBackchannel: hasBackchannel,
       context)
     if case .read = grant.delegation, grant.isToBeKept || !isWatched {
       serverState.retainDelegated(
@@ -151,14 +151,15 @@ extension MetadataOperations {
   ) throws(Nfsstat4) -> (Found, Opened) {
     var replacements = 0
     while true {
-      let found = try find(request, arguments, context)
+      let found = try find(request, arguments, &context)
       do throws(Nfsstat4) {
         return (found, try openFile(found, request, owner: owner, context))
       } catch {
         if error == .NFS4ERR_DELAY, request.excludesReaders {
           // A delegated file cannot be opened for writing even by this server, so recall its state.
           barrier.endChange(
-            of: try barrier.beginChange(of: [found.object], isAdmitted: true, &context))
+            of: try barrier.beginChange(
+              of: [found.object], isAdmitted: true, logsDirectories: false, &context))
         }
         guard error == .NFS4ERR_STALE, case .null = arguments.claim,
           replacements < Self.replacementLimit
@@ -170,14 +171,14 @@ extension MetadataOperations {
   }
 
   private func find(
-    _ request: OpenRequest, _ arguments: OPEN4args, _ context: Context
+    _ request: OpenRequest, _ arguments: OPEN4args, _ context: inout Context
   ) throws(Nfsstat4) -> Found {
     let current = try context.object()
     switch arguments.claim {
     case .null(let name):
       guard current.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
       if let creation = request.creation {
-        return try create(name, in: current, creation, request, context)
+        return try create(name, in: current, creation, request, &context)
       }
       return Found(object: try openable(named: try object(named: name, in: current, context)))
     case .delegateCur(let claim):
@@ -202,7 +203,7 @@ extension MetadataOperations {
   private func create(
     _ name: Component4, in directory: FileSystem.Object, _ creation: Creation,
     _ request: OpenRequest,
-    _ context: Context
+    _ context: inout Context
   ) throws(Nfsstat4) -> Found {
     let attributes = try attributeProvider.decodeSettable(
       creation.attributes, on: directory, context)
@@ -211,6 +212,8 @@ extension MetadataOperations {
       let allowed = try fileSystem.exclusiveCreateAttributes(of: directory)
       guard creation.attributes.attrmask.isSubset(of: allowed) else { throw .NFS4ERR_INVAL }
     }
+    let changed = try beginCreating(name, in: directory, &context)
+    defer { barrier.endChange(of: changed) }
     let made = try capabilities.namespace().create(
       name, in: directory, creation.mode, attributes: attributes,
       access: FileAccess(rawValue: request.access), for: context.caller)
@@ -226,6 +229,18 @@ extension MetadataOperations {
     case .guarded: throw .NFS4ERR_EXIST
     }
     return found
+  }
+
+  /// Waits for the peers that list a directory, unless the name exists and will only be opened. If
+  /// it is removed meanwhile, that removal keeps the directory from being distributed.
+  private func beginCreating(
+    _ name: Component4, in directory: FileSystem.Object, _ context: inout Context
+  ) throws(Nfsstat4) -> ChangeBarrier<FileSystem>.Change? {
+    if directories.isTracking, try existing(name, in: directory, context) != nil { return nil }
+    return try barrier.beginChange(of: [directory], isAdmitted: true, &context) {
+      context throws(Nfsstat4) in
+      try permissions.checkDirectoryChange(in: directory, context)
+    }
   }
 
   private func reserveOpen(_ context: Context) throws(Nfsstat4) {
@@ -315,12 +330,19 @@ extension MetadataOperations {
   /// Recalls other clients' state that conflicts with this open.
   private func beginOpening(
     _ found: Found, _ request: OpenRequest, _ context: inout Context
-  ) throws(Nfsstat4) -> [NfsFh4] {
+  ) throws(Nfsstat4) -> ChangeBarrier<FileSystem>.Change? {
     guard request.excludesReaders || found.isTruncated else {
       try barrier.recallWriter(of: found.object, &context)
-      return []
+      return nil
     }
-    return try barrier.beginChange(of: [found.object], isAdmitted: true, &context)
+    // No directory object describes a new file, and its OPEN could not be repeated.
+    return try barrier.beginChange(
+      of: [found.object], isAdmitted: true, logsDirectories: found.file == nil, &context
+    ) { context throws(Nfsstat4) in
+      guard found.isTruncated, request.access & OPEN4.SHARE_ACCESS_WRITE == 0 else { return }
+      try permissions.checkSetAttributes(
+        Bitmap4(attributes: [FATTR4.SIZE]), of: found.object, isOpen: false, context)
+    }
   }
 
   /// The state created by an OPEN.

@@ -5,7 +5,7 @@ extension MetadataOperations {
   /// WANT_DELEGATION (RFC 8881 §18.49). Grants a delegation without an OPEN. A delegation that
   /// cannot be granted now is not offered later.
   func wantDelegation(
-    _ arguments: WANT_DELEGATION4args, _ context: Context
+    _ arguments: WANT_DELEGATION4args, _ context: inout Context
   ) throws(Nfsstat4) -> OpenDelegation4 {
     let object = try context.object()
     switch arguments.claim {
@@ -55,6 +55,12 @@ extension MetadataOperations {
       // This operation defines no permission errors (RFC 8881 §15.2).
       guard error == .NFS4ERR_ACCESS || error == .NFS4ERR_ROFS else { throw error }
       return .noneExt(.resource(serverWillSignalAvail: false))
+    }
+    var changed = ChangeBarrier<FileSystem>.Change()
+    defer { barrier.endChange(of: changed) }
+    if isWriting {
+      changed.logged = try directories.beginChange(of: [object], &context) { _ in }
+      if changed.logged == nil { return .noneExt(.contention(serverWillPushDeleg: false)) }
     }
     let version = try fileSystem.version(of: openFile)
     serverState.observe(version.change, of: file)

@@ -19,7 +19,7 @@ extension MetadataOperations {
     }
     let stateid = try context.resolve(arguments.stateid)
     let (file, isSpecial, isBrief) = try permissions.fileForIO(object, stateid, .write, context)
-    let changed = isSpecial ? try barrier.beginChange(of: [object], &context) : []
+    let changed = isSpecial ? try barrier.beginChange(of: [object], &context) : nil
     defer { barrier.endChange(of: changed) }
     // Check share reservations again. From here on, a new deny mode waits for this write.
     if isSpecial {

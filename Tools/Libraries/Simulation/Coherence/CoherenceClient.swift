@@ -157,7 +157,8 @@ final class CoherenceClient: CoherenceParty {
           builder.append(DELEGRETURN.self, DELEGRETURN4args(delegStateid: recalled.stateid))
         }, { _ in })
       return .NFS4_OK
-    case .queryWriter, .notifyLock, .notifyCopy, .forgetDevices, .revokeGrants:
+    case .queryWriter, .notifyLock, .notifyCopy, .forgetDevices, .announceDirectories,
+      .revokeGrants:
       return .NFS4ERR_NOTSUPP
     }
   }

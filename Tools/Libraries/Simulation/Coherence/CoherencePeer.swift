@@ -144,7 +144,8 @@ final class CoherencePeer: CoherenceParty {
         }, { _ in })
       return .NFS4_OK
     case .recallLayout: return .NFS4ERR_NOMATCHING_LAYOUT
-    case .queryWriter, .notifyLock, .notifyCopy, .forgetDevices: return .NFS4ERR_NOTSUPP
+    case .queryWriter, .notifyLock, .notifyCopy, .forgetDevices, .announceDirectories:
+      return .NFS4ERR_NOTSUPP
     }
   }
 

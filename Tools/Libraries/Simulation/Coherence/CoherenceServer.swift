@@ -259,6 +259,7 @@ extension MetadataDirective {
     case .notifyLock(let notice): notice.clientid
     case .notifyCopy(let notice): notice.clientid
     case .forgetDevices(let notice): notice.clientid
+    case .announceDirectories(let peer): peer
     }
   }
 
@@ -272,6 +273,7 @@ extension MetadataDirective {
     case .notifyLock(let notice): (4, notice.clientid, 0)
     case .notifyCopy(let notice): (5, notice.stateid.other.high, 0)
     case .forgetDevices(let notice): (6, notice.clientid, 0)
+    case .announceDirectories(let peer): (7, peer, 0)
     }
   }
 }

@@ -1,0 +1,325 @@
+import ClusterNode
+import ClusterWire
+import Dispatch
+import NFSServer
+import NFSState
+import NFSv4
+import NIOCore
+import PosixVFS
+import Support
+import Synchronization
+import Telemetry
+import VFS
+
+/// Builds directory objects for peers, keeps each for as long as it is distributed, and logs the
+/// directories that are changed on the server. Thread-safe.
+///
+/// A name never has two contents, because an object leaves memory only after its directory has been
+/// logged, which gives the next object another name.
+final class DirectoryExport: Sendable {
+  /// The size limit of the distributed objects, in bytes. Their snapshots take about as much again.
+  static let limitBytes = 64 << 20
+  /// The maximum number of distributed directories.
+  static let directoryLimit = 16_384
+  /// How often a directory is validated without a reason. This bounds how long a change that
+  /// inotify does not report stays hidden, at the cost of one statx(2) for each entry.
+  static let sweepInterval = Duration.seconds(30)
+  /// How often it is validated while an entry may become stable.
+  private static let settlingInterval = Duration.seconds(3)
+  /// How long an unsuitable directory is refused without being read again.
+  private static let refusalMemory = Duration.seconds(10)
+  /// The maximum number of remembered refusals, and of files reported to `suspect`.
+  private static let noteLimit = 4096
+
+  /// A distributed directory.
+  private final class Distribution: Sendable {
+    let name: ObjectName
+    let key: UInt64
+    /// The signed object.
+    let bytes: ByteBuffer
+    let snapshot: DirectorySnapshot
+    let caller: Caller
+    let interval: Duration
+
+    init(name: ObjectName, bytes: ByteBuffer, snapshot: DirectorySnapshot, caller: Caller) {
+      (self.name, self.bytes, self.snapshot, self.caller) = (name, bytes, snapshot, caller)
+      key = PROXY_SYNC.key(of: name.directory)
+      interval =
+        snapshot.hasUnstableEntries
+        ? DirectoryExport.settlingInterval : DirectoryExport.sweepInterval
+    }
+
+    func isCurrent(in log: DirectoryLog) -> Bool {
+      log.isDistributed(key, epoch: name.high, version: name.low)
+    }
+  }
+
+  /// Directories are identified by their key in the log.
+  private struct Table {
+    var distributed = BoundedCache<UInt64, Distribution>(capacity: .max)
+    var byteCount = 0
+    /// When each distributed directory is to be validated.
+    var due: [UInt64: Duration] = [:]
+    var builds: [UInt64: DispatchGroup] = [:]
+    var refusedUntil = BoundedCache<UInt64, Duration>(capacity: DirectoryExport.noteLimit)
+    /// The hashes of the filehandles of which a peer has requested an outdated version.
+    var suspects: Set<UInt64> = []
+    /// The exports whose directories are being validated.
+    var validating: Set<UInt32> = []
+    /// The value of `DirectoryLog.revision` when the logged directories were last released.
+    var revision: UInt64?
+
+    mutating func remove(_ distribution: Distribution) {
+      guard distributed[distribution.key] === distribution else { return }
+      distributed.removeValue(forKey: distribution.key)
+      byteCount -= distribution.bytes.readableBytes
+      if builds[distribution.key] == nil { due[distribution.key] = nil }
+    }
+  }
+
+  private let operations: MetadataOperations<PosixTree>
+  private let signer: BlockSigner
+  private let problems: ProblemTracker
+  private let schedule: @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
+  private let watch = DirectoryWatch()
+  private let table = Mutex(Table())
+  private let built: Counter
+  private let evicted: Counter
+
+  /// - Parameter schedule: runs work on a thread of an export, and tells it whether it may use that
+  ///   export.
+  init(
+    operations: MetadataOperations<PosixTree>, signer: BlockSigner, metrics: MetricRegistry,
+    problems: ProblemTracker,
+    schedule: @escaping @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
+  ) {
+    self.operations = operations
+    self.signer = signer
+    self.problems = problems
+    self.schedule = schedule
+    built = metrics.counter("directory_objects_built", "Directory objects built for peers.")
+    evicted = metrics.counter(
+      "directory_objects_evicted", "Directory objects that were withdrawn to make room for others.")
+  }
+
+  // MARK: Serving
+
+  /// Returns the signed object of a directory, and builds it on the first request. May block.
+  func object(_ name: ObjectName, for caller: Caller) throws(BlockFailure) -> ByteBuffer {
+    let key = PROXY_SYNC.key(of: name.directory)
+    let group = DispatchGroup()
+    group.enter()
+    defer { group.leave() }
+    while true {
+      if let known = current(key), known.name == name { return known.bytes }
+      let other = table.withLock { table -> DispatchGroup? in
+        if let other = table.builds[key] { return other }
+        table.builds[key] = group
+        return nil
+      }
+      guard let other else { break }
+      other.wait()
+    }
+    defer {
+      table.withLock { table in
+        table.builds[key] = nil
+        if table.distributed[key] == nil { table.due[key] = nil }
+      }
+    }
+    if let known = current(key), known.name == name { return known.bytes }
+    return try build(name, key, for: caller)
+  }
+
+  /// Returns the files of a bundle.
+  /// - Throws: `gone` unless the current object of its directory lists it.
+  func members(of name: ObjectName) throws(BlockFailure) -> [DirectorySnapshot.Member] {
+    guard let snapshot = current(PROXY_SYNC.key(of: name.directory))?.snapshot,
+      let index = snapshot.bundles.firstIndex(where: { $0.high == name.high && $0.low == name.low })
+    else { throw .gone }
+    return snapshot.members[index]
+  }
+
+  private func current(_ key: UInt64) -> Distribution? {
+    guard let known = table.withLock({ $0.distributed.use(key) }) else { return nil }
+    return operations.directories.withLog { known.isCurrent(in: $0) } ? known : nil
+  }
+
+  private func build(
+    _ name: ObjectName, _ key: UInt64, for caller: Caller
+  ) throws(BlockFailure) -> ByteBuffer {
+    let (directories, now) = (operations.directories, operations.currentTime)
+    if let until = table.withLock({ $0.refusedUntil[key] }), until > now { throw .refused }
+    guard
+      directories.withLog({ $0.beginBuild(of: key, epoch: name.high, version: name.low, now: now) })
+    else { throw .gone }
+    let made: Distribution
+    do throws(BlockFailure) {
+      made = try scan(name, key, for: caller)
+    } catch {
+      _ = directories.withLog { $0.endBuild(of: key, describing: nil) }
+      if error == .refused { table.withLock { $0.refusedUntil[key] = now + Self.refusalMemory } }
+      throw error
+    }
+    let described = made.snapshot.described
+    guard directories.withLog({ $0.endBuild(of: key, describing: described) }) else { throw .gone }
+    built.add(1)
+    let (former, excess) = table.withLock { table -> (Distribution?, [Distribution]) in
+      let former = table.distributed[key]
+      if let former { table.remove(former) }
+      table.distributed[key] = made
+      table.byteCount += made.bytes.readableBytes
+      // An event during the build has made it due already.
+      table.due[key] = min(table.due[key] ?? now + made.interval, now + made.interval)
+      table.revision = nil
+      var excess: [Distribution] = []
+      while table.byteCount > Self.limitBytes || table.distributed.count > Self.directoryLimit,
+        let oldest = table.distributed.oldest?.value
+      {
+        table.remove(oldest)
+        excess.append(oldest)
+      }
+      return (former, excess)
+    }
+    // Its watches are removed here, outside the lock.
+    withExtendedLifetime(former) {}
+    evicted.add(excess.count)
+    for distribution in excess { log(distribution) }
+    return made.bytes
+  }
+
+  private func scan(
+    _ name: ObjectName, _ key: UInt64, for caller: Caller
+  ) throws(BlockFailure) -> Distribution {
+    let scanned: (object: DirectoryObject, snapshot: DirectorySnapshot)
+    do throws(DirectoryScanner.Failure) {
+      scanned = try DirectoryScanner(operations: operations, caller: caller)
+        .scan(name.directory) { startWatching($0, key) }
+    } catch {
+      switch error {
+      case .changing: throw .gone
+      case .unsuitable: throw .refused
+      case .status(let status): throw BlockFailure(status)
+      }
+    }
+    let body = scanned.object.xdr
+    guard body.readableBytes <= DirectoryObject.limitBytes else { throw .refused }
+    guard let bytes = SignedObject.sign(body, as: name, by: signer) else { throw .busy }
+    return Distribution(name: name, bytes: bytes, snapshot: scanned.snapshot, caller: caller)
+  }
+
+  private func startWatching(_ directory: PosixObject, _ key: UInt64) -> DirectoryWatch.Watch? {
+    do throws(DirectoryWatch.Refusal) {
+      return try watch.add(directory, token: key)
+    } catch {
+      problems.report(Problem(.directoriesUnwatched, subject: "inotify", detail: error.reason))
+      return nil
+    }
+  }
+
+  /// Logs a directory, unless that has happened since its object was built, and the directories
+  /// that describe changed objects.
+  private func log(_ distribution: Distribution, changed: [UInt64] = []) {
+    operations.directories.logging { log in
+      guard distribution.isCurrent(in: log) else { return }
+      log.log(distribution.key)
+      log.log(describing: changed)
+    }
+  }
+
+  // MARK: Changes on the server
+
+  /// Has the directories that link a file validated, because a peer knows an outdated version of it.
+  func suspect(_ file: NfsFh4) {
+    let hash = FileID(hashing: file.bytes).high
+    table.withLock { table in
+      guard !table.distributed.isEmpty, table.suspects.count < Self.noteLimit else { return }
+      table.suspects.insert(hash)
+    }
+  }
+
+  /// Releases the objects of logged directories and starts the validations that are due. Call it
+  /// about once a second, but not on an event loop.
+  func tick() {
+    if operations.keptFiles.takeRefusals() > 0 {
+      problems.report(Problem(.openFilesNotKept, subject: "peers' mounts"))
+    }
+    releaseLogged()
+    let now = operations.currentTime
+    let changed = watch.takeChanged().union(takeSuspected())
+    let due = table.withLock { table -> [UInt32: [Distribution]] in
+      table.refusedUntil.expire(now: now)
+      for key in changed where table.distributed[key] != nil || table.builds[key] != nil {
+        table.due[key] = now
+      }
+      let due = table.due.compactMap { $1 <= now && table.builds[$0] == nil ? $0 : nil }
+        .compactMap { table.distributed[$0] }
+      let exports = Dictionary(grouping: due) { FileID(hashing: $0.name.directory.bytes).export }
+        .filter { !table.validating.contains($0.key) }
+      table.validating.formUnion(exports.keys)
+      for next in exports.values.joined() { table.due[next.key] = now + next.interval }
+      return exports
+    }
+    for (export, distributions) in due {
+      schedule(export) { [self] mayRun in
+        if mayRun { distributions.forEach(validate) }
+        _ = table.withLock { $0.validating.remove(export) }
+      }
+    }
+  }
+
+  private func releaseLogged() {
+    let revision = operations.directories.withLog { $0.revision }
+    let all = table.withLock { table -> [Distribution] in
+      defer { table.revision = revision }
+      return table.revision == revision ? [] : table.distributed.map(\.value)
+    }
+    guard !all.isEmpty else { return }
+    let logged = operations.directories.withLog { log in all.filter { !$0.isCurrent(in: log) } }
+    table.withLock { table in
+      for distribution in logged { table.remove(distribution) }
+    }
+    withExtendedLifetime(logged) {}
+  }
+
+  private func takeSuspected() -> [UInt64] {
+    let (suspects, all) = table.withLock { table -> (Set<UInt64>, [Distribution]) in
+      defer { table.suspects = [] }
+      return (table.suspects, table.suspects.isEmpty ? [] : table.distributed.map(\.value))
+    }
+    return all.filter { $0.snapshot.entries.contains { suspects.contains($0.handleHash) } }
+      .map(\.key)
+  }
+
+  private func validate(_ distribution: Distribution) {
+    // Without a lease, no peer uses the object, and keeping it would cost a validation each time.
+    guard operations.directories.withLog({ $0.holderCount > 0 }) else { return log(distribution) }
+    do throws(DirectoryScanner.Failure) {
+      let changed = try DirectoryScanner(operations: operations, caller: distribution.caller)
+        .differences(of: distribution.name.directory, from: distribution.snapshot)
+      if let changed { log(distribution, changed: changed) }
+    } catch {
+      log(distribution, changed: [distribution.snapshot.own.fileid])
+    }
+  }
+
+  var tableSizes: [TableSize] {
+    let (count, notes) = table.withLock {
+      ($0.distributed.count, $0.refusedUntil.count + $0.suspects.count)
+    }
+    return [
+      TableSize("directory_objects", count), TableSize("directory_notes", notes),
+      TableSize("directory_watches", watch.count),
+    ]
+  }
+}
+
+extension Problem.Kind {
+  static let directoriesUnwatched = Problem.Kind(
+    "directories_unwatched",
+    summary: "a directory cannot be watched, so peers see changes on the server up to 30 s late",
+    remedy: "raise fs.inotify.max_user_watches and fs.inotify.max_user_instances on the MDS's host")
+  static let openFilesNotKept = Problem.Kind(
+    "open_files_not_kept",
+    summary: "files that are open through peers' mounts become stale if they are removed",
+    remedy: "do not remove files of an export with 'serve.metadata' while programs use them")
+}

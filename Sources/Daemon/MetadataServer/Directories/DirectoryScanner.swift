@@ -1,0 +1,290 @@
+import ClusterWire
+import Crypto
+import NFSServer
+import NFSv4
+import NIOCore
+import PosixVFS
+import Support
+import VFS
+
+/// What the MDS remembers of a directory object, to read its bundles and to notice changes.
+struct DirectorySnapshot: Sendable {
+  /// The attributes that any change of an object, or a mount on it, alters.
+  struct Mark: Hashable, Sendable {
+    var fileid: UInt64
+    var change: Changeid4
+    var fsid: Fsid4
+
+    static let mask = Bitmap4(attributes: [FATTR4.FILEID, FATTR4.CHANGE, FATTR4.FSID])
+
+    init?(_ attributes: FileAttributes) {
+      guard let fileid = attributes.fileid, let change = attributes.change,
+        let fsid = attributes.fsid
+      else { return nil }
+      (self.fileid, self.change, self.fsid) = (fileid, change, fsid)
+    }
+  }
+
+  struct Entry: Sendable {
+    var mark: Mark
+    /// The upper half of the `FileID` of its filehandle.
+    var handleHash: UInt64
+    var isStable: Bool
+  }
+
+  /// A file in a bundle.
+  struct Member: Sendable {
+    var handle: NfsFh4
+    var change: Changeid4
+    var size: UInt64
+  }
+
+  var own: Mark
+  /// The entries in the order of READDIR.
+  var entries: [Entry] = []
+  var bundles: [DirectoryObject.Bundle] = []
+  /// The files of each bundle, in order.
+  var members: [[Member]] = []
+  /// The watches on the directory and its subdirectories, whose attributes it includes.
+  var watches: [DirectoryWatch.Watch] = []
+
+  /// The file IDs of the objects whose attributes peers rely on.
+  var described: Set<UInt64> {
+    Set(entries.filter(\.isStable).map(\.mark.fileid) + [own.fileid])
+  }
+
+  /// Whether an entry is not stable now, but may be soon.
+  var hasUnstableEntries: Bool { entries.contains { !$0.isStable && $0.mark.fsid == own.fsid } }
+}
+
+/// Reads a directory to build its object, or to compare it with that object. May block.
+struct DirectoryScanner {
+  /// The reason why a directory has no object.
+  enum Failure: Error {
+    /// It is being changed.
+    case changing
+    /// It is too large, or does not look the same to all users.
+    case unsuitable
+    case status(Nfsstat4)
+  }
+
+  let operations: MetadataOperations<PosixTree>
+  /// The peer that asked for the object, without a user's credentials.
+  let caller: Caller
+  private var tree: PosixTree { operations.fileSystem }
+
+  private static let entryMask = DirectoryObject.entryAttributes.union(
+    Bitmap4(attributes: [FATTR4.FILEHANDLE]))
+  private static let permissionMask = Bitmap4(attributes: [FATTR4.MODE, FATTR4.ACL])
+  private static let specialNames = ["OWNER@", "GROUP@", "EVERYONE@"].map { Array($0.utf8) }
+
+  private func attempt<Value>(_ body: () throws(Nfsstat4) -> Value) throws(Failure) -> Value {
+    do throws(Nfsstat4) {
+      return try body()
+    } catch {
+      throw .status(error)
+    }
+  }
+
+  // MARK: Building
+
+  /// - Parameter watch: starts to watch a directory. Each is read only afterwards.
+  func scan(
+    _ handle: NfsFh4, watch: (PosixObject) -> DirectoryWatch.Watch?
+  ) throws(Failure) -> (object: DirectoryObject, snapshot: DirectorySnapshot) {
+    let directory = try attempt { () throws(Nfsstat4) in try tree.object(handle, for: caller) }
+    guard directory.type == .NF4DIR, !tree.containsExports(directory) else { throw .unsuitable }
+    let ownWatch = watch(directory)
+    let (attributes, version, access) = try attempt { () throws(Nfsstat4) in
+      (
+        try ownAttributes(of: directory), try tree.version(of: directory),
+        try commonAccess(to: directory)
+      )
+    }
+    guard access != nil, let own = DirectorySnapshot.Mark(attributes) else { throw .unsuitable }
+    guard version.isSettled else { throw .changing }
+    var snapshot = DirectorySnapshot(own: own, watches: ownWatch.map { [$0] } ?? [])
+    var object = DirectoryObject(attributes: Fattr4(attributes), bundles: [], entries: [])
+    var small: [(index: Int, member: DirectorySnapshot.Member)] = []
+    for listed in try list(directory, mask: Self.entryMask) {
+      guard let handle = listed.attributes.filehandle,
+        let mark = DirectorySnapshot.Mark(listed.attributes)
+      else { throw .status(listed.attributes.rdattrError ?? .NFS4ERR_ACCESS) }
+      var entry = DirectoryObject.Entry(
+        name: listed.name, cookie: listed.cookie, handle: handle,
+        attributes: Fattr4(listed.attributes, mask: DirectoryObject.entryAttributes))
+      if mark.fsid == own.fsid,
+        let child = try? tree.lookup(listed.name, in: directory, for: caller),
+        child.handle == handle
+      {
+        if child.type == .NF4DIR, let added = watch(child) { snapshot.watches.append(added) }
+        entry = stable(entry, child, change: mark.change) ?? entry
+      }
+      if entry.flags.isSuperset(of: [.worldReadable, .cacheable]),
+        let size = listed.attributes.size, size > 0, size <= DirectoryObject.Bundle.fileLimitBytes
+      {
+        let member = DirectorySnapshot.Member(handle: handle, change: mark.change, size: size)
+        small.append((object.entries.count, member))
+      }
+      object.entries.append(entry)
+      snapshot.entries.append(
+        DirectorySnapshot.Entry(
+          mark: mark, handleHash: FileID(hashing: handle.bytes).high,
+          isStable: entry.flags.contains(.stable)))
+    }
+    guard try mark(of: directory) == own else { throw .changing }
+    snapshot.members = Self.pack(small, into: &object)
+    snapshot.bundles = object.bundles
+    return (object, snapshot)
+  }
+
+  private func list(_ directory: PosixObject, mask: Bitmap4) throws(Failure) -> [DirectoryEntry] {
+    var entries: [DirectoryEntry] = []
+    let isWhole = try attempt { () throws(Nfsstat4) in
+      try tree.readDirectory(directory, after: 0, mask: mask, for: caller) {
+        entries.append($0)
+        return entries.count <= DirectoryObject.entryLimit
+      }
+    }
+    guard isWhole else { throw .unsuitable }
+    return entries
+  }
+
+  private func mark(of object: PosixObject) throws(Failure) -> DirectorySnapshot.Mark? {
+    DirectorySnapshot.Mark(
+      try attempt { () throws(Nfsstat4) in
+        try tree.attributes(of: object, mask: DirectorySnapshot.Mark.mask)
+      })
+  }
+
+  private func ownAttributes(of directory: PosixObject) throws(Nfsstat4) -> FileAttributes {
+    var attributes = try tree.attributes(
+      of: directory, mask: Bitmap4(attributes: [FATTR4.MAXNAME]))
+    attributes.supportedAttrs = try tree.supportedAttributes(of: directory)
+    (attributes.filesAvail, attributes.filesFree, attributes.filesTotal) = (nil, nil, nil)
+    (attributes.spaceAvail, attributes.spaceFree, attributes.spaceTotal) = (nil, nil, nil)
+    attributes.filehandle = nil
+    return attributes
+  }
+
+  /// Returns an entry with its flags and target; nil if its attributes may change unnoticed.
+  private func stable(
+    _ listed: DirectoryObject.Entry, _ object: PosixObject, change: Changeid4
+  ) -> DirectoryObject.Entry? {
+    var entry = listed
+    entry.flags = .stable
+    do throws(Nfsstat4) {
+      if object.type == .NF4LNK { entry.target = try tree.readLink(object, for: caller) }
+      if let access = try commonAccess(to: object) {
+        entry.flags.insert(.worldReadable)
+        entry.access = access
+      }
+    } catch {
+      return nil
+    }
+    if tree.mayBeServedByPeers(object) { entry.flags.insert(.cacheable) }
+    let isEmpty = try? tree.capabilities.xattrReading()
+      .listExtendedAttributes(of: object, after: 0, for: caller) { _, _ in false }
+    if isEmpty == true { entry.flags.insert(.noExtendedAttributes) }
+    // Checked last, so that all of the above belongs to this version.
+    return isStable(object, change: change) ? entry : nil
+  }
+
+  private func isStable(_ object: PosixObject, change: Changeid4) -> Bool {
+    if object.type == .NF4REG {
+      let handles = [object.handle] + tree.otherHandles(of: object)
+      // Check for writers before reading the version. A later writer changes the version.
+      guard
+        !operations.withState({ handles.contains(where: $0.index.files.isClosedToReaders) }),
+        let file = try? tree.openUnchecked(object), !tree.isBeingWritten(file)
+      else { return false }
+    }
+    guard let version = try? tree.version(of: object) else { return false }
+    return version.isSettled && version.change == change
+  }
+
+  /// Returns the ACCESS bits that every user has; nil unless the object is `worldReadable`.
+  private func commonAccess(to object: PosixObject) throws(Nfsstat4) -> UInt32? {
+    let attributes = try tree.attributes(of: object, mask: Self.permissionMask)
+    let isDirectory = object.type == .NF4DIR
+    // Root may search a directory whatever its mode.
+    guard let mode = attributes.mode, mode & 0o444 == 0o444,
+      mode & 0o111 == 0o111 || mode & 0o111 == 0 && !isDirectory
+    else { return nil }
+    // The ACL that corresponds to such a mode names no user and denies neither of these rights.
+    let isPlain = (attributes.acl ?? []).allSatisfy { ace in
+      if ace.flag & ACE4.INHERIT_ONLY_ACE != 0 { return true }
+      let denied = ace.type == ACE4.ACCESS_DENIED_ACE_TYPE ? ace.accessMask : 0
+      return Self.specialNames.contains(ace.who) && denied & (ACE4.READ_DATA | ACE4.EXECUTE) == 0
+    }
+    guard isPlain else { return nil }
+    let wanted: Access4 = [.READ, .LOOKUP, .EXECUTE, .XAREAD, .XALIST]
+    let granted = try tree.access(to: object, wanted: wanted.rawValue, for: caller)
+    let needed: Access4 = isDirectory ? [.READ, .LOOKUP] : .READ
+    return Access4(rawValue: granted).isSuperset(of: needed) ? granted : nil
+  }
+
+  /// Packs small files into bundles in the order of their names, which keeps related files together.
+  /// - Returns: the members of each bundle.
+  private static func pack(
+    _ files: [(index: Int, member: DirectorySnapshot.Member)], into object: inout DirectoryObject
+  ) -> [[DirectorySnapshot.Member]] {
+    let names = object.entries.map(\.name)
+    var bundles: [[DirectorySnapshot.Member]] = []
+    var filled: UInt64 = 0
+    for file in files.sorted(by: { names[$0.index].lexicographicallyPrecedes(names[$1.index]) }) {
+      if bundles.isEmpty || filled + file.member.size > DirectoryObject.Bundle.limitBytes {
+        bundles.append([])
+        filled = 0
+      }
+      object.entries[file.index].bundle = UInt32(bundles.count - 1)
+      object.entries[file.index].offset = UInt32(filled)
+      bundles[bundles.count - 1].append(file.member)
+      filled += file.member.size
+    }
+    object.bundles = bundles.map { members in
+      var text = ByteBuffer()
+      for member in members {
+        text.writeInteger(UInt8(clamping: member.handle.bytes.readableBytes))
+        text.writeImmutableBuffer(member.handle.bytes)
+        text.writeMultipleIntegers(member.change, member.size)
+      }
+      let digest = Array(text.withUnsafeReadableBytes { SHA256.hash(data: $0) })
+      let words = [digest[0..<8], digest[8..<16]].map { bytes in
+        bytes.reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
+      }
+      let byteCount = members.reduce(UInt64(0)) { $0 + $1.size }
+      return DirectoryObject.Bundle(high: words[0], low: words[1], byteCount: UInt32(byteCount))
+    }
+    return bundles
+  }
+
+  // MARK: Validating
+
+  /// Compares a directory with its object.
+  /// - Returns: nil if the object still holds. Otherwise the file IDs of the objects that have
+  ///   changed, which are none if an entry has only become stable.
+  func differences(
+    of handle: NfsFh4, from snapshot: DirectorySnapshot
+  ) throws(Failure) -> [UInt64]? {
+    let directory = try attempt { () throws(Nfsstat4) in try tree.object(handle, for: caller) }
+    guard try mark(of: directory) == snapshot.own else { return [snapshot.own.fileid] }
+    let listed = try list(directory, mask: DirectorySnapshot.Mark.mask)
+    guard listed.count == snapshot.entries.count else { return [snapshot.own.fileid] }
+    var changed: [UInt64] = []
+    var isOutdated = false
+    for (current, former) in zip(listed, snapshot.entries) {
+      let mark = DirectorySnapshot.Mark(current.attributes)
+      if former.isStable {
+        if mark != former.mark { changed.append(former.mark.fileid) }
+      } else if mark?.fileid != former.mark.fileid || mark?.fsid != former.mark.fsid {
+        isOutdated = true
+      } else if !isOutdated, let mark, mark.fsid == snapshot.own.fsid,
+        let child = try? tree.lookup(current.name, in: directory, for: caller)
+      {
+        isOutdated = isStable(child, change: mark.change)
+      }
+    }
+    return isOutdated || !changed.isEmpty ? changed : nil
+  }
+}

@@ -1,0 +1,41 @@
+import NFSState
+import NFSv4
+import VFS
+
+extension MetadataOperations {
+  /// PROXY_SYNC. A peer reads and acknowledges the directory log, and renews the lease under which
+  /// it replies from directory objects.
+  func proxySync(
+    _ arguments: PROXY_SYNC4args, _ context: Context
+  ) throws(Nfsstat4) -> PROXY_SYNC4resok {
+    guard cluster.isProven(context.ticket.connection, session: context.ticket.sessionid) else {
+      throw .NFS4ERR_PERM
+    }
+    let (clientid, address) = (context.clientid, context.caller.address)
+    let exports = exportPolicy.metadataExports(forPeerAt: address)
+    // A peer that has just lost its exports still has to acknowledge that.
+    guard !exports.isEmpty else { return directories.sync(arguments, from: clientid, as: nil) }
+    let peer = arguments.state == .released ? nil : try leaseHolder(context)
+    try keptFiles.keep(arguments.open, in: exports, context)
+    var reply = directories.sync(arguments, from: clientid, as: peer)
+    // If the client was dropped meanwhile, its recovery record is gone.
+    if !sessions.withTable({ $0.knows(clientid) }) { reply.leaseSeconds = 0 }
+    // Read them again, so that they are not older than the epoch.
+    reply.exports = Array(
+      exportPolicy.metadataExports(forPeerAt: address).prefix(PROXY_SYNC.exportLimit))
+    return reply
+  }
+
+  /// Writes the caller's recovery record, so that changes wait for it after a restart.
+  /// - Returns: nil if it may not have a lease now.
+  private func leaseHolder(_ context: Context) throws(Nfsstat4) -> DirectoryLog.Peer? {
+    do throws(Nfsstat4) {
+      try admission.admitDataServer(context.clientid, context)
+    } catch {
+      if error == .wouldBlock { throw error }
+      return nil
+    }
+    return sessions.withTable { $0.client(context.clientid)?.owner.ownerid }
+      .map { DirectoryLog.Peer(owner: $0, address: context.caller.address) }
+  }
+}

@@ -1,0 +1,316 @@
+import NFSv4
+import Support
+
+/// The log of changed directories, and the leases under which peers reply from directory objects.
+///
+/// The guarantee: a change begins only when no peer can reply from an object that describes what it
+/// changes, and no such object is distributed until it has ended.
+///
+///     beginChange → 1. each distributed directory that describes the object gets a log entry
+///                   2. not ready: until each holder has acknowledged it or has lost its lease
+///                   3. ready: the operation makes its change
+///     endChange   → builds that overlapped the change cannot be committed
+///
+/// Objects are identified by file ID, which is the same through every export of a file system. A
+/// collision between file systems only causes a needless entry. Directories are identified by
+/// `PROXY_SYNC.key(of:)`.
+public struct DirectoryLog: Sendable {
+  /// A point in the log. Unlike the number of an entry, it keeps increasing across epochs.
+  public typealias Serial = UInt64
+
+  /// How long a directory stays undistributed after a change has logged it, so that the retry of
+  /// that change and its successors need not wait again. Peers forward calls on it meanwhile.
+  public static let quietPeriod = Duration.seconds(2)
+  /// The maximum number of file IDs that wait for an acknowledgement individually. Beyond it, every
+  /// change waits.
+  static let outdatedLimit = 1 << 20
+  /// The maximum number of objects that may change during a build before it is abandoned.
+  static let overlapLimit = 1 << 16
+
+  /// The identity of a peer that outlasts its client ID.
+  public struct Peer: Hashable, Sendable {
+    var owner: [UInt8]
+    var address: HostAddress
+
+    public init(owner: [UInt8], address: HostAddress) {
+      (self.owner, self.address) = (owner, address)
+    }
+  }
+
+  private struct Holder {
+    let peer: Peer
+    var acknowledged: Serial
+    /// The end of the last reply, which the next request must acknowledge to renew the lease.
+    var sent: Serial
+    var expiry: Duration
+    var isAccepting = false
+    /// Whether it was told to read the log and has not done so yet.
+    var isNotified = false
+  }
+
+  private struct Build {
+    let epoch: UInt64
+    /// The objects whose changes ended during the build; nil if there were too many.
+    var changed: Set<UInt64>? = []
+  }
+
+  /// Never 0.
+  public private(set) var epoch: UInt64
+  private let leaseSeconds: UInt32
+  private let keyLimit: Int
+  /// The serial at which the epoch began.
+  private var start: Serial = 0
+  /// The serial of the latest entry.
+  private var head: Serial = 0
+  /// All holders have acknowledged the log up to here.
+  private var settled: Serial = 0
+  /// Every change waits for this point.
+  private var floor: Serial = 0
+  /// The number of each directory's latest entry.
+  private var versions: [UInt64: UInt64] = [:]
+  /// The entries in order, including some that have been superseded.
+  private var entries: [PROXY_SYNC4resok.Entry] = []
+  private var holders: [Clientid4: Holder] = [:]
+
+  /// The objects that each distributed directory describes, and the reverse.
+  private var described: [UInt64: [UInt64]] = [:]
+  private var describers: [UInt64: [UInt64]] = [:]
+  /// For objects that a logged directory described, the entry that their changes wait for.
+  private var outdated: [UInt64: Serial] = [:]
+  private var quietUntil: [UInt64: Duration] = [:]
+  private var builds: [UInt64: Build] = [:]
+  /// The number of running changes of each object.
+  private var changing: [UInt64: Int] = [:]
+  private var untrackedCount = 0
+  /// Whether changes must name their objects. False until a peer first serves metadata.
+  public private(set) var isTracking = false
+  /// The number of entries made in all epochs.
+  public private(set) var totalLogged: UInt64 = 0
+
+  /// - Parameter epoch: a random number, so that no earlier run of the server has used it.
+  public init(epoch: UInt64, leaseSeconds: UInt32, keyLimit: Int = PROXY_SYNC.logLimit) {
+    (self.epoch, self.leaseSeconds, self.keyLimit) = (max(1, epoch), leaseSeconds, keyLimit)
+  }
+
+  // MARK: Leases
+
+  /// Processes a PROXY_SYNC. The reply lists no exports.
+  /// - Parameter peer: nil if the lease may not be granted or renewed.
+  public mutating func sync(
+    _ request: PROXY_SYNC4args, from clientid: Clientid4, as peer: Peer?, now: Duration
+  ) -> PROXY_SYNC4resok {
+    let isCurrent = request.epoch == epoch && request.position <= head - start
+    var reply = PROXY_SYNC4resok(
+      epoch: epoch, position: isCurrent ? request.position : 0, leaseSeconds: 0, exports: [],
+      entries: [])
+    var holder = holders.removeValue(forKey: clientid) ?? peer.flatMap { takeOver(from: $0) }
+    if let expiry = holder?.expiry, expiry <= now { holder = nil }
+    guard request.state != .released, holder != nil || peer != nil else { return reply }
+
+    let acknowledged = isCurrent ? start + request.position : nil
+    appendEntries(to: &reply)
+    let sent = start + reply.position
+    var mayRenew = peer != nil && sent == head
+    if let former = holder {
+      holder?.acknowledged = max(former.acknowledged, acknowledged ?? 0)
+      // Otherwise a peer that never acknowledges could delay a change indefinitely.
+      mayRenew = mayRenew && max(former.acknowledged, acknowledged ?? 0) >= former.sent
+    } else if let peer, mayRenew {
+      // It has no lease now, and applies this reply before it uses the new one.
+      holder = Holder(peer: peer, acknowledged: head, sent: head, expiry: now)
+      isTracking = true
+    }
+    guard var holder else { return reply }
+    if mayRenew {
+      holder.expiry = max(holder.expiry, now + .seconds(Int64(leaseSeconds)))
+      reply.leaseSeconds = leaseSeconds
+    }
+    (holder.sent, holder.isNotified) = (sent, false)
+    holder.isAccepting = peer != nil && request.state == .accepting
+    holders[clientid] = holder
+    return reply
+  }
+
+  /// Removes and returns the lease that a peer obtained under an earlier client ID.
+  private mutating func takeOver(from peer: Peer) -> Holder? {
+    holders.first { $0.value.peer == peer }.flatMap { holders.removeValue(forKey: $0.key) }
+  }
+
+  private func appendEntries(to reply: inout PROXY_SYNC4resok) {
+    var first = entries.endIndex
+    while first > 0, entries[first - 1].number > reply.position { first -= 1 }
+    for entry in entries[first...] where versions[entry.key] == entry.number {
+      guard reply.entries.count < PROXY_SYNC.entryLimit else { return }
+      reply.entries.append(entry)
+      reply.position = entry.number
+    }
+  }
+
+  /// Returns when a peer's lease ends; nil if it has none.
+  public func leaseEnd(of clientid: Clientid4, now: Duration) -> Duration? {
+    holders[clientid].flatMap { $0.expiry > now ? $0.expiry : nil }
+  }
+
+  /// Whether a peer has a lease and accepts new mounts.
+  public func acceptsMounts(_ clientid: Clientid4, now: Duration) -> Bool {
+    holders[clientid].map { $0.isAccepting && $0.expiry > now } ?? false
+  }
+
+  public var holderCount: Int { holders.count }
+
+  /// Returns the holders that must be told to read the log. Each is returned once until it has.
+  public mutating func takeLagging() -> [Clientid4] {
+    guard settled < head else { return [] }
+    let lagging = holders.filter { $0.value.acknowledged < head && !$0.value.isNotified }.keys
+    for clientid in lagging { holders[clientid]?.isNotified = true }
+    return lagging.sorted()
+  }
+
+  /// Whether every holder has acknowledged the log up to a point or has lost its lease.
+  public mutating func isAcknowledged(_ serial: Serial, now: Duration) -> Bool {
+    if serial > settled { settle(now: now) }
+    return serial <= settled
+  }
+
+  private mutating func settle(now: Duration) {
+    if holders.values.contains(where: { $0.expiry <= now }) {
+      holders = holders.filter { $0.value.expiry > now }
+    }
+    settled = holders.values.reduce(head) { min($0, $1.acknowledged) }
+  }
+
+  /// Releases ended leases and everything that has been acknowledged. Call it about once a second.
+  public mutating func expire(now: Duration) {
+    settle(now: now)
+    if !outdated.isEmpty { outdated = outdated.filter { [settled] in $0.value > settled } }
+    if !quietUntil.isEmpty { quietUntil = quietUntil.filter { $0.value > now } }
+  }
+
+  // MARK: Entries
+
+  /// Changes with every entry and every epoch.
+  public var revision: Serial { head }
+
+  /// Starts a new epoch, which outdates all objects.
+  public mutating func renewEpoch() {
+    epoch = max(1, epoch &+ 1)
+    head += 1
+    (start, floor) = (head, head)
+    (versions, entries, described, describers, outdated) = ([:], [], [:], [:], [:])
+  }
+
+  /// Logs a directory if it is distributed, which ends that.
+  public mutating func log(_ key: UInt64) {
+    guard let fileids = described.removeValue(forKey: key) else { return }
+    totalLogged += 1
+    guard versions[key] != nil || versions.count < keyLimit else { return renewEpoch() }
+    head += 1
+    versions[key] = head - start
+    entries.append(PROXY_SYNC4resok.Entry(key: key, number: head - start))
+    if entries.count > 2 * versions.count {
+      entries.removeAll { [versions] in versions[$0.key] != $0.number }
+    }
+    for fileid in fileids {
+      describers[fileid]?.removeAll { $0 == key }
+      if describers[fileid]?.isEmpty == true { describers[fileid] = nil }
+      outdated[fileid] = head
+    }
+    if outdated.count > Self.outdatedLimit { (outdated, floor) = ([:], head) }
+  }
+
+  /// Logs the distributed directories that describe any of these objects.
+  /// - Returns: their keys.
+  @discardableResult
+  public mutating func log(describing fileids: [UInt64]) -> [UInt64] {
+    let keys = Set(fileids.flatMap { describers[$0] ?? [] }).sorted()
+    for key in keys { log(key) }
+    return keys
+  }
+
+  // MARK: Changes
+
+  /// Starts a change without naming its objects, which is possible until `isTracking`.
+  /// - Returns: whether it has begun. If so, `endUntrackedChange` must follow.
+  public mutating func beginUntrackedChange() -> Bool {
+    if !isTracking { untrackedCount += 1 }
+    return !isTracking
+  }
+
+  public mutating func endUntrackedChange() { untrackedCount -= 1 }
+
+  /// Whether a change of these objects would log a directory or might spoil a build.
+  public func isAffected(by fileids: [UInt64]) -> Bool {
+    !builds.isEmpty || fileids.contains { describers[$0] != nil }
+  }
+
+  /// Logs the directories that describe objects that are about to change.
+  /// - Returns: nil if the change has begun, and `endChange` must follow. Otherwise try again when
+  ///   the result `isAcknowledged`.
+  public mutating func beginChange(of fileids: [UInt64], now: Duration) -> Serial? {
+    for key in log(describing: fileids) { quietUntil[key] = now + Self.quietPeriod }
+    let awaited = fileids.reduce(floor) { max($0, outdated[$1] ?? 0) }
+    guard isAcknowledged(awaited, now: now) else { return awaited }
+    for fileid in fileids { changing[fileid, default: 0] += 1 }
+    return nil
+  }
+
+  /// Ends a change, whether or not it succeeded.
+  public mutating func endChange(of fileids: [UInt64]) {
+    for fileid in fileids {
+      changing[fileid] = changing[fileid].flatMap { $0 > 1 ? $0 - 1 : nil }
+    }
+    for key in Array(builds.keys) {
+      builds[key]?.changed?.formUnion(fileids)
+      if builds[key]?.changed?.count ?? 0 > Self.overlapLimit { builds[key]?.changed = nil }
+    }
+  }
+
+  // MARK: Objects
+
+  /// Whether peers may hold the object of a directory under this name, and it is not outdated.
+  public func isDistributed(_ key: UInt64, epoch: UInt64, version: UInt64) -> Bool {
+    isCurrent(key, epoch: epoch, version: version) && described[key] != nil
+  }
+
+  private func isCurrent(_ key: UInt64, epoch: UInt64, version: UInt64) -> Bool {
+    epoch == self.epoch && version == versions[key] ?? 0
+  }
+
+  /// Call it before reading a directory to build its object.
+  /// - Returns: whether the name is current, has no content yet and may be given one now. If so,
+  ///   `endBuild` must follow.
+  public mutating func beginBuild(
+    of key: UInt64, epoch: UInt64, version: UInt64, now: Duration
+  ) -> Bool {
+    guard isCurrent(key, epoch: epoch, version: version) else { return false }
+    isTracking = true
+    guard untrackedCount == 0, described[key] == nil, builds[key] == nil,
+      quietUntil[key] ?? now <= now
+    else { return false }
+    builds[key] = Build(epoch: epoch)
+    return true
+  }
+
+  /// Ends a build, and distributes the directory unless a change overlapped it.
+  /// - Parameter fileids: the directory and the entries whose attributes peers may rely on; nil if
+  ///   the build failed.
+  /// - Returns: whether the object may be sent to peers.
+  public mutating func endBuild(of key: UInt64, describing fileids: Set<UInt64>?) -> Bool {
+    guard let build = builds.removeValue(forKey: key), build.epoch == epoch, let fileids,
+      build.changed?.isDisjoint(with: fileids) == true,
+      !changing.keys.contains(where: fileids.contains)
+    else { return false }
+    described[key] = Array(fileids)
+    for fileid in fileids { describers[fileid, default: []].append(key) }
+    return true
+  }
+
+  /// The table sizes (docs/state.md).
+  public var tableSizes: [TableSize] {
+    [
+      TableSize("directory_log", entries.count + quietUntil.count),
+      TableSize("directory_leases", holders.count),
+      TableSize("described_files", describers.count + outdated.count + changing.count),
+    ]
+  }
+}

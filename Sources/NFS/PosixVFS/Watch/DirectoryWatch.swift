@@ -1,0 +1,106 @@
+import Glibc
+import Synchronization
+
+/// Notices changes to directories and to their entries with inotify(7). Thread-safe.
+///
+/// It misses changes through a hard link in another directory, stores to a mapped file until it is
+/// closed, and everything on a network file system.
+public final class DirectoryWatch: Sendable {
+  /// Keeps one directory watched until it is released.
+  public final class Watch: Sendable {
+    private let owner: DirectoryWatch
+    private let number: Int32
+    private let token: UInt64
+
+    fileprivate init(owner: DirectoryWatch, number: Int32, token: UInt64) {
+      (self.owner, self.number, self.token) = (owner, number, token)
+    }
+
+    deinit { owner.remove(number, token) }
+  }
+
+  /// The kernel refused a watch, usually because of `fs.inotify.max_user_watches`.
+  public struct Refusal: Error {
+    public let reason: String
+  }
+
+  private struct Table {
+    /// The inotify instance, which is created on first use.
+    var instance: Descriptor?
+    /// The tokens by watch descriptor. The kernel has one watch for each inode.
+    var tokens: [Int32: [UInt64]] = [:]
+  }
+
+  private static let events = [
+    IN_ATTRIB, IN_CLOSE_WRITE, IN_CREATE, IN_DELETE, IN_DELETE_SELF, IN_MODIFY, IN_MOVE_SELF,
+    IN_MOVED_FROM, IN_MOVED_TO,
+  ].reduce(UInt32(0)) { $0 | UInt32($1) }
+  /// The size of `struct inotify_event` without its name.
+  private static let headerBytes = 16
+
+  private let table = Mutex(Table())
+
+  public init() {}
+
+  /// The number of watched directories.
+  public var count: Int { table.withLock { $0.tokens.count } }
+
+  /// Starts to watch a directory. Do not call it on an event loop.
+  /// - Parameter token: the value that `takeChanged` returns for it.
+  /// - Returns: nil if the directory is not on a local file system.
+  public func add(_ directory: PosixObject, token: UInt64) throws(Refusal) -> Watch? {
+    guard case .file(let file) = directory.backing, file.mount.isLocal else { return nil }
+    // Under the lock, because the kernel may return a watch that another thread is removing.
+    let (number, code) = table.withLock { table -> (Int32, Int32) in
+      if table.instance == nil {
+        let number = inotify_init1(O_NONBLOCK | O_CLOEXEC)
+        guard number >= 0 else { return (-1, errno) }
+        table.instance = Descriptor(number)
+      }
+      let path = "/proc/self/fd/\(file.descriptor.number)"
+      let number = inotify_add_watch(table.instance?.number ?? -1, path, Self.events)
+      guard number >= 0 else { return (-1, errno) }
+      table.tokens[number, default: []].append(token)
+      return (number, 0)
+    }
+    withExtendedLifetime(file) {}
+    guard number >= 0 else { throw Refusal(reason: String(cString: strerror(code))) }
+    return Watch(owner: self, number: number, token: token)
+  }
+
+  private func remove(_ number: Int32, _ token: UInt64) {
+    table.withLock { table in
+      guard let index = table.tokens[number]?.firstIndex(of: token) else { return }
+      table.tokens[number]?.remove(at: index)
+      guard table.tokens[number]?.isEmpty == true, let instance = table.instance else { return }
+      table.tokens[number] = nil
+      _ = inotify_rm_watch(instance.number, number)
+    }
+  }
+
+  /// Returns the tokens of the directories that had events since the last call, or all tokens if
+  /// the kernel has dropped events.
+  public func takeChanged() -> Set<UInt64> {
+    guard let instance = table.withLock({ $0.instance }) else { return [] }
+    var numbers: Set<Int32> = []
+    var buffer = [UInt8](repeating: 0, count: 64 << 10)
+    buffer.withUnsafeMutableBytes { bytes in
+      // The limit keeps a fast writer from occupying the caller. The rest waits for the next call.
+      for _ in 0..<128 {
+        let count = read(instance.number, bytes.baseAddress, bytes.count)
+        guard count > 0 else { return }
+        var offset = 0
+        while offset + Self.headerBytes <= count {
+          numbers.insert(bytes.loadUnaligned(fromByteOffset: offset, as: Int32.self))
+          let nameBytes = bytes.loadUnaligned(fromByteOffset: offset + 12, as: UInt32.self)
+          offset += Self.headerBytes + Int(nameBytes)
+        }
+      }
+    }
+    return table.withLock { [numbers] table in
+      // IN_Q_OVERFLOW has the watch descriptor -1.
+      numbers.contains(-1)
+        ? Set(table.tokens.values.joined()) : Set(numbers.flatMap { table.tokens[$0] ?? [] })
+    }
+  }
+}
