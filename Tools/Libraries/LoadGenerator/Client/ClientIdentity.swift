@@ -13,6 +13,8 @@ public struct ClientIdentity: Sendable {
   /// The NFSv4 minor version, 1 or 2. A stock client uses the same one with the MDS and data
   /// servers.
   public var minorversion: UInt32
+  /// Whether the client tells servers that it follows referrals.
+  var followsReferrals = false
 
   /// - Parameters:
   ///   - name: the node's name, unique among a server's clients.

@@ -78,6 +78,7 @@ final class ServerLink: Sendable {
     let identity = configuration.identity
     var parameters = SessionParameters(owner: identity.owner, minorversion: identity.minorversion)
     if configuration.role == .data { parameters.exchangeFlags.insert(.USE_PNFS_DS) }
+    if identity.followsReferrals { parameters.exchangeFlags.insert(.SUPP_MOVED_REFER) }
     parameters.claimsAllSlots = true
     var limits = ClientSession.Configuration(
       credential: identity.machine, waitingLimit: 65_536, timeout: .seconds(20))

@@ -2,7 +2,6 @@ import Logging
 import NFSClient
 import NFSv4
 import NIOCore
-import XDR
 
 /// A client that sends the steps of an ``ImportTrace``, one at a time.
 public struct TraceReplay {
@@ -21,6 +20,8 @@ public struct TraceReplay {
     _ export: String, at server: ServerAddress, as identity: ClientIdentity, usesLayouts: Bool,
     group: any EventLoopGroup, logger: Logger
   ) async throws -> TraceReplay {
+    var identity = identity
+    identity.followsReferrals = true
     let mds = try await PnfsClient.mount(server, as: identity, group: group, logger: logger)
     let name = Component4(export.utf8)
     do {
@@ -42,24 +43,19 @@ public struct TraceReplay {
     -> (host: String, path: [Component4])
   {
     let wanted = GETATTR4args(attrRequest: Bitmap4(attributes: [FATTR4.FS_LOCATIONS]))
-    let values = try await mds.mds.session.call(as: mds.identity.user) { builder in
+    let location = try await mds.mds.session.call(as: mds.identity.user) { builder in
       builder.append(PUTROOTFH.self, Void4())
       builder.append(LOOKUP.self, LOOKUP4args(objname: name))
       builder.append(GETATTR.self, wanted)
     } read: { results throws(CompoundError) in
       _ = try results.next(PUTROOTFH.self)
       _ = try results.next(LOOKUP.self)
-      return try results.next(GETATTR.self).objAttributes.attrVals
+      return try results.attributes().fsLocations?.locations.first
     }
-    var decoder = XDRDecoder(values)
-    func names() throws -> [Component4] {
-      try (0..<decoder.count(limit: 64, elementBytes: 4)).map { _ in try decoder.bytes(limit: 255) }
-    }
-    _ = try names()
-    guard try decoder.uint32() > 0, let host = try names().first else {
+    guard let location, let host = location.servers.first else {
       throw ClientError.unusable("the referral names no server")
     }
-    return (String(decoding: host, as: UTF8.self), try names())
+    return (host, location.rootpath.map { Component4($0.utf8) })
   }
 
   /// Sends the steps and pauses for their think times.
