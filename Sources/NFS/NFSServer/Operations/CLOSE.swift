@@ -10,7 +10,7 @@ extension MetadataOperations {
     let step = try withState { state throws(Nfsstat4) -> Closing in
       let open = try state.opens.find(stateid, clientid: clientid, file: file)
       try state.copies.cancelAll(by: open.stateid.other)
-      guard !state.locks.hasManyLocks(under: open.stateid.other),
+      guard state.locks.count(under: open.stateid.other) == 0,
         !capabilities.isUncommitted(open.openFile)
       else { return .begun(open.openFile) }
       return .done(try state.close(stateid, clientid: clientid, file: file).1)
@@ -37,7 +37,7 @@ extension MetadataOperations {
   private enum Closing: Sendable {
     /// The file is closed, and these directives must be issued.
     case done([MetadataDirective])
-    /// Written data must be committed first, or many locks must be removed.
+    /// Written data must be committed first, or locks must be released, which may block.
     case begun(FileSystem.OpenFile)
   }
 }

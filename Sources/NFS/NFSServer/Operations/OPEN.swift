@@ -28,8 +28,8 @@ extension MetadataOperations {
     let file = found.object.handle.detached()
     let version = try fileSystem.version(of: opened.file)
     // The file was replaced or removed. A stock client that has the old file open still opens it by
-    // filehandle; this error makes it look the name up again.
-    if case .fh = arguments.claim, !version.hasName { throw .NFS4ERR_STALE }
+    // filehandle; this error makes it look the name up again. A peer opens it only to lock it.
+    if case .fh = arguments.claim, !version.hasName, !context.isProxied { throw .NFS4ERR_STALE }
     let others = fileSystem.otherHandles(of: found.object)
     let (isWatched, isClear) = try checkVersionAndShares(
       at: [file] + others, version, for: context.clientid, request, isTruncated: found.isTruncated,
@@ -75,7 +75,8 @@ extension MetadataOperations {
     context.isOpenedToRead = request.access == OPEN4.SHARE_ACCESS_READ
     return OPEN4resok(
       stateid: grant.isOpen ? grant.stateid : .anonymous, cinfo: found.directoryChange,
-      rflags: OPEN4.RESULT_LOCKTYPE_POSIX | OPEN4.RESULT_MAY_NOTIFY_LOCK
+      rflags: OPEN4.RESULT_LOCKTYPE_POSIX
+        | (policy.notifiesLockWaiters ? OPEN4.RESULT_MAY_NOTIFY_LOCK : 0)
         | (grant.isOpen ? 0 : OPEN4.RESULT_NO_OPEN_STATEID),
       attrset: attrset, delegation: grant.delegation)
   }

@@ -1,4 +1,5 @@
 import NFSv4
+import VFS
 
 /// The part of a client's record that `LockTable` maintains.
 struct ClientLocks: Sendable {
@@ -67,6 +68,14 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
   /// Returns all locked ranges of a file.
   public func lockedRuns(of file: NfsFh4) -> [FileLocks.Run] { fileLocks[file]?.runs ?? [] }
 
+  /// Every locked range with its lock state.
+  public var heldRanges: [(lock: LockState, range: LockRange)] {
+    locks.values.flatMap { lock in
+      (fileLocks[lock.file]?.held(by: lock.holder) ?? [])
+        .filter { $0.stateid == lock.stateid.other }.map { (lock, $0.span.range) }
+    }
+  }
+
   /// Returns the unlocked parts of `spans` and the number of locked ranges in the file.
   public func vacancies(
     in spans: [FileLocks.Span], of file: NfsFh4
@@ -91,7 +100,7 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
   }
 
   /// The number of lock states under an open.
-  func count(under open: StateidOther) -> Int { locksByOpen[open]?.count ?? 0 }
+  public func count(under open: StateidOther) -> Int { locksByOpen[open]?.count ?? 0 }
 
   /// Whether an open has more lock states than can be removed in one step.
   public func hasManyLocks(under open: StateidOther) -> Bool { locksByOpen[open]?.count ?? 0 > 256 }
