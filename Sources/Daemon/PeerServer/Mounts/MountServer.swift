@@ -22,6 +22,8 @@ final class MountCounters: Sendable {
   let directories = Atomic<Int>(0)
   /// The bundles that were loaded.
   let bundles = Atomic<Int>(0)
+  /// The locks that clients were not allowed to reclaim.
+  let lostLocks = Atomic<Int>(0)
 }
 
 /// The read-only NFS server that a peer runs for mounts on its own node: the MDS's operations over
@@ -38,26 +40,34 @@ final class MountServer: Sendable {
   let operations: Operations
   let lease: DirectoryLease
   let counters: MountCounters
+  let locks: MountLocks
   private let threads: NIOThreadPool
   private let grants: GrantStore
   private let problems: ProblemTracker
 
   var sessions: SessionService { operations.sessions }
+  /// The locks that mounts hold through this peer.
+  var heldLocks: [HeldLock] { locks.held }
 
   /// - Parameter threads: for calls that wait for the network or the disk.
   init(
     identity: ServerIdentity, fileSystem: ReplicaFileSystem, lease: DirectoryLease,
-    counters: MountCounters, grants: GrantStore, threads: NIOThreadPool, problems: ProblemTracker
+    counters: MountCounters, grants: GrantStore, threads: NIOThreadPool, problems: ProblemTracker,
+    lockRecord: LockRecord
   ) {
     var policy = MetadataPolicy(leaseSeconds: Self.leaseSeconds) { _ in Locality() }
     policy.grantsLayouts = false
+    policy.notifiesLockWaiters = false
+    let reclaims = MountReclaims(record: lockRecord, counters: counters, problems: problems)
     let now: @Sendable () -> Duration = { MonotonicClock.now() }
     let ledger = ReclaimLedger(
       history: ReclaimHistory(), leaseSeconds: Self.leaseSeconds, now: now())
     operations = Operations(
       fileSystem: fileSystem, exportPolicy: fileSystem, policy: policy, identity: identity,
-      recovery: Recovery(ledger: ledger, now: now, store: NoRecords()), cluster: NoCluster(),
+      recovery: Recovery(ledger: ledger, now: now, store: NoRecords(), rule: reclaims),
+      cluster: NoCluster(),
       scheduler: PoolScheduler(threads: threads), now: now)
+    locks = MountLocks(operations: operations, reclaims: reclaims, threads: threads)
     (self.lease, self.counters, self.grants) = (lease, counters, grants)
     (self.threads, self.problems) = (threads, problems)
     operations.serverState.events = self
@@ -122,6 +132,7 @@ final class MountServer: Sendable {
 
   /// Expires clients and cache entries. Call it about once a second.
   func expire(now: Duration) {
+    locks.expire(now: now)
     operations.advanceTime()
     operations.expireCaches(now: now)
     operations.admission.forgetIdleClients()
@@ -130,7 +141,11 @@ final class MountServer: Sendable {
 
   var tableSizes: [TableSize] {
     lease.cache.withLock { $0.tableSizes } + operations.fileSystem.contents.tableSizes
-      + [TableSize("mount_open_files", lease.openFiles.count)]
+      + [
+        TableSize("mount_open_files", lease.openFiles.count),
+        TableSize("mount_locked_files", operations.fileSystem.locks.count),
+        TableSize("mount_locking_clients", locks.reclaims.record.count),
+      ]
   }
 }
 
@@ -140,6 +155,7 @@ extension MountServer: MetadataEvents {
 
   func clientsDropped(_ clients: [ClientRecord]) {
     grants.drop(ownClients: clients.map(\.clientid))
+    locks.reclaims.record.remove(clients.map(\.owner.ownerid))
   }
 
   func refusedUnprivileged(_ caller: Caller) {
@@ -147,8 +163,7 @@ extension MountServer: MetadataEvents {
   }
 }
 
-/// Opens for reading conflict with nothing, so clients simply open their files again after a
-/// restart.
+/// A peer has no grace period: see ``MountReclaims``.
 private struct NoRecords: RecoveryStore {
   var history: ReclaimHistory { ReclaimHistory() }
   func commit(_ changes: [ReclaimChange]) -> Bool { true }

@@ -18,12 +18,18 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
 
   let contents: ReplicaContents
   let forwarder: CallForwarder
+  let locks: ForwardedLocks
   private let namespace: ReplicaNamespace
   private let lease: DirectoryLease
 
   init(lease: DirectoryLease, forwarder: CallForwarder, contents: ReplicaContents) {
     (self.lease, self.forwarder, self.contents) = (lease, forwarder, contents)
+    locks = ForwardedLocks(forwarder: forwarder)
     namespace = ReplicaNamespace(lease: lease, forwarder: forwarder, contents: contents)
+  }
+
+  var capabilities: FileSystemCapabilities<ReplicaNode, ReplicaFile> {
+    FileSystemCapabilities(extendedAttributeReading: self, byteRangeLocking: locks)
   }
 
   func mayBeServedByPeers(_ object: ReplicaNode) -> Bool { false }

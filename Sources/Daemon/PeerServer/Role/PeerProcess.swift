@@ -186,7 +186,8 @@ struct PeerProcess {
         forwarder: CallForwarder(session: client.session, lease: lease, counters: mountCounters),
         contents: ReplicaContents(
           reader: reader, exchange: exchange, counters: counters, mountCounters: mountCounters)),
-      lease: lease, counters: mountCounters, grants: grants, threads: threads, problems: problems)
+      lease: lease, counters: mountCounters, grants: grants, threads: threads, problems: problems,
+      lockRecord: LockRecord(cacheDirectory: settings.cache.path, problems: problems))
   }
 
   private func listen(_ server: DataServer, port: Int) async throws -> RPCListener {
@@ -211,6 +212,7 @@ struct PeerProcess {
     try await withThrowingTaskGroup(of: Void.self) { tasks in
       if settings.serve { tasks.addTask { try await mountPort.run() } }
       tasks.addTask { try await client.run() }
+      tasks.addTask { await server.mounts.locks.run(client: client) }
       tasks.addTask { await client.directories.run(in: client.session) }
       if settings.serve { tasks.addTask { try await reporter.run() } }
       tasks.addTask { try await reporter.mdsCheck.run() }

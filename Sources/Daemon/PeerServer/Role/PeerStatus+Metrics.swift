@@ -48,6 +48,9 @@ extension PeerStatus {
       .single(
         "mount_forwarded_calls_total", "COMPOUNDs sent to the MDS on behalf of mounts.", .counter,
         load(counters.forwarded)),
+      .single(
+        "mount_locks_lost_total", "Locks that mounts were not allowed to reclaim.", .counter,
+        load(counters.lostLocks)),
       .family(
         "mount_objects_loaded_total", "Objects that were loaded for mounts, by kind.", .counter,
         "kind", [("directory", load(counters.directories)), ("bundle", load(counters.bundles))]),
