@@ -20,6 +20,8 @@ import Testing
   private static let unregister = "NFSServerTests/Operations/UNREGISTER_DS"
   private static let proxyOpen = "NFSServerTests/Operations/PROXY_OPEN"
   private static let proxyAs = "NFSServerTests/Operations/PROXY_AS"
+  private static let proxySync = "NFSServerTests/Operations/PROXY_SYNC"
+  private static let log = "NFSServerTests/Metadata/DirectoryLog"
   private static let peer = "PeerServerTests/Role/PeerRole"
   private static let broker = "PeerServerTests/Grants/GrantBroker"
   private static let callbacks = "MetadataServerTests/CallbackSender"
@@ -225,6 +227,14 @@ import Testing
       Claim("the address is not on", proxyAs, "otherNode"),
       Claim("the address does not have", proxyAs, "malformed"),
       Claim("one of the operations", proxyAs, "peerOperations"),
+    ],
+    "PROXY_SYNC": [
+      Claim("success", proxySync, "granted"),
+      Claim("the connection has not proved", proxySync, "unproven"),
+      Claim("no export lets this peer", proxySync, "noExports"),
+      Claim("more entries follow", log, "pages"),
+      Claim("the request does not acknowledge", log, "noAcknowledgement"),
+      Claim("the recovery record cannot", proxySync, "unrecorded"),
     ],
     "CB_PROXY_REVOKE": [
       Claim("no such grant", revocations, "strayRevocations"),

@@ -121,8 +121,8 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
 
   // MARK: Directory objects and bundles
 
-  /// Reads a block of a `SignedObject`. The size in the request is ignored, because a peer learns it
-  /// from the first block.
+  /// Reads a block of a `SignedObject`. The size in the request is ignored, because a peer learns
+  /// it from the first block.
   private func read(
     _ name: ObjectName, _ key: BlockKey, blockBytes: Int, for caller: Caller
   ) throws(Failure) -> StoredBlock {

@@ -228,7 +228,8 @@ final class DirectoryExport: Sendable {
 
   // MARK: Changes on the server
 
-  /// Has the directories that link a file validated, because a peer knows an outdated version of it.
+  /// Has the directories that link a file validated, because a peer knows an outdated version of
+  /// it.
   func suspect(_ file: NfsFh4) {
     let hash = FileID(hashing: file.bytes).high
     table.withLock { table in

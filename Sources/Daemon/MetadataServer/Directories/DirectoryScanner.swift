@@ -224,7 +224,8 @@ struct DirectoryScanner {
     return Access4(rawValue: granted).isSuperset(of: needed) ? granted : nil
   }
 
-  /// Packs small files into bundles in the order of their names, which keeps related files together.
+  /// Packs small files into bundles in the order of their names, which keeps related files
+  /// together.
   /// - Returns: the members of each bundle.
   private static func pack(
     _ files: [(index: Int, member: DirectorySnapshot.Member)], into object: inout DirectoryObject

@@ -24,7 +24,8 @@ public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
     lifetime = .seconds(2 * Int64(leaseSeconds))
   }
 
-  var count: Int { files.withLock { $0.count } }
+  /// The number of kept files.
+  public var count: Int { files.withLock { $0.count } }
 
   /// Returns how many files could not be kept since the last call.
   public func takeRefusals() -> Int { refusals.exchange(0, ordering: .relaxed) }
