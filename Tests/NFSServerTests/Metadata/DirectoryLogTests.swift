@@ -1,0 +1,221 @@
+import NFSState
+import NFSv4
+import Support
+import Testing
+
+/// A peer's copy of the log.
+private struct Follower {
+  let clientid: Clientid4
+  var epoch: UInt64 = 0
+  var position: UInt64 = 0
+  var versions: [UInt64: UInt64] = [:]
+  var expiry = Duration.zero
+
+  /// Sends a request, and applies the reply unless it is lost.
+  @discardableResult
+  mutating func sync(
+    _ log: inout DirectoryLog, now: Duration = .zero, isLost: Bool = false, name: UInt8? = nil
+  ) -> PROXY_SYNC4resok {
+    let peer = DirectoryLog.Peer(owner: [name ?? UInt8(clientid)], address: [10, 0, 0, 1])
+    let request = PROXY_SYNC4args(epoch: epoch, position: position, state: .accepting)
+    let reply = log.sync(request, from: clientid, as: peer, now: now)
+    guard !isLost else { return reply }
+    if reply.epoch != epoch { (versions, expiry) = ([:], .zero) }
+    (epoch, position) = (reply.epoch, reply.position)
+    for entry in reply.entries { versions[entry.key] = entry.number }
+    if reply.leaseSeconds > 0 { expiry = now + .seconds(Int64(reply.leaseSeconds)) }
+    return reply
+  }
+}
+
+extension DirectoryLog {
+  fileprivate mutating func distribute(
+    _ key: UInt64, _ fileids: Set<UInt64>, version: UInt64 = 0, now: Duration = .zero
+  ) -> Bool {
+    beginBuild(of: key, epoch: epoch, version: version, now: now)
+      && endBuild(of: key, describing: fileids)
+  }
+
+  /// Makes a whole change if it need not wait.
+  fileprivate mutating func change(_ fileid: UInt64, now: Duration = .zero) -> Bool {
+    guard beginChange(of: [fileid], now: now) == nil else { return false }
+    endChange(of: [fileid])
+    return true
+  }
+}
+
+@Suite struct DirectoryLogTests {
+  private var log = DirectoryLog(epoch: 7, leaseSeconds: 90)
+  private var peer = Follower(clientid: 1)
+
+  init() {
+    peer.sync(&log)
+    _ = log.distribute(1, [10, 11])
+  }
+
+  @Test("a change waits until the holder has acknowledged the entry, not until it has read it")
+  mutating func acknowledgement() {
+    var results = [log.change(11)]
+    for _ in 0..<2 {
+      peer.sync(&log)
+      results.append(log.change(11))
+    }
+    #expect(results == [false, false, true])
+  }
+
+  @Test("a change waits for an entry that was made earlier, and other changes do not")
+  mutating func earlierEntry() {
+    log.log(1)
+    let results = [log.change(11), log.change(12)]
+    #expect(results == [false, true])
+  }
+
+  @Test("a change of a file with several links logs every directory")
+  mutating func hardLinks() {
+    _ = log.distribute(2, [20, 11])
+    _ = log.distribute(3, [30])
+    _ = log.change(11)
+    let reply = peer.sync(&log)
+    #expect(reply.entries.map(\.key) == [1, 2])
+  }
+
+  @Test("a holder that never acknowledges cannot renew its lease")
+  mutating func noAcknowledgement() {
+    _ = log.change(11)
+    let leases = [10, 50, 89].map { peer.sync(&log, now: .seconds($0), isLost: true).leaseSeconds }
+    let results = [log.change(11, now: .seconds(99)), log.change(11, now: .seconds(100))]
+    #expect(leases == [90, 0, 0])
+    #expect(results == [false, true])
+  }
+
+  @Test("after a new epoch every change waits for its acknowledgement")
+  mutating func newEpoch() {
+    log.renewEpoch()
+    var results = [log.change(99)]
+    for _ in 0..<2 {
+      peer.sync(&log)
+      results.append(log.change(99))
+    }
+    #expect(results == [false, false, true])
+  }
+
+  @Test("a restarted peer takes over its lease")
+  mutating func restart() {
+    _ = log.change(11)
+    var restarted = Follower(clientid: 2)
+    for _ in 0..<2 { restarted.sync(&log, name: 1) }
+    let isReady = log.change(11)
+    #expect(isReady)
+    #expect(log.holderCount == 1)
+  }
+
+  @Test("a new peer gets its lease only with the last page of the log")
+  mutating func pages() {
+    for key in 100...UInt64(100 + PROXY_SYNC.entryLimit) {
+      _ = log.distribute(key, [key])
+      log.log(key)
+    }
+    var late = Follower(clientid: 2)
+    let replies = [late.sync(&log), late.sync(&log)]
+    #expect(replies.map(\.entries.count) == [PROXY_SYNC.entryLimit, 1])
+    #expect(replies.map(\.leaseSeconds) == [0, 90])
+  }
+
+  @Test("a logged directory has a new name, which is built only after the quiet period")
+  mutating func quiet() {
+    _ = log.change(11)
+    let later = DirectoryLog.quietPeriod
+    let results = [
+      log.distribute(1, [10], version: 1), log.distribute(1, [10], version: 0, now: later),
+      log.distribute(1, [10], version: 1, now: later),
+    ]
+    #expect(results == [false, false, true])
+  }
+
+  @Test("nothing is built while a change that named no objects is running")
+  func untracked() {
+    var log = DirectoryLog(epoch: 7, leaseSeconds: 90)
+    var results = [log.beginUntrackedChange(), log.distribute(1, [10]), log.beginUntrackedChange()]
+    log.endUntrackedChange()
+    results.append(log.distribute(1, [10]))
+    #expect(results == [true, false, false, true])
+  }
+
+  @Test("no peer with a lease names an object that a change has outdated", arguments: 0..<20)
+  func model(seed: Int) {
+    var model = Model(random: SplitMix64(seed: UInt64(seed)))
+    for step in 0..<3000 {
+      model.step()
+      guard model.isCoherent else {
+        Issue.record("an outdated object is in use after step \(step)")
+        return
+      }
+    }
+    #expect(model.changeCount > 20 && model.objects.count > 10 && model.log.epoch > 1)
+    model.log.expire(now: model.now + .seconds(100))
+    model.log.renewEpoch()
+    for fileid in model.running { model.log.endChange(of: [fileid]) }
+    let sizes = model.log.tableSizes
+    let empty = DirectoryLog(epoch: 1, leaseSeconds: 1).tableSizes
+    #expect("\(sizes)" == "\(empty)")
+  }
+}
+
+/// Peers, builders and writers in random order. Directory `k` describes files `k` and `k + 1`.
+private struct Model {
+  struct Name: Hashable {
+    var key, epoch, version: UInt64
+  }
+
+  var random: SplitMix64
+  var log = DirectoryLog(epoch: 1, leaseSeconds: 10, keyLimit: 4)
+  var now = Duration.zero
+  var peers = (1...3).map { Follower(clientid: $0) }
+  /// The content of each file, and of the two files in each object.
+  var files = [Int](repeating: 0, count: 7)
+  var objects: [Name: [Int]] = [:]
+  var builds: [(name: Name, content: [Int])] = []
+  var running: [UInt64] = []
+  var changeCount = 0
+  var hasTwoContents = false
+
+  func content(of key: UInt64) -> [Int] { [files[Int(key)], files[Int(key) + 1]] }
+
+  var isCoherent: Bool {
+    for peer in peers where peer.expiry > now {
+      for key in UInt64(0)..<6 {
+        let name = Name(key: key, epoch: peer.epoch, version: peer.versions[key] ?? 0)
+        if let object = objects[name], object != content(of: key) { return false }
+      }
+    }
+    return !hasTwoContents
+  }
+
+  mutating func step() {
+    let key = UInt64.random(in: 0..<6, using: &random)
+    let index = Int.random(in: 0..<3, using: &random)
+    switch Int.random(in: 0..<100, using: &random) {
+    case 0..<35: peers[index].sync(&log, now: now, isLost: key == 0)
+    case 35..<50:
+      let name = Name(key: key, epoch: peers[index].epoch, version: peers[index].versions[key] ?? 0)
+      if log.beginBuild(of: key, epoch: name.epoch, version: name.version, now: now) {
+        builds.append((name, content(of: key)))
+      }
+    case 50..<62:
+      guard let (name, content) = builds.popLast(),
+        log.endBuild(of: name.key, describing: [name.key, name.key + 1])
+      else { return }
+      if objects.updateValue(content, forKey: name) != nil { hasTwoContents = true }
+    case 62..<72:
+      if log.beginChange(of: [key], now: now) == nil { running.append(key) }
+    case 72..<87:
+      guard let fileid = running.popLast() else { return }
+      files[Int(fileid)] += 1
+      changeCount += 1
+      log.endChange(of: [fileid])
+    case 87..<89: log.log(key)
+    case 89..<92: log.expire(now: now)
+    default: now += .seconds(index)
+    }
+  }
+}
