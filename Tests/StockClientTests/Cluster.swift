@@ -236,9 +236,10 @@ actor Cluster {
   }
 
   /// Restarts the stopped MDS with the same address and state directory.
-  nonisolated func startMdsAgain(prefix: [String] = []) async throws {
+  /// - Parameter configuration: replaces the one that the cluster started with.
+  nonisolated func startMdsAgain(prefix: [String] = [], configuration: String? = nil) async throws {
     let mds = try await Daemon.start(
-      "mds", on: mdsNode, configuration: mdsConfiguration, prefix: prefix)
+      "mds", on: mdsNode, configuration: configuration ?? mdsConfiguration, prefix: prefix)
     runningMds.withLock { $0 = mds }
   }
 

@@ -161,5 +161,56 @@ extension StockClients {
       #expect(result.output == expected, "\(result.error)")
       #expect(difference(try await walk(guest), try await cluster.expected(Self.look)) == nil)
     }
+
+    @Test(
+      "a read lock excludes writers until it is closed, across restarts of the MDS and the peer")
+    func locks() async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(0, cluster)
+      try await cluster.client(0)
+      let (shared, writable) = ("/mnt/env/tree/blocks", "\(Cluster.mountPoint)/tree/blocks")
+      func mayWrite() async throws -> Bool {
+        let result = try await guest.run("exec 9>> \(writable); flock -n -x 9")
+        #expect(result.error.isEmpty)
+        return result.status == 0
+      }
+      func waitForLockStates(_ count: Int) async throws {
+        try await eventually("the MDS has \(count) lock states", within: .seconds(30)) {
+          try await Task.sleep(for: .milliseconds(100))
+          return String(decoding: try await cluster.mds.get("/metrics"), as: UTF8.self)
+            .split(separator: "\n").filter { $0.contains(#"entries{table="locks"}"#) }
+            .contains { $0.split(separator: " ").last.flatMap { Double($0) } == Double(count) }
+        }
+      }
+      let refused = try await guest.run(
+        "exec 9>> \(writable) 8< \(shared); flock -x 9 && flock -n -s 8 || echo refused")
+      #expect(refused.output == "refused\n" && refused.error.isEmpty, "\(refused.error)")
+      let reader = try guest.start(
+        "exec 8< \(shared); flock -s 8 && touch /tmp/locked; "
+          + "until [ -e /tmp/unlock ]; do sleep 0.05; done; md5sum <&8")
+      try await eventually("the reader has its lock") {
+        try await guest.run("test -e /tmp/locked").status == 0
+      }
+      #expect(try await !mayWrite())
+
+      let configuration = try String(
+        contentsOfFile: cluster.network.directory + "/mds.yml", encoding: .utf8)
+      await cluster.mds.kill()
+      try await cluster.startMdsAgain(configuration: configuration)
+      #expect(try await !mayWrite())
+
+      // The new process takes the lock while the MDS still has that of the dead one.
+      #expect(kill(try await cluster.peer(0).pid, SIGKILL) == 0)
+      try await guest.check("stat -f /mnt/env")
+      try await waitForLockStates(2)
+      try await waitForLockStates(1)
+      #expect(try await !mayWrite())
+
+      try await guest.dropCaches()
+      try await guest.check("touch /tmp/unlock")
+      let result = try await reader.output()
+      #expect(result.output == (try await cluster.expected("md5sum < blocks")), "\(result.error)")
+      try await eventually("the lock is released") { try await mayWrite() }
+    }
   }
 }
