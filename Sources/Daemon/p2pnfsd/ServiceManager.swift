@@ -1,4 +1,5 @@
 import Glibc
+import PeerServer
 
 /// The service manager's notification socket (sd_notify(3)).
 enum ServiceManager {
@@ -8,8 +9,25 @@ enum ServiceManager {
     if getenv("WATCHDOG_USEC") != nil { notify("WATCHDOG=1") }
   }
 
+  /// Returns the socket that `store` was given before the service was restarted.
+  static func storedSocket() -> Int32? {
+    func value(_ name: String) -> String? { getenv(name).map { String(cString: $0) } }
+    let first: Int32 = 3
+    guard value("LISTEN_PID") == "\(getpid())", value("LISTEN_FDNAMES") == "nfs",
+      fcntl(first, F_SETFD, FD_CLOEXEC) == 0
+    else { return nil }
+    return first
+  }
+
+  /// Replaces the socket that the service manager keeps open during a restart of the service
+  /// (`FileDescriptorStoreMax=`).
+  static func store(_ socket: Int32?) {
+    notify("FDSTOREREMOVE=1\nFDNAME=nfs")
+    if let socket { notify("FDSTORE=1\nFDNAME=nfs", attaching: socket) }
+  }
+
   /// Sends `state` to the socket named by `$NOTIFY_SOCKET`. Does nothing if the variable is unset.
-  static func notify(_ state: String) {
+  static func notify(_ state: String, attaching attachment: Int32? = nil) {
     guard let name = getenv("NOTIFY_SOCKET").map({ String(cString: $0) }), name.count > 1 else {
       return
     }
@@ -24,11 +42,10 @@ enum ServiceManager {
     guard path.count < MemoryLayout.size(ofValue: address.sun_path) else { return }
     withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path) }
     let length = socklen_t(MemoryLayout<sa_family_t>.size + path.count)
-    let bytes = Array(state.utf8)
-    _ = withUnsafePointer(to: &address) {
-      $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-        sendto(descriptor, bytes, bytes.count, Int32(MSG_NOSIGNAL), $0, length)
-      }
+    let result = withUnsafePointer(to: &address) {
+      $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { connect(descriptor, $0, length) }
     }
+    guard result == 0 else { return }
+    DescriptorMessage.send(Array(state.utf8), descriptor: attachment, on: descriptor)
   }
 }

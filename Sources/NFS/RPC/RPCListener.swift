@@ -1,3 +1,4 @@
+import Glibc
 import Logging
 import NIOCore
 import NIOPosix
@@ -11,6 +12,7 @@ import Synchronization
 public final class RPCListener: Sendable {
   private let channel: any Channel
   public let localAddress: SocketAddress?
+  private static let backlog: Int32 = 1024
 
   private init(channel: any Channel) {
     self.channel = channel
@@ -19,11 +21,13 @@ public final class RPCListener: Sendable {
 
   /// - Parameters:
   ///   - port: 0 for any free port, which `localAddress` then reports.
+  ///   - socket: a socket that is already bound to the address. The listener will close it.
   ///   - connectionLimit: lowered if the process's descriptor limit does not allow that many.
   ///   - budget: the memory budget of all connections.
   /// - Throws: `IOError` if the address cannot be bound.
   public static func bind(
-    host: String, port: Int, group: any EventLoopGroup, service: any RPCService,
+    host: String, port: Int, socket: Int32? = nil, group: any EventLoopGroup,
+    service: any RPCService,
     limits: RPCConnectionLimits, connectionLimit: Int,
     budget: ConnectionBudget = ConnectionBudget(), security: any ConnectionSecurity = PlainTCP(),
     authenticator: any RPCAuthenticator = AuthSysAuthenticator(), logger: Logger
@@ -38,7 +42,7 @@ public final class RPCListener: Sendable {
     }
     let open = OpenConnections(limit: min(connectionLimit, possible), logger: logger)
     let bootstrap = ServerBootstrap(group: group)
-      .serverChannelOption(.backlog, value: 1024)
+      .serverChannelOption(.backlog, value: backlog)
       .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
       .childChannelInitializer { channel in
         // The remote address is unavailable if the connection has already been reset. Do not run
@@ -62,7 +66,13 @@ public final class RPCListener: Sendable {
         .writeBufferWaterMark, value: .init(low: 1 << 20, high: 8 << 20)
       )
       .childChannelOption(.maxMessagesPerRead, value: 4)
-    return RPCListener(channel: try await bootstrap.bind(host: host, port: port).get())
+    guard let socket else {
+      return RPCListener(channel: try await bootstrap.bind(host: host, port: port).get())
+    }
+    let channel = try await bootstrap.withBoundSocket(socket).get()
+    // NIO starts to listen on such a socket before it applies the backlog option.
+    _ = listen(socket, backlog)
+    return RPCListener(channel: channel)
   }
 
   /// Stops listening. Existing connections stay open.

@@ -14,10 +14,10 @@ import Testing
     (0..<count).flatMap { _ in supervision.handle(.check) }
   }
 
-  @Test("a child that misses heartbeats for eight checks is killed exactly once")
+  @Test("a child that misses heartbeats for six checks is killed exactly once")
   func silent() {
     var supervision = after(.beat)
-    #expect(checks(7, &supervision).isEmpty)
+    #expect(checks(5, &supervision).isEmpty)
     #expect(supervision.handle(.check) == [.kill])
     #expect(checks(20, &supervision).isEmpty)
     #expect(
@@ -30,7 +30,7 @@ import Testing
     var supervision = Supervision()
     for _ in 0..<100 {
       #expect(supervision.handle(.beat).isEmpty)
-      #expect(checks(7, &supervision).isEmpty)
+      #expect(checks(5, &supervision).isEmpty)
     }
   }
 
@@ -73,6 +73,16 @@ import Testing
         == .restarting(.signal(SIGSEGV), afterChecks: 0))
   }
 
+  @Test("a restart waits for at most one check while mounts may be waiting")
+  func mountsWait() {
+    var supervision = after(.keepsSocket(true), .beat, .ended(.signal(SIGKILL)))
+    for _ in 0..<5 {
+      _ = supervision.handle(.beat)
+      _ = supervision.handle(.ended(.signal(SIGKILL)))
+      #expect(supervision.handle(.check) == [.start])
+    }
+  }
+
   @Test("signals are forwarded, and a child that was asked to stop is not restarted")
   func signals() {
     var supervision = after(.beat)
@@ -86,7 +96,7 @@ import Testing
   @Test("a child that hangs after SIGTERM is still killed")
   func hangsAtTheEnd() {
     var supervision = after(.beat, .signal(SIGTERM))
-    #expect(checks(8, &supervision) == [.kill])
+    #expect(checks(6, &supervision) == [.kill])
   }
 
   @Test("while a restart is pending, SIGINT ends supervision and SIGHUP is ignored")

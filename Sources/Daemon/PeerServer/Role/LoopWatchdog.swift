@@ -11,7 +11,7 @@ import Synchronization
 /// While all loops tick, it sends heartbeats to the supervisor, if any, which does detect a pause.
 final class LoopWatchdog: Sendable {
   /// The number of consecutive checks without a tick after which the process is killed.
-  static let checkLimit = 8
+  static let checkLimit = Supervision.checkLimit
   /// The number of checks without a tick after which heartbeats stop. It tolerates a late tick.
   static let quietAfter = 2
 

@@ -26,7 +26,8 @@ public struct PeerListenError: Error, Hashable, Sendable, CustomStringConvertibl
 /// The peer role: a caching client of the MDS that acts as a pNFS data server for NFS clients.
 ///
 /// On graceful shutdown the peer unregisters before closing its sockets, gives its clients up to
-/// two seconds to move to another server, and then ends its session with the MDS.
+/// two seconds to move to another server, and then ends its session with the MDS. Mounts of
+/// the peer stay, and wait until it is started again.
 public struct PeerRole: Service {
   private let settings: PeerSettings
   private let keys: KeyRing

@@ -22,6 +22,8 @@ struct Supervision {
     case check
     /// The child closed its heartbeat pipe because it is shutting down.
     case shuttingDown
+    /// The supervisor now has, or no longer has, the socket on which mounts wait.
+    case keepsSocket(Bool)
     case ended(Ending)
     /// The supervisor received a signal.
     case signal(Int32)
@@ -38,11 +40,12 @@ struct Supervision {
     case finish(Int32)
   }
 
-  /// The number of checks without a heartbeat after which the child is killed.
-  static let checkLimit = 8
+  /// The number of checks without a heartbeat after which the child is killed. It leaves time to
+  /// restart before a mount has waited for ten seconds.
+  static let checkLimit = 6
   /// The number of heartbeats after which the child is considered stable and the backoff is reset.
   static let stableBeats = 60
-  /// The maximum restart delay, in checks.
+  /// The maximum restart delay, in checks. It is one check while mounts may be waiting.
   static let longestDelay = 32
 
   private enum Phase {
@@ -56,6 +59,7 @@ struct Supervision {
   private var isShuttingDown = false
   private var isStopping = false
   private var nextDelay = 0
+  private var keepsSocket = false
 
   /// Handles an event. The first child must already be running when the first event arrives.
   /// - Returns: the directives to execute, in order.
@@ -69,6 +73,9 @@ struct Supervision {
     case .check: return check()
     case .shuttingDown:
       isShuttingDown = true
+      return []
+    case .keepsSocket(let keeps):
+      keepsSocket = keeps
       return []
     case .ended(let ending): return ended(ending)
     case .signal(let signal):
@@ -100,7 +107,7 @@ struct Supervision {
     case .signal(let signal):
       // A child that died before its first heartbeat would fail again, so it is not restarted.
       guard !isStopping, beats > 0 else { return [.finish(128 + signal)] }
-      let delay = nextDelay
+      let delay = keepsSocket ? min(1, nextDelay) : nextDelay
       nextDelay = min(max(1, 2 * nextDelay), Self.longestDelay)
       guard delay > 0 else {
         begin()

@@ -11,32 +11,40 @@ import Synchronization
 /// it. `Supervision` makes the decisions.
 ///
 /// The child inherits the supervisor's descriptors, working directory, environment and process
-/// group. Termination and reload signals are forwarded to it, and it dies with the supervisor.
+/// group. Termination and reload signals are forwarded to it, and it dies with the supervisor. A
+/// listening socket that it hands over (see `SocketKeeper`) is passed to the next child.
 public struct Supervisor {
   private let program: String
   private let arguments: [String]
   private let checkMilliseconds: Int32
   private let logger: Logger
   private let onCheck: @Sendable () -> Void
+  private let keptSocket: Int32?
+  private let onKeep: @Sendable (Int32?) -> Void
 
   /// Creates a supervisor.
   /// - Parameters:
   ///   - program: the path of the executable.
   ///   - arguments: the argument vector, starting with the program name.
+  ///   - keptSocket: the socket that `onKeep` was given before the service was restarted.
+  ///   - onKeep: called with the socket that the child hands over, or nil when it withdraws it.
   ///   - onCheck: called about once per second, for a watchdog that monitors the supervisor itself.
   public init(
     program: String = "/proc/self/exe", arguments: [String], logger: Logger,
+    keptSocket: Int32? = nil, onKeep: @escaping @Sendable (Int32?) -> Void = { _ in },
     onCheck: @escaping @Sendable () -> Void = {}
   ) {
     self.init(
       program: program, arguments: arguments, checkMilliseconds: 1000, logger: logger,
-      onCheck: onCheck)
+      keptSocket: keptSocket, onKeep: onKeep, onCheck: onCheck)
   }
 
   init(
     program: String, arguments: [String], checkMilliseconds: Int32, logger: Logger,
+    keptSocket: Int32? = nil, onKeep: @escaping @Sendable (Int32?) -> Void = { _ in },
     onCheck: @escaping @Sendable () -> Void = {}
   ) {
+    (self.keptSocket, self.onKeep) = (keptSocket, onKeep)
     self.onCheck = onCheck
     self.program = program
     self.arguments = arguments
@@ -52,14 +60,16 @@ public struct Supervisor {
     let signals = try SignalPipe()
     defer { signals.end() }
     var supervision = Supervision()
-    var child = try start()
+    let sockets = try Sockets(kept: keptSocket ?? -1)
+    _ = supervision.handle(.keepsSocket(keptSocket != nil))
+    var child = try start(sockets)
     defer { child.heartbeat.close() }
     while true {
       onCheck()
-      for event in wait(for: child, signals) {
+      for event in wait(for: child, signals, sockets) {
         for directive in supervision.handle(event) {
           switch directive {
-          case .start: child = try start()
+          case .start: child = try start(sockets)
           case .forward(let signal): kill(child.pid, signal)
           case .kill:
             logger.error(
@@ -97,14 +107,35 @@ public struct Supervisor {
     let heartbeat: PipeEnd
   }
 
-  private func start() throws -> Child {
+  /// The channel to the child's `SocketKeeper`, and the socket that it has handed over, or -1.
+  private final class Sockets {
+    let own: Int32
+    let child: Int32
+    var kept: Int32
+
+    init(kept: Int32) throws {
+      var ends: [Int32] = [-1, -1]
+      let type = SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue
+      guard socketpair(AF_UNIX, Int32(type), 0, &ends) == 0 else {
+        throw SupervisorError(
+          description: "cannot create a socket pair: \(String(cString: strerror(errno)))")
+      }
+      (own, child, self.kept) = (ends[0], ends[1], kept)
+    }
+
+    deinit { for descriptor in [own, child, kept] where descriptor >= 0 { close(descriptor) } }
+  }
+
+  private func start(_ sockets: Sockets) throws -> Child {
     let (reading, writing) = try makePipe(O_CLOEXEC | O_NONBLOCK)
     defer { close(writing) }
     var actions = posix_spawn_file_actions_t()
     posix_spawn_file_actions_init(&actions)
     defer { posix_spawn_file_actions_destroy(&actions) }
     // Duplicating a descriptor onto itself clears close-on-exec, so that the child inherits it.
-    posix_spawn_file_actions_adddup2(&actions, writing, writing)
+    for descriptor in [writing, sockets.child, sockets.kept] where descriptor >= 0 {
+      posix_spawn_file_actions_adddup2(&actions, descriptor, descriptor)
+    }
     var attributes = posix_spawnattr_t()
     posix_spawnattr_init(&attributes)
     defer { posix_spawnattr_destroy(&attributes) }
@@ -120,6 +151,7 @@ public struct Supervisor {
       &attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF))
     var environment = ProcessInfo.processInfo.environment
     environment[Heartbeat.variable] = "\(writing) \(getpid())"
+    environment[SocketKeeper.variable] = "\(sockets.child) \(sockets.kept)"
     let argv = arguments.map { strdup($0) } + [nil]
     let envp = environment.map { strdup("\($0.key)=\($0.value)") } + [nil]
     defer { for pointer in argv + envp { free(pointer) } }
@@ -136,11 +168,14 @@ public struct Supervisor {
   // MARK: Waiting
 
   /// Waits for events. Returns `.check` if the interval passes without any.
-  private func wait(for child: Child, _ signals: SignalPipe) -> [Supervision.Event] {
+  private func wait(for child: Child, _ signals: SignalPipe, _ sockets: Sockets) -> [Supervision
+    .Event]
+  {
     var descriptors = [
       pollfd(fd: signals.reading, events: Int16(POLLIN), revents: 0),
       // poll(2) ignores a negative descriptor.
       pollfd(fd: child.heartbeat.descriptor, events: Int16(POLLIN), revents: 0),
+      pollfd(fd: sockets.own, events: Int16(POLLIN), revents: 0),
     ]
     let count = poll(&descriptors, nfds_t(descriptors.count), checkMilliseconds)
     guard count != 0 else { return [.check] }
@@ -152,6 +187,12 @@ public struct Supervisor {
         child.heartbeat.close()
         events.append(.shuttingDown)
       }
+    }
+    while let socket = DescriptorMessage.receive(on: sockets.own) {
+      if sockets.kept >= 0 { close(sockets.kept) }
+      sockets.kept = socket
+      onKeep(socket >= 0 ? socket : nil)
+      events.append(.keepsSocket(socket >= 0))
     }
     for signal in signals.take() where signal != SIGCHLD { events.append(.signal(signal)) }
     var status: Int32 = 0
