@@ -29,7 +29,7 @@ private struct Source: AdminSource {
     switch action {
     case .drain: .done(["draining": true])
     case .undrain: .refused("not today")
-    case .serveOn, .serveOff: .unknown
+    case .forceDrain, .serveOn, .serveOff: .unknown
     }
   }
 }

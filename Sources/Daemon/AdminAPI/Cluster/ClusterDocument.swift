@@ -78,6 +78,8 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
     public var clients: Int
     /// The number of files that the peer may read on behalf of clients; 0 if no client uses it.
     public var grants: Int?
+    /// The number of clients whose mounts may not have left yet; nil unless the peer is draining.
+    public var migrating: Int?
     public var rates: Rates
     public var readLatency: LatencySummary
     public var cache: PeerReport.Cache
@@ -89,7 +91,8 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
     public init(
       name: String, address: String, admin: String, version: String, zone: String? = nil,
       rack: String? = nil, node: String? = nil, state: String, secondsSinceReport: Int,
-      uptimeSeconds: Int, warnings: [String], clients: Int, grants: Int? = nil, rates: Rates,
+      uptimeSeconds: Int, warnings: [String], clients: Int, grants: Int? = nil,
+      migrating: Int? = nil, rates: Rates,
       readLatency: LatencySummary, cache: PeerReport.Cache, refused: Int, policy: Policy? = nil
     ) {
       self.name = name
@@ -105,6 +108,7 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
       self.warnings = warnings
       self.clients = clients
       self.grants = grants
+      self.migrating = migrating
       self.rates = rates
       self.readLatency = readLatency
       self.cache = cache

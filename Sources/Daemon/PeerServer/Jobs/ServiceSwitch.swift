@@ -10,6 +10,7 @@ import Synchronization
 final class ServiceSwitch: Sendable {
   private struct State {
     var isDraining = false
+    var isForced = false
     var isOff: Bool
   }
 
@@ -19,6 +20,7 @@ final class ServiceSwitch: Sendable {
   private let client: MetadataClient
   private let exchange: BlockExchange
   private let gossip: ClusterGossip
+  private let migration: MountMigration?
   private let state: Mutex<State>
 
   /// - Parameters:
@@ -26,13 +28,14 @@ final class ServiceSwitch: Sendable {
   ///   - cacheDirectory: the directory in which the off state is persisted.
   init(
     mayServe: Bool, cacheDirectory: String, client: MetadataClient, exchange: BlockExchange,
-    gossip: ClusterGossip
+    gossip: ClusterGossip, migration: MountMigration? = nil
   ) {
     self.mayServe = mayServe
     path = cacheDirectory + "/serve-off"
     self.client = client
     self.exchange = exchange
     self.gossip = gossip
+    self.migration = migration
     state = Mutex(State(isOff: access(path, F_OK) == 0))
     if isOff { apply() }
   }
@@ -52,18 +55,19 @@ final class ServiceSwitch: Sendable {
     let refusal = state.withLock { state -> String? in
       switch action {
       case .drain: state.isDraining = true
+      case .forceDrain: (state.isDraining, state.isForced) = (true, true)
       case .undrain:
         guard !state.isOff else {
           return "this peer is switched off; run 'p2pnfs serve on' to switch it on"
         }
-        state.isDraining = false
+        (state.isDraining, state.isForced) = (false, false)
       case .serveOff:
         guard keep(true) else { return "cannot write \(path); check the cache disk" }
         state.isOff = true
       case .serveOn:
         guard keep(false) else { return "cannot remove \(path); check the cache disk" }
         state.isOff = false
-        state.isDraining = false
+        (state.isDraining, state.isForced) = (false, false)
       }
       return nil
     }
@@ -76,11 +80,12 @@ final class ServiceSwitch: Sendable {
   func save() { state.withLock { _ = keep($0.isOff) } }
 
   private func apply() {
-    let isAway = state.withLock { $0.isDraining || $0.isOff }
+    let (isAway, isForced) = state.withLock { ($0.isDraining || $0.isOff, $0.isForced) }
     // Notify the MDS first, so that it does not send redirected requesters back to this peer.
     client.setDraining(isAway)
     exchange.setDraining(isAway)
     gossip.setDraining(isAway)
+    migration?.setMode(isAway ? (isForced ? .forced : .unlessLocked) : .off)
   }
 
   private func keep(_ isOff: Bool) -> Bool {

@@ -1,6 +1,8 @@
 import NFSClient
 import NFSv4
+import NIOCore
 import ONCRPC
+import RPC
 import Support
 import Synchronization
 import VFS
@@ -23,11 +25,18 @@ final class CallForwarder: Sendable {
   /// Records that an address belongs to this host.
   func noteOwn(_ address: HostAddress) { ownAddresses.withLock { $0[address] = true } }
 
+  /// Whether an address is known to belong to this host.
+  func isOwn(_ address: HostAddress) -> Bool {
+    address.scope == .host || ownAddresses.withLock { $0[address] != nil }
+  }
+
+  /// The address of the MDS; nil while there is no connection.
+  var serverAddress: SocketAddress? { session.connection?.remoteAddress }
+
   /// Returns the operation that makes the MDS treat a COMPOUND as the caller's.
   func proxyArguments(for caller: Caller) -> PROXY_AS4args {
-    let isOwn = caller.address.scope == .host || ownAddresses.withLock { $0[caller.address] != nil }
-    return PROXY_AS4args(
-      address: isOwn ? .unknown : caller.address, isPrivileged: caller.isPrivileged)
+    PROXY_AS4args(
+      address: isOwn(caller.address) ? .unknown : caller.address, isPrivileged: caller.isPrivileged)
   }
 
   /// Runs one operation on an object.

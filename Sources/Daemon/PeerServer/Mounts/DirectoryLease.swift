@@ -18,6 +18,8 @@ final class DirectoryLease: Sendable {
     /// The position that the peer may acknowledge.
     var acknowledged = (epoch: UInt64(0), position: UInt64(0))
     var mode = PROXY_SYNC4args.State.serving
+    /// The mode in the last request that has ended.
+    var sentMode: PROXY_SYNC4args.State?
     /// Counts the lost sessions, so that a late reply from one is ignored.
     var resets = 0
     var leaseSeconds: UInt32 = 0
@@ -31,6 +33,9 @@ final class DirectoryLease: Sendable {
 
   let cache = TableLock(DirectoryCache())
   let openFiles = OpenFiles()
+  /// Yields after each request has ended and its reply has been applied. It has one consumer.
+  let exchanges: AsyncStream<Void>
+  private let exchanged: AsyncStream<Void>.Continuation
   private let clock = LeaseClock()
   private let state = TableLock(State())
   private let grants: GrantStore
@@ -40,6 +45,7 @@ final class DirectoryLease: Sendable {
   init(grants: GrantStore) {
     self.grants = grants
     (wakeUps, wakeUp) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
+    (exchanges, exchanged) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
   }
 
   /// Whether the peer may reply from directory objects.
@@ -64,6 +70,9 @@ final class DirectoryLease: Sendable {
     }
     if isNew { requestSync() }
   }
+
+  /// Whether a request has told the MDS the result of `setAccepting`, or has failed to.
+  var hasSentMode: Bool { state.withLock { $0.sentMode == $0.mode } }
 
   /// Reads the log now, because the MDS has announced a new entry.
   func requestSync() { wakeUp.yield() }
@@ -134,7 +143,13 @@ final class DirectoryLease: Sendable {
   /// Sends the requests until the task is cancelled.
   func run(in session: ClientSession) async {
     for await _ in wakeUps {
-      while session.connection != nil, await sync(in: session) {}
+      while session.connection != nil {
+        let mode = state.withLock { $0.mode }
+        let continues = await sync(in: session)
+        if !continues { state.withLock { $0.sentMode = mode } }
+        exchanged.yield()
+        if !continues { break }
+      }
     }
   }
 

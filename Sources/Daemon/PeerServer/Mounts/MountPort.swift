@@ -9,41 +9,59 @@ extension Problem.Kind {
     remedy: "stop the other NFS server on this node, or give the peer an address of its own")
 }
 
-/// Makes the peer reachable on port 2049 while an export has `serve.metadata`. Linux follows a
-/// referral only to that port.
+/// Makes the peer reachable on port 2049 while an export has `serve.metadata`, also across
+/// restarts. Linux follows a referral only to that port.
+///
+/// Without such an export the port closes with the process, which makes readers with layouts fall
+/// back to the MDS immediately.
 struct MountPort: Sendable {
   static let number = 2049
 
-  let lease: DirectoryLease
-  let client: MetadataClient
+  /// A listener, with its descriptor if it is on this port.
+  typealias Listening = (listener: RPCListener, socket: Int32?)
+
+  let mounts: MountServer
+  let keeper: SocketKeeper
   let problems: ProblemTracker
-  /// The port of the peer's `listen` address.
-  let listeningPort: Int?
-  let listen: @Sendable (_ port: Int) async throws -> RPCListener
+  /// The `serve` setting.
+  let mayServe: Bool
+  let listen: @Sendable (_ port: Int) async throws -> Listening
 
   /// Runs until the task is cancelled.
-  func run() async throws {
-    if listeningPort == Self.number { return lease.setAccepting(true) }
-    while true {
-      // Bind only while the MDS is up, because it may be the one that needs the port.
-      guard lease.exports?.isEmpty == false, client.isRegistered, client.session.connection != nil
-      else {
-        try await Task.sleep(for: .milliseconds(250))
-        continue
+  /// - Parameters:
+  ///   - main: the socket of the peer's `listen` address, if it has this port.
+  ///   - onSettled: called whenever the MDS has been told whether this peer accepts mounts.
+  func run(main: Int32?, onSettled: () -> Void) async {
+    let lease = mounts.lease
+    var own: Listening?
+    var retryAt = Duration.zero
+    // Mounts of the previous process may be waiting.
+    if main == nil, keeper.isKept { own = await bind() }
+    lease.setAccepting(mayServe && (main ?? own?.socket) != nil)
+    // Otherwise bind only after the MDS has replied, because it may be the one that needs the port.
+    for await _ in lease.exchanges {
+      let servesMetadata = mayServe && lease.exports?.isEmpty == false
+      if servesMetadata, main == nil, own == nil, MonotonicClock.now() >= retryAt {
+        own = await bind()
+        retryAt = MonotonicClock.now() + .seconds(10)
+        lease.setAccepting(own != nil)
       }
-      let listener: RPCListener
-      do {
-        listener = try await listen(Self.number)
-      } catch {
-        problems.report(
-          Problem(.mountPortUnavailable, subject: "port \(Self.number)", detail: "\(error)"),
-          for: .seconds(15))
-        try await Task.sleep(for: .seconds(10))
-        continue
-      }
-      lease.setAccepting(true)
-      while !Task.isCancelled { try? await Task.sleep(for: .seconds(3600)) }
-      return await listener.close()
+      keeper.keep(servesMetadata || keeper.isKept && mounts.mayBeInUse ? main ?? own?.socket : nil)
+      if lease.hasSentMode { onSettled() }
+    }
+    await own?.listener.close()
+  }
+
+  private func bind() async -> Listening? {
+    let subject = "port \(Self.number)"
+    do {
+      let listening = try await listen(Self.number)
+      problems.resolve(.mountPortUnavailable, subject: subject)
+      return listening
+    } catch {
+      problems.report(
+        Problem(.mountPortUnavailable, subject: subject, detail: "\(error)"), for: .seconds(20))
+      return nil
     }
   }
 }

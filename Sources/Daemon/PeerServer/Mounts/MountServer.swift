@@ -6,6 +6,7 @@ import NFSv4
 import NIOCore
 import NIOPosix
 import RPC
+import Settings
 import Support
 import Synchronization
 import Telemetry
@@ -41,6 +42,10 @@ final class MountServer: Sendable {
   let lease: DirectoryLease
   let counters: MountCounters
   let locks: MountLocks
+  let migration: MountMigration
+  /// The clients that have used a filehandle of a mount. Each has a record in `sessions`.
+  private let mountClients = TableLock(Set<Clientid4>())
+  private let startedAt = MonotonicClock.now()
   private let threads: NIOThreadPool
   private let grants: GrantStore
   private let problems: ProblemTracker
@@ -70,13 +75,16 @@ final class MountServer: Sendable {
     locks = MountLocks(operations: operations, reclaims: reclaims, threads: threads)
     (self.lease, self.counters, self.grants) = (lease, counters, grants)
     (self.threads, self.problems) = (threads, problems)
+    migration = MountMigration(forwarder: fileSystem.forwarder, problems: problems)
     operations.serverState.events = self
   }
 
   /// Whether a COMPOUND comes from a mount, judged by the operation that follows SEQUENCE.
   func handles(_ run: CompoundRun) -> Bool {
     var decoder = run.decoder
-    guard run.remainingOperations > 0, let number = try? decoder.uint32() else { return false }
+    // An idle mount sends nothing but SEQUENCE.
+    guard run.remainingOperations > 0 else { return migration.mode != .off }
+    guard let number = try? decoder.uint32() else { return false }
     switch NfsOpnum4(rawValue: number) {
     case .OP_PUTFH:
       guard let bytes = (try? NfsFh4(from: &decoder))?.bytes else { return false }
@@ -90,6 +98,19 @@ final class MountServer: Sendable {
 
   /// Runs a COMPOUND and replies. Call it on the event loop of the connection.
   func start(_ run: CompoundRun, xid: UInt32, on connection: RPCConnection) {
+    var run = run
+    var decoder = run.decoder
+    if (try? decoder.uint32()) == NfsOpnum4.OP_PUTFH.rawValue, let client = run.ticket?.clientid {
+      mountClients.withLock { _ = $0.insert(client) }
+    }
+    switch migration.treatment(of: run) {
+    case .serve: break
+    case .announce: run.addedStatusFlags = .LEASE_MOVED
+    case .locate(let target):
+      MountMigration.run(&run, hasMoved: true, to: target)
+      return connection.reply(xid: xid, .success, results: sessions.close(&run))
+    case .probe(let root): return probe(root, run, xid: xid, on: connection)
+    }
     guard var work = operations.begin(run) else { return connection.reply(xid: xid, .systemErr) }
     counters.calls.add(1, ordering: .relaxed)
     if connection.localAddress?.hostAddress == connection.remoteHost {
@@ -109,6 +130,57 @@ final class MountServer: Sendable {
       }
       connection.eventLoop.execute { [work] in self.finish(work, call) }
     }
+  }
+
+  private func probe(_ root: NfsFh4, _ run: CompoundRun, xid: UInt32, on connection: RPCConnection)
+  {
+    threads.submit { state in
+      let hasMoved =
+        state == .active
+        && self.migration.mayMove(root, of: run.caller, holdsLocks: !self.heldLocks.isEmpty)
+      connection.eventLoop.execute {
+        var run = run
+        MountMigration.run(&run, hasMoved: hasMoved, to: nil)
+        connection.reply(xid: xid, .success, results: self.sessions.close(&run))
+      }
+    }
+  }
+
+  /// One line for each lock that a mount holds.
+  var lockDescriptions: [String] {
+    heldLocks.map { lock in
+      let inode = lease.openFiles.node(lock.file)?.attributes.fileid.map { "\($0)" } ?? "unknown"
+      let client = IPAddress(bytes: lock.client.bytes).map { "\($0)" } ?? "unknown"
+      let length = lock.range.count == .max ? "all" : "\(lock.range.count)"
+      return "inode \(inode), \(length) bytes from offset \(lock.range.offset), client \(client)"
+    }
+  }
+
+  /// Whether there is a client that is not known to have a mount here.
+  var hasLayoutClients: Bool {
+    let mounting = mountClients.withLock { $0 }
+    return sessions.withTable { table in table.clientCount > mounting.count(where: table.knows) }
+  }
+
+  /// Whether the peer has only just started, or any client has called recently.
+  var mayBeInUse: Bool { isAwaitingClients || activeClientCount > 0 }
+
+  /// An upper bound on the number of clients that have a mount here. An idle mount cannot be told
+  /// from a reader with layouts, but those leave a draining peer as well.
+  var remainingClientCount: Int {
+    guard let exports = lease.exports else { return activeClientCount }
+    if exports.isEmpty { return mountClients.withLock { $0.isEmpty } ? 0 : activeClientCount }
+    return max(activeClientCount, isAwaitingClients ? 1 : 0)
+  }
+
+  /// Whether idle mounts of the previous process may not have noticed the restart yet.
+  private var isAwaitingClients: Bool {
+    MonotonicClock.now() - startedAt < .seconds(Self.leaseSeconds + 2)
+  }
+
+  private var activeClientCount: Int {
+    let limit = MonotonicClock.now() - .seconds(3 * Self.leaseSeconds)
+    return sessions.withTable { $0.confirmedClients }.count { $0.renewed > limit }
   }
 
   private struct Call: Sendable {
@@ -145,6 +217,7 @@ final class MountServer: Sendable {
         TableSize("mount_open_files", lease.openFiles.count),
         TableSize("mount_locked_files", operations.fileSystem.locks.count),
         TableSize("mount_locking_clients", locks.reclaims.record.count),
+        TableSize("mount_clients", mountClients.withLock { $0.count }),
       ]
   }
 }
@@ -154,6 +227,7 @@ extension MountServer: MetadataEvents {
   func send(_ directives: [MetadataDirective]) {}
 
   func clientsDropped(_ clients: [ClientRecord]) {
+    mountClients.withLock { $0.subtract(clients.map(\.clientid)) }
     grants.drop(ownClients: clients.map(\.clientid))
     locks.reclaims.record.remove(clients.map(\.owner.ownerid))
   }

@@ -42,6 +42,7 @@ struct PeerProcess {
   private let store: BlockStore
   private let threads: NIOThreadPool
   private let ready: ReadyLine
+  private let keeper = SocketKeeper()
   private let events: EventLog
 
   init(
@@ -103,7 +104,8 @@ struct PeerProcess {
       counters: counters, problems: problems, logger: logger)
     server.watchLease(on: group.next())
     for loop in group.makeIterator() { server.watchBacklog(on: loop) }
-    let listener = try await listen(server, port: settings.listen.port)
+    let main = try await listen(server, port: settings.listen.port)
+    let listener = main.listener
     listening.withLock { $0 = listener.localAddress }
     let watchdog = LoopWatchdog.start(loops: Array(group.makeIterator()), logger: logger)
     defer { watchdog.stop() }
@@ -113,8 +115,11 @@ struct PeerProcess {
     ready.set(nfs: "\(nfs)")
     let service = ServiceSwitch(
       mayServe: settings.serve, cacheDirectory: settings.cache.path, client: client,
-      exchange: exchange, gossip: gossip)
-    if !settings.serve || service.isOff { ready.isRegistered() }
+      exchange: exchange, gossip: gossip, migration: server.mounts.migration)
+    if !settings.serve || service.isOff {
+      ready.isRegistered()
+      ready.isMountPortSettled()
+    }
     let adminAddress = AdminAddress()
     let status = PeerStatus(
       settings: settings, name: identity.name, nfs: "\(nfs)", counters: counters, grants: grants,
@@ -138,7 +143,7 @@ struct PeerProcess {
         service: service, blockBytes: settings.cache.blockBytes, logger: logger),
       registration: registration, mdsCheck: MDSAddressCheck(client: client, problems: problems),
       boot: boot, logger: logger)
-    try await serve(client, exchange, gossip, admin, reporter, listener)
+    try await serve(client, exchange, gossip, admin, reporter, main)
   }
 
   /// This peer's member ID, which is stored in its cache directory.
@@ -190,12 +195,18 @@ struct PeerProcess {
       lockRecord: LockRecord(cacheDirectory: settings.cache.path, problems: problems))
   }
 
-  private func listen(_ server: DataServer, port: Int) async throws -> RPCListener {
+  private func listen(_ server: DataServer, port: Int) async throws -> MountPort.Listening {
     do {
-      return try await RPCListener.bind(
-        host: settings.listen.host, port: port, group: group, service: server,
+      var socket: Int32?
+      if port == MountPort.number {
+        socket = try await keeper.socket(
+          boundTo: .makeAddressResolvingHost(settings.listen.host, port: port))
+      }
+      let listener = try await RPCListener.bind(
+        host: settings.listen.host, port: port, socket: socket, group: group, service: server,
         limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
         logger: logger)
+      return (listener, socket)
     } catch {
       throw PeerListenError(Endpoint(host: settings.listen.host, port: port), error)
     }
@@ -203,14 +214,16 @@ struct PeerProcess {
 
   private func serve(
     _ client: MetadataClient, _ exchange: BlockExchange, _ gossip: ClusterGossip,
-    _ admin: AdminServer<PeerStatus>, _ reporter: PeerReporter, _ listener: RPCListener
+    _ admin: AdminServer<PeerStatus>, _ reporter: PeerReporter, _ main: MountPort.Listening
   ) async throws {
     let (server, sessions) = (reporter.status.server, reporter.status.sessions)
     let mountPort = MountPort(
-      lease: client.directories, client: client, problems: problems,
-      listeningPort: listener.localAddress?.port, listen: { try await listen(server, port: $0) })
+      mounts: server.mounts, keeper: keeper, problems: problems, mayServe: settings.serve,
+      listen: { try await listen(server, port: $0) })
     try await withThrowingTaskGroup(of: Void.self) { tasks in
-      if settings.serve { tasks.addTask { try await mountPort.run() } }
+      tasks.addTask { [ready] in
+        await mountPort.run(main: main.socket) { ready.isMountPortSettled() }
+      }
       tasks.addTask { try await client.run() }
       tasks.addTask { await server.mounts.locks.run(client: client) }
       tasks.addTask { await client.directories.run(in: client.session) }
@@ -240,20 +253,21 @@ struct PeerProcess {
           cacheDirectory.tick()
         }
       }
-      tasks.addTask { [grants, sessions] in
+      tasks.addTask { [grants] in
         try await gracefulShutdown()
         exchange.setDraining(true)
         await client.stop {
           // The MDS now recalls layouts and makes clients disconnect. Keep serving them until then.
+          // Mounts stay, and wait for the next process.
           let end = MonotonicClock.now() + PeerRole.drainLimit
-          while grants.count > 0 || sessions.withTable({ $0.clientCount > 0 }),
+          while grants.count > 0 || server.mounts.hasLayoutClients,
             MonotonicClock.now() < end
           {
             try? await Task.sleep(for: .milliseconds(50))
           }
         }
         await gossip.leave()
-        await listener.close()
+        await main.listener.close()
         throw CancellationError()
       }
       defer {

@@ -85,7 +85,8 @@ struct PeerStatus: AdminSource {
           "peer_bytes": .int(load(counters.peerBytes)),
           "mds_bytes": .int(load(counters.mdsBytes)),
         ],
-        "grants": .int(grants.count), "clients": .int(clients),
+        "grants": .int(grants.count), "clients": .int(clients), "migration": migration,
+        "serves_mounts": .bool(server.mounts.lease.exports?.isEmpty == false),
         "memory": [
           "blocks": .int(memory.blocks), "bytes": .int(memory.bytes),
           "limit_bytes": .int(settings.cache.memoryBytes),
@@ -101,6 +102,17 @@ struct PeerStatus: AdminSource {
         "gossip": JSONValue(gossip.metrics, without: "p2pnfs_gossip_"),
         "exchange": exchange.account, "policy": JSONValue(exchange.policy),
       ])
+  }
+
+  /// What keeps mounts on a draining peer.
+  private var migration: JSONValue {
+    let mounts = server.mounts
+    guard mounts.migration.mode != .off else { return [:] }
+    let locks = mounts.migration.mode == .forced ? [] : mounts.lockDescriptions.prefix(100)
+    return [
+      "clients": .int(mounts.remainingClientCount), "locks": .array(locks.map(JSONValue.string)),
+      "obstacle": .string(mounts.migration.obstacle ?? ""),
+    ]
   }
 
   var bytesBySource: [String: Int] {

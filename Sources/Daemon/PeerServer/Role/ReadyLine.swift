@@ -7,6 +7,7 @@ final class ReadyLine: Sendable {
     var nfs: String?
     var admin: String?
     var isRegistered = false
+    var isMountPortSettled = false
     var hasSaidListening = false
     var hasSaidReady = false
   }
@@ -25,6 +26,8 @@ final class ReadyLine: Sendable {
   func set(nfs: String) { change { $0.nfs = nfs } }
   func set(admin: String) { change { $0.admin = admin } }
   func isRegistered() { change { $0.isRegistered = true } }
+  /// Records that the MDS knows whether it may refer clients to this peer.
+  func isMountPortSettled() { change { $0.isMountPortSettled = true } }
 
   private func change(_ body: (inout State) -> Void) {
     let (listens, line) = state.withLock { state -> (Bool, String?) in
@@ -32,7 +35,9 @@ final class ReadyLine: Sendable {
       guard let nfs = state.nfs, let admin = state.admin else { return (false, nil) }
       let listens = !state.hasSaidListening
       state.hasSaidListening = true
-      guard state.isRegistered, !state.hasSaidReady else { return (listens, nil) }
+      guard state.isRegistered, state.isMountPortSettled, !state.hasSaidReady else {
+        return (listens, nil)
+      }
       state.hasSaidReady = true
       return (listens, "ready role=peer nfs=\(nfs) admin=\(admin)")
     }

@@ -24,6 +24,8 @@ public struct CompoundRun: Sendable {
   /// The number of operations that have a result.
   public internal(set) var resultCount = 0
   public internal(set) var status = Nfsstat4.NFS4_OK
+  /// Flags that `finish` adds to the result of SEQUENCE.
+  public var addedStatusFlags: Seq4Status = []
 
   /// The number of operations that have not run yet; 0 after a failure.
   public var remainingOperations: Int {
@@ -151,6 +153,12 @@ public struct CompoundRun: Sendable {
     let tagBytes = (tag.readableBytes + 3) / 4 * 4
     results[0].setInteger(status.rawValue, at: start)
     results[0].setInteger(UInt32(truncatingIfNeeded: resultCount), at: start + 8 + tagBytes)
+    if !addedStatusFlags.isEmpty, ticket != nil {
+      // The flags follow the operation's number and status, the session ID and four integers.
+      let index = start + 12 + tagBytes + 40
+      let flags: UInt32 = results[0].getInteger(at: index) ?? 0
+      results[0].setInteger(flags | addedStatusFlags.rawValue, at: index)
+    }
     return results
   }
 }

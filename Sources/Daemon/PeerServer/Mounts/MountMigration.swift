@@ -1,0 +1,166 @@
+import NFSClient
+import NFSSessions
+import NFSv4
+import NIOCore
+import RPC
+import Settings
+import Support
+import Synchronization
+import Telemetry
+import VFS
+import XDR
+
+extension Problem.Kind {
+  static let migrationBlocked = Problem.Kind(
+    "migration_blocked", summary: "the peer is draining but cannot move a mount to the MDS",
+    remedy: "do not stop the peer for good; run p2pnfs drain on its node to see the reason")
+}
+
+/// Moves the mounts of a draining peer to the MDS (RFC 8881 §11.11).
+///
+///     SEQ4_STATUS_LEASE_MOVED ─▶ the client probes each mount with PUTFH, GETFH ─▶ NFS4ERR_MOVED
+///                             ─▶ it asks for fs_locations ─▶ it continues at the MDS
+///
+/// All other calls are served until the client has left. Linux reacts to a late NFS4ERR_MOVED by
+/// migrating again, from the MDS, and fails calls with EIO once a migration has failed.
+final class MountMigration: Sendable {
+  enum Mode: Sendable {
+    case off
+    /// Mounts stay while locks are held, because migration loses them.
+    case unlessLocked
+    case forced
+  }
+
+  /// What to do with a COMPOUND.
+  enum Treatment: Sendable {
+    case serve
+    /// Serve it and set SEQ4_STATUS_LEASE_MOVED.
+    case announce
+    /// It asks whether the file system of this root is still here.
+    case probe(NfsFh4)
+    /// It asks for fs_locations. Linux fails the migration if this reply has the flag.
+    case locate(at: HostAddress)
+  }
+
+  private struct State: Sendable {
+    var mode = Mode.off
+    /// The address of the MDS, once a mount has been told to leave.
+    var target: HostAddress?
+    var announcedAt = Duration.zero
+    /// Linux dereferences the superblock of every mount when it sees the flag, so none is sent
+    /// while a mount may be incomplete.
+    var quietUntil = Duration.zero
+    var obstacle: (reason: String, until: Duration)?
+  }
+
+  private static let locations = Bitmap4(attributes: [FATTR4.FS_LOCATIONS])
+  private static let obstacleLifetime = Duration.seconds(10)
+
+  private let state = TableLock(State())
+  private let forwarder: CallForwarder
+  private let problems: ProblemTracker
+
+  init(forwarder: CallForwarder, problems: ProblemTracker) {
+    (self.forwarder, self.problems) = (forwarder, problems)
+  }
+
+  var mode: Mode { state.withLock { $0.mode } }
+
+  func setMode(_ mode: Mode) { state.withLock { ($0.mode, $0.obstacle) = (mode, nil) } }
+
+  /// Why a mount has recently been kept here.
+  var obstacle: String? {
+    state.withLock { $0.obstacle }.flatMap { MonotonicClock.now() < $0.until ? $0.reason : nil }
+  }
+
+  /// Classifies a COMPOUND whose SEQUENCE has run.
+  func treatment(of run: CompoundRun) -> Treatment {
+    let (mode, target) = state.withLock { ($0.mode, $0.target) }
+    guard mode != .off || target != nil else { return .serve }
+    var decoder = run.decoder
+    let first = (try? decoder.uint32()).flatMap(NfsOpnum4.init(rawValue:))
+    if run.remainingOperations == 2, first == .OP_PUTFH, let handle = try? NfsFh4(from: &decoder) {
+      switch (try? decoder.uint32()).flatMap(NfsOpnum4.init(rawValue:)) {
+      case .OP_GETFH where mode != .off: return .probe(handle)
+      case .OP_GETATTR
+      where (try? Bitmap4(from: &decoder))?.contains(bit: FATTR4.FS_LOCATIONS) == true:
+        return target.map { .locate(at: $0) } ?? .serve
+      default: break
+      }
+    }
+    let (now, isIdle) = (MonotonicClock.now(), run.remainingOperations == 0)
+    return state.withLock { state in
+      if first == .OP_PUTROOTFH { state.quietUntil = now + .seconds(2) }
+      // Each announcement costs a probe. An idle client calls too rarely to miss one.
+      guard mode != .off, now >= state.quietUntil,
+        isIdle || now - state.announcedAt >= .milliseconds(250)
+      else { return .serve }
+      state.announcedAt = now
+      return .announce
+    }
+  }
+
+  /// Decides whether a mount moves now, and reports the reason if it does not. It blocks.
+  func mayMove(_ root: NfsFh4, of caller: Caller, holdsLocks: Bool) -> Bool {
+    guard let reason = prepare(root, of: caller, holdsLocks: holdsLocks) else { return true }
+    let until = MonotonicClock.now() + Self.obstacleLifetime
+    state.withLock { $0.obstacle = (reason, until) }
+    problems.report(
+      Problem(.migrationBlocked, subject: "mounts", detail: reason), for: Self.obstacleLifetime)
+    return false
+  }
+
+  /// Sets the target. A client cannot return from one that does not serve it.
+  /// - Returns: the reason if the mount must stay.
+  private func prepare(_ root: NfsFh4, of caller: Caller, holdsLocks: Bool) -> String? {
+    guard !holdsLocks || mode == .forced else { return "locks are held" }
+    guard let server = forwarder.serverAddress, let host = server.hostAddress else {
+      return "the MDS is unreachable"
+    }
+    guard server.port == MountPort.number else {
+      return "the MDS is not on port 2049, the only port to which Linux migrates"
+    }
+    guard host.isMeaningful(to: caller.address) || forwarder.isOwn(caller.address) else {
+      return "the client cannot use the address at which this peer reaches the MDS"
+    }
+    do throws(Nfsstat4) {
+      _ = try forwarder.call(ACCESS.self, ACCESS4args(access: .READ), on: root, for: caller)
+    } catch {
+      return error == .NFS4ERR_DELAY
+        ? "the MDS does not reply" : "the MDS would refuse the client (\(error))"
+    }
+    state.withLock { ($0.target, $0.obstacle) = (host, nil) }
+    return nil
+  }
+
+  /// Runs the rest of a `probe` or `locate` COMPOUND.
+  /// - Parameter target: for `locate`; nil replies to a probe.
+  static func run(_ run: inout CompoundRun, hasMoved: Bool, to target: HostAddress?) {
+    var root: NfsFh4?
+    while run.remainingOperations > 0 {
+      run.step { opnum, run, encoder throws(OperationFailure) in
+        switch opnum {
+        case .OP_PUTFH:
+          try run.run(PUTFH.self, &encoder) { arguments throws(Nfsstat4) in
+            root = arguments.object
+            return Void4()
+          }
+        case .OP_GETFH:
+          try run.run(GETFH.self, &encoder) { _ throws(Nfsstat4) in
+            guard let root, !hasMoved else { throw .NFS4ERR_MOVED }
+            return GETFH4resok(object: root)
+          }
+        default:
+          try run.runEncoding(GETATTR.self, &encoder) { _, encoder throws(Nfsstat4) in
+            // The client keeps its filehandles, so it needs no path.
+            let servers = target.flatMap { IPAddress(bytes: $0.bytes) }.map { ["\($0)"] } ?? []
+            let location = FsLocations4.Location(servers: servers, rootpath: [])
+            var attributes = FileAttributes()
+            attributes.fsLocations = FsLocations4(fsRoot: [], locations: [location])
+            attributes.encode(mask: locations, to: &encoder)
+          }
+        }
+      }
+    }
+  }
+}
