@@ -1,0 +1,145 @@
+import Foundation
+import Glibc
+import Lab
+import Testing
+
+extension StockClients {
+  /// A client's mount of its node's peer outlives that peer.
+  @Suite(
+    "Restarts of a mounted peer", .serialized, .timeLimit(.minutes(4)),
+    .cluster(
+      fileCount: 10, byteCount: 100_000,
+      files: [
+        MadeFile(path: "blocks", byteCount: 2_500_000), MadeFile(path: "locked", byteCount: 1),
+      ]
+        + (0..<20).map { MadeFile(path: "small/\($0)", byteCount: 1000) },
+      nodeCount: 1, leaseSeconds: 10, sharesAddresses: true))
+  struct PeerRestartTests {
+    /// Reads an open file and opens another in each round, past the client's caches, and logs the
+    /// time of each round.
+    private static let reader = """
+      set -e; cp -r /mnt/env/blocks /mnt/env/small /tmp; exec 3< /mnt/env/blocks; n=0
+      until [ -e /tmp/stop ]; do
+        echo 3 > /proc/sys/vm/drop_caches
+        dd bs=512 count=1 status=none <&3 >> /tmp/read
+        cmp /mnt/env/small/$((n % 20)) /tmp/small/$((n % 20))
+        n=$((n + 1)); cut -d ' ' -f 1 /proc/uptime >> /tmp/rounds; sleep 0.1
+      done
+      cmp -n $((n * 512)) /tmp/read /tmp/blocks
+      """
+
+    /// Adds the export /env, once.
+    private func prepare() async throws -> Cluster {
+      let cluster = try SharedCluster.get()
+      @Sendable func hasReloaded() throws -> Bool {
+        try String(contentsOfFile: cluster.mds.logPath, encoding: .utf8)
+          .contains("configuration reloaded")
+      }
+      if try hasReloaded() { return cluster }
+      let export =
+        "{path: \(cluster.exportPath), pseudo: /env, \(Cluster.allClients), "
+        + "serve: {metadata: true}}"
+      try cluster.mdsConfiguration.replacing("exports:\n", with: "exports:\n  - \(export)\n")
+        .write(toFile: cluster.network.directory + "/mds.yml", atomically: true, encoding: .utf8)
+      cluster.mds.reload()
+      try await eventually("the MDS has reloaded") { try hasReloaded() }
+      return cluster
+    }
+
+    private func mountCount(from node: Node, on guest: Guest) async throws -> Int {
+      try await guest.check("cat /proc/mounts").split { ", \n".contains($0) }
+        .count { $0 == "addr=\(node.address)" }
+    }
+
+    @Test("a program reads on while the peer is killed, hangs, restarts, drains and is gone")
+    func continues() async throws {
+      let cluster = try await prepare()
+      let (guest, node) = (cluster.guests[0], cluster.nodes[0])
+      let peer = try await cluster.peer(0)
+      try await guest.mount(cluster.mdsNode.address, path: "/env", at: "/mnt/env")
+      // An idle mount with a client ID of its own.
+      try await guest.mount(
+        cluster.mdsNode.address, path: "/env", at: "/mnt/idle", options: "vers=4.1")
+      try #require(try await mountCount(from: node, on: guest) == 2)
+      let job = try guest.start(Self.reader)
+      @Sendable func rounds() async throws -> [Double] {
+        try await guest.run("cat /tmp/rounds").output.split(separator: "\n")
+          .compactMap { Double($0) }
+      }
+      func survive(_ name: String, _ event: () async throws -> Void) async throws {
+        let first = max(0, try await rounds().count - 1)
+        try await event()
+        let count = try await rounds().count
+        try await eventually("the program continues after \(name)", within: .seconds(60)) {
+          try await rounds().count >= count + 3 || job.isDone
+        }
+        if job.isDone { throw LabError("after \(name): \(try await job.output().error)") }
+        let times = try await rounds().dropFirst(first)
+        print("longest round, \(name): \(zip(times.dropFirst(), times).map(-).max() ?? 0) s")
+      }
+      try await survive("the start") {}
+      try await survive("SIGKILL") { #expect(kill(peer.pid, SIGKILL) == 0) }
+      try await survive("SIGSTOP") { #expect(kill(peer.pid, SIGSTOP) == 0) }
+      try await survive("SIGTERM") {
+        try await cluster.stopPeer(0)
+        try await cluster.peer(0)
+      }
+      #expect(try await mountCount(from: node, on: guest) == 2)
+      let holder = try guest.start(
+        "exec 3< /mnt/env/locked; flock -s 3 && touch /tmp/locked && sleep 200")
+      defer { holder.kill() }
+      try await eventually("the lock is held") {
+        try await guest.run("test -e /tmp/locked").status == 0
+      }
+      let refusal = await #expect(throws: LabError.self) { try await cluster.order(0, "drain") }
+      #expect(refusal.map { "\($0)" }?.contains("all bytes from offset 0") == true)
+      #expect(try await mountCount(from: node, on: guest) == 2)
+      try await survive("drain") { _ = try await cluster.order(0, "drain", "--force") }
+      #expect(try await mountCount(from: node, on: guest) == 0)
+      try await survive("the stop") { try await cluster.stopPeer(0) }
+      try await guest.check("touch /tmp/stop; cmp /mnt/idle/blocks /tmp/blocks")
+      let result = try await job.output()
+      #expect(result.status == 0 && result.error.isEmpty, "\(result.output)\(result.error)")
+    }
+
+    @Test("a peer whose port 2049 is taken says so, and its clients use layouts")
+    func portTaken() async throws {
+      let cluster = try await prepare()
+      let (guest, node) = (cluster.guests[0], cluster.nodes[0])
+      let directory = cluster.network.directory
+      try await cluster.stopPeer(0)
+      let other = try await node.inside {
+        let other = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+        var (address, on) = (sockaddr_in(), Int32(1))
+        (address.sin_family, address.sin_port) = (sa_family_t(AF_INET), UInt16(2049).bigEndian)
+        setsockopt(other, SOL_SOCKET, SO_REUSEADDR, &on, 4)
+        let result = withUnsafePointer(to: &address) {
+          $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { bind(other, $0, 16) }
+        }
+        guard result == 0, listen(other, 1) == 0 else { throw LabError("cannot take the port") }
+        return other
+      }
+      defer { close(other) }
+      try FileManager.default.createDirectory(
+        atPath: directory + "/aside", withIntermediateDirectories: true)
+      let peer = try await Daemon.start(
+        "aside", on: node,
+        configuration: """
+          role: peer
+          mds: \(cluster.mdsNode.address):2049
+          listen: \(node.address):3049
+          cache: {path: \(directory)/aside, bytes: 1GiB, free_space_floor: 64MiB}
+          gossip: {listen: "\(node.address):7946", key_file: \(directory)/key}
+          """)
+      let status = String(decoding: try await peer.get("/v1/status"), as: UTF8.self)
+      #expect(status.contains("mount_port_unavailable"))
+      try await guest.mount(cluster.mdsNode.address, path: "/env", at: "/mnt/plain")
+      #expect(try await mountCount(from: node, on: guest) == 0)
+      try await eventually("the client reads from the peer") {
+        try await guest.check("echo 3 > /proc/sys/vm/drop_caches; md5sum /mnt/plain/blocks")
+        return try await peer.status(as: NodeStatus.self).readBytes > 0
+      }
+      try await peer.terminate()
+    }
+  }
+}
