@@ -36,6 +36,10 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
     public var downloaded = 0.0
     /// Compressed blocks fetched from the MDS.
     public var fetched = 0.0
+    /// COMPOUNDs that mounts sent to the peer on their node.
+    public var mountCalls = 0.0
+    /// COMPOUNDs that were sent to the MDS on behalf of those mounts.
+    public var forwardedCalls = 0.0
 
     /// Creates rates of zero.
     public init() {}

@@ -36,6 +36,10 @@ public struct PeerReport: Codable, Hashable, Sendable {
     public var corruptionReports = 0
     /// Compressed bytes received for blocks that were already cached.
     public var duplicateBytes: Int?
+    /// The COMPOUNDs that mounts on the peer's node sent to it; nil if there were none.
+    public var mountCalls: Int?
+    /// The COMPOUNDs that the peer sent to the MDS on behalf of those mounts.
+    public var forwardedCalls: Int?
 
     /// Creates counters that are all zero.
     public init() {}

@@ -141,6 +141,8 @@ extension ClusterDocument.Rates {
     sent += other.sent
     downloaded += other.downloaded
     fetched += other.fetched
+    mountCalls += other.mountCalls
+    forwardedCalls += other.forwardedCalls
   }
 }
 

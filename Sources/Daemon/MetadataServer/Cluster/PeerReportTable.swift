@@ -117,6 +117,8 @@ struct PeerReportTable: Sendable {
     entry.rates.sent = Double(delta.sentBytes) / entry.seconds
     entry.rates.downloaded = Double(delta.downloadedBytes.values.reduce(0, +)) / entry.seconds
     entry.rates.fetched = Double(delta.fetchedBytes) / entry.seconds
+    entry.rates.mountCalls = Double(delta.mountCalls ?? 0) / entry.seconds
+    entry.rates.forwardedCalls = Double(delta.forwardedCalls ?? 0) / entry.seconds
     entry.flows = delta.downloadedBytes.mapValues { Double($0) / entry.seconds }
     entry.readLatencies = report.latencies.reduce(into: [:]) { readLatencies, tier in
       readLatencies[tier.key] = tier.value - (latencies[tier.key] ?? Latencies())
@@ -272,6 +274,8 @@ struct PeerReportTable: Sendable {
     delta.sentBytes = now.sentBytes.growth(since: before.sentBytes)
     delta.downloadedBytes = growth(now.downloadedBytes, before.downloadedBytes)
     delta.fetchedBytes = now.fetchedBytes.growth(since: before.fetchedBytes)
+    delta.mountCalls = now.mountCalls?.growth(since: before.mountCalls ?? 0)
+    delta.forwardedCalls = now.forwardedCalls?.growth(since: before.forwardedCalls ?? 0)
     return delta
   }
 }

@@ -145,6 +145,10 @@ extension PeerStatus {
     report.counts.fetchedBytes = load(counters.fetchedBytes)
     report.counts.corruptionReports = load(counters.corruptionReports)
     report.counts.duplicateBytes = load(counters.duplicateBytes)
+    if case let calls = load(server.mounts.counters.calls), calls > 0 {
+      report.counts.mountCalls = calls
+      report.counts.forwardedCalls = load(server.mounts.counters.forwarded)
+    }
     report.policy = exchange.policy
     report.capacityBytesPerSecond = exchange.capacityBytesPerSecond
     report.egressLimitBytesPerSecond = settings.limits.egressBytesPerSecond

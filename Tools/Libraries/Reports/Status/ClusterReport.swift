@@ -75,9 +75,9 @@ public struct ClusterReport: Sendable {
     var lines = [
       "mds \(mds.address), up \(Quantity.duration(mds.uptimeSeconds)), "
         + "\(serving) of \(document.peers.count) peers serving",
-      saving, "",
+      saving,
     ]
-    lines += sources
+    lines += metadata + [""] + sources
     if !document.files.isEmpty {
       lines += ["", "Hot files"]
       lines += TextTable.lines(
@@ -115,6 +115,17 @@ public struct ClusterReport: Sendable {
     }
     return "Origin egress reduced by \(Quantity.percent(1 - sent / would)): "
       + "\(text(sent)) instead of \(text(would))" + (isBusy ? "" : " since the MDS started")
+  }
+
+  /// A line about the mounts that peers serve themselves, while there are calls on them.
+  private var metadata: [String] {
+    let rates = document.rates
+    guard rates.mountCalls > 0 else { return [] }
+    let (calls, forwarded) = (rates.mountCalls.rounded(.up), rates.forwardedCalls.rounded(.up))
+    return [
+      "Metadata on peers: \(Int(min(calls, 1e18))) calls/s, "
+        + "\(Int(min(forwarded, 1e18))) calls/s forwarded to the MDS"
+    ]
   }
 
   private var sources: [String] {
