@@ -104,10 +104,10 @@ import Testing
     #expect(getfh(try client(2)) == .NFS4_OK)
   }
 
-  @Test("a peer that advertises another port than 2049 gets no mounts")
+  @Test("a peer that advertises another port gets mounts if it also accepts them on 2049")
   func otherPort() throws {
     try peer(2, at: "10.0.0.2.8.2")
-    #expect(getfh(try client(2)) == .NFS4_OK)
+    #expect(getfh(try client(2)) == .NFS4ERR_MOVED)
   }
 
   @Test("a call that a peer forwards is not referred")

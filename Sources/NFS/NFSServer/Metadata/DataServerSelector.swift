@@ -73,7 +73,7 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
           exportPolicy.metadataExports(forPeerAt: origin).contains(root.exportID)
         else { return nil }
         let hosts = zip(server.addresses, server.addressStates).filter(\.1.isUsable)
-          .compactMap { Uaddr($0.0) }.filter { $0.port == Referral.port }.map(\.host)
+          .compactMap { Uaddr($0.0) }.map(\.host)
         if hosts.contains(address) { return (server.clientid, address) }
         guard Distance(from: client.locality, to: server.locality) == .sameNode else { return nil }
         return hosts.first { $0.hasSameVersion(as: address) && $0.isMeaningful(to: address) }

@@ -5,8 +5,6 @@ import VFS
 /// Where a client finds an export with `serve.metadata`, whose root it has just looked up (RFC 8881
 /// §11.5.6). A class, because every COMPOUND has a field for it and few use that field.
 final class Referral: Sendable {
-  /// Linux mounts the target of a referral on this port, whatever the location says.
-  static let port: UInt16 = 2049
   /// The attributes that an absent file system has (RFC 8881 §11.4.1).
   static let attributes = Bitmap4(attributes: [
     FATTR4.FSID, FATTR4.RDATTR_ERROR, FATTR4.FS_LOCATIONS, FATTR4.MOUNTED_ON_FILEID,
