@@ -178,6 +178,35 @@ extension ProcessTests {
       #expect(statuses.isSuperset(of: [.NFS4_OK, .NFS4ERR_ACCESS, .NFS4ERR_NOENT]))
     }
 
+    @Test("why names the peer that a mount is referred to, and warm loads directory objects")
+    func tools() async throws {
+      let cluster = try await Cluster.create()
+      let token = cluster.directory + "/token"
+      try cluster.writeKey(Array(1...32), to: token)
+      let mds = try await cluster.startMDS(
+        cluster.mds(more: "  token_file: \(token)")
+          .replacing("pseudo: /\n", with: "pseudo: /env\n    serve: {metadata: true}\n"))
+      let peer = try await cluster.startPeer(cluster.peer(listen: "0.0.0.0:20490"))
+      func run(_ arguments: String...) async throws -> String {
+        try await cluster.mdsNode.run(
+          [try Daemon.program("p2pnfs")] + arguments + ["--token-file", token])
+      }
+      let address = cluster.peerNode.address
+      try await eventually("the peer accepts mounts") {
+        try await run("why", "/env/small", "--client", address).contains("referred to \(address)")
+      }
+      let other = try await run("why", "/env/small", "--client", cluster.stranger.address)
+      #expect(other.contains("a new mount stays at the MDS"))
+      try await eventually("the peer has reported") {
+        String(decoding: try await mds.get("/v1/cluster"), as: UTF8.self).contains("serving")
+      }
+      _ = try await run("warm", "/env")
+      let metrics = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
+      #expect(metrics.contains(#"mount_objects_loaded_total{kind="directory"} 2"#))
+      #expect(mds.isRunning)
+      await cluster.close()
+    }
+
     @Test("a peer gives every user the MDS's replies, and refuses mounts from other nodes")
     func sameReplies() async throws {
       let cluster = try await Cluster.create()

@@ -69,6 +69,12 @@ public final class PosixObject: FileObject {
     }
   }
 
+  /// Whether the object is in an export with `serve.metadata`.
+  public var isMetadataServedByPeers: Bool {
+    guard case .file(let file) = backing else { return false }
+    return file.export.definition.servesMetadata
+  }
+
   /// Whether the object is in an export that the client at this address may use.
   public func isExported(to address: HostAddress) -> Bool {
     guard case .file(let file) = backing else { return false }

@@ -40,6 +40,8 @@ public struct ChoiceDocument: Codable, Hashable, Sendable {
   public var choice: String
   /// A sentence that explains the choice.
   public var reason: String
+  /// For an export with `serve.metadata`, a sentence that says where a new mount goes and why.
+  public var mount: String?
   /// The candidates, best first and ineligible ones last.
   public var candidates: [Candidate]
 

@@ -60,23 +60,26 @@ extension MetadataCluster {
   }
 
   /// Returns every file at or below these paths that peers may cache.
-  /// - Parameter waitsToSettle: whether to wait two seconds and list the files again if any has
-  ///   just been written. Peers cannot fetch a file until that long after its last change.
+  /// - Parameter isWarming: whether to include the directories of exports with `serve.metadata`,
+  ///   and to wait two seconds and list the files again if any has just been written. Peers cannot
+  ///   fetch a file until that long after its last change.
   func files(
-    _ paths: [String], waitsToSettle: Bool
+    _ paths: [String], isWarming: Bool
   ) async throws(AdminRefusal) -> [JobFile] {
-    let found = try await onThread { () throws(AdminRefusal) in try self.files(paths) }.get()
-    guard waitsToSettle, found.hasUnsettled else { return found.files }
+    let found = try await onThread { () throws(AdminRefusal) in try self.files(paths, isWarming) }
+      .get()
+    guard isWarming, found.hasUnsettled else { return found.files }
     do {
       try await Task.sleep(for: .nanoseconds(SettlingClock.settlingNanoseconds))
     } catch {
       return found.files
     }
-    return try await onThread { () throws(AdminRefusal) in try self.files(paths) }.get().files
+    return try await onThread { () throws(AdminRefusal) in try self.files(paths, isWarming) }.get()
+      .files
   }
 
   private func files(
-    _ paths: [String]
+    _ paths: [String], _ isWarming: Bool
   ) throws(AdminRefusal) -> (files: [JobFile], hasUnsettled: Bool) {
     var files: [JobFile] = []
     var hasUnsettled = false
@@ -89,9 +92,13 @@ extension MetadataCluster {
       let isWhole: Bool
       do throws(Nfsstat4) {
         isWhole = try tree.paths.walk(top, path: path) { object, _ throws(Nfsstat4) in
-          guard let version = try? tree.version(of: object), version.size > 0,
-            tree.mayBeServedByPeers(object)
+          let isDirectory = object.type == .NF4DIR
+          guard var version = try? tree.version(of: object),
+            isDirectory
+              ? isWarming && object.isMetadataServedByPeers
+              : version.size > 0 && tree.mayBeServedByPeers(object)
           else { return true }
+          if isDirectory { version.size = 0 }
           let handle = Data(object.handle.bytes.readableBytesView).base64EncodedString()
           guard handles.insert(handle).inserted else { return true }
           hasUnsettled = hasUnsettled || !version.isSettled
@@ -210,6 +217,7 @@ extension MetadataCluster {
         queueSeconds: server.queueSeconds, isOverloaded: server.isOverloaded,
         heldBlocks: held[server.member] ?? 0)
     }
+    document.mount = mountExplanation(found.object, client: client)
     if !found.object.isExported(to: location.address) {
       document.reason = "the export's 'clients' list does not include this address"
       document.choice = "none"
@@ -227,6 +235,17 @@ extension MetadataCluster {
         : "the export's 'serve.peers' includes no registered peer"
     }
     return document
+  }
+
+  private func mountExplanation(_ object: PosixObject, client: IPAddress) -> String? {
+    guard object.isMetadataServedByPeers, object.isExported(to: client.host) else { return nil }
+    guard let peer = service.operations.mountTarget(for: object, client: client.host),
+      let address = IPAddress(bytes: peer)
+    else {
+      return "a new mount stays at the MDS: the client's node has no serving peer that listens on "
+        + "port 2049"
+    }
+    return "a new mount is referred to \(address), which then serves names, attributes and data"
   }
 
   private func restriction(ofClientsAt address: HostAddress) -> LayoutUsage.Restriction? {

@@ -1,6 +1,7 @@
 import AdminAPI
 import BlockStore
 import NFSState
+import NFSv4
 import NIOCore
 import NIOPosix
 import Support
@@ -27,12 +28,14 @@ struct JobWorker: Sendable {
   let store: BlockStore
   let threads: NIOThreadPool
   let quotaBytes: Int
+  /// Loads the object of a directory, if it has one.
+  var warmDirectory: @Sendable (NfsFh4) async -> Void = { _ in }
 
   /// Returns the part of the window that a file occupies. Only `warm` processes files concurrently.
   /// Other actions take the whole window, so that their disk I/O does not delay client reads.
   func share(of file: BlockFile, for action: JobAction) -> Int {
     guard action == .warm else { return Self.window }
-    return min(Self.window, Int(file.blockCount(blockBytes: reader.blockBytes)))
+    return min(Self.window, max(1, Int(file.blockCount(blockBytes: reader.blockBytes))))
   }
 
   /// Performs `action` on one file.
@@ -43,6 +46,9 @@ struct JobWorker: Sendable {
     done: @escaping @Sendable (Int) -> Void
   ) async -> Outcome {
     switch action {
+    case .warm where file.size == 0:
+      await warmDirectory(file.handle)
+      return Outcome()
     case .warm: return await warm(file, pace: pace, done: done)
     case .check: return await check(file, done: done)
     case .evict:

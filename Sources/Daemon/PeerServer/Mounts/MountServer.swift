@@ -202,6 +202,15 @@ final class MountServer: Sendable {
       xid: call.xid, .success, results: results, on: hasLease ? [DirectoryLease.topic] : [])
   }
 
+  /// Loads a directory's object ahead of its first use. Not every directory has one.
+  func warm(_ directory: NfsFh4) async {
+    let found = lease.cache.withLock { $0.directory(directory, now: MonotonicClock.now()) }
+    guard case .missing(let name) = found else { return }
+    let contents = operations.fileSystem.contents
+    let loaded = try? await threads.runIfActive { try contents.directory(name) }
+    lease.cache.withLock { $0.insert(loaded, named: name, now: MonotonicClock.now()) }
+  }
+
   /// Expires clients and cache entries. Call it about once a second.
   func expire(now: Duration) {
     locks.expire(now: now)

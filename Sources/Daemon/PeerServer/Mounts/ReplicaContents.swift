@@ -38,14 +38,16 @@ final class ReplicaContents: Sendable {
   /// Returns the bytes of a regular file in a range that lies within it.
   func data(of node: ReplicaNode, _ range: Range<UInt64>) throws(Nfsstat4) -> [ByteBuffer]? {
     guard let change = node.attributes.change, let size = node.attributes.size else { return nil }
-    var parts = try node.bundle.flatMap { location throws(Nfsstat4) in
-      try bundled(range, at: location)
+    let file = BlockFile(
+      handle: node.handle, change: change, size: size, blockBytes: reader.blockBytes)
+    var parts: [LoadedBlock]?
+    // `warm` and `pin` cache a small file by itself.
+    if let location = node.bundle,
+      !exchange.store.contains(BlockKey(version: file.version, index: 0))
+    {
+      parts = try bundled(range, at: location)
     }
-    if parts == nil {
-      let file = BlockFile(
-        handle: node.handle, change: change, size: size, blockBytes: reader.blockBytes)
-      parts = try unbundled(range, of: file)
-    }
+    if parts == nil { parts = try unbundled(range, of: file) }
     guard let parts else { return nil }
     for part in parts { counters.replied(part.bytes.readableBytes, from: part.source) }
     counters.read(range.count, of: node.handle)

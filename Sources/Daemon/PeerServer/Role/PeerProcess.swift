@@ -139,7 +139,7 @@ struct PeerProcess {
       jobs: JobRunner(
         worker: JobWorker(
           reader: reader, exchange: exchange, store: store, threads: threads,
-          quotaBytes: settings.cache.bytes),
+          quotaBytes: settings.cache.bytes, warmDirectory: { await server.mounts.warm($0) }),
         service: service, blockBytes: settings.cache.blockBytes, logger: logger),
       registration: registration, mdsCheck: MDSAddressCheck(client: client, problems: problems),
       boot: boot, logger: logger)

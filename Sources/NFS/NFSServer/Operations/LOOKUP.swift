@@ -1,5 +1,6 @@
 import NFSv4
 import Support
+import VFS
 
 extension MetadataOperations {
   /// LOOKUP (RFC 8881 §18.13).
@@ -19,7 +20,12 @@ extension MetadataOperations {
   private func peerToMount(_ root: FileSystem.Object, _ context: Context) -> HostAddress? {
     let clientid = context.clientid
     guard sessions.withTable({ $0.client(clientid)?.followsReferrals == true }) else { return nil }
-    return selector.referralTargets(for: root, client: context.caller.address).first {
+    return mountTarget(for: root, client: context.caller.address)
+  }
+
+  /// Returns the address of the peer to which a client is referred for an object's export, if any.
+  public func mountTarget(for object: FileSystem.Object, client: HostAddress) -> HostAddress? {
+    selector.referralTargets(for: object, client: client).first {
       directories.acceptsMounts($0.clientid)
     }?.address
   }

@@ -29,8 +29,8 @@ public struct PathResolver: Sendable {
     return top + "/" + String(decoding: below, as: UTF8.self)
   }
 
-  /// Calls `body` for every regular file at or below an object, in name order, until it returns
-  /// false. Symbolic links and concurrently removed entries are skipped.
+  /// Calls `body` for every regular file and directory at or below an object, in name order, until
+  /// it returns false. Symbolic links and concurrently removed entries are skipped.
   /// - Parameter path: the path of `object`.
   /// - Returns: whether all files were visited.
   public func walk(
@@ -39,6 +39,7 @@ public struct PathResolver: Sendable {
   ) throws(Nfsstat4) -> Bool {
     if object.type == .NF4REG { return try body(object, path) }
     guard object.type == .NF4DIR, depth < 256 else { return true }
+    guard try body(object, path) else { return false }
     for name in try childNames(of: object) {
       guard let child = try? child(name, of: object) else { continue }
       let below = (path == "/" ? "" : path) + "/" + String(decoding: name, as: UTF8.self)
