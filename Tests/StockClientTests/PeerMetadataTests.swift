@@ -143,6 +143,59 @@ extension StockClients {
       }
     }
 
+    /// Makes two versions of a package, as wheels and as trees, and three installations of the
+    /// first. Its data file is too large for a bundle.
+    private static let makePackages = """
+      mkdir upgrade && cd upgrade && for v in 1 2; do
+        i=v$v/app-$v.dist-info && mkdir -p v$v/app $i && echo $v > v$v/app/only$v &&
+        head -c 1000000 /dev/urandom > v$v/app/data && touch -d "200$v-01-01" v$v/app/data &&
+        printf 'Metadata-Version: 2.1\\nName: app\\nVersion: %s\\n' $v > $i/METADATA &&
+        printf 'Wheel-Version: 1.0\\nRoot-Is-Purelib: true\\n' > $i/WHEEL && touch $i/RECORD &&
+        (cd v$v && python3 -m zipfile -c ../app-$v-py3-none-any.whl *)
+      done && cp -a v1 pip && cp -a v1 rsync && cp -a v1 local && ln -s v1 link
+      """
+
+    @Test("running programs keep their files while pip, rsync and a symlink replace them")
+    func upgrades() async throws {
+      let cluster = try await prepare()
+      _ = try await cluster.expected(Self.makePackages, in: ".")
+      let guest = try await referred(
+        0, cluster, at: "/mnt/fresh", options: "vers=4.2,noac,lookupcache=none")
+      try await cluster.client(0)
+      let old = try await cluster.expected("md5sum < data", in: "upgrade/v1/app")
+      let new = try await cluster.expected("md5sum < data; ls", in: "upgrade/v2/app")
+      let trees = ["pip", "rsync", "link", "local"]
+      let job = try guest.start(
+        """
+        cd /mnt/fresh/upgrade; exec 3< pip/app/data 4< rsync/app/data 5< link/app/data \
+          6< local/app/data; touch /tmp/running
+        until [ -e /tmp/upgraded ]; do sleep 0.05; done
+        md5sum <&3; md5sum <&4; md5sum <&5; md5sum <&6
+        """)
+      try await eventually("the files are open") {
+        try await guest.run("test -e /tmp/running").status == 0
+      }
+      try await guest.check(
+        """
+        cd \(Cluster.mountPoint)/upgrade && rsync -a --delete v2/ rsync/ &&
+        ln -s v2 next && mv -T next link &&
+        HOME=/tmp /usr/bin/python3 -m pip install -q --no-index --no-compile --upgrade \
+          --disable-pip-version-check --target pip app-2-py3-none-any.whl
+        """)
+      func look(_ tree: String) async throws -> String {
+        try await guest.run("cd /mnt/fresh/upgrade/\(tree)/app && md5sum < data; ls").output
+      }
+      for tree in trees.dropLast() { #expect(try await look(tree) == new, "\(tree)") }
+      // The peer's acknowledgements of those changes have named all its open files.
+      _ = try await cluster.expected("rsync -a --delete v2/ local/", in: "upgrade")
+      try await eventually("the change on the server is visible", within: .seconds(30)) {
+        try await look("local") == new
+      }
+      try await guest.check("touch /tmp/upgraded")
+      let result = try await job.output()
+      #expect(result.output == String(repeating: old, count: trees.count), "\(result.error)")
+    }
+
     @Test("a mount and its open files continue after the peer's process is killed")
     func killed() async throws {
       let cluster = try await prepare()

@@ -10,7 +10,7 @@ build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev pkg-config)
 network_packages=(user-mode-linux busybox-static iproute2 nftables util-linux procps)
 work_packages=(attr btrfs-progs e2fsprogs erofs-utils fio gcc genisoimage git libc6-dev make rsync
   sqlite3 squashfs-tools squashfuse xfsprogs)
-script_packages=(perl python3 systemd)
+script_packages=(perl python3 python3-pip systemd)
 capture_packages=(tshark)
 browser_packages=(chromium)
 
