@@ -227,7 +227,8 @@ extension ProcessTests {
       // The MDS distributes a directory once it has been unchanged for two seconds.
       try await eventually("the peer has loaded a directory object", within: .seconds(30)) {
         try await cluster.peerNode.inside {
-          let client = try RawClient(try RawConnection(to: cluster.peerNode.address), owner: "wait")
+          let client = try RawClient(
+            try RawConnection(to: cluster.peerNode.address), owner: "\(UUID())")
           _ = try Self.send(.readdir, on: roots[0], as: RawClient.credential, by: client)
         }
         let metrics = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
