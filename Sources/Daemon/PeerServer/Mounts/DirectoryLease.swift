@@ -22,6 +22,8 @@ final class DirectoryLease: Sendable {
     var sentMode: PROXY_SYNC4args.State?
     /// Counts the lost sessions, so that a late reply from one is ignored.
     var resets = 0
+    /// Counts the times that the lease was granted after it had ended.
+    var term = 0
     var leaseSeconds: UInt32 = 0
     var lastSent: Duration?
     var isAwaitingReply = false
@@ -50,6 +52,9 @@ final class DirectoryLease: Sendable {
 
   /// Whether the peer may reply from directory objects.
   var isValid: Bool { clock.isValid(now: MonotonicClock.now()) }
+
+  /// Identifies the current uninterrupted lease; nil if there is none.
+  var term: Int? { state.withLock { isValid ? $0.term : nil } }
 
   /// The exports whose metadata the peer serves; nil before the MDS's first reply.
   var exports: [UInt32]? { cache.withLock { $0.exports } }
@@ -159,6 +164,7 @@ final class DirectoryLease: Sendable {
     guard let (reply, sentAt, resets) = await send(in: session) else { return false }
     let hasNews = state.withLock { state -> Bool in
       guard state.resets == resets else { return false }
+      if !isValid { state.term += 1 }
       guard cache.withLock({ $0.apply(reply) }) else {
         state.acknowledged = (0, 0)
         clock.end()

@@ -117,7 +117,7 @@ final class MountServer: Sendable {
       operations.fileSystem.forwarder.noteOwn(connection.remoteHost)
     }
     let call = Call(
-      xid: xid, connection: connection, generation: lease.beginCall(), hadLease: lease.isValid)
+      xid: xid, connection: connection, generation: lease.beginCall(), term: lease.term)
     if operations.advanceInline(&work, readsLarge: connection.isWithinTurn) {
       return finish(work, call)
     }
@@ -187,7 +187,7 @@ final class MountServer: Sendable {
     let xid: UInt32
     let connection: RPCConnection
     let generation: UInt64
-    let hadLease: Bool
+    let term: Int?
   }
 
   private func finish(_ work: Operations.Work, _ call: Call) {
@@ -195,11 +195,11 @@ final class MountServer: Sendable {
     var work = work
     operations.dropIfGone(work)
     let results = operations.close(&work)
-    let hasLease = lease.isValid
+    let term = lease.term
     // The results may be from an object that the MDS has since replaced. The client asks again.
-    guard hasLease || !call.hadLease else { return call.connection.close() }
+    guard call.term == nil || call.term == term else { return call.connection.close() }
     call.connection.reply(
-      xid: call.xid, .success, results: results, on: hasLease ? [DirectoryLease.topic] : [])
+      xid: call.xid, .success, results: results, on: term == nil ? [] : [DirectoryLease.topic])
   }
 
   /// Loads a directory's object ahead of its first use. Not every directory has one.
