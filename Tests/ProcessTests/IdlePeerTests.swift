@@ -5,7 +5,7 @@ import Testing
 extension ProcessTests {
   @Suite("Idle peers", .timeLimit(.minutes(3)))
   struct IdlePeerTests {
-    private struct Status: Decodable {
+    private struct Overview: Decodable {
       struct Peer: Decodable { var state: String }
       var peers: [Peer]
     }
@@ -36,7 +36,9 @@ extension ProcessTests {
         if now.decoded != start.decoded { start = now }
         return now.unchanged >= start.unchanged + 3
       }
-      #expect(try await mds.status(as: Status.self).peers.map(\.state) == ["serving"])
+      let overview = try JSONDecoder().decode(
+        Overview.self, from: Data(try await mds.get("/v1/cluster")))
+      #expect(overview.peers.map(\.state) == ["serving"])
 
       _ = try await cluster.mdsNode.run([
         try Daemon.program("p2pnfs"), "drain", "--peers", cluster.peerNode.address, "--wait",
