@@ -80,6 +80,8 @@ struct DirectoryCache: Sendable {
   private let entryLimit: Int
   /// For each object, a directory that listed it. This is only a hint, so it outlives the epoch.
   private var parents: BoundedCache<FileID, NfsFh4>
+  /// The latest change attribute that a client may have seen of each object.
+  private var changes: BoundedCache<FileID, Changeid4>
   /// When directories that had no object may be requested again.
   private var retries = BoundedCache<ObjectName, Duration>(capacity: 4096)
   private var admissions = BoundedCache<Admission, Bool>(capacity: 4096)
@@ -89,6 +91,7 @@ struct DirectoryCache: Sendable {
   init(entryLimit: Int = 131_072) {
     self.entryLimit = entryLimit
     directories = BoundedCache(capacity: entryLimit)
+    changes = BoundedCache(capacity: entryLimit)
     parents = BoundedCache(capacity: 2 * entryLimit)
   }
 
@@ -153,11 +156,30 @@ struct DirectoryCache: Sendable {
     parents[FileID(hashing: handle.bytes)] = directory
   }
 
+  /// Records a change attribute that the MDS has just reported.
+  mutating func note(_ change: Changeid4?, of handle: NfsFh4) {
+    if let change { changes[FileID(hashing: handle.bytes)] = change }
+  }
+
+  /// Whether a directory object's version of a file or directory is the one that clients have seen,
+  /// or the first. Otherwise the MDS must be asked.
+  ///
+  /// A change on the server reaches the log late, so a client can learn of it first from a
+  /// forwarded call or another object. If it then got the former contents, it would cache them
+  /// under the new change attribute and keep them indefinitely.
+  mutating func accepts(_ change: Changeid4?, of handle: NfsFh4) -> Bool {
+    guard let change else { return false }
+    let id = FileID(hashing: handle.bytes)
+    if let latest = changes.use(id) { return latest == change }
+    changes[id] = change
+    return true
+  }
+
   var tableSizes: [TableSize] {
     [
       TableSize("directory_log", versions.count), TableSize("directory_entries", entryCount),
       TableSize("directory_parents", parents.count), TableSize("directory_retries", retries.count),
-      TableSize("mount_admissions", admissions.count),
+      TableSize("mount_admissions", admissions.count), TableSize("mount_changes", changes.count),
     ]
   }
 }

@@ -88,8 +88,11 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
       cookie: cookie, cookieverf: 0, dircount: 0, maxcount: Self.pageBytes, attrRequest: mask)
     let page = try forwarder.call(READDIR.self, arguments, on: node.handle, for: caller)
     for entry in page.entries {
-      let listed = DirectoryEntry(
-        name: entry.name, cookie: entry.cookie, attributes: try Self.decode(entry.attrs))
+      let attributes = try Self.decode(entry.attrs)
+      if let handle = attributes.filehandle {
+        lease.cache.withLock { $0.note(attributes.change, of: handle) }
+      }
+      let listed = DirectoryEntry(name: entry.name, cookie: entry.cookie, attributes: attributes)
       guard body(listed) else { return false }
     }
     return page.eof

@@ -38,7 +38,9 @@ final class ReplicaNamespace: Sendable {
     let node: ReplicaNode
     do throws(Nfsstat4) {
       node =
-        if let listed = try listed(handle, for: caller, ticket: ticket) { listed } else {
+        if let listed = try listed(handle, for: caller, ticket: ticket), isLatest(listed) {
+          listed
+        } else {
           try describe(from: handle, .none, for: caller)
         }
     } catch {
@@ -60,7 +62,9 @@ final class ReplicaNamespace: Sendable {
     let ticket = nextTicket()
     if let directory = try directory(parent, for: caller) {
       guard let index = directory.byName[name] else { throw .NFS4ERR_NOENT }
-      if let node = ReplicaNode(entry: index, of: directory, for: caller, ticket: ticket) {
+      if let node = ReplicaNode(entry: index, of: directory, for: caller, ticket: ticket),
+        isLatest(node)
+      {
         lease.cache.withLock { $0.setParent(of: node.handle, to: directory.handle) }
         return node
       }
@@ -85,7 +89,15 @@ final class ReplicaNamespace: Sendable {
   /// Returns the current object of a directory, loading it if necessary; nil if calls on the
   /// directory must be forwarded.
   func directory(_ node: ReplicaNode, for caller: Caller) throws(Nfsstat4) -> Directory? {
-    node.mayHaveObject ? try directory(node.handle, for: caller) : nil
+    guard node.mayHaveObject, let directory = try directory(node.handle, for: caller),
+      lease.cache.withLock({ $0.accepts(directory.attributes.change, of: node.handle) })
+    else { return nil }
+    return directory
+  }
+
+  /// Whether no client has seen another version than this description from a directory object.
+  private func isLatest(_ node: ReplicaNode) -> Bool {
+    lease.cache.withLock { $0.accepts(node.attributes.change, of: node.handle) }
   }
 
   private func directory(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Directory? {
@@ -154,6 +166,7 @@ final class ReplicaNamespace: Sendable {
     let node = ReplicaNode(
       handle, attributes, origin: .mds, access: access.rawValue, for: caller, ticket: ticket)
     lease.cache.withLock { cache in
+      cache.note(attributes.change, of: node.handle)
       cache.admit(caller, to: node.handle, epoch: epoch)
       // An export's root, or a directory that a client knew before this process started.
       if node.mayHaveObject, cache.parent(of: node.handle) == nil {
