@@ -102,6 +102,8 @@ final class ReplicaNamespace: Sendable {
 
   private func directory(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Directory? {
     func cached() -> DirectoryCache.Lookup {
+      // Check before as well: a renewal could otherwise validate an object that it has outdated.
+      guard lease.isValid else { return .unavailable }
       let now = MonotonicClock.now()
       let found = lease.cache.withLock { cache in
         cache.isServed(handle, to: caller) ? cache.directory(handle, now: now) : .unavailable
