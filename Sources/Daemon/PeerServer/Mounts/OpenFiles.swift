@@ -22,7 +22,7 @@ final class ReplicaFile: Sendable {
 final class OpenFiles: Sendable {
   private struct Entry: Sendable {
     var openCount = 0
-    /// The latest description of the file. The PUTFH before each READ renews it.
+    /// The file's latest attributes. The PUTFH or LOOKUP before each READ updates them.
     var node: ReplicaNode
     var announcedAt: Duration?
     /// Until when reads are forwarded, because the file's blocks could not be fetched.

@@ -49,7 +49,10 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
   func lookup(
     _ name: [UInt8], in directory: ReplicaNode, for caller: Caller
   ) throws(Nfsstat4) -> ReplicaNode {
-    try namespace.lookup(name, in: directory, for: caller)
+    let node = try namespace.lookup(name, in: directory, for: caller)
+    // A READ may follow in the same COMPOUND, without a PUTFH of the file.
+    if node.type == .NF4REG { lease.openFiles.update(node) }
+    return node
   }
 
   func cachedLookup(
