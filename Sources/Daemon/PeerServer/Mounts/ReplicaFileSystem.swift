@@ -260,6 +260,10 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
   ) throws(Nfsstat4) -> [ByteBuffer] {
     let arguments = READ4args(
       stateid: .anonymous, offset: range.lowerBound, count: UInt32(clamping: range.count))
-    return try forwarder.call(READ.self, arguments, on: file.handle, for: file.opener).data
+    let data = try forwarder.call(READ.self, arguments, on: file.handle, for: file.opener).data
+    // The file has shrunk, and the peer still has its old size. Linux would turn a reply with
+    // neither data nor EOF into EIO.
+    guard data.contains(where: { $0.readableBytes > 0 }) else { throw .NFS4ERR_DELAY }
+    return data
   }
 }
