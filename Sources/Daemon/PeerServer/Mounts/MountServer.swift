@@ -87,9 +87,8 @@ final class MountServer: Sendable {
     guard let number = try? decoder.uint32() else { return false }
     switch NfsOpnum4(rawValue: number) {
     case .OP_PUTFH:
-      guard let bytes = (try? NfsFh4(from: &decoder))?.bytes else { return false }
-      return ObjectName.isFilehandle(bytes)
-        && bytes.getInteger(at: bytes.readerIndex) != grants.cookie
+      guard let handle = try? NfsFh4(from: &decoder) else { return false }
+      return ObjectName.isFilehandle(handle.bytes) && !grants.isRoutedHere(handle)
     case .OP_PUTROOTFH, .OP_PUTPUBFH, .OP_TEST_STATEID, .OP_FREE_STATEID:
       return lease.exports?.isEmpty != true
     default: return false
