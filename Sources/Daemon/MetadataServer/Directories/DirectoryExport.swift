@@ -21,8 +21,8 @@ final class DirectoryExport: Sendable {
   static let limitBytes = 64 << 20
   /// The maximum number of distributed directories.
   static let directoryLimit = 16_384
-  /// How often a directory is validated without a reason. This bounds how long a change that
-  /// inotify does not report stays hidden, at the cost of one statx(2) for each entry.
+  /// How often a directory is checked for changes that inotify did not report. Each check costs one
+  /// statx(2) per entry.
   static let sweepInterval = Duration.seconds(30)
   /// How often it is validated while an entry may become stable.
   private static let settlingInterval = Duration.seconds(3)
@@ -228,8 +228,8 @@ final class DirectoryExport: Sendable {
 
   // MARK: Changes on the server
 
-  /// Has the directories that link a file validated, because a peer knows an outdated version of
-  /// it.
+  /// Schedules a check of the directories that list a file, because a peer has requested an
+  /// outdated version of it.
   func suspect(_ file: NfsFh4) {
     let hash = FileID(hashing: file.bytes).high
     table.withLock { table in

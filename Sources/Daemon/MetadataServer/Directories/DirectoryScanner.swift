@@ -9,7 +9,7 @@ import VFS
 
 /// What the MDS remembers of a directory object, to read its bundles and to notice changes.
 struct DirectorySnapshot: Sendable {
-  /// The attributes that any change of an object, or a mount on it, alters.
+  /// The attributes that reveal whether an object was changed, replaced or mounted over.
   struct Mark: Hashable, Sendable {
     var fileid: UInt64
     var change: Changeid4

@@ -56,7 +56,7 @@ struct DirectoryCache: Sendable {
     case unavailable
   }
 
-  /// An export that the MDS has let a client use.
+  /// A client address and port class that the MDS has admitted to an export.
   private struct Admission: Hashable {
     let address: HostAddress
     let isPrivileged: Bool

@@ -22,7 +22,7 @@ final class DirectoryLease: Sendable {
     var sentMode: PROXY_SYNC4args.State?
     /// Counts the lost sessions, so that a late reply from one is ignored.
     var resets = 0
-    /// Counts the times that the lease was granted after it had ended.
+    /// Incremented whenever a new lease starts after a gap.
     var term = 0
     var leaseSeconds: UInt32 = 0
     var lastSent: Duration?
@@ -59,7 +59,7 @@ final class DirectoryLease: Sendable {
   /// The exports whose metadata the peer serves; nil before the MDS's first reply.
   var exports: [UInt32]? { cache.withLock { $0.exports } }
 
-  /// Whether the MDS has left a request unanswered for so long that others should not wait for it.
+  /// Whether a PROXY_SYNC has had no reply for two seconds. No calls are forwarded meanwhile.
   var isStalled: Bool {
     let now = MonotonicClock.now()
     return state.withLock { $0.isAwaitingReply && now - ($0.lastSent ?? now) > .seconds(2) }
@@ -76,7 +76,7 @@ final class DirectoryLease: Sendable {
     if isNew { requestSync() }
   }
 
-  /// Whether a request has told the MDS the result of `setAccepting`, or has failed to.
+  /// Whether a PROXY_SYNC with the latest `setAccepting` value has completed or failed.
   var hasSentMode: Bool { state.withLock { $0.sentMode == $0.mode } }
 
   /// Reads the log now, because the MDS has announced a new entry.
@@ -126,7 +126,7 @@ final class DirectoryLease: Sendable {
 
   // MARK: Calls of mounts
 
-  /// Records that a call begins, which may read objects that a later reply makes outdated.
+  /// Records the start of a call. Later log entries are not acknowledged until it has ended.
   /// - Returns: the argument for `endCall`.
   func beginCall() -> UInt64 {
     state.withLock { state in

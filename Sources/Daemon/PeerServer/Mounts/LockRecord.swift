@@ -28,7 +28,7 @@ final class LockRecord: Sendable {
   private struct State: Sendable {
     /// The clients whose locks an earlier process took, and the end of that process's lease.
     var inherited: [Client: Duration]
-    /// Those of them that were allowed to reclaim a lock.
+    /// The clients in `inherited` that were allowed to reclaim a lock.
     var reclaiming: Set<Client> = []
     /// The clients whose locks this process has taken, and the end of its lease.
     var own: Set<Client> = []
@@ -91,7 +91,7 @@ final class LockRecord: Sendable {
     save()
   }
 
-  /// Takes over the clients that have finished reclaiming in time.
+  /// Moves the clients that have finished reclaiming in time from `inherited` to `own`.
   /// - Returns: the clients whose time is up. Any lock that they have reclaimed may have had a gap.
   func settle(finished: Set<Client>) -> Set<Client> {
     let late = state.withLock { state in

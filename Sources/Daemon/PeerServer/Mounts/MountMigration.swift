@@ -91,7 +91,7 @@ final class MountMigration: Sendable {
     let (now, isIdle) = (MonotonicClock.now(), run.remainingOperations == 0)
     return state.withLock { state in
       if first == .OP_PUTROOTFH { state.quietUntil = now + .seconds(2) }
-      // Each announcement costs a probe. An idle client calls too rarely to miss one.
+      // Each flag causes a probe, so limit the rate. Idle clients call rarely and always get it.
       guard mode != .off, now >= state.quietUntil,
         isIdle || now - state.announcedAt >= .milliseconds(250)
       else { return .serve }

@@ -195,7 +195,7 @@ final class MountServer: Sendable {
     operations.dropIfGone(work)
     let results = operations.close(&work)
     let term = lease.term
-    // The results may be from an object that the MDS has since replaced. The client asks again.
+    // The lease lapsed during the call, so the results may be stale. Make the client resend it.
     guard call.term == nil || call.term == term else { return call.connection.close() }
     call.connection.reply(
       xid: call.xid, .success, results: results, on: term == nil ? [] : [DirectoryLease.topic])

@@ -189,7 +189,7 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
       throw .NFS4ERR_ACCESS
     }
     let file = lease.openFiles.open(object)
-    // Without a directory object, no acknowledgement would name the file before it is removed.
+    // The MDS would not wait for this peer before removing such a file, so report the open now.
     if !object.has(.stable), !lease.openFiles.isAnnounced(object.handle) {
       try forwarder.announce(object.handle)
     }

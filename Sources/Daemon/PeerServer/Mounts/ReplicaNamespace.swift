@@ -7,7 +7,7 @@ import VFS
 /// Resolves a mount's filehandles and names: from directory objects where that gives the MDS's
 /// result for every user, and otherwise by asking the MDS.
 final class ReplicaNamespace: Sendable {
-  /// The attributes that describe a forwarded object.
+  /// The attributes that the peer requests when it asks the MDS about an object.
   private static let described = DirectoryObject.entryAttributes.union(
     Bitmap4(attributes: [
       FATTR4.FH_EXPIRE_TYPE, FATTR4.LINK_SUPPORT, FATTR4.SYMLINK_SUPPORT, FATTR4.NAMED_ATTR,
@@ -136,7 +136,7 @@ final class ReplicaNamespace: Sendable {
     return ReplicaNode(entry: index, of: directory, for: caller, ticket: ticket)
   }
 
-  /// The way from a filehandle to the object that is wanted.
+  /// The operation between PUTFH and GETATTR: none, LOOKUPP or LOOKUP.
   private enum Step: Sendable {
     case none, parent
     case lookup([UInt8])

@@ -23,7 +23,7 @@ struct PeerProcess {
   /// The lease of the peer's clients, which is at least the maximum MDS lease. Linux clients renew
   /// at the MDS's rate, so the peer never expires a client before the MDS does.
   static let clientLeaseSeconds: UInt32 = 3600
-  /// The number of calls of mounts that can wait for the network or the disk at a time.
+  /// How many requests from local mounts can block on the network or the disk at once.
   private static let mountThreadCount = 16
 
   private let settings: PeerSettings

@@ -19,8 +19,8 @@ struct PeerReporter: Sendable {
   static let timeout = TimeAmount.seconds(4)
   /// The maximum size of a report that includes recorded reads.
   static let fullBytes = 60_000
-  /// The maximum number of empty reports in a row. The next whole one corrects the MDS if it has
-  /// processed a report that timed out after a newer one.
+  /// The maximum number of empty reports in a row. A full report then follows, in case a delayed
+  /// old report has overwritten a newer one at the MDS.
   static let unchangedLimit = 100
 
   let status: PeerStatus
