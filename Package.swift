@@ -144,8 +144,8 @@ let package = Package(
     library(
       .nfs, "PosixVFS",
       [
-        "CLinux", "NFSv4", "ONCRPC", "Support", "Telemetry", "VFS", crypto, deque, grdb, logging,
-        nioCore, nioPosix,
+        "CLinux", "NFSv4", "ONCRPC", "Support", "Telemetry", "VFS", "XDR", crypto, deque, grdb,
+        logging, nioCore, nioPosix,
       ]),
     library(
       .nfs, "NFSSessions",

@@ -1,6 +1,9 @@
-import Support
+import Glibc
 import NFSv4
+import NIOCore
+import Support
 import VFS
+import XDR
 
 extension PosixTree: NamespaceReading {
   public func root() throws(Nfsstat4) -> PosixObject {
@@ -172,6 +175,30 @@ extension PosixTree: ExportPolicy {
 
   public var hasMetadataExports: Bool {
     registry.exports.contains { $0.definition.servesMetadata }
+  }
+
+  /// Returns the NFSv4 ACL that the server of a network file system applies to an object. It is
+  /// empty if there is none, and nil if there is an ACL that cannot be read or understood.
+  public func remoteACL(of object: PosixObject) -> [Nfsace4]? {
+    guard case .file(let file) = object.backing, !file.mount.isLocal, object.type != .NF4LNK else {
+      return []
+    }
+    func value(_ name: String) throws(Errno) -> [UInt8]? {
+      do throws(Errno) {
+        return try Linux.extendedAttribute(Array(name.utf8), of: file.descriptor)
+      } catch {
+        guard error.code == ENODATA || error.code == EOPNOTSUPP else { throw error }
+        return nil
+      }
+    }
+    do {
+      guard try value("system.cifs_acl") == nil else { return nil }
+      guard let encoded = try value("system.nfs4_acl") else { return [] }
+      var decoder = XDRDecoder(ByteBuffer(bytes: encoded))
+      return try decoder.array(limit: 1024) { d throws(XDRError) in try Nfsace4(from: &d) }
+    } catch {
+      return nil
+    }
   }
 
   /// Whether other exports are nested in a directory, so that its listing depends on the caller.

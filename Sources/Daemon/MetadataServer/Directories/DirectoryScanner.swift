@@ -133,9 +133,19 @@ struct DirectoryScanner {
           isStable: entry.flags.contains(.stable)))
     }
     guard try mark(of: directory) == own else { throw .changing }
+    guard !ignoresCase(directory, names: object.entries.map(\.name)) else { throw .unsuitable }
     snapshot.members = Self.pack(small, into: &object)
     snapshot.bundles = object.bundles
     return (object, snapshot)
+  }
+
+  /// Whether the directory finds a name under another case, as ext4 with `casefold` and SMB shares
+  /// do. A peer compares bytes, and would report such a name as missing.
+  private func ignoresCase(_ directory: PosixObject, names: [[UInt8]]) -> Bool {
+    let (known, letters) = (Set(names), UInt8(ascii: "a")...UInt8(ascii: "z"))
+    let swapped = names.lazy.map { $0.map { letters.contains($0 | 0x20) ? $0 ^ 0x20 : $0 } }
+    guard let other = swapped.first(where: { !known.contains($0) }) else { return false }
+    return (try? tree.lookup(other, in: directory, for: caller)) != nil
   }
 
   private func list(_ directory: PosixObject, mask: Bitmap4) throws(Failure) -> [DirectoryEntry] {
@@ -212,7 +222,8 @@ struct DirectoryScanner {
       mode & 0o111 == 0o111 || mode & 0o111 == 0 && !isDirectory
     else { return nil }
     // The ACL that corresponds to such a mode names no user and denies neither of these rights.
-    let isPlain = (attributes.acl ?? []).allSatisfy { ace in
+    guard let remote = tree.remoteACL(of: object) else { return nil }
+    let isPlain = ((attributes.acl ?? []) + remote).allSatisfy { ace in
       if ace.flag & ACE4.INHERIT_ONLY_ACE != 0 { return true }
       let denied = ace.type == ACE4.ACCESS_DENIED_ACE_TYPE ? ace.accessMask : 0
       return Self.specialNames.contains(ace.who) && denied & (ACE4.READ_DATA | ACE4.EXECUTE) == 0
