@@ -186,7 +186,7 @@ struct DirectoryCache: Sendable {
 
 extension Directory {
   /// Its cost in the cache, in entries. The directory's own attributes take as much as four.
-  fileprivate var weight: Int { object.entries.count + 4 }
+  fileprivate var weight: Int { object.entries.reduce(4) { $0 + 1 + $1.target.count / 512 } }
 }
 
 extension NfsFh4 {
