@@ -18,7 +18,7 @@ public enum ImportMode: String, CaseIterable, Codable, Sendable {
   public var isImage: Bool { self == .squashfs || self == .erofs }
 }
 
-/// The machines of the benchmark: one for the MDS, and nodes whose client and peer share an address.
+/// One machine for the MDS, and nodes whose client and peer share an address.
 public struct ImportCluster: Sendable {
   /// The path that clients mount.
   public static let exportPath = "/env"

@@ -1,13 +1,13 @@
 import Foundation
 import Terminal
 
-/// What one node costs the MDS from mount to unmount. If several nodes run at once, costs are means.
+/// What one node costs the MDS from mount to unmount. For several nodes, costs are means.
 public struct ImportRun: Codable, Sendable {
   /// The situation of the node.
   public enum Stage: String, CaseIterable, Codable, Sendable {
     /// The first node, when no peer has anything.
     case first
-    /// The first node again. Its peer now fetches the small files that the MDS served the first time.
+    /// The first node again. Its peer now fetches the small files that the MDS served before.
     case again
     /// A further node, whose peer is empty.
     case cold

@@ -60,7 +60,7 @@ public struct TraceReplay {
 
   /// Sends the steps and pauses for their think times.
   /// - Parameter verify: receives the data of each `read` step.
-  /// - Throws: if a step fails, or if a name exists on the server but not in the trace or vice versa.
+  /// - Throws: if a step fails, or if the server and the trace disagree on whether a name exists.
   public mutating func run(
     _ trace: ImportTrace, verify: (ImportTrace.Step, ByteBuffer) throws -> Void
   ) async throws {
