@@ -185,8 +185,11 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
     try object.checkExists()
     // As at the MDS, a file that may be executed may be read.
     let rights = Access4([.READ, .EXECUTE]).rawValue
-    guard try self.access(to: object, wanted: rights, for: caller) != 0 else {
-      throw .NFS4ERR_ACCESS
+    if try self.access(to: object, wanted: rights, for: caller) == 0 {
+      guard ownerOverride else { throw .NFS4ERR_ACCESS }
+      // Only the MDS knows whether the caller is the owner after squashing.
+      let nothing = READ4args(stateid: .anonymous, offset: 0, count: 0)
+      _ = try forwarder.call(READ.self, nothing, on: object.handle, for: caller)
     }
     let file = lease.openFiles.open(object)
     // The MDS would not wait for this peer before removing such a file, so report the open now.
