@@ -28,7 +28,7 @@ extension StockClients {
       cmp -n $((n * 512)) /tmp/read /tmp/blocks
       """
 
-    /// Adds the export /env, once.
+    /// Adds the export /env, once. No export is secure, because Linux could not migrate otherwise.
     private func prepare() async throws -> Cluster {
       let cluster = try SharedCluster.get()
       @Sendable func hasReloaded() throws -> Bool {
@@ -38,8 +38,9 @@ extension StockClients {
       if try hasReloaded() { return cluster }
       let export =
         "{path: \(cluster.exportPath), pseudo: /env, \(Cluster.allClients), "
-        + "serve: {metadata: true}}"
-      try cluster.mdsConfiguration.replacing("exports:\n", with: "exports:\n  - \(export)\n")
+        + "secure: false, serve: {metadata: true}}"
+      try cluster.mdsConfiguration.replacing("    access:", with: "    secure: false\n    access:")
+        .replacing("exports:\n", with: "exports:\n  - \(export)\n")
         .write(toFile: cluster.network.directory + "/mds.yml", atomically: true, encoding: .utf8)
       cluster.mds.reload()
       try await eventually("the MDS has reloaded") { try hasReloaded() }

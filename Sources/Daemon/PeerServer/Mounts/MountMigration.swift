@@ -101,8 +101,18 @@ final class MountMigration: Sendable {
   }
 
   /// Decides whether a mount moves now, and reports the reason if it does not. It blocks.
-  func mayMove(_ root: NfsFh4, of caller: Caller, holdsLocks: Bool) -> Bool {
-    guard let reason = prepare(root, of: caller, holdsLocks: holdsLocks) else { return true }
+  /// - Parameter isSecure: whether any export of the MDS has the `secure` option.
+  func mayMove(_ root: NfsFh4, of caller: Caller, holdsLocks: Bool, isSecure: Bool) -> Bool {
+    // Linux does not use a reserved port for a migrated mount, but does for its client ID. The MDS
+    // would refuse the mount's calls in that session, and the client would retry for ever.
+    var caller = caller
+    caller.isPrivileged = false
+    let reason =
+      isSecure
+      ? "Linux migrates from a port above 1023, which needs 'secure: false' on every export; "
+        + "unmount and mount again instead"
+      : prepare(root, of: caller, holdsLocks: holdsLocks)
+    guard let reason else { return true }
     let until = MonotonicClock.now() + Self.obstacleLifetime
     state.withLock { $0.obstacle = (reason, until) }
     problems.report(

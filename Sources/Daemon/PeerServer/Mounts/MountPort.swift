@@ -23,7 +23,7 @@ struct MountPort: Sendable {
   let mounts: MountServer
   let keeper: SocketKeeper
   let problems: ProblemTracker
-  /// The `serve` setting.
+  /// Whether clients may be referred to this peer.
   let mayServe: Bool
   let listen: @Sendable (_ port: Int) async throws -> Listening
 

@@ -136,7 +136,9 @@ final class MountServer: Sendable {
     threads.submit { state in
       let hasMoved =
         state == .active
-        && self.migration.mayMove(root, of: run.caller, holdsLocks: !self.heldLocks.isEmpty)
+        && self.migration.mayMove(
+          root, of: run.caller, holdsLocks: !self.heldLocks.isEmpty,
+          isSecure: self.sessions.withTable { $0.secureExports != .SECURE1_NONE })
       connection.eventLoop.execute {
         var run = run
         MountMigration.run(&run, hasMoved: hasMoved, to: nil)

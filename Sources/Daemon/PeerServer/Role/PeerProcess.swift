@@ -217,8 +217,13 @@ struct PeerProcess {
     _ admin: AdminServer<PeerStatus>, _ reporter: PeerReporter, _ main: MountPort.Listening
   ) async throws {
     let (server, sessions) = (reporter.status.server, reporter.status.sessions)
+    // Behind a port mapping, port 2049 of an advertised address may belong to another server.
+    let isMapped = settings.advertise.contains { address in
+      address.port.map { $0 != settings.listen.port && $0 != MountPort.number } ?? false
+    }
     let mountPort = MountPort(
-      mounts: server.mounts, keeper: keeper, problems: problems, mayServe: settings.serve,
+      mounts: server.mounts, keeper: keeper, problems: problems,
+      mayServe: settings.serve && !isMapped,
       listen: { try await listen(server, port: $0) })
     try await withThrowingTaskGroup(of: Void.self) { tasks in
       tasks.addTask { [ready] in
