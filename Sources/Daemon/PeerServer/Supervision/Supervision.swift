@@ -45,7 +45,7 @@ struct Supervision {
   static let checkLimit = 6
   /// The number of heartbeats after which the child is considered stable and the backoff is reset.
   static let stableBeats = 60
-  /// The maximum restart delay, in checks. It is one check while mounts may be waiting.
+  /// The maximum restart delay, in checks. It is at most one while mounts may be waiting.
   static let longestDelay = 32
 
   private enum Phase {
@@ -107,7 +107,8 @@ struct Supervision {
     case .signal(let signal):
       // A child that died before its first heartbeat would fail again, so it is not restarted.
       guard !isStopping, beats > 0 else { return [.finish(128 + signal)] }
-      let delay = keepsSocket ? min(1, nextDelay) : nextDelay
+      // A child that ran for some seconds is not in a tight crash loop.
+      let delay = keepsSocket ? min(beats > 2 ? 0 : 1, nextDelay) : nextDelay
       nextDelay = min(max(1, 2 * nextDelay), Self.longestDelay)
       guard delay > 0 else {
         begin()
