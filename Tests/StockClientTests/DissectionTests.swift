@@ -38,8 +38,7 @@ extension StockClients {
       }
       // Traffic between clients and servers uses no private operations.
       let metadata = try await fromClients.dissection()
-      // Linux 7.2 asks for attribute 86, open_arguments (RFC 9754), which tshark 4.0 does not know.
-      #expect(metadata.complaints.allSatisfy { $0.text.contains(#/Unknown(: 86\)| \(86\))$/#) })
+      #expect(metadata.complaints.isEmpty)
       #expect(metadata.messageCount > 1000)
       let fore: [NfsOpnum4] = [
         .OP_EXCHANGE_ID, .OP_CREATE_SESSION, .OP_RECLAIM_COMPLETE, .OP_SEQUENCE, .OP_PUTROOTFH,
@@ -64,7 +63,9 @@ extension StockClients {
       try await cluster.peer(0)
       try await cluster.peer(1)
       let checksums = try await cluster.expected(Look.checksums)
-      for (index, version) in ["4.1", "4.2"].enumerated() {
+      // tshark 4.0 cannot decode RFC 9754, which newer kernels use with minor version 2.
+      let latest = try await cluster.guests[1].hasDelegationExtensions() ? "4.1" : "4.2"
+      for (index, version) in ["4.1", latest].enumerated() {
         let guest = try await cluster.client(index, options: "vers=\(version)")
         for command in [Look.list, Look.stat] {
           _ = try await cluster.seen(command, by: guest)

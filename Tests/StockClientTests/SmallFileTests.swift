@@ -20,15 +20,13 @@ extension WorkingClients {
       let cluster = try SharedCluster.get()
       let peer = try await cluster.peer(0)
       let guest = try await cluster.client(0)
-      let hasExtensions =
-        try await guest.check(
-          "printf '%s\\n' 6.12 $(uname -r) | sort -V | head -n 1") == "6.12\n"
+      let hasExtensions = try await guest.hasDelegationExtensions()
       let before = try await guest.operationCounts()
       // The second command makes the client ask for the access time that the READ has outdated.
-      let command = "for n in $(seq 0 \(Self.count - 1)); do md5sum $n; stat -c %s,%x $n >&2; done"
-      #expect(
-        try await cluster.seen(command + " 2>/dev/null", by: guest, in: "small")
-          == cluster.expected(command + " 2>/dev/null", in: "small"))
+      let names = "$(seq 0 \(Self.count - 1))"
+      let command = "md5sum \(names) && stat -c %x \(names) >/dev/null"
+      let expected = try await cluster.expected(command, in: "small")
+      #expect(try await cluster.seen(command, by: guest, in: "small") == expected)
       // Evicting the inodes returns their delegations and layouts.
       try await eventually("the delegations are returned") {
         try await guest.check("echo 3 > /proc/sys/vm/drop_caches")
@@ -68,5 +66,12 @@ extension WorkingClients {
       try await guest.check("touch /tmp/restarted")
       #expect(try await holder.output().output == expected)
     }
+  }
+}
+
+extension Guest {
+  /// Whether the kernel uses RFC 9754 on NFSv4.2 mounts, as Linux does from 6.12 on.
+  func hasDelegationExtensions() async throws -> Bool {
+    try await check("printf '%s\\n' 6.12 $(uname -r) | sort -V | head -n 1") == "6.12\n"
   }
 }
