@@ -13,8 +13,6 @@ public enum CoherenceFlaw: CaseIterable, Sendable {
   case ignoresRevocations
   /// The peer accepts a grant that was revoked while its request was in flight.
   case takesOvertakenGrants
-  /// The peer accepts a signed grant that has been revoked.
-  case takesRevokedSignedGrants
   /// The peer keeps serving after its lease has expired.
   case ignoresItsLease
 }
@@ -43,7 +41,6 @@ final class CoherencePeer: CoherenceParty {
   private(set) var registration: UInt64?
   /// The number of blocks that the peer served.
   private(set) var servedCount = 0
-  private var registrationStateid: StateidOther?
   private let world: CoherenceWorld
   private let flaw: CoherenceFlaw?
   private let grants: GrantStore
@@ -114,7 +111,6 @@ final class CoherencePeer: CoherenceParty {
           let resok = try? results.next(REGISTER_DS.self)
         else { return }
         self.grants.begin(cookie: resok.cookie, registration: resok.stateid.other)
-        self.registrationStateid = resok.stateid.other
         self.grants.lease.setLease(seconds: self.believed(resok.leaseTime))
         self.registration = resok.deviceid.low
       })
@@ -166,23 +162,9 @@ final class CoherencePeer: CoherenceParty {
   }
 
   private func signedGrant(_ read: CoherenceRead, _ key: GrantKey) -> Grant? {
-    let isAuthentic = { (code: [UInt8], message: [UInt8]) in code == coherenceCode(for: message) }
-    guard flaw == .takesRevokedSignedGrants else {
-      return grants.insertSigned(
-        key, from: read.address, blockBytes: CoherenceTree.blockBytes, now: world.now,
-        isAuthentic: isAuthentic)
-    }
-    guard let cookie = grants.cookie, let registrationStateid,
-      let signed = SignedGrant(
-        handle: read.handle, cookie: cookie, registration: registrationStateid,
-        client: read.address, isAuthentic: isAuthentic)
-    else { return nil }
-    let file = BlockFile(
-      handle: signed.file, change: signed.change, size: signed.size,
-      blockBytes: CoherenceTree.blockBytes)
-    return grants.insert(
-      key, file: file, clientid: signed.clientid, proxyStateid: signed.proxyStateid,
-      expires: world.now + .seconds(3600), since: grants.mark())
+    grants.insertSigned(
+      key, from: read.address, blockBytes: CoherenceTree.blockBytes, now: world.now
+    ) { code, message in code == coherenceCode(for: message) }
   }
 
   private func ask(_ read: CoherenceRead, _ key: GrantKey) {
