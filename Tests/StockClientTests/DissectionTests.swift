@@ -109,7 +109,7 @@ extension StockClients {
         [
           "sh", "-c",
           #"""
-          tshark -n -r "$0" -d tcp.port==1-1023,rpc -V -Y "(rpc || _ws.malformed) && !$1" |
+          tshark -n -r "$0" -d tcp.port==1-2049,rpc -V -Y "(rpc || _ws.malformed) && !$1" |
             grep -aE '^Frame [0-9]+:|[Uu]nknown|Malformed Packet|Expert Info .Error' |
             grep -av 'Name: Unknown' |
             awk '/^Frame [0-9]+:/ { frame = $2; next } n++ < 100 { print frame, $0 }'
@@ -134,7 +134,7 @@ extension StockClients {
     ) async throws -> Set<UInt32> {
       let numbers = try await node.run(
         [
-          "tshark", "-n", "-r", capture.path, "-d", "tcp.port==1-1023,rpc", "-Y", field,
+          "tshark", "-n", "-r", capture.path, "-d", "tcp.port==1-2049,rpc", "-Y", field,
           "-T", "fields", "-e", field,
         ], within: .seconds(60))
       return Set(numbers.split { $0 == "\n" || $0 == "," }.compactMap { UInt32($0) })
