@@ -109,9 +109,8 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
     return try forwardedAttributes(of: object, mask: mask)
   }
 
-  func supportedAttributes(of object: ReplicaNode) throws(Nfsstat4) -> Bitmap4 {
-    let mask = Bitmap4(attributes: [FATTR4.SUPPORTED_ATTRS])
-    return try forwardedAttributes(of: object, mask: mask).supportedAttrs ?? Bitmap4()
+  func supportedAttributes(of object: ReplicaNode) -> Bitmap4 {
+    object.attributes.supportedAttrs ?? Bitmap4()
   }
 
   private func forwardedAttributes(
