@@ -17,6 +17,9 @@ import Testing
     #expect(isSaid([]))
     ready.set(admin: "b:2")
     #expect(isSaid(["listens"]))
+    ready.isRegistered()
+    #expect(isSaid(["listens"]))
+    ready.isMountPortSettled()
     for _ in 0..<2 {
       ready.isRegistered()
       #expect(isSaid(["listens", "ready role=peer nfs=a:1 admin=b:2"]))
