@@ -38,7 +38,12 @@ extension StockClients {
       }
       // Traffic between clients and servers uses no private operations.
       let metadata = try await fromClients.dissection()
-      #expect(metadata.complaints.isEmpty)
+      // tshark 4.0 has no name for open_arguments (RFC 9754), which supported_attrs lists.
+      let complaints = metadata.complaints.filter {
+        $0.text.replacing(/Unknown(: 86\)| \(86\))/, with: "").contains(/[Uu]nknown/)
+          || !$0.text.contains("86)")
+      }
+      #expect(complaints.isEmpty)
       #expect(metadata.messageCount > 1000)
       let fore: [NfsOpnum4] = [
         .OP_EXCHANGE_ID, .OP_CREATE_SESSION, .OP_RECLAIM_COMPLETE, .OP_SEQUENCE, .OP_PUTROOTFH,
