@@ -17,6 +17,7 @@ extension StockClients {
         MadeFile(path: "restart/held", byteCount: 1 << 20),
         MadeFile(path: "restart/changed", byteCount: 1 << 20),
         MadeFile(path: "restart/other", byteCount: 1 << 10),
+        MadeFile(path: "restart/unread", byteCount: 1 << 10),
       ]))
   struct MetadataServerRestartTests {
     /// Reads one open file repeatedly with O_DIRECT until /tmp/stop exists, then prints the digests
@@ -149,8 +150,9 @@ extension StockClients {
       try file.write(contentsOf: Data(repeating: 0x21, count: 1 << 20))
       try file.close()
       try await cluster.startMdsAgain()
-      // This blocks until the client has finished reclaiming.
-      try await guest.check("cat \(Cluster.mountPoint)/restart/other")
+      // This blocks until the client has finished reclaiming. A file that it has read before would
+      // not: under a delegation with the access time, reading it again takes no RPC.
+      try await guest.check("cat \(Cluster.mountPoint)/restart/unread")
       try await guest.check("touch /tmp/changed.go")
       let result = try await job.output(within: .seconds(30))
       #expect(result.status == 0)
