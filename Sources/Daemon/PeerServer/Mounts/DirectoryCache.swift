@@ -15,6 +15,8 @@ final class Directory: Sendable {
   let byHandle: [NfsFh4: Int]
   /// Whether the attributes of all entries may be used.
   let isStable: Bool
+  /// Its cost in the cache, in entries. The directory's own attributes take as much as four.
+  let weight: Int
 
   /// - Returns: nil if the attributes cannot be decoded.
   init?(_ object: DirectoryObject, handle: NfsFh4, version: UInt64) {
@@ -26,6 +28,7 @@ final class Directory: Sendable {
     byName = Dictionary(entries.map { ($1.name, $0) }) { first, _ in first }
     byHandle = Dictionary(entries.map { ($1.handle, $0) }) { first, _ in first }
     isStable = object.entries.allSatisfy { $0.flags.contains(.stable) }
+    weight = object.entries.reduce(4) { $0 + 1 + $1.target.count / 512 }
   }
 
   /// Returns an entry's own attributes together with those of its file system.
@@ -182,11 +185,6 @@ struct DirectoryCache: Sendable {
       TableSize("mount_admissions", admissions.count), TableSize("mount_changes", changes.count),
     ]
   }
-}
-
-extension Directory {
-  /// Its cost in the cache, in entries. The directory's own attributes take as much as four.
-  fileprivate var weight: Int { object.entries.reduce(4) { $0 + 1 + $1.target.count / 512 } }
 }
 
 extension NfsFh4 {
