@@ -186,7 +186,7 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
     let rights = Access4([.READ, .EXECUTE]).rawValue
     if try self.access(to: object, wanted: rights, for: caller) == 0 {
       guard ownerOverride else { throw .NFS4ERR_ACCESS }
-      // Only the MDS knows whether the caller is the owner after squashing.
+      // Only the MDS knows whether the caller owns the file after squashing.
       let nothing = READ4args(stateid: .anonymous, offset: 0, count: 0)
       _ = try forwarder.call(READ.self, nothing, on: object.handle, for: caller)
     }

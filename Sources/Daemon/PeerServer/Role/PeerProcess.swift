@@ -63,8 +63,8 @@ struct PeerProcess {
     self.problems = problems
     self.logger = logger
     identity = PeerIdentity(node: settings.locality.node, cacheDirectory: settings.cache.path)
-    // Clients treat servers with the same owner as one server. A mount expects its server to keep
-    // the owner across restarts.
+    // Clients treat servers with the same server_owner4 as one server, and a mount expects it to
+    // stay the same across restarts.
     serverOwner = ServerOwner4(minorId: 0, majorId: Array(identity.number.utf8))
     verifier = .random(in: 1...(.max))
     grants = GrantStore(loops: Array(group.makeIterator()), lease: LeaseClock())
