@@ -67,6 +67,26 @@ import Testing
     await server.listener.close()
   }
 
+  @Test("acknowledgements are not polled on a quiet connection, but again after the next reply")
+  func confirmation() async throws {
+    let socket = try PlainSocket(receiveBytes: 64 << 10)
+    let (server, connection) = try await replied { address in
+      try socket.connect(address)
+      try socket.send(record(10, 0, 2, 7, 1, 1, 0, 0, 0, 0))
+    }
+    await socket.receive(Self.replyBytes + 28)
+    connection.resetUnlessConfirmed(within: .milliseconds(400))
+    let isPolling = { @Sendable in connection.handler.value.isWatchingAcknowledgements }
+    while try await connection.eventLoop.submit(isPolling).get() {
+      try await Task.sleep(for: .milliseconds(10))
+    }
+    #expect(connection.channel.isActive)
+    try socket.send(record(11, 0, 2, 7, 1, 1, 0, 0, 0, 0))
+    try await connection.channel.closeFuture.get()
+    #expect(await socket.receiveAll() < Self.replyBytes)
+    await server.listener.close()
+  }
+
   @Test("the end offset of each topic's last reply is kept until it is acknowledged")
   func ends() {
     var ends = ReplyBoundaries()

@@ -81,19 +81,46 @@ extension RPCChannelHandler {
   func resetUnlessConfirmed(within limit: TimeAmount) {
     guard let context, confirmationLimit == nil else { return }
     confirmationLimit = limit
-    pollForAcknowledgement(behind: confirmedBytes(context), since: .now())
+    watchAcknowledgements(behind: confirmedBytes(context), within: limit, context)
+  }
+
+  /// Polls until the remote TCP has acknowledged all data. Call it before more data is written.
+  /// - Parameter position: the number of bytes that are acknowledged already.
+  func watchAcknowledgements(
+    behind position: Int, within limit: TimeAmount, _ context: ChannelHandlerContext
+  ) {
+    guard !isWatchingAcknowledgements else { return }
+    isWatchingAcknowledgements = true
+    let round = Self.currentRound(for: limit)
+    pollForAcknowledgement(behind: position, since: round, after: round, limit, context)
+  }
+
+  /// Returns the start of the current eighth of `limit`. All connections poll at these moments, so
+  /// that their number does not affect how often an event loop wakes up.
+  private static func currentRound(for limit: TimeAmount) -> NIODeadline {
+    let now = NIODeadline.now().uptimeNanoseconds
+    return .uptimeNanoseconds(now - now % UInt64(max(1, limit.nanoseconds / 8)))
   }
 
   /// - Parameters:
-  ///   - position: the number of bytes acknowledged at the previous check.
+  ///   - position: the number of bytes acknowledged in `round`.
   ///   - moment: when that number last grew, or when nothing was last outstanding.
-  private func pollForAcknowledgement(behind position: Int, since moment: NIODeadline) {
-    guard let context, let limit = confirmationLimit else { return }
-    let (now, confirmed) = (NIODeadline.now(), confirmedBytes(context))
-    let since = confirmed > position || confirmed >= writtenBytes ? now : moment
-    guard now - since < limit else { return reset(context, promise: nil) }
-    context.eventLoop.assumeIsolated().scheduleTask(in: .nanoseconds(limit.nanoseconds / 8)) {
-      self.pollForAcknowledgement(behind: confirmed, since: since)
+  private func pollForAcknowledgement(
+    behind position: Int, since moment: NIODeadline, after round: NIODeadline, _ limit: TimeAmount,
+    _ context: ChannelHandlerContext
+  ) {
+    let next = round + .nanoseconds(limit.nanoseconds / 8)
+    context.eventLoop.assumeIsolated().scheduleTask(deadline: next) {
+      guard let context = self.context else { return }
+      let confirmed = self.writtenBytes - self.unconfirmedBytes()
+      guard confirmed < self.writtenBytes else {
+        self.isWatchingAcknowledgements = false
+        return
+      }
+      let now = Self.currentRound(for: limit)
+      let since = confirmed > position ? now : moment
+      guard now - since < limit else { return self.reset(context, promise: nil) }
+      self.pollForAcknowledgement(behind: confirmed, since: since, after: now, limit, context)
     }
   }
 

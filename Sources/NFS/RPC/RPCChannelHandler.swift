@@ -86,6 +86,8 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   var gate: ReplyGate?
   /// See `RPCConnection.resetUnlessConfirmed`.
   var confirmationLimit: TimeAmount?
+  /// Whether `confirmationLimit` is being checked, which ends when all data is acknowledged.
+  var isWatchingAcknowledgements = false
   /// The value of `writtenBytes` when all bytes were last seen to be acknowledged.
   var allConfirmedBytes = 0
   /// The bytes written since the last accounting step.
@@ -506,6 +508,9 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     _ byteCount: Int, holding heldBytes: Int, _ promise: EventLoopPromise<Void>?,
     _ context: ChannelHandlerContext
   ) -> EventLoopPromise<Void>? {
+    if let confirmationLimit {
+      watchAcknowledgements(behind: writtenBytes, within: confirmationLimit, context)
+    }
     writtenBytes &+= byteCount
     guard account.isLimited else { return promise }
     unnotedBytes += heldBytes

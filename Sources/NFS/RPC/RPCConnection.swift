@@ -85,7 +85,7 @@ public final class RPCConnection: Sendable {
   /// Maps the credentials of calls on this connection to principals.
   public let authenticator: any RPCAuthenticator
   public let localAddress: SocketAddress?
-  private let handler: NIOLoopBound<RPCChannelHandler>
+  let handler: NIOLoopBound<RPCChannelHandler>
   private let lastReceived = Atomic<Int64>(0)
   private let receivedBytes = Atomic<UInt64>(0)
 
