@@ -230,7 +230,7 @@ private struct ServedBlocks {
       await blocks.expectGarbage(.REPORT, REPORT1(json: ByteBuffer(string: "nonsense")).xdr)
       let answer = try await blocks.member.call(
         .REPORT, REPORT1(json: ByteBuffer(string: "{}")).xdr)
-      #expect(try REPORT1(xdr: answer).json == ByteBuffer(string: "[]"))
+      #expect(try REPORT1reply(xdr: answer).jobs.json == ByteBuffer(string: "[]"))
     }
   }
 }

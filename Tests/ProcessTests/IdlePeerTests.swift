@@ -10,18 +10,30 @@ extension ProcessTests {
       var peers: [Peer]
     }
 
-    private func reports(at mds: Daemon) async throws -> (decoded: Int, unchanged: Int) {
-      let lines = String(decoding: try await mds.get("/metrics"), as: UTF8.self)
-        .split(separator: "\n")
-      func count(_ name: String) throws -> Int {
-        let line = lines.first { $0.hasPrefix("p2pnfs_reports_\(name)_total ") }
-        let value = line?.split(separator: " ").last.flatMap { Int($0) }
-        return try #require(value)
+    /// The numbers of requests that the MDS has received, by kind.
+    private struct Requests {
+      let decoded: Int
+      let unchanged: Int
+      let rulePolls: Int
+      let compounds: Int
+
+      init(at mds: Daemon) async throws {
+        let lines = String(decoding: try await mds.get("/metrics"), as: UTF8.self)
+          .split(separator: "\n")
+        func count(_ name: String) throws -> Int {
+          let values = lines.filter { $0.hasPrefix("p2pnfs_\(name)_total") }
+            .compactMap { $0.split(separator: " ").last.flatMap { Int($0) } }
+          try #require(!values.isEmpty)
+          return values.reduce(0, +)
+        }
+        decoded = try count("reports_decoded")
+        unchanged = try count("reports_unchanged")
+        rulePolls = try count("rule_polls")
+        compounds = try count("compounds")
       }
-      return (try count("decoded"), try count("unchanged"))
     }
 
-    @Test("the MDS decodes no reports of an idle peer, which still receives its jobs")
+    @Test("an idle peer sends only empty reports and a few renewals, and still receives its jobs")
     func emptyReports() async throws {
       let cluster = try await Cluster.create()
       let token = cluster.directory + "/token"
@@ -29,13 +41,16 @@ extension ProcessTests {
       let mds = try await cluster.startMDS(cluster.mds(more: "  token_file: \(token)"))
       let peer = try await cluster.startPeer()
 
-      var start = try await reports(at: mds)
-      try await eventually("three empty reports in a row", within: .seconds(60)) {
+      var start = try await Requests(at: mds)
+      try await eventually("four empty reports without a poll of the rules", within: .seconds(60)) {
         try await Task.sleep(for: .milliseconds(200))
-        let now = try await reports(at: mds)
-        if now.decoded != start.decoded { start = now }
-        return now.unchanged >= start.unchanged + 3
+        let now = try await Requests(at: mds)
+        if now.decoded != start.decoded || now.rulePolls != start.rulePolls { start = now }
+        return now.unchanged >= start.unchanged + 4
       }
+      // A busy peer renews its lease ten times in these five report intervals.
+      let end = try await Requests(at: mds)
+      #expect(end.compounds - start.compounds <= end.unchanged - start.unchanged + 2)
       let overview = try JSONDecoder().decode(
         Overview.self, from: Data(try await mds.get("/v1/cluster")))
       #expect(overview.peers.map(\.state) == ["serving"])
@@ -44,7 +59,7 @@ extension ProcessTests {
         try Daemon.program("p2pnfs"), "drain", "--peers", cluster.peerNode.address, "--wait",
         "--token-file", token,
       ])
-      #expect(try await reports(at: mds).decoded > start.decoded)
+      #expect(try await Requests(at: mds).decoded > start.decoded)
       #expect(peer.isRunning)
       await cluster.close()
     }

@@ -54,6 +54,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   let accusations: Counter
   private let decodedReports: Counter
   private let unchangedReports: Counter
+  private let rulePolls: Counter
 
   init(
     own: MemberID, locality: Locality, policy: Policy, export: BlockExport<Tree>,
@@ -84,6 +85,8 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     decodedReports = metrics.counter("reports_decoded", "Whole status reports from peers.")
     unchangedReports = metrics.counter(
       "reports_unchanged", "Empty status reports, which idle peers send instead of whole ones.")
+    rulePolls = metrics.counter(
+      "rule_polls", "Requests for the cache rules from peers that have not reported recently.")
   }
 
   /// Calls `body` with the exchange locked.
@@ -186,7 +189,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     guard arguments != .unchanged else {
       unchangedReports.add(1)
       let isCurrent = hooks.withLock { $0 }.onUnchanged?(call.member) ?? false
-      return call.reply(isCurrent ? REPORT1.unchanged : REPORT1.reportNeeded)
+      return reply(toReport: call, isCurrent ? .unchanged : .reportNeeded)
     }
     decodedReports.add(1)
     pool.submit { status in
@@ -196,23 +199,30 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
           Array(arguments.json.readableBytesView)),
         json.count <= REPORT1.limitBytes
       else { return call.refuse() }
-      call.reply(REPORT1(json: ByteBuffer(bytes: json)))
+      self.reply(toReport: call, REPORT1(json: ByteBuffer(bytes: json)))
     }
+  }
+
+  private func reply(toReport call: MemberCall, _ jobs: REPORT1) {
+    call.reply(REPORT1reply(jobs: jobs, rules: rules(KEEP1args(rules: 0, files: []), for: call)))
+  }
+
+  private func rules(_ arguments: KEEP1args, for call: MemberCall) -> KEEP1res {
+    var reply = forbidden.reply(to: arguments, exports: exports(call.connection.remoteHost))
+    reply.secure = secureExports()
+    return reply
   }
 
   private func receivedKeep(_ call: MemberCall) {
     guard let arguments = try? KEEP1args(xdr: call.body) else { return call.refuse() }
-    let answer = { @Sendable in
-      var reply = self.forbidden.reply(
-        to: arguments, exports: self.exports(call.connection.remoteHost))
-      reply.secure = self.secureExports()
-      call.reply(reply)
+    // A poll names no files, and costs less than a change of threads.
+    guard !arguments.files.isEmpty else {
+      rulePolls.add(1)
+      return call.reply(rules(arguments, for: call))
     }
-    // The periodic poll names no files, and costs less than a change of threads.
-    guard !arguments.files.isEmpty else { return answer() }
     pool.submit { status in
       guard case .active = status else { return call.refuse() }
-      answer()
+      call.reply(self.rules(arguments, for: call))
     }
   }
 

@@ -29,7 +29,7 @@ import XDR
 ///             message1      REPORT_CORRUPT(message1) = 8;  /* REPORT_CORRUPT1args, void: MDS */
 ///             message1      PRIORITIZE(message1) = 9;      /* CANCEL1args, void */
 ///             message1      DEADLOCK_PROBE(message1) = 10; /* DEADLOCK_PROBE1args, void */
-///             message1      REPORT(message1) = 11;         /* REPORT1args, REPORT1res: MDS */
+///             message1      REPORT(message1) = 11;         /* REPORT1args, REPORT1reply: MDS */
 ///             message1      KEEP(message1) = 12;           /* KEEP1args, KEEP1res: MDS */
 ///             message1      GOSSIP(message1) = 13;         /* GOSSIP1args, void */
 ///             message1      MEMBERS(message1) = 14;        /* void, REPORT1res */

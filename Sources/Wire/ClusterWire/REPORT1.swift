@@ -31,3 +31,26 @@ public struct REPORT1: XDRCodable, Hashable, Sendable {
     encoder.opaque(json)
   }
 }
+
+/// The result of REPORT. It includes the result of a KEEP without files, which saves that call.
+///
+///     struct REPORT1reply { REPORT1res jobs; KEEP1res rules; };
+public struct REPORT1reply: XDRCodable, Hashable, Sendable {
+  public var jobs: REPORT1
+  public var rules: KEEP1res
+
+  public init(jobs: REPORT1, rules: KEEP1res) {
+    self.jobs = jobs
+    self.rules = rules
+  }
+
+  public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    jobs = try REPORT1(from: &decoder)
+    rules = try KEEP1res(from: &decoder)
+  }
+
+  public func encode(to encoder: inout XDREncoder) {
+    jobs.encode(to: &encoder)
+    rules.encode(to: &encoder)
+  }
+}

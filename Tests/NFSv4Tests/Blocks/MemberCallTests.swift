@@ -37,6 +37,13 @@ import Testing
       [Corruption(0, 0x1_0001, .tooLong(claimed: 0x1_0001, limit: 65_536))])
   }
 
+  @Test("the reply to REPORT ends with the cache rules")
+  func reportReply() {
+    expectWire(
+      REPORT1reply(jobs: .unchanged, rules: KEEP1res(rules: 7, forbidden: [], exports: [9])),
+      [0, 0, 7, 0, 1, 9, 2])
+  }
+
   @Test("KEEP carries at most 8192 files, as 64-bit identifiers")
   func keep() {
     expectWire(

@@ -8,30 +8,41 @@ import Synchronization
 /// Evicts files that the MDS's export rules no longer allow peers to cache, and files that no
 /// longer exist.
 ///
-/// The peer polls the MDS every few seconds for the version of its rules. At startup and whenever
-/// the version changes, it asks the MDS about every cached file. It repeats the scan a minute
-/// later, because a block may meanwhile have arrived from a peer that still had the old rules.
+/// The peer learns the version of the rules from the replies to its reports, and polls the MDS if
+/// there is none for a few seconds. At startup and whenever the version changes, it asks the MDS
+/// about every cached file. It repeats the scan a minute later, because a block may meanwhile have
+/// arrived from a peer that still had the old rules.
 struct CacheRules: Sendable {
+  /// Holds the rules in the latest reply to a report until they are applied.
+  final class Inbox: Sendable {
+    let latest = Mutex<KEEP1res?>(nil)
+  }
+
   /// The poll interval while the MDS does not reply.
   private static let retryInterval = Duration.milliseconds(200)
-  /// The number of polls between the first scan and the second.
-  private static let rescanDelayPolls = 12
+  /// How often the inbox is checked in one poll interval.
+  private static let stepsPerPoll = 5
+  /// The number of those steps between the first scan and the second.
+  private static let rescanDelaySteps = 12 * stepsPerPoll
 
   let exchange: BlockExchange
   let threads: NIOThreadPool
   let logger: Logger
   /// The poll interval.
   var interval = Duration.seconds(5)
+  var inbox = Inbox()
   /// Called for each reply from the MDS, with whether none, some or all exports are `secure`.
   var onSecureExports: @Sendable (SecureExports1) -> Void = { _ in }
 
   /// Polls the MDS until the task is cancelled.
   func run() async throws {
     var applied: UInt64 = 0
-    var roundsLeft: Int?
+    var step = 0
+    var rescanStep: Int?
     var knownReopenCount = 0
     while true {
-      let current = await ask(applied)
+      var current = inbox.latest.withLock { $0.take() }
+      if current == nil { current = await ask(applied) }
       if let current {
         onSecureExports(current.secure)
         let exports = Set(current.exports)
@@ -49,14 +60,22 @@ struct CacheRules: Sendable {
         if current.rules != applied {
           if await apply(current.rules) {
             applied = current.rules
-            roundsLeft = Self.rescanDelayPolls
+            rescanStep = step + Self.rescanDelaySteps
           }
-        } else if let left = roundsLeft {
-          roundsLeft = left > 0 ? left - 1 : nil
-          if left == 0 { _ = await apply(applied) }
+        } else if let due = rescanStep, step > due {
+          rescanStep = nil
+          _ = await apply(applied)
         }
       }
-      try await Task.sleep(for: current == nil ? Self.retryInterval : interval)
+      guard current != nil else {
+        try await Task.sleep(for: Self.retryInterval)
+        continue
+      }
+      for _ in 0..<Self.stepsPerPoll {
+        try await Task.sleep(for: interval / Self.stepsPerPoll)
+        step += 1
+        if inbox.latest.withLock({ $0 != nil }) { break }
+      }
     }
   }
 

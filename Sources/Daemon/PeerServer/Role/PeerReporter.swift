@@ -11,7 +11,7 @@ import Support
 import Synchronization
 
 /// Sends a status report to the MDS every few seconds, and applies the jobs and policy updates in
-/// the reply. While the status does not change, the reports are empty.
+/// the reply. While the status does not change, the reports are empty and less frequent.
 struct PeerReporter: Sendable {
   /// The maximum numbers of files and events in a report, which keep it to a few kilobytes.
   static let fileCount = 12
@@ -19,9 +19,6 @@ struct PeerReporter: Sendable {
   static let timeout = TimeAmount.seconds(4)
   /// The maximum size of a report that includes recorded reads.
   static let fullBytes = 60_000
-  /// The maximum number of empty reports in a row. A full report then follows, in case a delayed
-  /// old report has overwritten a newer one at the MDS.
-  static let unchangedLimit = 100
 
   let status: PeerStatus
   let links: BlockLinks
@@ -30,6 +27,7 @@ struct PeerReporter: Sendable {
   let mdsCheck: MDSAddressCheck
   let boot: UInt64
   let logger: Logger
+  let rules = CacheRules.Inbox()
 
   /// Sends reports until the task is cancelled.
   func run() async throws {
@@ -37,7 +35,7 @@ struct PeerReporter: Sendable {
     var lastEventNumber = 0
     var interval = 1.0
     var last: (report: PeerReport, reply: ReportReply)?
-    var unchangedCount = 0
+    var pace = ReportPace()
     while true {
       try await Task.sleep(for: .seconds(interval))
       var report = status.report(boot: boot)
@@ -47,10 +45,12 @@ struct PeerReporter: Sendable {
       last?.report.uptimeSeconds = report.uptimeSeconds
       let isIdle = last?.report == report && !status.exchange.reads.isOn
       status.client.setIdle(isIdle)
-      if isIdle, unchangedCount < Self.unchangedLimit, await call(.unchanged) == .unchanged {
-        unchangedCount += 1
+      let kind = pace.next(isUnchanged: isIdle, intervalSeconds: interval)
+      if kind == .skipped { continue }
+      if kind == .empty, await call(.unchanged) == .unchanged {
+        pace.confirmed()
       } else {
-        unchangedCount = 0
+        pace = ReportPace()
         last = await send(report).map { (report, $0) }
       }
       guard let reply = last?.reply else {
@@ -103,8 +103,11 @@ struct PeerReporter: Sendable {
         continuation.resume(returning: $0)
       }
     }
-    guard let body = try? result.get().opened() else { return nil }
-    return try? REPORT1(xdr: body)
+    guard let body = try? result.get().opened(), let reply = try? REPORT1reply(xdr: body) else {
+      return nil
+    }
+    rules.latest.withLock { $0 = reply.rules }
+    return reply.jobs
   }
 }
 
