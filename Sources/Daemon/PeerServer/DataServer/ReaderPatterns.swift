@@ -1,4 +1,5 @@
 import Support
+import Swarm
 
 /// The read-ahead state of each reader, keyed by grant. An evicted pattern is detected again within
 /// two READs.

@@ -9,7 +9,7 @@
 ///
 /// The Linux client issues its own read-ahead READs concurrently, and they may arrive in any order.
 /// An access inside the prefetched window therefore counts as sequential.
-struct ReadAhead: Sendable {
+public struct ReadAhead: Sendable {
   /// The initial window size in blocks.
   static let firstWindow: UInt32 = 4
   /// The factor by which the window grows on each sequential access.
@@ -23,14 +23,14 @@ struct ReadAhead: Sendable {
   private var window: UInt32 = 0
 
   /// - Parameter limit: the maximum window size in blocks, or 0 to disable read-ahead.
-  init(limit: UInt32) { self.limit = limit }
+  public init(limit: UInt32) { self.limit = limit }
 
   /// Records an access.
   /// - Parameters:
   ///   - blocks: the blocks being read.
   ///   - blockCount: the number of blocks in the file.
   /// - Returns: the blocks to prefetch, which may be none.
-  mutating func access(_ blocks: ClosedRange<UInt32>, blockCount: UInt32) -> Range<UInt32> {
+  public mutating func access(_ blocks: ClosedRange<UInt32>, blockCount: UInt32) -> Range<UInt32> {
     guard limit > 0, blocks.upperBound < blockCount else { return 0..<0 }
     let next = blocks.upperBound + 1
     // After a read that ends inside a block, the next sequential read starts in that same block.

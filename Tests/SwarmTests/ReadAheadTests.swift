@@ -1,6 +1,6 @@
 import Testing
 
-@testable import PeerServer
+@testable import Swarm
 
 @Suite struct ReadAheadTests {
   @Test("the read-ahead window of a sequential reader grows")
