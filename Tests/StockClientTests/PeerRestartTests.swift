@@ -28,22 +28,26 @@ extension StockClients {
       cmp -n $((n * 512)) /tmp/read /tmp/blocks
       """
 
-    /// Adds the export /env, once. No export is secure, because Linux could not migrate otherwise.
+    private func configuration(of cluster: Cluster) -> String {
+      let export =
+        "{path: \(cluster.exportPath), pseudo: /env, \(Cluster.allClients), "
+        + "serve: {metadata: true}}"
+      return cluster.mdsConfiguration.replacing("exports:\n", with: "exports:\n  - \(export)\n")
+    }
+
+    /// Adds the export /env, once.
     private func prepare() async throws -> Cluster {
       let cluster = try SharedCluster.get()
-      @Sendable func hasReloaded() throws -> Bool {
+      let path = cluster.network.directory + "/mds.yml"
+      if try String(contentsOfFile: path, encoding: .utf8).contains("pseudo: /env") {
+        return cluster
+      }
+      try configuration(of: cluster).write(toFile: path, atomically: true, encoding: .utf8)
+      cluster.mds.reload()
+      try await eventually("the MDS has reloaded") {
         try String(contentsOfFile: cluster.mds.logPath, encoding: .utf8)
           .contains("configuration reloaded")
       }
-      if try hasReloaded() { return cluster }
-      let export =
-        "{path: \(cluster.exportPath), pseudo: /env, \(Cluster.allClients), "
-        + "secure: false, serve: {metadata: true}}"
-      try cluster.mdsConfiguration.replacing("    access:", with: "    secure: false\n    access:")
-        .replacing("exports:\n", with: "exports:\n  - \(export)\n")
-        .write(toFile: cluster.network.directory + "/mds.yml", atomically: true, encoding: .utf8)
-      cluster.mds.reload()
-      try await eventually("the MDS has reloaded") { try hasReloaded() }
       return cluster
     }
 
@@ -57,6 +61,8 @@ extension StockClients {
       let cluster = try await prepare()
       let (guest, node) = (cluster.guests[0], cluster.nodes[0])
       let peer = try await cluster.peer(0)
+      // After its migration, /mnt/env shares the session of this mount.
+      try await guest.mount(cluster.mdsNode.address, path: Cluster.pseudoPath, at: "/mnt/other")
       try await guest.mount(cluster.mdsNode.address, path: "/env", at: "/mnt/env")
       // An idle mount with a client ID of its own.
       try await guest.mount(
@@ -98,7 +104,13 @@ extension StockClients {
       try await survive("drain") { _ = try await cluster.order(0, "drain", "--force") }
       #expect(try await mountCount(from: node, on: guest) == 0)
       try await survive("the stop") { try await cluster.stopPeer(0) }
-      try await guest.check("touch /tmp/stop; cmp /mnt/idle/blocks /tmp/blocks")
+      try await guest.check("cmp /mnt/idle/locked /mnt/other/locked")
+      try await survive("a restart of the MDS") {
+        await cluster.mds.kill()
+        try await cluster.startMdsAgain(configuration: configuration(of: cluster))
+      }
+      try await guest.check(
+        "touch /tmp/stop; cmp /mnt/idle/blocks /tmp/blocks && cmp /mnt/other/blocks /tmp/blocks")
       let result = try await job.output()
       #expect(result.status == 0 && result.error.isEmpty, "\(result.output)\(result.error)")
     }

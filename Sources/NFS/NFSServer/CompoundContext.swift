@@ -43,8 +43,7 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
 
   /// Replaces the caller's address and privilege, and forgets what the peer itself had access to.
   mutating func act(for address: HostAddress, isPrivileged: Bool) {
-    caller.address = address
-    caller.isPrivileged = isPrivileged
+    caller = Caller(principal: caller.principal, address: address, isPrivileged: isPrivileged)
     (current, saved, currentStateid, savedStateid, referral) = (nil, nil, nil, nil, nil)
     (isExcluded, isProxied) = (false, true)
   }

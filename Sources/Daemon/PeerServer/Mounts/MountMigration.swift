@@ -101,16 +101,13 @@ final class MountMigration: Sendable {
   }
 
   /// Decides whether a mount moves now, and reports the reason if it does not. It blocks.
-  /// - Parameter isSecure: whether any export of the MDS has the `secure` option.
-  func mayMove(_ root: NfsFh4, of caller: Caller, holdsLocks: Bool, isSecure: Bool) -> Bool {
-    // Linux does not use a reserved port for a migrated mount, but does for its client ID. The MDS
-    // would refuse the mount's calls in that session, and the client would retry for ever.
-    var caller = caller
-    caller.isPrivileged = false
+  /// - Parameter needsReservedPort: whether the MDS would refuse the port above 1023 from which
+  ///   Linux connects a migrated mount. See `Caller.isMigrated`.
+  func mayMove(_ root: NfsFh4, of caller: Caller, holdsLocks: Bool, needsReservedPort: Bool) -> Bool
+  {
     let reason =
-      isSecure
-      ? "Linux migrates from a port above 1023, which needs 'secure: false' on every export; "
-        + "unmount and mount again instead"
+      needsReservedPort
+      ? "the export no longer has 'serve.metadata'; unmount and mount again instead"
       : prepare(root, of: caller, holdsLocks: holdsLocks)
     guard let reason else { return true }
     let until = MonotonicClock.now() + Self.obstacleLifetime
@@ -120,7 +117,8 @@ final class MountMigration: Sendable {
     return false
   }
 
-  /// Sets the target. A client cannot return from one that does not serve it.
+  /// Checks that the MDS would serve the client, then sets it as the migration target. A client
+  /// cannot move back to this peer if the migration fails.
   /// - Returns: the reason if the mount must stay.
   private func prepare(_ root: NfsFh4, of caller: Caller, holdsLocks: Bool) -> String? {
     guard !holdsLocks || mode == .forced else { return "locks are held" }

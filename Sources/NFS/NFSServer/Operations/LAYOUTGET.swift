@@ -169,9 +169,11 @@ extension MetadataOperations {
     _ = try self.object(file, for: context.caller, context)
     guard exportPolicy.mayBeServed(object, byPeerAt: origin) else { return nil }
     // The export has admitted this caller, so it admits every port unless the caller's is reserved.
+    // A migrated mount counts as reserved, and does connect to data servers from such a port.
     let signed = SignedGrant(
       file: file, proxyStateid: grant.stateid.other, clientid: reader, change: version.change,
-      size: version.size, needsReservedPort: context.caller.isPrivileged)
+      size: version.size,
+      needsReservedPort: context.caller.isPrivileged || context.caller.isMigrated)
     return signed.handle(
       cookie: routing.value, registration: server.stateid.other, client: context.caller.address,
       sign: cluster.grantCode)

@@ -9,7 +9,7 @@ import XDR
 public struct CompoundRun: Sendable {
   /// The session slot that the COMPOUND holds, if it runs in a session.
   public private(set) var ticket: SlotTicket?
-  public let caller: Caller
+  public internal(set) var caller: Caller
   public let minorversion: UInt32
   /// The ID of the connection that carried the request.
   public let connection: ConnectionID

@@ -17,6 +17,7 @@ public final class SessionService: Sendable {
   private let mayReclaim: @Sendable (ClientRecord) -> Bool
   private let isNameTaken: @Sendable (ReclaimKey) -> Bool
   private let awaitsPrivilegedClient: @Sendable (_ ownerid: [UInt8]) -> Bool
+  private let hasMetadataExports: @Sendable () -> Bool
   private let onDropped: @Sendable ([ClientRecord]) -> Void
   private let onUnprivileged: @Sendable (Caller) -> Void
   public let limits: SessionLimits
@@ -42,6 +43,7 @@ public final class SessionService: Sendable {
   ///     called with the table locked.
   ///   - awaitsPrivilegedClient: whether a privileged client with that owner may still return after
   ///     a restart; called with the table locked.
+  ///   - hasMetadataExports: whether mounts can migrate from peers to this server.
   ///   - onUnprivileged: called when a request is refused because of its source port.
   ///   - onDropped: called with clients that expired, were destroyed or restarted.
   public init(
@@ -51,6 +53,7 @@ public final class SessionService: Sendable {
     mayReclaim: @escaping @Sendable (ClientRecord) -> Bool = { _ in false },
     isNameTaken: @escaping @Sendable (ReclaimKey) -> Bool = { _ in false },
     awaitsPrivilegedClient: @escaping @Sendable (_ ownerid: [UInt8]) -> Bool = { _ in false },
+    hasMetadataExports: @escaping @Sendable () -> Bool = { false },
     onUnprivileged: @escaping @Sendable (Caller) -> Void = { _ in },
     onDropped: @escaping @Sendable ([ClientRecord]) -> Void
   ) {
@@ -62,6 +65,7 @@ public final class SessionService: Sendable {
     self.mayReclaim = mayReclaim
     self.isNameTaken = isNameTaken
     self.awaitsPrivilegedClient = awaitsPrivilegedClient
+    self.hasMetadataExports = hasMetadataExports
     self.onUnprivileged = onUnprivileged
     self.onDropped = onDropped
   }
@@ -143,12 +147,16 @@ public final class SessionService: Sendable {
       principal: caller.principal)
     let now = now()
     var verdict: SequenceVerdict?
+    var isMigrated = false
     var run = CompoundRun(
       ticket: nil, caller: caller, header: header, connection: connection, decoder: decoder,
       maxResponseBytes: Int(limits.maxResponseBytes))
     run.step { _, run, encoder throws(OperationFailure) in
       try run.run(SEQUENCE.self, &encoder) { arguments throws(Nfsstat4) in
-        try self.checkPort(of: caller, for: .session(arguments.sessionid))
+        isMigrated = self.isMigratedMount(caller, in: arguments.sessionid)
+        if !isMigrated { try self.checkPort(of: caller, for: .session(arguments.sessionid)) }
+        // A migrated mount must not get the cached reply to a privileged request.
+        let fingerprint = isMigrated ? fingerprint ^ 2 : fingerprint
         // The RPC header and the COMPOUND header count towards the size (RFC 8881 §18.36.3).
         let outcome = self.table.withLock { table -> Result<SequenceVerdict, Nfsstat4> in
           Result { () throws(Nfsstat4) in
@@ -175,6 +183,7 @@ public final class SessionService: Sendable {
       return .reply(run.finish())
     case .run(let ticket, _):
       run.enter(ticket)
+      run.caller.isMigrated = isMigrated
       return .run(run)
     case nil:
       return .reply(run.finish())
@@ -266,7 +275,9 @@ public final class SessionService: Sendable {
         return try self.change { table throws(Nfsstat4) in
           try table.createSession(
             arguments, minorversion: minorversion, principal: caller.principal,
-            connection: connection, now: now, random: &random, mayReclaim: self.mayReclaim)
+            connection: connection, now: now, random: &random,
+            privilegedCreator: caller.isPrivileged ? caller.address : nil,
+            mayReclaim: self.mayReclaim)
         }
       }
     case .OP_BIND_CONN_TO_SESSION:
@@ -317,6 +328,8 @@ public final class SessionService: Sendable {
     _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ encoder: inout XDREncoder
   ) throws(OperationFailure) {
     guard let ticket = run.ticket else { throw OperationFailure(.NFS4ERR_OP_NOT_IN_SESSION) }
+    // Linux manages its session on the connection that created it.
+    if run.caller.isMigrated { try run.refuse(opnum, .NFS4ERR_ACCESS) }
     switch opnum {
     case .OP_BACKCHANNEL_CTL:
       try run.run(BACKCHANNEL_CTL.self, &encoder) { arguments throws(Nfsstat4) in
@@ -335,6 +348,14 @@ public final class SessionService: Sendable {
     default:
       // SET_SSV without SP4_SSV (RFC 8881 §18.47.3).
       try run.refuse(.OP_SET_SSV, .NFS4ERR_INVAL)
+    }
+  }
+
+  private func isMigratedMount(_ caller: Caller, in sessionid: Sessionid4) -> Bool {
+    guard !caller.isPrivileged else { return false }
+    let hasExports = hasMetadataExports()
+    return table.withLock {
+      $0.admitsMigratedMount(to: sessionid, from: caller.address, hasMetadataExports: hasExports)
     }
   }
 

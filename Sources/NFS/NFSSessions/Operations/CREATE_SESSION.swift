@@ -8,15 +8,21 @@ extension SessionTable {
   /// Confirmation drops the client's previous instance; see `takeDropped`.
   /// - Parameters:
   ///   - minorversion: the COMPOUND's minor version, which the session's callbacks also use.
+  ///   - privilegedCreator: the caller's address, if the caller is privileged.
   ///   - mayReclaim: whether a returning client held state when the server restarted.
   public mutating func createSession(
     _ arguments: CREATE_SESSION4args, minorversion: UInt32, principal: RPCPrincipal,
     connection: ConnectionID, now: Duration, random: inout some RandomNumberGenerator,
-    mayReclaim: (ClientRecord) -> Bool = { _ in false }
+    privilegedCreator: HostAddress? = nil, mayReclaim: (ClientRecord) -> Bool = { _ in false }
   ) throws(Nfsstat4) -> CREATE_SESSION4resok {
     guard let record = clients[arguments.clientid] else { throw .NFS4ERR_STALE_CLIENTID }
     if arguments.sequence == record.createSequence &- 1, let reply = record.createReply {
-      return try reply.get()
+      let created = try reply.get()
+      // Client IDs can be guessed, and the session ID is a secret: see `admitsMigratedMount`. This
+      // also applies while no export is secure, because a reload can change that.
+      let creator = sessions[created.sessionid]?.privilegedCreator
+      guard creator == nil || creator == privilegedCreator else { throw .NFS4ERR_SEQ_MISORDERED }
+      return created
     }
     guard arguments.sequence == record.createSequence else { throw .NFS4ERR_SEQ_MISORDERED }
     // Only the request that confirms the client ID must come from its principal (§18.36.4).
@@ -29,7 +35,8 @@ extension SessionTable {
     do {
       reply = .success(
         try makeSession(
-          arguments, minorversion, client: record, connection: connection, random: &random))
+          arguments, minorversion, client: record, privilegedCreator: privilegedCreator,
+          connection: connection, random: &random))
     } catch {
       reply = .failure(error)
     }
@@ -67,7 +74,8 @@ extension SessionTable {
 
   private mutating func makeSession(
     _ arguments: CREATE_SESSION4args, _ minorversion: UInt32, client: ClientRecord,
-    connection: ConnectionID, random: inout some RandomNumberGenerator
+    privilegedCreator: HostAddress?, connection: ConnectionID,
+    random: inout some RandomNumberGenerator
   ) throws(Nfsstat4) -> CREATE_SESSION4resok {
     let known: CreateSession4Flags = [.PERSIST, .CONN_BACK_CHAN, .CONN_RDMA]
     guard arguments.flags.isSubset(of: known) else { throw .NFS4ERR_INVAL }
@@ -80,6 +88,7 @@ extension SessionTable {
     let sessionid = Sessionid4(high: client.clientid, low: random.next())
     sessions[sessionid] = Session(
       sessionid: sessionid, clientid: client.clientid, host: client.host,
+      privilegedCreator: privilegedCreator,
       foreAttrs: fore, backAttrs: back, cbProgram: arguments.cbProgram,
       cbCredential: credential ?? .none,
       wantsBackchannel: wantsBackchannel, minorversion: minorversion)

@@ -10,6 +10,9 @@ struct Session: Sendable {
   let clientid: Clientid4
   /// The key for the per-host quota of cached replies.
   let host: HostKey
+  /// The address of the caller that created the session, if that caller was privileged. Only
+  /// privileged callers at this address are told the session's ID.
+  let privilegedCreator: HostAddress?
   let foreAttrs: ChannelAttrs4
   let backAttrs: ChannelAttrs4
   var cbProgram: UInt32

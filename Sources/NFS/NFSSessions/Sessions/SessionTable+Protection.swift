@@ -1,4 +1,5 @@
 import NFSv4
+import Support
 
 /// Keeps unprivileged users of a host away from the client ID and sessions of its kernel.
 ///
@@ -27,5 +28,18 @@ extension SessionTable {
     case .session(let sessionid):
       return clientid(of: sessionid).flatMap { clients[$0]?.isPrivileged } == true
     }
+  }
+
+  /// Whether an unprivileged caller at this address may send requests in a protected session: see
+  /// `Caller.isMigrated`. The 64 random bits of the session ID show that it is the kernel.
+  /// - Parameter hasMetadataExports: whether mounts can migrate to this server. Those that have
+  ///   done so keep their sessions if that changes, because Linux retries NFS4ERR_BADSESSION for
+  ///   ever, whereas it reports an export's refusal.
+  mutating func admitsMigratedMount(
+    to sessionid: Sessionid4, from address: HostAddress, hasMetadataExports: Bool
+  ) -> Bool {
+    if hasMetadataExports { expectsMigratedMounts = true }
+    return expectsMigratedMounts && isProtected(.session(sessionid))
+      && sessions[sessionid]?.privilegedCreator == address
   }
 }

@@ -78,8 +78,11 @@ public final class Export: Sendable {
   /// Whether both the caller's address and its source port may use the export.
   func admits(_ caller: Caller) -> Bool {
     let rules = rules.withLock { $0 }
-    return (caller.isPrivileged || !rules.definition.isSecure)
-      && rules.definition.isClientAllowed(caller.address)
+    let admitsPort =
+      caller.isMigrated
+      ? rules.definition.servesMetadata && !rules.definition.isWritable
+      : caller.isPrivileged || !rules.definition.isSecure
+    return admitsPort && rules.definition.isClientAllowed(caller.address)
   }
 
   /// Whether at least some clients may write.
