@@ -207,6 +207,18 @@ import Testing
     }
   }
 
+  @Test(
+    "a change waits for the leases of a previous run, even if no export has metadata any more",
+    arguments: Change.allCases)
+  func metadataRemoved(change: Change) throws {
+    let bench = try Bench()
+    try bench.distribute()
+    let restarted = try Bench(history: ReclaimHistory(records: bench.disk.records))
+    restarted.server.tree.servesMetadata.withLock { $0 = false }
+    // The peer has not sent RECLAIM_COMPLETE, so the grace period waits for it.
+    #expect([.NFS4ERR_DELAY, .NFS4ERR_GRACE].contains(restarted.perform(change)))
+  }
+
   @Test("an open file is kept for two lease periods")
   func keptFiles() throws {
     let bench = try Bench()

@@ -232,8 +232,11 @@ extension MetadataOperations {
     return found
   }
 
-  /// Waits for the peers that list a directory, unless the name exists and will only be opened. If
-  /// it is removed meanwhile, that removal keeps the directory from being distributed.
+  /// Begins a change to the directory, waiting for peers to invalidate their cached copies.
+  ///
+  /// Returns nil instead if the name exists, since OPEN then creates nothing. If the name is
+  /// removed concurrently, OPEN may create it after all. That is safe: the removal itself keeps the
+  /// directory from being distributed to peers.
   private func beginCreating(
     _ name: Component4, in directory: FileSystem.Object, _ context: inout Context
   ) throws(Nfsstat4) -> ChangeBarrier<FileSystem>.Change? {
