@@ -136,6 +136,8 @@ public struct MetadataServerSettings: Hashable, Sendable {
       } else if let inner = exports.firstIndex(where: { $0.pseudo.hasPrefix(export.pseudo + "/") })
       {
         reason = "the pseudo path of exports[\(inner)] is below this export"
+      } else if export.serve.peers.isEmpty {
+        reason = "'serve.peers' admits no peer"
       } else if !hasPeers {
         reason = "peers cannot register without gossip.key_file or with 'layouts: none'"
       } else {
