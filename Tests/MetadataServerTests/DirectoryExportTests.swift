@@ -73,7 +73,7 @@ import VFS
     blocks = BlockExport(tree: tree, signer: tree.blockSigner, metrics: metrics)
     directories = DirectoryExport(
       operations: operations, signer: tree.blockSigner, metrics: metrics,
-      problems: ProblemTracker(logger: Logger(label: "test"))
+      problems: ProblemTracker(logger: Logger(label: "test")), directoryLimit: 16
     ) { _, work in work(true) }
     blocks.directories = directories
   }
@@ -178,6 +178,37 @@ import VFS
     #expect(throws: BlockFailure.refused) { try fetch(name) }
   }
 
+  @Test("a full table replaces an eighth of its objects per interval, and declines the others")
+  func full() throws {
+    for number in 0..<40 { try fixture.directory("export/sub/\(number)") }
+    func served() throws -> [Int] {
+      try (0..<40).filter {
+        let name = try name("sub/\($0)")
+        return (try? directories.object(name, for: peer)) != nil
+      }
+    }
+    var logged: UInt64 { operations.directories.withLog { $0.totalLogged } }
+    #expect(try served() == Array(0..<19))
+    #expect(try served() == Array(3..<19))
+    #expect(logged == 3)
+    host.clock.withLock { $0 += DirectoryExport.evictionInterval }
+    #expect(try served() == [0, 1, 2] + Array(6..<19))
+    #expect(logged == 6)
+    #expect(directories.tableSizes.contains(TableSize("directory_objects", 16)))
+    #expect(directories.tableSizes.contains(TableSize("directory_watches", 16)))
+  }
+
+  @Test("a directory with too many entries is refused, and not read again for the next call")
+  func tooLarge() throws {
+    for number in 0...DirectoryObject.entryLimit {
+      try #require(link(fixture.path("export/b"), fixture.path("export/sub/\(number)")) == 0)
+    }
+    let name = try name("sub")
+    #expect(throws: BlockFailure.refused) { try fetch(name) }
+    unlink(fixture.path("export/sub/0"))
+    #expect(throws: BlockFailure.refused) { try fetch(name) }
+  }
+
   @Test("only the current name is served, and it keeps its content")
   func names() throws {
     var name = try name()
@@ -206,6 +237,29 @@ import VFS
     #expect(try isLogged())
     #expect(throws: BlockFailure.gone) { try fetch(former) }
     #expect(try entries().count == 7)
+  }
+
+  @Test(
+    "a mount and an unmount are logged, by the sweep if they go unnoticed", .enabled(if: isRoot),
+    .needs(.tmpfs), arguments: [true, false])
+  func mounted(isNoticed: Bool) throws {
+    func logsRoot(_ change: () throws -> Void) throws -> Bool {
+      let former = try name()
+      _ = try fetch(former)
+      try change()
+      if !isNoticed {
+        _ = tree.monitor.takeExportsWithChangedMounts()
+        host.clock.withLock { $0 += DirectoryExport.sweepInterval }
+      }
+      directories.tick()
+      return try name().low > former.low
+    }
+    var mount: TestMount?
+    let afterMount = try logsRoot { mount = TestMount("tmpfs", on: fixture.path("export/sub")) }
+    try #require(mount != nil)
+    #expect(afterMount)
+    let afterUnmount = try logsRoot { mount = nil }
+    #expect(afterUnmount)
   }
 
   @Test("the sweep finds a change through a link in another directory")

@@ -79,6 +79,22 @@ extension DirectoryLog {
     #expect(reply.entries.map(\.key) == [1, 2])
   }
 
+  @Test("the tables stay bounded however many directories are distributed and withdrawn")
+  func bounded() {
+    var log = DirectoryLog(epoch: 7, leaseSeconds: 90, keyLimit: 64)
+    var peer = Follower(clientid: 1)
+    var hasBuiltAll = true
+    for key in UInt64(1)...2000 {
+      hasBuiltAll = log.distribute(key, [0, 2 * key, 2 * key + 1]) && hasBuiltAll
+      log.log(key)
+      for _ in 0..<2 { peer.sync(&log) }
+      log.expire(now: .zero)
+    }
+    #expect(hasBuiltAll && peer.versions.count <= 64)
+    #expect(log.tableSizes.contains(TableSize("directory_log", peer.versions.count)))
+    #expect(log.tableSizes.contains(TableSize("described_files", 0)))
+  }
+
   @Test("a holder that never acknowledges cannot renew its lease")
   mutating func noAcknowledgement() {
     _ = log.change(11)

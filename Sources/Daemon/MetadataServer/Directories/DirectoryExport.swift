@@ -19,8 +19,11 @@ import VFS
 final class DirectoryExport: Sendable {
   /// The size limit of the distributed objects, in bytes. Their snapshots take about as much again.
   static let limitBytes = 64 << 20
-  /// The maximum number of distributed directories.
-  static let directoryLimit = 16_384
+  /// How often an eighth of the objects may be withdrawn to make room. Peers forward calls on the
+  /// directories that do not fit meanwhile, which costs far less than building an object for each
+  /// call. A shorter interval adapts sooner to a new working set, but every peer must acknowledge
+  /// each withdrawal.
+  static let evictionInterval = Duration.seconds(30)
   /// How often a directory is checked for changes that inotify did not report. Each check costs one
   /// statx(2) per entry.
   static let sweepInterval = Duration.seconds(30)
@@ -68,6 +71,7 @@ final class DirectoryExport: Sendable {
     var validating: Set<UInt32> = []
     /// The value of `DirectoryLog.revision` when the logged directories were last released.
     var revision: UInt64?
+    var nextEviction = Duration.zero
 
     mutating func remove(_ distribution: Distribution) {
       guard distributed[distribution.key] === distribution else { return }
@@ -85,18 +89,24 @@ final class DirectoryExport: Sendable {
   private let table = Mutex(Table())
   private let built: Counter
   private let evicted: Counter
+  private let declined: Counter
+  private let directoryLimit: Int
 
-  /// - Parameter schedule: runs work on a thread of an export, and tells it whether it may use that
-  ///   export.
+  /// - Parameters:
+  ///   - directoryLimit: the maximum number of distributed directories.
+  ///   - schedule: runs work on a thread of an export, and tells it whether it may use that export.
   init(
     operations: MetadataOperations<PosixTree>, signer: BlockSigner, metrics: MetricRegistry,
-    problems: ProblemTracker,
+    problems: ProblemTracker, directoryLimit: Int = 16_384,
     schedule: @escaping @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
   ) {
     self.operations = operations
     self.signer = signer
     self.problems = problems
     self.schedule = schedule
+    self.directoryLimit = directoryLimit
+    declined = metrics.counter(
+      "directory_objects_declined", "Directory objects that were not built for lack of room.")
     built = metrics.counter("directory_objects_built", "Directory objects built for peers.")
     evicted = metrics.counter(
       "directory_objects_evicted", "Directory objects that were withdrawn to make room for others.")
@@ -139,6 +149,11 @@ final class DirectoryExport: Sendable {
     return snapshot.members[index]
   }
 
+  /// Returns what peers were told about a directory; nil if it is not distributed.
+  func snapshot(of directory: NfsFh4) -> DirectorySnapshot? {
+    current(PROXY_SYNC.key(of: directory))?.snapshot
+  }
+
   private func current(_ key: UInt64) -> Distribution? {
     guard let known = table.withLock({ $0.distributed.use(key) }) else { return nil }
     return operations.directories.withLog { known.isCurrent(in: $0) } ? known : nil
@@ -149,6 +164,10 @@ final class DirectoryExport: Sendable {
   ) throws(BlockFailure) -> ByteBuffer {
     let (directories, now) = (operations.directories, operations.currentTime)
     if let until = table.withLock({ $0.refusedUntil[key] }), until > now { throw .refused }
+    guard makeRoom(now: now) else {
+      declined.add(1)
+      throw .gone
+    }
     guard
       directories.withLog({ $0.beginBuild(of: key, epoch: name.high, version: name.low, now: now) })
     else { throw .gone }
@@ -163,7 +182,7 @@ final class DirectoryExport: Sendable {
     let described = made.snapshot.described
     guard directories.withLog({ $0.endBuild(of: key, describing: described) }) else { throw .gone }
     built.add(1)
-    let (former, excess) = table.withLock { table -> (Distribution?, [Distribution]) in
+    let former = table.withLock { table -> Distribution? in
       let former = table.distributed[key]
       if let former { table.remove(former) }
       table.distributed[key] = made
@@ -171,20 +190,37 @@ final class DirectoryExport: Sendable {
       // An event during the build has made it due already.
       table.due[key] = min(table.due[key] ?? now + made.interval, now + made.interval)
       table.revision = nil
-      var excess: [Distribution] = []
-      while table.byteCount > Self.limitBytes || table.distributed.count > Self.directoryLimit,
-        let oldest = table.distributed.oldest?.value
-      {
-        table.remove(oldest)
-        excess.append(oldest)
-      }
-      return (former, excess)
+      return former
     }
     // Its watches are removed here, outside the lock.
     withExtendedLifetime(former) {}
-    evicted.add(excess.count)
-    for distribution in excess { log(distribution) }
     return made.bytes
+  }
+
+  /// Withdraws the least recently requested objects if the table is full and that is due.
+  /// - Returns: whether an object may be built. The running builds can exceed the limits.
+  private func makeRoom(now: Duration) -> Bool {
+    let excess = table.withLock { table -> [Distribution]? in
+      func isFilled(eighths: Int) -> Bool {
+        table.byteCount * 8 >= Self.limitBytes * eighths
+          || table.distributed.count * 8 >= directoryLimit * eighths
+      }
+      guard isFilled(eighths: 8) else { return [] }
+      guard now >= table.nextEviction else { return nil }
+      table.nextEviction = now + Self.evictionInterval
+      var excess: [Distribution] = []
+      while isFilled(eighths: 7), let oldest = table.distributed.oldest?.value {
+        table.remove(oldest)
+        excess.append(oldest)
+      }
+      return excess
+    }
+    guard let excess, !excess.isEmpty else { return excess != nil }
+    evicted.add(excess.count)
+    operations.directories.logging { log in
+      for distribution in excess where distribution.isCurrent(in: log) { log.log(distribution.key) }
+    }
+    return true
   }
 
   private func scan(
@@ -246,7 +282,7 @@ final class DirectoryExport: Sendable {
     }
     releaseLogged()
     let now = operations.currentTime
-    let changed = watch.takeChanged().union(takeSuspected())
+    let changed = watch.takeChanged().union(takeSuspected()).union(takeRemounted())
     let due = table.withLock { table -> [UInt32: [Distribution]] in
       table.refusedUntil.expire(now: now)
       for key in changed where table.distributed[key] != nil || table.builds[key] != nil {
@@ -291,6 +327,15 @@ final class DirectoryExport: Sendable {
       .map(\.key)
   }
 
+  /// Returns the directories that may list a mount point that has appeared or disappeared.
+  private func takeRemounted() -> [UInt64] {
+    let exports = operations.fileSystem.monitor.takeExportsWithChangedMounts()
+    guard !exports.isEmpty else { return [] }
+    let (all, building) = table.withLock { ($0.distributed.map(\.value), Array($0.builds.keys)) }
+    return building
+      + all.filter { exports.contains(FileID(hashing: $0.name.directory.bytes).export) }.map(\.key)
+  }
+
   private func validate(_ distribution: Distribution) {
     // Without a lease, no peer uses the object, and keeping it would cost a validation each time.
     guard operations.directories.withLog({ $0.holderCount > 0 }) else { return log(distribution) }
@@ -321,6 +366,6 @@ extension Problem.Kind {
     remedy: "raise fs.inotify.max_user_watches and fs.inotify.max_user_instances on the MDS's host")
   static let openFilesNotKept = Problem.Kind(
     "open_files_not_kept",
-    summary: "files that are open through peers' mounts become stale if they are removed",
+    summary: "the MDS cannot keep some files open for peers' mounts; removing them causes ESTALE",
     remedy: "do not remove files of an export with 'serve.metadata' while programs use them")
 }

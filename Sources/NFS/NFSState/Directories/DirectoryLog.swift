@@ -64,6 +64,8 @@ public struct DirectoryLog: Sendable {
   private var head: Serial = 0
   /// All holders have acknowledged the log up to here.
   private var settled: Serial = 0
+  /// The value of `settled` when `outdated` was last pruned.
+  private var pruned: Serial = 0
   /// Every change waits for this point.
   private var floor: Serial = 0
   /// The number of each directory's latest entry.
@@ -182,7 +184,9 @@ public struct DirectoryLog: Sendable {
   /// Releases ended leases and everything that has been acknowledged. Call it about once a second.
   public mutating func expire(now: Duration) {
     settle(now: now)
-    if !outdated.isEmpty { outdated = outdated.filter { [settled] in $0.value > settled } }
+    // A peer that does not reply keeps `outdated` large, and `settled` unchanged.
+    if pruned != settled { outdated = outdated.filter { [settled] in $0.value > settled } }
+    pruned = settled
     if !quietUntil.isEmpty { quietUntil = quietUntil.filter { $0.value > now } }
   }
 

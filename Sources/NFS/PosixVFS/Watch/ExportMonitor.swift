@@ -1,4 +1,5 @@
 import Glibc
+import Synchronization
 import Telemetry
 
 /// Detects file systems that were replaced, or whose filehandles or access times are unreliable.
@@ -9,6 +10,9 @@ public final class ExportMonitor: Sendable {
   private let problems: ProblemTracker
   /// For `checkFileSystems`. A watch reports each change only once, so it cannot be shared.
   private let replacementWatch = MountWatch()
+  /// For `takeExportsWithChangedMounts`, with the nested mounts that it last saw in each export.
+  private let nestingWatch = MountWatch()
+  private let nestedMounts = Mutex<[UInt32: [MountInfo]]>([:])
 
   init(
     mountTracker: MountTracker, registry: ExportRegistry,
@@ -42,6 +46,22 @@ public final class ExportMonitor: Sendable {
       }
     }
     return problems
+  }
+
+  /// Returns the exports with `serve.metadata` below which a file system may have been mounted or
+  /// unmounted since the last call. inotify does not report that.
+  public func takeExportsWithChangedMounts() -> Set<UInt32> {
+    guard nestingWatch.haveChanged else { return [] }
+    let exports = registry.exports.filter(\.definition.servesMetadata)
+    let mounts = exports.isEmpty ? [] : MountInfo.all()
+    var current: [UInt32: [MountInfo]] = [:]
+    for export in exports {
+      current[export.id] = mounts.filter { mountTracker.mountID(of: $0, export) != nil }
+    }
+    return nestedMounts.withLock { [current] former in
+      defer { former = current }
+      return Set(current.keys.filter { former[$0] != current[$0] })
+    }
   }
 
   /// Reports exports whose path was mounted over, unmounted, renamed or removed. The server does
