@@ -153,7 +153,10 @@ let package = Package(
       settings: hotPath + testable),
     library(
       .nfs, "NFSState",
-      ["NFSSessions", "NFSv4", "ONCRPC", "Placement", "Support", "VFS", deque, nioCore],
+      [
+        "ClusterWire", "NFSSessions", "NFSv4", "ONCRPC", "Placement", "Support", "VFS", deque,
+        nioCore,
+      ],
       settings: hotPath + testable),
     library(
       .nfs, "NFSServer",
@@ -238,9 +241,9 @@ let package = Package(
     library(
       .tools, "Simulation",
       [
-        "BlockCache", "Contents", "GossipCipher", "Membership", "NFSClient", "NFSServer",
-        "NFSSessions", "NFSState", "NFSv4", "ONCRPC", "Placement", "Settings", "Support", "Swarm",
-        "Terminal", "VFS", nioCore,
+        "BlockCache", "ClusterWire", "Contents", "GossipCipher", "LoadGenerator", "Membership",
+        "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "ONCRPC", "Placement",
+        "Settings", "Support", "Swarm", "Terminal", "VFS", nioCore,
       ]),
     library(
       .tools, "Benchmarks",
@@ -261,8 +264,8 @@ let package = Package(
     program(
       "p2pnfs-tune",
       [
-        "AdminAPI", "Benchmarks", "Commands", "Membership", "Placement", "Reports", "Settings",
-        "Simulation", "Support", "Terminal", arguments,
+        "AdminAPI", "Benchmarks", "Commands", "LoadGenerator", "Membership", "Placement", "Reports",
+        "Settings", "Simulation", "Support", "Terminal", arguments,
       ], path: "Tools/Tune", linked: staticRuntime),
     program(
       "p2pnfs-bench",
@@ -340,7 +343,7 @@ let package = Package(
       "RPCTests", ["CLinux", "ONCRPC", "RPC", "Support", logging, nioCore, nioEmbedded, nioPosix]),
     tests("SettingsTests", ["Placement", "Settings", "Support"]),
     tests(
-      "SimulationTests", ["Placement", "Settings", "Simulation", "Support"],
+      "SimulationTests", ["LoadGenerator", "Placement", "Settings", "Simulation", "Support"],
       exclude: ["Scenarios"]),
     tests("StockClientTests", ["Lab", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
     tests("SupportTests", ["Placement", "Support"]),

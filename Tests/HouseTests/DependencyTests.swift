@@ -25,7 +25,7 @@ import Testing
     "VFS": [],
     "PosixVFS": ["VFS"],
     "NFSSessions": ["ClusterWire", "VFS"],
-    "NFSState": ["NFSSessions", "Placement", "VFS"],
+    "NFSState": ["ClusterWire", "NFSSessions", "Placement", "VFS"],
     "NFSServer": ["ClusterWire", "NFSSessions", "NFSState", "Placement", "VFS"],
     // Cluster
     "GossipCipher": [],

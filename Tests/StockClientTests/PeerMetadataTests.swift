@@ -25,6 +25,7 @@ extension StockClients {
       if FileManager.default.fileExists(atPath: cluster.exportPath + "/changes") { return cluster }
       _ = try await cluster.expected(
         """
+        mkdir app && cp /bin/cat app && echo cached > app/data &&
         chmod 700 private/closed && mkdir changes && cd changes &&
         for name in create overwrite chmod rename swap remove local; do
           mkdir $name && echo old > $name/file
@@ -80,6 +81,11 @@ extension StockClients {
         .reduce(0) { $0 + Int($1) }
     }
 
+    private func forwardedCalls(_ cluster: Cluster) async throws -> Substring? {
+      String(decoding: try await cluster.peer(0).get("/metrics"), as: UTF8.self)
+        .split(separator: "\n").first { $0.hasPrefix("p2pnfs_mount_forwarded_calls_total") }
+    }
+
     @Test("referred clients see the same tree, and a second node costs the MDS few requests")
     func sameTree() async throws {
       let cluster = try await prepare()
@@ -92,6 +98,22 @@ extension StockClients {
       // Without peers, each file costs at least an OPEN, a READ and a CLOSE.
       #expect(cost < cluster.tree.fileCount / 2, "\(cost) for \(cluster.tree.fileCount) files")
       #expect(try await first.run("cat /mnt/env/tree/missing").error.contains("No such file"))
+    }
+
+    @Test("a cached program starts while the MDS does not respond")
+    func mdsAway() async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(0, cluster)
+      let start = "echo 3 > /proc/sys/vm/drop_caches; cd /mnt/env/app && ./cat data missing"
+      try await eventually("the peer has cached the program") {
+        let before = try await forwardedCalls(cluster)
+        _ = try await guest.run(start)
+        return try await forwardedCalls(cluster) == before
+      }
+      cluster.mds.stop()
+      defer { cluster.mds.resume() }
+      let result = try await guest.run("timeout -s KILL 20 sh -c '\(start)'")
+      #expect(result.output == "cached\n" && result.error.contains("No such"), "\(result.error)")
     }
 
     @Test("private files and directories are open to their owner only")
@@ -140,6 +162,43 @@ extension StockClients {
       _ = try await cluster.expected("echo new > file; echo added > more", in: "changes/local")
       try await eventually("the local change is visible", within: .seconds(30)) {
         try await guest.run(start + "cat local/*").output == "new\nadded\n"
+      }
+    }
+
+    @Test("an open just after a change on the server reads one whole version, or fails")
+    func unnoticedChanges() async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(0, cluster)
+      let names = ["longer", "shorter", "emptied", "replaced"]
+      _ = try await cluster.expected(
+        """
+        mkdir unnoticed && cd unnoticed && for name in \(names.joined(separator: " ")); do
+          mkdir $name && echo 'VERSION = 1' > $name/file
+        done && mkdir large && head -c 16M /dev/zero > large/file
+        """, in: ".")
+      // The peer gets the directory objects, but of the contents only the start of the large file.
+      let start = "cd /mnt/env/unnoticed; "
+      try await eventually("the peer has the directories", within: .seconds(30)) {
+        let before = try await forwardedCalls(cluster)
+        let look = "echo 3 > /proc/sys/vm/drop_caches; \(start) stat */file && head -c 1 large/file"
+        guard try await guest.run(look).status == 0 else { return false }
+        return try await forwardedCalls(cluster) == before
+      }
+      _ = try await cluster.expected(
+        """
+        echo 'LIMIT = 1000000; VERSION = 2' > longer/file; echo V=2 > shorter/file; : > emptied/file
+        echo 'VERSION = 22' > replaced/new && mv replaced/new replaced/file
+        yes | head -c 16M 1<> large/file
+        """, in: "unnoticed")
+      let read = "cat " + names.map { "\($0)/file" }.joined(separator: " ")
+      let small = try await guest.run(start + read)
+      #expect(small.output == (try await cluster.expected(read, in: "unnoticed")), "\(small.error)")
+      let sum = "md5sum < large/file"
+      let large = try await guest.run(start + sum)
+      let current = try await cluster.expected(sum, in: "unnoticed")
+      #expect(large.output == current || large.error.contains("Stale file"), "\(large.error)")
+      try await eventually("the next open succeeds") {
+        try await guest.run(start + sum).output == current
       }
     }
 

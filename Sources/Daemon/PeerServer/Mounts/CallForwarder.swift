@@ -39,6 +39,26 @@ final class CallForwarder: Sendable {
       address: isOwn(caller.address) ? .unknown : caller.address, isPrivileged: caller.isPrivileged)
   }
 
+  /// Asks the MDS whether an address is on this node. Unlike the other methods, it does not block.
+  /// - Parameter completion: receives nil if the MDS does not say.
+  func isOnNode(_ address: HostAddress, completion: @escaping @Sendable (Bool?) -> Void) {
+    guard session.connection != nil, !lease.isStalled else { return completion(nil) }
+    counters.forwarded.add(1, ordering: .relaxed)
+    let arguments = PROXY_AS4args(address: address, isPrivileged: false)
+    let request = ClientSession.Request(isRepeatable: true) { builder in
+      builder.append(PROXY_AS.self, arguments)
+    } completion: { reply in
+      let result = Self.decode(reply) { results throws(CompoundError) in
+        try results.next(PROXY_AS.self)
+      }
+      switch result {
+      case .success: completion(true)
+      case .failure(let status): completion(status == .NFS4ERR_ACCESS ? false : nil)
+      }
+    }
+    session.submit(request)
+  }
+
   /// Runs one operation on an object.
   func call<Op: NfsOperation & SendableMetatype>(
     _ operation: Op.Type, _ arguments: Op.Arguments, on handle: NfsFh4, for caller: Caller

@@ -15,22 +15,13 @@ final class DirectoryLease: Sendable {
   static let topic = UInt64.max
 
   private struct State: Sendable {
-    /// The position that the peer may acknowledge.
-    var acknowledged = (epoch: UInt64(0), position: UInt64(0))
+    var follower: DirectoryFollower
     var mode = PROXY_SYNC4args.State.serving
     /// The mode in the last request that has ended.
     var sentMode: PROXY_SYNC4args.State?
-    /// Counts the lost sessions, so that a late reply from one is ignored.
-    var resets = 0
-    /// Incremented whenever a new lease starts after a gap.
-    var term = 0
     var leaseSeconds: UInt32 = 0
     var lastSent: Duration?
     var isAwaitingReply = false
-    /// Counts the replies that changed the log.
-    var generation: UInt64 = 0
-    /// The number of running calls of mounts, by the generation in which they began.
-    var calls: [UInt64: Int] = [:]
   }
 
   let cache = TableLock(DirectoryCache())
@@ -38,23 +29,23 @@ final class DirectoryLease: Sendable {
   /// Yields after each request has ended and its reply has been applied. It has one consumer.
   let exchanges: AsyncStream<Void>
   private let exchanged: AsyncStream<Void>.Continuation
-  private let clock = LeaseClock()
-  private let state = TableLock(State())
+  private let clock: LeaseClock
+  private let state: TableLock<State>
   private let grants: GrantStore
   private let wakeUps: AsyncStream<Void>
   private let wakeUp: AsyncStream<Void>.Continuation
 
   init(grants: GrantStore) {
     self.grants = grants
+    let clock = LeaseClock()
+    self.clock = clock
+    state = TableLock(State(follower: DirectoryFollower(clock: clock)))
     (wakeUps, wakeUp) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
     (exchanges, exchanged) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
   }
 
   /// Whether the peer may reply from directory objects.
   var isValid: Bool { clock.isValid(now: MonotonicClock.now()) }
-
-  /// Identifies the current uninterrupted lease; nil if there is none.
-  var term: Int? { state.withLock { isValid ? $0.term : nil } }
 
   /// The exports whose metadata the peer serves; nil before the MDS's first reply.
   var exports: [UInt32]? { cache.withLock { $0.exports } }
@@ -96,11 +87,8 @@ final class DirectoryLease: Sendable {
   /// Ends the lease, because the session that it belongs to has ended.
   func end() {
     state.withLock { state in
-      state.resets += 1
-      state.acknowledged = (0, 0)
       state.lastSent = nil
-      clock.end()
-      cache.withLock { $0.reset() }
+      cache.withLock { state.follower.end(&$0) }
     }
     openFiles.forgetAnnouncements()
   }
@@ -118,30 +106,36 @@ final class DirectoryLease: Sendable {
   /// Returns a request that announces open files and acknowledges nothing new.
   func announcement(of files: [NfsFh4]) -> PROXY_SYNC4args {
     state.withLock { state in
-      PROXY_SYNC4args(
-        epoch: state.acknowledged.epoch, position: state.acknowledged.position, state: state.mode,
-        open: files)
+      let (epoch, position) = state.follower.acknowledged
+      return PROXY_SYNC4args(epoch: epoch, position: position, state: state.mode, open: files)
+    }
+  }
+
+  /// Announces the open files that a new session has not named yet.
+  func announceOpenFiles(in session: ClientSession) async {
+    for _ in stride(from: 0, to: openFiles.unannouncedCount, by: PROXY_SYNC.openLimit) {
+      let (files, now) = (dueFiles(), MonotonicClock.now())
+      guard (try? await session.call(PROXY_SYNC.self, announcement(of: files))) != nil else {
+        return
+      }
+      openFiles.markAnnounced(files, at: now)
     }
   }
 
   // MARK: Calls of mounts
 
-  /// Records the start of a call. Later log entries are not acknowledged until it has ended.
-  /// - Returns: the argument for `endCall`.
-  func beginCall() -> UInt64 {
-    state.withLock { state in
-      state.calls[state.generation, default: 0] += 1
-      return state.generation
-    }
+  /// See `DirectoryFollower.beginCall`.
+  func beginCall() -> DirectoryFollower.Call {
+    state.withLock { $0.follower.beginCall(now: MonotonicClock.now()) }
   }
 
-  /// Records that the reply to a call has been written to its connection.
-  func endCall(_ generation: UInt64) {
-    state.withLock { state in
-      let left = (state.calls[generation] ?? 1) - 1
-      state.calls[generation] = left == 0 ? nil : left
-    }
+  /// See `DirectoryFollower.mayReply`.
+  func mayReply(to call: DirectoryFollower.Call) -> Bool {
+    state.withLock { $0.follower.mayReply(to: call, now: MonotonicClock.now()) }
   }
+
+  /// See `DirectoryFollower.endCall`.
+  func endCall(_ call: DirectoryFollower.Call) { state.withLock { $0.follower.endCall(call) } }
 
   // MARK: Following the log
 
@@ -163,24 +157,14 @@ final class DirectoryLease: Sendable {
   private func sync(in session: ClientSession) async -> Bool {
     guard let (reply, sentAt, resets) = await send(in: session) else { return false }
     let hasNews = state.withLock { state -> Bool in
-      guard state.resets == resets else { return false }
-      if !isValid { state.term += 1 }
-      guard cache.withLock({ $0.apply(reply) }) else {
-        state.acknowledged = (0, 0)
-        clock.end()
-        return false
-      }
-      // A new epoch has an incomplete log until a reply grants a lease.
-      if reply.epoch != state.acknowledged.epoch { clock.end() }
+      guard state.follower.resets == resets else { return false }
       if reply.leaseSeconds > 0 {
         state.leaseSeconds = reply.leaseSeconds
         grants.lease.setLease(seconds: reply.leaseSeconds)
-        clock.setLease(seconds: reply.leaseSeconds)
-        clock.renewed(sentAt: sentAt)
       }
-      guard (reply.epoch, reply.position) != state.acknowledged else { return false }
-      state.generation += 1
-      return true
+      return cache.withLock {
+        state.follower.apply(reply, sentAt: sentAt, now: MonotonicClock.now(), to: &$0)
+      }
     }
     guard hasNews else { return dueFiles().count == PROXY_SYNC.openLimit }
     await earlierCallsEnded()
@@ -189,7 +173,7 @@ final class DirectoryLease: Sendable {
     while openFiles.unannouncedCount > PROXY_SYNC.openLimit {
       guard await send(in: session) != nil else { return false }
     }
-    state.withLock { if $0.resets == resets { $0.acknowledged = (reply.epoch, reply.position) } }
+    state.withLock { if $0.follower.resets == resets { $0.follower.acknowledge(reply) } }
     return true
   }
 
@@ -200,7 +184,7 @@ final class DirectoryLease: Sendable {
     let resets = state.withLock { state -> Int? in
       guard state.mode != .released else { return nil }
       (state.lastSent, state.isAwaitingReply) = (now, true)
-      return state.resets
+      return state.follower.resets
     }
     guard let resets else { return nil }
     defer { state.withLock { $0.isAwaitingReply = false } }
@@ -219,7 +203,7 @@ final class DirectoryLease: Sendable {
 
   /// Waits for the calls that began before the log last changed. Each has a timeout.
   private func earlierCallsEnded() async {
-    while state.withLock({ state in state.calls.keys.contains { $0 < state.generation } }) {
+    while state.withLock({ $0.follower.hasEarlierCalls }) {
       guard (try? await Task.sleep(for: .milliseconds(1))) != nil else { return }
     }
   }

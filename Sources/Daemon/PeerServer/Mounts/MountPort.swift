@@ -35,7 +35,7 @@ struct MountPort: Sendable {
     let lease = mounts.lease
     var own: Listening?
     var retryAt = Duration.zero
-    // Mounts of the previous process may be waiting.
+    // Bind at once: clients of the previous peer process may be waiting to reconnect.
     if main == nil, keeper.isKept { own = await bind() }
     lease.setAccepting(mayServe && (main ?? own?.socket) != nil)
     // Otherwise bind only after the MDS has replied, because it may be the one that needs the port.

@@ -19,6 +19,8 @@ final class MountCounters: Sendable {
   let calls = Atomic<Int>(0)
   /// The COMPOUNDs that the peer has sent to the MDS on their behalf.
   let forwarded = Atomic<Int>(0)
+  /// The COMPOUNDs that were refused because they came from another node.
+  let refused = Atomic<Int>(0)
   /// The directory objects that were loaded.
   let directories = Atomic<Int>(0)
   /// The bundles that were loaded.
@@ -43,6 +45,7 @@ final class MountServer: Sendable {
   let counters: MountCounters
   let locks: MountLocks
   let migration: MountMigration
+  private let gate: MountGate
   /// The clients that have used a filehandle of a mount. Each has a record in `sessions`.
   private let mountClients = TableLock(Set<Clientid4>())
   private let startedAt = MonotonicClock.now()
@@ -76,6 +79,7 @@ final class MountServer: Sendable {
     (self.lease, self.counters, self.grants) = (lease, counters, grants)
     (self.threads, self.problems) = (threads, problems)
     migration = MountMigration(forwarder: fileSystem.forwarder, problems: problems)
+    gate = MountGate(forwarder: fileSystem.forwarder)
     operations.serverState.events = self
   }
 
@@ -97,6 +101,32 @@ final class MountServer: Sendable {
 
   /// Runs a COMPOUND and replies. Call it on the event loop of the connection.
   func start(_ run: CompoundRun, xid: UInt32, on connection: RPCConnection) {
+    if connection.localAddress?.hostAddress == connection.remoteHost {
+      operations.fileSystem.forwarder.noteOwn(connection.remoteHost)
+    }
+    if let isOnNode = gate.admits(connection.remoteHost) {
+      return start(run, isOnNode: isOnNode, xid: xid, on: connection)
+    }
+    gate.ask(about: connection.remoteHost) { isOnNode in
+      connection.eventLoop.execute { self.start(run, isOnNode: isOnNode, xid: xid, on: connection) }
+    }
+  }
+
+  /// - Parameter isOnNode: whether the caller is on this node; nil if that is not known.
+  private func start(_ run: CompoundRun, isOnNode: Bool?, xid: UInt32, on connection: RPCConnection)
+  {
+    if isOnNode == true { return serve(run, xid: xid, on: connection) }
+    var run = run
+    // A lone SEQUENCE succeeds, because readers with layouts send it from any node.
+    if run.remainingOperations > 0 {
+      if isOnNode == false { counters.refused.add(1, ordering: .relaxed) }
+      let status: Nfsstat4 = isOnNode == nil ? .NFS4ERR_DELAY : .NFS4ERR_ACCESS
+      run.step { _, _, _ throws(OperationFailure) in throw OperationFailure(status) }
+    }
+    connection.reply(xid: xid, .success, results: sessions.close(&run))
+  }
+
+  private func serve(_ run: CompoundRun, xid: UInt32, on connection: RPCConnection) {
     var run = run
     var decoder = run.decoder
     if (try? decoder.uint32()) == NfsOpnum4.OP_PUTFH.rawValue, let client = run.ticket?.clientid {
@@ -112,11 +142,8 @@ final class MountServer: Sendable {
     }
     guard var work = operations.begin(run) else { return connection.reply(xid: xid, .systemErr) }
     counters.calls.add(1, ordering: .relaxed)
-    if connection.localAddress?.hostAddress == connection.remoteHost {
-      operations.fileSystem.forwarder.noteOwn(connection.remoteHost)
-    }
     let call = Call(
-      xid: xid, connection: connection, generation: lease.beginCall(), term: lease.term)
+      xid: xid, connection: connection, leased: lease.beginCall())
     if operations.advanceInline(&work, readsLarge: connection.isWithinTurn) {
       return finish(work, call)
     }
@@ -138,13 +165,20 @@ final class MountServer: Sendable {
         state == .active
         && self.migration.mayMove(
           root, of: run.caller, holdsLocks: !self.heldLocks.isEmpty,
-          isSecure: self.sessions.withTable { $0.secureExports != .SECURE1_NONE })
+          needsReservedPort: self.needsReservedPort(root))
       connection.eventLoop.execute {
         var run = run
         MountMigration.run(&run, hasMoved: hasMoved, to: nil)
         connection.reply(xid: xid, .success, results: self.sessions.close(&run))
       }
     }
+  }
+
+  /// Whether a mount's export has lost `serve.metadata`, and with it the exemption from `secure`.
+  private func needsReservedPort(_ root: NfsFh4) -> Bool {
+    guard let exports = lease.exports else { return false }
+    let isServed = root.exportID == 0 ? !exports.isEmpty : exports.contains(root.exportID)
+    return !isServed && sessions.withTable { $0.secureExports != .SECURE1_NONE }
   }
 
   /// One line for each lock that a mount holds.
@@ -187,20 +221,19 @@ final class MountServer: Sendable {
   private struct Call: Sendable {
     let xid: UInt32
     let connection: RPCConnection
-    let generation: UInt64
-    let term: Int?
+    let leased: DirectoryFollower.Call
   }
 
   private func finish(_ work: Operations.Work, _ call: Call) {
-    defer { lease.endCall(call.generation) }
+    defer { lease.endCall(call.leased) }
     var work = work
     operations.dropIfGone(work)
     let results = operations.close(&work)
-    let term = lease.term
+    let topics = lease.isValid ? [DirectoryLease.topic] : []
     // The lease lapsed during the call, so the results may be stale. Make the client resend it.
-    guard call.term == nil || call.term == term else { return call.connection.close() }
+    guard lease.mayReply(to: call.leased) else { return call.connection.close() }
     call.connection.reply(
-      xid: call.xid, .success, results: results, on: term == nil ? [] : [DirectoryLease.topic])
+      xid: call.xid, .success, results: results, on: topics)
   }
 
   /// Loads a directory's object ahead of its first use. Not every directory has one.
@@ -210,6 +243,15 @@ final class MountServer: Sendable {
     let contents = operations.fileSystem.contents
     let loaded = try? await threads.runIfActive { try contents.directory(name) }
     lease.cache.withLock { $0.insert(loaded, named: name, now: MonotonicClock.now()) }
+  }
+
+  /// Removes the bundles that a directory's current object lists.
+  /// - Returns: the number of bytes that were on disk.
+  func evictBundles(of directory: NfsFh4) async -> Int {
+    await warm(directory)
+    let found = lease.cache.withLock { $0.directory(directory, now: MonotonicClock.now()) }
+    guard case .found(let object) = found else { return 0 }
+    return operations.fileSystem.contents.evictBundles(of: object)
   }
 
   /// Expires clients and cache entries. Call it about once a second.
@@ -227,6 +269,7 @@ final class MountServer: Sendable {
         TableSize("mount_open_files", lease.openFiles.count),
         TableSize("mount_locked_files", operations.fileSystem.locks.count),
         TableSize("mount_locking_clients", locks.reclaims.record.count),
+        TableSize("mount_addresses", gate.count),
         TableSize("mount_clients", mountClients.withLock { $0.count }),
       ]
   }

@@ -1,3 +1,4 @@
+import Glibc
 import NFSv4
 import Support
 import Synchronization
@@ -17,6 +18,30 @@ final class ReplicaFile: Sendable {
   deinit { table.close(handle) }
 }
 
+/// The version of a file that an OPEN took from a directory object, without asking the MDS.
+struct AssumedVersion: Sendable {
+  private let size: UInt64?
+  private let modified: Nfstime4?
+  private let openedAt: (seconds: Int64, nanoseconds: UInt32)
+
+  init(_ node: ReplicaNode) {
+    var now = timespec()
+    clock_gettime(CLOCK_REALTIME, &now)
+    (size, modified) = (node.attributes.size, node.attributes.timeModify)
+    openedAt = (Int64(now.tv_sec), UInt32(now.tv_nsec))
+  }
+
+  /// Whether a later description shows that the file had been overwritten before it was opened. The
+  /// client may have read part of the old contents, so it must not get the rest from the new ones.
+  /// This compares the server's clock with the peer's.
+  func wasAlreadyReplaced(by node: ReplicaNode) -> Bool {
+    guard node.attributes.size != size || node.attributes.timeModify != modified,
+      let changed = node.attributes.timeMetadata
+    else { return false }
+    return (changed.seconds, changed.nseconds) < openedAt
+  }
+}
+
 /// The files that are open on this node. The MDS keeps them readable after they are removed, as
 /// long as the peer keeps announcing them.
 final class OpenFiles: Sendable {
@@ -24,6 +49,8 @@ final class OpenFiles: Sendable {
     var openCount = 0
     /// The file's latest attributes. The PUTFH or LOOKUP before each READ updates them.
     var node: ReplicaNode
+    /// Set by the latest OPEN of a file that has several blocks.
+    var assumed: AssumedVersion?
     var announcedAt: Duration?
     /// Until when reads are forwarded, because the file's blocks could not be fetched.
     var forwardsUntil = Duration.zero
@@ -53,6 +80,14 @@ final class OpenFiles: Sendable {
       guard let known = entries[node.handle]?.node, known.ticket < node.ticket else { return }
       entries[node.handle]?.node = node
     }
+  }
+
+  func assumedVersion(of handle: NfsFh4) -> AssumedVersion? {
+    entries.withLock { $0[handle]?.assumed }
+  }
+
+  func assume(_ version: AssumedVersion?, of handle: NfsFh4) {
+    entries.withLock { $0[handle]?.assumed = version }
   }
 
   func isForwarded(_ handle: NfsFh4, now: Duration) -> Bool {

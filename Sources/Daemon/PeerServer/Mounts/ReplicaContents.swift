@@ -37,9 +37,7 @@ final class ReplicaContents: Sendable {
 
   /// Returns the bytes of a regular file in a range that lies within it.
   func data(of node: ReplicaNode, _ range: Range<UInt64>) throws(Nfsstat4) -> [ByteBuffer]? {
-    guard let change = node.attributes.change, let size = node.attributes.size else { return nil }
-    let file = BlockFile(
-      handle: node.handle, change: change, size: size, blockBytes: reader.blockBytes)
+    guard let file = blockFile(of: node) else { return nil }
     var parts: [LoadedBlock]?
     // `warm` and `pin` cache a small file by itself.
     if let location = node.bundle,
@@ -52,6 +50,27 @@ final class ReplicaContents: Sendable {
     for part in parts { counters.replied(part.bytes.readableBytes, from: part.source) }
     counters.read(range.count, of: node.handle)
     return parts.map(\.bytes)
+  }
+
+  /// Loads a file's bundle or first block, unless it is cached.
+  /// - Returns: false if this version of the file is not available.
+  func loadStart(of node: ReplicaNode) throws(Nfsstat4) -> Bool {
+    guard let file = blockFile(of: node) else { return false }
+    if file.size == 0 || exchange.store.contains(BlockKey(version: file.version, index: 0)) {
+      return true
+    }
+    if let location = node.bundle, try bundled(0..<0, at: location) != nil { return true }
+    if reader.inMemory(0, of: file) != nil { return true }
+    return try load(0...0, of: file) != nil
+  }
+
+  func hasSeveralBlocks(_ node: ReplicaNode) -> Bool {
+    node.attributes.size ?? 0 > UInt64(reader.blockBytes)
+  }
+
+  private func blockFile(of node: ReplicaNode) -> BlockFile? {
+    guard let change = node.attributes.change, let size = node.attributes.size else { return nil }
+    return BlockFile(handle: node.handle, change: change, size: size, blockBytes: reader.blockBytes)
   }
 
   private func bundled(
@@ -149,6 +168,22 @@ final class ReplicaContents: Sendable {
       reader.prefetch(ahead, of: file)
     }
     return isComplete ? arrived.withLock { arrived in indices.compactMap { arrived[$0] } } : nil
+  }
+
+  /// Removes the bundles of a directory from RAM and disk.
+  /// - Returns: the number of bytes that were on disk.
+  func evictBundles(of directory: Directory) -> Int {
+    directory.object.bundles.reduce(0) { sum, bundle in
+      let name = ObjectName(
+        .bundle, directory: directory.handle, high: bundle.high, low: bundle.low)
+      let version = BlockFile(
+        handle: name.handle, change: name.low, size: 1, blockBytes: reader.blockBytes
+      ).version
+      let isHeld = exchange.store.contains(BlockKey(version: version, index: 0))
+      bundles.withLock { $0[name] = nil }
+      exchange.forget(version)
+      return sum + (isHeld ? Int(bundle.byteCount) : 0)
+    }
   }
 
   /// Releases the bundles and access patterns that are no longer used.

@@ -1,4 +1,5 @@
 import ClusterWire
+import NFSState
 import NFSv4
 import NIOCore
 import Support
@@ -93,7 +94,7 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
     for entry in page.entries {
       let attributes = try Self.decode(entry.attrs)
       if let handle = attributes.filehandle {
-        lease.cache.withLock { $0.note(attributes.change, of: handle) }
+        lease.cache.withLock { $0.note(attributes.change, of: handle, now: MonotonicClock.now()) }
       }
       let listed = DirectoryEntry(name: entry.name, cookie: entry.cookie, attributes: attributes)
       guard body(listed) else { return false }
@@ -190,7 +191,16 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
       let nothing = READ4args(stateid: .anonymous, offset: 0, count: 0)
       _ = try forwarder.call(READ.self, nothing, on: object.handle, for: caller)
     }
+    // A directory object lags behind changes on the server, and the MDS has only the new contents.
+    // So either this version can be read, or the MDS must confirm that it is current.
+    if object.has(.stable) {
+      let isAvailable = isCacheable(object) ? try contents.loadStart(of: object) : false
+      if !isAvailable { try namespace.confirm(object) }
+    }
     let file = lease.openFiles.open(object)
+    lease.openFiles.assume(
+      object.has(.stable) && contents.hasSeveralBlocks(object) ? AssumedVersion(object) : nil,
+      of: object.handle)
     // The MDS would not wait for this peer before removing such a file, so report the open now.
     if !object.has(.stable), !lease.openFiles.isAnnounced(object.handle) {
       try forwarder.announce(object.handle)
@@ -219,12 +229,15 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
     _ file: ReplicaFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int {
     let node = try node(of: file)
+    if lease.openFiles.assumedVersion(of: file.handle)?.wasAlreadyReplaced(by: node) == true {
+      throw .NFS4ERR_STALE
+    }
     let size = node.attributes.size ?? 0
     guard offset < size, !buffer.isEmpty else { return 0 }
     let range = offset..<offset + min(UInt64(buffer.count), size - offset)
     let parts =
       if let cached = try cachedData(of: node, range) { cached } else {
-        try forwardedData(of: file, range)
+        try forwardedData(of: node, range, for: file.opener)
       }
     var filled = 0
     for part in parts {
@@ -244,25 +257,33 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
     try read(file, at: offset, into: buffer)
   }
 
+  private func isCacheable(_ node: ReplicaNode) -> Bool {
+    (node.has(.cacheable) || !node.has(.stable)) && lease.exports?.contains(node.exportID) == true
+      && !lease.openFiles.isForwarded(node.handle, now: MonotonicClock.now())
+  }
+
   /// Reads through the caches; nil if peers may not or cannot have this version of the file.
   private func cachedData(
     of node: ReplicaNode, _ range: Range<UInt64>
   ) throws(Nfsstat4) -> [ByteBuffer]? {
-    guard node.has(.cacheable) || !node.has(.stable),
-      lease.exports?.contains(node.exportID) == true,
-      !lease.openFiles.isForwarded(node.handle, now: MonotonicClock.now())
-    else { return nil }
+    guard isCacheable(node) else { return nil }
     if let data = try contents.data(of: node, range) { return data }
     lease.openFiles.forward(node.handle, until: MonotonicClock.now() + DirectoryCache.retryInterval)
     return nil
   }
 
   private func forwardedData(
-    of file: ReplicaFile, _ range: Range<UInt64>
+    of node: ReplicaNode, _ range: Range<UInt64>, for opener: Caller
   ) throws(Nfsstat4) -> [ByteBuffer] {
     let arguments = READ4args(
       stateid: .anonymous, offset: range.lowerBound, count: UInt32(clamping: range.count))
-    let data = try forwarder.call(READ.self, arguments, on: file.handle, for: file.opener).data
+    let (data, after) = try forwarder.call(on: node.handle, for: opener) { builder in
+      builder.append(READ.self, arguments)
+      builder.append(GETATTR.self, GETATTR4args(attrRequest: Bitmap4(attributes: [FATTR4.CHANGE])))
+    } read: { results throws(CompoundError) in
+      (try results.next(READ.self).data, try results.next(GETATTR.self).objAttributes)
+    }
+    if node.has(.stable) { try namespace.require(try Self.decode(after).change, for: node) }
     // The file has shrunk, and the peer still has its old size. Linux would turn a reply with
     // neither data nor EOF into EIO.
     guard data.contains(where: { $0.readableBytes > 0 }) else { throw .NFS4ERR_DELAY }

@@ -1,4 +1,5 @@
 import ClusterWire
+import NFSState
 import NFSv4
 import Support
 import Synchronization
@@ -91,14 +92,39 @@ final class ReplicaNamespace: Sendable {
   /// directory must be forwarded.
   func directory(_ node: ReplicaNode, for caller: Caller) throws(Nfsstat4) -> Directory? {
     guard node.mayHaveObject, let directory = try directory(node.handle, for: caller),
-      lease.cache.withLock({ $0.accepts(directory.attributes.change, of: node.handle) })
+      lease.cache.withLock({
+        $0.accepts(directory.attributes.change, of: node.handle, now: MonotonicClock.now())
+      })
     else { return nil }
     return directory
   }
 
+  /// Asks the MDS whether a description from a directory object is current. See `require`.
+  func confirm(_ node: ReplicaNode) throws(Nfsstat4) {
+    var change: Changeid4?
+    do throws(Nfsstat4) {
+      change = try describe(from: node.handle, .none, for: node.caller).attributes.change
+    } catch {
+      guard error == .NFS4ERR_STALE else { throw error }
+    }
+    try require(change, for: node)
+  }
+
+  /// Compares a description with the change attribute at the MDS, which is nil for a removed file.
+  /// - Throws: NFS4ERR_DELAY if they differ. The client's retry then gets the MDS's description.
+  func require(_ change: Changeid4?, for node: ReplicaNode) throws(Nfsstat4) {
+    guard let described = node.attributes.change, change != described else { return }
+    lease.cache.withLock {
+      $0.note(change ?? ~described, of: node.handle, now: MonotonicClock.now())
+    }
+    throw .NFS4ERR_DELAY
+  }
+
   /// Whether no client has seen another version than this description from a directory object.
   private func isLatest(_ node: ReplicaNode) -> Bool {
-    lease.cache.withLock { $0.accepts(node.attributes.change, of: node.handle) }
+    lease.cache.withLock {
+      $0.accepts(node.attributes.change, of: node.handle, now: MonotonicClock.now())
+    }
   }
 
   private func directory(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Directory? {
@@ -169,7 +195,7 @@ final class ReplicaNamespace: Sendable {
     let node = ReplicaNode(
       handle, attributes, origin: .mds, access: access.rawValue, for: caller, ticket: ticket)
     lease.cache.withLock { cache in
-      cache.note(attributes.change, of: node.handle)
+      cache.note(attributes.change, of: node.handle, now: MonotonicClock.now())
       cache.admit(caller, to: node.handle, epoch: epoch)
       // An export's root, or a directory that a client knew before this process started.
       if node.mayHaveObject, cache.parent(of: node.handle) == nil {

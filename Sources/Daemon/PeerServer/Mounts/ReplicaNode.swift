@@ -1,4 +1,5 @@
 import ClusterWire
+import NFSState
 import NFSv4
 import VFS
 

@@ -139,7 +139,8 @@ struct PeerProcess {
       jobs: JobRunner(
         worker: JobWorker(
           reader: reader, exchange: exchange, store: store, threads: threads,
-          quotaBytes: settings.cache.bytes, warmDirectory: { await server.mounts.warm($0) }),
+          quotaBytes: settings.cache.bytes, warmDirectory: { await server.mounts.warm($0) },
+          evictBundles: { await server.mounts.evictBundles(of: $0) }),
         service: service, blockBytes: settings.cache.blockBytes, logger: logger),
       registration: registration, mdsCheck: MDSAddressCheck(client: client, problems: problems),
       boot: boot, logger: logger)
@@ -242,7 +243,7 @@ struct PeerProcess {
         try await threads.runIfActive { exchange.loadHoldings() }
       }
       let rules = CacheRules(
-        exchange: exchange, threads: threads, logger: logger,
+        exchange: exchange, threads: threads, logger: logger, inbox: reporter.rules,
         onSecureExports: { [sessions] secure in sessions.withTable { $0.secureExports = secure } })
       tasks.addTask { try await rules.run() }
       let cacheDirectory = CacheDirectoryMonitor(

@@ -49,6 +49,9 @@ extension PeerStatus {
         "mount_forwarded_calls_total", "COMPOUNDs sent to the MDS on behalf of mounts.", .counter,
         load(counters.forwarded)),
       .single(
+        "mount_refused_calls_total", "COMPOUNDs refused because they came from another node.",
+        .counter, load(counters.refused)),
+      .single(
         "mount_locks_lost_total", "Locks that mounts were not allowed to reclaim.", .counter,
         load(counters.lostLocks)),
       .family(

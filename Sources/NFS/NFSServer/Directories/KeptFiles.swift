@@ -3,10 +3,10 @@ import Support
 import Synchronization
 import VFS
 
-/// The files that are open on nodes whose peers serve metadata. The MDS has no open of such a file,
-/// so it keeps a reference by which the file stays readable after its removal. Thread-safe.
+/// The files that are open on nodes whose peers serve metadata. No client has such a file open at
+/// the MDS, so the MDS opens it, and treats its removal like that of any open file. Thread-safe.
 public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
-  /// The maximum number of files, each of which holds a descriptor. Further ones are not kept.
+  /// The maximum number of files, each of which holds two descriptors. Others are not kept.
   static var limit: Int { 8192 }
 
   private struct Kept {
@@ -50,7 +50,9 @@ public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
         continue
       }
       guard object.type == .NF4REG else { continue }
-      let kept = Kept(file: fileSystem.keepAlive(object), expiry: expiry)
+      // A mere reference keeps the file readable too, but not across a restart.
+      let file = (try? fileSystem.openUnchecked(object)) ?? fileSystem.keepAlive(object)
+      let kept = Kept(file: file, expiry: expiry)
       let isKept = files.withLock { files in
         if files[handle] == nil, files.count < Self.limit { files[handle.detached()] = kept }
         return files[handle] != nil
@@ -59,8 +61,8 @@ public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
     }
   }
 
-  /// Releases the files that no peer has named for two lease periods, on the threads of their
-  /// exports, because the last close of a removed file frees its blocks.
+  /// Releases the files that no peer has reported as open for two lease periods. Closes them on
+  /// their exports' threads, because the last close of a removed file can block on disk I/O.
   func expire() {
     let now = now()
     let expired = files.withLock { files in files.compactMap { $1.expiry <= now ? $0 : nil } }

@@ -4,22 +4,22 @@ import Support
 import VFS
 
 /// A verified directory object, indexed for lookups.
-final class Directory: Sendable {
-  let handle: NfsFh4
+package final class Directory: Sendable {
+  package let handle: NfsFh4
   /// The number of the directory's latest log entry when the object was named.
-  let version: UInt64
-  let object: DirectoryObject
+  package let version: UInt64
+  package let object: DirectoryObject
   /// The directory's own attributes.
-  let attributes: FileAttributes
-  let byName: [[UInt8]: Int]
-  let byHandle: [NfsFh4: Int]
+  package let attributes: FileAttributes
+  package let byName: [[UInt8]: Int]
+  package let byHandle: [NfsFh4: Int]
   /// Whether the attributes of all entries may be used.
-  let isStable: Bool
+  package let isStable: Bool
   /// Its cost in the cache, in entries. The directory's own attributes take as much as four.
-  let weight: Int
+  package let weight: Int
 
   /// - Returns: nil if the attributes cannot be decoded.
-  init?(_ object: DirectoryObject, handle: NfsFh4, version: UInt64) {
+  package init?(_ object: DirectoryObject, handle: NfsFh4, version: UInt64) {
     guard let attributes = try? FileAttributes(decoding: object.attributes) else { return nil }
     (self.handle, self.version, self.object, self.attributes) = (
       handle, version, object, attributes
@@ -32,7 +32,7 @@ final class Directory: Sendable {
   }
 
   /// Returns an entry's own attributes together with those of its file system.
-  func attributes(of entry: DirectoryObject.Entry) -> FileAttributes? {
+  package func attributes(of entry: DirectoryObject.Entry) -> FileAttributes? {
     guard entry.flags.contains(.stable), let own = try? FileAttributes(decoding: entry.attributes)
     else { return nil }
     var all = attributes
@@ -49,9 +49,9 @@ final class Directory: Sendable {
 
 /// The peer's copy of the MDS's directory log, and the directory objects that are current according
 /// to it. Nothing here may be used unless the directory lease is valid.
-struct DirectoryCache: Sendable {
+package struct DirectoryCache: Sendable {
   /// What the cache knows about a directory.
-  enum Lookup: Sendable {
+  package enum Lookup: Sendable {
     case found(Directory)
     /// The object with this name is current, but has not been loaded.
     case missing(ObjectName)
@@ -71,27 +71,32 @@ struct DirectoryCache: Sendable {
   }
 
   /// How long the peer forwards calls on a directory before it asks for its object again.
-  static let retryInterval = Duration.seconds(2)
+  package static let retryInterval = Duration.seconds(2)
+  /// How long an object may still be in use after a change on the server. It covers the MDS's
+  /// periodic check and the default lease.
+  package static let changeHorizon = Duration.seconds(120)
 
   /// The epoch of the log; 0 if the peer has no copy.
-  private(set) var epoch: UInt64 = 0
+  package private(set) var epoch: UInt64 = 0
   /// The exports whose metadata the peer may serve; nil before the MDS's first reply.
-  private(set) var exports: [UInt32]?
+  package private(set) var exports: [UInt32]?
   private var versions: [UInt64: UInt64] = [:]
   private var directories: BoundedCache<NfsFh4, Directory>
   private var entryCount = 0
   private let entryLimit: Int
   /// For each object, a directory that listed it. This is only a hint, so it outlives the epoch.
   private var parents: BoundedCache<FileID, NfsFh4>
-  /// The latest change attribute that a client may have seen of each object.
-  private var changes: BoundedCache<FileID, Changeid4>
-  /// When directories that had no object may be requested again.
+  /// The latest change attribute that a client may have seen of each object, and since when.
+  private var changes: BoundedCache<FileID, (change: Changeid4, since: Duration)>
+  /// Until when a version that was evicted from `changes` may be newer than a directory object.
+  private var forgottenUntil = Duration.zero
+  /// When directories that had no object, or were evicted, may be requested again.
   private var retries = BoundedCache<ObjectName, Duration>(capacity: 4096)
   private var admissions = BoundedCache<Admission, Bool>(capacity: 4096)
 
   /// - Parameter entryLimit: the maximum number of entries in all cached directories. Each takes
   ///   about 600 bytes.
-  init(entryLimit: Int = 131_072) {
+  package init(entryLimit: Int = 131_072) {
     self.entryLimit = entryLimit
     directories = BoundedCache(capacity: entryLimit)
     changes = BoundedCache(capacity: entryLimit)
@@ -100,7 +105,7 @@ struct DirectoryCache: Sendable {
 
   /// Applies a reply to PROXY_SYNC.
   /// - Returns: false if the log exceeds its limit. The copy has then been discarded.
-  mutating func apply(_ reply: PROXY_SYNC4resok) -> Bool {
+  package mutating func apply(_ reply: PROXY_SYNC4resok) -> Bool {
     if reply.epoch != epoch { reset() }
     (epoch, exports) = (reply.epoch, reply.exports)
     for entry in reply.entries {
@@ -112,7 +117,7 @@ struct DirectoryCache: Sendable {
   }
 
   /// Discards the log and everything that depends on it.
-  mutating func reset() {
+  package mutating func reset() {
     (epoch, versions, entryCount) = (0, [:], 0)
     directories.removeAll()
     retries.removeAll()
@@ -120,16 +125,16 @@ struct DirectoryCache: Sendable {
   }
 
   /// Whether the peer may decide a caller's requests in the export of a filehandle.
-  func isServed(_ handle: NfsFh4, to caller: Caller) -> Bool {
+  package func isServed(_ handle: NfsFh4, to caller: Caller) -> Bool {
     exports?.contains(handle.exportID) == true && admissions[Admission(caller, handle)] != nil
   }
 
   /// Records that the MDS accepted a forwarded call that was sent in `epoch`.
-  mutating func admit(_ caller: Caller, to handle: NfsFh4, epoch: UInt64) {
+  package mutating func admit(_ caller: Caller, to handle: NfsFh4, epoch: UInt64) {
     if epoch == self.epoch, epoch != 0 { admissions[Admission(caller, handle)] = true }
   }
 
-  mutating func directory(_ handle: NfsFh4, now: Duration) -> Lookup {
+  package mutating func directory(_ handle: NfsFh4, now: Duration) -> Lookup {
     let version = versions[PROXY_SYNC.key(of: handle)] ?? 0
     if let known = directories.use(handle), known.version == version { return .found(known) }
     guard epoch != 0 else { return .unavailable }
@@ -139,13 +144,17 @@ struct DirectoryCache: Sendable {
 
   /// Records the result of loading an object.
   /// - Parameter directory: nil if it could not be loaded.
-  mutating func insert(_ directory: Directory?, named name: ObjectName, now: Duration) {
+  package mutating func insert(_ directory: Directory?, named name: ObjectName, now: Duration) {
     guard name.high == epoch else { return }
     guard let directory else { return retries[name] = now + Self.retryInterval }
     guard directory.version == versions[PROXY_SYNC.key(of: name.directory)] ?? 0 else { return }
     if let old = directories.removeValue(forKey: name.directory) { entryCount -= old.weight }
     while entryCount + directory.weight > entryLimit, let oldest = directories.removeOldest() {
       entryCount -= oldest.value.weight
+      // Otherwise random access to more directories than fit would load one for each call.
+      let evicted = ObjectName(
+        .directory, directory: oldest.key, high: epoch, low: oldest.value.version)
+      retries[evicted] = now + Self.retryInterval
     }
     directories[name.directory] = directory
     entryCount += directory.weight
@@ -153,15 +162,21 @@ struct DirectoryCache: Sendable {
   }
 
   /// Returns a directory whose object probably describes `handle`. It may be that object itself.
-  mutating func parent(of handle: NfsFh4) -> NfsFh4? { parents.use(FileID(hashing: handle.bytes)) }
+  package mutating func parent(of handle: NfsFh4) -> NfsFh4? {
+    parents.use(FileID(hashing: handle.bytes))
+  }
 
-  mutating func setParent(of handle: NfsFh4, to directory: NfsFh4?) {
+  package mutating func setParent(of handle: NfsFh4, to directory: NfsFh4?) {
     parents[FileID(hashing: handle.bytes)] = directory
   }
 
   /// Records a change attribute that the MDS has just reported.
-  mutating func note(_ change: Changeid4?, of handle: NfsFh4) {
-    if let change { changes[FileID(hashing: handle.bytes)] = change }
+  package mutating func note(_ change: Changeid4?, of handle: NfsFh4, now: Duration) {
+    let id = FileID(hashing: handle.bytes)
+    guard let change, changes.use(id)?.change != change,
+      let evicted = changes.insert((change, now), forKey: id)
+    else { return }
+    forgottenUntil = max(forgottenUntil, evicted.value.since + Self.changeHorizon)
   }
 
   /// Whether a directory object's version of a file or directory is the one that clients have seen,
@@ -170,15 +185,15 @@ struct DirectoryCache: Sendable {
   /// A change on the server reaches the log late, so a client can learn of it first from a
   /// forwarded call or another object. If it then got the former contents, it would cache them
   /// under the new change attribute and keep them indefinitely.
-  mutating func accepts(_ change: Changeid4?, of handle: NfsFh4) -> Bool {
+  package mutating func accepts(_ change: Changeid4?, of handle: NfsFh4, now: Duration) -> Bool {
     guard let change else { return false }
-    let id = FileID(hashing: handle.bytes)
-    if let latest = changes.use(id) { return latest == change }
-    changes[id] = change
+    if let latest = changes.use(FileID(hashing: handle.bytes)) { return latest.change == change }
+    guard now >= forgottenUntil else { return false }
+    note(change, of: handle, now: now)
     return true
   }
 
-  var tableSizes: [TableSize] {
+  package var tableSizes: [TableSize] {
     [
       TableSize("directory_log", versions.count), TableSize("directory_entries", entryCount),
       TableSize("directory_parents", parents.count), TableSize("directory_retries", retries.count),
@@ -189,5 +204,5 @@ struct DirectoryCache: Sendable {
 
 extension NfsFh4 {
   /// The export that a filehandle of the MDS belongs to; 0 for the pseudo file system.
-  var exportID: UInt32 { bytes.getInteger(at: bytes.readerIndex + 2) ?? 0 }
+  package var exportID: UInt32 { bytes.getInteger(at: bytes.readerIndex + 2) ?? 0 }
 }

@@ -1,0 +1,56 @@
+import Support
+
+/// Keeps hosts other than the peer's own node away from its mount server.
+///
+/// Only the MDS knows which addresses belong to a node (`localities`). The gate asks it about each
+/// address and remembers the reply, so that a refused call needs neither a thread nor the MDS.
+final class MountGate: Sendable {
+  private struct State: Sendable {
+    var verdicts = BoundedCache<HostAddress, (isOnNode: Bool, until: Duration)>(capacity: 4096)
+    /// The addresses about which the MDS is being asked.
+    var pending = Set<HostAddress>()
+  }
+
+  /// A shorter time applies a change of `localities` sooner, and costs the MDS more calls.
+  private static let admissionLifetime = Duration.seconds(30)
+  /// This is short because the MDS may refuse an address only until the peer has registered again.
+  private static let refusalLifetime = Duration.seconds(1)
+  /// The maximum number of concurrent questions, which use the session slots of forwarded calls.
+  private static let pendingLimit = 4
+
+  private let state = TableLock(State())
+  private let forwarder: CallForwarder
+
+  init(forwarder: CallForwarder) { self.forwarder = forwarder }
+
+  var count: Int { state.withLock { $0.verdicts.count } }
+
+  /// Returns whether an address is on this node; nil if `ask` has to find out. An admitted address
+  /// stays admitted until the MDS says otherwise, so that its mounts work while the MDS is away.
+  func admits(_ address: HostAddress) -> Bool? {
+    if forwarder.isOwn(address) { return true }
+    guard let known = state.withLock({ $0.verdicts.use(address) }) else { return nil }
+    if MonotonicClock.now() < known.until { return known.isOnNode }
+    guard known.isOnNode else { return nil }
+    ask(about: address) { _ in }
+    return true
+  }
+
+  /// Asks the MDS without blocking.
+  /// - Parameter completion: called on any thread, with nil if the MDS cannot be asked now.
+  func ask(about address: HostAddress, completion: @escaping @Sendable (Bool?) -> Void) {
+    let mayAsk = state.withLock {
+      $0.pending.count < Self.pendingLimit && $0.pending.insert(address).inserted
+    }
+    guard mayAsk else { return completion(nil) }
+    forwarder.isOnNode(address) { isOnNode in
+      let until =
+        MonotonicClock.now() + (isOnNode == true ? Self.admissionLifetime : Self.refusalLifetime)
+      self.state.withLock { state in
+        state.pending.remove(address)
+        if let isOnNode { state.verdicts[address] = (isOnNode, until) }
+      }
+      completion(isOnNode)
+    }
+  }
+}
