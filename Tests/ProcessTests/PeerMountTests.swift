@@ -178,7 +178,7 @@ extension ProcessTests {
       #expect(statuses.isSuperset(of: [.NFS4_OK, .NFS4ERR_ACCESS, .NFS4ERR_NOENT]))
     }
 
-    @Test("why names the peer that a mount is referred to, and warm loads directory objects")
+    @Test("why names the peer that a mount is referred to, and warm and evict cover objects")
     func tools() async throws {
       let cluster = try await Cluster.create()
       let token = cluster.directory + "/token"
@@ -196,14 +196,104 @@ extension ProcessTests {
         try await run("why", "/env/small", "--client", address).contains("referred to \(address)")
       }
       let other = try await run("why", "/env/small", "--client", cluster.stranger.address)
-      #expect(other.contains("a new mount stays at the MDS"))
+      #expect(other.contains("a new mount stays at the MDS: no peer is registered"))
       try await eventually("the peer has reported") {
         String(decoding: try await mds.get("/v1/cluster"), as: UTF8.self).contains("serving")
       }
       _ = try await run("warm", "/env")
       let metrics = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
       #expect(metrics.contains(#"mount_objects_loaded_total{kind="directory"} 2"#))
+
+      func readsBundle(count: Int) async throws {
+        try await eventually("the peer has loaded a bundle \(count) times") {
+          try await cluster.peerNode.inside {
+            let client = try RawClient(try RawConnection(to: address), owner: "\(UUID())")
+            let name = Array("small".utf8)
+            let entry = try Self.send(
+              .lookup(name), on: try client.lookup("env"), as: RawClient.credential, by: client)
+            let file = try #require(Self.found(in: entry.results))
+            _ = try Self.send(.read(0), on: file, as: RawClient.credential, by: client)
+          }
+          return String(decoding: try await peer.get("/metrics"), as: UTF8.self)
+            .contains(#"mount_objects_loaded_total{kind="bundle"} \#(count)"#)
+        }
+      }
+      // `warm` has cached the file by itself, so its first eviction makes the mount use the bundle.
+      for (index, path) in ["/env", "/env/small", "/env"].enumerated() {
+        _ = try await run("evict", path)
+        try await readsBundle(count: index + 1)
+      }
+      try await eventually("map counts the bundle") {
+        try await run("map", "/env/small").contains("1 of 1 blocks")
+      }
+      let root = try await run("why", "/env", "--client", address)
+      #expect(root.contains("is distributed") && root.contains("referred to \(address)"))
+      try #require(mkdir(cluster.exportPath + "/closed", 0o700) == 0)
+      let closed = try await run("why", "/env/closed", "--client", address)
+      #expect(closed.contains("from mds") && closed.contains("not every user may read"))
       #expect(mds.isRunning)
+      await cluster.close()
+    }
+
+    @Test("a file that is open only through a peer survives its removal and a restart of the MDS")
+    func removedFile() async throws {
+      let cluster = try await Cluster.create()
+      let common = "path: \(cluster.exportPath), clients: [0.0.0.0/0]"
+      let exports =
+        "exports:\n  - {\(common), pseudo: /env, serve: {metadata: true}}\n"
+        + "  - {\(common), pseudo: /rw, access: rw, squash: none}\ngossip:"
+      let configuration = cluster.mds().replacing(/exports:\n(?s).*gossip:/, with: exports)
+      let first = try await cluster.startMDS(configuration)
+      let peer = try await cluster.startPeer()
+      let (node, user, name) = (cluster.peerNode, RawClient.credential, Array("small".utf8))
+      let file = try await cluster.stranger.inside { () -> NfsFh4? in
+        let client = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: "finder")
+        let root = try Self.root(of: "env", cluster)
+        return Self.found(in: try Self.send(.lookup(name), on: root, as: user, by: client).results)
+      }
+      let handle = try #require(file)
+      try await eventually("the file is open at the peer") {
+        try await node.inside {
+          let client = try RawClient(try RawConnection(to: node.address), owner: "holder")
+          var results = try client.compound {
+            $0.append(PUTROOTFH.self, Void4())
+            $0.append(LOOKUP.self, LOOKUP4args(objname: Array("env".utf8)))
+            $0.append(OPEN.self, RawClient.open("small", clientid: client.clientid))
+          }
+          guard (try? results.next(PUTROOTFH.self)) != nil, (try? results.next(LOOKUP.self)) != nil
+          else { return false }
+          return (try? results.next(OPEN.self)) != nil
+        }
+      }
+      try await eventually("the peer has named the file") {
+        String(decoding: try await first.get("/metrics"), as: UTF8.self).contains(
+          #"kept_files"} 1"#)
+      }
+      try await eventually("the file is removed") {
+        try await cluster.stranger.inside {
+          let client = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: "rm")
+          let directory = try client.lookup("rw")
+          _ = try client.compound {
+            $0.append(PUTFH.self, PUTFH4args(object: directory))
+            $0.append(REMOVE.self, REMOVE4args(target: name))
+          }
+        }
+        return access(cluster.exportPath + "/small", F_OK) != 0
+      }
+      await first.kill()
+      let second = try await cluster.startMDS(configuration)
+      try await eventually("the grace period is over") {
+        try String(contentsOfFile: second.logPath, encoding: .utf8)
+          .contains(/(?s)grace period begins.*grace period is over/)
+      }
+      let read = try await node.inside {
+        let client = try RawClient(try RawConnection(to: node.address), owner: "reader")
+        return try Self.send(.read(0), on: handle, as: user, by: client).status
+      }
+      #expect(read == .NFS4_OK)
+      let hidden = cluster.exportPath + "/.p2pnfs-removed"
+      #expect(try FileManager.default.contentsOfDirectory(atPath: hidden).count == 1)
+      #expect(peer.isRunning && second.isRunning)
       await cluster.close()
     }
 
@@ -235,13 +325,35 @@ extension ProcessTests {
         return !metrics.contains(#"mount_objects_loaded_total{kind="directory"} 0"#)
       }
       try await cluster.peerNode.inside { try Self.compare(cluster, starting: roots) }
+      @Sendable func count(_ name: String) async throws -> Int {
+        let metrics = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
+        let line = metrics.split(separator: "\n").first { $0.hasPrefix("p2pnfs_mount_\(name)") }
+        return try #require(line?.split(separator: " ").last.flatMap { Int($0) })
+      }
+      let (served, forwarded) = try await (count("calls_total"), count("forwarded_calls_total"))
+      let began = ContinuousClock.now
       try await cluster.stranger.inside {
         let client = try RawClient(try RawConnection(to: cluster.peerNode.address), owner: "far")
         for root in roots {
           let reply = try Self.send(.getattr, on: root, as: RawClient.credential, by: client)
           #expect(reply.status == .NFS4ERR_ACCESS)
         }
+        let pseudoRoot = try client.compound {
+          $0.append(PUTROOTFH.self, Void4())
+          $0.append(GETATTR.self, GETATTR4args(attrRequest: Self.attributes))
+        }
+        // This is the probe that makes a draining peer check a migration.
+        let probe = try client.compound {
+          $0.append(PUTFH.self, PUTFH4args(object: roots[0]))
+          $0.append(GETFH.self, Void4())
+        }
+        #expect([pseudoRoot.status, probe.status] == [.NFS4ERR_ACCESS, .NFS4ERR_ACCESS])
       }
+      // The MDS was asked about the address at most once a second, and no call was served.
+      #expect(try await count("refused_calls_total") == roots.count + 2)
+      let questions = try await count("forwarded_calls_total") - forwarded
+      #expect(questions <= 1 + Int((ContinuousClock.now - began).components.seconds))
+      #expect(try await count("calls_total") == served)
       #expect(mds.isRunning && peer.isRunning)
       await cluster.close()
     }

@@ -1,6 +1,7 @@
 import PosixVFS
 import AdminAPI
 import AdminServer
+import ClusterWire
 import Contents
 import FoundationEssentials
 import NFSServer
@@ -21,6 +22,8 @@ extension MetadataCluster {
     var version: ContentVersion
     /// Why peers may not cache the file; nil if they may.
     var refusal: String?
+    /// The bundle in which peers' mounts read the file.
+    var bundle: (name: ObjectName, byteCount: UInt32)?
   }
 
   private func object(_ path: String) throws(AdminRefusal) -> PosixObject {
@@ -39,10 +42,28 @@ extension MetadataCluster {
     guard object.type == .NF4REG else { throw .invalid("\(path): not a regular file") }
     do throws(Nfsstat4) {
       let version = try service.operations.fileSystem.version(of: object)
-      return Found(object: object, version: version, refusal: refusal(object, version))
+      return Found(
+        object: object, version: version, refusal: refusal(object, version),
+        bundle: bundle(of: object, at: path, change: version.change))
     } catch {
       throw .absent("\(path): \(error)")
     }
+  }
+
+  /// Returns the bundle that has this version of a file, according to its directory's object.
+  private func bundle(
+    of file: PosixObject, at path: String, change: Changeid4
+  ) -> (name: ObjectName, byteCount: UInt32)? {
+    guard file.isMetadataServedByPeers,
+      let parent = try? object("/" + path.split(separator: "/").dropLast().joined(separator: "/")),
+      let snapshot = service.blocks.directories?.snapshot(of: parent.handle),
+      let index = snapshot.members.firstIndex(where: { members in
+        members.contains { $0.handle == file.handle && $0.change == change }
+      })
+    else { return nil }
+    let bundle = snapshot.bundles[index]
+    let name = ObjectName(.bundle, directory: parent.handle, high: bundle.high, low: bundle.low)
+    return (name, bundle.byteCount)
   }
 
   /// Returns why LAYOUTGET would refuse the file, applying its checks in the same order.
@@ -60,26 +81,27 @@ extension MetadataCluster {
   }
 
   /// Returns every file at or below these paths that peers may cache.
-  /// - Parameter isWarming: whether to include the directories of exports with `serve.metadata`,
-  ///   and to wait two seconds and list the files again if any has just been written. Peers cannot
-  ///   fetch a file until that long after its last change.
+  ///
+  /// For `warm` and `evict`, they include the directories of exports with `serve.metadata`. For
+  /// `warm`, it waits two seconds and lists the files again if any has just been written, because
+  /// peers cannot fetch a file until that long after its last change.
   func files(
-    _ paths: [String], isWarming: Bool
+    _ paths: [String], for action: JobAction
   ) async throws(AdminRefusal) -> [JobFile] {
-    let found = try await onThread { () throws(AdminRefusal) in try self.files(paths, isWarming) }
+    let found = try await onThread { () throws(AdminRefusal) in try self.files(paths, action) }
       .get()
-    guard isWarming, found.hasUnsettled else { return found.files }
+    guard action == .warm, found.hasUnsettled else { return found.files }
     do {
       try await Task.sleep(for: .nanoseconds(SettlingClock.settlingNanoseconds))
     } catch {
       return found.files
     }
-    return try await onThread { () throws(AdminRefusal) in try self.files(paths, isWarming) }.get()
+    return try await onThread { () throws(AdminRefusal) in try self.files(paths, action) }.get()
       .files
   }
 
   private func files(
-    _ paths: [String], _ isWarming: Bool
+    _ paths: [String], _ action: JobAction
   ) throws(AdminRefusal) -> (files: [JobFile], hasUnsettled: Bool) {
     var files: [JobFile] = []
     var hasUnsettled = false
@@ -95,7 +117,7 @@ extension MetadataCluster {
           let isDirectory = object.type == .NF4DIR
           guard var version = try? tree.version(of: object),
             isDirectory
-              ? isWarming && object.isMetadataServedByPeers
+              ? [.warm, .evict].contains(action) && object.isMetadataServedByPeers
               : version.size > 0 && tree.mayBeServedByPeers(object)
           else { return true }
           if isDirectory { version.size = 0 }
@@ -109,6 +131,16 @@ extension MetadataCluster {
         throw .absent("\(path): \(error)")
       }
       guard isWhole else { throw Self.tooManyFiles }
+      // A small file is also cached in a bundle of its directory.
+      if action == .evict, top.type == .NF4REG, top.isMetadataServedByPeers,
+        let size = try? tree.version(of: top).size, size <= DirectoryObject.Bundle.fileLimitBytes
+      {
+        let parent = try object("/" + path.split(separator: "/").dropLast().joined(separator: "/"))
+        let handle = Data(parent.handle.bytes.readableBytesView).base64EncodedString()
+        if handles.insert(handle).inserted {
+          files.append(JobFile(handle: handle, change: 0, size: 0))
+        }
+      }
     }
     guard !files.isEmpty || paths.isEmpty else {
       throw .absent("no cacheable files found: all are empty or excluded by the 'serve' rules")
@@ -126,7 +158,7 @@ extension MetadataCluster {
   }
 
   /// Returns which peers hold which blocks of a file, at the block size with the most cached
-  /// blocks.
+  /// blocks. A peer that has the file's whole bundle counts as holding all of them.
   private func holding(_ found: Found) -> Holding? {
     let all = Self.blockSizes.compactMap { blockBytes -> Holding? in
       let file = BlockFile(
@@ -134,12 +166,27 @@ extension MetadataCluster {
         blockBytes: blockBytes)
       let count = file.blockCount(blockBytes: blockBytes)
       guard count > 0 else { return nil }
-      let holders = service.origin.withExchange {
-        $0.contents.holders(of: file.version, BlockRun(first: 0, last: count - 1))
-      }
+      let run = BlockRun(first: 0, last: count - 1)
+      let bundled = holdersOfBundle(of: found, blockBytes: blockBytes)
+      let holders =
+        service.origin.withExchange { $0.contents.holders(of: file.version, run) }
+        .filter { !bundled.contains($0.member) }
+        + bundled.map { BlockHolder(member: $0, blocks: BlockBitmap(run)) }
       return Holding(blockBytes: blockBytes, blockCount: Int(count), holders: holders)
     }
     return all.max { $0.total < $1.total }.flatMap { $0.holders.isEmpty ? nil : $0 }
+  }
+
+  private func holdersOfBundle(of found: Found, blockBytes: Int) -> Set<MemberID> {
+    guard let (name, byteCount) = found.bundle else { return [] }
+    let file = BlockFile(
+      handle: name.handle, change: name.low, size: UInt64(byteCount), blockBytes: blockBytes)
+    let count = file.blockCount(blockBytes: blockBytes)
+    guard count > 0 else { return [] }
+    let holders = service.origin.withExchange {
+      $0.contents.holders(of: file.version, BlockRun(first: 0, last: count - 1))
+    }
+    return Set(holders.filter { $0.blocks.count == Int(count) }.map(\.member))
   }
 
   func fileMap(_ path: String) throws(AdminRefusal) -> FileMapDocument {
@@ -178,10 +225,17 @@ extension MetadataCluster {
   // MARK: Explaining the choice of a peer
 
   func choice(_ path: String, client: IPAddress) throws(AdminRefusal) -> ChoiceDocument {
-    let found = try find(path)
     let restriction = restriction(ofClientsAt: client.host)
     let location = service.operations.selector.location(
       of: client.host, isRestricted: restriction != nil)
+    let explainer = MountExplainer(service: service)
+    if case let directory = try object(path), directory.type == .NF4DIR,
+      directory.isMetadataServedByPeers
+    {
+      return explainer.choice(
+        ofDirectory: directory, at: path, client: client, place: Self.words(location.locality))
+    }
+    let found = try find(path)
     let limit = distanceLimit(of: client, restriction)
     let (servers, candidates, hysteresis) = service.operations.withState { state in
       (
@@ -217,9 +271,9 @@ extension MetadataCluster {
         queueSeconds: server.queueSeconds, isOverloaded: server.isOverloaded,
         heldBlocks: held[server.member] ?? 0)
     }
-    document.mount = mountExplanation(found.object, client: client)
+    document.mount = explainer.mount(of: found.object, client: client)
     if !found.object.isExported(to: location.address) {
-      document.reason = "the export's 'clients' list does not include this address"
+      document.reason = MountExplainer.notExported
       document.choice = "none"
     } else if let refusal = found.refusal {
       document.reason = "the file is read from the metadata server: \(refusal)"
@@ -235,17 +289,6 @@ extension MetadataCluster {
         : "the export's 'serve.peers' includes no registered peer"
     }
     return document
-  }
-
-  private func mountExplanation(_ object: PosixObject, client: IPAddress) -> String? {
-    guard object.isMetadataServedByPeers, object.isExported(to: client.host) else { return nil }
-    guard let peer = service.operations.mountTarget(for: object, client: client.host),
-      let address = IPAddress(bytes: peer)
-    else {
-      return "a new mount stays at the MDS: the client's node has no serving peer that listens on "
-        + "port 2049"
-    }
-    return "a new mount is referred to \(address), which then serves names, attributes and data"
   }
 
   private func restriction(ofClientsAt address: HostAddress) -> LayoutUsage.Restriction? {

@@ -251,7 +251,7 @@ final class MetadataCluster: ClusterSource {
     if let rate = request.bytesPerSecond, rate < 1 {
       throw .invalid("bytes_per_second must be greater than 0")
     }
-    let files = try await files(paths, isWarming: request.action == .warm)
+    let files = try await files(paths, for: request.action)
     let id = String(UInt64.random(in: 0x1000_0000...0xffff_ffff), radix: 16)
     do throws(JobTable.Refusal) {
       try state.withLock { state throws(JobTable.Refusal) in

@@ -30,6 +30,8 @@ struct JobWorker: Sendable {
   let quotaBytes: Int
   /// Loads the object of a directory, if it has one.
   var warmDirectory: @Sendable (NfsFh4) async -> Void = { _ in }
+  /// Removes the bundles of a directory, and returns how many bytes they had on disk.
+  var evictBundles: @Sendable (NfsFh4) async -> Int = { _ in 0 }
 
   /// Returns the part of the window that a file occupies. Only `warm` processes files concurrently.
   /// Other actions take the whole window, so that their disk I/O does not delay client reads.
@@ -51,6 +53,9 @@ struct JobWorker: Sendable {
       return Outcome()
     case .warm: return await warm(file, pace: pace, done: done)
     case .check: return await check(file, done: done)
+    case .evict where file.size == 0:
+      done(await evictBundles(file.handle))
+      return Outcome()
     case .evict:
       let held = heldBytes(file)
       exchange.forget(file.version)

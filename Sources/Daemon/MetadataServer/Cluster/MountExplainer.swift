@@ -1,0 +1,93 @@
+import AdminAPI
+import NFSServer
+import NFSState
+import NFSv4
+import Placement
+import PosixVFS
+import Settings
+import Support
+import VFS
+
+/// Explains to `p2pnfs why` who serves an export with `serve.metadata`. May block.
+struct MountExplainer {
+  let service: MetadataService
+
+  static let notExported = "the export's 'clients' list does not include this address"
+
+  /// Explains who replies to calls on a directory of an export with `serve.metadata`.
+  func choice(
+    ofDirectory directory: PosixObject, at path: String, client: IPAddress, place: String
+  ) -> ChoiceDocument {
+    var document = ChoiceDocument(
+      path: path, client: "\(client)", place: place, choice: "none",
+      reason: Self.notExported)
+    guard directory.isExported(to: client.host) else { return document }
+    let (isServed, reason) = distribution(of: directory, client: client)
+    let peer = service.operations.mountTarget(for: directory, client: client.host)
+      .flatMap { IPAddress(bytes: $0) }
+    document.choice = (isServed ? peer.map { "\($0)" } : nil) ?? "mds"
+    document.reason = reason
+    document.mount = mount(of: directory, client: client)
+    return document
+  }
+
+  /// Returns whether peers can reply to calls on a directory themselves, and a sentence about that.
+  private func distribution(
+    of directory: PosixObject, client: IPAddress
+  ) -> (isServed: Bool, reason: String) {
+    if service.blocks.directories?.snapshot(of: directory.handle) != nil {
+      return (true, "the directory is distributed to peers")
+    }
+    let scanner = DirectoryScanner(
+      operations: service.operations, caller: Caller(principal: .none, address: client.host))
+    let cause: String
+    do throws(DirectoryScanner.Failure) {
+      _ = try scanner.scan(directory.handle) { _ in nil }
+      return (true, "the directory will be distributed when a peer asks for it")
+    } catch {
+      switch error {
+      case .changing: cause = "it was changed less than two seconds ago"
+      case .status(let status): cause = "reading it fails with \(status)"
+      case .unsuitable:
+        cause =
+          "not every user may read and search it, or it has an ACL, has too many entries, "
+          + "ignores case or contains another export"
+      }
+    }
+    return (false, "peers forward calls on the directory to the MDS: \(cause)")
+  }
+
+  /// Returns a sentence that says where a new mount goes; nil unless peers serve the metadata.
+  func mount(of object: PosixObject, client: IPAddress) -> String? {
+    guard object.isMetadataServedByPeers, object.isExported(to: client.host) else { return nil }
+    guard let peer = service.operations.mountTarget(for: object, client: client.host),
+      let address = IPAddress(bytes: peer)
+    else {
+      return "a new mount stays at the MDS: " + obstacle(toReferring: client, for: object)
+    }
+    return "a new mount is referred to \(address), which then serves names, attributes and data"
+  }
+
+  /// Returns the first condition for a referral that no peer on the client's node meets.
+  private func obstacle(toReferring client: IPAddress, for object: PosixObject) -> String {
+    let operations = service.operations
+    let location = operations.selector.location(of: client.host, isRestricted: true)
+    let local = operations.withState { Array($0.devices.servers.values) }.filter { server in
+      server.addresses.contains { Uaddr($0)?.host == client.host }
+        || Distance(from: location.locality, to: server.locality) == .sameNode
+    }
+    guard !local.isEmpty else { return "no peer is registered on the client's node" }
+    let isAllowed = operations.fileSystem.peersAllowed(for: object)
+    let allowed = local.filter { server in server.origin.map { isAllowed?($0) ?? true } ?? true }
+    guard !allowed.isEmpty else {
+      return "the export's 'serve.peers' does not include the peer on the client's node"
+    }
+    let admitted = allowed.filter { $0.origin.map { object.isExported(to: $0) } ?? true }
+    guard !admitted.isEmpty else {
+      return "the export's 'clients' list does not include the peer on the client's node"
+    }
+    return admitted.contains(where: \.isSelectable)
+      ? "the peer on the client's node does not accept mounts on port 2049"
+      : "the peer on the client's node is draining or unreachable"
+  }
+}
