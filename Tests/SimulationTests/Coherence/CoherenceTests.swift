@@ -19,6 +19,7 @@ import Testing
             #expect(outcome.failure == nil, "seed \(seed)")
             sum.readCount += outcome.readCount
             sum.servedCount += outcome.servedCount
+            sum.signedGrants.merge(outcome.signedGrants, uniquingKeysWith: +)
             if outcome.failure != nil { break }
           }
           return sum
@@ -27,10 +28,15 @@ import Testing
       for await sum in tasks {
         all.readCount += sum.readCount
         all.servedCount += sum.servedCount
+        all.signedGrants.merge(sum.signedGrants, uniquingKeysWith: +)
       }
     }
     // The test proves nothing unless peers served many of the reads.
     #expect(all.servedCount > 30_000 && all.readCount > all.servedCount)
+    #expect(all.signedGrants[.accepted, default: 0] > 3000)
+    for fate in SignedGrantFate.allCases {
+      #expect(all.signedGrants[fate, default: 0] > 50, "\(fate)")
+    }
   }
 
   @Test("the checker detects a bug in the peers", arguments: CoherenceFlaw.allCases)

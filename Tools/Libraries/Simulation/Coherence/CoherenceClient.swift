@@ -31,6 +31,9 @@ final class CoherenceClient: CoherenceParty {
   private var opens: [UInt64: Stateid4] = [:]
   private var delegations: [UInt64: Delegation] = [:]
   private var layouts: [UInt64: Layout] = [:]
+  /// The latest signed layouts of each file, with the peers that they named. The client keeps them
+  /// when they are recalled or lost, because a READ can reach a peer at any later time.
+  private var signedLayouts: [UInt64: [(layout: Layout, peer: Int)]] = [:]
   private var mustReclaim: [UInt64: Bool] = [:]
   private(set) var failure: String?
   private(set) var doneCount = 0
@@ -57,6 +60,7 @@ final class CoherenceClient: CoherenceParty {
 
   func start() {
     (opens, delegations, layouts, mustReclaim) = ([:], [:], [:], [:])
+    signedLayouts = [:]
     session.restart()
     scheduleNext()
     scheduleRenewal()
@@ -222,7 +226,15 @@ final class CoherenceClient: CoherenceParty {
     guard let body = layout.layout.first?.content.body, let files = try? NfsvFileLayout4(xdr: body),
       let handle = files.fhList.first
     else { return }
-    layouts[file] = Layout(dataServer: files.deviceid.low, handle: handle)
+    let granted = Layout(dataServer: files.deviceid.low, handle: handle)
+    if handle.carriesGrant,
+      let peer = peers().firstIndex(where: { $0.registration == granted.dataServer })
+    {
+      signedLayouts[file] = Array(signedLayouts[file, default: []].suffix(2)) + [(granted, peer)]
+      // Leave some unused for now, so that their revocation can precede their first READ.
+      if world.chance(1, in: 3) { return }
+    }
+    layouts[file] = granted
   }
 
   private func close(_ file: CoherenceTree.Object, _ completion: @escaping () -> Void) {
@@ -311,6 +323,9 @@ final class CoherenceClient: CoherenceParty {
     let fallBack = { [weak self] in
       self?.layouts[file.id] = nil
       self?.readFromMDS(file, stateid, index, finish, completion)
+    }
+    if world.chance(1, in: 3), let (layout, peer) = world.pick(signedLayouts[file.id] ?? []) {
+      return readFrom(peers()[peer], layout, stateid, index, finish, fallBack)
     }
     guard let layout = layouts[file.id],
       let peer = peers().first(where: { $0.registration == layout.dataServer })

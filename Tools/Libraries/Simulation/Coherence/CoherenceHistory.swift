@@ -18,6 +18,8 @@ public struct CoherenceHistory {
     public var stepCount = 0
     /// The number of blocks that data servers served.
     public var servedCount = 0
+    /// How often peers were shown a signed grant, by what they did with it.
+    public var signedGrants: [SignedGrantFate: Int] = [:]
     /// The longest time for which stale data was read after a direct change on the server.
     public var worstLocalSeconds = 0.0
 
@@ -95,6 +97,7 @@ public struct CoherenceHistory {
     outcome.worstLocalSeconds = cast.tree.withOracle { $0.worstLocal.inSeconds }
     outcome.operationCount = cast.clients.reduce(0) { $0 + $1.doneCount }
     outcome.servedCount = cast.peers.reduce(0) { $0 + $1.servedCount }
+    for peer in cast.peers { outcome.signedGrants.merge(peer.signedGrants, uniquingKeysWith: +) }
     outcome.stepCount = world.stepCount
     return outcome
   }
@@ -122,22 +125,12 @@ public struct CoherenceHistory {
     case 0, 1: killServer(cast)
     case 2:
       guard let peer = world.pick(cast.peers) else { return }
-      world.note("\(peer.host.name) is killed")
-      world.kill(peer.host)
-      restart(peer.host, world) { peer.start() }
+      world.restart(peer.host) { peer.start() }
     case 3:
       guard let client = world.pick(cast.clients) else { return }
-      world.note("\(client.host.name) is killed")
-      world.kill(client.host)
-      restart(client.host, world) { client.start() }
+      world.restart(client.host) { client.start() }
     case 4...7:
-      guard let host = world.pick(hosts) else { return }
-      let kind = Int.random(in: 0..<4, using: &world.random)
-      let what = ["is stopped", "cannot send", "cannot receive", "is cut off"][kind]
-      world.note("\(host.name) \(what) until \(until.inSeconds - 1000)")
-      if kind == 0 { host.stoppedUntil = until }
-      if kind == 1 || kind == 3 { host.sendingCutUntil = until }
-      if kind == 2 || kind == 3 { host.receivingCutUntil = until }
+      if let host = world.pick(hosts) { world.disturb(host, until: until) }
     case 8:
       guard let session = world.pick(cast.sessions) else { return }
       world.note("\(session.host.name) loses its connection")
@@ -161,16 +154,6 @@ public struct CoherenceHistory {
       world.note("the server is short of descriptors until \(until.inSeconds - 1000)")
       cast.tree.makeDescriptorsScarce(until: until)
     default: changeLocally(cast)
-    }
-  }
-
-  private static func restart(
-    _ host: CoherenceHost, _ world: CoherenceWorld, _ body: @escaping () -> Void
-  ) {
-    world.post(after: world.duration(10...3000), on: nil, isFault: true) {
-      world.note("\(host.name) starts")
-      world.start(host)
-      body()
     }
   }
 
@@ -200,12 +183,8 @@ public struct CoherenceHistory {
   /// after all clients have gone.
   private static func recover(_ cast: Cast) -> String? {
     let world = cast.world
-    world.note("all faults have ended")
-    world.isCalm = true
+    world.endFaults(on: cast.sessions.map(\.host) + [cast.serverHost])
     for client in cast.clients { client.isResting = true }
-    for host in cast.sessions.map(\.host) + [cast.serverHost] {
-      (host.stoppedUntil, host.sendingCutUntil, host.receivingCutUntil) = (.zero, .zero, .zero)
-    }
     cast.disk.value.failsUntil = .zero
     let settled = world.now + recovery
     while failure(cast) == nil, world.step(until: settled) {}

@@ -15,6 +15,22 @@ public enum CoherenceFlaw: CaseIterable, Sendable {
   case takesOvertakenGrants
   /// The peer keeps serving after its lease has expired.
   case ignoresItsLease
+  /// The peer accepts a signed grant that was revoked before it first saw it.
+  case takesRevokedSignedGrants
+}
+
+/// What a peer did with a signed grant that was not in its table.
+public enum SignedGrantFate: CaseIterable, Sendable {
+  case accepted
+  /// It was revoked before the peer first saw it.
+  case revokedBeforeUse
+  case revokedAfterUse
+  /// The peer's lease had expired.
+  case leaseExpired
+  /// It was signed for an earlier registration with this run of the MDS.
+  case earlierRegistration
+  /// It was signed by an earlier run of the MDS, or the peer was not registered.
+  case unrouted
 }
 
 /// A READ of one block by a client.
@@ -41,6 +57,9 @@ final class CoherencePeer: CoherenceParty {
   private(set) var registration: UInt64?
   /// The number of blocks that the peer served.
   private(set) var servedCount = 0
+  private(set) var signedGrants: [SignedGrantFate: Int] = [:]
+  /// The filehandles of the signed grants that the peer has accepted.
+  private var accepted: Set<NfsFh4> = []
   private let world: CoherenceWorld
   private let flaw: CoherenceFlaw?
   private let grants: GrantStore
@@ -148,12 +167,12 @@ final class CoherencePeer: CoherenceParty {
   // MARK: READ
 
   func read(_ read: CoherenceRead) {
-    guard grants.isRoutedHere(read.handle) else { return read.completion(nil) }
+    guard grants.isRoutedHere(read.handle) else { return refuse(read, .unrouted) }
     let key = GrantKey(
       client: read.reader, stateid: read.stateid.other, handle: read.handle,
       principal: read.principal)
     if let grant = grants.grant(for: key, now: world.now) { return load(read, key, grant) }
-    guard grants.lease.isValid(now: world.now) else { return read.completion(nil) }
+    guard grants.lease.isValid(now: world.now) else { return refuse(read, .leaseExpired) }
     if let grant = signedGrant(read, key) {
       world.note("\(host.name) takes a signed grant of change \(grant.file.version.change)")
       return load(read, key, grant)
@@ -161,10 +180,42 @@ final class CoherencePeer: CoherenceParty {
     ask(read, key)
   }
 
+  private func refuse(_ read: CoherenceRead, _ fate: SignedGrantFate) {
+    if read.handle.carriesGrant { signedGrants[fate, default: 0] += 1 }
+    read.completion(nil)
+  }
+
   private func signedGrant(_ read: CoherenceRead, _ key: GrantKey) -> Grant? {
-    grants.insertSigned(
+    guard read.handle.carriesGrant else { return nil }
+    var isAuthentic = false
+    let grant = grants.insertSigned(
       key, from: read.address, blockBytes: CoherenceTree.blockBytes, now: world.now
-    ) { code, message in code == coherenceCode(for: message) }
+    ) { code, message in
+      isAuthentic = code == coherenceCode(for: message)
+      return isAuthentic
+    }
+    let revoked: SignedGrantFate =
+      accepted.contains(read.handle) ? .revokedAfterUse : .revokedBeforeUse
+    let fate = grant != nil ? .accepted : isAuthentic ? revoked : .earlierRegistration
+    signedGrants[fate, default: 0] += 1
+    if grant != nil { accepted.insert(read.handle) }
+    guard fate == .revokedBeforeUse, flaw == .takesRevokedSignedGrants else { return grant }
+    return insertUnchecked(read, key)
+  }
+
+  private func insertUnchecked(_ read: CoherenceRead, _ key: GrantKey) -> Grant? {
+    guard let cookie = grants.cookie,
+      let signed = SignedGrant(
+        handle: read.handle, cookie: cookie, registration: read.stateid.other, client: read.address,
+        isAuthentic: { _, _ in true })
+    else { return nil }
+    let file = BlockFile(
+      handle: signed.file, change: signed.change, size: signed.size,
+      blockBytes: CoherenceTree.blockBytes)
+    // Another proxy stateid, because the table remembers the revocation of the real one.
+    return grants.insert(
+      key, file: file, clientid: signed.clientid, proxyStateid: read.stateid.other,
+      expires: world.now + .seconds(1), since: grants.mark())
   }
 
   private func ask(_ read: CoherenceRead, _ key: GrantKey) {
@@ -261,4 +312,9 @@ final class CoherencePeer: CoherenceParty {
     world.note("\(host.name) serves block \(read.index) of change \(grant.file.version.change)")
     read.completion(plain)
   }
+}
+
+extension NfsFh4 {
+  /// Whether this filehandle from a simulated layout contains a `SignedGrant`.
+  var carriesGrant: Bool { bytes.readableBytes > SignedGrant.prefixBytes }
 }

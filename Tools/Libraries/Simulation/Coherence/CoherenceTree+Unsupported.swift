@@ -4,10 +4,6 @@ import VFS
 
 /// Operations that simulated clients never use.
 extension CoherenceTree {
-  func lookup(
-    _ name: [UInt8], in directory: Object, for caller: Caller
-  ) throws(Nfsstat4) -> Object { throw .NFS4ERR_NOTSUPP }
-
   func parent(of directory: Object, for caller: Caller) throws(Nfsstat4) -> Object {
     throw .NFS4ERR_NOTSUPP
   }

@@ -1,6 +1,7 @@
 import NFSServer
 import NFSv4
 import NIOCore
+import Support
 import Synchronization
 import VFS
 
@@ -13,7 +14,10 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
   struct Object: FileObject {
     let id: UInt64
     var handle: NfsFh4 { NfsFh4(ByteBuffer(integer: id)) }
-    var type: NfsFtype4 { id == CoherenceTree.rootID ? .NF4DIR : .NF4REG }
+    var type: NfsFtype4 {
+      if id == CoherenceTree.rootID || CoherenceTree.subdirectories.contains(id) { return .NF4DIR }
+      return id < CoherenceTree.firstLinkID ? .NF4REG : .NF4LNK
+    }
     var exportID: UInt32 { 1 }
   }
 
@@ -43,7 +47,10 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
     var scarceUntil = Duration.zero
   }
 
-  private let world: CoherenceWorld
+  let world: CoherenceWorld
+  /// The file ID of each name in each directory. Only a `DirectoryHistory` has names.
+  let listings = Mutex<[UInt64: [[UInt8]: UInt64]]>([:])
+  let servesMetadata = Mutex(false)
   private let state: Mutex<State>
 
   init(_ world: CoherenceWorld, fileCount: Int, blockCount: Int, localBound: Duration) {
@@ -53,7 +60,7 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
       state.withLock { $0.files[id] = File(blocks: [], change: 1) }
       for index in 0..<blockCount { _ = set(id, index, isLocal: false) }
       state.withLock { $0.files[id]?.change = 1 }
-      let isWorldReadable = world.chance(1, in: 2)
+      let isWorldReadable = world.chance(3, in: 4)
       state.withLock { $0.files[id]?.isWorldReadable = isWorldReadable }
     }
   }
@@ -100,6 +107,14 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
       blocks.removeLast(blocks.count - count)
     }
   }
+
+  /// Gives an object a new change attribute, and creates the object if it does not exist.
+  func touch(_ id: UInt64) {
+    state.withLock { if $0.files[id] == nil { $0.files[id] = File(blocks: [], change: 1) } }
+    change(id, isLocal: false) { _ in }
+  }
+
+  func changeAttribute(of id: UInt64) -> UInt64? { state.withLock { $0.files[id]?.change } }
 
   private func change(_ id: UInt64, isLocal: Bool, _ body: (inout [UInt64]) -> Void) {
     let (moment, now, clock) = (world.tick(), world.now, wallClock)
@@ -173,6 +188,10 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
     state.withLock { $0.files[object.id]?.isServed ?? false }
   }
 
+  func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
+    servesMetadata.withLock { $0 } ? [1] : []
+  }
+
   func isWorldReadable(_ object: Object, change: UInt64) -> Bool {
     state.withLock { $0.files[object.id]?.isWorldReadable ?? false }
   }
@@ -222,6 +241,7 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
     var attributes = FileAttributes()
     (attributes.type, attributes.change, attributes.size) =
       (object.type, version.change, version.size)
+    attributes.fileid = object.id
     return attributes
   }
 

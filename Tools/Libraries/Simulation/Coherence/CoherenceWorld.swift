@@ -45,7 +45,7 @@ final class CoherenceWorld: @unchecked Sendable {
   private var depth = 0
   private var nextConnection: UInt64 = 1
   /// Whether occasional long message delays are disabled.
-  var isCalm = false
+  private var isCalm = false
   private let log: ((String) -> Void)?
 
   init(seed: UInt64, log: ((String) -> Void)?) {
@@ -151,10 +151,42 @@ final class CoherenceWorld: @unchecked Sendable {
     }
   }
 
+  // MARK: Faults
+
   func kill(_ host: CoherenceHost) {
     host.isUp = false
     host.incarnation += 1
     host.stoppedUntil = .zero
+  }
+
+  /// Kills a host's process, and calls `body` when it starts again.
+  func restart(_ host: CoherenceHost, _ body: @escaping () -> Void) {
+    note("\(host.name) is killed")
+    kill(host)
+    post(after: duration(10...3000), on: nil, isFault: true) { [self] in
+      note("\(host.name) starts")
+      start(host)
+      body()
+    }
+  }
+
+  /// Pauses a host, or cuts its link in one or both directions.
+  func disturb(_ host: CoherenceHost, until: Duration) {
+    let kind = Int.random(in: 0..<4, using: &random)
+    let what = ["is stopped", "cannot send", "cannot receive", "is cut off"][kind]
+    note("\(host.name) \(what) until \(until.inSeconds - 1000)")
+    if kind == 0 { host.stoppedUntil = until }
+    if kind == 1 || kind == 3 { host.sendingCutUntil = until }
+    if kind == 2 || kind == 3 { host.receivingCutUntil = until }
+  }
+
+  /// Ends pauses, partitions and long message delays.
+  func endFaults(on hosts: [CoherenceHost]) {
+    note("all faults have ended")
+    isCalm = true
+    for host in hosts {
+      (host.stoppedUntil, host.sendingCutUntil, host.receivingCutUntil) = (.zero, .zero, .zero)
+    }
   }
 
   func start(_ host: CoherenceHost) { host.isUp = true }

@@ -1,0 +1,43 @@
+import ClusterWire
+import NFSState
+import NFSv4
+
+/// Checks directory objects and the replies that peers make from them, and counts what happened.
+final class DirectoryOracle {
+  var outcome = DirectoryHistory.Outcome()
+  private let world: CoherenceWorld
+  private let tree: CoherenceTree
+  private var contents: [ObjectName: DirectoryObject] = [:]
+
+  init(_ world: CoherenceWorld, _ tree: CoherenceTree) { (self.world, self.tree) = (world, tree) }
+
+  func count(_ event: DirectoryHistory.Event) { outcome.counts[event, default: 0] += 1 }
+
+  func fail(_ text: String) {
+    if outcome.failure == nil { outcome.failure = "at \(world.now.inSeconds - 1000): \(text)" }
+  }
+
+  /// Checks that the MDS has sent no other object under this name.
+  func sent(_ object: DirectoryObject, as name: ObjectName) {
+    guard let former = contents.updateValue(object, forKey: name), former != object else { return }
+    fail("version \(name.low) of a directory has two contents")
+  }
+
+  /// Checks that a reply describes the directory as it is now. That is stricter than clients need,
+  /// because a change that has been made may not have been acknowledged yet.
+  func replied(from directory: Directory, describing id: UInt64, on host: CoherenceHost) {
+    count(.reply)
+    let listing = tree.listing(of: id)
+    let isCurrent =
+      directory.attributes.change == tree.changeAttribute(of: id)
+      && directory.object.entries.count == listing.count
+      && directory.object.entries.allSatisfy { entry in
+        guard let id = listing[entry.name], CoherenceTree.Object(id: id).handle == entry.handle
+        else { return false }
+        return directory.attributes(of: entry).map { $0.change == tree.changeAttribute(of: id) }
+          ?? true
+      }
+    guard !isCurrent else { return }
+    fail("\(host.name) replies from the outdated version \(directory.version) of directory \(id)")
+  }
+}

@@ -1,0 +1,89 @@
+import ClusterWire
+import NFSServer
+import NFSState
+import NFSv4
+
+/// Builds the directory objects of one run of the MDS, with the steps of `DirectoryExport`.
+final class DirectoryOrigin {
+  let server: CoherenceServer
+  private let world: CoherenceWorld
+  private let oracle: DirectoryOracle
+  private let flaw: DirectoryFlaw?
+  private let objectLimit: Int
+  /// The distributed objects, oldest first.
+  private var objects: [(name: ObjectName, object: DirectoryObject)] = []
+  private var epoch: UInt64
+
+  init(_ server: CoherenceServer, _ oracle: DirectoryOracle, flaw: DirectoryFlaw?) {
+    let world = server.world
+    (self.server, self.world, self.oracle, self.flaw) = (server, world, oracle, flaw)
+    // Limits this low make the MDS evict objects and the log overflow.
+    objectLimit = world.chance(1, in: 4) ? 2 : .max
+    let log = DirectoryLog(
+      epoch: .random(in: 1...(.max), using: &world.random),
+      leaseSeconds: CoherenceHistory.leaseSeconds,
+      keyLimit: world.chance(1, in: 3) ? 2 : PROXY_SYNC.logLimit)
+    epoch = log.epoch
+    server.operations.directories.withLog { $0 = log }
+  }
+
+  /// Starts a new epoch, as a reload of the configuration does.
+  func reload() {
+    epoch = server.operations.directories.logging { log in
+      log.renewEpoch()
+      return log.epoch
+    }
+  }
+
+  /// Calls `completion` with the object, or with nil if there is none under this name.
+  func object(
+    _ name: ObjectName, of directory: UInt64, _ completion: @escaping (DirectoryObject?) -> Void
+  ) {
+    let (directories, now) = (server.operations.directories, world.now)
+    let key = PROXY_SYNC.key(of: name.directory)
+    releaseLogged()
+    if let known = objects.first(where: { $0.name == name }) { return completion(known.object) }
+    guard
+      directories.withLog({ $0.beginBuild(of: key, epoch: name.high, version: name.low, now: now) })
+    else { return completion(nil) }
+    world.post(after: world.latency, on: server.host) { [self] in
+      var described: Set = [directory]
+      let object = server.tree.scan(directory) { entry in
+        let isStable = !server.operations.withState {
+          $0.index.files.isClosedToReaders(entry.handle)
+        }
+        if isStable { described.insert(entry.id) }
+        return isStable
+      }
+      world.post(after: world.latency, on: server.host) { [self, described] in
+        let isValid = directories.withLog { $0.endBuild(of: key, describing: described) }
+        if !isValid { oracle.count(.spoiledBuild) }
+        guard isValid || flaw == .sendsSpoiledObjects else { return completion(nil) }
+        world.note("the server builds version \(name.low) of directory \(directory)")
+        oracle.sent(object, as: name)
+        if isValid { keep(object, as: name) }
+        completion(object)
+      }
+    }
+  }
+
+  private func releaseLogged() {
+    let current = server.operations.directories.withLog { $0.epoch }
+    if current != epoch { oracle.count(.logOverflow) }
+    epoch = current
+    objects.removeAll { name, _ in
+      !server.operations.directories.withLog {
+        $0.isDistributed(PROXY_SYNC.key(of: name.directory), epoch: name.high, version: name.low)
+      }
+    }
+  }
+
+  private func keep(_ object: DirectoryObject, as name: ObjectName) {
+    releaseLogged()
+    objects.append((name, object))
+    guard objects.count > objectLimit else { return }
+    oracle.count(.eviction)
+    let key = PROXY_SYNC.key(of: objects.removeFirst().name.directory)
+    server.operations.directories.logging { $0.log(key) }
+  }
+}

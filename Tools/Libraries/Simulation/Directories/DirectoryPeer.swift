@@ -1,0 +1,196 @@
+import ClusterWire
+import NFSClient
+import NFSState
+import NFSv4
+import VFS
+
+/// A simulated peer whose mounts keep listing directories. It uses the real follower, lease and
+/// cache, and mirrors the steps of `DirectoryLease`, `ReplicaNamespace` and `MountServer`.
+final class DirectoryPeer: CoherenceParty {
+  let host: CoherenceHost
+  let session: CoherenceSession
+  private let world: CoherenceWorld
+  private let oracle: DirectoryOracle
+  private let flaw: DirectoryFlaw?
+  private let origin: () -> DirectoryOrigin?
+  private let others: () -> [DirectoryPeer]
+  /// The speed of this host's clock relative to the MDS's, within `LeaseClock.margin`.
+  private let clockRate: Double
+  private var follower = DirectoryFollower(clock: LeaseClock())
+  private var cache = DirectoryCache()
+  /// The objects in the disk cache, which survives a restart.
+  private var disk: [ObjectName: DirectoryObject] = [:]
+  /// Counts the requests for the log, so that a reply after its timeout is ignored.
+  private var requestCount = 0
+  private var isSyncing = false
+  private var isSyncWanted = false
+
+  private var now: Duration { world.now * clockRate }
+
+  init(
+    _ world: CoherenceWorld, number: UInt8, _ oracle: DirectoryOracle, flaw: DirectoryFlaw?,
+    others: @escaping () -> [DirectoryPeer], origin: @escaping () -> DirectoryOrigin?
+  ) {
+    (self.world, self.oracle, self.flaw) = (world, oracle, flaw)
+    (self.others, self.origin) = (others, origin)
+    clockRate = flaw == .slowClock ? 0.5 : .random(in: 0.996...1.004, using: &world.random)
+    host = CoherenceHost("peer \(number)")
+    session = CoherenceSession(
+      world, name: host.name,
+      caller: Caller(principal: .sys(uid: 0, gid: 0, gids: []), address: [10, 0, 1, number]),
+      host: host, lease: LeaseClock(), server: { origin()?.server })
+    session.party = self
+    start()
+  }
+
+  /// Starts the peer's process, keeping only its disk cache.
+  func start() {
+    follower = DirectoryFollower(clock: LeaseClock())
+    // The smaller cache holds two directories.
+    cache = DirectoryCache(entryLimit: world.chance(1, in: 3) ? 14 : 64)
+    (isSyncing, isSyncWanted) = (false, false)
+    session.restart()
+    scheduleRenewal()
+    scheduleCall()
+  }
+
+  func sessionReplaced() {
+    follower.end(&cache)
+    session.call(
+      { $0.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) },
+      { [weak self] _ in self?.requestSync() })
+  }
+
+  func stateRevoked() {}
+
+  func callback(_ directive: MetadataDirective) -> Nfsstat4 {
+    guard case .announceDirectories = directive else { return .NFS4ERR_NOTSUPP }
+    requestSync()
+    return .NFS4_OK
+  }
+
+  // MARK: Following the log
+
+  private func scheduleRenewal() {
+    world.post(after: .seconds(1), on: host) { [weak self] in
+      self?.requestSync()
+      self?.scheduleRenewal()
+    }
+  }
+
+  private func requestSync() {
+    isSyncWanted = true
+    guard !isSyncing, session.isConnected else { return }
+    (isSyncing, isSyncWanted) = (true, false)
+    requestCount += 1
+    let (request, sentAt, resets) = (requestCount, now, follower.resets)
+    let (epoch, position) = follower.acknowledged
+    let arguments = PROXY_SYNC4args(epoch: epoch, position: position, state: .serving)
+    let finish = { [weak self] (results: CompoundResults?) in
+      guard let self, self.requestCount == request else { return }
+      self.requestCount += 1
+      guard var results, let reply = try? results.next(PROXY_SYNC.self),
+        self.follower.resets == resets
+      else { return self.endSync() }
+      self.world.note("\(self.host.name) reads \(reply)")
+      let now = self.now
+      guard self.follower.apply(reply, sentAt: sentAt, now: now, to: &self.cache) else {
+        return self.endSync()
+      }
+      self.acknowledge(reply, resets: resets)
+    }
+    session.call({ $0.append(PROXY_SYNC.self, arguments) }, finish)
+    // The request may still be executed after its timeout, and even after its successor.
+    world.post(after: world.duration(1000...8000), on: host) { finish(nil) }
+  }
+
+  private func acknowledge(_ reply: PROXY_SYNC4resok, resets: Int) {
+    guard !follower.hasEarlierCalls || flaw == .acknowledgesEarly else {
+      return world.post(after: .milliseconds(50), on: host) { [weak self] in
+        self?.acknowledge(reply, resets: resets)
+      }
+    }
+    if follower.resets == resets { follower.acknowledge(reply) }
+    isSyncWanted = true
+    endSync()
+  }
+
+  private func endSync() {
+    isSyncing = false
+    if isSyncWanted { requestSync() }
+  }
+
+  // MARK: Calls of mounts
+
+  private func scheduleCall() {
+    world.post(after: world.duration(0...400), on: host) { [weak self] in
+      guard let self, let id = self.world.pick(CoherenceTree.directories) else { return }
+      self.scheduleCall()
+      let call = self.follower.beginCall(now: self.now)
+      // The earlier and later operations of the COMPOUND take time too.
+      self.world.post(after: self.world.latency, on: self.host) {
+        self.load(id) { directory in
+          self.world.post(after: self.world.latency, on: self.host) {
+            self.finish(call, from: directory, describing: id)
+          }
+        }
+      }
+    }
+  }
+
+  private func finish(
+    _ call: DirectoryFollower.Call, from directory: Directory?, describing id: UInt64
+  ) {
+    defer { follower.endCall(call) }
+    guard let directory else { return }
+    guard follower.mayReply(to: call, now: now) || flaw == .repliesAfterLapse else {
+      return oracle.count(.withheldReply)
+    }
+    oracle.replied(from: directory, describing: id, on: host)
+  }
+
+  private func cached(_ id: UInt64) -> DirectoryCache.Lookup {
+    let now = now
+    guard follower.clock.isValid(now: now) else { return .unavailable }
+    return cache.directory(CoherenceTree.Object(id: id).handle, now: now)
+  }
+
+  /// Calls `completion` with the directory's current object, or with nil if the call is forwarded.
+  private func load(_ id: UInt64, _ completion: @escaping (Directory?) -> Void) {
+    switch cached(id) {
+    case .unavailable: completion(nil)
+    case .found(let directory): completion(directory)
+    case .missing(let name):
+      fetch(name, of: id) { [self] object in
+        if let object { disk[name] = object }
+        let loaded = object.flatMap { Directory($0, handle: name.directory, version: name.low) }
+        let now = now
+        cache.insert(loaded, named: name, now: now)
+        guard case .found(let directory) = cached(id) else { return completion(nil) }
+        completion(directory)
+      }
+    }
+  }
+
+  /// Fetches an object from a disk cache, which may be another peer's, or else from the MDS.
+  private func fetch(
+    _ name: ObjectName, of id: UInt64, _ completion: @escaping (DirectoryObject?) -> Void
+  ) {
+    if let object = world.pick(others().compactMap { $0.disk[name] }) {
+      return world.post(after: world.latency, on: host) { completion(object) }
+    }
+    var isOver = false
+    let finish = { (object: DirectoryObject?) in
+      guard !isOver else { return }
+      isOver = true
+      completion(object)
+    }
+    let connection = session.connection
+    session.send(connection) { [self] _ in
+      origin()?.object(name, of: id) { object in
+        self.session.receive(connection) { finish(object) }
+      }
+    }
+    world.post(after: .seconds(2), on: host) { finish(nil) }
+  }
+}
