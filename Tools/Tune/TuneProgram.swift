@@ -9,7 +9,8 @@ struct TuneProgram: AsyncParsableCommand {
     abstract: "Evaluate placement and transfer settings before deploying them.",
     version: programVersion,
     subcommands: [
-      SimulateCommand.self, FaultsCommand.self, GossipCommand.self, CoherenceCommand.self,
+      SimulateCommand.self, ImportCommand.self, FaultsCommand.self, GossipCommand.self,
+      CoherenceCommand.self,
       RecordCommand.self, ObserveCommand.self, ApplyCommand.self, SweepCommand.self,
       ReportCommand.self,
     ])

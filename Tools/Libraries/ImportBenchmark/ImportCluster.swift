@@ -3,7 +3,7 @@ import Glibc
 import Lab
 import NFSv4
 
-/// How clients get at the files.
+/// How clients access the files.
 public enum ImportMode: String, CaseIterable, Codable, Sendable {
   /// The MDS alone, with `layouts: none`.
   case plain

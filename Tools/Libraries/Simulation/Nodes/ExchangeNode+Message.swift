@@ -22,12 +22,26 @@ extension ExchangeNode {
     case deadlockProbe(BlockKey, MemberID)
     case status(ExchangeCall)
     case progress(ExchangeCall, UInt64)
+    /// An NFS call that only the MDS can answer, and its reply.
+    case nfsCall, nfsReply
     /// The sender's load. It is used only when gossip is not simulated.
     case load(MemberLoad)
     /// An unencrypted `Swim` datagram.
     case gossip([UInt8])
     case sync(AntiEntropyRequest)
     case synced(AntiEntropyResponse)
+
+    /// Whether the message is an RPC call, as opposed to a reply or a datagram.
+    var isRequest: Bool {
+      switch self {
+      case .locate, .take, .readOrigin, .cancel, .prioritize, .deadlockProbe, .status, .nfsCall,
+        .sync:
+        true
+      case .located, .block, .refused, .elsewhere, .busy, .progress, .nfsReply, .load, .gossip,
+        .synced:
+        false
+      }
+    }
 
     public var wireBytes: Int {
       switch self {
@@ -38,6 +52,7 @@ extension ExchangeNode {
       case .refused, .elsewhere, .busy, .status: 96
       case .cancel, .prioritize, .deadlockProbe: 160
       case .progress: 96
+      case .nfsCall, .nfsReply: 300
       case .load: 100
       case .gossip(let bytes): bytes.count + DatagramCipher.overheadBytes
       case .sync(let request): request.encoded.count + 96
@@ -54,7 +69,7 @@ extension ExchangeNode {
       case .cancel(let key), .prioritize(let key), .deadlockProbe(let key, _): key.index
       case .load(let load): UInt32(clamping: load.capacityBytesPerSecond)
       case .gossip(let bytes): MembershipNode.Message(bytes: bytes).traceCode
-      case .sync, .synced: 0
+      case .nfsCall, .nfsReply, .sync, .synced: 0
       }
     }
   }

@@ -35,6 +35,8 @@ public struct ExchangeNode: SimulatedNode {
   public private(set) var egressBytes = 0
   /// Bytes of blocks that this node received, by the nodes that sent them.
   public private(set) var bytesBySender: [Int: Int] = [:]
+  /// The number of RPC calls that this node received.
+  private(set) var requestCount = 0
   let node: Int
   let mds: Int
   private let files: FileSet
@@ -153,6 +155,7 @@ public struct ExchangeNode: SimulatedNode {
   public mutating func received(
     _ message: Message, from sender: Int, _ context: inout Context
   ) {
+    if message.isRequest { requestCount += 1 }
     guard !receivedGossip(message, from: sender, &context) else { return }
     if origin != nil {
       receivedByOrigin(message, from: sender, &context)
@@ -177,6 +180,7 @@ public struct ExchangeNode: SimulatedNode {
     case .cancel(let key):
       carryOut(origin?.cancelled(by: Self.id(of: sender), key) ?? [], &context)
     case .load(let load): setLoad(load, of: Self.id(of: sender))
+    case .nfsCall: context.send(.nfsReply, to: sender, channel: 1)
     default: return
     }
   }
@@ -270,7 +274,10 @@ public struct ExchangeNode: SimulatedNode {
         (isReportedSlow, reportedReceived) = (true, -1)
       }
       setLoad(load, of: member)
-    case .readOrigin, .gossip, .sync, .synced: return
+    case .nfsReply:
+      peer?.reader.forwardedCallEnded(hasReply: true)
+      advance(&context)
+    case .readOrigin, .nfsCall, .gossip, .sync, .synced: return
     }
   }
 
@@ -482,7 +489,13 @@ public struct ExchangeNode: SimulatedNode {
         located(call, nil, &context)
       }
     }
-    guard sender != mds else { return }
+    guard sender != mds else {
+      if peer?.reader.isAwaitingMDS == true {
+        peer?.reader.forwardedCallEnded(hasReply: false)
+        context.setTimer(.reader, after: .milliseconds(100))
+      }
+      return
+    }
     carryOut(
       exchange?.disconnected(from: Self.id(of: sender), now: context.now, random: &context.random),
       &context)
@@ -501,7 +514,8 @@ public struct ExchangeNode: SimulatedNode {
 
   private mutating func advance(_ context: inout Context) {
     guard let needs = peer?.reader.advance(nowNanoseconds: context.nowNanoseconds) else { return }
-    for block in needs.blocks {
+    if needs.forwardsCall { context.send(.nfsCall, to: mds, channel: 1) }
+    for (position, block) in (needs.demanded + needs.blocks).enumerated() {
       let key = key(block)
       if held[block] {
         cache?.read(key)
@@ -513,7 +527,8 @@ public struct ExchangeNode: SimulatedNode {
       carryOut(
         exchange?.want(
           CollectionOfOne(key.index), of: file,
-          isDemand: false, now: context.now, random: &context.random), &context)
+          isDemand: position < needs.demanded.count, now: context.now, random: &context.random),
+        &context)
     }
     if let block = peer?.reader.neededBlock {
       let key = key(block)

@@ -38,6 +38,16 @@ public struct SimulatedReader: Sendable {
     case used
   }
 
+  /// The progress of a replayed call.
+  private enum CallState: Equatable {
+    case new
+    case thinking(until: Int64)
+    /// The call must be sent to the MDS.
+    case unsent
+    case awaitingMDS
+    case awaitingBlocks
+  }
+
   private let plan: ReadPlan
   private let set: FileSet
   private let settings: ReaderSettings
@@ -53,6 +63,9 @@ public struct SimulatedReader: Sendable {
   private var inFlightCount = 0
   private var busyUntil: Int64 = 0
   private var waitingSince: Int64?
+  /// The index of the replayed call in progress.
+  private var callIndex = 0
+  private var callState = CallState.new
 
   /// The start time on the cluster's clock, or nil if the reader has not started.
   public private(set) var startedNanoseconds: Int64?
@@ -82,6 +95,10 @@ public struct SimulatedReader: Sendable {
   public struct Needs: Hashable, Sendable {
     /// The blocks to fetch now, most urgent first.
     public var blocks: [Int] = []
+    /// The blocks that a replayed call has begun to wait for. They precede `blocks`.
+    var demanded: [Int] = []
+    /// Whether to send a replayed call to the MDS.
+    var forwardsCall = false
     /// When to call `advance` again if no block arrives first, or nil if only an arrival matters.
     public var againAtNanoseconds: Int64?
   }
@@ -98,9 +115,10 @@ public struct SimulatedReader: Sendable {
     }
   }
 
-  /// The block that the reader is stalled on, or nil.
+  /// The block that the reader is stalled on, or nil. A replay names its blocks in ``Needs``.
   public var neededBlock: Int? {
-    waitingSince == nil || position >= plan.steps.count ? nil : Int(plan.steps[position].block)
+    guard plan.calls.isEmpty, waitingSince != nil, position < plan.steps.count else { return nil }
+    return Int(plan.steps[position].block)
   }
 
   /// The number of completed stalls.
@@ -121,6 +139,7 @@ public struct SimulatedReader: Sendable {
   public mutating func advance(nowNanoseconds now: Int64) -> Needs {
     let start = startedNanoseconds ?? now
     startedNanoseconds = start
+    guard plan.calls.isEmpty else { return replay(now) }
     var needs = Needs()
     needs.againAtNanoseconds = use(now, start)
     ask(now, start, &needs)
@@ -164,21 +183,11 @@ public struct SimulatedReader: Sendable {
       let step = plan.steps[position]
       let due = start + step.notBeforeNanoseconds
       if due > now { return due }
-      switch states[Int(step.block)] {
-      case .absent, .asked:
+      guard has(Int(step.block)) else {
         waitingSince = waitingSince ?? now
         return nil
-      case .new(let source): usedBytes[Int(source.rawValue)] += Int(step.bytes)
-      case .used: usedBytes[Int(ReadSource.cache.rawValue)] += Int(step.bytes)
       }
-      states[Int(step.block)] = .used
-      if let since = waitingSince {
-        waitingSince = nil
-        longestStallNanoseconds = max(longestStallNanoseconds, now - since)
-        stalledNanoseconds += now - since
-        stalls.append(now - since)
-        stallEnds.append(now)
-      }
+      consume(step, now)
       busyUntil = now + (settings.timePerMiB.wholeNanoseconds * Int64(step.bytes)) >> 20
       position += 1
       if position < plan.steps.count, file(ofStep: position) != file(ofStep: fileStart) {
@@ -195,6 +204,28 @@ public struct SimulatedReader: Sendable {
     return nil
   }
 
+  /// Reads from an available block, which ends a stall.
+  private mutating func consume(_ step: ReadPlan.Step, _ now: Int64) {
+    var source = ReadSource.cache
+    if case .new(let sender) = states[Int(step.block)] { source = sender }
+    usedBytes[Int(source.rawValue)] += Int(step.bytes)
+    states[Int(step.block)] = .used
+    guard let since = waitingSince else { return }
+    waitingSince = nil
+    longestStallNanoseconds = max(longestStallNanoseconds, now - since)
+    stalledNanoseconds += now - since
+    stalls.append(now - since)
+    stallEnds.append(now)
+  }
+
+  /// Marks a block as requested. Returns false if it has arrived or was requested before.
+  private mutating func request(_ block: Int) -> Bool {
+    guard states[block] == .absent else { return false }
+    states[block] = .asked
+    inFlightCount += 1
+    return true
+  }
+
   private func file(ofStep step: Int) -> Int { set.file(of: Int(plan.steps[step].block)) }
 
   /// Requests the needed block and the read-ahead window.
@@ -209,13 +240,61 @@ public struct SimulatedReader: Sendable {
         else { return }
       }
       guard start + step.notBeforeNanoseconds <= now else { return }
-      if states[Int(step.block)] == .absent {
-        states[Int(step.block)] = .asked
-        inFlightCount += 1
-        needs.blocks.append(Int(step.block))
-      }
+      if request(Int(step.block)) { needs.blocks.append(Int(step.block)) }
       ahead += 1
       aheadBytes += Int(step.bytes)
     }
+  }
+
+  // MARK: Replayed calls
+
+  /// Whether a call to the MDS is outstanding.
+  var isAwaitingMDS: Bool { callState == .awaitingMDS }
+
+  /// Records the end of a call to the MDS. Without a reply, the reader sends it again.
+  mutating func forwardedCallEnded(hasReply: Bool) {
+    if isAwaitingMDS { callState = hasReply ? .awaitingBlocks : .unsent }
+  }
+
+  /// Makes the plan's calls until one has to wait.
+  private mutating func replay(_ now: Int64) -> Needs {
+    var needs = Needs()
+    while callIndex < plan.calls.count {
+      let call = plan.calls[callIndex]
+      let steps = plan.steps[call.steps]
+      switch callState {
+      case .new: callState = .thinking(until: now + call.thinkNanoseconds)
+      case .thinking(let until):
+        guard until <= now else {
+          needs.againAtNanoseconds = until
+          return needs
+        }
+        // A block that is being prefetched is named too, which raises its priority.
+        for step in steps where request(Int(step.block)) || !has(Int(step.block)) {
+          needs.demanded.append(Int(step.block))
+        }
+        for block in call.prefetch where request(block) { needs.blocks.append(block) }
+        callState = call.isForwarded ? .unsent : .awaitingBlocks
+      case .unsent:
+        needs.forwardsCall = true
+        callState = .awaitingMDS
+      case .awaitingMDS: return needs
+      case .awaitingBlocks:
+        guard steps.allSatisfy({ has(Int($0.block)) }) else {
+          // A request may have failed.
+          for step in steps where request(Int(step.block)) {
+            needs.demanded.append(Int(step.block))
+          }
+          waitingSince = waitingSince ?? now
+          return needs
+        }
+        for step in steps { consume(step, now) }
+        position += steps.count
+        callIndex += 1
+        callState = .new
+      }
+    }
+    finishedNanoseconds = finishedNanoseconds ?? now
+    return needs
   }
 }

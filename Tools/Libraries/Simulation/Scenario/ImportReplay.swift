@@ -1,0 +1,173 @@
+import ClusterWire
+import LoadGenerator
+import Swarm
+
+/// What a cold peer must load to serve a recorded client with metadata on peers: directory objects,
+/// bundles and blocks, in the order of the trace.
+///
+/// The client makes one call at a time. A call that needs nothing new takes no time, so it only
+/// adds its think time to the next one. All files are taken to be world-readable.
+public struct ImportReplay: Sendable {
+  /// The directory objects, bundles and large files that the peer loads from.
+  public let files: FileSet
+  let plan: ReadPlan
+  /// The number of files that the client reads.
+  public let readFileCount: Int
+  /// The total time for which the client computes between its calls.
+  public let thinkTime: Duration
+
+  /// The calls that reach the MDS during a mount, which a trace does not contain: the client's own
+  /// until it is referred, and those that its peer forwards until the client is admitted.
+  /// `Tools/bench import` counted them with Linux 6.1.
+  static let mountCallCount = 34
+  /// The longest think time, in microseconds. It keeps the sums far from overflowing.
+  private static let thinkLimit = 86_400_000_000
+
+  /// - Parameters:
+  ///   - compressionRatio: the ratio of uncompressed to stored size, which a trace does not record.
+  ///   - thinkTime: the total to which the recorded think times are scaled; nil keeps them.
+  /// - Returns: nil if a size or time is negative, or too large to simulate.
+  public init?(
+    _ trace: ImportTrace, blockBytes: Int, compressionRatio: Double, thinkTime: Duration? = nil
+  ) {
+    let thinks = trace.steps.map(\.thinkMicroseconds)
+    guard thinks.allSatisfy((0...Self.thinkLimit).contains),
+      trace.files.values.allSatisfy((0...RecordedRead.offsetLimit).contains),
+      case let recorded = thinks.reduce(0, +), recorded <= Self.thinkLimit,
+      trace.files.values.reduce(0, { $0 + $1 / blockBytes }) <= FilePlan.blockLimit
+    else { return nil }
+    let scale = thinkTime.map { $0 / .microseconds(max(1, recorded)) } ?? 1
+    var peer = ColdPeer(trace, blockBytes: blockBytes, compressionRatio: compressionRatio)
+    for _ in 0..<Self.mountCallCount { peer.call(isForwarded: true) }
+    for step in trace.steps {
+      peer.thinkNanoseconds += Int64(1000 * Double(step.thinkMicroseconds) * scale)
+      peer.serve(step)
+    }
+    peer.call()
+    files = FileSet(peer.files, blockBytes: blockBytes)
+    plan = peer.plan
+    readFileCount = Set(trace.steps.filter { $0.operation == .read }.map(\.path)).count
+    self.thinkTime = .nanoseconds(peer.plan.calls.reduce(0) { $0 + $1.thinkNanoseconds })
+  }
+}
+
+/// Turns a client's operations into the loads of `ReplicaNamespace` and `ReplicaContents`.
+private struct ColdPeer {
+  /// The approximate size of an encoded `DirectoryObject.Entry` without its name and target.
+  private static let entryBytes = 236
+  /// The read-ahead window of a mount, in blocks.
+  private static let windowLimit: UInt32 = 64
+
+  private let trace: ImportTrace
+  private let blockBytes: Int
+  private let compressionRatio: Double
+  /// The paths in each directory, in the order of their names.
+  private let entries: [String: [String]]
+  /// The bundle of each small file whose directory has been loaded.
+  private var bundles: [String: String] = [:]
+  private var bundleBytes: [String: Int] = [:]
+  /// The blocks of each element of `files`, by its name.
+  private var blocks: [String: Range<Int>] = [:]
+  private var blockCount = 0
+  /// The blocks that an earlier call has waited for.
+  private var loaded: Set<Int> = []
+  private var patterns: [String: ReadAhead] = [:]
+  private(set) var files: [FileSet.File] = []
+  private(set) var plan = ReadPlan()
+  /// The think time since the last call of the plan.
+  var thinkNanoseconds: Int64 = 0
+
+  init(_ trace: ImportTrace, blockBytes: Int, compressionRatio: Double) {
+    (self.trace, self.blockBytes, self.compressionRatio) = (trace, blockBytes, compressionRatio)
+    let paths = trace.directories + Array(trace.files.keys) + Array(trace.links.keys)
+    entries = Dictionary(grouping: paths.sorted(), by: Self.parent)
+  }
+
+  /// Returns the directory whose object describes a path. The root describes itself.
+  private static func parent(of path: String) -> String {
+    String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
+  }
+
+  mutating func serve(_ step: ImportTrace.Step) {
+    let directory = step.operation == .readdir ? step.path : Self.parent(of: step.path)
+    if entries[directory, default: []].count > DirectoryObject.entryLimit {
+      call(isForwarded: true)
+    } else {
+      load(directory: directory)
+    }
+    guard step.operation == .read, let size = trace.files[step.path],
+      case let start = Int(clamping: step.offset ?? 0), start < size, let count = step.count,
+      count > 0
+    else { return }
+    if let bundle = bundles[step.path] {
+      return load(object: bundle, bytes: bundleBytes[bundle] ?? 0)
+    }
+    let all = add("file " + step.path, bytes: size)
+    let (first, last) = (start / blockBytes, (min(size, start + Int(count)) - 1) / blockBytes)
+    let ahead = patterns[step.path, default: ReadAhead(limit: Self.windowLimit)]
+      .access(UInt32(first)...UInt32(last), blockCount: UInt32(all.count))
+    load(
+      first..<last + 1, of: all, bytes: size,
+      prefetch: all.dropFirst(Int(ahead.lowerBound)).prefix(ahead.count))
+  }
+
+  /// Loads a directory's object, and packs its small files as `DirectoryScanner` does.
+  private mutating func load(directory: String) {
+    guard blocks["directory " + directory] == nil else { return }
+    var (bytes, bundle) = (Self.entryBytes, "")
+    for path in entries[directory] ?? [] {
+      bytes += Self.entryBytes + path.utf8.count - directory.utf8.count
+      bytes += trace.links[path]?.utf8.count ?? 0
+      guard let size = trace.files[path], (1...DirectoryObject.Bundle.fileLimitBytes).contains(size)
+      else { continue }
+      if bundleBytes[bundle].map({ $0 + size > DirectoryObject.Bundle.limitBytes }) ?? true {
+        bundle = "bundle from " + path
+      }
+      bundles[path] = bundle
+      bundleBytes[bundle, default: 0] += size
+    }
+    load(object: "directory " + directory, bytes: bytes)
+  }
+
+  /// Loads an object's first block, which states its size, and then the others.
+  private mutating func load(object name: String, bytes: Int) {
+    let all = add(name, bytes: bytes)
+    load(0..<1, of: all, bytes: bytes)
+    load(1..<all.count, of: all, bytes: bytes)
+  }
+
+  /// Adds a call for blocks of a file, unless it would neither wait nor prefetch.
+  private mutating func load(
+    _ indices: Range<Int>, of all: Range<Int>, bytes: Int, prefetch: Range<Int> = 0..<0
+  ) {
+    var steps: [ReadPlan.Step] = []
+    for index in indices where loaded.insert(all.lowerBound + index).inserted {
+      steps.append(
+        ReadPlan.Step(
+          block: Int32(all.lowerBound + index),
+          bytes: Int32(min(blockBytes, bytes - index * blockBytes)), notBeforeNanoseconds: 0))
+    }
+    if !steps.isEmpty || !prefetch.isEmpty { call(steps, prefetch: prefetch) }
+  }
+
+  mutating func call(
+    _ steps: [ReadPlan.Step] = [], prefetch: Range<Int> = 0..<0, isForwarded: Bool = false
+  ) {
+    plan.calls.append(
+      ReadPlan.Call(
+        thinkNanoseconds: thinkNanoseconds,
+        steps: plan.steps.count..<plan.steps.count + steps.count, prefetch: prefetch,
+        isForwarded: isForwarded))
+    plan.steps += steps
+    thinkNanoseconds = 0
+  }
+
+  /// Returns the blocks of a file, which are numbered as in `FileSet`. Adds the file if it is new.
+  private mutating func add(_ name: String, bytes: Int) -> Range<Int> {
+    if let known = blocks[name] { return known }
+    let new = blockCount..<blockCount + (bytes + blockBytes - 1) / blockBytes
+    files.append(FileSet.File(name: name, bytes: bytes, compressionRatio: compressionRatio))
+    (blocks[name], blockCount) = (new, new.upperBound)
+    return new
+  }
+}
