@@ -57,7 +57,9 @@ struct CoherenceCommand: AsyncParsableCommand {
 
   private func searchReads() async -> Failures {
     var sum = CoherenceHistory.Outcome()
-    let failures = await search({ CoherenceHistory.run(seed: $0) }) { outcome in
+    let failures = await search {
+      CoherenceHistory.run(seed: $0)
+    } record: { outcome in
       sum.readCount += outcome.readCount
       sum.servedCount += outcome.servedCount
       sum.signedGrants.merge(outcome.signedGrants, uniquingKeysWith: +)
@@ -76,7 +78,9 @@ struct CoherenceCommand: AsyncParsableCommand {
 
   private func searchDirectories() async -> Failures {
     var counts: [DirectoryHistory.Event: Int] = [:]
-    let failures = await search({ DirectoryHistory.run(seed: $0) }) { outcome in
+    let failures = await search {
+      DirectoryHistory.run(seed: $0)
+    } record: { outcome in
       counts.merge(outcome.counts, uniquingKeysWith: +)
       return outcome.failure
     }
