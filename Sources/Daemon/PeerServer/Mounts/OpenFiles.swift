@@ -9,10 +9,12 @@ final class ReplicaFile: Sendable {
   let handle: NfsFh4
   /// The user under whose identity reads are forwarded.
   let opener: Caller
+  /// The version that this open started with, if the MDS has not confirmed it.
+  let assumed: AssumedVersion?
   private let table: OpenFiles
 
-  fileprivate init(_ node: ReplicaNode, table: OpenFiles) {
-    (handle, opener, self.table) = (node.handle, node.caller, table)
+  fileprivate init(_ node: ReplicaNode, assumed: AssumedVersion?, table: OpenFiles) {
+    (handle, opener, self.assumed, self.table) = (node.handle, node.caller, assumed, table)
   }
 
   deinit { table.close(handle) }
@@ -49,8 +51,6 @@ final class OpenFiles: Sendable {
     var openCount = 0
     /// The file's latest attributes. The PUTFH or LOOKUP before each READ updates them.
     var node: ReplicaNode
-    /// Set by the latest OPEN of a file that has several blocks.
-    var assumed: AssumedVersion?
     var announcedAt: Duration?
     /// Until when reads are forwarded, because the file's blocks could not be fetched.
     var forwardsUntil = Duration.zero
@@ -58,10 +58,10 @@ final class OpenFiles: Sendable {
 
   private let entries = TableLock([NfsFh4: Entry]())
 
-  func open(_ node: ReplicaNode) -> ReplicaFile {
+  func open(_ node: ReplicaNode, assuming version: AssumedVersion? = nil) -> ReplicaFile {
     entries.withLock { $0[node.handle, default: Entry(node: node)].openCount += 1 }
     update(node)
-    return ReplicaFile(node, table: self)
+    return ReplicaFile(node, assumed: version, table: self)
   }
 
   fileprivate func close(_ handle: NfsFh4) {
@@ -80,14 +80,6 @@ final class OpenFiles: Sendable {
       guard let known = entries[node.handle]?.node, known.ticket < node.ticket else { return }
       entries[node.handle]?.node = node
     }
-  }
-
-  func assumedVersion(of handle: NfsFh4) -> AssumedVersion? {
-    entries.withLock { $0[handle]?.assumed }
-  }
-
-  func assume(_ version: AssumedVersion?, of handle: NfsFh4) {
-    entries.withLock { $0[handle]?.assumed = version }
   }
 
   func isForwarded(_ handle: NfsFh4, now: Duration) -> Bool {

@@ -197,10 +197,8 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
       let isAvailable = isCacheable(object) ? try contents.loadStart(of: object) : false
       if !isAvailable { try namespace.confirm(object) }
     }
-    let file = lease.openFiles.open(object)
-    lease.openFiles.assume(
-      object.has(.stable) && contents.hasSeveralBlocks(object) ? AssumedVersion(object) : nil,
-      of: object.handle)
+    let mayMixVersions = object.has(.stable) && contents.hasSeveralBlocks(object)
+    let file = lease.openFiles.open(object, assuming: mayMixVersions ? AssumedVersion(object) : nil)
     // The MDS would not wait for this peer before removing such a file, so report the open now.
     if !object.has(.stable), !lease.openFiles.isAnnounced(object.handle) {
       try forwarder.announce(object.handle)
@@ -229,9 +227,7 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
     _ file: ReplicaFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int {
     let node = try node(of: file)
-    if lease.openFiles.assumedVersion(of: file.handle)?.wasAlreadyReplaced(by: node) == true {
-      throw .NFS4ERR_STALE
-    }
+    if file.assumed?.wasAlreadyReplaced(by: node) == true { throw .NFS4ERR_STALE }
     let size = node.attributes.size ?? 0
     guard offset < size, !buffer.isEmpty else { return 0 }
     let range = offset..<offset + min(UInt64(buffer.count), size - offset)
