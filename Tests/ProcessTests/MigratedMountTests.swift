@@ -67,6 +67,71 @@ extension ProcessTests {
       #expect(try status { _ = try user.read(file.handle) } == .NFS4ERR_ACCESS)
     }
 
+    /// Follows a draining peer's directions and leaves it without closing `small`.
+    /// - Returns: the handle of that file.
+    private static func leavePeer(_ cluster: Cluster) throws -> NfsFh4 {
+      let client = try RawClient(try RawConnection(to: cluster.peerNode.address), owner: "holder")
+      let (root, file) = (try client.lookup("env"), try open(in: "env", by: client).handle)
+      let probe = try client.compound {
+        $0.append(PUTFH.self, PUTFH4args(object: root))
+        $0.append(GETFH.self, Void4())
+      }
+      #expect(probe.status == .NFS4ERR_MOVED)
+      let locations = Bitmap4(attributes: [FATTR4.FS_LOCATIONS])
+      _ = try client.compound {
+        $0.append(PUTFH.self, PUTFH4args(object: root))
+        $0.append(GETATTR.self, GETATTR4args(attrRequest: locations))
+      }
+      let began = ContinuousClock.now
+      _ = try client.alone(DESTROY_SESSION.self, DESTROY_SESSION4args(sessionid: client.session))
+      #expect(ContinuousClock.now - began > .seconds(1))
+      _ = try client.alone(DESTROY_CLIENTID.self, DESTROY_CLIENTID4args(clientid: client.clientid))
+      return file
+    }
+
+    private static func reopen(_ file: NfsFh4, by client: RawClient) throws -> Nfsstat4 {
+      var arguments = RawClient.open("", clientid: client.clientid)
+      arguments.claim = .fh
+      return try client.compound {
+        $0.append(PUTFH.self, PUTFH4args(object: file))
+        $0.append(OPEN.self, arguments)
+      }.status
+    }
+
+    @Test("a client leaves its peer with an open file and reopens it at the MDS after its removal")
+    func openFile() async throws {
+      let cluster = try await Cluster.create()
+      let (node, token) = (cluster.peerNode, cluster.directory + "/token")
+      try cluster.writeKey(Array(repeating: 7, count: 32), to: token)
+      let mds = try await cluster.startMDS(
+        cluster.mds().replacing("pseudo: /", with: "pseudo: /env\n    serve: {metadata: true}"))
+      let peer = try await cluster.startPeer(cluster.peer(more: "  token_file: \(token)"))
+      try await eventually("the file is open at the peer") {
+        try await node.inside {
+          let client = try RawClient(try RawConnection(to: node.address), owner: "\(UUID())")
+          return (try? Self.open(in: "env", by: client)) != nil
+        }
+      }
+      try await eventually("the MDS keeps the file") {
+        String(decoding: try await mds.get("/metrics"), as: UTF8.self).contains(#"kept_files"} 1"#)
+      }
+      _ = try await node.run([
+        try Daemon.program("p2pnfs"), "serve", "off", "--admin", "127.0.0.1:9702",
+        "--token-file", token,
+      ])
+      let statuses = try await node.inside { () -> [Nfsstat4] in
+        let file = try Self.leavePeer(cluster)
+        try FileManager.default.removeItem(atPath: cluster.exportPath + "/small")
+        let kernel = try RawClient(try Self.connect(cluster, isReserved: true), owner: "kernel")
+        let ordinary = try Self.reopen(file, by: kernel)
+        let migrated = RawClient(try Self.connect(cluster, isReserved: false), sharing: kernel)
+        return [ordinary, try Self.reopen(file, by: migrated)]
+      }
+      #expect(statuses == [.NFS4ERR_STALE, .NFS4_OK])
+      #expect(mds.isRunning && peer.isRunning)
+      await cluster.close()
+    }
+
     @Test("an unprivileged port in the kernel's session reaches only exports with serve.metadata")
     func exports() async throws {
       let cluster = try await Cluster.create()

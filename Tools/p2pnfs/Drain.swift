@@ -46,10 +46,14 @@ struct Drain: AsyncParsableCommand {
     let deadline = ContinuousClock.now + .seconds(timeout)
     guard options.peers.isEmpty else { return try await drainPeers(until: deadline) }
     try await node.perform(force ? .forceDrain : .drain, token: options.token.read())
-    if !options.background { try await awaitMounts(until: deadline) }
+    var summary = "draining; to wait for it"
+    if !options.background, try await awaitMounts(until: deadline) {
+      printError("p2pnfs: all mounts have moved to the metadata server")
+      summary = "draining; to wait for readers with layouts too"
+    }
     guard wait else {
       return try options.printState(
-        .draining, "draining; to wait for it, run: p2pnfs drain --wait --admin \(node.node)")
+        .draining, "\(summary), run: p2pnfs drain --wait --admin \(node.node)")
     }
     while true {
       let detail = try await node.status().detail
@@ -65,7 +69,8 @@ struct Drain: AsyncParsableCommand {
   }
 
   /// Waits until the node's mounts have moved to the MDS, and prints what they are waiting for.
-  private func awaitMounts(until deadline: ContinuousClock.Instant) async throws {
+  /// - Returns: whether there was anything to wait for.
+  private func awaitMounts(until deadline: ContinuousClock.Instant) async throws -> Bool {
     var shown = ""
     while case .object(let migration)? = try await options.node.status().detail["migration"],
       case .int(let count)? = migration["clients"], count > 0
@@ -78,6 +83,10 @@ struct Drain: AsyncParsableCommand {
       }
       var progress = "clients that may still mount this peer: \(count)"
       if case .string(let reason)? = migration["obstacle"], !reason.isEmpty {
+        guard migration["is_permanent"] != .bool(true) else {
+          printError("p2pnfs: a mount stays on this peer: \(reason)")
+          throw Exit.failed
+        }
         progress += "; \(reason)"
       }
       guard ContinuousClock.now < deadline else {
@@ -88,6 +97,7 @@ struct Drain: AsyncParsableCommand {
       shown = progress
       try await Task.sleep(for: .milliseconds(200))
     }
+    return !shown.isEmpty
   }
 
   /// A peer completes the job as soon as it starts to drain. It is shown as done only when no

@@ -16,6 +16,7 @@ import VFS
 /// for a recall it occupies no thread. COMPOUNDs without SEQUENCE run on the `clients` queue.
 final class CompoundRunner: Sendable {
   let counters = CompoundCounters()
+  let peerSessions = PeerSessionRetries()
   private let waiting = DelayedRequests<Job>()
   private let sessions: SessionService
   private let operations: MetadataOperations<PosixTree>
@@ -69,6 +70,7 @@ final class CompoundRunner: Sendable {
     case .garbage:
       connection.reply(xid: call.xid, .garbageArgs)
     case .reply(let results):
+      let results = peerSessions.adjust(results, of: call.arguments)
       connection.reply(xid: call.xid, .success, results: results)
     case .run(let opened):
       guard var work = operations.begin(opened) else {

@@ -264,6 +264,7 @@ extension MetadataService {
     let own: [TableSize] = [
       TableSize("connections", connections.count),
       TableSize("waiting_requests", runner.waitingCount),
+      TableSize("peer_sessions", runner.peerSessions.count),
       TableSize("probed_addresses", prober.addressCount),
       TableSize("replaced_clients", diagnostics.replacedCount),
     ]

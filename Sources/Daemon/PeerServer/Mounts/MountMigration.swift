@@ -53,6 +53,10 @@ final class MountMigration: Sendable {
     var obstacle: (reason: String, until: Duration)?
   }
 
+  /// The only obstacle that waiting does not remove.
+  static let permanentObstacle =
+    "the export no longer has 'serve.metadata'; unmount and mount again instead"
+
   private static let locations = Bitmap4(attributes: [FATTR4.FS_LOCATIONS])
   private static let obstacleLifetime = Duration.seconds(10)
 
@@ -106,9 +110,7 @@ final class MountMigration: Sendable {
   func mayMove(_ root: NfsFh4, of caller: Caller, holdsLocks: Bool, needsReservedPort: Bool) -> Bool
   {
     let reason =
-      needsReservedPort
-      ? "the export no longer has 'serve.metadata'; unmount and mount again instead"
-      : prepare(root, of: caller, holdsLocks: holdsLocks)
+      needsReservedPort ? Self.permanentObstacle : prepare(root, of: caller, holdsLocks: holdsLocks)
     guard let reason else { return true }
     let until = MonotonicClock.now() + Self.obstacleLifetime
     state.withLock { $0.obstacle = (reason, until) }

@@ -45,6 +45,7 @@ final class MountServer: Sendable {
   let counters: MountCounters
   let locks: MountLocks
   let migration: MountMigration
+  let migrated: MigratedClients
   private let gate: MountGate
   /// The clients that have used a filehandle of a mount. Each has a record in `sessions`.
   private let mountClients = TableLock(Set<Clientid4>())
@@ -79,6 +80,8 @@ final class MountServer: Sendable {
     (self.lease, self.counters, self.grants) = (lease, counters, grants)
     (self.threads, self.problems) = (threads, problems)
     migration = MountMigration(forwarder: fileSystem.forwarder, problems: problems)
+    let reaper = operations.reaper
+    migrated = MigratedClients(sessions: operations.sessions) { reaper.dropped([$0]) }
     gate = MountGate(forwarder: fileSystem.forwarder)
     operations.serverState.events = self
   }
@@ -136,6 +139,7 @@ final class MountServer: Sendable {
     case .serve: break
     case .announce: run.addedStatusFlags = .LEASE_MOVED
     case .locate(let target):
+      if let client = run.ticket?.clientid { migrated.insert(client) }
       MountMigration.run(&run, hasMoved: true, to: target)
       return connection.reply(xid: xid, .success, results: sessions.close(&run))
     case .probe(let root): return probe(root, run, xid: xid, on: connection)
@@ -270,6 +274,7 @@ final class MountServer: Sendable {
         TableSize("mount_locked_files", operations.fileSystem.locks.count),
         TableSize("mount_locking_clients", locks.reclaims.record.count),
         TableSize("mount_addresses", gate.count),
+        TableSize("mount_migrated_clients", migrated.count),
         TableSize("mount_clients", mountClients.withLock { $0.count }),
       ]
   }
@@ -281,6 +286,7 @@ extension MountServer: MetadataEvents {
 
   func clientsDropped(_ clients: [ClientRecord]) {
     mountClients.withLock { $0.subtract(clients.map(\.clientid)) }
+    migrated.remove(clients.map(\.clientid))
     grants.drop(ownClients: clients.map(\.clientid))
     locks.reclaims.record.remove(clients.map(\.owner.ownerid))
   }

@@ -4,6 +4,7 @@ import ClusterNode
 import ClusterRPC
 import ClusterWire
 import Logging
+import NFSServer
 import NFSSessions
 import NFSState
 import NFSv4
@@ -185,7 +186,7 @@ struct PeerProcess {
     return MountServer(
       identity: ServerIdentity(
         owner: serverOwner, scope: Array("p2pnfs".utf8), roles: [.USE_PNFS_DS, .USE_NON_PNFS],
-        implementation: nil, instance: .random(in: 1...(.max)),
+        implementation: nil, instance: ServerInstance.forPeer(),
         leaseSeconds: Self.clientLeaseSeconds),
       fileSystem: ReplicaFileSystem(
         lease: lease,

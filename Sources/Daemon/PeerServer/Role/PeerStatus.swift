@@ -108,10 +108,12 @@ struct PeerStatus: AdminSource {
   private var migration: JSONValue {
     let mounts = server.mounts
     guard mounts.migration.mode != .off else { return [:] }
+    let obstacle = mounts.migration.obstacle ?? ""
     let locks = mounts.migration.mode == .forced ? [] : mounts.lockDescriptions.prefix(100)
     return [
       "clients": .int(mounts.remainingClientCount), "locks": .array(locks.map(JSONValue.string)),
-      "obstacle": .string(mounts.migration.obstacle ?? ""),
+      "obstacle": .string(obstacle),
+      "is_permanent": .bool(obstacle == MountMigration.permanentObstacle),
     ]
   }
 
