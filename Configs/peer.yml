@@ -17,7 +17,7 @@ role: peer
 mds: mds.example.org:2049
 
 # The NFS address: ADDRESS:PORT. "[::]:2049" accepts IPv6 and IPv4. Port 0 selects a free port,
-# which is printed when the peer is ready. Default 0.0.0.0:2049.
+# which is printed when the peer is ready. Default 0.0.0.0:2049, or port 2050 if that is taken.
 listen: 0.0.0.0:2049
 
 # Where clients and other peers reach this peer: an ADDRESS or ADDRESS:PORT (of this machine; no

@@ -140,7 +140,6 @@ extension StockClients {
         configuration: """
           role: peer
           mds: \(cluster.mdsNode.address):2049
-          listen: \(node.address):3049
           cache: {path: \(directory)/aside, bytes: 1GiB, free_space_floor: 64MiB}
           gossip: {listen: "\(node.address):7946", key_file: \(directory)/key}
           """)

@@ -31,6 +31,8 @@ public struct PeerSettings: Hashable, Sendable {
   public var mds: Endpoint
   /// The NFS listen address, 0.0.0.0:2049 by default. Port 0 selects a free port.
   public var listen: Endpoint
+  /// Whether `listen` was omitted. The peer then uses port 2050 if port 2049 is taken.
+  public var hasDefaultListen: Bool
   /// The addresses that clients connect to. If empty, the peer advertises the local address of its
   /// connection to the MDS.
   public var advertise: [AdvertisedAddress]
@@ -64,9 +66,9 @@ public struct PeerSettings: Hashable, Sendable {
     mds =
       root.required("mds", .remote("the metadata server", defaultPort: 2049))
       ?? Endpoint(host: "", port: 2049)
-    listen =
-      root.optional("listen", .listener("0.0.0.0:2049"))
-      ?? Endpoint(host: "0.0.0.0", port: 2049)
+    let configured = root.optional("listen", .listener("0.0.0.0:2049"))
+    listen = configured ?? Endpoint(host: "0.0.0.0", port: 2049)
+    hasDefaultListen = configured == nil
     advertise = root.list("advertise", .advertised, orOne: true, mayBeEmpty: true, limit: 8) ?? []
     serve = root.optional("serve", .boolean) ?? true
     cache = Cache(root.section("cache", keys: Cache.keys))

@@ -16,6 +16,9 @@ extension Problem.Kind {
 /// back to the MDS immediately.
 struct MountPort: Sendable {
   static let number = 2049
+  /// The default port of a peer if another server has port 2049. It is fixed, because
+  /// clients wait for a restarted data server at its previous port.
+  static let fallbackNumber = 2050
 
   /// A listener, with its descriptor if it is on this port.
   typealias Listening = (listener: RPCListener, socket: Int32?)
@@ -59,8 +62,9 @@ struct MountPort: Sendable {
       problems.resolve(.mountPortUnavailable, subject: subject)
       return listening
     } catch {
+      let reason = (error as? PeerListenError)?.reason ?? "\(error)"
       problems.report(
-        Problem(.mountPortUnavailable, subject: subject, detail: "\(error)"), for: .seconds(20))
+        Problem(.mountPortUnavailable, subject: subject, detail: reason), for: .seconds(20))
       return nil
     }
   }

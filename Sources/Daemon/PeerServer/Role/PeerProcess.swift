@@ -105,7 +105,7 @@ struct PeerProcess {
       counters: counters, problems: problems, logger: logger)
     server.watchLease(on: group.next())
     for loop in group.makeIterator() { server.watchBacklog(on: loop) }
-    let main = try await listen(server, port: settings.listen.port)
+    let main = try await listenOnConfiguredPort(server)
     let listener = main.listener
     listening.withLock { $0 = listener.localAddress }
     let watchdog = LoopWatchdog.start(loops: Array(group.makeIterator()), logger: logger)
@@ -195,6 +195,22 @@ struct PeerProcess {
           reader: reader, exchange: exchange, counters: counters, mountCounters: mountCounters)),
       lease: lease, counters: mountCounters, grants: grants, threads: threads, problems: problems,
       lockRecord: LockRecord(cacheDirectory: settings.cache.path, problems: problems))
+  }
+
+  private func listenOnConfiguredPort(_ server: DataServer) async throws -> MountPort.Listening {
+    do {
+      return try await listen(server, port: settings.listen.port)
+    } catch let error as PeerListenError {
+      // An advertised port would still lead to the other server.
+      guard error.isPortInUse, settings.hasDefaultListen,
+        settings.advertise.allSatisfy({ $0.port == nil }),
+        let fallback = try? await listen(server, port: MountPort.fallbackNumber)
+      else { throw error }
+      logger.warning(
+        "port 2049 is in use, so this peer uses another; set 'listen' to it and check firewalls",
+        metadata: ["port": "\(MountPort.fallbackNumber)"])
+      return fallback
+    }
   }
 
   private func listen(_ server: DataServer, port: Int) async throws -> MountPort.Listening {
