@@ -100,7 +100,7 @@ struct GossipSite {
       sent.max().map { $0 / Double(seconds) }, .bytes, must: 4000, aim: 1000)
   }
 
-  /// Returns the CPU seconds per second of the MDS.
+  /// Returns the CPU usage of the MDS, in CPU seconds per second.
   /// - Parameter delay: the seconds to wait before measuring.
   func idleCost(seconds: Int, after delay: Int) async throws -> Double {
     try await wait(seconds: delay, "Waiting for \(peers.count) peers to become idle")

@@ -9,7 +9,7 @@ import Terminal
 extension ImportMode: ExpressibleByArgument {}
 extension ImportRun.Stage: ExpressibleByArgument {}
 
-/// Measures what a node costs the MDS when it starts a program from an export.
+/// Measures the load on the MDS when a node starts a program from an export.
 struct ImportCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "import",

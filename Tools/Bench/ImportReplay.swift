@@ -22,7 +22,8 @@ extension ImportTrace {
         .session(slotCount: 1)
       var paths: [NfsFh4: String] = [:]
       for path in [""] + all {
-        // What this user cannot look up, the squashed root of the client could not either.
+        // Skip paths that this user cannot look up: the recorded client, a squashed root, could not
+        // use them either.
         if let handle = try? session.lookup(ImportCluster.exportPath + "/" + path) {
           paths[handle] = path
         }
@@ -103,7 +104,7 @@ extension ImportTrace {
 }
 
 extension ImportPlan {
-  /// Replays a trace on a first node, and then on `clientCount` further nodes at once.
+  /// Replays a trace on one node, and then on `clientCount` other nodes concurrently.
   func replay(_ path: String, clientCount: Int, _ progress: ProgressLine) async throws
     -> ImportReport
   {

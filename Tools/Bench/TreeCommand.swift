@@ -18,7 +18,7 @@ struct TreeCommand: AsyncParsableCommand {
       500,000 are hard links to those.
       """)
 
-  /// The number of distinct files, which exceeds the bound of every table.
+  /// The number of distinct inodes, chosen to exceed the size limit of every table in the daemons.
   private static let inodeLimit = 500_000
   private static let memoryLimitBytes = Double(1 << 30)
 
@@ -148,7 +148,7 @@ struct TreeCommand: AsyncParsableCommand {
     let originals = min(directoryCount, max(1, Self.inodeLimit / size))
     @Sendable func path(_ index: Int) -> String { "\(root)/tree/\(index / 100)/\(index)" }
     let failure = Mutex(Int32(0))
-    /// Fills a directory, or a part of one, with new files or with links to an original's files.
+    /// Creates `names` in `target`, as new files or as hard links into directory number `original`.
     @Sendable func fill(_ target: String, _ names: Range<Int>, like original: Int?) {
       let manager = FileManager.default
       try? manager.createDirectory(atPath: target, withIntermediateDirectories: true)

@@ -26,7 +26,11 @@ struct ImportCommand: ParsableCommand {
   @Option(help: "Use only this many of the scenario's peers, and none of its faults.")
   var nodes: Int?
 
-  @Option(help: "Scale the client's own time to this total, in seconds. (default: as recorded)")
+  @Option(
+    help: """
+      The total time that each client spends computing between NFS calls, in seconds. \
+      (default: as recorded)
+      """)
   var think: Double?
 
   @Option(help: "The compression ratio of the files.")

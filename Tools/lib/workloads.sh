@@ -57,7 +57,7 @@ copy_headers() {
     tar -C /usr -chf - -T - | tar -xf -
 }
 
-# Only what is the same on every file system enters the checksum.
+# The checksum covers only attributes that are the same on every file system.
 workload_walk() {
   copy_headers
   echo "find . | sort | cksum; ls -lR | awk '/^-/ { print substr(\$1, 1, 10), \$5, \$NF }' | cksum"

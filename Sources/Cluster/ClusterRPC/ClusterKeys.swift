@@ -74,13 +74,13 @@ public final class ClusterKeys: Sendable {
     }
   }
 
-  /// Returns the code of a signed grant: the first 16 bytes of the HMAC-SHA256 under the first key.
-  /// The message starts with a label that no proof has.
+  /// Returns the MAC of a signed grant: the first 16 bytes of the HMAC-SHA256 under the first key.
+  /// The message starts with a unique label, so the MAC cannot be reused as a cluster key proof.
   public func grantCode(for message: [UInt8]) -> [UInt8]? {
     keys.first.map { Self.grantCode(for: message, using: $0) }
   }
 
-  /// Whether a grant's code was made with one of the keys. The comparison takes constant time.
+  /// Whether a grant's MAC was made with one of the keys. The comparison takes constant time.
   public func isGrantCode(_ code: [UInt8], for message: [UInt8]) -> Bool {
     keys.contains { key in
       let expected = Self.grantCode(for: message, using: key)

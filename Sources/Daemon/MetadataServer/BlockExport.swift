@@ -93,7 +93,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   /// The public key that verifies block signatures.
   var signingKey: [UInt8] { signer.publicKey }
 
-  /// Reads a block of one version of a file, or of an object. May block on disk I/O.
+  /// Reads a block of a file version, a directory object or a bundle. May block on disk I/O.
   ///
   /// The version is checked before and after the read.
   /// - Parameter isAhead: whether this is a prefetch, for which no client is waiting yet.
@@ -193,7 +193,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     return block
   }
 
-  /// Opens a file that the peer may cache, if it has this version.
+  /// Opens a file if the peer may cache it and its change attribute equals `change`.
   private func open(
     _ handle: NfsFh4, change: Changeid4, for caller: Caller
   ) throws(Failure) -> (file: Tree.OpenFile, version: ContentVersion) {

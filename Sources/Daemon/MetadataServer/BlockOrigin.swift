@@ -175,8 +175,8 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     hooks.withLock { $0.onReport = body }
   }
 
-  /// Sets the handler for empty reports. It runs on an event loop, and returns whether the peer's
-  /// last reply still holds.
+  /// Sets the handler for the empty reports that peers send when their status is unchanged. It runs
+  /// on an event loop, and returns whether the previous reply to that peer is still valid.
   func onUnchangedReport(_ body: @escaping @Sendable (MemberID) -> Bool) {
     hooks.withLock { $0.onUnchanged = body }
   }
@@ -215,7 +215,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
 
   private func receivedKeep(_ call: MemberCall) {
     guard let arguments = try? KEEP1args(xdr: call.body) else { return call.refuse() }
-    // A poll names no files, and costs less than a change of threads.
+    // A request without files is cheaper to handle inline than on a worker thread.
     guard !arguments.files.isEmpty else {
       rulePolls.add(1)
       return call.reply(rules(arguments, for: call))

@@ -26,7 +26,7 @@ extension RPCConnection: CallbackPath {}
 ///
 /// Each client has one queue, with as many callbacks in flight as its backchannel has slots.
 ///
-/// Revocations that nobody waits for are deferred briefly, and then share callbacks.
+/// Revocations that block no request are deferred briefly, so that they can be sent in batches.
 final class CallbackSender: Sendable {
   private struct Job: Sendable {
     let directive: MetadataDirective
@@ -88,7 +88,7 @@ final class CallbackSender: Sendable {
     self.settle = settle
   }
 
-  /// Sends callbacks, in order for each client, except that a deferred revocation may be overtaken.
+  /// Sends callbacks in order for each client, except that deferred revocations may be sent later.
   func issue(_ directives: [MetadataDirective]) {
     guard !directives.isEmpty else { return }
     let deadline = now() + lease

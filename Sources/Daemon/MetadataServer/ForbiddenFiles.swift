@@ -13,7 +13,8 @@ import Synchronization
 /// not find has been deleted and is purged too, because the path that the rules apply to is no
 /// longer known. Each file takes eight bytes.
 ///
-/// No walk finds directory objects and bundles, so peers purge those that were served before it.
+/// A walk does not find directory objects or bundles, so peers also purge the ones that the MDS
+/// served before the walk.
 final class ForbiddenFiles: Sendable {
   /// The maximum number of files remembered. Beyond it, deleted files and the omitted forbidden
   /// ones stay on the peers' disks, although they are not served.

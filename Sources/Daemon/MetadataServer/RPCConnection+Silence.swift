@@ -8,8 +8,8 @@ extension RPCConnection {
   /// only stopped or busy. It costs one packet a second on an idle connection.
   static let silenceSeconds: CInt = 4
   /// The timeout for unacknowledged data, which detects loss in the outgoing direction only. It is
-  /// a second shorter, because a busy peer sends a request every second and the reply starts the
-  /// timer.
+  /// one second shorter than `silenceSeconds`, because the timer starts only with the next reply,
+  /// and a busy peer sends a request every second.
   static let confirmationSeconds: Int64 = 3
 
   /// Closes this connection if the remote host stops responding.

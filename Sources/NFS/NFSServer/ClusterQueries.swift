@@ -15,15 +15,15 @@ public protocol ClusterQueries: Sendable {
   /// Returns the server's own address on a connection; `.unknown` if the connection is closed.
   func localAddress(of connection: ConnectionID) -> HostAddress
 
-  /// Returns the 16-byte code that proves to peers that a grant comes from the MDS, or nil if
-  /// grants cannot be signed.
+  /// Returns the 16-byte MAC that proves to peers that a grant comes from the MDS, or nil if grants
+  /// cannot be signed.
   func grantCode(for message: [UInt8]) -> [UInt8]?
 }
 
 extension ClusterQueries {
   public func localAddress(of connection: ConnectionID) -> HostAddress { .unknown }
 
-  /// By default, every grant takes a PROXY_OPEN.
+  /// By default, grants are not signed, so a peer must request each one with PROXY_OPEN.
   public func grantCode(for message: [UInt8]) -> [UInt8]? { nil }
 }
 

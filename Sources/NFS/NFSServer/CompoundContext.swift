@@ -41,7 +41,7 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   /// Whether the current filehandle is in a file system that the client must use at a peer.
   var isAbsent: Bool { referral?.peer != nil }
 
-  /// Replaces the caller's address and privilege, and forgets what the peer itself had access to.
+  /// Switches to a client's address and privilege, and clears the filehandles and stateids.
   mutating func act(for address: HostAddress, isPrivileged: Bool) {
     caller = Caller(principal: caller.principal, address: address, isPrivileged: isPrivileged)
     (current, saved, currentStateid, savedStateid, referral) = (nil, nil, nil, nil, nil)

@@ -187,7 +187,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     return nil
   }
 
-  /// Whether nothing blocks a client any more that waits for the result of `advance`.
+  /// Whether a client's request may stop waiting for `awaited`, which `advance` returned.
   public func isClear(_ awaited: NfsFh4, for clientid: Clientid4) -> Bool {
     directories.isAcknowledged(awaited)
       ?? withState { $0.delegations.isClear(awaited, for: clientid, in: $0.index) }

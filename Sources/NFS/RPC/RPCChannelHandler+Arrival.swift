@@ -95,8 +95,8 @@ extension RPCChannelHandler {
     pollForAcknowledgement(behind: position, since: round, after: round, limit, context)
   }
 
-  /// Returns the start of the current eighth of `limit`. All connections poll at these moments, so
-  /// that their number does not affect how often an event loop wakes up.
+  /// Returns the current time, rounded down to a multiple of `limit` / 8. All connections poll at
+  /// these times, so more connections do not make an event loop wake up more often.
   private static func currentRound(for limit: TimeAmount) -> NIODeadline {
     let now = NIODeadline.now().uptimeNanoseconds
     return .uptimeNanoseconds(now - now % UInt64(max(1, limit.nanoseconds / 8)))

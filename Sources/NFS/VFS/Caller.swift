@@ -9,9 +9,9 @@ public struct Caller: Hashable, Sendable {
   /// Whether the request came from a source port below 1024, which only root can bind, or over a
   /// connection that has itself proved the cluster key. Any other caller can forge its principal.
   public var isPrivileged: Bool
-  /// Whether an unprivileged request has named a session that was created from a reserved port at
-  /// the same address, as Linux does for a mount that has migrated from a peer. It may use the
-  /// exports with `serve.metadata`, even if they are secure, and no others.
+  /// Whether the request comes from an unreserved port but uses a session that was created from a
+  /// reserved port at the same address. Linux does this for a mount that has migrated from a peer.
+  /// Such a caller may use only exports with `serve.metadata`, even if they are `secure`.
   public var isMigrated = false
 
   /// - Parameter isPrivileged: the default is for the server's own lookups. For a request from the

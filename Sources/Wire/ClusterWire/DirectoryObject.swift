@@ -30,7 +30,7 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
   /// The maximum size of an encoded object, in bytes.
   public static let limitBytes = 8 << 20
 
-  /// The attributes that differ between the objects of one file system.
+  /// The attributes that differ from file to file within one file system.
   public static let entryAttributes = Bitmap4(attributes: [
     FATTR4.TYPE, FATTR4.CHANGE, FATTR4.SIZE, FATTR4.FSID, FATTR4.FILEID, FATTR4.MODE,
     FATTR4.NUMLINKS, FATTR4.OWNER, FATTR4.OWNER_GROUP, FATTR4.RAWDEV, FATTR4.SPACE_USED,
@@ -38,19 +38,19 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     FATTR4.MOUNTED_ON_FILEID,
   ])
 
-  /// The attributes that no object contains. A peer asks the MDS for them.
+  /// The attributes that directory objects omit. A peer asks the MDS for them.
   public static let forwardedAttributes = Bitmap4(attributes: [
     FATTR4.ACL, FATTR4.FILES_AVAIL, FATTR4.FILES_FREE, FATTR4.FILES_TOTAL, FATTR4.SPACE_AVAIL,
     FATTR4.SPACE_FREE, FATTR4.SPACE_TOTAL,
   ])
 
-  /// What a peer may decide about an entry without the MDS.
+  /// The properties of an entry that determine which requests a peer can serve without the MDS.
   public struct Flags: OptionSet, Hashable, Sendable {
     public let rawValue: UInt32
 
-    /// The object is not being changed and is on the directory's file system, so the entry's
-    /// attributes hold until the directory is logged. Without this flag, only the name, the cookie
-    /// and the filehandle hold, and no other flag is set.
+    /// The file is not being changed and is on the directory's file system, so its attributes are
+    /// valid until the directory log invalidates this directory object. Without this flag, only the
+    /// name, the cookie and the filehandle are valid, and no other flag is set.
     public static let stable = Flags(rawValue: 1 << 0)
     /// The object has no ACL, every user may read it, and either all users or none may execute or
     /// search it. `access` then holds for every user.
@@ -115,7 +115,7 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     /// The maximum size of a bundle, in bytes. With its signature it fits a default block.
     public static let limitBytes = (256 << 10) - 128
     /// The size of the largest file in a bundle, in bytes. A higher value saves requests, but
-    /// transfers more data that nobody reads.
+    /// transfers more data that no client reads.
     public static let fileLimitBytes = 96 << 10
 
     /// The first 16 bytes of the SHA-256 of the members' filehandles, change attributes and sizes.

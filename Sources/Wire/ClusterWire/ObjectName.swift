@@ -23,7 +23,7 @@ public struct ObjectName: Hashable, Sendable {
   /// The directory's filehandle, of at most 120 bytes.
   public var directory: NfsFh4
   public var high: UInt64
-  /// Takes the place of a file's change attribute.
+  /// The value that the block exchange uses as the object's change attribute.
   public var low: UInt64
 
   public init(_ kind: Kind, directory: NfsFh4, high: UInt64, low: UInt64) {
@@ -42,7 +42,7 @@ public struct ObjectName: Hashable, Sendable {
     self.init(kind, directory: NfsFh4(directory), high: high, low: change)
   }
 
-  /// Takes the place of a filehandle.
+  /// The value that the block exchange uses as the object's filehandle.
   public var handle: NfsFh4 {
     var bytes = ByteBuffer(integer: kind.rawValue)
     bytes.writeBytes(directory.bytes.readableBytesView.dropFirst())
@@ -50,13 +50,13 @@ public struct ObjectName: Hashable, Sendable {
     return NfsFh4(bytes)
   }
 
-  /// Whether bytes have the form of the MDS's filehandles: its version, and one of its four kinds.
+  /// Whether the bytes look like an MDS filehandle, judging by the version, kind and length.
   public static func isFilehandle(_ bytes: ByteBuffer) -> Bool {
     guard let start = bytes.getInteger(at: bytes.readerIndex, as: UInt16.self) else { return false }
     return start >> 8 == handleVersion && start & 0xff < 4 && bytes.readableBytes >= 30
   }
 
-  /// Whether a handle in the block exchange names an object rather than a file.
+  /// Whether a handle in the block exchange identifies a directory object or bundle, not a file.
   public static func isObject(_ handle: NfsFh4) -> Bool {
     handle.bytes.readableBytesView.first.flatMap(Kind.init) != nil
   }

@@ -11,10 +11,10 @@ public struct REPORT1: XDRCodable, Hashable, Sendable {
   /// The maximum length of a body, in bytes.
   public static let limitBytes = 65_536
 
-  /// The call of a peer whose status is as last reported, and the reply if the last one still
-  /// holds.
+  /// The empty body. In a call, it means that the peer's status is unchanged. In a reply, it means
+  /// that the previous reply is still valid.
   public static let unchanged = Self(json: ByteBuffer())
-  /// The other reply to ``unchanged``: the peer must send its whole report.
+  /// The reply to ``unchanged`` that asks the peer to send a full report.
   public static let reportNeeded = Self(json: ByteBuffer(string: "{}"))
 
   public var json: ByteBuffer
@@ -32,7 +32,8 @@ public struct REPORT1: XDRCodable, Hashable, Sendable {
   }
 }
 
-/// The result of REPORT. It includes the result of a KEEP without files, which saves that call.
+/// The result of REPORT. It includes the version of the cache rules, so that the peer need not poll
+/// for it with KEEP.
 ///
 ///     struct REPORT1reply { REPORT1res jobs; KEEP1res rules; };
 public struct REPORT1reply: XDRCodable, Hashable, Sendable {

@@ -88,7 +88,8 @@ public struct ImportCluster: Sendable {
       for index in indices { group.addTask { try await client(index) } }
       return try await group.reduce(.zero, max) / .seconds(1)
     }
-    // Revocations follow the unmount. Members that report regularly may never be silent.
+    // Wait for the revocations that follow the unmount. The wait is bounded, because periodic
+    // reports may keep the link busy.
     for _ in 0..<10 {
       let count = originLog.callCount
       try await Task.sleep(for: .milliseconds(200))

@@ -1,22 +1,22 @@
 import Foundation
 import Terminal
 
-/// What one node costs the MDS from mount to unmount. For several nodes, costs are means.
+/// The load that one node puts on the MDS from mount to unmount, averaged if several nodes run.
 public struct ImportRun: Codable, Sendable {
-  /// The situation of the node.
+  /// Which node runs the workload, and what the peers have cached by then.
   public enum Stage: String, CaseIterable, Codable, Sendable {
-    /// The first node, when no peer has anything.
+    /// The first node runs while all caches are empty.
     case first
-    /// The first node again. Its peer now fetches the small files that the MDS served before.
+    /// The first node runs again. Its peer now fetches the small files that the MDS served before.
     case again
-    /// A further node, whose peer is empty.
+    /// An additional node runs while its own peer's cache is empty.
     case cold
-    /// That node again.
+    /// The additional node runs again, with a warm cache.
     case warm
-    /// That node again, with a delay on the MDS's link.
+    /// The additional node runs again, with latency added to the MDS's link.
     case distant
 
-    /// Whether the stage shows anything in a mode that the others do not.
+    /// Whether this stage is worth running in `mode`, because it measures something new there.
     public func applies(to mode: ImportMode) -> Bool {
       switch self {
       case .first, .cold: true
@@ -44,7 +44,7 @@ public struct ImportRun: Codable, Sendable {
   public var receivedBytes = 0
   /// The number of distinct files that were read at the MDS with NFS.
   public var filesRead = 0
-  /// The RPCs that a further node's peer sent to other members, including the MDS.
+  /// The RPCs that an additional node's peer sent to other members, including the MDS.
   public var peerRequests: Int?
 
   /// One line of progress.
@@ -56,7 +56,7 @@ public struct ImportRun: Codable, Sendable {
 
 /// The results of the benchmark.
 public struct ImportReport: Encodable, Sendable {
-  /// A figure for each further node, and the most that it should be.
+  /// A metric that is measured per additional node, and its upper limit.
   public struct Target: Encodable, Sendable {
     public var workload: String
     public var title: String

@@ -10,7 +10,8 @@ import XDR
 public struct ObservedCall: Sendable {
   /// The caller's IPv4 address.
   public var source: String
-  /// Whether the connection is one between members, which begins with a call of their program.
+  /// Whether the connection is between cluster members, that is, it has carried a block protocol
+  /// call.
   public var isBetweenMembers: Bool
   public var call: RPCCall
   public var sent: ContinuousClock.Instant
@@ -45,7 +46,7 @@ public struct ObservedCall: Sendable {
     return try? Op.Arguments(from: &decoder)
   }
 
-  /// The procedure, or the operations that are the purpose of a COMPOUND or CB_COMPOUND.
+  /// The name of the procedure, or of the main operations of a COMPOUND or CB_COMPOUND.
   public var name: String {
     guard call.prog != BlockProtocol.program else {
       return "member " + Self.name(call.proc, in: BlockProtocol.Procedure.self)

@@ -36,9 +36,9 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
     public var downloaded = 0.0
     /// Compressed blocks fetched from the MDS.
     public var fetched = 0.0
-    /// COMPOUNDs that mounts sent to the peer on their node.
+    /// COMPOUNDs per second from clients that mount the peer on their node.
     public var mountCalls = 0.0
-    /// COMPOUNDs that were sent to the MDS on behalf of those mounts.
+    /// COMPOUNDs per second that were sent to the MDS on behalf of those clients.
     public var forwardedCalls = 0.0
 
     /// Creates rates of zero.
@@ -82,7 +82,7 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
     public var clients: Int
     /// The number of files that the peer may read on behalf of clients; 0 if no client uses it.
     public var grants: Int?
-    /// The number of clients whose mounts may not have left yet; nil unless the peer is draining.
+    /// The number of clients that may still have this peer mounted; nil unless it is draining.
     public var migrating: Int?
     public var rates: Rates
     public var readLatency: LatencySummary

@@ -34,8 +34,8 @@ public struct JobFile: Codable, Hashable, Sendable {
   public var handle: String
   /// The change attribute.
   public var change: UInt64
-  /// The file size in bytes. It is 0 only for a directory, whose object `warm` loads and whose
-  /// bundles `evict` removes.
+  /// The file size in bytes. A size of 0 marks a directory: `warm` then loads its directory object,
+  /// and `evict` removes its bundles.
   public var size: UInt64
 
   /// Creates a file entry.

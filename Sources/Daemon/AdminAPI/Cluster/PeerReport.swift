@@ -36,9 +36,9 @@ public struct PeerReport: Codable, Hashable, Sendable {
     public var corruptionReports = 0
     /// Compressed bytes received for blocks that were already cached.
     public var duplicateBytes: Int?
-    /// The COMPOUNDs that mounts on the peer's node sent to it; nil if there were none.
+    /// The number of COMPOUNDs from clients that mount the peer; nil if there were none.
     public var mountCalls: Int?
-    /// The COMPOUNDs that the peer sent to the MDS on behalf of those mounts.
+    /// The number of COMPOUNDs that the peer sent to the MDS on behalf of those clients.
     public var forwardedCalls: Int?
 
     /// Creates counters that are all zero.
@@ -94,7 +94,7 @@ public struct PeerReport: Codable, Hashable, Sendable {
   public var clients = 0
   /// The number of files that the peer may read on behalf of clients, or nil if not reported.
   public var grants: Int?
-  /// The number of clients whose mounts may not have left yet; nil unless the peer is draining.
+  /// The number of clients that may still have this peer mounted; nil unless it is draining.
   public var migrating: Int?
   public var counts = Counts()
   /// READ latency histograms since startup, by the most distant source that each READ needed.

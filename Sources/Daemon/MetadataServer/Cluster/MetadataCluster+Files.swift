@@ -22,7 +22,7 @@ extension MetadataCluster {
     var version: ContentVersion
     /// Why peers may not cache the file; nil if they may.
     var refusal: String?
-    /// The bundle in which peers' mounts read the file.
+    /// The bundle that contains the file, if peers serve it from one.
     var bundle: (name: ObjectName, byteCount: UInt32)?
   }
 
@@ -82,9 +82,9 @@ extension MetadataCluster {
 
   /// Returns every file at or below these paths that peers may cache.
   ///
-  /// For `warm` and `evict`, they include the directories of exports with `serve.metadata`. For
-  /// `warm`, it waits two seconds and lists the files again if any has just been written, because
-  /// peers cannot fetch a file until that long after its last change.
+  /// For `warm` and `evict`, the result includes the directories of exports with `serve.metadata`.
+  /// For `warm`, this method waits two seconds and lists the files again if any has just been
+  /// written, because peers cannot fetch a file until that long after its last change.
   func files(
     _ paths: [String], for action: JobAction
   ) async throws(AdminRefusal) -> [JobFile] {

@@ -136,7 +136,7 @@ final class MetadataCluster: ClusterSource {
     }
     let reply = addressed(work, to: server)
     guard let encoded = last?.reply == reply ? last?.json : try? reply.json() else { return nil }
-    // Jobs and policies are sent until the peer confirms them, so such a reply never still holds.
+    // Do not cache a reply with jobs or a policy: the MDS resends those until they are confirmed.
     if reply.jobs.isEmpty, reply.policy == nil {
       let answer = PeerReportTable.Answer(reply: reply, json: encoded, server: server?.id)
       state.withLock { $0.board.entries[member]?.answer = answer }
@@ -145,7 +145,7 @@ final class MetadataCluster: ClusterSource {
   }
 
   /// Handles an empty report without any JSON, on the event loop.
-  /// - Returns: whether the last reply still holds. If not, the peer sends its whole report.
+  /// - Returns: whether the previous reply is still valid. If not, the peer sends a full report.
   private func reportedUnchanged(by member: MemberID) -> Bool {
     let now = now
     let known = state.withLock { state -> (last: PeerReportTable.Answer, work: ReportReply)? in

@@ -8,13 +8,13 @@ import Settings
 import Support
 import VFS
 
-/// Explains to `p2pnfs why` who serves an export with `serve.metadata`. May block.
+/// Explains for `p2pnfs why` which server handles an export with `serve.metadata`. May block.
 struct MountExplainer {
   let service: MetadataService
 
   static let notExported = "the export's 'clients' list does not include this address"
 
-  /// Explains who replies to calls on a directory of an export with `serve.metadata`.
+  /// Explains which server handles calls on a directory of an export with `serve.metadata`.
   func choice(
     ofDirectory directory: PosixObject, at path: String, client: IPAddress, place: String
   ) -> ChoiceDocument {
@@ -31,7 +31,7 @@ struct MountExplainer {
     return document
   }
 
-  /// Returns whether peers can reply to calls on a directory themselves, and a sentence about that.
+  /// Returns whether peers can serve a directory without the MDS, and the reason.
   private func distribution(
     of directory: PosixObject, client: IPAddress
   ) -> (isServed: Bool, reason: String) {

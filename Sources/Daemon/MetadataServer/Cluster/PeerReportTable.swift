@@ -35,16 +35,16 @@ struct PeerReportTable: Sendable {
     var flows: [String: Double] = [:]
     var files: [PeerReport.FileUse] = []
     var seconds = 0.0
-    /// The uptime in the last whole report, and when that arrived.
+    /// The uptime in the peer's last full report, and the time at which that report arrived.
     var uptime: (seconds: Int, at: Duration) = (0, .zero)
     var answer: Answer?
   }
 
-  /// The reply to a peer's last whole report.
+  /// The reply to a peer's last full report.
   struct Answer: Sendable {
     var reply: ReportReply
     var json: [UInt8]
-    /// The peer's ID as a data server at the time, which saves a search among all of them.
+    /// The peer's data server ID when the reply was made, cached to avoid searching for it.
     var server: UInt64?
   }
 
@@ -130,7 +130,7 @@ struct PeerReportTable: Sendable {
     return true
   }
 
-  /// Records that a peer's status is as last reported, so that it has had no traffic since.
+  /// Records that a peer's status is unchanged, which means that its traffic rates are zero.
   mutating func reportedUnchanged(by peer: MemberID, now: Duration) {
     guard let known = entries[peer] else { return }
     var entry = Entry(report: known.report, heard: now, uptime: known.uptime, answer: known.answer)

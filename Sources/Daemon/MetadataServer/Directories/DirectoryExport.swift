@@ -11,30 +11,31 @@ import Synchronization
 import Telemetry
 import VFS
 
-/// Builds directory objects for peers, keeps each for as long as it is distributed, and logs the
-/// directories that are changed on the server. Thread-safe.
+/// Builds directory objects for peers and keeps each in memory while peers may use it. If a local
+/// process changes a directory, this class invalidates the object by adding an entry to the
+/// directory log. This class is thread-safe.
 ///
-/// A name never has two contents, because an object leaves memory only after its directory has been
-/// logged, which gives the next object another name.
+/// An `ObjectName` always identifies the same bytes. An object is rebuilt only after its directory
+/// has a new log entry, and that entry gives the new object a different name.
 final class DirectoryExport: Sendable {
-  /// The size limit of the distributed objects, in bytes. Their snapshots take about as much again.
+  /// The maximum total size of the objects, in bytes. Their snapshots use a similar amount.
   static let limitBytes = 64 << 20
-  /// How often an eighth of the objects may be withdrawn to make room. Peers forward calls on the
-  /// directories that do not fit meanwhile, which costs far less than building an object for each
-  /// call. A shorter interval adapts sooner to a new working set, but every peer must acknowledge
-  /// each withdrawal.
+  /// The minimum time between evictions, each of which frees an eighth of the table. In between,
+  /// peers forward calls on directories that do not fit, which costs far less than building an
+  /// object for each call. A shorter interval adapts sooner to a new working set, but every peer
+  /// must acknowledge each eviction.
   static let evictionInterval = Duration.seconds(30)
   /// How often a directory is checked for changes that inotify did not report. Each check costs one
   /// statx(2) per entry.
   static let sweepInterval = Duration.seconds(30)
-  /// How often it is validated while an entry may become stable.
+  /// How often a directory is checked while it has entries that are still being changed.
   private static let settlingInterval = Duration.seconds(3)
   /// How long an unsuitable directory is refused without being read again.
   private static let refusalMemory = Duration.seconds(10)
   /// The maximum number of remembered refusals, and of files reported to `suspect`.
   private static let noteLimit = 4096
 
-  /// A distributed directory.
+  /// A directory object that peers may be using, with the data needed to revalidate it.
   private final class Distribution: Sendable {
     let name: ObjectName
     let key: UInt64
@@ -69,7 +70,7 @@ final class DirectoryExport: Sendable {
     var suspects: Set<UInt64> = []
     /// The exports whose directories are being validated.
     var validating: Set<UInt32> = []
-    /// The value of `DirectoryLog.revision` when the logged directories were last released.
+    /// The value of `DirectoryLog.revision` when invalidated objects were last released.
     var revision: UInt64?
     var nextEviction = Duration.zero
 
@@ -149,7 +150,7 @@ final class DirectoryExport: Sendable {
     return snapshot.members[index]
   }
 
-  /// Returns what peers were told about a directory; nil if it is not distributed.
+  /// Returns the snapshot of a directory's current object; nil if there is no such object.
   func snapshot(of directory: NfsFh4) -> DirectorySnapshot? {
     current(PROXY_SYNC.key(of: directory))?.snapshot
   }
@@ -187,17 +188,17 @@ final class DirectoryExport: Sendable {
       if let former { table.remove(former) }
       table.distributed[key] = made
       table.byteCount += made.bytes.readableBytes
-      // An event during the build has made it due already.
+      // Keep an earlier validation time, which a change event during the build may have set.
       table.due[key] = min(table.due[key] ?? now + made.interval, now + made.interval)
       table.revision = nil
       return former
     }
-    // Its watches are removed here, outside the lock.
+    // Release the previous object outside the lock, because that removes its inotify watches.
     withExtendedLifetime(former) {}
     return made.bytes
   }
 
-  /// Withdraws the least recently requested objects if the table is full and that is due.
+  /// Evicts the least recently used objects if the table is full and `evictionInterval` has passed.
   /// - Returns: whether an object may be built. The running builds can exceed the limits.
   private func makeRoom(now: Duration) -> Bool {
     let excess = table.withLock { table -> [Distribution]? in
@@ -252,8 +253,8 @@ final class DirectoryExport: Sendable {
     }
   }
 
-  /// Logs a directory, unless that has happened since its object was built, and the directories
-  /// that describe changed objects.
+  /// Invalidates a directory object, and the others that contain attributes of the file IDs in
+  /// `changed`. Does nothing if the object has already been invalidated.
   private func log(_ distribution: Distribution, changed: [UInt64] = []) {
     operations.directories.logging { log in
       guard distribution.isCurrent(in: log) else { return }
@@ -274,8 +275,8 @@ final class DirectoryExport: Sendable {
     }
   }
 
-  /// Releases the objects of logged directories and starts the validations that are due. Call it
-  /// about once a second, but not on an event loop.
+  /// Releases invalidated directory objects and starts the validations that are due. Call it about
+  /// once a second, but not on an event loop.
   func tick() {
     if operations.keptFiles.takeRefusals() > 0 {
       problems.report(Problem(.openFilesNotKept, subject: "peers' mounts"))
@@ -337,7 +338,7 @@ final class DirectoryExport: Sendable {
   }
 
   private func validate(_ distribution: Distribution) {
-    // Without a lease, no peer uses the object, and keeping it would cost a validation each time.
+    // If no peer holds a lease, the object is unused, so drop it instead of revalidating it.
     guard operations.directories.withLog({ $0.holderCount > 0 }) else { return log(distribution) }
     do throws(DirectoryScanner.Failure) {
       let changed = try DirectoryScanner(operations: operations, caller: distribution.caller)

@@ -53,7 +53,7 @@ struct DirectorySnapshot: Sendable {
     Set(entries.filter(\.isStable).map(\.mark.fileid) + [own.fileid])
   }
 
-  /// Whether an entry is not stable now, but may be soon.
+  /// Whether an entry lacks the `stable` flag but may qualify for it once its changes end.
   var hasUnstableEntries: Bool { entries.contains { !$0.isStable && $0.mark.fsid == own.fsid } }
 }
 
@@ -61,9 +61,9 @@ struct DirectorySnapshot: Sendable {
 struct DirectoryScanner {
   /// The reason why a directory has no object.
   enum Failure: Error {
-    /// It is being changed.
+    /// The directory is being changed.
     case changing
-    /// It is too large, or does not look the same to all users.
+    /// The directory is too large, or does not look the same to all users.
     case unsuitable
     case status(Nfsstat4)
   }
@@ -88,7 +88,8 @@ struct DirectoryScanner {
 
   // MARK: Building
 
-  /// - Parameter watch: starts to watch a directory. Each is read only afterwards.
+  /// - Parameter watch: starts to watch a directory for changes. It is called for the scanned
+  ///   directory and for its subdirectories.
   func scan(
     _ handle: NfsFh4, watch: (PosixObject) -> DirectoryWatch.Watch?
   ) throws(Failure) -> (object: DirectoryObject, snapshot: DirectorySnapshot) {
@@ -139,8 +140,8 @@ struct DirectoryScanner {
     return (object, snapshot)
   }
 
-  /// Whether the directory finds a name under another case, as ext4 with `casefold` and SMB shares
-  /// do. A peer compares bytes, and would report such a name as missing.
+  /// Whether lookups in the directory are case-insensitive, as on ext4 with `casefold` and on SMB
+  /// shares. A peer compares bytes, so it would report some valid names as missing.
   private func ignoresCase(_ directory: PosixObject, names: [[UInt8]]) -> Bool {
     let (known, letters) = (Set(names), UInt8(ascii: "a")...UInt8(ascii: "z"))
     let swapped = names.lazy.map { $0.map { letters.contains($0 | 0x20) ? $0 ^ 0x20 : $0 } }
@@ -196,7 +197,7 @@ struct DirectoryScanner {
     let isEmpty = try? tree.capabilities.xattrReading()
       .listExtendedAttributes(of: object, after: 0, for: caller) { _, _ in false }
     if isEmpty == true { entry.flags.insert(.noExtendedAttributes) }
-    // Checked last, so that all of the above belongs to this version.
+    // Check the version last, to prove that the file did not change during the reads above.
     return isStable(object, change: change) ? entry : nil
   }
 
@@ -221,7 +222,7 @@ struct DirectoryScanner {
     guard let mode = attributes.mode, mode & 0o444 == 0o444,
       mode & 0o111 == 0o111 || mode & 0o111 == 0 && !isDirectory
     else { return nil }
-    // The ACL that corresponds to such a mode names no user and denies neither of these rights.
+    // Accept only an ACL that names no specific user or group and denies neither read nor execute.
     guard let remote = tree.remoteACL(of: object) else { return nil }
     let isPlain = ((attributes.acl ?? []) + remote).allSatisfy { ace in
       if ace.flag & ACE4.INHERIT_ONLY_ACE != 0 { return true }
@@ -274,8 +275,8 @@ struct DirectoryScanner {
   // MARK: Validating
 
   /// Compares a directory with its object.
-  /// - Returns: nil if the object still holds. Otherwise the file IDs of the objects that have
-  ///   changed, which are none if an entry has only become stable.
+  /// - Returns: nil if the directory object is still valid. Otherwise the file IDs that have
+  ///   changed; the list is empty if only entries without the `stable` flag differ.
   func differences(
     of handle: NfsFh4, from snapshot: DirectorySnapshot
   ) throws(Failure) -> [UInt64]? {

@@ -6,10 +6,10 @@ import DequeModule
 ///
 /// An entry exists from the registration of its data server until `retain` no longer names it.
 struct ProbeSchedule: Sendable {
-  /// The pause after a probe. A longer pause costs less, and sends clients to a blocked port for
-  /// longer.
+  /// The interval between probes. A longer interval costs less, but the MDS then keeps sending
+  /// clients to a blocked port for longer.
   static let interval = Duration.seconds(5)
-  /// The pause for a data server to which no clients are being sent.
+  /// The interval between probes of a data server to which no clients are being sent.
   static let idleInterval = Duration.seconds(30)
   /// How long after its registration, last fault or last new layout a data server becomes idle.
   static let idleAfter = Duration.seconds(15)
@@ -51,7 +51,7 @@ struct ProbeSchedule: Sendable {
 
   /// Forgets the data servers that are not in `servers`, and queues the addresses whose next probe
   /// is due.
-  /// - Parameter idle: the data servers whose pause is `idleInterval`.
+  /// - Parameter idle: the data servers to probe only every `idleInterval`.
   mutating func retain(servers: Set<UInt64>, idle: Set<UInt64> = [], now: Duration) {
     phases = phases.filter { servers.contains($0.key.server) }
     queue.removeAll { !servers.contains($0.server) }

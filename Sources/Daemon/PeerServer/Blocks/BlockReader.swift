@@ -159,7 +159,7 @@ final class BlockReader: Sendable {
   }
 
   private func isWhole(_ plain: ByteBuffer, _ index: UInt32, of file: BlockFile) -> Bool {
-    // The size of an object is unknown until its first block has arrived.
+    // The size of a directory object or bundle is unknown until its first block arrives.
     plain.readableBytes == file.plainBytes(ofBlock: index, blockBytes: blockBytes)
       || index == 0 && ObjectName.isObject(file.handle)
   }

@@ -22,7 +22,7 @@ struct CacheRules: Sendable {
   private static let retryInterval = Duration.milliseconds(200)
   /// How often the inbox is checked in one poll interval.
   private static let stepsPerPoll = 5
-  /// The number of those steps between the first scan and the second.
+  /// The number of inbox checks between the first scan of the cache and the second.
   private static let rescanDelaySteps = 12 * stepsPerPoll
 
   let exchange: BlockExchange

@@ -180,7 +180,7 @@ final class MetadataClient: Sendable {
       // RECLAIM_COMPLETE lets other clients modify files that were served in the old session, so
       // wait until those replies have been delivered.
       await repliesArrived()
-      // When the grace period ends, the MDS deletes the removed files that nobody has named.
+      // Report open files first: after its grace period, the MDS deletes unreported removed files.
       await directories.announceOpenFiles(in: session)
       try await session.reclaimComplete()
     }

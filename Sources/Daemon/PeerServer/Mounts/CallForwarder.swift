@@ -7,7 +7,7 @@ import Support
 import Synchronization
 import VFS
 
-/// Sends a mount's calls to the MDS, under the identity and the address of their caller.
+/// Forwards NFS calls from this peer's clients to the MDS, with the client's user and address.
 ///
 /// Its methods block. While the MDS is unreachable they throw NFS4ERR_DELAY, so that the client
 /// waits as it would on a hard mount of the MDS.
@@ -33,14 +33,14 @@ final class CallForwarder: Sendable {
   /// The address of the MDS; nil while there is no connection.
   var serverAddress: SocketAddress? { session.connection?.remoteAddress }
 
-  /// Returns the operation that makes the MDS treat a COMPOUND as the caller's.
+  /// Returns the PROXY_AS arguments that make the MDS run a COMPOUND on behalf of `caller`.
   func proxyArguments(for caller: Caller) -> PROXY_AS4args {
     PROXY_AS4args(
       address: isOwn(caller.address) ? .unknown : caller.address, isPrivileged: caller.isPrivileged)
   }
 
   /// Asks the MDS whether an address is on this node. Unlike the other methods, it does not block.
-  /// - Parameter completion: receives nil if the MDS does not say.
+  /// - Parameter completion: receives nil if the MDS is unreachable or the request fails.
   func isOnNode(_ address: HostAddress, completion: @escaping @Sendable (Bool?) -> Void) {
     guard session.connection != nil, !lease.isStalled else { return completion(nil) }
     counters.forwarded.add(1, ordering: .relaxed)
@@ -93,7 +93,7 @@ final class CallForwarder: Sendable {
     }
   }
 
-  /// Makes the MDS keep an open file readable, without waiting for the next renewal.
+  /// Reports an open file to the MDS immediately, so that it stays readable if it is removed.
   func announce(_ handle: NfsFh4) throws(Nfsstat4) {
     let (arguments, now) = (lease.announcement(of: [handle]), MonotonicClock.now())
     _ = try send(as: nil) { builder in
@@ -109,7 +109,7 @@ final class CallForwarder: Sendable {
     read: @escaping @Sendable (inout CompoundResults) throws(CompoundError) -> Value
   ) throws(Nfsstat4) -> Value {
     try requireWorkerThread()
-    // Do not tie up the threads that cached files need.
+    // Fail fast while the MDS is unreachable, to keep worker threads free for cached files.
     guard session.connection != nil, !lease.isStalled else { throw .NFS4ERR_DELAY }
     counters.forwarded.add(1, ordering: .relaxed)
     let result: Result<Value, Nfsstat4> = try waitFor { completion in
@@ -121,7 +121,7 @@ final class CallForwarder: Sendable {
     return try result.get()
   }
 
-  /// Decodes a reply. Anything but a status that is meant for the client becomes NFS4ERR_DELAY.
+  /// Decodes a reply. Transport errors, decoding errors and NFS4ERR_GRACE become NFS4ERR_DELAY.
   static func decode<Value>(
     _ reply: Result<CompoundResults, ClientError>,
     _ read: (inout CompoundResults) throws(CompoundError) -> Value

@@ -11,13 +11,13 @@ import Synchronization
 ///
 /// The MDS lets a change proceed when every peer has acknowledged it or lost its lease.
 final class DirectoryLease: Sendable {
-  /// The tag of all replies to mounts. See `RPCConnection.repliesArrived`.
+  /// The tag that tracks the delivery of replies to clients. See `RPCConnection.repliesArrived`.
   static let topic = UInt64.max
 
   private struct State: Sendable {
     var follower: DirectoryFollower
     var mode = PROXY_SYNC4args.State.serving
-    /// The mode in the last request that has ended.
+    /// The mode that was sent in the last PROXY_SYNC that completed or failed.
     var sentMode: PROXY_SYNC4args.State?
     var leaseSeconds: UInt32 = 0
     var lastSent: Duration?
@@ -103,7 +103,7 @@ final class DirectoryLease: Sendable {
     _ = try? await session.call(PROXY_SYNC.self, arguments, timeout: .seconds(1))
   }
 
-  /// Returns a request that announces open files and acknowledges nothing new.
+  /// Returns a PROXY_SYNC request that reports open files without advancing the log position.
   func announcement(of files: [NfsFh4]) -> PROXY_SYNC4args {
     state.withLock { state in
       let (epoch, position) = state.follower.acknowledged
@@ -111,7 +111,7 @@ final class DirectoryLease: Sendable {
     }
   }
 
-  /// Announces the open files that a new session has not named yet.
+  /// Reports to the MDS the open files that have not yet been reported in this session.
   func announceOpenFiles(in session: ClientSession) async {
     for _ in stride(from: 0, to: openFiles.unannouncedCount, by: PROXY_SYNC.openLimit) {
       let (files, now) = (dueFiles(), MonotonicClock.now())
@@ -122,7 +122,7 @@ final class DirectoryLease: Sendable {
     }
   }
 
-  // MARK: Calls of mounts
+  // MARK: NFS calls from clients that mount this peer
 
   /// See `DirectoryFollower.beginCall`.
   func beginCall() -> DirectoryFollower.Call {
@@ -139,7 +139,7 @@ final class DirectoryLease: Sendable {
 
   // MARK: Following the log
 
-  /// Sends the requests until the task is cancelled.
+  /// Sends PROXY_SYNC requests until the task is cancelled.
   func run(in session: ClientSession) async {
     for await _ in wakeUps {
       while session.connection != nil {
@@ -169,7 +169,8 @@ final class DirectoryLease: Sendable {
     guard hasNews else { return dueFiles().count == PROXY_SYNC.openLimit }
     await earlierCallsEnded()
     await repliesDelivered()
-    // The request that acknowledges must be able to name all remaining open files.
+    // The acknowledgement lets the MDS remove files, so first report the open files that would not
+    // fit into the same request.
     while openFiles.unannouncedCount > PROXY_SYNC.openLimit {
       guard await send(in: session) != nil else { return false }
     }

@@ -6,14 +6,14 @@ import VFS
 
 /// The read locks that this node's mounts hold, by file. A ``LockSession`` holds them at the MDS.
 ///
-/// The table says what should be locked, and the session makes the MDS agree with it. Unlocking
-/// therefore cannot fail, and a lock that is granted after its caller has given up is released.
+/// This table is the desired state, and the session reconciles the MDS with it. Unlocking therefore
+/// cannot fail, and a lock that is granted after its caller has timed out is released.
 final class ForwardedLocks: ByteRangeLocking, Sendable {
   typealias Object = ReplicaNode
   typealias OpenFile = ReplicaFile
   typealias Outcome = Result<RangeConflict?, Nfsstat4>
 
-  /// A call that waits for the MDS. The server makes one at a time for each holder.
+  /// A lock request that waits for the MDS. Each lock holder has at most one at a time.
   struct Request: Sendable {
     enum Kind: Sendable {
       case lock, unlock
@@ -38,7 +38,7 @@ final class ForwardedLocks: ByteRangeLocking, Sendable {
 
   private struct State: Sendable {
     var entries: [UInt64: Entry] = [:]
-    /// The holders that have changed since the session last looked, and still exist.
+    /// The existing lock holders that have changed since the last call of `takeChanged`.
     var changed: Set<UInt64> = []
     var lastNumber: UInt64 = 0
     var isUnreachable = false
@@ -55,7 +55,7 @@ final class ForwardedLocks: ByteRangeLocking, Sendable {
     (wakeUps, wakeUp) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
   }
 
-  // MARK: For the server
+  // MARK: Methods that the NFS server calls
 
   func makeLockHolder(on file: ReplicaFile) -> any RangeLockHolder {
     let entry = Entry(
@@ -98,7 +98,7 @@ final class ForwardedLocks: ByteRangeLocking, Sendable {
 
     func unlock(_ range: LockRange) {
       table.change(id) { $0?.granted.remove(contentsOf: range.bytes) }
-      // If possible, the range is free for others by the time the client has its reply.
+      // Wait briefly, so that the MDS normally releases the range before the client gets its reply.
       _ = try? table.ask(.unlock, range, of: id, timeout: .seconds(1))
     }
   }
@@ -106,7 +106,7 @@ final class ForwardedLocks: ByteRangeLocking, Sendable {
   private func ask(
     _ kind: Request.Kind, _ range: LockRange, of id: UInt64, timeout: DispatchTimeInterval
   ) throws(Nfsstat4) -> RangeConflict? {
-    // Do not tie up the threads that cached files need.
+    // Fail fast while the MDS is unreachable, to keep worker threads free for cached files.
     guard !state.withLock({ $0.isUnreachable }) else { throw .NFS4ERR_DELAY }
     let (number, former) = (nextNumber(), self[id]?.granted ?? RangeSet())
     let outcome: Outcome? = try? waitFor(timeout: timeout) { completion in
@@ -137,7 +137,7 @@ final class ForwardedLocks: ByteRangeLocking, Sendable {
     }
   }
 
-  // MARK: For the session
+  // MARK: Methods that LockSession calls
 
   /// The number of holders.
   var count: Int { state.withLock { $0.entries.count } }
@@ -152,7 +152,7 @@ final class ForwardedLocks: ByteRangeLocking, Sendable {
     }
   }
 
-  /// Replies to a request, unless its caller has given up.
+  /// Completes a request, unless its caller has timed out.
   func complete(_ request: Request, of id: UInt64, _ outcome: Outcome) {
     state.withLock { state in
       guard state.entries[id]?.request?.number == request.number else { return }
@@ -172,7 +172,7 @@ final class ForwardedLocks: ByteRangeLocking, Sendable {
     }
   }
 
-  /// Records the state of the connection. After a failure, the session looks at every holder again.
+  /// Records whether the MDS is unreachable. If so, marks every lock holder for reconciliation.
   func setUnreachable(_ isUnreachable: Bool) {
     state.withLock { state in
       state.isUnreachable = isUnreachable
@@ -180,7 +180,7 @@ final class ForwardedLocks: ByteRangeLocking, Sendable {
     }
   }
 
-  /// Makes the session look at a holder again, at its next tick.
+  /// Makes the session reconcile a lock holder with the MDS again when it next wakes up.
   func retry(_ id: UInt64) {
     state.withLock { if $0.entries[id] != nil { $0.changed.insert(id) } }
   }

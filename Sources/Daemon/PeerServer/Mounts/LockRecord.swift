@@ -12,9 +12,10 @@ extension Problem.Kind {
     remedy: "check that cache.path is writable and has free space")
 }
 
-/// Tells the next process of this peer until when the MDS keeps each client's locks.
+/// A file that records when each client's locks expire at the MDS. After a restart, the peer reads
+/// it to decide which clients may reclaim their locks.
 ///
-/// The file is not synced, because the clients do not outlive the host.
+/// The file needs no fsync(2), because a crash of the host also ends the clients.
 final class LockRecord: Sendable {
   /// A client's `co_ownerid`.
   typealias Client = [UInt8]
@@ -84,7 +85,7 @@ final class LockRecord: Sendable {
     if count != before { save() }
   }
 
-  /// Records that the MDS has all locks of this process for another lease.
+  /// Records that the MDS has renewed the lease on this process's locks.
   func renewed(sentAt: Duration, lease: Duration) {
     let start = Self.uptime - (MonotonicClock.now() - sentAt)
     state.withLock { ($0.ownUntil, $0.lease) = (start + lease * (1 - LeaseClock.margin), lease) }
@@ -92,7 +93,8 @@ final class LockRecord: Sendable {
   }
 
   /// Moves the clients that have finished reclaiming in time from `inherited` to `own`.
-  /// - Returns: the clients whose time is up. Any lock that they have reclaimed may have had a gap.
+  /// - Returns: the clients that missed their deadline. The MDS may have released their locks
+  ///   before they were reclaimed.
   func settle(finished: Set<Client>) -> Set<Client> {
     let late = state.withLock { state in
       let now = Self.uptime

@@ -8,11 +8,11 @@ import ONCRPC
 import RPC
 import VFS
 
-/// Holds the ``ForwardedLocks`` at the MDS, as an NFS client that exists only while there are any.
+/// An NFS client that holds the ``ForwardedLocks`` at the MDS. It exists only while locks are held.
 ///
-/// Its client ID is unique, so a restarted peer does not replace it: the locks of a dead process
-/// stay until its lease ends, and the next process takes them again before that. Calls are made one
-/// at a time, and each may be repeated.
+/// Each session has a unique client ID, so the MDS keeps the locks of a dead peer process until its
+/// lease expires. The restarted peer reacquires them before then. The session makes one call at a
+/// time, and each call is safe to retry.
 struct LockSession {
   /// What all sessions of a process have in common.
   struct Context: Sendable {
@@ -35,16 +35,17 @@ struct LockSession {
   private struct Remote {
     let entry: ForwardedLocks.Entry
     let open: Stateid4
-    /// The client ID under which the state is complete.
+    /// The client ID under which the open and all locks were acquired; nil during a reclaim.
     var clientid: Clientid4?
     var lock: Stateid4?
     /// The bytes that may be locked, including those of a LOCK whose reply was lost.
     var locked = RangeSet<UInt64>()
   }
 
-  /// How long the session outlasts its last lock, for programs that lock again and again.
+  /// How long the session stays open after the last unlock, for programs that lock repeatedly.
   private static let linger = Duration.seconds(3)
-  /// A longer interval leaves a restarted peer less of the lease in which to take the locks again.
+  /// How often the lease is renewed. A longer interval leaves a restarted peer less time to
+  /// reacquire the locks.
   private static let renewalInterval = Duration.seconds(1)
 
   private let context: Context
@@ -247,7 +248,7 @@ struct LockSession {
     _ range: LockRange, of id: UInt64, isReclaim: Bool
   ) async throws -> RangeConflict? {
     guard let remote = remotes[id] else { throw ClientError.stateLost }
-    // The MDS accepts this form for a lock-owner that it already knows.
+    // The MDS accepts `open_to_lock_owner4` even if it already knows the lock-owner.
     let owner = OpenToLockOwner4(
       openSeqid: 0, openStateid: remote.open, lockSeqid: 0, lockOwner: StateOwner4(holder: id))
     let arguments = LOCK4args(

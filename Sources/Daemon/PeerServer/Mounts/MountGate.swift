@@ -1,6 +1,6 @@
 import Support
 
-/// Keeps hosts other than the peer's own node away from its mount server.
+/// Restricts the peer's mount server to clients on the peer's own node.
 ///
 /// Only the MDS knows which addresses belong to a node (`localities`). The gate asks it about each
 /// address and remembers the reply, so that a refused call needs neither a thread nor the MDS.
@@ -11,11 +11,13 @@ final class MountGate: Sendable {
     var pending = Set<HostAddress>()
   }
 
-  /// A shorter time applies a change of `localities` sooner, and costs the MDS more calls.
+  /// How long an allowed address is cached. A shorter time applies a change of `localities` sooner,
+  /// but costs the MDS more calls.
   private static let admissionLifetime = Duration.seconds(30)
-  /// This is short because the MDS may refuse an address only until the peer has registered again.
+  /// How long a refused address is cached. The time is short because a refusal may end as soon as
+  /// the peer has registered with the MDS again.
   private static let refusalLifetime = Duration.seconds(1)
-  /// The maximum number of concurrent questions, which use the session slots of forwarded calls.
+  /// The maximum number of concurrent queries. They share session slots with forwarded calls.
   private static let pendingLimit = 4
 
   private let state = TableLock(State())
@@ -25,8 +27,8 @@ final class MountGate: Sendable {
 
   var count: Int { state.withLock { $0.verdicts.count } }
 
-  /// Returns whether an address is on this node; nil if `ask` has to find out. An admitted address
-  /// stays admitted until the MDS says otherwise, so that its mounts work while the MDS is away.
+  /// Returns whether an address is on this node; nil if the caller must use `ask`. An address stays
+  /// allowed until the MDS refuses it, so that mounts keep working during an MDS outage.
   func admits(_ address: HostAddress) -> Bool? {
     if forwarder.isOwn(address) { return true }
     guard let known = state.withLock({ $0.verdicts.use(address) }) else { return nil }

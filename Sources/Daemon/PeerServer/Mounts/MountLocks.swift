@@ -52,12 +52,13 @@ struct MountReclaims: ReclaimRule {
 /// Drops the clients whose locks are no longer valid. Such a client reclaims its opens, is refused
 /// its locks, and reports that to the programs that held them.
 struct MountLocks: Sendable {
-  /// The shortest silence after which a client loses its locks. It is the MDS's lease if longer.
+  /// A client loses its locks if it sends nothing for this time or for the MDS's lease time,
+  /// whichever is longer.
   private static let minimumLease = Duration.seconds(30)
 
   let operations: MountServer.Operations
   let reclaims: MountReclaims
-  /// Dropping a client waits for the lock operations on its files.
+  /// The threads on which clients are dropped, because that blocks on running lock operations.
   let threads: NIOThreadPool
 
   var held: [HeldLock] {
@@ -80,7 +81,7 @@ struct MountLocks: Sendable {
     }.run()
   }
 
-  /// Drops the clients that are silent or did not reclaim in time. Call it about once a second.
+  /// Drops the clients that are unresponsive or reclaimed too late. Call it about once a second.
   func expire(now: Duration) {
     let record = reclaims.record
     if record.hasInherited {

@@ -26,7 +26,7 @@ extension Problem.Kind {
 final class MountMigration: Sendable {
   enum Mode: Sendable {
     case off
-    /// Mounts stay while locks are held, because migration loses them.
+    /// Mounts migrate only while no locks are held, because migration loses locks.
     case unlessLocked
     case forced
   }
@@ -34,11 +34,11 @@ final class MountMigration: Sendable {
   /// What to do with a COMPOUND.
   enum Treatment: Sendable {
     case serve
-    /// Serve it and set SEQ4_STATUS_LEASE_MOVED.
+    /// The peer serves the COMPOUND and sets SEQ4_STATUS_LEASE_MOVED.
     case announce
-    /// It asks whether the file system of this root is still here.
+    /// The client is checking whether the file system with this root has moved.
     case probe(NfsFh4)
-    /// It asks for fs_locations. Linux fails the migration if this reply has the flag.
+    /// The client requests fs_locations. Linux fails the migration if this reply has LEASE_MOVED.
     case locate(at: HostAddress)
   }
 
@@ -47,8 +47,9 @@ final class MountMigration: Sendable {
     /// The address of the MDS, once a mount has been told to leave.
     var target: HostAddress?
     var announcedAt = Duration.zero
-    /// Linux dereferences the superblock of every mount when it sees the flag, so none is sent
-    /// while a mount may be incomplete.
+    /// The peer does not set LEASE_MOVED before this time, because a mount may be in progress.
+    /// Linux reacts to the flag by dereferencing the superblock of every mount, even an incomplete
+    /// one.
     var quietUntil = Duration.zero
     var obstacle: (reason: String, until: Duration)?
   }
@@ -72,7 +73,7 @@ final class MountMigration: Sendable {
 
   func setMode(_ mode: Mode) { state.withLock { ($0.mode, $0.obstacle) = (mode, nil) } }
 
-  /// Why a mount has recently been kept here.
+  /// The reason why a mount recently could not migrate, if any.
   var obstacle: String? {
     state.withLock { $0.obstacle }.flatMap { MonotonicClock.now() < $0.until ? $0.reason : nil }
   }
@@ -95,7 +96,7 @@ final class MountMigration: Sendable {
     let (now, isIdle) = (MonotonicClock.now(), run.remainingOperations == 0)
     return state.withLock { state in
       if first == .OP_PUTROOTFH { state.quietUntil = now + .seconds(2) }
-      // Each flag causes a probe, so limit the rate. Idle clients call rarely and always get it.
+      // Rate-limit LEASE_MOVED, since it causes a probe. Idle clients call rarely and are exempt.
       guard mode != .off, now >= state.quietUntil,
         isIdle || now - state.announcedAt >= .milliseconds(250)
       else { return .serve }
@@ -144,7 +145,7 @@ final class MountMigration: Sendable {
   }
 
   /// Runs the rest of a `probe` or `locate` COMPOUND.
-  /// - Parameter target: for `locate`; nil replies to a probe.
+  /// - Parameter target: the address to return in fs_locations; nil for a `probe`.
   static func run(_ run: inout CompoundRun, hasMoved: Bool, to target: HostAddress?) {
     var root: NfsFh4?
     while run.remainingOperations > 0 {

@@ -20,7 +20,7 @@ struct MountPort: Sendable {
   /// clients wait for a restarted data server at its previous port.
   static let fallbackNumber = 2050
 
-  /// A listener, with its descriptor if it is on this port.
+  /// A listener, with its socket descriptor if it listens on port 2049.
   typealias Listening = (listener: RPCListener, socket: Int32?)
 
   let mounts: MountServer
@@ -41,7 +41,7 @@ struct MountPort: Sendable {
     // Bind at once: clients of the previous peer process may be waiting to reconnect.
     if main == nil, keeper.isKept { own = await bind() }
     lease.setAccepting(mayServe && (main ?? own?.socket) != nil)
-    // Otherwise bind only after the MDS has replied, because it may be the one that needs the port.
+    // Otherwise bind only after the MDS has replied, because an MDS on this host may need the port.
     for await _ in lease.exchanges {
       let servesMetadata = mayServe && lease.exports?.isEmpty == false
       if servesMetadata, main == nil, own == nil, MonotonicClock.now() >= retryAt {

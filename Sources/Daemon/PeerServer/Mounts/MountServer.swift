@@ -13,7 +13,7 @@ import Telemetry
 import VFS
 import XDR
 
-/// The counters of the calls that mounts make at a peer.
+/// Counters for the NFS calls from clients that mount this peer.
 final class MountCounters: Sendable {
   /// The COMPOUNDs that mounts have sent.
   let calls = Atomic<Int>(0)
@@ -37,7 +37,8 @@ final class MountCounters: Sendable {
 final class MountServer: Sendable {
   typealias Operations = MetadataOperations<ReplicaFileSystem>
 
-  /// The lease time that mounts are told. An idle client notices a restart after two thirds of it.
+  /// The lease time reported to clients. An idle client renews its lease, and so notices a restart
+  /// of the peer, after two thirds of this time.
   static let leaseSeconds: UInt32 = 6
 
   let operations: Operations
@@ -47,7 +48,7 @@ final class MountServer: Sendable {
   let migration: MountMigration
   let migrated: MigratedClients
   private let gate: MountGate
-  /// The clients that have used a filehandle of a mount. Each has a record in `sessions`.
+  /// The clients that are known to have mounted this peer. Each has a record in `sessions`.
   private let mountClients = TableLock(Set<Clientid4>())
   private let startedAt = MonotonicClock.now()
   private let threads: NIOThreadPool
@@ -204,8 +205,8 @@ final class MountServer: Sendable {
   /// Whether the peer has only just started, or any client has called recently.
   var mayBeInUse: Bool { isAwaitingClients || activeClientCount > 0 }
 
-  /// An upper bound on the number of clients that have a mount here. An idle mount cannot be told
-  /// from a reader with layouts, but those leave a draining peer as well.
+  /// An upper bound on the number of clients that mount this peer. It includes pNFS readers, which
+  /// are indistinguishable from idle mounts, but those also leave a draining peer.
   var remainingClientCount: Int {
     guard let exports = lease.exports else { return activeClientCount }
     if exports.isEmpty { return mountClients.withLock { $0.isEmpty } ? 0 : activeClientCount }

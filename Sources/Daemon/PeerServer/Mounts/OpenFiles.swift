@@ -33,7 +33,7 @@ struct AssumedVersion: Sendable {
     openedAt = (Int64(now.tv_sec), UInt32(now.tv_nsec))
   }
 
-  /// Whether a later description shows that the file had been overwritten before it was opened. The
+  /// Whether newer attributes show that the file had been overwritten before it was opened. The
   /// client may have read part of the old contents, so it must not get the rest from the new ones.
   /// This compares the server's clock with the peer's.
   func wasAlreadyReplaced(by node: ReplicaNode) -> Bool {
@@ -52,7 +52,7 @@ final class OpenFiles: Sendable {
     /// The file's latest attributes. The PUTFH or LOOKUP before each READ updates them.
     var node: ReplicaNode
     var announcedAt: Duration?
-    /// Until when reads are forwarded, because the file's blocks could not be fetched.
+    /// Reads go to the MDS until this time, because the file's blocks could not be fetched.
     var forwardsUntil = Duration.zero
   }
 
@@ -71,10 +71,10 @@ final class OpenFiles: Sendable {
     }
   }
 
-  /// Returns the latest description of a file; nil if it is not open.
+  /// Returns the latest metadata of a file; nil if it is not open.
   func node(_ handle: NfsFh4) -> ReplicaNode? { entries.withLock { $0[handle]?.node } }
 
-  /// Replaces the description of an open file, unless a later call has already done so.
+  /// Updates the metadata of an open file, unless the stored metadata is newer.
   func update(_ node: ReplicaNode) {
     entries.withLock { entries in
       guard let known = entries[node.handle]?.node, known.ticket < node.ticket else { return }
@@ -90,7 +90,7 @@ final class OpenFiles: Sendable {
     entries.withLock { $0[handle]?.forwardsUntil = end }
   }
 
-  // MARK: Announcements
+  // MARK: Reporting open files to the MDS
 
   func isAnnounced(_ handle: NfsFh4) -> Bool { entries.withLock { $0[handle]?.announcedAt != nil } }
 
@@ -112,7 +112,7 @@ final class OpenFiles: Sendable {
     }
   }
 
-  /// Makes all files due again, because the MDS may have restarted.
+  /// Marks all open files as unreported, because the MDS may have restarted.
   func forgetAnnouncements() {
     entries.withLock { entries in
       for handle in Array(entries.keys) { entries[handle]?.announcedAt = nil }

@@ -8,8 +8,8 @@ import Synchronization
 
 /// Loads directory objects, bundles and file data for mounts, through the block exchange.
 ///
-/// A method returns nil if the data cannot be had that way, and the caller then asks the MDS. It
-/// throws NFS4ERR_DELAY if it would have to wait on an event loop.
+/// A method returns nil if the block exchange cannot supply the data, and the caller then asks the
+/// MDS. A method throws NFS4ERR_DELAY instead of blocking an event loop.
 final class ReplicaContents: Sendable {
   private let reader: BlockReader
   private let exchange: BlockExchange
@@ -39,7 +39,7 @@ final class ReplicaContents: Sendable {
   func data(of node: ReplicaNode, _ range: Range<UInt64>) throws(Nfsstat4) -> [ByteBuffer]? {
     guard let file = blockFile(of: node) else { return nil }
     var parts: [LoadedBlock]?
-    // `warm` and `pin` cache a small file by itself.
+    // Skip the bundle if the file is cached individually, as it is after `warm` or `pin`.
     if let location = node.bundle,
       !exchange.store.contains(BlockKey(version: file.version, index: 0))
     {

@@ -191,8 +191,8 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
       let nothing = READ4args(stateid: .anonymous, offset: 0, count: 0)
       _ = try forwarder.call(READ.self, nothing, on: object.handle, for: caller)
     }
-    // A directory object lags behind changes on the server, and the MDS has only the new contents.
-    // So either this version can be read, or the MDS must confirm that it is current.
+    // The directory object may be stale, and the MDS cannot supply old contents. So load the start
+    // of this version now, or else have the MDS confirm that the version is current.
     if object.has(.stable) {
       let isAvailable = isCacheable(object) ? try contents.loadStart(of: object) : false
       if !isAvailable { try namespace.confirm(object) }
@@ -258,7 +258,7 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
       && !lease.openFiles.isForwarded(node.handle, now: MonotonicClock.now())
   }
 
-  /// Reads through the caches; nil if peers may not or cannot have this version of the file.
+  /// Reads through the caches; nil if this version of the file is uncacheable or unavailable.
   private func cachedData(
     of node: ReplicaNode, _ range: Range<UInt64>
   ) throws(Nfsstat4) -> [ByteBuffer]? {

@@ -73,7 +73,7 @@ final class ReplicaNamespace: Sendable {
     }
     let node = try describe(from: parent.handle, .lookup(name), for: caller)
     guard node.exportID == parent.exportID else {
-      // The other exports must be mounted from the MDS.
+      // Hide exports that this peer does not serve. Clients must mount those from the MDS.
       guard let exports = lease.exports else { throw .NFS4ERR_DELAY }
       guard node.exportID == 0 || exports.contains(node.exportID) else { throw .NFS4ERR_NOENT }
       return node
@@ -99,7 +99,7 @@ final class ReplicaNamespace: Sendable {
     return directory
   }
 
-  /// Asks the MDS whether a description from a directory object is current. See `require`.
+  /// Asks the MDS whether attributes from a directory object are current. See `require`.
   func confirm(_ node: ReplicaNode) throws(Nfsstat4) {
     var change: Changeid4?
     do throws(Nfsstat4) {
@@ -110,8 +110,8 @@ final class ReplicaNamespace: Sendable {
     try require(change, for: node)
   }
 
-  /// Compares a description with the change attribute at the MDS, which is nil for a removed file.
-  /// - Throws: NFS4ERR_DELAY if they differ. The client's retry then gets the MDS's description.
+  /// Compares the change attribute of `node` with the MDS's value, which is nil for a removed file.
+  /// - Throws: NFS4ERR_DELAY if they differ. The client's retry then gets the MDS's attributes.
   func require(_ change: Changeid4?, for node: ReplicaNode) throws(Nfsstat4) {
     guard let described = node.attributes.change, change != described else { return }
     lease.cache.withLock {
@@ -120,7 +120,7 @@ final class ReplicaNamespace: Sendable {
     throw .NFS4ERR_DELAY
   }
 
-  /// Whether no client has seen another version than this description from a directory object.
+  /// Whether `node`, which comes from a directory object, has the version that clients last saw.
   private func isLatest(_ node: ReplicaNode) -> Bool {
     lease.cache.withLock {
       $0.accepts(node.attributes.change, of: node.handle, now: MonotonicClock.now())
@@ -129,7 +129,8 @@ final class ReplicaNamespace: Sendable {
 
   private func directory(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Directory? {
     func cached() -> DirectoryCache.Lookup {
-      // Check before as well: a renewal could otherwise validate an object that it has outdated.
+      // Check the lease before and after the lookup. A concurrent renewal could otherwise make the
+      // lease valid again just after it has invalidated the object that was found.
       guard lease.isValid else { return .unavailable }
       let now = MonotonicClock.now()
       let found = lease.cache.withLock { cache in
@@ -148,7 +149,7 @@ final class ReplicaNamespace: Sendable {
     return directory
   }
 
-  /// Describes an object from the directory that was last seen to list it.
+  /// Returns the metadata for a filehandle from the directory object that last listed it.
   private func listed(
     _ handle: NfsFh4, for caller: Caller, ticket: UInt64
   ) throws(Nfsstat4) -> ReplicaNode? {
@@ -197,7 +198,8 @@ final class ReplicaNamespace: Sendable {
     lease.cache.withLock { cache in
       cache.note(attributes.change, of: node.handle, now: MonotonicClock.now())
       cache.admit(caller, to: node.handle, epoch: epoch)
-      // An export's root, or a directory that a client knew before this process started.
+      // No parent is known for an export's root, or for a directory that a client looked up before
+      // this process started. Use the directory's own object for its attributes.
       if node.mayHaveObject, cache.parent(of: node.handle) == nil {
         cache.setParent(of: node.handle, to: node.handle)
       }

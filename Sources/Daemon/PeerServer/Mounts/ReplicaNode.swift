@@ -3,7 +3,7 @@ import NFSState
 import NFSv4
 import VFS
 
-/// A file system object as one call of a mount sees it, taken from a directory object or from a
+/// The metadata of a file or directory for one NFS call, taken from a directory object or from a
 /// reply of the MDS. It is valid only until that call ends.
 final class ReplicaNode: FileObject {
   /// Where a small file's contents are.
@@ -12,7 +12,7 @@ final class ReplicaNode: FileObject {
     let offset: UInt32
   }
 
-  /// The origin of the description.
+  /// The source of the metadata.
   enum Origin: Sendable {
     case directory(DirectoryObject.Flags)
     case mds
@@ -30,7 +30,7 @@ final class ReplicaNode: FileObject {
   /// The target of a symbolic link, if it is known.
   let target: [UInt8]?
   let bundle: BundleLocation?
-  /// Orders the descriptions of an object: one with a higher ticket is at least as recent.
+  /// A sequence number. Of two nodes for one file, the higher-numbered one is at least as recent.
   let ticket: UInt64
 
   var exportID: UInt32 { handle.exportID }
@@ -61,7 +61,7 @@ final class ReplicaNode: FileObject {
     )
   }
 
-  /// Describes a directory by its own object, which exists only if it is world-readable.
+  /// Creates a node from a directory's own object. Only world-readable directories have one.
   convenience init(_ directory: Directory, for caller: Caller, ticket: UInt64) {
     var attributes = directory.attributes
     attributes.filehandle = directory.handle

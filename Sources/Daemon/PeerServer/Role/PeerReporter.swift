@@ -79,7 +79,7 @@ struct PeerReporter: Sendable {
       metadata: ["policy": "\(policy == nil ? "configuration file" : "override")"])
   }
 
-  /// Sends a whole report, with the recorded reads if there are any.
+  /// Sends a full report, with the recorded reads if there are any.
   private func send(_ report: PeerReport) async -> ReportReply? {
     var report = report
     if status.exchange.reads.isOn, let bytes = try? report.json() {

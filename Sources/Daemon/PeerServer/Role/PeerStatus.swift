@@ -104,7 +104,7 @@ struct PeerStatus: AdminSource {
       ])
   }
 
-  /// What keeps mounts on a draining peer.
+  /// The migration status of a draining peer: the remaining clients, and what blocks them.
   private var migration: JSONValue {
     let mounts = server.mounts
     guard mounts.migration.mode != .off else { return [:] }

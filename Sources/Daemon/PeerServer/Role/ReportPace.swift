@@ -1,4 +1,5 @@
-/// Decides what a peer sends when a report is due. A new value is used after each whole report.
+/// Decides whether a peer sends a full status report, an empty one or none when a report is due.
+/// The reporter creates a new instance after each full report.
 struct ReportPace: Sendable {
   enum Kind: Sendable {
     case whole
@@ -6,12 +7,13 @@ struct ReportPace: Sendable {
     case skipped
   }
 
-  /// The maximum number of empty reports in a row. A whole report then follows, in case a delayed
+  /// The maximum number of consecutive empty reports. A full report then follows, in case a delayed
   /// old report has overwritten a newer one at the MDS.
   static let emptyLimit = 100
   /// The number of empty reports after which every other one is skipped.
   static let quietCount = 3
-  /// The longest pause that skipping may cause. A longer one costs the MDS less, and delays jobs.
+  /// The maximum time between reports when one is skipped. A higher value reduces the load on the
+  /// MDS, but delays jobs.
   static let pauseLimitSeconds = 5.0
 
   private var emptyCount = 0
@@ -24,7 +26,7 @@ struct ReportPace: Sendable {
     return maySkip && 2 * intervalSeconds <= Self.pauseLimitSeconds ? .skipped : .empty
   }
 
-  /// Records that the MDS has replied to an empty report that nothing has changed.
+  /// Records that the MDS replied "unchanged" to an empty report.
   mutating func confirmed() {
     emptyCount += 1
     maySkip = emptyCount >= Self.quietCount

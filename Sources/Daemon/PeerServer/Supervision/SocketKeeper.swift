@@ -7,8 +7,8 @@ import Synchronization
 /// The kernel then queues a client's new connection. If it were refused, Linux would wait for three
 /// seconds or more before it tried again.
 final class SocketKeeper: Sendable {
-  /// The environment variable that holds the descriptors of the channel to the supervisor and of
-  /// the socket that it has kept, which may be -1.
+  /// The environment variable that holds two file descriptors: the channel to the supervisor, and
+  /// the listening socket of the previous process (-1 if there is none).
   static let variable = "P2PNFSD_SOCKETS"
 
   private struct State {
@@ -17,7 +17,7 @@ final class SocketKeeper: Sendable {
     var isKept: Bool
   }
 
-  /// Nil if the process is not supervised.
+  /// The Unix socket to the supervisor; nil if the process is not supervised.
   private let channel: Int32?
   private let state: Mutex<State>
 
@@ -48,7 +48,8 @@ final class SocketKeeper: Sendable {
       if Self.isBound(inherited, to: address) { return inherited }
       close(inherited)
       keep(nil)
-      // The old address may overlap the new one, and the supervisor does not confirm the close.
+      // Wait for the supervisor to close the old socket, whose address may conflict with the new
+      // one.
       try await Task.sleep(for: .milliseconds(500))
     }
     return try address.withSockAddr { address, size in

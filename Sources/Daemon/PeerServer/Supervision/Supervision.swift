@@ -22,7 +22,7 @@ struct Supervision {
     case check
     /// The child closed its heartbeat pipe because it is shutting down.
     case shuttingDown
-    /// The supervisor now has, or no longer has, the socket on which mounts wait.
+    /// The supervisor has started or stopped holding the child's listening socket for NFS mounts.
     case keepsSocket(Bool)
     case ended(Ending)
     /// The supervisor received a signal.

@@ -5,10 +5,10 @@ import Support
 import Synchronization
 import VFS
 
-/// The shell of the `DirectoryLog`. It tells lease holders about new entries, and resumes the
-/// changes that wait for their acknowledgements. Thread-safe.
+/// A thread-safe wrapper around the `DirectoryLog`. It notifies the peers that hold a lease of new
+/// entries, and resumes the changes that wait for their acknowledgements.
 public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
-  /// A running change, as the log knows it.
+  /// A change in progress, with the affected file IDs if the log tracks them.
   enum Change: Sendable {
     case untracked
     case tracked(fileids: [UInt64])
@@ -30,12 +30,12 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
     table = TableLock(Table(log: log))
   }
 
-  /// Calls `body` with the log locked. The closure must neither block nor call out.
+  /// Calls `body` with the log locked. The closure must not block or call other components.
   public func withLog<Value: Sendable>(_ body: (inout DirectoryLog) -> Value) -> Value {
     table.withLock { body(&$0.log) }
   }
 
-  /// Like `withLog`, for calls that make entries. The holders are told to read them.
+  /// Like `withLog`, but then notifies the lease holders of any new log entries.
   public func logging<Value: Sendable>(_ body: (inout DirectoryLog) -> Value) -> Value {
     let (value, lagging) = withLog { log in (body(&log), log.takeLagging()) }
     issue(lagging.map { .announceDirectories(to: $0) })
@@ -78,7 +78,7 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
   /// Whether changes must consult the log.
   var isTracking: Bool { withLog { $0.isTracking } }
 
-  /// Logs the distributed directories that describe objects that are about to change.
+  /// Invalidates the directory objects that contain attributes of files that are about to change.
   /// - Parameter check: throws if the change is bound to fail. Called before peers are affected.
   /// - Returns: the value to pass to `endChange`; nil if the operation must wait for
   ///   `context.awaited`.
@@ -137,14 +137,16 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
   /// The first byte of a token. No filehandle starts with it.
   private static var tokenMark: UInt8 { 0xd0 }
 
-  /// Requests wait for filehandles, so a point in the log is given the form of one.
+  /// Encodes a log position as a pseudo filehandle, because waiting requests are keyed by
+  /// filehandle.
   private static func token(for serial: DirectoryLog.Serial) -> NfsFh4 {
     var bytes = ByteBuffer(integer: tokenMark)
     bytes.writeInteger(serial)
     return NfsFh4(bytes)
   }
 
-  /// Whether the holders have acknowledged what a request waits for; nil if it waits for a file.
+  /// Whether all lease holders have acknowledged the log position that `awaited` encodes; nil if
+  /// `awaited` is a real filehandle.
   public func isAcknowledged(_ awaited: NfsFh4) -> Bool? {
     var bytes = awaited.bytes
     guard bytes.readableBytes == 9, bytes.readInteger(as: UInt8.self) == Self.tokenMark,

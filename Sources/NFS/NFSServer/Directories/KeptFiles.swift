@@ -3,8 +3,9 @@ import Support
 import Synchronization
 import VFS
 
-/// The files that are open on nodes whose peers serve metadata. No client has such a file open at
-/// the MDS, so the MDS opens it, and treats its removal like that of any open file. Thread-safe.
+/// The files that the MDS keeps open on behalf of peers that serve metadata. A client opens such a
+/// file at its peer, which reports it to the MDS. The MDS then opens the file itself, so that the
+/// file stays readable if it is removed. This class is thread-safe.
 public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
   /// The maximum number of files, each of which holds two descriptors. Others are not kept.
   static var limit: Int { 8192 }
@@ -52,7 +53,7 @@ public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
         continue
       }
       guard object.type == .NF4REG else { continue }
-      // A mere reference keeps the file readable too, but not across a restart.
+      // If the open fails, `keepAlive` keeps the file readable, but not across an MDS restart.
       let file = (try? fileSystem.openUnchecked(object)) ?? fileSystem.keepAlive(object)
       let kept = Kept(file: file, expiry: expiry)
       let isKept = files.withLock { files in

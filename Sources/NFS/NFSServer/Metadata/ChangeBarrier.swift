@@ -11,7 +11,7 @@ import VFS
 final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
   /// A change that has begun. `endChange` must follow.
   struct Change: Sendable {
-    /// The handles of the regular files on which no state is granted meanwhile.
+    /// The regular files on which no state is granted until the change ends.
     var files: [NfsFh4] = []
     var logged: DirectoryLeases<FileSystem>.Change?
   }

@@ -9,8 +9,8 @@ struct DelegationRequest {
   private let want: UInt32
   /// Whether the request asks only for a delegation, without an open.
   private let isRequired: Bool
-  /// Whether the client offers to maintain the file's times (RFC 9754 §5). Only a read delegation
-  /// includes them: a file's version is its ctime, which the server cannot take from a client.
+  /// Whether the client offers to maintain the file's timestamps (RFC 9754 §5). The server accepts
+  /// only for read delegations, because a file's version is its ctime, which the server cannot set.
   private let offersTimestamps: Bool
   /// Whether the client needs no open if it gets a delegation (RFC 9754 §4).
   let mayReplaceOpen: Bool

@@ -270,8 +270,8 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     guard recovery.storeLosses() else { throw .NFS4ERR_DELAY }
   }
 
-  /// Checks that no peer still lists directories under a lease from before the restart. The
-  /// current exports do not tell, because the previous run may have had others.
+  /// Checks that no peer can still serve directories under a lease from before the MDS restarted.
+  /// This applies even without `serve.metadata`, because the configuration may have changed.
   /// - Throws: NFS4ERR_DELAY, because CREATE may not return NFS4ERR_GRACE (RFC 8881 §15.2).
   func admitCreation() throws(Nfsstat4) {
     guard (try? recovery.admit(.exclude, by: nil)) != nil else { throw .NFS4ERR_DELAY }

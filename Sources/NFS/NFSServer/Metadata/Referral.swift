@@ -2,8 +2,8 @@ import NFSv4
 import Support
 import VFS
 
-/// Where a client finds an export with `serve.metadata`, whose root it has just looked up (RFC 8881
-/// §11.5.6). A class, because every COMPOUND has a field for it and few use that field.
+/// The location of an export with `serve.metadata` whose root a client has just looked up (RFC 8881
+/// §11.5.6). It is a class to keep the context of every COMPOUND small.
 final class Referral: Sendable {
   /// The attributes that an absent file system has (RFC 8881 §11.4.1).
   static let attributes = Bitmap4(attributes: [
@@ -17,7 +17,7 @@ final class Referral: Sendable {
 
   init(_ paths: ReferralPaths, peer: HostAddress?) { (self.paths, self.peer) = (paths, peer) }
 
-  /// Returns the peer, followed by the MDS under the path that is not referred.
+  /// Returns two locations: the peer, and as a fallback the export's "/.direct" path at the MDS.
   /// - Parameter server: the address of the MDS.
   func locations(server: HostAddress) -> FsLocations4 {
     let both = [Self.location(peer, paths.path), Self.location(server, paths.directPath)]

@@ -49,7 +49,7 @@ extension MetadataOperations {
     // After any failure the data server sends PROXY_OPEN, which reports the cause.
     let signed = isRoomy ? try? signedHandle(for: granted, object, version, stateid, context) : nil
     let handle = signed ?? routing.routed(file)
-    // Linux then returns the layout in the COMPOUND of its CLOSE or DELEGRETURN, not in its own.
+    // With `returnOnClose`, Linux returns the layout with its CLOSE or DELEGRETURN, saving an RPC.
     return LAYOUTGET4resok(
       returnOnClose: true, stateid: granted.stateid,
       layout: [layout(of: handle, dataServer: granted.dataServer, generation: generation)])
@@ -129,7 +129,8 @@ extension MetadataOperations {
       exportPolicy.isWorldReadable(object, change: version.change)
     else { return nil }
     let (server, opened, isWatched) = withState { state in
-      // Only PROXY_OPEN shows that a client reaches a data server, so the first grant takes one.
+      // Require PROXY_OPEN for the first grant: it proves that the client can reach the data
+      // server.
       let isReached = state.layoutUsage[reader]?.isKnownToReach(layout.dataServer) == true
       return (
         isReached ? state.devices.servers[layout.dataServer] : nil,
@@ -143,7 +144,7 @@ extension MetadataOperations {
     else { return nil }
     try admission.admitDataServer(server.clientid, context)
     let openFile = if let opened { opened } else { try fileSystem.openUnchecked(object) }
-    // A layout is not a read, so an access time that is due is left to PROXY_OPEN.
+    // LAYOUTGET must not update the access time, so fall back to PROXY_OPEN if an update is due.
     guard isWatched || !fileSystem.isBeingWritten(openFile),
       try !fileSystem.needsAccessTimeUpdate(openFile)
     else { return nil }
@@ -152,7 +153,7 @@ extension MetadataOperations {
       guard !others.contains(where: state.index.files.isClosedToReaders),
         state.devices.servers[server.id] != nil
       else { throw .NFS4ERR_PNFS_NO_LAYOUT }
-      // A client that has a delegation reads under it, also after it has closed the file.
+      // Prefer the delegation's stateid, because the client reads with it even after CLOSE.
       let basis = state.delegations.stateid(on: file, heldBy: reader) ?? stateid
       let (grant, _) = try state.proxyOpen(
         file, stateid: basis, reader: reader, server: server.clientid, change: version.change)
@@ -168,8 +169,8 @@ extension MetadataOperations {
     }
     _ = try self.object(file, for: context.caller, context)
     guard exportPolicy.mayBeServed(object, byPeerAt: origin) else { return nil }
-    // The export has admitted this caller, so it admits every port unless the caller's is reserved.
-    // A migrated mount counts as reserved, and does connect to data servers from such a port.
+    // If the export accepted this caller from an unreserved port, READs may use any port. A
+    // migrated mount is the exception: it connects to data servers from a reserved port.
     let signed = SignedGrant(
       file: file, proxyStateid: grant.stateid.other, clientid: reader, change: version.change,
       size: version.size,

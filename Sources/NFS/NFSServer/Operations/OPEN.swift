@@ -342,7 +342,7 @@ extension MetadataOperations {
       try barrier.recallWriter(of: found.object, &context)
       return nil
     }
-    // No directory object describes a new file, and its OPEN could not be repeated.
+    // Skip the directory log for a new file: no peer has cached it, and the OPEN cannot be retried.
     return try barrier.beginChange(
       of: [found.object], isAdmitted: true, logsDirectories: found.file == nil, &context
     ) { context throws(Nfsstat4) in

@@ -13,21 +13,21 @@ extension MetadataOperations {
     }
     let (clientid, address) = (context.clientid, context.caller.address)
     let exports = exportPolicy.metadataExports(forPeerAt: address)
-    // A peer that has just lost its exports still has to acknowledge that.
+    // A peer that may no longer serve any export must still acknowledge the log.
     guard !exports.isEmpty else { return directories.sync(arguments, from: clientid, as: nil) }
     let peer = arguments.state == .released ? nil : try leaseHolder(context)
     try keptFiles.keep(arguments.open, in: exports, context)
     var reply = directories.sync(arguments, from: clientid, as: peer)
-    // If the client was dropped meanwhile, its recovery record is gone.
+    // Grant no lease if the client was dropped meanwhile, because its recovery record is gone.
     if !sessions.withTable({ $0.knows(clientid) }) { reply.leaseSeconds = 0 }
-    // Read them again, so that they are not older than the epoch.
+    // Read the exports again, so that the list is at least as recent as the reply's epoch.
     reply.exports = Array(
       exportPolicy.metadataExports(forPeerAt: address).prefix(PROXY_SYNC.exportLimit))
     return reply
   }
 
-  /// Writes the caller's recovery record, so that changes wait for it after a restart.
-  /// - Returns: nil if it may not have a lease now.
+  /// Writes the peer's recovery record, so that a restarted MDS delays changes for this peer.
+  /// - Returns: nil if the peer may not have a lease now.
   private func leaseHolder(_ context: Context) throws(Nfsstat4) -> DirectoryLog.Peer? {
     do throws(Nfsstat4) {
       try admission.admitDataServer(context.clientid, context)

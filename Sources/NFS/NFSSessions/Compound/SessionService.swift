@@ -328,7 +328,7 @@ public final class SessionService: Sendable {
     _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ encoder: inout XDREncoder
   ) throws(OperationFailure) {
     guard let ticket = run.ticket else { throw OperationFailure(.NFS4ERR_OP_NOT_IN_SESSION) }
-    // Linux manages its session on the connection that created it.
+    // Refuse a migrated mount: Linux sends these operations on the session's original connection.
     if run.caller.isMigrated { try run.refuse(opnum, .NFS4ERR_ACCESS) }
     switch opnum {
     case .OP_BACKCHANNEL_CTL:

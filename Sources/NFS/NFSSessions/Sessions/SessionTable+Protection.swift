@@ -30,11 +30,12 @@ extension SessionTable {
     }
   }
 
-  /// Whether an unprivileged caller at this address may send requests in a protected session: see
-  /// `Caller.isMigrated`. The 64 random bits of the session ID show that it is the kernel.
-  /// - Parameter hasMetadataExports: whether mounts can migrate to this server. Those that have
-  ///   done so keep their sessions if that changes, because Linux retries NFS4ERR_BADSESSION for
-  ///   ever, whereas it reports an export's refusal.
+  /// Whether an unprivileged caller at this address may use a protected session; see
+  /// `Caller.isMigrated`. The session ID has 64 random bits, so a caller that knows it must be the
+  /// kernel client that created the session.
+  /// - Parameter hasMetadataExports: whether mounts can migrate to this server. Migrated mounts
+  ///   keep their sessions if this becomes false, because Linux retries NFS4ERR_BADSESSION
+  ///   indefinitely, whereas it reports an access error from an export.
   mutating func admitsMigratedMount(
     to sessionid: Sessionid4, from address: HostAddress, hasMetadataExports: Bool
   ) -> Bool {

@@ -6,7 +6,7 @@ import VFS
 /// A verified directory object, indexed for lookups.
 package final class Directory: Sendable {
   package let handle: NfsFh4
-  /// The number of the directory's latest log entry when the object was named.
+  /// The number of the directory's latest log entry when this object was built, or 0.
   package let version: UInt64
   package let object: DirectoryObject
   /// The directory's own attributes.
@@ -15,7 +15,7 @@ package final class Directory: Sendable {
   package let byHandle: [NfsFh4: Int]
   /// Whether the attributes of all entries may be used.
   package let isStable: Bool
-  /// Its cost in the cache, in entries. The directory's own attributes take as much as four.
+  /// The object's size in the cache, in entries. The directory's own attributes count as four.
   package let weight: Int
 
   /// - Returns: nil if the attributes cannot be decoded.
@@ -59,7 +59,7 @@ package struct DirectoryCache: Sendable {
     case unavailable
   }
 
-  /// A client address and port class that the MDS has admitted to an export.
+  /// A client address and port type (reserved or not) that the MDS has allowed to use an export.
   private struct Admission: Hashable {
     let address: HostAddress
     let isPrivileged: Bool
@@ -84,11 +84,13 @@ package struct DirectoryCache: Sendable {
   private var directories: BoundedCache<NfsFh4, Directory>
   private var entryCount = 0
   private let entryLimit: Int
-  /// For each object, a directory that listed it. This is only a hint, so it outlives the epoch.
+  /// The last known parent directory of each file. It is only a hint, so `reset` keeps it.
   private var parents: BoundedCache<FileID, NfsFh4>
-  /// The latest change attribute that a client may have seen of each object, and since when.
+  /// The latest change attribute of each file that a client may have seen, and when it was
+  /// recorded.
   private var changes: BoundedCache<FileID, (change: Changeid4, since: Duration)>
-  /// Until when a version that was evicted from `changes` may be newer than a directory object.
+  /// Until this time, the MDS must be asked about files that are not in `changes`, because an
+  /// evicted entry may have been newer than the cached directory object.
   private var forgottenUntil = Duration.zero
   /// When directories that had no object, or were evicted, may be requested again.
   private var retries = BoundedCache<ObjectName, Duration>(capacity: 4096)
@@ -124,7 +126,7 @@ package struct DirectoryCache: Sendable {
     admissions.removeAll()
   }
 
-  /// Whether the peer may decide a caller's requests in the export of a filehandle.
+  /// Whether the peer may serve this caller in the filehandle's export without asking the MDS.
   package func isServed(_ handle: NfsFh4, to caller: Caller) -> Bool {
     exports?.contains(handle.exportID) == true && admissions[Admission(caller, handle)] != nil
   }
@@ -151,7 +153,7 @@ package struct DirectoryCache: Sendable {
     if let old = directories.removeValue(forKey: name.directory) { entryCount -= old.weight }
     while entryCount + directory.weight > entryLimit, let oldest = directories.removeOldest() {
       entryCount -= oldest.value.weight
-      // Otherwise random access to more directories than fit would load one for each call.
+      // Delay reloading the evicted object, so that a large working set does not thrash the cache.
       let evicted = ObjectName(
         .directory, directory: oldest.key, high: epoch, low: oldest.value.version)
       retries[evicted] = now + Self.retryInterval
@@ -161,7 +163,8 @@ package struct DirectoryCache: Sendable {
     for entry in directory.object.entries { setParent(of: entry.handle, to: name.directory) }
   }
 
-  /// Returns a directory whose object probably describes `handle`. It may be that object itself.
+  /// Returns the directory whose object probably contains the attributes of `handle`. If `handle`
+  /// is a directory, the result may be `handle` itself.
   package mutating func parent(of handle: NfsFh4) -> NfsFh4? {
     parents.use(FileID(hashing: handle.bytes))
   }
@@ -179,8 +182,8 @@ package struct DirectoryCache: Sendable {
     forgottenUntil = max(forgottenUntil, evicted.value.since + Self.changeHorizon)
   }
 
-  /// Whether a directory object's version of a file or directory is the one that clients have seen,
-  /// or the first. Otherwise the MDS must be asked.
+  /// Whether the peer may serve a change attribute from a directory object. It may if clients last
+  /// saw the same value, or have seen none. Otherwise the peer must ask the MDS.
   ///
   /// A change on the server reaches the log late, so a client can learn of it first from a
   /// forwarded call or another object. If it then got the former contents, it would cache them

@@ -5,10 +5,10 @@ import NFSv4
 ///
 ///     apply → `hasEarlierCalls` becomes false → their replies are delivered → acknowledge
 package struct DirectoryFollower: Sendable {
-  /// A running call of a mount.
+  /// An NFS call in progress from a client that mounts this peer.
   package struct Call: Sendable {
     fileprivate let generation: UInt64
-    /// The first term in which the call can use directory objects.
+    /// The `term` of the first lease under which the call can use directory objects.
     fileprivate let term: Int
   }
 
@@ -16,7 +16,7 @@ package struct DirectoryFollower: Sendable {
   package let clock: LeaseClock
   /// The position that the peer may acknowledge.
   package private(set) var acknowledged = (epoch: UInt64(0), position: UInt64(0))
-  /// Counts the lost sessions. A reply to a request from before the latest one must be ignored.
+  /// The number of lost sessions. A reply must be ignored if this has changed since its request.
   package private(set) var resets = 0
   /// Incremented whenever a new lease starts after a gap.
   private var term = 0
@@ -40,7 +40,7 @@ package struct DirectoryFollower: Sendable {
       clock.end()
       return false
     }
-    // A new epoch has an incomplete log until a reply grants a lease.
+    // In a new epoch, the peer's copy of the log is incomplete until a reply grants a lease.
     if reply.epoch != acknowledged.epoch { clock.end() }
     if reply.leaseSeconds > 0 {
       if !wasValid { term += 1 }
@@ -68,7 +68,7 @@ package struct DirectoryFollower: Sendable {
     cache.reset()
   }
 
-  // MARK: Calls of mounts
+  // MARK: NFS calls from clients that mount this peer
 
   /// Records the start of a call. Later log entries are not acknowledged until it has ended.
   package mutating func beginCall(now: Duration) -> Call {
@@ -76,8 +76,8 @@ package struct DirectoryFollower: Sendable {
     return Call(generation: generation, term: clock.isValid(now: now) ? term : term + 1)
   }
 
-  /// Whether a call's reply may be sent. It may not if a lease under which the call could use
-  /// directory objects has lapsed, even one that started after the call.
+  /// Whether a call's reply may be sent. It may not if a lease expired during the call, even a
+  /// lease that began after the call did, because the call may have used stale directory objects.
   package func mayReply(to call: Call, now: Duration) -> Bool {
     term < call.term || term == call.term && clock.isValid(now: now)
   }

@@ -109,7 +109,8 @@ package final class GrantStore: Sendable {
 
   /// Stores the `SignedGrant` in the key's filehandle.
   /// - Parameter client: the source address of the READ.
-  /// - Returns: nil if there is none that is certainly valid for this READ. Ask the MDS then.
+  /// - Returns: nil unless the grant is known to be valid for this READ. The caller must then
+  ///   request a grant from the MDS.
   package func insertSigned(
     _ key: GrantKey, from client: HostAddress, blockBytes: Int, now: Duration,
     isAuthentic: (_ code: [UInt8], _ message: [UInt8]) -> Bool

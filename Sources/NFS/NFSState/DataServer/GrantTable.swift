@@ -93,7 +93,7 @@ package struct GrantTable: Sendable {
     guard registration == self.registration, !revoked.contains(signed.proxyStateid) else {
       return nil
     }
-    // Another thread may have stored it, and its READs would fail if it were replaced.
+    // Reuse a grant that another thread has stored, because replacing it would fail running READs.
     return grant(for: key, now: now)
       ?? insert(
         key, file: file, clientid: signed.clientid, proxyStateid: signed.proxyStateid,

@@ -32,7 +32,7 @@ struct RevokedGrants: Sendable {
     floors[stateid.low] = max(floors[stateid.low, default: 0], stateid.high)
   }
 
-  /// Forgets other runs of the MDS. Those of this run stay, because a revocation can overtake the
-  /// reply to REGISTER_DS.
+  /// Discards the `floors` of other runs of the MDS. The floor of the current run is kept, because
+  /// a revocation can arrive before the reply to REGISTER_DS.
   mutating func keepOnly(instance: UInt32) { floors = floors.filter { $0.key == instance } }
 }

@@ -17,7 +17,7 @@ struct FileDelegations<OpenFile: Sendable>: Sendable {
   fileprivate(set) var kept: OpenFile?
   /// Whether `kept` also blocks local processes that open the file for writing.
   fileprivate(set) var isWatched = false
-  /// The open file for reads under all read delegations.
+  /// The open file that serves READs under any read delegation of this file.
   fileprivate(set) var reader: OpenFile?
   /// The open file for writes under the write delegation that have no open of their own.
   fileprivate(set) var written: (openFile: OpenFile, opener: RPCPrincipal)?

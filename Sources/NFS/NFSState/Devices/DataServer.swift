@@ -30,7 +30,7 @@ public struct DataServer: Sendable {
   /// When the data server last had a fault of its own: a missed probe, a lost connection or
   /// draining.
   var lastFault: Duration?
-  /// When a client was last given a layout that names it.
+  /// When a client last received a layout that refers to this data server.
   var lastLayout: Duration?
   /// The queueing delay of a new READ in seconds, as reported by gossip.
   public internal(set) var queueSeconds = 0.0

@@ -3,8 +3,10 @@ import Support
 
 /// The log of changed directories, and the leases under which peers reply from directory objects.
 ///
-/// The guarantee: a change begins only when no peer can reply from an object that describes what it
-/// changes, and no such object is distributed until it has ended.
+/// A directory object *describes* the files whose attributes it contains, and is *distributed*
+/// while peers may use it. A log entry for the directory invalidates the object. The log guarantees
+/// that a change to a file begins only when no peer can reply from an object that describes the
+/// file, and that no such object is distributed until the change has ended.
 ///
 ///     beginChange → 1. each distributed directory that describes the object gets a log entry
 ///                   2. not ready: until each holder has acknowledged it or has lost its lease
@@ -18,13 +20,14 @@ public struct DirectoryLog: Sendable {
   /// A point in the log. Unlike the number of an entry, it keeps increasing across epochs.
   public typealias Serial = UInt64
 
-  /// How long a directory stays undistributed after a change has logged it, so that the retry of
-  /// that change and its successors need not wait again. Peers forward calls on it meanwhile.
+  /// How long the MDS waits before it rebuilds a directory object that a change has invalidated, so
+  /// that the retried change and later ones need not wait for peers again. Peers forward calls on
+  /// the directory meanwhile.
   public static let quietPeriod = Duration.seconds(2)
-  /// The maximum number of file IDs that wait for an acknowledgement individually. Beyond it, every
-  /// change waits.
+  /// The maximum size of `outdated`. Beyond it, the table is cleared, and changes to all files wait
+  /// until peers have acknowledged the entries made so far.
   static let outdatedLimit = 1 << 20
-  /// The maximum number of objects that may change during a build before it is abandoned.
+  /// The maximum number of files that may change during a build before the build is abandoned.
   static let overlapLimit = 1 << 16
 
   /// The identity of a peer that outlasts its client ID.
@@ -40,21 +43,21 @@ public struct DirectoryLog: Sendable {
   private struct Holder {
     let peer: Peer
     var acknowledged: Serial
-    /// The end of the last reply, which the next request must acknowledge to renew the lease.
+    /// The log position in the last reply. The peer must acknowledge it to renew its lease.
     var sent: Serial
     var expiry: Duration
     var isAccepting = false
-    /// Whether it was told to read the log and has not done so yet.
+    /// Whether the peer was told to read the log and has not done so yet.
     var isNotified = false
   }
 
   private struct Build {
     let epoch: UInt64
-    /// The objects whose changes ended during the build; nil if there were too many.
+    /// The file IDs whose changes ended during the build; nil if there were too many.
     var changed: Set<UInt64>? = []
   }
 
-  /// Never 0.
+  /// The log's current epoch, which is never 0. A new epoch invalidates all directory objects.
   public private(set) var epoch: UInt64
   private let leaseSeconds: UInt32
   private let keyLimit: Int
@@ -62,11 +65,11 @@ public struct DirectoryLog: Sendable {
   private var start: Serial = 0
   /// The serial of the latest entry.
   private var head: Serial = 0
-  /// All holders have acknowledged the log up to here.
+  /// The position up to which all lease holders have acknowledged the log.
   private var settled: Serial = 0
   /// The value of `settled` when `outdated` was last pruned.
   private var pruned: Serial = 0
-  /// Every change waits for this point.
+  /// The position that all lease holders must acknowledge before any change may begin.
   private var floor: Serial = 0
   /// The number of each directory's latest entry.
   private var versions: [UInt64: UInt64] = [:]
@@ -74,17 +77,18 @@ public struct DirectoryLog: Sendable {
   private var entries: [PROXY_SYNC4resok.Entry] = []
   private var holders: [Clientid4: Holder] = [:]
 
-  /// The objects that each distributed directory describes, and the reverse.
+  /// The file IDs that each distributed directory describes, and the reverse index.
   private var described: [UInt64: [UInt64]] = [:]
   private var describers: [UInt64: [UInt64]] = [:]
-  /// For objects that a logged directory described, the entry that their changes wait for.
+  /// For each file ID in an invalidated directory object, the position that peers must acknowledge
+  /// before the file may change.
   private var outdated: [UInt64: Serial] = [:]
   private var quietUntil: [UInt64: Duration] = [:]
   private var builds: [UInt64: Build] = [:]
-  /// The number of running changes of each object.
+  /// The number of changes in progress for each file ID.
   private var changing: [UInt64: Int] = [:]
   private var untrackedCount = 0
-  /// Whether changes must name their objects. False until a peer first serves metadata.
+  /// Whether changes must declare the file IDs they affect. False until a peer serves metadata.
   public private(set) var isTracking = false
   /// The number of entries made in all epochs.
   public private(set) var totalLogged: UInt64 = 0
@@ -115,10 +119,10 @@ public struct DirectoryLog: Sendable {
     var mayRenew = peer != nil && sent == head
     if let former = holder {
       holder?.acknowledged = max(former.acknowledged, acknowledged ?? 0)
-      // Otherwise a peer that never acknowledges could delay a change indefinitely.
+      // Renew only if the peer acknowledged the last reply, or it could delay a change forever.
       mayRenew = mayRenew && max(former.acknowledged, acknowledged ?? 0) >= former.sent
     } else if let peer, mayRenew {
-      // It has no lease now, and applies this reply before it uses the new one.
+      // A new holder counts as up to date, because it applies this reply before it uses the lease.
       holder = Holder(peer: peer, acknowledged: head, sent: head, expiry: now)
       isTracking = true
     }
@@ -160,7 +164,8 @@ public struct DirectoryLog: Sendable {
 
   public var holderCount: Int { holders.count }
 
-  /// Returns the holders that must be told to read the log. Each is returned once until it has.
+  /// Returns the lease holders to notify of new entries. A holder is not returned again until it
+  /// has read the log.
   public mutating func takeLagging() -> [Clientid4] {
     guard settled < head else { return [] }
     let lagging = holders.filter { $0.value.acknowledged < head && !$0.value.isNotified }.keys
@@ -168,7 +173,7 @@ public struct DirectoryLog: Sendable {
     return lagging.sorted()
   }
 
-  /// Whether every holder has acknowledged the log up to a point or has lost its lease.
+  /// Whether every peer with an unexpired lease on the log has acknowledged it up to `serial`.
   public mutating func isAcknowledged(_ serial: Serial, now: Duration) -> Bool {
     if serial > settled { settle(now: now) }
     return serial <= settled
@@ -184,7 +189,7 @@ public struct DirectoryLog: Sendable {
   /// Releases ended leases and everything that has been acknowledged. Call it about once a second.
   public mutating func expire(now: Duration) {
     settle(now: now)
-    // A peer that does not reply keeps `outdated` large, and `settled` unchanged.
+    // Prune only if `settled` has changed, because an unresponsive peer keeps `outdated` large.
     if pruned != settled { outdated = outdated.filter { [settled] in $0.value > settled } }
     pruned = settled
     if !quietUntil.isEmpty { quietUntil = quietUntil.filter { $0.value > now } }
@@ -192,10 +197,10 @@ public struct DirectoryLog: Sendable {
 
   // MARK: Entries
 
-  /// Changes with every entry and every epoch.
+  /// A value that increases with every new entry and every new epoch.
   public var revision: Serial { head }
 
-  /// Starts a new epoch, which outdates all objects.
+  /// Starts a new epoch, which invalidates all directory objects.
   public mutating func renewEpoch() {
     epoch = max(1, epoch &+ 1)
     head += 1
@@ -203,7 +208,7 @@ public struct DirectoryLog: Sendable {
     (versions, entries, described, describers, outdated) = ([:], [], [:], [:], [:])
   }
 
-  /// Logs a directory if it is distributed, which ends that.
+  /// Invalidates a directory's object by adding a log entry. Does nothing if it is not distributed.
   public mutating func log(_ key: UInt64) {
     guard let fileids = described.removeValue(forKey: key) else { return }
     totalLogged += 1
@@ -222,7 +227,7 @@ public struct DirectoryLog: Sendable {
     if outdated.count > Self.outdatedLimit { (outdated, floor) = ([:], head) }
   }
 
-  /// Logs the distributed directories that describe any of these objects.
+  /// Invalidates the directory objects that describe any of these file IDs.
   /// - Returns: their keys.
   @discardableResult
   public mutating func log(describing fileids: [UInt64]) -> [UInt64] {
@@ -233,7 +238,7 @@ public struct DirectoryLog: Sendable {
 
   // MARK: Changes
 
-  /// Starts a change without naming its objects, which is possible until `isTracking`.
+  /// Starts a change without declaring its file IDs, which is allowed while `isTracking` is false.
   /// - Returns: whether it has begun. If so, `endUntrackedChange` must follow.
   public mutating func beginUntrackedChange() -> Bool {
     if !isTracking { untrackedCount += 1 }
@@ -242,12 +247,12 @@ public struct DirectoryLog: Sendable {
 
   public mutating func endUntrackedChange() { untrackedCount -= 1 }
 
-  /// Whether a change of these objects would log a directory or might spoil a build.
+  /// Whether changing these files could invalidate a directory object or a build in progress.
   public func isAffected(by fileids: [UInt64]) -> Bool {
     !builds.isEmpty || fileids.contains { describers[$0] != nil }
   }
 
-  /// Logs the directories that describe objects that are about to change.
+  /// Invalidates the directory objects that contain attributes of files that are about to change.
   /// - Returns: nil if the change has begun, and `endChange` must follow. Otherwise try again when
   ///   the result `isAcknowledged`.
   public mutating func beginChange(of fileids: [UInt64], now: Duration) -> Serial? {
@@ -271,7 +276,7 @@ public struct DirectoryLog: Sendable {
 
   // MARK: Objects
 
-  /// Whether peers may hold the object of a directory under this name, and it is not outdated.
+  /// Whether this version of a directory's object has been built and is still valid.
   public func isDistributed(_ key: UInt64, epoch: UInt64, version: UInt64) -> Bool {
     isCurrent(key, epoch: epoch, version: version) && described[key] != nil
   }
@@ -280,9 +285,9 @@ public struct DirectoryLog: Sendable {
     epoch == self.epoch && version == versions[key] ?? 0
   }
 
-  /// Call it before reading a directory to build its object.
-  /// - Returns: whether the name is current, has no content yet and may be given one now. If so,
-  ///   `endBuild` must follow.
+  /// Starts to build a directory object. Call it before reading the directory.
+  /// - Returns: whether this version is current, has not been built yet and may be built now. If
+  ///   so, `endBuild` must follow.
   public mutating func beginBuild(
     of key: UInt64, epoch: UInt64, version: UInt64, now: Duration
   ) -> Bool {

@@ -26,10 +26,11 @@ public struct ProxyRevocation: Hashable, Sendable {
   public let reader: Clientid4
   /// The grants to revoke; nil for all grants of the reader.
   public let stateids: [Stateid4]?
-  /// If `stateids` is nil, the newest of the grants. It tells the data server which signed grants
-  /// are meant, including those that it has not seen.
+  /// The newest revoked grant, if `stateids` is nil. The data server then rejects signed grants up
+  /// to this one, including those that it has not seen yet.
   public let newest: Stateid4?
-  /// Whether the reader gave the grants up, so that the callback may wait for others to join it.
+  /// Whether the MDS may delay the callback to batch it with other revocations for the same data
+  /// server. This is true if the grants ended with the reader's open, delegation or layout.
   public let isDeferrable: Bool
 
   /// The maximum number of grants listed in one CB_PROXY_REVOKE. Beyond it, all of the reader's

@@ -10,7 +10,7 @@ import Support
 package struct SignedGrant: Hashable, Sendable {
   /// The length of the message authentication code.
   package static let codeBytes = 16
-  /// The bytes before the MDS's filehandle: the cookie, the fields and the code.
+  /// The number of bytes before the MDS's filehandle: the routing cookie, the fields and the MAC.
   package static let prefixBytes = fieldBytes + codeBytes
   private static let fieldBytes = 8 + 12 + 8 + 8 + 8 + 4
 

@@ -170,7 +170,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
   /// Whether a client may have one more layout.
   private func admitsLayout(to clientid: Clientid4, in index: inout StateIndex<OpenFile>) -> Bool {
     let count = index.clients.change(clientid) { $0.layouts.ids.count } ?? 0
-    // A shortage starts the recall of delegations, and their layouts end with them.
+    // Memory pressure starts the recall of delegations, which also ends their layouts.
     _ = index.clients.checkMemoryPressure(clientid)
     return index.clients.admitsPeerRead(
       by: clientid, isBelowLimit: count < index.limits.layoutsPerClient)

@@ -74,7 +74,7 @@ public struct LayoutUsage: Sendable {
   private(set) var attempts: [Attempt] = []
   /// The data servers that the client has reached, most recent last.
   private var reached: [UInt64] = []
-  /// Those of `reached` that the client may have lost since.
+  /// The data servers in `reached` that the client may no longer be able to reach.
   private var doubted: Set<UInt64> = []
   private var hasReachedRemote = false
   /// The data servers of the last restriction, also after it has ended.
@@ -132,8 +132,9 @@ public struct LayoutUsage: Sendable {
       && !attempts.contains { $0.server == server }
   }
 
-  /// Records a READ at the MDS in place of a data server that had a signed grant. The client may
-  /// have used that grant, so this starts no attempt. Its next layouts are unsigned and will tell.
+  /// Records that the client sent a READ to the MDS although it had a signed grant for `server`.
+  /// This does not count as a failed attempt, because the client may also have used the grant. Its
+  /// next layouts are unsigned, so that PROXY_OPEN shows whether it still reaches the server.
   public mutating func doubt(_ server: UInt64) {
     doubted = doubted.union([server]).intersection(reached)
   }

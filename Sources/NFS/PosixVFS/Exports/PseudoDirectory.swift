@@ -45,7 +45,7 @@ struct PseudoFileSystem: Sendable {
     var byPath: [String: Int] = [:]
     directories.append(Self.directory(name: "", path: "/", parent: nil))
     byPath["/"] = 0
-    // The second paths come last, so that an export's first directory is at its pseudo path.
+    // Add the "/.direct" paths last, so that an export's first directory is at its pseudo path.
     let places =
       definitions.indices.map { ($0, false) }
       + definitions.indices.filter { definitions[$0].servesMetadata }.map { ($0, true) }

@@ -50,7 +50,7 @@ public final class DirectoryWatch: Sendable {
   /// - Returns: nil if the directory is not on a local file system.
   public func add(_ directory: PosixObject, token: UInt64) throws(Refusal) -> Watch? {
     guard case .file(let file) = directory.backing, file.mount.isLocal else { return nil }
-    // Under the lock, because the kernel may return a watch that another thread is removing.
+    // Hold the lock, because the kernel may return a watch that another thread is removing.
     let (number, code) = table.withLock { table -> (Int32, Int32) in
       if table.instance == nil {
         let number = inotify_init1(O_NONBLOCK | O_CLOEXEC)

@@ -10,7 +10,7 @@ public final class ExportMonitor: Sendable {
   private let problems: ProblemTracker
   /// For `checkFileSystems`. A watch reports each change only once, so it cannot be shared.
   private let replacementWatch = MountWatch()
-  /// For `takeExportsWithChangedMounts`, with the nested mounts that it last saw in each export.
+  /// The state of `takeExportsWithChangedMounts`: a watch, and each export's last known submounts.
   private let nestingWatch = MountWatch()
   private let nestedMounts = Mutex<[UInt32: [MountInfo]]>([:])
 

@@ -2,7 +2,7 @@ import Support
 import XDR
 
 /// Makes the rest of a COMPOUND run as if a client on the peer's node had sent it. A peer uses it
-/// to forward the calls that it cannot decide. The user is that of the RPC credential.
+/// to forward the calls that it cannot serve itself. The RPC credential identifies the user.
 ///
 /// It fails with NFS4ERR_PERM if the connection has not proved the cluster key, and with
 /// NFS4ERR_ACCESS if the address is not on the peer's node.
@@ -15,8 +15,8 @@ public enum PROXY_AS: NfsOperation {
 ///     struct PROXY_AS4args { opaque paa_address<16>; bool paa_privileged; };
 ///     struct PROXY_AS4res  { nfsstat4 par_status; };
 public struct PROXY_AS4args: XDRCodable, Hashable, Sendable {
-  /// The client's IP address. It is empty for a client on the peer's own host, which stands for the
-  /// address that the peer connects from.
+  /// The client's IP address. It is empty for a client on the peer's own host, and the MDS then
+  /// uses the peer's source address.
   public var address: HostAddress
   /// Whether the client's call came from a source port below 1024.
   public var isPrivileged: Bool

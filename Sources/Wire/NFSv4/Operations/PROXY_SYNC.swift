@@ -91,8 +91,8 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
     public init(key: UInt64, number: UInt64) { (self.key, self.number) = (key, number) }
   }
 
-  /// Never 0. If it differs from the request's, the entries start at the beginning of the log and
-  /// everything that the peer knows about directories and exports is outdated.
+  /// The log's epoch, which is never 0. If it differs from the request's, the entries start at the
+  /// beginning of the log, and the peer must discard what it knows about directories and exports.
   public var epoch: UInt64
   /// The peer's position once it has applied `entries`.
   public var position: UInt64

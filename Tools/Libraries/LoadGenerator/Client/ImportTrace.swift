@@ -9,7 +9,7 @@ public struct ImportTrace: Codable, Sendable {
     }
 
     public var operation: Operation
-    /// The object. For `lookup` and `open` it need not exist.
+    /// The path to operate on. For `lookup` and `open` it need not exist.
     public var path: String
     /// For `read`, the offset. For `readdir`, 0 starts a listing and 1 continues it.
     public var offset: UInt64?

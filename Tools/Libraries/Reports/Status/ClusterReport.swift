@@ -117,7 +117,7 @@ public struct ClusterReport: Sendable {
       + "\(text(sent)) instead of \(text(would))" + (isBusy ? "" : " since the MDS started")
   }
 
-  /// A line about the mounts that peers serve themselves, while there are calls on them.
+  /// A line with the call rates of clients that mount peers; omitted if there are no calls.
   private var metadata: [String] {
     let rates = document.rates
     guard rates.mountCalls > 0 else { return [] }

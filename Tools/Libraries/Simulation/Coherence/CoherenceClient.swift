@@ -231,7 +231,8 @@ final class CoherenceClient: CoherenceParty {
       let peer = peers().firstIndex(where: { $0.registration == granted.dataServer })
     {
       signedLayouts[file] = Array(signedLayouts[file, default: []].suffix(2)) + [(granted, peer)]
-      // Leave some unused for now, so that their revocation can precede their first READ.
+      // Leave some signed grants unused for now, so that they can be revoked before their first
+      // READ.
       if world.chance(1, in: 3) { return }
     }
     layouts[file] = granted

@@ -18,7 +18,7 @@ public struct CoherenceHistory {
     public var stepCount = 0
     /// The number of blocks that data servers served.
     public var servedCount = 0
-    /// How often peers were shown a signed grant, by what they did with it.
+    /// The number of signed grants that clients presented to peers, by outcome.
     public var signedGrants: [SignedGrantFate: Int] = [:]
     /// The longest time for which stale data was read after a direct change on the server.
     public var worstLocalSeconds = 0.0

@@ -22,14 +22,14 @@ public enum CoherenceFlaw: CaseIterable, Sendable {
 /// What a peer did with a signed grant that was not in its table.
 public enum SignedGrantFate: CaseIterable, Sendable {
   case accepted
-  /// It was revoked before the peer first saw it.
+  /// The grant was revoked before the peer first saw it.
   case revokedBeforeUse
   case revokedAfterUse
   /// The peer's lease had expired.
   case leaseExpired
-  /// It was signed for an earlier registration with this run of the MDS.
+  /// The grant was signed for an earlier registration with this run of the MDS.
   case earlierRegistration
-  /// It was signed by an earlier run of the MDS, or the peer was not registered.
+  /// The grant was signed by an earlier run of the MDS, or the peer was not registered.
   case unrouted
 }
 
@@ -212,7 +212,7 @@ final class CoherencePeer: CoherenceParty {
     let file = BlockFile(
       handle: signed.file, change: signed.change, size: signed.size,
       blockBytes: CoherenceTree.blockBytes)
-    // Another proxy stateid, because the table remembers the revocation of the real one.
+    // Use a different proxy stateid, because the table remembers that the real one was revoked.
     return grants.insert(
       key, file: file, clientid: signed.clientid, proxyStateid: read.stateid.other,
       expires: world.now + .seconds(1), since: grants.mark())

@@ -192,7 +192,7 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
     for directive in directives.sorted(by: { $0.rank < $1.rank }) {
       world.note("callback to \(directive.addressee): \(directive)")
       var delay = world.latency
-      // The real sender defers these, unless a request starts to wait.
+      // `CallbackSender` defers such revocations unless a request is waiting, so delay some here.
       if case .revokeGrants(let revocation) = directive, revocation.isDeferrable,
         world.chance(1, in: 2)
       {
@@ -310,7 +310,7 @@ private struct CoherenceRecoveryStore: RecoveryStore, @unchecked Sendable {
   func setSeenChanges(_ change: Changeid4) { disk.value.seenChanges = change }
 }
 
-/// Stands in for the HMAC of a signed grant. Nobody in a history forges one.
+/// A cheap substitute for the HMAC of a signed grant. Simulated clients never forge grants.
 func coherenceCode(for message: [UInt8]) -> [UInt8] {
   let hash = message.reduce(UInt64(0xcbf2_9ce4_8422_2325)) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
   return withUnsafeBytes(of: (hash, hash)) { Array($0) }

@@ -7,7 +7,7 @@ import VFS
 extension CoherenceTree: NamespaceMutation {
   /// The file IDs of the root's subdirectories.
   static let subdirectories: Range<UInt64> = 100..<103
-  /// Symbolic links have file IDs from here on. Created files have those from `firstCreatedID`.
+  /// The first file ID for symbolic links. The IDs of created files start at `firstCreatedID`.
   static let firstLinkID: UInt64 = 1 << 32
   private static let firstCreatedID: UInt64 = 1000
   static let directories = [rootID] + subdirectories
@@ -50,7 +50,7 @@ extension CoherenceTree: NamespaceMutation {
     listings.withLock { $0[directory] ?? [:] }
   }
 
-  /// Changes a name, and the change attributes of the directory and of the objects concerned.
+  /// Sets or removes a directory entry, and updates the change attributes that this affects.
   private func bind(_ name: [UInt8], in directory: UInt64, to id: UInt64?) {
     let former = listing(of: directory)[name]
     listings.withLock { $0[directory, default: [:]][name] = id }

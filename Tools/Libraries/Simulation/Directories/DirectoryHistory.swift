@@ -23,7 +23,7 @@ public enum DirectoryFlaw: CaseIterable, Sendable {
 /// The history runs the daemons' real code: the MDS's operations, sessions, directory log and
 /// recovery, and the peer's follower, lease and cache.
 public struct DirectoryHistory {
-  /// What histories must contain to prove anything.
+  /// The events that are counted to confirm that the simulation covers the important cases.
   public enum Event: CaseIterable, Sendable {
     /// A change of this kind succeeded. `write` uses no open, and `rewrite` does.
     case rename, link, remove, create, write, rewrite
@@ -47,7 +47,7 @@ public struct DirectoryHistory {
   }
 
   private static let trouble = Duration.seconds(20)
-  /// Long enough for a restart, a reconnection, a grace period and a lease.
+  /// The time allowed for recovery: a restart, a reconnection, a grace period and a lease.
   private static let recovery = Duration.seconds(30)
 
   /// The participants of a history.
@@ -78,7 +78,8 @@ public struct DirectoryHistory {
       let server = CoherenceServer(
         world, tree, disk, host: serverHost, leaseSeconds: CoherenceHistory.leaseSeconds)
       origin = DirectoryOrigin(server, oracle, flaw: flaw)
-      // Some notice the restart late, so that the others make changes before they do.
+      // Reconnect at random times, so that writers can make changes before peers notice the
+      // restart.
       for session in sessions {
         world.post(after: world.duration(0...2000), on: session.host) { session.reconnect() }
       }

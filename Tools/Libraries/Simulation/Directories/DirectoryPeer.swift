@@ -100,7 +100,7 @@ final class DirectoryPeer: CoherenceParty {
       self.acknowledge(reply, resets: resets)
     }
     session.call({ $0.append(PROXY_SYNC.self, arguments) }, finish)
-    // The request may still be executed after its timeout, and even after its successor.
+    // The MDS may still execute the request after it times out, even after the next request.
     world.post(after: world.duration(1000...8000), on: host) { finish(nil) }
   }
 
@@ -120,7 +120,7 @@ final class DirectoryPeer: CoherenceParty {
     if isSyncWanted { requestSync() }
   }
 
-  // MARK: Calls of mounts
+  // MARK: NFS calls from clients that mount this peer
 
   private func scheduleCall() {
     world.post(after: world.duration(0...400), on: host) { [weak self] in

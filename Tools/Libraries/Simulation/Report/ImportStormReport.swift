@@ -14,19 +14,19 @@ public struct ImportStormReport: Hashable, Sendable, Codable {
     public var mdsBytesPerNode: Double
     /// The mean number of RPC calls of a node to all members, for each file that it read.
     public var requestsPerFile: Double
-    /// The metrics that all storms have.
+    /// The metrics that are common to all boot storm simulations.
     public var storm: StormReport
   }
 
   /// The number of files that each client reads.
   public var fileCount: Int
-  /// The part of each node's time for which its client computes.
+  /// The time that each client spends computing between calls.
   public var thinkSeconds: Double
   /// A cluster that has only the MDS and the first peer.
   public var alone: Run
   /// The whole cluster.
   public var together: Run
-  /// The slowest node's time over that of one node alone; nil unless both runs are complete.
+  /// The slowest node's time divided by that of a single node; nil unless both runs completed.
   public var slowestOverAlone: Double?
 
   /// Simulates both runs. The replay takes the place of the scenario's files and readers.

@@ -2,11 +2,11 @@ import ClusterWire
 import LoadGenerator
 import Swarm
 
-/// What a cold peer must load to serve a recorded client with metadata on peers: directory objects,
-/// bundles and blocks, in the order of the trace.
+/// The directory objects, bundles and blocks that a peer with an empty cache must load to serve a
+/// recorded client of an export with `serve.metadata`, in the order of the trace.
 ///
-/// The client makes one call at a time. A call that needs nothing new takes no time, so it only
-/// adds its think time to the next one. All files are taken to be world-readable.
+/// The client makes one call at a time. A call that hits the cache takes no time, so its think time
+/// is added to that of the next call. All files are assumed to be world-readable.
 public struct ImportReplay: Sendable {
   /// The directory objects, bundles and large files that the peer loads from.
   public let files: FileSet
@@ -16,9 +16,9 @@ public struct ImportReplay: Sendable {
   /// The total time for which the client computes between its calls.
   public let thinkTime: Duration
 
-  /// The calls that reach the MDS during a mount, which a trace does not contain: the client's own
-  /// until it is referred, and those that its peer forwards until the client is admitted.
-  /// `Tools/bench import` counted them with Linux 6.1.
+  /// The number of calls that reach the MDS during mounting, which a trace omits: the client's
+  /// calls before the referral, and those that its peer forwards until the MDS has admitted the
+  /// client. `Tools/bench import` counted them with Linux 6.1.
   static let mountCallCount = 34
   /// The longest think time, in microseconds. It keeps the sums far from overflowing.
   private static let thinkLimit = 86_400_000_000
@@ -51,7 +51,7 @@ public struct ImportReplay: Sendable {
   }
 }
 
-/// Turns a client's operations into the loads of `ReplicaNamespace` and `ReplicaContents`.
+/// Models what `ReplicaNamespace` and `ReplicaContents` load for each operation of a client.
 private struct ColdPeer {
   /// The approximate size of an encoded `DirectoryObject.Entry` without its name and target.
   private static let entryBytes = 236
@@ -83,7 +83,8 @@ private struct ColdPeer {
     entries = Dictionary(grouping: paths.sorted(), by: Self.parent)
   }
 
-  /// Returns the directory whose object describes a path. The root describes itself.
+  /// Returns the parent directory, whose directory object contains the attributes of `path`.
+  /// The root is its own parent.
   private static func parent(of path: String) -> String {
     String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
   }

@@ -13,7 +13,7 @@ public struct ReadPlan: Hashable, Sendable {
   /// The reads, in the order in which the application consumes them.
   public var steps: [Step]
 
-  /// One wait of a replayed client. It starts when the previous one has ended.
+  /// One blocking call of a replayed client. It starts when the previous call has ended.
   struct Call: Hashable, Sendable {
     /// How long the client computes before the call.
     var thinkNanoseconds: Int64

@@ -95,7 +95,7 @@ public struct SimulatedReader: Sendable {
   public struct Needs: Hashable, Sendable {
     /// The blocks to fetch now, most urgent first.
     public var blocks: [Int] = []
-    /// The blocks that a replayed call has begun to wait for. They precede `blocks`.
+    /// The blocks that a replayed call now waits for. They are requested before `blocks`.
     var demanded: [Int] = []
     /// Whether to send a replayed call to the MDS.
     var forwardsCall = false
@@ -115,7 +115,7 @@ public struct SimulatedReader: Sendable {
     }
   }
 
-  /// The block that the reader is stalled on, or nil. A replay names its blocks in ``Needs``.
+  /// The block that the reader is stalled on, or nil. A replayed client uses ``Needs`` instead.
   public var neededBlock: Int? {
     guard plan.calls.isEmpty, waitingSince != nil, position < plan.steps.count else { return nil }
     return Int(plan.steps[position].block)
@@ -269,7 +269,7 @@ public struct SimulatedReader: Sendable {
           needs.againAtNanoseconds = until
           return needs
         }
-        // A block that is being prefetched is named too, which raises its priority.
+        // Include blocks that are already being prefetched, to raise their priority.
         for step in steps where request(Int(step.block)) || !has(Int(step.block)) {
           needs.demanded.append(Int(step.block))
         }
@@ -281,7 +281,7 @@ public struct SimulatedReader: Sendable {
       case .awaitingMDS: return needs
       case .awaitingBlocks:
         guard steps.allSatisfy({ has(Int($0.block)) }) else {
-          // A request may have failed.
+          // Request blocks again if their earlier request has failed.
           for step in steps where request(Int(step.block)) {
             needs.demanded.append(Int(step.block))
           }
