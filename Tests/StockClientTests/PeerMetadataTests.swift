@@ -224,6 +224,10 @@ extension StockClients {
       let old = try await cluster.expected("md5sum < data", in: "upgrade/v1/app")
       let new = try await cluster.expected("md5sum < data; ls", in: "upgrade/v2/app")
       let trees = ["pip", "rsync", "link", "local"]
+      // They were created on the server, so the peer learns of them with a delay.
+      try await eventually("the packages are visible") {
+        try await guest.run("test -e /mnt/fresh/upgrade/link").status == 0
+      }
       let job = try guest.start(
         """
         cd /mnt/fresh/upgrade; exec 3< pip/app/data 4< rsync/app/data 5< link/app/data \
