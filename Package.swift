@@ -80,6 +80,10 @@ let nioEmbedded = Target.Dependency.product(name: "NIOEmbedded", package: "swift
 let nioHTTP1 = Target.Dependency.product(name: "NIOHTTP1", package: "swift-nio")
 let nioHTTPTypes = Target.Dependency.product(name: "NIOHTTPTypes", package: "swift-nio-extras")
 let nioPosix = Target.Dependency.product(name: "NIOPosix", package: "swift-nio")
+let nioSSL = Target.Dependency.product(name: "NIOSSL", package: "swift-nio-ssl")
+let nioTLS = Target.Dependency.product(name: "NIOTLS", package: "swift-nio")
+let x509 = Target.Dependency.product(name: "X509", package: "swift-certificates")
+let asn1 = Target.Dependency.product(name: "SwiftASN1", package: "swift-asn1")
 let crypto = Target.Dependency.product(name: "Crypto", package: "swift-crypto")
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let arguments = Target.Dependency.product(
@@ -87,6 +91,7 @@ let arguments = Target.Dependency.product(
 let lifecycle = Target.Dependency.product(
   name: "ServiceLifecycle", package: "swift-service-lifecycle")
 let hummingbird = Target.Dependency.product(name: "Hummingbird", package: "hummingbird")
+let hummingbirdCore = Target.Dependency.product(name: "HummingbirdCore", package: "hummingbird")
 let grdb = Target.Dependency.product(name: "GRDB", package: "GRDB.swift")
 let sqlite = Target.Dependency.product(name: "GRDBSQLite", package: "GRDB.swift")
 let yams = Target.Dependency.product(name: "Yams", package: "Yams")
@@ -103,10 +108,14 @@ let package = Package(
     .executable(name: "p2pnfs-reference", targets: ["p2pnfs-reference"]),
     .executable(name: "p2pnfs-tune", targets: ["p2pnfs-tune"]),
     .executable(name: "p2pnfs-exercise", targets: ["p2pnfs-exercise"]),
+    .executable(name: "p2pnfs-fuzz", targets: ["p2pnfs-fuzz"]),
   ],
   dependencies: [
     .package(url: "https://github.com/apple/swift-nio", exact: "2.101.2"),
     .package(url: "https://github.com/apple/swift-nio-extras", exact: "1.35.2"),
+    .package(url: "https://github.com/apple/swift-nio-ssl", exact: "2.37.6"),
+    .package(url: "https://github.com/apple/swift-certificates", exact: "1.21.1"),
+    .package(url: "https://github.com/apple/swift-asn1", exact: "1.7.4"),
     .package(url: "https://github.com/apple/swift-argument-parser", exact: "1.8.2"),
     .package(url: "https://github.com/apple/swift-log", exact: "1.16.2"),
     .package(url: "https://github.com/apple/swift-crypto", exact: "4.5.2"),
@@ -136,10 +145,11 @@ let package = Package(
     library(.wire, "ClusterWire", ["NFSv4", "Support", "XDR", nioCore], settings: hotPath),
 
     library(
-      .nfs, "RPC", ["CLinux", "ONCRPC", "Support", "XDR", deque, logging, nioCore, nioPosix]),
+      .nfs, "RPC",
+      ["CLinux", "ONCRPC", "Support", "XDR", deque, logging, nioCore, nioPosix, nioSSL, nioTLS]),
     library(.nfs, "NFSClient", ["NFSv4", "ONCRPC", "RPC", "XDR", deque, nioCore]),
     library(
-      .nfs, "VFS", ["NFSv4", "ONCRPC", "Support", "Telemetry", nioCore],
+      .nfs, "VFS", ["NFSv4", "ONCRPC", "Support", "Telemetry", logging, nioCore],
       settings: hotPath + testable),
     library(
       .nfs, "PosixVFS",
@@ -165,6 +175,9 @@ let package = Package(
       ],
       settings: hotPath + testable),
 
+    library(
+      .cluster, "NodeIdentity",
+      ["RPC", "Support", "Telemetry", asn1, crypto, logging, nioCore, nioSSL, x509]),
     library(.cluster, "GossipCipher", ["Support", crypto]),
     library(.cluster, "Membership", ["GossipCipher", "Support", deque]),
     library(.cluster, "BlockCache", ["CLZ4", "Support", deque, nioCore]),
@@ -178,8 +191,8 @@ let package = Package(
     library(
       .cluster, "ClusterRPC",
       [
-        "ClusterWire", "GossipCipher", "NFSv4", "ONCRPC", "RPC", "Support", "Telemetry", "XDR",
-        crypto, logging, nioCore, nioPosix,
+        "ClusterWire", "GossipCipher", "NFSv4", "NodeIdentity", "ONCRPC", "RPC", "Support",
+        "Telemetry", "XDR", crypto, logging, nioCore, nioPosix,
       ]),
     library(
       .cluster, "ClusterNode",
@@ -192,12 +205,12 @@ let package = Package(
       .daemon, "Settings", ["Placement", "Support", yams],
       resources: [.embedInCode("Guide/mds.yml"), .embedInCode("Guide/peer.yml")]),
     library(
-      .daemon, "AdminAPI", ["Placement", "Telemetry", nioCore, nioHTTP1, nioPosix]),
+      .daemon, "AdminAPI", ["Placement", "Telemetry", nioCore, nioHTTP1, nioPosix, nioSSL]),
     library(
       .daemon, "AdminServer",
       [
-        "AdminAPI", "Placement", "Swarm", "Telemetry", hummingbird, lifecycle, logging, nioCore,
-        nioHTTPTypes,
+        "AdminAPI", "Placement", "Settings", "Swarm", "Telemetry", hummingbird, hummingbirdCore,
+        lifecycle, logging, nioCore, nioHTTPTypes, nioSSL, nioTLS,
       ],
       resources: [.embedInCode("Dashboard/dashboard.html"), .embedInCode("Dashboard/openapi.json")]),
     library(
@@ -205,23 +218,25 @@ let package = Package(
       [
         "AdminAPI", "AdminServer", "BlockCache", "CLinux", "ClusterNode", "ClusterRPC",
         "ClusterWire", "Contents", "GossipCipher", "Membership", "NFSServer", "NFSSessions",
-        "NFSState", "NFSv4", "ONCRPC", "Placement", "PosixVFS", "RPC", "Settings", "Support",
-        "Swarm", "Telemetry", "VFS", crypto, deque, grdb, lifecycle, logging, nioCore, nioPosix,
+        "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "Placement", "PosixVFS", "RPC", "Settings",
+        "Support", "Swarm", "Telemetry", "VFS", crypto, deque, grdb, lifecycle, logging, nioCore,
+        nioPosix,
       ]),
     library(
       .daemon, "PeerServer",
       [
         "AdminAPI", "AdminServer", "BlockCache", "BlockStore", "CLinux", "ClusterNode",
         "ClusterRPC", "ClusterWire", "Contents", "GossipCipher", "Membership", "NFSClient",
-        "NFSServer", "NFSSessions", "NFSState", "NFSv4", "ONCRPC", "Placement", "RPC", "Settings",
-        "Support", "Swarm", "Telemetry", "VFS", "XDR", crypto, lifecycle, logging, nioCore,
-        nioPosix,
+        "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "Placement",
+        "RPC", "Settings", "Support", "Swarm", "Telemetry", "VFS", "XDR", crypto, lifecycle,
+        logging, nioCore, nioPosix,
       ]),
     program(
       "p2pnfsd",
       [
-        "CLinux", "MetadataServer", "PeerServer", "Settings", "Support", "Telemetry", arguments,
-        lifecycle, logging,
+        "AdminServer", "CLinux", "MetadataServer", "NodeIdentity", "PeerServer", "Settings",
+        "Support",
+        "Telemetry", arguments, lifecycle, logging,
       ], path: "Sources/Daemon/p2pnfsd", linked: staticRuntime),
 
     library(.tools, "Terminal", ["Support"]),
@@ -237,7 +252,10 @@ let package = Package(
       ["AdminAPI", "LoadGenerator", "NFSClient", "Settings", "Terminal", arguments]),
     library(
       .tools, "Doctor",
-      ["CLinux", "ClusterRPC", "Settings", "Support", "Telemetry", nioCore, nioPosix]),
+      [
+        "CLinux", "ClusterRPC", "ClusterWire", "NodeIdentity", "RPC", "Settings", "Support",
+        "Telemetry", logging, nioCore, nioPosix,
+      ]),
     library(
       .tools, "Simulation",
       [
@@ -253,13 +271,16 @@ let package = Package(
         logging,
         nioCore, nioPosix,
       ]),
-    library(.tools, "Lab", ["RPC"]),
+    library(.tools, "Lab", ["AdminAPI", "RPC"]),
     library(
       .tools, "ImportBenchmark",
       ["ClusterWire", "Lab", "NFSv4", "ONCRPC", "Terminal", "XDR", nioCore]),
     program(
       "p2pnfs",
-      ["AdminAPI", "Commands", "Doctor", "Reports", "Settings", "Support", "Telemetry", arguments],
+      [
+        "AdminAPI", "Commands", "Doctor", "NodeIdentity", "Reports", "Settings", "Support",
+        "Telemetry", arguments,
+      ],
       path: "Tools/p2pnfs", linked: staticRuntime),
     program(
       "p2pnfs-tune",
@@ -271,17 +292,27 @@ let package = Package(
       "p2pnfs-bench",
       [
         "AdminAPI", "Benchmarks", "BlockStore", "Commands", "ImportBenchmark", "Lab",
-        "LoadGenerator", "NFSv4", "Support", "Terminal", arguments, logging, nioCore, nioPosix,
+        "LoadGenerator", "NFSv4", "NodeIdentity", "Support", "Terminal", arguments, logging,
+        nioCore, nioPosix,
       ], path: "Tools/Bench", exclude: ["Reference"]),
     .executableTarget(name: "p2pnfs-reference", path: "Tools/Bench/Reference"),
     program("p2pnfs-demo", ["ImportBenchmark", "Lab", "Terminal", arguments], path: "Tools/Demo"),
     program("p2pnfs-exercise", ["CLinux", arguments], path: "Tools/Exercise"),
+    program(
+      "p2pnfs-fuzz",
+      [
+        "BlockCache", "ClusterRPC", "ClusterWire", "Contents", "GossipCipher", "Membership",
+        "MetadataServer", "NFSClient", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "PeerServer",
+        "RPC", "RawNFS", "Settings", "Support", "XDR", logging, nioCore, nioPosix,
+      ], path: "Tools/Fuzz", exclude: ["Corpus"]),
 
     library(.testSupport, "RawNFS", ["NFSClient", "NFSv4", "ONCRPC", "XDR", nioCore]),
+    library(.testSupport, "TestPKI", ["NodeIdentity", "Support"]),
     tests(
       "AdminTests",
       [
-        "AdminAPI", "AdminServer", "MetadataServer", "Reports", "Telemetry", "Terminal", lifecycle,
+        "AdminAPI", "AdminServer", "MetadataServer", "Reports", "Settings", "Telemetry", "Terminal",
+        lifecycle,
         logging, nioCore, nioEmbedded, nioHTTPTypes, nioPosix,
       ]),
     tests(
@@ -298,9 +329,7 @@ let package = Package(
         "BlockCache", "ClusterNode", "ClusterWire", "GossipCipher", "Membership", "Support",
         logging, nioCore, nioPosix,
       ]),
-    tests(
-      "ClusterRPCTests",
-      ["ClusterRPC", "ClusterWire", "NFSv4", "Support", nioCore]),
+    tests("ClusterRPCTests", ["ClusterRPC", "Support", nioCore]),
     tests("ContentsTests", ["Contents", "Support"]),
     tests("DoctorTests", ["ClusterRPC", "Doctor"]),
     tests("HouseTests", ["Support", yams]),
@@ -310,9 +339,9 @@ let package = Package(
       "MetadataServerTests",
       [
         "AdminAPI", "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire", "Contents",
-        "MetadataServer", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "ONCRPC", "Placement",
-        "PosixVFS", "RPC", "Settings", "Support", "Swarm", "Telemetry", "VFS", "XDR", crypto, grdb,
-        logging, nioCore, nioPosix,
+        "MetadataServer", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC",
+        "Placement", "PosixVFS", "RPC", "Settings", "Support", "Swarm", "Telemetry", "TestPKI",
+        "VFS", "XDR", crypto, grdb, logging, nioCore, nioPosix,
       ]),
     tests("NFSClientTests", ["NFSClient", "NFSv4", nioCore]),
     tests(
@@ -323,24 +352,30 @@ let package = Package(
       ],
       exclude: ["Errors/README.md"]),
     tests("NFSv4Tests", ["ClusterWire", "NFSv4", "ONCRPC", "Support", "XDR", nioCore]),
+    tests("NodeIdentityTests", ["NodeIdentity", "RPC", "Support", "TestPKI", nioSSL]),
     tests("ONCRPCTests", ["ONCRPC", "XDR", nioCore]),
     tests(
       "PeerServerTests",
       [
         "AdminAPI", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC", "ClusterWire",
-        "Contents", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "ONCRPC",
-        "PeerServer", "Placement", "RPC", "Settings", "Support", "Swarm", "VFS", "XDR", crypto,
-        lifecycle, logging, nioCore, nioPosix,
+        "Contents", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity",
+        "ONCRPC", "PeerServer", "Placement", "RPC", "Settings", "Support", "Swarm", "TestPKI",
+        "VFS", "XDR", crypto, lifecycle, logging, nioCore, nioPosix,
       ]),
     tests("PlacementTests", ["Placement", "Support"]),
     tests(
       "ProcessTests",
       [
-        "ClusterRPC", "ClusterWire", "Lab", "NFSClient", "NFSServer", "NFSv4", "ONCRPC",
-        "Placement", "RawNFS", "Simulation", "Support", "XDR", nioCore,
+        "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire", "GossipCipher", "Lab",
+        "NFSClient", "NFSServer", "NFSv4", "NodeIdentity", "ONCRPC", "Placement", "RPC", "RawNFS",
+        "Simulation", "Support", "TestPKI", "XDR", logging, nioCore, nioPosix, nioSSL,
       ]),
     tests(
-      "RPCTests", ["CLinux", "ONCRPC", "RPC", "Support", logging, nioCore, nioEmbedded, nioPosix]),
+      "RPCTests",
+      [
+        "CLinux", "NodeIdentity", "ONCRPC", "RPC", "Support", "TestPKI", logging, nioCore,
+        nioEmbedded, nioPosix,
+      ]),
     tests("SettingsTests", ["Placement", "Settings", "Support"]),
     tests(
       "SimulationTests", ["LoadGenerator", "Placement", "Settings", "Simulation", "Support"],
@@ -353,6 +388,17 @@ let package = Package(
   ],
   swiftLanguageModes: [.v6]
 )
+
+// Tools/fuzz instruments this package's own code, and keeps its assertions. Coverage of the
+// dependencies would only distract the fuzzer.
+if Context.environment["P2PNFS_FUZZ"] != nil {
+  let sanitize = "-sanitize=fuzzer,address"
+  for target in package.targets where target.swiftSettings != nil {
+    target.swiftSettings = unoptimized + [.unsafeFlags([sanitize]), .define("FUZZING")]
+    // The gold linker of binutils 2.40 cannot link the instrumented program.
+    target.linkerSettings = [.unsafeFlags([sanitize, "-use-ld=lld"])]
+  }
+}
 
 // SwiftPM builds every target before it runs a test, and links all tests into one program.
 // `Tools/test --target` sets P2PNFS_TARGETS to a comma-separated list of target names, which

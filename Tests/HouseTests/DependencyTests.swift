@@ -28,6 +28,7 @@ import Testing
     "NFSState": ["ClusterWire", "NFSSessions", "Placement", "VFS"],
     "NFSServer": ["ClusterWire", "NFSSessions", "NFSState", "Placement", "VFS"],
     // Cluster
+    "NodeIdentity": ["RPC"],
     "GossipCipher": [],
     "Membership": ["GossipCipher"],
     "BlockCache": [],
@@ -35,7 +36,7 @@ import Testing
     "Contents": [],
     "Placement": [],
     "Swarm": ["Contents", "GossipCipher", "Membership", "Placement"],
-    "ClusterRPC": ["ClusterWire", "GossipCipher", "RPC"],
+    "ClusterRPC": ["ClusterWire", "GossipCipher", "NodeIdentity", "RPC"],
     "ClusterNode": [
       "BlockCache", "ClusterRPC", "ClusterWire", "Contents", "GossipCipher", "Membership", "RPC",
       "Swarm",
@@ -43,8 +44,10 @@ import Testing
     // Daemon
     "Settings": ["Placement"],
     "AdminAPI": ["Placement"],
-    "AdminServer": ["AdminAPI", "Placement", "Swarm"],
-    "p2pnfsd": ["AdminAPI", "AdminServer", "MetadataServer", "PeerServer", "Settings"],
+    "AdminServer": ["AdminAPI", "Placement", "Settings", "Swarm"],
+    "p2pnfsd": [
+      "AdminAPI", "AdminServer", "MetadataServer", "NodeIdentity", "PeerServer", "Settings",
+    ],
   ]
 
   /// The two roles may import all other libraries, but not each other.

@@ -10,7 +10,7 @@ build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev pkg-config)
 network_packages=(user-mode-linux busybox-static iproute2 nftables util-linux procps)
 work_packages=(attr btrfs-progs e2fsprogs erofs-utils fio gcc genisoimage git libc6-dev make rsync
   sqlite3 squashfs-tools squashfuse xfsprogs)
-script_packages=(perl python3 python3-pip systemd)
+script_packages=(curl openssl perl python3 python3-pip systemd)
 capture_packages=(tshark)
 browser_packages=(chromium)
 
@@ -60,7 +60,8 @@ P2PNFS_TESTABLE=1
 # Debug information is omitted; backtraces and profiles still name the functions.
 swift_build() {
   local name environment=()
-  for name in PATH HOME CC CXX PKG_CONFIG_PATH SWIFT_DETERMINISTIC_HASHING P2PNFS_{TARGETS,TESTABLE} \
+  for name in PATH HOME CC CXX PKG_CONFIG_PATH SWIFT_DETERMINISTIC_HASHING \
+    P2PNFS_{FUZZ,TARGETS,TESTABLE} \
     {http,https,no}_proxy {HTTP,HTTPS,NO}_PROXY SSL_CERT_{FILE,DIR} GIT_SSL_CAINFO; do
     [ -z "${!name:-}" ] || environment+=("$name=${!name}")
   done
