@@ -47,22 +47,24 @@ struct Listening {
 
   init(
     _ service: ScriptedService, limits: RPCConnectionLimits = RPCConnectionLimits(),
-    connectionLimit: Int = 100
+    connectionLimit: Int = 100, security: (any ConnectionSecurity)? = nil
   ) async throws {
     self.service = service
     listener = try await RPCListener.bind(
       host: "127.0.0.1", port: 0, group: .singletonMultiThreadedEventLoopGroup, service: service,
-      limits: limits, connectionLimit: connectionLimit, logger: quiet)
+      limits: limits, connectionLimit: connectionLimit, security: security, logger: quiet)
     port = try #require(listener.localAddress?.port)
   }
 
   func connect(
     _ service: ScriptedService = ScriptedService(),
-    limits: RPCConnectionLimits = RPCConnectionLimits()
+    limits: RPCConnectionLimits = RPCConnectionLimits(),
+    security: (any ConnectionSecurity)? = nil, use: TLSUse = .callMember
   ) async throws -> RPCConnection {
     try await RPCConnector.connect(
       host: "127.0.0.1", port: port, group: .singletonMultiThreadedEventLoopGroup,
-      service: service, limits: limits, timeout: .seconds(60), logger: quiet)
+      service: service, limits: limits, timeout: .seconds(60), security: security, use: use,
+      logger: quiet)
   }
 
   /// Opens a plain socket, on which the test can send arbitrary bytes.

@@ -12,9 +12,9 @@ extension RPCChannelHandler {
       level: .tcp, name: NIOBSDSocket.Option(rawValue: TCP_USER_TIMEOUT))
     context.channel.setOption(limit, value: .init(silence.nanoseconds / 1_000_000))
       .whenComplete { _ in }
-    let gate = ReplyGate(timeLeft: timeLeft)
+    let gate = ReplyGate(isEncrypted: isEncrypted, timeLeft: timeLeft)
     // This fails only if the channel is already closed.
-    try? context.pipeline.syncOperations.addHandler(gate, position: .before(self))
+    try? context.pipeline.syncOperations.addHandler(gate, position: .first)
     self.gate = gate
   }
 
@@ -28,20 +28,26 @@ extension RPCChannelHandler {
   func didReply(on topic: UInt64, unsentBytes: Int = 0) {
     let end = writtenBytes + max(unsentBytes, gathered?.readableBytes ?? 0)
     replyBoundaries.note(topic, end: end) { context.map(confirmedBytes) ?? .max }
-    gate?.lastReplyEnd = end
+    // Under TLS, the reply's position on the wire is unknown until it is flushed.
+    gate?.lastReplyEnd = isEncrypted ? .max : end
   }
 
   /// Returns the bytes written to the channel but not yet to the socket.
   func unsentBytes(_ context: ChannelHandlerContext) -> Int {
     let buffered = (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
-    return buffered + (gate?.heldBytes ?? 0)
+    return unencryptedBytes + buffered + (gate?.heldBytes ?? 0)
   }
 
   /// Returns how many of `writtenBytes` the remote TCP has acknowledged.
+  ///
+  /// Under TLS this is a lower bound until everything is acknowledged. Ciphertext is longer than
+  /// its plaintext, and the acknowledged start of an incomplete record is not readable yet.
   private func confirmedBytes(_ context: ChannelHandlerContext) -> Int {
     let unconfirmed = try? context.pipeline.syncOperations
       .withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { clinux_unconfirmed($0) }
-    return writtenBytes - unsentBytes(context) - Int(max(0, unconfirmed ?? 0))
+    let pending = unsentBytes(context) + Int(max(0, unconfirmed ?? 0))
+    guard isEncrypted, pending > 0 else { return writtenBytes - pending }
+    return max(allConfirmedBytes, writtenBytes - pending - TLSRecord.limitBytes)
   }
 
   /// See `RPCConnection.unconfirmedBytes`.

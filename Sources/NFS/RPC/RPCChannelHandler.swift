@@ -38,7 +38,9 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   private static var inlineReplyBytes: Int { 20 << 10 }
 
   private let service: any RPCService
-  private let security: any ConnectionSecurity
+  private let security: (any ConnectionSecurity)?
+  private let identity: ConnectionIdentity?
+  let isEncrypted: Bool
   private let authenticator: any RPCAuthenticator
   private let mayReplyInline: Bool
   private var limits: RPCConnectionLimits
@@ -78,6 +80,10 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   /// Small replies batched for the next flush; nil if there are none.
   private(set) var gathered: ByteBuffer?
   private(set) var writtenBytes = 0
+  /// The value of `writtenBytes` at the last flush.
+  private var flushedBytes = 0
+  /// The bytes that the TLS handler holds, which it encrypts and passes on at the next flush.
+  var unencryptedBytes: Int { isEncrypted ? writtenBytes - flushedBytes : 0 }
   /// The value of `writtenBytes` when the current batch of records began.
   private var turnStartBytes = 0
   /// See `RPCConnection.isWithinTurn`.
@@ -95,14 +101,17 @@ final class RPCChannelHandler: ChannelDuplexHandler {
 
   /// - Parameters:
   ///   - budget: the budget shared with other connections; nil for none.
+  ///   - identity: the result of the TLS negotiation; nil if there was none.
   ///   - firstXid: an arbitrary starting XID, different for each connection.
   init(
     service: any RPCService, limits: RPCConnectionLimits, budget: ConnectionBudget? = nil,
-    security: any ConnectionSecurity = PlainTCP(),
+    security: (any ConnectionSecurity)? = nil, identity: ConnectionIdentity? = nil,
     authenticator: any RPCAuthenticator = AuthSysAuthenticator(), logger: Logger, firstXid: UInt32
   ) {
     self.service = service
     self.security = security
+    self.identity = identity
+    isEncrypted = identity.map { $0.transport != .plain } ?? false
     self.authenticator = authenticator
     mayReplyInline = service.repliesInline
     self.limits = limits
@@ -123,8 +132,13 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   private func activate(_ context: ChannelHandlerContext) {
     guard connection == nil else { return }
     let connection = RPCConnection(
-      channel: context.channel, identity: security.identity(of: context.channel),
+      channel: context.channel,
+      identity: identity ?? ConnectionIdentity(of: context.channel, transport: .plain),
       authenticator: authenticator, handler: self)
+    if isEncrypted {
+      security?.established(connection)
+      guard context.channel.isActive else { return }
+    }
     self.connection = connection
     account = ConnectionAccount(budget: budget, id: connection.id)
     service.opened(connection)
@@ -152,8 +166,10 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   // MARK: Receiving
 
   func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+    // TLS still delivers the data that it had decrypted when the connection closed.
+    guard let connection else { return }
     let bytes = unwrapInboundIn(data)
-    connection?.heard(bytes.readableBytes, at: context.eventLoop.now)
+    connection.heard(bytes.readableBytes, at: context.eventLoop.now)
     assembler.append(bytes)
     isReading = true
     defer { isReading = false }
@@ -200,6 +216,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     guard let connection else { return false }
     let fullBytes = SpareBuffer.limitBytes - Self.inlineReplyBytes
     if gathered?.readableBytes ?? 0 > fullBytes { writeGathered(context) }
+    limitUnencryptedBytes(context)
     let count = assembler.takeWhole { records in
       var buffer = gathered.take() ?? SpareBuffer.here.take(Self.inlineReplyBytes)
       service.replyInline(&records, on: connection, into: &buffer, fullBytes: fullBytes)
@@ -227,6 +244,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     case .call(let call):
       guard let connection else { return }
       callsInFlight += 1
+      if connection.identity.member != nil { MemberCallCounts.add(call, isSent: false) }
       guard call.rpcvers == rpcVersion else {
         sendReply(
           xid: call.xid, .rpcMismatch(low: rpcVersion, high: rpcVersion), results: [])
@@ -245,7 +263,9 @@ final class RPCChannelHandler: ChannelDuplexHandler {
 
   /// Raises SO_RCVLOWAT while much of a record is outstanding, to avoid a wakeup per packet.
   private func chooseWakingBytes(_ context: ChannelHandlerContext) {
-    let missing = isIncomplete ? assembler.missingBytes : 0
+    // Some of the missing bytes may already be here, in an incomplete TLS record.
+    let undecrypted = isEncrypted ? TLSRecord.limitBytes : 0
+    let missing = isIncomplete ? max(0, assembler.missingBytes - undecrypted) : 0
     guard missing > 0 || setWakingBytes > 1 else { return }
     let bytes = wakingBytes.next(missingBytes: missing, now: context.eventLoop.now)
     guard bytes != setWakingBytes else { return }
@@ -397,6 +417,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     }
     for topic in topics { didReply(on: topic) }
     if !isReading || flushesImmediately, !isCorked { flushIfNeeded(context) }
+    limitUnencryptedBytes(context)
     account.setCalls(callsInFlight)
     resumeReading(context)
   }
@@ -442,6 +463,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     var call = call
     repeat { nextXid &+= 1 } while outstanding[nextXid] != nil
     call.xid = nextXid
+    if identity?.member != nil { MemberCallCounts.add(call, isSent: true) }
     let deadline = context.eventLoop.now + timeout
     outstanding[nextXid] = Outstanding(promise: promise, deadline: deadline)
     watchForOverdue(at: deadline, context)
@@ -524,13 +546,20 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     return sent
   }
 
+  /// Flushes early under TLS, where unflushed data causes no backpressure.
+  private func limitUnencryptedBytes(_ context: ChannelHandlerContext) {
+    if unencryptedBytes >= Self.largeBytes { flushIfNeeded(context) }
+  }
+
   private func flushIfNeeded(_ context: ChannelHandlerContext) {
     guard needsFlush else { return }
     needsFlush = false
     isFlushing = true
     var last = gathered ?? ByteBuffer()
     writeGathered(context)
+    flushedBytes = writtenBytes
     context.flush()
+    if isEncrypted, !needsFlush { gate?.limitDeadlineToWrittenBytes() }
     isFlushing = false
     SpareBuffer.here.takeBack(&last)
     if account.queuedBytes > 0 { watchForStall(context) }

@@ -24,12 +24,14 @@ public final class RPCListener: Sendable {
   ///   - socket: a socket that is already bound to the address. The listener will close it.
   ///   - connectionLimit: lowered if the process's descriptor limit does not allow that many.
   ///   - budget: the memory budget of all connections.
+  ///   - security: offers TLS beside plain TCP on the same port. The service then learns of a
+  ///     connection only when its first bytes have arrived or its handshake is complete.
   /// - Throws: `IOError` if the address cannot be bound.
   public static func bind(
     host: String, port: Int, socket: Int32? = nil, group: any EventLoopGroup,
     service: any RPCService,
     limits: RPCConnectionLimits, connectionLimit: Int,
-    budget: ConnectionBudget = ConnectionBudget(), security: any ConnectionSecurity = PlainTCP(),
+    budget: ConnectionBudget = ConnectionBudget(), security: (any ConnectionSecurity)? = nil,
     authenticator: any RPCAuthenticator = AuthSysAuthenticator(), logger: Logger
   ) async throws -> RPCListener {
     let possible = DescriptorLimit.connections(of: DescriptorLimit.raise())
@@ -53,11 +55,12 @@ public final class RPCListener: Sendable {
         guard open.admit(host) else { return channel.close() }
         channel.closeFuture.whenComplete { _ in open.left(host) }
         return channel.eventLoop.makeCompletedFuture {
-          let handler = RPCChannelHandler(
-            service: service, limits: limits, budget: budget, security: security,
-            authenticator: authenticator, logger: logger,
-            firstXid: .random(in: 0...(.max)))
-          try security.install(rpcHandler: handler, in: channel.pipeline.syncOperations)
+          try channel.setUp(security: security) { identity in
+            RPCChannelHandler(
+              service: service, limits: limits, budget: budget, security: security,
+              identity: identity, authenticator: authenticator, logger: logger,
+              firstXid: .random(in: 0...(.max)))
+          }
         }
       }
       .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
@@ -119,7 +122,7 @@ public enum RPCConnector {
   public static func connectFromReservedPort(
     host: String, port: Int, group: any EventLoopGroup, service: any RPCService,
     limits: RPCConnectionLimits, timeout: TimeAmount,
-    security: any ConnectionSecurity = PlainTCP(), logger: Logger
+    security: (any ConnectionSecurity)? = nil, use: TLSUse = .callMember, logger: Logger
   ) async throws -> RPCConnection {
     var resolved = try? SocketAddress(ipAddress: host, port: port)
     if resolved == nil {
@@ -139,20 +142,26 @@ public enum RPCConnector {
           host: address, port: port,
           from: search.port == 0 ? nil : ReservedPort.source(search.port, for: destination),
           group: group, service: service, limits: limits, timeout: timeout, security: security,
-          logger: logger)
+          use: use, logger: logger)
       } catch let error as IOError {
         guard search.advance(after: error.errnoCode) else { throw error }
       }
     }
   }
 
-  /// - Parameter source: the local address to bind; nil lets the kernel choose.
-  /// - Throws: the error from connect(2), within `timeout`; `RPCCallError.closed` if the remote
+  /// - Parameters:
+  ///   - source: the local address to bind; nil lets the kernel choose.
+  ///   - timeout: the time limit for connecting.
+  ///   - handshakeTimeout: the time limit for the handshake; nil for the same as `timeout`.
+  ///   - security: nil for plain TCP.
+  ///   - use: `callMember` or `callServer`.
+  /// - Throws: the error from connect(2); ``HandshakeFailure``; `RPCCallError.closed` if the remote
   ///   side accepted the connection and closed it immediately.
   public static func connect(
     host: String, port: Int, from source: SocketAddress? = nil, group: any EventLoopGroup,
     service: any RPCService, limits: RPCConnectionLimits, timeout: TimeAmount,
-    security: any ConnectionSecurity = PlainTCP(), logger: Logger
+    handshakeTimeout: TimeAmount? = nil,
+    security: (any ConnectionSecurity)? = nil, use: TLSUse = .callMember, logger: Logger
   ) async throws -> RPCConnection {
     var bootstrap = ClientBootstrap(group: group)
       .connectTimeout(timeout)
@@ -165,10 +174,12 @@ public enum RPCConnector {
       )
       .channelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {
-          let handler = RPCChannelHandler(
-            service: service, limits: limits, security: security, logger: logger,
-            firstXid: .random(in: 0...(.max)))
-          try security.install(rpcHandler: handler, in: channel.pipeline.syncOperations)
+          let limit = handshakeTimeout ?? timeout
+          try channel.setUp(security: security, use: use, timeLimit: limit) { identity in
+            RPCChannelHandler(
+              service: service, limits: limits, security: security, identity: identity,
+              logger: logger, firstXid: .random(in: 0...(.max)))
+          }
         }
       }
     if let source {
@@ -181,12 +192,34 @@ public enum RPCConnector {
       } else {
         try await bootstrap.connect(host: host, port: port).get()
       }
+    if security != nil {
+      let outcome = channel.eventLoop.makePromise(of: Void.self)
+      channel.eventLoop.execute {
+        let negotiator = try? channel.pipeline.syncOperations.handler(type: TLSNegotiator.self)
+        guard let negotiator else { return outcome.fail(RPCCallError.closed) }
+        negotiator.start(outcome)
+      }
+      try await outcome.futureResult.get()
+    }
     // A name with several addresses creates several channels, so get the handler from the one that
     // connected.
     return try await channel.eventLoop.submit {
-      let handler = try channel.pipeline.syncOperations.handler(type: RPCChannelHandler.self)
-      guard let connection = handler.connection else { throw RPCCallError.closed }
+      let handler = try? channel.pipeline.syncOperations.handler(type: RPCChannelHandler.self)
+      guard let connection = handler?.connection else { throw RPCCallError.closed }
       return connection
     }.get()
+  }
+}
+
+extension Channel {
+  /// Adds the RPC handler, or with `security` a negotiator that adds it later.
+  fileprivate func setUp(
+    security: (any ConnectionSecurity)?, use: TLSUse? = nil,
+    timeLimit: TimeAmount = TLSNegotiator.timeLimit,
+    makeHandler: @escaping (ConnectionIdentity?) -> RPCChannelHandler
+  ) throws {
+    guard let security else { return try pipeline.syncOperations.addHandler(makeHandler(nil)) }
+    try pipeline.syncOperations.addHandler(
+      TLSNegotiator(security: security, use: use, timeLimit: timeLimit, makeHandler: makeHandler))
   }
 }

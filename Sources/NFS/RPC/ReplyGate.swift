@@ -12,6 +12,9 @@ import NIOCore
 /// accepts only part of a reply, NIO gets some more of it, but never its last bytes, so that NIO
 /// reports when the socket is writable again.
 ///
+/// Under TLS the gate handles ciphertext and withholds the end of a TLS record instead, without
+/// which the client cannot decrypt any part of that record.
+///
 ///     written → held → sent, when the socket is writable
 ///                    → dropped with the connection, when the deadline has passed
 final class ReplyGate: ChannelOutboundHandler {
@@ -38,6 +41,7 @@ final class ReplyGate: ChannelOutboundHandler {
   private static var heldLowBytes: Int { 1 << 20 }
   private static var maxBuffersPerWrite: Int { 64 }
 
+  private let isEncrypted: Bool
   private let timeLeft: () -> TimeAmount
   private let send: Sending
   private var held = Deque<Piece>()
@@ -54,12 +58,17 @@ final class ReplyGate: ChannelOutboundHandler {
   private var isSending = false
 
   /// - Parameters:
+  ///   - isEncrypted: whether the stream consists of TLS records rather than RPC records.
   ///   - timeLeft: returns how much longer replies may be sent.
   ///   - send: replaces the write to the channel's socket in tests.
-  init(timeLeft: @escaping () -> TimeAmount, send: Sending? = nil) {
+  init(isEncrypted: Bool = false, timeLeft: @escaping () -> TimeAmount, send: Sending? = nil) {
+    self.isEncrypted = isEncrypted
     self.timeLeft = timeLeft
     self.send = send ?? Self.sendingBySocket()
   }
+
+  /// Moves `lastReplyEnd` back to the end of the data that has reached the gate.
+  func limitDeadlineToWrittenBytes() { lastReplyEnd = min(lastReplyEnd, sentBytes + heldBytes) }
 
   func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
     let bytes = unwrapOutboundIn(data)
@@ -142,15 +151,21 @@ final class ReplyGate: ChannelOutboundHandler {
     for piece in held {
       let next = start + piece.bytes.readableBytes
       while end < position, end < next {
-        // A record mark never spans two buffers.
-        let offset = piece.bytes.readerIndex + end - start
-        let mark = piece.bytes.getInteger(at: offset, as: UInt32.self) ?? 0
-        end += 4 + Int(mark & 0x7fff_ffff)
+        end += recordBytes(at: piece.bytes.readerIndex + end - start, in: piece.bytes)
       }
       if end >= position { break }
       start = next
     }
     return end - position
+  }
+
+  /// Returns the size of the record that starts at `offset`. A header never spans two buffers.
+  private func recordBytes(at offset: Int, in bytes: ByteBuffer) -> Int {
+    guard isEncrypted else {
+      return 4 + Int((bytes.getInteger(at: offset, as: UInt32.self) ?? 0) & 0x7fff_ffff)
+    }
+    let length = bytes.getInteger(at: offset + TLSRecord.headerBytes - 2, as: UInt16.self) ?? 0
+    return TLSRecord.headerBytes + Int(length)
   }
 
   /// Waits until a full socket is writable again.
