@@ -1,0 +1,233 @@
+import Logging
+import NIOCore
+import NIOSSL
+import RPC
+import Support
+import Synchronization
+import Telemetry
+
+/// Holds a daemon's certificate and verifies the certificates of remote hosts. This class is
+/// thread-safe.
+///
+/// A member's connection ends when the member is revoked, when the certificate that it presented
+/// expires, or when a CA is no longer trusted.
+public final class NodeCredentials: ConnectionSecurity {
+  private struct State {
+    var material = TLSMaterial()
+    /// The CAs of NFS clients; nil if they are those of members.
+    var clientRoots: [NodeCertificate]?
+    /// Whether the first call of `load` named a site certificate.
+    var hasSiteCertificate: Bool?
+    var isRevoked: @Sendable (MemberIdentity) -> Bool = { _ in false }
+    /// The open connections whose remote end is a member.
+    var connections: [ObjectIdentifier: RPCConnection] = [:]
+    var failureCounts: [HandshakeFailure.Cause: Int] = [:]
+  }
+
+  private let state = Mutex(State())
+  private let problems: ProblemTracker?
+  /// Logs failures that are no reason to alert, such as those from port scans and restarts.
+  private let unlisted: ProblemTracker?
+
+  /// Creates credentials that can neither accept nor make a TLS connection yet.
+  /// - Parameters:
+  ///   - problems: receives refused certificates and the coming expiry of this node's own.
+  ///   - logger: receives all other handshake failures, at a limited rate.
+  public init(problems: ProblemTracker? = nil, logger: Logger? = nil) {
+    self.problems = problems
+    unlisted = logger.map { ProblemTracker(logger: $0) }
+  }
+
+  /// Creates the credentials of a caller that verifies servers and has no certificate itself.
+  public convenience init(trusting roots: [NodeCertificate]) throws {
+    self.init()
+    adopt(try TLSMaterial(roots: roots))
+  }
+
+  /// The member that this node's certificate names; nil until the node has one.
+  public var own: MemberIdentity? { state.withLock { $0.material.own } }
+
+  /// This node's certificate.
+  public var certificate: NodeCertificate? { state.withLock { $0.material.path.first } }
+
+  /// The CAs that may issue members' certificates.
+  public var roots: [NodeCertificate] { state.withLock { $0.material.roots } }
+
+  // MARK: Changing certificates and trust
+
+  /// Uses a certificate for all new connections. If a CA is no longer among `roots`, all members
+  /// have to reconnect.
+  /// - Parameter chain: the node's certificate, followed by any intermediate CAs.
+  /// - Throws: ``CertificateError`` if the key, chain and roots do not belong together.
+  public func install(key: NodeKey, chain: [NodeCertificate], roots: [NodeCertificate]) throws {
+    adopt(
+      try CertificateError.during("cannot use the certificate") {
+        try TLSMaterial(key: key, chain: chain, roots: roots)
+      })
+  }
+
+  /// Reads the files that the configuration names, at the start and on each reload. It blocks.
+  /// - Parameter role: the role that a site certificate must name; nil accepts both.
+  /// - Throws: ``CertificateError`` if a file is unusable or would change the node's identity.
+  ///   Nothing has changed then.
+  public func load(_ files: CertificateFiles, role: MemberIdentity.Role? = nil) throws {
+    let material = try files.site.map { try TLSMaterial.load($0, role: role) }
+    let clientRoots = try files.clientCA.map { path in
+      try PrivateFile.load(path) { try NodeCertificate.list(pem: $0) }
+    }
+    if let former = state.withLock({ $0.hasSiteCertificate }), former != (material != nil) {
+      throw CertificateError("adding or removing tls.cert_file requires a restart")
+    }
+    if let former = own, let next = material?.own, former.uri != next.uri {
+      throw CertificateError("changing from \(former.uri) to \(next.uri) requires a restart")
+    }
+    state.withLock {
+      $0.clientRoots = clientRoots
+      $0.hasSiteCertificate = material != nil
+    }
+    if let material { adopt(material) }
+  }
+
+  /// Replaces the test for revoked members, and closes their connections in both directions.
+  /// - Parameter isRevoked: is called on event loops and must not block.
+  public func setRevoked(_ isRevoked: @escaping @Sendable (MemberIdentity) -> Bool) {
+    state.withLock { $0.isRevoked = isRevoked }
+    closeConnections(where: isRevoked)
+  }
+
+  /// Closes the connections whose remote certificate has expired, and reports a problem if this
+  /// node's certificate or one of its CAs expires soon. Call it once a second.
+  public func tick() {
+    let now = NodeCertificate.now
+    closeConnections { $0.expiresAt < now }
+    for (name, certificate) in watchedCertificates {
+      if certificate.expiresSoon {
+        let detail = "valid until \(certificate.x509.notValidAfter)"
+        problems?.report(
+          Problem(.certificateExpiring, subject: name, detail: detail), for: .seconds(30))
+      } else {
+        problems?.resolve(.certificateExpiring, subject: name)
+      }
+    }
+  }
+
+  private func adopt(_ material: TLSMaterial) {
+    let former = state.withLock { state in
+      let former = state.material.roots
+      state.material = material
+      return former
+    }
+    if !Set(former).isSubset(of: material.roots) { closeConnections { _ in true } }
+  }
+
+  private func closeConnections(where isEnded: (MemberIdentity) -> Bool) {
+    for connection in state.withLock({ Array($0.connections.values) }) {
+      if let member = connection.identity.member, isEnded(member) { connection.close() }
+    }
+  }
+
+  // MARK: ConnectionSecurity
+
+  public func context(for use: TLSUse) -> NIOSSLContext? {
+    switch use {
+    case .acceptClient, .acceptMember: state.withLock { $0.material.accepting }
+    case .callMember, .callServer: state.withLock { $0.material.calling }
+    }
+  }
+
+  public func verify(
+    _ chain: [NIOSSLCertificate], for use: TLSUse
+  ) async throws(HandshakeFailure) -> MemberIdentity? {
+    guard let parsed = try? chain.map({ try NodeCertificate(der: $0.toDERBytes()) }) else {
+      throw HandshakeFailure(.foreign, "a certificate is malformed or of an unsupported kind")
+    }
+    let clientRoots = use == .acceptClient ? state.withLock({ $0.clientRoots }) : nil
+    let member = try await ChainPolicy(use: use).verify(parsed, roots: clientRoots ?? roots)
+    if let member, let failure = revocation(of: member) { throw failure }
+    return member
+  }
+
+  public func established(_ connection: RPCConnection) {
+    guard let member = connection.identity.member else { return }
+    let key = ObjectIdentifier(connection)
+    state.withLock { $0.connections[key] = connection }
+    connection.channel.closeFuture.whenComplete { _ in
+      _ = self.state.withLock { $0.connections.removeValue(forKey: key) }
+    }
+    // The member may have been revoked since `verify`, so check again. A later revocation will find
+    // the connection in the table.
+    guard let failure = revocation(of: member) else { return }
+    record(failure, remote: connection.remoteAddress)
+    connection.close()
+  }
+
+  public func handshakeFailed(_ failure: HandshakeFailure, for use: TLSUse, remote: SocketAddress?)
+  {
+    record(failure, remote: remote)
+  }
+
+  private func revocation(of member: MemberIdentity) -> HandshakeFailure? {
+    let isRevoked = state.withLock { $0.isRevoked }
+    return isRevoked(member) ? HandshakeFailure(.revoked, "\(member.name) has been revoked") : nil
+  }
+
+  private func record(_ failure: HandshakeFailure, remote: SocketAddress?) {
+    let tracker: ProblemTracker? =
+      switch failure.cause {
+      case .expired, .foreign, .revoked: problems
+      case .stalled, .unavailable, .protocolError: unlisted
+      }
+    let subject = "\(remote?.ipAddress ?? "unknown host"), \(failure.cause.rawValue)"
+    tracker?.report(
+      Problem(.handshakeFailed, subject: subject, detail: failure.description), for: .seconds(60))
+    state.withLock { $0.failureCounts[failure.cause, default: 0] += 1 }
+  }
+
+  // MARK: Metrics
+
+  /// The number of failed handshakes in both directions. Causes that never occurred are absent.
+  public var failureCounts: [HandshakeFailure.Cause: Int] { state.withLock { $0.failureCounts } }
+
+  /// The handshake failures and the expiry times of this node's certificates.
+  public var metrics: [MetricFamily] {
+    let counts = failureCounts
+    let failures: [(String, Int)] = HandshakeFailure.Cause.allCases.map {
+      ($0.rawValue, counts[$0] ?? 0)
+    }
+    let expiries: [(String, Int64)] = watchedCertificates.map { ($0.0, $0.1.expiresAt) }
+    return [
+      .family(
+        "tls_handshake_failures_total", "TLS handshakes that failed, in both directions.",
+        .counter, "cause", failures),
+      .family(
+        "certificate_expiry_timestamp_seconds", "When a certificate expires, in Unix time.",
+        .gauge, "certificate", expiries),
+    ]
+  }
+
+  /// The size of the connection table.
+  public var tableSizes: [TableSize] {
+    [TableSize("member_tls_connections", state.withLock { $0.connections.count })]
+  }
+
+  /// The node's certificate, and the first to expire among its issuers and among the clients' CAs.
+  private var watchedCertificates: [(String, NodeCertificate)] {
+    let (path, clientRoots) = state.withLock { ($0.material.path, $0.clientRoots ?? []) }
+    let groups: [(String, ArraySlice<NodeCertificate>)] = [
+      ("node", path.prefix(1)), ("ca", path.dropFirst()), ("client_ca", clientRoots[...]),
+    ]
+    return groups.compactMap { name, group in
+      group.min { $0.expiresAt < $1.expiresAt }.map { (name, $0) }
+    }
+  }
+}
+
+extension Problem.Kind {
+  static let handshakeFailed = Problem.Kind(
+    "tls_handshake_failed", summary: "a TLS handshake failed",
+    remedy: "stop the node if it was revoked; otherwise check both hosts' certificates and clocks")
+  static let certificateExpiring = Problem.Kind(
+    "certificate_expiring", summary: "a certificate has expired or expires soon",
+    remedy: "replace a site certificate and send SIGHUP, or check the clock and the path to the MDS"
+  )
+}
