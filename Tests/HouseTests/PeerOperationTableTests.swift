@@ -37,7 +37,8 @@ import Testing
   private static let origin = "MetadataServerTests/BlockOrigin"
   private static let callee = "PeerServerTests/ClusterRPC/BlockCalls"
   private static let links = "PeerServerTests/ClusterRPC/BlockLinks"
-  private static let proofs = "ClusterRPCTests/ConnectionProofs"
+  private static let rights = "NFSServerTests/Metadata/MemberRights"
+  private static let client = "PeerServerTests/MetadataClient/MetadataClient"
   private static let rules = "PeerServerTests/Blocks/CacheRules"
 
   /// The rows of the block program, by section heading.
@@ -51,22 +52,16 @@ import Testing
       Claim("unknown procedure", links, "refused"),
       Claim("malformed arguments or an invalid", exchange, "undecodable"),
       Claim("malformed arguments or an invalid", origin, "undecodable"),
-      Claim("procedures 3 to 15 before", callee, "unproven"),
-      Claim("a call has a wrong", callee, "forged"),
-      Claim("a call has a wrong", links, "broken"),
-      Claim("a reply has a wrong", links, "wrongAnswers"),
+      Claim("the caller is not a member", callee, "unproven"),
       Claim("more than 4,096 calls are", links, "waitingLimit"),
       Claim("timeout: 30 s for FETCH", links, "timeout"),
     ],
-    "CHALLENGE and PROVE": [
-      Claim("the callee has no key", callee, "noKey"),
-      Claim("the callee has no key", peer, "noProofYet"),
-      Claim("65,536 connections have been challenged", proofs, "limit"),
-      Claim("65,536 connections have been challenged", proofs, "refused"),
-      Claim("the callee's proof is wrong", links, "unproven"),
-      Claim("the callee's proof is wrong", peer, "noProofYet"),
-      Claim("the caller's proof is wrong", callee, "unproven"),
-      Claim("the caller's proof is wrong", peer, "noProofYet"),
+    "Authentication": [
+      Claim("the callee has no valid", links, "unproven"),
+      Claim("the callee has no valid", client, "impostor"),
+      Claim("the callee is not the expected", links, "wrongMember"),
+      Claim("the callee is not the expected", client, "impostor"),
+      Claim("the callee closes the connection", links, "broken"),
     ],
     "LOCATE (3)": [
       Claim("the tracker knows no suitable", serving, "nobody"),
@@ -90,9 +85,7 @@ import Testing
       Claim("it is unresponsive", watching, "silent"),
       Claim("wrong index, encoding", exchange, "wrongBlock"),
       Claim("wrong index, encoding", fetching, "wrong"),
-      Claim("the batch has a wrong", "ClusterNodeTests/BatchVerifier", "corrupt"),
-      Claim("the batch has a wrong", "ClusterNodeTests/BatchVerifier", "otherBlock"),
-      Claim("the callee (a peer or", exchange, "unchanged"),
+      Claim("wrong index, encoding", "ClusterNodeTests/BlockVerifier", "misplaced"),
       Claim("six attempts have failed", fetching, "sixAttempts"),
       Claim("six attempts have failed", fetching, "allRefuse"),
       Claim("a member has the block", "SwarmTests/OriginExchange", "onceEach"),
@@ -166,6 +159,9 @@ import Testing
       Claim("the server lacks these operations", peer, "stockServer"),
       Claim("the connection is not authenticated", register, "unproven"),
       Claim("the connection is not authenticated", peer, "refusedForNow"),
+      Claim("the connection is not authenticated", rights, "identity"),
+      Claim("an address is outside", rights, "ranges"),
+      Claim("the member has four other", rights, "copies"),
       Claim("no export admits the peer's", register, "forbiddenAddress"),
       Claim("a server of another version", register, "otherVersion"),
       Claim("`layouts: none`", register, "noLayouts"),
@@ -223,14 +219,14 @@ import Testing
     "PROXY_AS": [
       Claim("success", proxyAs, "address"),
       Claim("success", proxyAs, "filehandles"),
-      Claim("the connection has not proved", proxyAs, "unproven"),
+      Claim("the connection is not that of a member", proxyAs, "unproven"),
       Claim("the address is not on", proxyAs, "otherNode"),
       Claim("the address does not have", proxyAs, "malformed"),
       Claim("one of the operations", proxyAs, "peerOperations"),
     ],
     "PROXY_SYNC": [
       Claim("success", proxySync, "granted"),
-      Claim("the connection has not proved", proxySync, "unproven"),
+      Claim("the connection is not that of a member", proxySync, "unproven"),
       Claim("no export lets this peer", proxySync, "noExports"),
       Claim("more entries follow", log, "pages"),
       Claim("the request does not acknowledge", log, "noAcknowledgement"),

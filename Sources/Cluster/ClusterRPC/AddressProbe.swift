@@ -3,6 +3,7 @@ import Glibc
 import Logging
 import NIOCore
 import RPC
+import Support
 
 /// Finds out which member listens at a TCP address.
 ///
@@ -23,17 +24,25 @@ public enum AddressProbe {
   /// which Linux retransmits after 1 and 3 seconds.
   static let timeoutSeconds: Int64 = 4
 
-  /// Connects, calls IDENTIFY and disconnects.
+  /// Connects with mutual TLS, calls IDENTIFY and disconnects. The member ID in the result is that
+  /// of the remote certificate.
   public static func identify(
-    host: String, port: Int, group: any EventLoopGroup, logger: Logger
+    host: String, port: Int, security: any ConnectionSecurity, group: any EventLoopGroup,
+    logger: Logger
   ) async -> Outcome {
     do {
       let connection = try await RPCConnector.connect(
         host: host, port: port, group: group, service: NoCalls(),
         limits: RPCConnectionLimits(recordBytes: 4096), timeout: .seconds(timeoutSeconds),
-        logger: logger)
+        security: security, logger: logger)
       defer { connection.close() }
-      return .replied(try await identify(on: connection, timeout: .seconds(timeoutSeconds)))
+      let reply = try await identify(on: connection, timeout: .seconds(timeoutSeconds))
+      let member = connection.identity.member?.id ?? reply.member
+      return .replied(IDENTIFY1res(member: member, boot: reply.boot))
+    } catch let failure as HandshakeFailure where failure.cause == .stalled {
+      return .failed("the TLS handshake stalled; the daemon hangs, or the path's MTU is too small")
+    } catch let failure as HandshakeFailure {
+      return .failed("the TLS handshake failed: \(failure)")
     } catch let fault as ConnectionFault {
       return .failed(fault.text)
     } catch let error as IOError {

@@ -7,7 +7,7 @@ import Telemetry
 import XDR
 
 extension Problem.Kind {
-  /// A host failed to prove the cluster key. Both roles report this.
+  /// A host tried to join with a cluster key that this node does not have.
   public static let wrongClusterKey = Self(
     "wrong_cluster_key", summary: "a host does not have the same cluster key as this node",
     remedy: "copy the MDS's gossip.key_file to the node that differs, or block a foreign host")
@@ -16,24 +16,22 @@ extension Problem.Kind {
 /// An authenticated call of the block program from a cluster member.
 public struct MemberCall: Sendable {
   public let procedure: BlockProtocol.Procedure
-  /// The caller's member ID. It is self-declared, but the caller has proved that it holds the
-  /// cluster key.
-  public let member: MemberID
+  /// The caller, as its certificate identifies it.
+  public let caller: MemberIdentity
   /// The encoded arguments of the call.
   public let body: ByteBuffer
   public let connection: RPCConnection
   fileprivate let xid: UInt32
-  fileprivate let number: UInt64
-  fileprivate let authenticator: MessageAuthenticator
 
-  /// Sends the reply. Call it once, from any thread. Computing the MAC takes about a millisecond
-  /// per megabyte.
+  /// The caller's member ID.
+  public var member: MemberID { caller.id }
+  /// The address from which the caller completed the TLS handshake. Export rules apply to it.
+  public var address: HostAddress { connection.remoteHost }
+
+  /// Sends the reply. Call it once, from any thread.
   /// - Parameter promise: succeeds when the reply is about to be sent.
   public func reply(_ results: [ByteBuffer], promise: EventLoopPromise<Void>? = nil) {
-    connection.reply(
-      xid: xid, .success,
-      results: authenticator.authenticated(results, number: number, procedure, .reply),
-      promise: promise)
+    connection.reply(xid: xid, .success, results: results, promise: promise)
   }
 
   /// Encodes `result` and sends it as the reply.
@@ -44,15 +42,9 @@ public struct MemberCall: Sendable {
   }
 
   /// Returns the parts of a block that the FETCH reply needs. The data is omitted if the caller
-  /// already holds identical bytes, and the batch if the caller does not support batches.
+  /// already holds identical bytes.
   public func needed(of block: Block1) -> Block1 {
-    guard let arguments = try? FETCH1args(xdr: body) else { return block }
-    var rest = block
-    if !arguments.flags.contains(.BATCHES) { rest.batch = nil }
-    if let held = arguments.held, held == blockFingerprint(encoding: block.encoding, block.bytes) {
-      rest.bytes = ByteBuffer()
-    }
-    return rest
+    (try? FETCH1args(xdr: body))?.needed(of: block) ?? block
   }
 
   /// Replies with GARBAGE_ARGS.
@@ -68,30 +60,28 @@ public protocol MemberCallHandler: Sendable {
   func closed(_ connection: RPCConnection)
 }
 
-/// The server side of the block program. It authenticates connections with the cluster key and
-/// passes their calls to a handler.
+/// The server side of the block program. It passes the calls of members to a handler.
 public final class BlockCalls: Sendable {
   /// The maximum number of unanswered calls per connection. It can be high because calls are small
   /// and concurrent uploads are limited elsewhere.
   static let callsInFlight = 4096
 
-  private let proofs: ConnectionProofs
   private let handler: any MemberCallHandler
   private let identity: IDENTIFY1res
-  private let onAuthenticationFailure: @Sendable (RPCConnection) -> Void
 
-  /// - Parameters:
-  ///   - identity: the reply to IDENTIFY.
-  ///   - onAuthenticationFailure: called when a host fails to authenticate as a member.
+  /// - Parameter identity: the reply to IDENTIFY.
   public init(
-    proofs: ConnectionProofs, handler: any MemberCallHandler,
-    identity: IDENTIFY1res = IDENTIFY1res(member: 0, boot: 0),
-    onAuthenticationFailure: @escaping @Sendable (RPCConnection) -> Void
+    handler: any MemberCallHandler, identity: IDENTIFY1res = IDENTIFY1res(member: 0, boot: 0)
   ) {
-    self.proofs = proofs
     self.handler = handler
     self.identity = identity
-    self.onAuthenticationFailure = onAuthenticationFailure
+  }
+
+  /// Prepares a new connection for block transfers if it comes from a member.
+  public func opened(_ connection: RPCConnection) {
+    guard connection.identity.member != nil else { return }
+    connection.keepUnsentBytesLow(BlockLinks.unsentBytes)
+    connection.setCallsInFlight(Self.callsInFlight)
   }
 
   /// Handles a call of the block program.
@@ -106,75 +96,32 @@ public final class BlockCalls: Sendable {
       let isPadded = call.arguments.readableBytes == IDENTIFY1res.paddingBytes
       connection.reply(
         xid: call.xid, .success, results: [identity.xdr] + (isPadded ? [call.arguments] : []))
-    case .CHALLENGE: challenged(call, on: connection)
-    case .PROVE: proven(call, on: connection)
     // The metadata server handles this call before it reaches this dispatcher.
     case .CLIENT_STATUS: connection.reply(xid: call.xid, .procUnavail)
-    case let procedure?: authenticateAndDispatch(call, procedure, on: connection)
+    case let procedure?: dispatch(call, procedure, on: connection)
     case nil: connection.reply(xid: call.xid, .procUnavail)
     }
   }
 
-  /// Whether a connection may use secure exports: it comes from a port below 1024, or it has itself
-  /// proved the cluster key.
+  /// Whether a connection may use secure exports: it comes from a port below 1024 or from a member.
   public func isPrivileged(_ connection: RPCConnection) -> Bool {
-    connection.identity == .reservedPort || proofs.isProven(connection.id)
+    connection.identity.hasReservedPort || connection.identity.member != nil
   }
 
   /// Releases the state of a closed connection.
   public func closed(_ connection: RPCConnection) {
-    let wasProven = proofs.isProven(connection.id)
-    proofs.closed(connection.id)
-    if wasProven { handler.closed(connection) }
+    if connection.identity.member != nil { handler.closed(connection) }
   }
 
-  private func challenged(_ call: RPCCall, on connection: RPCConnection) {
-    guard let arguments = try? CHALLENGE1args(xdr: call.arguments) else {
-      return connection.reply(xid: call.xid, .garbageArgs)
-    }
-    guard let result = proofs.challenge(arguments, connection: connection.id) else {
-      onAuthenticationFailure(connection)
-      return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK))
-    }
-    connection.reply(xid: call.xid, .success, results: [result.xdr])
-  }
-
-  private func proven(_ call: RPCCall, on connection: RPCConnection) {
-    guard let arguments = try? PROVE1args(xdr: call.arguments) else {
-      return connection.reply(xid: call.xid, .garbageArgs)
-    }
-    let isProven = proofs.prove(arguments, connection: connection.id)
-    if isProven {
-      connection.keepUnsentBytesLow(BlockLinks.unsentBytes)
-      connection.setCallsInFlight(Self.callsInFlight)
-    } else {
-      onAuthenticationFailure(connection)
-    }
-    let result = PROVE1res(status: isProven ? .PROVE1_OK : .PROVE1_REFUSED)
-    connection.reply(xid: call.xid, .success, results: [result.xdr])
-  }
-
-  private func authenticateAndDispatch(
+  private func dispatch(
     _ call: RPCCall, _ procedure: BlockProtocol.Procedure, on connection: RPCConnection
   ) {
-    guard let (session, authenticator) = proofs.proven(connection.id) else {
+    guard let caller = connection.identity.member else {
       return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK))
-    }
-    guard let (number, body) = authenticator.opened(call.arguments, procedure, .call) else {
-      // The message was tampered with, or the sender is not a member after all.
-      onAuthenticationFailure(connection)
-      connection.reply(xid: call.xid, .authError(.AUTH_BADVERF))
-      // Close after the rejection has been sent.
-      return connection.eventLoop.execute { connection.close() }
     }
     handler.received(
       MemberCall(
-        procedure: procedure, member: MemberID(session.high), body: body, connection: connection,
-        xid: call.xid, number: number, authenticator: authenticator))
+        procedure: procedure, caller: caller, body: call.arguments, connection: connection,
+        xid: call.xid))
   }
-}
-
-extension BlockCalls {
-  /// The table sizes (docs/state.md).
-  public var tableSizes: [TableSize] { proofs.tableSizes }
 }

@@ -14,28 +14,10 @@ public enum LinkError: Error, Hashable, Sendable {
   case unreachable
   /// No reply arrived in time.
   case timedOut
-  /// The member rejected the call, or its reply failed authentication.
+  /// The member rejected the call.
   case refused
   /// Too many calls are already queued for the connection.
   case tooManyCalls
-}
-
-/// A reply whose MAC has not been verified yet. Verification time is proportional to the length, so
-/// large replies are verified off the event loops.
-public struct SignedReply: Sendable {
-  fileprivate let message: ByteBuffer
-  fileprivate let authenticator: MessageAuthenticator
-  fileprivate let number: UInt64
-  fileprivate let procedure: BlockProtocol.Procedure
-
-  /// Verifies the MAC and returns the results, or nil if they are not the member's reply to this
-  /// call.
-  public func opened() -> ByteBuffer? {
-    guard let (number, body) = authenticator.opened(message, procedure, .reply),
-      number == self.number
-    else { return nil }
-    return body
-  }
 }
 
 /// The pool of outgoing connections to other members. Connections are opened on first use,
@@ -75,7 +57,7 @@ public final class BlockLinks: Sendable {
   /// unresponsive or this host's address changed.
   public static let silenceLimit = TimeAmount.seconds(3)
 
-  public typealias Completion = @Sendable (Result<SignedReply, LinkError>) -> Void
+  public typealias Completion = @Sendable (Result<ByteBuffer, LinkError>) -> Void
 
   private struct Waiting: Sendable {
     var procedure: BlockProtocol.Procedure
@@ -110,7 +92,7 @@ public final class BlockLinks: Sendable {
 
   private enum LinkState: Sendable {
     case connecting([Waiting])
-    case open(RPCConnection, MessageAuthenticator)
+    case open(RPCConnection)
   }
 
   private struct Link: Sendable {
@@ -123,29 +105,27 @@ public final class BlockLinks: Sendable {
   private struct State: Sendable {
     var links: [Name: Link] = [:]
     var nextGeneration: UInt64 = 1
-    /// Links of lower generations were authenticated with previous keys.
-    var keysGeneration: UInt64 = 0
     var isClosed = false
     var failures = LinkFailures()
   }
 
   /// The next step of a call.
   private enum Next {
-    case send(RPCConnection, MessageAuthenticator)
+    case send(RPCConnection)
     case connect(UInt64)
     case wait
     case refuse
   }
 
   public let own: MemberID
-  private let keys: ClusterKeys
+  /// This member's certificates.
+  public let security: any ConnectionSecurity
   private let group: any EventLoopGroup
   private let recordBytes: Int
   private let silenceLimit: TimeAmount
   private let logger: Logger
   private let addresses = Mutex<[MemberID: (host: String, port: Int)]>([:])
   private let hooks = Mutex(Hooks())
-  private let nextNumber = Atomic<UInt64>(1)
   private let state = Mutex(State())
 
   /// Swift wraps a closure in another thunk at each access if the closure is itself the value of a
@@ -160,11 +140,11 @@ public final class BlockLinks: Sendable {
   ///   - silenceLimit: a connection is closed if a call times out and nothing has been received for
   ///     this long.
   public init(
-    own: MemberID, keys: ClusterKeys, group: any EventLoopGroup, recordBytes: Int = 2 << 20,
-    silenceLimit: TimeAmount = BlockLinks.silenceLimit, logger: Logger
+    own: MemberID, security: any ConnectionSecurity, group: any EventLoopGroup,
+    recordBytes: Int = 2 << 20, silenceLimit: TimeAmount = BlockLinks.silenceLimit, logger: Logger
   ) {
     self.own = own
-    self.keys = keys
+    self.security = security
     self.group = group
     self.recordBytes = recordBytes
     self.silenceLimit = silenceLimit
@@ -190,7 +170,7 @@ public final class BlockLinks: Sendable {
   public func lastHeard(from member: MemberID) -> (at: NIODeadline, byteCount: UInt64)? {
     let connections = state.withLock { state in
       Lane.exchange.compactMap { lane -> RPCConnection? in
-        guard case .open(let connection, _) = state.links[Name(member: member, lane: lane)]?.state
+        guard case .open(let connection) = state.links[Name(member: member, lane: lane)]?.state
         else { return nil }
         return connection
       }
@@ -216,7 +196,7 @@ public final class BlockLinks: Sendable {
 
   /// Opens any missing connections to `members` and keeps them from expiring. Call it periodically.
   ///
-  /// This saves three round trips on first use. It also matters for throughput: Linux sizes a
+  /// This saves the handshakes on first use. It also matters for throughput: Linux sizes a
   /// connection's segments by its minimum round-trip time over the last five minutes
   /// (`tcp_tso_rtt_log`). Without fair queueing, a connection that has only seen a full queue gets
   /// a thirtieth of the bandwidth of one that has seen it empty. Its downloader would be classified
@@ -229,8 +209,7 @@ public final class BlockLinks: Sendable {
         let name = Name(member: member, lane: lane)
         let isDue = state.withLock { state in
           guard let link = state.links[name] else { return true }
-          // A link that was authenticated with an old key is left idle, so that `expire` closes it.
-          let isTested = isQuiet && lane == .control && link.generation >= state.keysGeneration
+          let isTested = isQuiet && lane == .control
           return now - link.lastUse > (isTested ? Self.testAfter : Self.keepAliveAfter)
         }
         if isDue { callNull(name) }
@@ -274,7 +253,7 @@ public final class BlockLinks: Sendable {
         link.lastUse = now
         defer { state.links[name] = link }
         switch link.state {
-        case .open(let connection, let authenticator): return .send(connection, authenticator)
+        case .open(let connection): return .send(connection)
         case .connecting(var queue):
           guard queue.count < Self.waitingLimit else { return .refuse }
           queue.append(waiting)
@@ -289,7 +268,7 @@ public final class BlockLinks: Sendable {
       return .connect(generation)
     }
     switch next {
-    case .send(let connection, let authenticator): send(waiting, on: connection, authenticator)
+    case .send(let connection): send(waiting, on: connection)
     case .connect(let generation): connect(name, generation, fallback: address)
     case .wait: return
     case .refuse: waiting.completion(.failure(.tooManyCalls))
@@ -316,19 +295,13 @@ public final class BlockLinks: Sendable {
     for link in links { end(link) }
   }
 
-  /// Reports that the cluster keys changed. Connections authenticated earlier are closed when they
-  /// next become idle, even if kept open; otherwise a revoked key would remain in effect.
-  public func keysChanged() { state.withLock { $0.keysGeneration = $0.nextGeneration } }
-
   /// Closes idle connections. Call it periodically.
   public func expire(now: NIODeadline = .now()) {
     let idle = state.withLock { state -> [Link] in
-      let keysGeneration = state.keysGeneration
       let unused = state.links.filter { link in
         guard case .open = link.value.state else { return false }
         if link.key.lane == .gossip { return now - link.value.lastUse > Self.gossipIdleLimit }
-        let limit = link.value.generation < keysGeneration ? Self.timeoutLimit : Self.idleLimit
-        return now - link.value.lastUse > limit
+        return now - link.value.lastUse > Self.idleLimit
       }.keys
       var surplus = state.links.count - unused.count - Self.linkLimit
       var gone = Array(unused)
@@ -346,7 +319,7 @@ public final class BlockLinks: Sendable {
 
   private func end(_ link: Link) {
     switch link.state {
-    case .open(let connection, _): connection.close()
+    case .open(let connection): connection.close()
     case .connecting(let queue):
       for waiting in queue { waiting.completion(.failure(.unreachable)) }
     }
@@ -355,6 +328,8 @@ public final class BlockLinks: Sendable {
   // MARK: Connecting
 
   private func connect(_ name: Name, _ generation: UInt64, fallback: GossipEndpoint?) {
+    // A peer that has not joined yet has no certificate, which is not a fault of the link.
+    guard security.context(for: .callMember) != nil else { return failed(name, generation) }
     let known = addresses.withLock { $0[name.member] }
     guard let (host, port) = known ?? fallback.map({ (host: $0.host, port: Int($0.port)) }) else {
       return failed(name, generation)
@@ -362,17 +337,11 @@ public final class BlockLinks: Sendable {
     Task {
       do {
         let connection = try await RPCConnector.connect(
-          host: host, port: port, group: group, service: NoCalls(),
+          to: name.member == Self.originLink ? .mds : .member(name.member), host: host, port: port,
+          security: security, group: group,
           limits: RPCConnectionLimits(recordBytes: recordBytes, callsOutstanding: 16_384),
           timeout: Self.connectTimeout, logger: logger)
-        do {
-          let authenticator = try await ClusterProof.prove(
-            on: connection, session: ClusterProof.member(own), keys: keys)
-          opened(name, generation, connection, authenticator)
-        } catch {
-          connection.close()
-          throw error
-        }
+        opened(name, generation, connection)
       } catch {
         logger.debug(
           "cannot connect to a member",
@@ -403,28 +372,25 @@ public final class BlockLinks: Sendable {
       ])
   }
 
-  private func opened(
-    _ name: Name, _ generation: UInt64, _ connection: RPCConnection,
-    _ authenticator: MessageAuthenticator
-  ) {
+  private func opened(_ name: Name, _ generation: UInt64, _ connection: RPCConnection) {
     let queue = state.withLock { state -> [Waiting]? in
       guard state.links[name]?.generation == generation,
         case .connecting(let queue) = state.links[name]?.state
       else { return nil }
-      state.links[name]?.state = .open(connection, authenticator)
+      state.links[name]?.state = .open(connection)
       state.failures.connected(name.member)
       return queue
     }
     guard let queue else { return connection.close() }
     connection.channel.closeFuture.whenComplete { _ in self.failed(name, generation) }
-    for waiting in queue { send(waiting, on: connection, authenticator) }
+    for waiting in queue { send(waiting, on: connection) }
   }
 
   /// Closes a stalled connection, so that the next call opens a new one.
   private func giveUp(_ connection: RPCConnection) {
     let found = state.withLock { state in
       state.links.first {
-        if case .open(let other, _) = $0.value.state { other.id == connection.id } else { false }
+        if case .open(let other) = $0.value.state { other.id == connection.id } else { false }
       }
     }
     guard let (name, link) = found else { return }
@@ -448,30 +414,16 @@ public final class BlockLinks: Sendable {
     hooks.withLock { $0.onClosed }?(name.member)
   }
 
-  private func send(
-    _ waiting: Waiting, on connection: RPCConnection, _ authenticator: MessageAuthenticator
-  ) {
-    let number = nextNumber.add(1, ordering: .relaxed).oldValue
-    var arguments = ByteBuffer()
-    for piece in authenticator.authenticated(
-      [waiting.body], number: number, waiting.procedure, .call)
-    {
-      arguments.writeImmutableBuffer(piece)
-    }
+  private func send(_ waiting: Waiting, on connection: RPCConnection) {
     let (sent, silenceLimit) = (NIODeadline.now(), silenceLimit)
     // The blocks of a chunk are requested in quick succession, so batch the writes.
     connection.cork()
     connection.call(
       program: BlockProtocol.program, version: BlockProtocol.version,
-      procedure: waiting.procedure.rawValue, arguments: arguments, timeout: waiting.timeout
+      procedure: waiting.procedure.rawValue, arguments: waiting.body, timeout: waiting.timeout
     ).whenComplete { result in
       switch result {
-      case .success(let message):
-        waiting.completion(
-          .success(
-            SignedReply(
-              message: message, authenticator: authenticator, number: number,
-              procedure: waiting.procedure)))
+      case .success(let results): waiting.completion(.success(results))
       case .failure(let error):
         let error = LinkError(error)
         let heard = max(sent, connection.lastHeard?.at ?? sent)
@@ -496,12 +448,13 @@ extension LinkError {
 }
 
 /// The service of a client-only connection. It rejects every incoming call.
-struct NoCalls: RPCService {
-  func opened(_ connection: RPCConnection) {}
-  func received(_ call: RPCCall, on connection: RPCConnection) {
+public struct NoCalls: RPCService {
+  public init() {}
+  public func opened(_ connection: RPCConnection) {}
+  public func received(_ call: RPCCall, on connection: RPCConnection) {
     connection.reply(xid: call.xid, .progUnavail)
   }
-  func closed(_ connection: RPCConnection) {}
+  public func closed(_ connection: RPCConnection) {}
 }
 
 extension BlockLinks {

@@ -13,12 +13,16 @@ public enum ConnectionFault: String, CaseIterable, Codable, Error, Sendable {
   case stalled
   /// A small call got a reply and a large one did not, as on a path with an MTU black hole.
   case largePacketsDropped = "large_packets_dropped"
-  /// One side did not accept the other's proof of the cluster key.
+  /// The other side has a different cluster key, or does not admit this caller.
   case wrongKey = "wrong_key"
+  /// A certificate is missing, expired, revoked or from another CA.
+  case untrusted
+  /// The remote certificate belongs to a different member than the caller expected.
+  case wrongMember = "wrong_member"
   /// The other side closed the connection or does not speak the protocol between members.
   case notMember = "not_member"
 
-  /// Classifies an error of connecting, of the proof or of a call.
+  /// Classifies an error of connecting, of the handshake or of a call.
   public init(_ error: any Error) {
     switch error {
     case let fault as ConnectionFault: self = fault
@@ -28,8 +32,14 @@ public enum ConnectionFault: String, CaseIterable, Codable, Error, Sendable {
     case let error as IOError where error.errnoCode == ETIMEDOUT: self = .timedOut
     case ChannelError.connectTimeout: self = .timedOut
     case RPCCallError.timedOut: self = .stalled
-    case ProofError.unproven, ProofError.refused, RPCCallError.refused(.authError): self = .wrongKey
-    case is ProofError, is RPCCallError: self = .notMember
+    case RPCCallError.refused(.authError): self = .wrongKey
+    case let failure as HandshakeFailure:
+      switch failure.cause {
+      case .stalled: self = .stalled
+      case .protocolError: self = .notMember
+      case .expired, .foreign, .revoked, .unavailable: self = .untrusted
+      }
+    case is RPCCallError: self = .notMember
     default: self = .unreachable
     }
   }
@@ -43,7 +53,9 @@ public enum ConnectionFault: String, CaseIterable, Codable, Error, Sendable {
     case .stalled: "connected, but no reply"
     case .largePacketsDropped: "small packets pass, but large ones are dropped (MTU black hole)"
     case .wrongKey: "the cluster keys differ"
-    case .notMember: "not a p2pnfs member of this version"
+    case .untrusted: "a certificate is missing, expired, revoked or from another CA"
+    case .wrongMember: "a different member listens there"
+    case .notMember: "it refuses this node's certificate or is not a p2pnfs member of this version"
     }
   }
 }

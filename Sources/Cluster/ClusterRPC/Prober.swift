@@ -15,26 +15,37 @@ public struct Prober: Sendable {
   /// authenticate and make one call.
   private static let probeTimeout = TimeAmount.seconds(15)
 
-  /// The member ID that this process uses in its calls and in the replies of ``standIn(at:)``.
-  public let id = MemberID(.random(in: 1 ..< .max))
-  private let keys: [[UInt8]]
+  /// The member ID that this process uses in the replies of ``standIn(at:)``.
+  public let id: MemberID
+  private let security: (any ConnectionSecurity)?
+  private let gossipKeys: [[UInt8]]
   private let group: any EventLoopGroup
   private let logger = Logger(label: "prober") { _ in SwiftLogNoOpLogHandler() }
 
-  /// - Parameter keys: the cluster keys. The tests that a client can run need none.
-  public init(keys: [[UInt8]], group: any EventLoopGroup) {
-    self.keys = keys
+  /// Creates a prober. Tests that do not require membership need only `group`.
+  /// - Parameter security: the certificates of the member `id`.
+  public init(
+    security: (any ConnectionSecurity)? = nil, gossipKeys: [[UInt8]] = [], id: MemberID = 0,
+    group: any EventLoopGroup
+  ) {
+    self.security = security
+    self.gossipKeys = gossipKeys
+    self.id = id
     self.group = group
   }
 
-  /// Proves the key to a member and asks for the members that it knows.
-  /// - Returns: also the addresses of both ends of the connection.
+  /// Asks a member for the members that it knows.
+  /// - Returns: the reply, and the addresses of both ends of the connection.
   public func members(
     at address: HostPort
   ) async throws(ConnectionFault) -> (reply: MembersReply, local: String?, remote: String?) {
-    try await withConnection(to: address) { connection in
-      _ = try await AddressProbe.identify(on: connection, timeout: Self.replyTimeout)
-      return (
+    // Probe without TLS first. On a path that drops large packets, the TLS handshake would stall
+    // without revealing the cause.
+    _ = try await withConnection(to: address) { connection in
+      try await AddressProbe.identify(on: connection, timeout: Self.replyTimeout)
+    }
+    return try await withConnection(to: address, security: security) { connection in
+      (
         try await call(.MEMBERS, ByteBuffer(), on: connection, timeout: Self.replyTimeout),
         connection.localAddress?.ipAddress, connection.remoteAddress?.ipAddress
       )
@@ -45,7 +56,7 @@ public struct Prober: Sendable {
   public func probe(
     _ request: ProbeRequest, from member: HostPort
   ) async throws(ConnectionFault) -> ProbeReply {
-    try await withConnection(to: member) { connection in
+    try await withConnection(to: member, security: security) { connection in
       try await call(
         .PROBE, REPORT1(encoding: request).xdr, on: connection, timeout: Self.probeTimeout)
     }
@@ -64,7 +75,7 @@ public struct Prober: Sendable {
     }
     var reply = ProbeReply(tcp: [])
     if let target = request.udp?.endpoint {
-      reply.udp = await GossipEcho.roundTrip(to: target, keys: keys, group: group)
+      reply.udp = await GossipEcho.roundTrip(to: target, keys: gossipKeys, group: group)
     }
     for attempt in attempts { reply.tcp.append(await attempt.value) }
     return reply
@@ -91,36 +102,31 @@ public struct Prober: Sendable {
   public func clientStatus(at address: HostPort) async throws(ConnectionFault) -> ClientStatus {
     try await withConnection(to: address) { connection in
       _ = try await AddressProbe.identify(on: connection, timeout: Self.replyTimeout)
-      let body = try await connection.call(
-        program: BlockProtocol.program, version: BlockProtocol.version,
-        procedure: BlockProtocol.Procedure.CLIENT_STATUS.rawValue, arguments: ByteBuffer(),
-        timeout: Self.replyTimeout
-      ).get()
-      guard let status: ClientStatus = REPORT1.decode(body) else { throw ProofError.malformed }
-      return status
+      return try await call(
+        .CLIENT_STATUS, ByteBuffer(), on: connection, timeout: Self.replyTimeout)
     }
   }
 
   /// Replies to probes on a TCP port in place of a daemon that is not running.
   /// - Returns: a function that stops listening; nil if the port cannot be bound.
   public func standIn(at address: HostPort) async -> (@Sendable () async -> Void)? {
-    let calls = BlockCalls(
-      proofs: ConnectionProofs(keys: ClusterKeys(keys)), handler: StandIn.Handler(id: id)
-    ) { _ in }
+    let calls = BlockCalls(handler: StandIn.Handler(id: id))
     let listener = try? await RPCListener.bind(
       host: address.host, port: address.port, group: group, service: StandIn(calls: calls),
-      limits: RPCConnectionLimits(), connectionLimit: 64, logger: logger)
+      limits: RPCConnectionLimits(), connectionLimit: 64, security: security, logger: logger)
     guard let listener else { return nil }
     return { await listener.close() }
   }
 
   private func withConnection<Value>(
-    to address: HostPort, _ body: (RPCConnection) async throws -> Value
+    to address: HostPort, security: (any ConnectionSecurity)? = nil,
+    _ body: (RPCConnection) async throws -> Value
   ) async throws(ConnectionFault) -> Value {
     do {
       let connection = try await RPCConnector.connect(
         host: address.host, port: address.port, group: group, service: NoCalls(),
-        limits: RPCConnectionLimits(), timeout: Self.connectTimeout, logger: logger)
+        limits: RPCConnectionLimits(), timeout: Self.connectTimeout, security: security,
+        logger: logger)
       defer { connection.close() }
       return try await body(connection)
     } catch {
@@ -132,24 +138,16 @@ public struct Prober: Sendable {
     _ procedure: BlockProtocol.Procedure, _ body: ByteBuffer, on connection: RPCConnection,
     timeout: TimeAmount
   ) async throws -> Reply {
-    let authenticator = try await ClusterProof.prove(
-      on: connection, session: ClusterProof.member(id), keys: ClusterKeys(keys))
-    var arguments = ByteBuffer()
-    for piece in authenticator.authenticated([body], number: 1, procedure, .call) {
-      arguments.writeImmutableBuffer(piece)
-    }
     let message = try await connection.call(
       program: BlockProtocol.program, version: BlockProtocol.version,
-      procedure: procedure.rawValue, arguments: arguments, timeout: timeout
+      procedure: procedure.rawValue, arguments: body, timeout: timeout
     ).get()
-    guard let body = authenticator.opened(message, procedure, .reply)?.body,
-      let reply: Reply = REPORT1.decode(body)
-    else { throw ProofError.malformed }
+    guard let reply: Reply = REPORT1.decode(message) else { throw ConnectionFault.notMember }
     return reply
   }
 }
 
-/// Accepts proofs of the key and replies to MEMBERS.
+/// Replies to MEMBERS.
 private struct StandIn: RPCService {
   struct Handler: MemberCallHandler {
     let id: MemberID

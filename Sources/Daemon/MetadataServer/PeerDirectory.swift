@@ -2,29 +2,28 @@ import ClusterRPC
 import NFSServer
 import NFSv4
 import PosixVFS
+import RPC
 import Support
 import Synchronization
 
-/// Answers the NFS server's questions about peers from the key proofs, the block exchange and the
-/// gossip service.
+/// Answers the NFS server's questions about peers from their connections, the block exchange and
+/// the gossip service.
 final class PeerDirectory: ClusterQueries {
-  private let member: MemberID
+  private let own: MemberID
   private let signingKey: [UInt8]
-  private let keys: ClusterKeys
-  private let proofs: ConnectionProofs
+  /// The key that authenticates grants. It is not saved, because grants end with this process.
+  private let grantSecret = GrantSecret()
   private let origin: BlockOrigin<PosixTree>
   private let connections: Connections
   private let lateGossip = Mutex<MetadataGossip?>(nil)
 
   init(
-    member: MemberID, signingKey: [UInt8], keys: ClusterKeys, proofs: ConnectionProofs,
+    member: MemberID, signingKey: [UInt8],
     origin: BlockOrigin<PosixTree>, connections: Connections
   ) {
     self.connections = connections
-    self.member = member
+    self.own = member
     self.signingKey = signingKey
-    self.keys = keys
-    self.proofs = proofs
     self.origin = origin
   }
 
@@ -34,14 +33,18 @@ final class PeerDirectory: ClusterQueries {
     set { lateGossip.withLock { $0 = newValue } }
   }
 
-  func grantCode(for message: [UInt8]) -> [UInt8]? { keys.grantCode(for: message) }
-
-  var identity: ClusterIdentity {
-    ClusterIdentity(member: member, gossipPort: gossip?.port ?? 0, signingKey: signingKey)
+  func grantCode(for message: [UInt8], to member: MemberID) -> [UInt8]? {
+    grantSecret.derived(for: member).code(for: message)
   }
 
-  func isProven(_ connection: ConnectionID, session: Sessionid4) -> Bool {
-    proofs.isProven(connection, session: session)
+  func grantKey(of member: MemberID) -> [UInt8] { grantSecret.derived(for: member).bytes }
+
+  var identity: ClusterIdentity {
+    ClusterIdentity(member: own, gossipPort: gossip?.port ?? 0, signingKey: signingKey)
+  }
+
+  func member(on connection: ConnectionID) -> MemberIdentity? {
+    connections[connection]?.identity.member
   }
 
   func localAddress(of connection: ConnectionID) -> HostAddress {

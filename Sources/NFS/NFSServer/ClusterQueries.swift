@@ -6,8 +6,8 @@ public protocol ClusterQueries: Sendable {
   /// Returns the description of the metadata server that is sent to a registering peer.
   var identity: ClusterIdentity { get }
 
-  /// Whether a connection has proven the cluster key for a session.
-  func isProven(_ connection: ConnectionID, session: Sessionid4) -> Bool
+  /// Returns the member that authenticated a connection; nil for an NFS client.
+  func member(on connection: ConnectionID) -> MemberIdentity?
 
   /// Whether any peer caches a block of this version of a file.
   func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool
@@ -15,16 +15,21 @@ public protocol ClusterQueries: Sendable {
   /// Returns the server's own address on a connection; `.unknown` if the connection is closed.
   func localAddress(of connection: ConnectionID) -> HostAddress
 
-  /// Returns the 16-byte MAC that proves to peers that a grant comes from the MDS, or nil if grants
-  /// cannot be signed.
-  func grantCode(for message: [UInt8]) -> [UInt8]?
+  /// Returns the 16-byte MAC that proves to a peer that a grant comes from the MDS, or nil if
+  /// grants cannot be signed.
+  func grantCode(for message: [UInt8], to member: MemberID) -> [UInt8]?
+
+  /// Returns the key with which a peer verifies its grants; empty if grants cannot be signed.
+  func grantKey(of member: MemberID) -> [UInt8]
 }
 
 extension ClusterQueries {
   public func localAddress(of connection: ConnectionID) -> HostAddress { .unknown }
 
   /// By default, grants are not signed, so a peer must request each one with PROXY_OPEN.
-  public func grantCode(for message: [UInt8]) -> [UInt8]? { nil }
+  public func grantCode(for message: [UInt8], to member: MemberID) -> [UInt8]? { nil }
+
+  public func grantKey(of member: MemberID) -> [UInt8] { [] }
 }
 
 /// The identity of the MDS in the cluster's gossip protocol.
@@ -33,7 +38,7 @@ public struct ClusterIdentity: Sendable {
   public var member: MemberID
   /// The MDS's UDP gossip port; 0 if it does not gossip.
   public var gossipPort: UInt16
-  /// The 32-byte key that verifies block signatures.
+  /// The 33-byte P-256 public key that verifies the signatures of manifests.
   public var signingKey: [UInt8]
 
   public init(member: MemberID = 0, gossipPort: UInt16 = 0, signingKey: [UInt8] = []) {

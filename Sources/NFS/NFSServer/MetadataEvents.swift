@@ -22,8 +22,18 @@ public protocol MetadataEvents: AnyObject, Sendable {
   /// A request for another client's session was refused because of its source port.
   func refusedUnprivileged(_ caller: Caller)
 
+  /// A client has reached the root of an export for the first time, as it does when it mounts.
+  /// - Parameter name: the last component of the export's path, or nil for the server's root.
+  func mounted(export id: UInt32, named name: [UInt8]?, by caller: Caller)
+
+  /// A caller lacked the permission to open a file, or the entry `name` of a directory.
+  func refusedOpen(of handle: NfsFh4, name: [UInt8]?, by caller: Caller)
+
   /// A peer has registered as a data server. `gossip` is the address at which it gossips.
   func dataServerRegistered(on connection: ConnectionID, gossip: Netaddr4)
+
+  /// REGISTER_DS has failed with this status.
+  func registrationRefused(on connection: ConnectionID, _ status: Nfsstat4)
 
   /// A client's use of pNFS has changed in a way that an operator should know about.
   func layoutUsageChanged(_ event: LayoutUsageEvent, of clientid: Clientid4)
@@ -33,7 +43,10 @@ public protocol MetadataEvents: AnyObject, Sendable {
 extension MetadataEvents {
   public func filesCleared(_ files: [NfsFh4]) {}
   public func clientsDropped(_ clients: [ClientRecord]) {}
+  public func mounted(export id: UInt32, named name: [UInt8]?, by caller: Caller) {}
+  public func refusedOpen(of handle: NfsFh4, name: [UInt8]?, by caller: Caller) {}
   public func refusedUnprivileged(_ caller: Caller) {}
   public func dataServerRegistered(on connection: ConnectionID, gossip: Netaddr4) {}
+  public func registrationRefused(on connection: ConnectionID, _ status: Nfsstat4) {}
   public func layoutUsageChanged(_ event: LayoutUsageEvent, of clientid: Clientid4) {}
 }

@@ -30,6 +30,11 @@ public struct MetadataPolicy: Sendable {
   public var locality: @Sendable (HostAddress) -> Locality
   /// Whether `localities` is configured. Clients without a locality then stay on their own host.
   public var hasLocalities: @Sendable () -> Bool = { false }
+  /// Removes the labels that `localities` assigns by address from a locality that a peer declares.
+  /// Clients have only such labels, so a peer cannot attract clients by declaring theirs.
+  public var unassignedLabels: @Sendable (Locality) -> Locality = { $0 }
+  /// Whether a peer may advertise an address that is neither its source nor in its certificate.
+  public var mayAdvertise: @Sendable (HostAddress) -> Bool = { _ in true }
   /// How far from a client its data server may be.
   public var maxDistance = Distance.elsewhere
   /// Whether an advertised address stays unused until `recordProbe` has verified it.

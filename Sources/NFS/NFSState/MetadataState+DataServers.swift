@@ -27,22 +27,26 @@ extension MetadataState {
     if let former = index.clients[clientid]?.registration.id {
       directives += unregister(former, now: now)
     }
-    // An address can lead to only one process, so the latest registration wins.
-    for server in devices.servers.values where !Set(server.addresses).isDisjoint(with: addresses) {
-      if awaitsProbes, server.isReachable, server.member != member { continue }
-      directives += grants.revokeAll(at: server.clientid, in: &index)
-      directives += unregister(server.id, now: now)
-    }
     // Advertised addresses are only claims. Only the address that the peer connects from proves
     // that an earlier process there is gone.
     let own = zip(addresses, hosts).filter { origin == nil || $1 == origin }.map(\.0)
+    // An address can lead to only one process, so the latest registration wins.
+    for server in devices.servers.values where !Set(server.addresses).isDisjoint(with: addresses) {
+      let isGone = !server.isReachable && server.addresses.contains(where: own.contains)
+      if awaitsProbes, server.member != member, !isGone { continue }
+      directives += grants.revokeAll(at: server.clientid, in: &index)
+      directives += unregister(server.id, now: now)
+    }
     directives += grants.takeVoidRevocations(at: own).flatMap { settled(revocation: $0, now: now) }
     guard devices.servers.count < index.limits.dataServers else { throw .NFS4ERR_DELAY }
+    let copyCount = awaitsProbes ? devices.servers.values.count { $0.member == member } : 0
+    guard copyCount < DeviceRegistry.registrationsPerMember else { throw .NFS4ERR_DELAY }
     let stateid = index.newStateid(.registration)
     let server = DataServer(
       id: stateid.other.high & 0xff_ffff_ffff_ffff, stateid: stateid, clientid: clientid,
       name: name, addresses: addresses, hosts: hosts, origin: origin,
       addressStates: addresses.map { _ in awaitsProbes ? .unprobed : .verified },
+      reachedHosts: awaitsProbes ? [] : Set(hosts),
       declaredLocality: declaredLocality, locality: locality, member: member, boot: boot,
       gossip: gossip, registered: now)
     devices.add(server, in: &index.clients)

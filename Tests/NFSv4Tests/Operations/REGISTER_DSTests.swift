@@ -40,19 +40,21 @@ import Testing
       REGISTER_DS4resok(
         stateid: Fixture.stateid, cookie: 0x4142_4344_4546_4748, leaseTime: 90,
         deviceid: Fixture.device, signingKey: Array(1...33), member: 0x1_0000_0002,
-        seeds: [Fixture.netaddr], zone: Array("z".utf8), rack: [], node: Array("n".utf8)),
+        seeds: [Fixture.netaddr], zone: Array("z".utf8), rack: [], node: Array("n".utf8),
+        grantKey: [9]),
       [
         7, 0x1112_1314, 0x1516_1718, 0x191a_1b1c, 0x4142_4344, 0x4546_4748,
         0x5a, 0x3132_3334, 0x3536_3738, 0x393a_3b3c, 0x3d3e_3f40, 0x21,
         0x0102_0304, 0x0506_0708, 0x090a_0b0c, 0x0d0e_0f10, 0x1112_1314, 0x1516_1718,
         0x191a_1b1c, 0x1d1e_1f20, 0x2100_0000, 1, 2, 1, 3,
         0x7463_7000, 0xd, 0x3139_322e, 0x302e_322e, 0x312e_382e, 0x3100_0000,
-        1, 0x7a00_0000, 0, 1, 0x6e00_0000,
+        1, 0x7a00_0000, 0, 1, 0x6e00_0000, 1, 0x0900_0000,
       ],
       [
         Corruption(11, 0x22, .tooLong(claimed: 0x22, limit: 33)),
         Corruption(23, 0x21, .tooLong(claimed: 0x21, limit: 32)),
         Corruption(31, 0x81, .tooLong(claimed: 0x81, limit: 128)),
+        Corruption(36, 0x21, .tooLong(claimed: 0x21, limit: 32)),
       ])
   }
 

@@ -2,8 +2,11 @@ import ClusterWire
 import Logging
 import NIOCore
 import NIOPosix
+import NodeIdentity
 import ONCRPC
 import RPC
+import Support
+import TestPKI
 import Testing
 
 @testable import ClusterRPC
@@ -11,37 +14,27 @@ import Testing
 /// A cluster member that sends the calls that a test specifies.
 struct TestMember {
   let connection: RPCConnection
-  private let authenticator: MessageAuthenticator
 
-  init(port: Int, keys: ClusterKeys) async throws {
-    connection = try await Self.connect(port)
-    authenticator = try await ClusterProof.prove(
-      on: connection, session: ClusterProof.member(77), keys: keys)
+  init(port: Int) async throws {
+    connection = try await Self.connect(port, as: TestPKI.shared.credentials(id: 77))
   }
 
-  /// Opens an unauthenticated connection.
-  static func connect(_ port: Int) async throws -> RPCConnection {
+  /// Opens a connection, without TLS unless there are credentials.
+  static func connect(
+    _ port: Int, as credentials: NodeCredentials? = nil, use: TLSUse = .callMember
+  ) async throws -> RPCConnection {
     try await RPCConnector.connect(
       host: "127.0.0.1", port: port, group: .singletonMultiThreadedEventLoopGroup,
-      service: NoCalls(), limits: RPCConnectionLimits(), timeout: .seconds(60), logger: quiet)
+      service: NoCalls(), limits: RPCConnectionLimits(), timeout: .seconds(60),
+      security: credentials, use: use, logger: quiet)
   }
 
   /// Calls a procedure and returns its results.
-  /// - Parameter isForged: whether to send a wrong MAC.
   /// - Throws: `RPCCallError`.
   func call(
-    _ procedure: BlockProtocol.Procedure, _ body: ByteBuffer = ByteBuffer(), isForged: Bool = false
+    _ procedure: BlockProtocol.Procedure, _ body: ByteBuffer = ByteBuffer()
   ) async throws -> ByteBuffer {
-    var message = ByteBuffer()
-    for piece in authenticator.authenticated([body], number: 1, procedure, .call) {
-      message.writeImmutableBuffer(piece)
-    }
-    if isForged {
-      let place = MessageAuthenticator.overheadBytes - 1
-      message.setInteger((message.getInteger(at: place, as: UInt8.self) ?? 0) ^ 1, at: place)
-    }
-    let answer = try await connection.callBlocks(procedure.rawValue, message)
-    return try #require(authenticator.opened(answer, procedure, .reply)).body
+    try await connection.callBlocks(procedure.rawValue, body)
   }
 }
 
@@ -62,7 +55,7 @@ extension RPCConnection {
 struct MemberService: RPCService {
   let calls: BlockCalls
 
-  func opened(_ connection: RPCConnection) {}
+  func opened(_ connection: RPCConnection) { calls.opened(connection) }
   func received(_ call: RPCCall, on connection: RPCConnection) {
     calls.received(call, on: connection)
   }
@@ -72,7 +65,8 @@ struct MemberService: RPCService {
   func listen() async throws -> (listener: RPCListener, port: Int) {
     let listener = try await RPCListener.bind(
       host: "127.0.0.1", port: 0, group: .singletonMultiThreadedEventLoopGroup, service: self,
-      limits: RPCConnectionLimits(), connectionLimit: 100, logger: quiet)
+      limits: RPCConnectionLimits(), connectionLimit: 100,
+      security: TestPKI.shared.credentials(id: 1), logger: quiet)
     return (listener, try #require(listener.localAddress?.port))
   }
 }

@@ -3,9 +3,11 @@ import NFSServer
 import NFSState
 import NIOCore
 import NIOPosix
+import NodeIdentity
 import Placement
 import Support
 import Swarm
+import TestPKI
 import Testing
 
 @testable import BlockStore
@@ -14,7 +16,6 @@ import Testing
 
 /// A running exchange for member 1, with its cache and a scripted MDS.
 struct RunningExchange {
-  static let keys = ClusterKeys([[UInt8](repeating: 7, count: 32)])
   static let blockBytes = 65_536
 
   let exchange: BlockExchange
@@ -30,12 +31,13 @@ struct RunningExchange {
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     let threads = NIOThreadPool(numberOfThreads: 2)
     threads.start()
-    let server = ScriptedMetadataServer(keys: keys, script: script)
+    let server = ScriptedMetadataServer(script: script)
     let origin = try await server.listen(on: group)
     let directory = ScratchDirectory()
     let store = try BlockStore.open(
       directory: directory.cache, quotaBytes: 64 << 20, freeSpaceFloorBytes: 0, logger: quiet)
-    let links = BlockLinks(own: 1, keys: keys, group: group, logger: quiet)
+    let links = BlockLinks(
+      own: 1, security: TestPKI.shared.credentials(id: 1), group: group, logger: quiet)
     links.setAddress(BlockExchange.originLink, ("127.0.0.1", server.port))
     let exchange = BlockExchange(
       own: Neighbor(id: MemberID(1), locality: Locality()), links: links, blockBytes: blockBytes,
@@ -46,7 +48,7 @@ struct RunningExchange {
     exchange.setSigningKey(server.signingKey)
     let export = FileID(hashing: ScriptedMetadataServer.handle.bytes).export
     exchange.cacheableExports.withLock { $0 = [export] }
-    let calls = BlockCalls(proofs: ConnectionProofs(keys: keys), handler: exchange) { _ in }
+    let calls = BlockCalls(handler: exchange)
     let (listener, port) = try await MemberService(calls: calls).listen()
     try await body(
       RunningExchange(
@@ -90,7 +92,7 @@ struct RunningExchange {
   /// Adds another member that advertises the block `key`.
   func meet(_ member: ScriptedMetadataServer, as id: MemberID, holding key: BlockKey) async throws {
     // The listener runs until the event loop group shuts down.
-    _ = try await member.listen(on: group)
+    _ = try await member.listen(on: group, as: TestPKI.shared.credentials(id: id))
     exchange.links.setAddress(id, ("127.0.0.1", member.port))
     exchange.insert(Neighbor(id: id, locality: Locality()))
     var holdings = Holdings(generation: 1)

@@ -267,7 +267,7 @@ import Testing
       await peer.eventually {
         peer.server.seen.withLock { seen in
           seen.connections.keys.contains { id in
-            seen.proven.contains(id) && !former.contains { $0.id == id }
+            !former.contains { $0.id == id }
               && seen.steps.contains(.init(opnum: .OP_BIND_CONN_TO_SESSION, connection: id))
           }
         }
@@ -301,9 +301,7 @@ import Testing
           _ = table.takeDropped()
         }
       } else {
-        peer.server.script.withLock {
-          $0.proofRefusals = Array(repeating: .otherKey, count: 1000)
-        }
+        peer.server.script.withLock { $0.refusesConnections = true }
         let others = peer.server.seen.withLock { $0.connections.values.map { $0 } }
         for connection in others { connection.close() }
       }
@@ -356,22 +354,6 @@ import Testing
     }
   }
 
-  @Test("a peer does not authenticate to a server that lacks the cluster key")
-  func unproven() async throws {
-    try await RunningPeer.with(Self.script()) { peer in
-      let connection = try await RPCConnector.connect(
-        host: "127.0.0.1", port: peer.server.port, group: peer.group, service: NoCalls(),
-        limits: RPCConnectionLimits(), timeout: .seconds(60), logger: Logger(label: "test"))
-      await #expect(throws: ProofError.unproven) {
-        try await ClusterProof.prove(
-          on: connection, session: Sessionid4(high: 0, low: 0),
-          keys: ClusterKeys([[UInt8](repeating: 8, count: 32)]))
-      }
-      #expect(peer.server.seen.withLock { !$0.proven.contains(connection.id) })
-      connection.close()
-    }
-  }
-
   @Test(
     "a permanent registration error terminates the peer",
     arguments: [Nfsstat4.NFS4ERR_NOTSUPP, .NFS4ERR_INVAL, .NFS4ERR_MINOR_VERS_MISMATCH])
@@ -380,20 +362,6 @@ import Testing
     script.registerStatus = status
     await #expect(throws: MetadataClientError.refused(status)) {
       try await RunningPeer.with(script) { _ in }
-    }
-  }
-
-  @Test(
-    "a failed key exchange with the MDS is logged and retried",
-    arguments: [ScriptedMetadataServer.ProofRefusal.noKey, .otherKey, .notAccepted])
-  func noProofYet(refusal: ScriptedMetadataServer.ProofRefusal) async throws {
-    var script = Self.script()
-    script.proofRefusals = [refusal]
-    let counts = CountingLogHandler.Counts()
-    let logger = Logger(label: "test") { _ in CountingLogHandler(counts: counts) }
-    try await RunningPeer.with(script, logger: logger) { peer in
-      #expect(peer.server.seen.withLock { $0.registrations } == 1)
-      #expect(counts.texts.withLock { $0.contains { $0.contains("gossip.key_file") } })
     }
   }
 
@@ -445,7 +413,7 @@ import Testing
       try await RunningPeer.with(script) { _ in }
     }
     script.registerStatus = .NFS4_OK
-    script.proofRefusals = [.unknownProgram]
+    script.isStockServer = true
     await #expect(throws: MetadataClientError.serverKnowsNoPeers) {
       try await RunningPeer.with(script) { _ in }
     }

@@ -1,4 +1,3 @@
-import ClusterRPC
 import Foundation
 import Logging
 import NIOCore
@@ -6,6 +5,8 @@ import NIOPosix
 import PeerServer
 import ServiceLifecycle
 import Settings
+import Support
+import TestPKI
 
 /// A running peer and its scripted MDS on the loopback interface.
 struct RunningPeer {
@@ -24,13 +25,9 @@ struct RunningPeer {
       path: "p2pnfs-peer-\(UUID().uuidString)", directoryHint: .isDirectory)
     try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
     defer { try? FileManager.default.removeItem(at: directory) }
-    let key = [UInt8](repeating: 7, count: 32)
-    let keyFile = directory.appending(path: "key")
-    try Data(key).base64EncodedString().write(
-      to: keyFile, atomically: false, encoding: .utf8)
-    try FileManager.default.setAttributes([.posixPermissions: 0o600], ofItemAtPath: keyFile.path)
+    let tls = try TestPKI.shared.writeSiteFiles(in: directory.path, role: .peer, name: "peer")
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-    let server = ScriptedMetadataServer(keys: ClusterKeys([key]), script: script)
+    let server = ScriptedMetadataServer(script: script)
     let listener = try await server.listen(on: group)
     let text = """
       role: peer
@@ -44,14 +41,14 @@ struct RunningPeer {
         free_space_floor: 0
       gossip:
         listen: 127.0.0.1:0
-        key_file: \(keyFile.path)
+      \(tls)
       admin:
         listen: 127.0.0.1:0
       """
     guard case .peer(let settings) = try NodeSettings.read(Array(text.utf8), file: "peer.yml")
     else { return }
     let (lines, line) = AsyncStream.makeStream(of: String.self)
-    let role = PeerRole(settings: settings, keys: KeyRing([key]), logger: logger) { line.yield($0) }
+    let role = PeerRole(settings: settings, keys: KeyRing([]), logger: logger) { line.yield($0) }
     let services = ServiceGroup(
       services: [role], gracefulShutdownSignals: [], cancellationSignals: [], logger: logger)
     try await withThrowingTaskGroup(of: Void.self) { tasks in

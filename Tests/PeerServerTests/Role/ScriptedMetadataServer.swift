@@ -9,11 +9,13 @@ import NFSSessions
 import NFSv4
 import NIOCore
 import NIOPosix
+import NodeIdentity
 import ONCRPC
 import RPC
 import Support
 import Swarm
 import Synchronization
+import TestPKI
 import VFS
 import XDR
 
@@ -22,11 +24,6 @@ final class ScriptedMetadataServer: RPCService {
   /// The part of a block to corrupt.
   enum Corruption: CaseIterable, Sendable {
     case index, encoding, length, digest, seal, bytes, noBytes
-  }
-
-  /// How to reject a peer's proof of the cluster key.
-  enum ProofRefusal: Sendable {
-    case unknownProgram, noKey, otherKey, notAccepted
   }
 
   struct Script: Sendable {
@@ -41,8 +38,10 @@ final class ScriptedMetadataServer: RPCService {
     /// The error statuses of the first REGISTER_DS requests.
     var registerRefusals: [Nfsstat4] = []
     var unregisterStatus = Nfsstat4.NFS4_OK
-    /// How the first key proofs of a peer are rejected.
-    var proofRefusals: [ProofRefusal] = []
+    /// Whether new connections are closed at once.
+    var refusesConnections = false
+    /// Whether the server lacks TLS and the block program, as other products do.
+    var isStockServer = false
     /// The reply to FETCH, if it is not to be the block.
     var takeAnswer: FETCH1res?
     /// The high halves of the IDs of files that peers may not cache.
@@ -53,8 +52,6 @@ final class ScriptedMetadataServer: RPCService {
     var keepAnswers: [KEEP1res] = []
     /// The corruption to apply to every block that is sent.
     var corruption: Corruption?
-    /// Whether FETCH may carry the fingerprint of a cached block. If not, it is GARBAGE_ARGS.
-    var knowsHeld = true
   }
 
   /// An operation and the connection on which it arrived.
@@ -71,9 +68,6 @@ final class ScriptedMetadataServer: RPCService {
     var delegReturns: [Stateid4] = []
     var connections: [ConnectionID: RPCConnection] = [:]
     var peer: Clientid4?
-    var proven: Set<ConnectionID> = []
-    /// The connections whose key proof will be rejected.
-    var notAccepted: Set<ConnectionID> = []
     /// REGISTER_DS and BIND_CONN_TO_SESSION.
     var steps: [Step] = []
     var keeps: [KEEP1args] = []
@@ -89,15 +83,13 @@ final class ScriptedMetadataServer: RPCService {
   let script: Mutex<Script>
   let seen = Mutex(Seen())
   let sessions: SessionService
-  private let proofs: ConnectionProofs
   let signer = BlockSigner(secret: SymmetricKey(data: [UInt8](repeating: 3, count: 32)))
   private let blockCalls = Mutex<BlockCalls?>(nil)
   /// The listen port, once it is bound.
   private let listening = Atomic<Int>(0)
   private let held = Mutex<[@Sendable () -> Void]>([])
 
-  init(keys: ClusterKeys, script: Script) {
-    proofs = ConnectionProofs(keys: keys)
+  init(script: Script) {
     self.script = Mutex(script)
     let start = ContinuousClock.now
     sessions = SessionService(
@@ -105,19 +97,21 @@ final class ScriptedMetadataServer: RPCService {
         owner: ServerOwner4(minorId: 0, majorId: [1]), scope: [1], roles: .USE_PNFS_MDS,
         implementation: nil, instance: 7, leaseSeconds: 90),
       now: { start.duration(to: .now) }, hasState: { _ in false }, onDropped: { _ in })
-    blockCalls.withLock {
-      $0 = BlockCalls(proofs: proofs, handler: self, onAuthenticationFailure: { _ in })
-    }
+    blockCalls.withLock { $0 = BlockCalls(handler: self) }
   }
 
   /// The public key that verifies its block signatures.
   var signingKey: [UInt8] { signer.publicKey }
 
   /// Listens on a free port of the loopback interface.
-  func listen(on group: any EventLoopGroup) async throws -> RPCListener {
+  func listen(
+    on group: any EventLoopGroup,
+    as credentials: NodeCredentials = TestPKI.shared.credentials(role: .mds, name: "mds", id: 1)
+  ) async throws -> RPCListener {
     let listener = try await RPCListener.bind(
       host: "127.0.0.1", port: 0, group: group, service: self, limits: RPCConnectionLimits(),
-      connectionLimit: 100, logger: quiet)
+      connectionLimit: 100, security: script.withLock { $0.isStockServer } ? nil : credentials,
+      logger: quiet)
     port = listener.localAddress?.port ?? 0
     return listener
   }
@@ -135,22 +129,22 @@ final class ScriptedMetadataServer: RPCService {
   }
 
   func opened(_ connection: RPCConnection) {
+    if script.withLock({ $0.refusesConnections }) { return connection.close() }
+    blockCalls.withLock { $0 }?.opened(connection)
     seen.withLock { $0.connections[connection.id] = connection }
   }
 
   func closed(_ connection: RPCConnection) {
     seen.withLock { _ = $0.connections.removeValue(forKey: connection.id) }
-    blockCalls.withLock { $0 }?.closed(connection)
     sessions.connectionClosed(connection.id)
   }
 
   func received(_ call: RPCCall, on connection: RPCConnection) {
     if call.prog == BlockProtocol.program {
-      if turnsAway(call, on: connection) { return }
-      blockCalls.withLock { $0 }?.received(call, on: connection)
-      if proofs.isProven(connection.id) {
-        seen.withLock { _ = $0.proven.insert(connection.id) }
+      if script.withLock({ $0.isStockServer }) {
+        return connection.reply(xid: call.xid, .progUnavail)
       }
+      blockCalls.withLock { $0 }?.received(call, on: connection)
       return
     }
     var header = XDRDecoder(call.arguments)
@@ -160,7 +154,9 @@ final class ScriptedMetadataServer: RPCService {
       let step = Step(opnum: .OP_BIND_CONN_TO_SESSION, connection: connection.id)
       seen.withLock { $0.steps.append(step) }
     }
-    let caller = Caller(principal: .sys(uid: 0, gid: 0, gids: []), address: [127, 0, 0, 1])
+    let caller = Caller(
+      principal: .sys(uid: 0, gid: 0, gids: []), address: [127, 0, 0, 1],
+      member: connection.identity.member?.id)
     switch sessions.open(call.arguments, caller: caller, connection: connection.id) {
     case .reply(let results): connection.reply(xid: call.xid, .success, results: results)
     case .garbage: connection.reply(xid: call.xid, .garbageArgs)
@@ -181,38 +177,6 @@ final class ScriptedMetadataServer: RPCService {
       } else {
         finish()
       }
-    }
-  }
-
-  /// Rejects a peer's key proof if the script says so.
-  /// - Returns: whether it replied to the call.
-  private func turnsAway(_ call: RPCCall, on connection: RPCConnection) -> Bool {
-    switch BlockProtocol.Procedure(rawValue: call.proc) {
-    case .CHALLENGE:
-      guard let session = try? CHALLENGE1args(xdr: call.arguments).sessionid,
-        sessions.withTable({ $0.clientid(of: session) != nil })
-      else { return false }
-      let refusal = script.withLock { script in
-        script.proofRefusals.isEmpty ? nil : script.proofRefusals.removeFirst()
-      }
-      switch refusal {
-      case nil: return false
-      case .unknownProgram: connection.reply(xid: call.xid, .progUnavail)
-      case .noKey: connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK))
-      case .otherKey:
-        let zeros = [UInt8](repeating: 0, count: 32)
-        connection.reply(
-          xid: call.xid, .success, results: [CHALLENGE1res(nonce: zeros, proof: zeros).xdr])
-      case .notAccepted:
-        seen.withLock { _ = $0.notAccepted.insert(connection.id) }
-        return false
-      }
-      return true
-    case .PROVE where seen.withLock({ $0.notAccepted.contains(connection.id) }):
-      connection.reply(
-        xid: call.xid, .success, results: [PROVE1res(status: .PROVE1_REFUSED).xdr])
-      return true
-    default: return false
     }
   }
 
@@ -318,16 +282,11 @@ final class ScriptedMetadataServer: RPCService {
     let start = Int(arguments.index) * file.blockBytes
     guard start < script.content.count else { return .refused }
     let end = min(start + file.blockBytes, script.content.count)
-    let stored = StoredBlock.compressing(ByteBuffer(bytes: script.content[start..<end]))
+    let plain = ByteBuffer(bytes: script.content[start..<end])
     let key = BlockKey(version: file.version, index: arguments.index)
-    guard let signature = signer.sign(key, plainBytes: end - start, digest: stored.digest) else {
-      return .busy
-    }
-    let block = Block1(
-      index: arguments.index, encoding: UInt32(stored.encoding.rawValue),
-      plainBytes: UInt32(stored.plainBytes),
-      digest: ClusterWire.BlockDigest(high: stored.digest.high, low: stored.digest.low),
-      signature: ByteBuffer(bytes: signature.bytes), bytes: stored.bytes)
+    guard let manifest = signer.sign([BlockSigner.digest(of: plain)], from: key),
+      let block = StoredBlock.compressing(plain).attaching(manifest).wire(index: key.index)
+    else { return .busy }
     return .block(Self.spoilt(block, script.corruption))
   }
 
@@ -338,8 +297,8 @@ final class ScriptedMetadataServer: RPCService {
     case .index: block.index += 1
     case .encoding: block.encoding = 7
     case .length: block.plainBytes -= 1
-    case .digest: block.digest.low ^= 1
-    case .seal: block.signature = ByteBuffer(bytes: block.signature.readableBytesView.map { ~$0 })
+    case .digest: block.manifest.digests[0][0] ^= 1
+    case .seal: block.manifest.signature[0] ^= 1
     case .bytes:
       var bytes = Array(block.bytes.readableBytesView)
       bytes[bytes.count - 1] ^= 1
@@ -379,9 +338,7 @@ extension ScriptedMetadataServer: MemberCallHandler {
   func received(_ call: MemberCall) {
     switch call.procedure {
     case .FETCH:
-      guard let arguments = try? FETCH1args(xdr: call.body),
-        arguments.held == nil || script.withLock({ $0.knowsHeld })
-      else { return call.refuse() }
+      guard let arguments = try? FETCH1args(xdr: call.body) else { return call.refuse() }
       let answer = taken(arguments)
       guard case .block(let block) = answer else { return call.reply(answer) }
       call.reply(FETCH1res.block(call.needed(of: block)))
@@ -393,9 +350,12 @@ extension ScriptedMetadataServer: MemberCallHandler {
       }
       call.reply([])
     case .CANCEL, .PRIORITIZE, .DEADLOCK_PROBE: call.reply([])
-    case .NULL, .CHALLENGE, .PROVE, .IDENTIFY, .SYNC, .REPORT: call.refuse()
-    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS: call.refuse()
     case .KEEP: kept(call)
+    case .TRUST:
+      // Nothing changes, so a call that waits for the next version gets no reply.
+      guard (try? TRUST1args(xdr: call.body))?.version == 0 else { return }
+      call.reply(TRUST1res(version: 1, gossipKeys: [[UInt8](repeating: 7, count: 32)]))
+    default: call.refuse()
     }
   }
 }

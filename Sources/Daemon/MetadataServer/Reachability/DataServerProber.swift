@@ -6,7 +6,9 @@ import NFSServer
 import NFSState
 import NFSv4
 import NIOCore
+import RPC
 import Settings
+import Support
 import Synchronization
 import Telemetry
 
@@ -50,15 +52,17 @@ final class DataServerProber: Sendable {
 
   private let state = Mutex(State())
   private let operations: MetadataOperations<PosixTree>
+  private let security: any ConnectionSecurity
   private let loop: any EventLoop
   private let problems: ProblemTracker
   private let logger: Logger
 
   init(
-    operations: MetadataOperations<PosixTree>, loop: any EventLoop, problems: ProblemTracker,
-    logger: Logger
+    operations: MetadataOperations<PosixTree>, security: any ConnectionSecurity,
+    loop: any EventLoop, problems: ProblemTracker, logger: Logger
   ) {
     self.operations = operations
+    self.security = security
     self.loop = loop
     self.problems = problems
     self.logger = logger
@@ -134,8 +138,9 @@ final class DataServerProber: Sendable {
       let endpoint = Endpoint(server.addresses[target.addressIndex])
     else { return nil }
     let outcome = await AddressProbe.identify(
-      host: endpoint.host, port: endpoint.port, group: loop, logger: logger)
-    guard !state.withLock({ $0.isStopped }), let result = result(of: outcome, for: server),
+      host: endpoint.host, port: endpoint.port, security: security, group: loop, logger: logger)
+    guard !state.withLock({ $0.isStopped }),
+      let result = result(of: outcome, for: server, at: server.hosts[target.addressIndex]),
       let new = operations.selector.recordProbe(
         result, of: server.id, addressIndex: target.addressIndex)
     else { return nil }
@@ -149,11 +154,22 @@ final class DataServerProber: Sendable {
     return new
   }
 
-  private func result(of outcome: AddressProbe.Outcome, for server: DataServer) -> ProbeResult? {
+  private func result(
+    of outcome: AddressProbe.Outcome, for server: DataServer, at host: HostAddress
+  ) -> ProbeResult? {
     switch outcome {
     case .inconclusive: return nil
     case .failed(let reason): return .noReply(reason)
-    case .replied(IDENTIFY1res(member: server.member, boot: server.boot)): return .replied
+    case .replied(IDENTIFY1res(member: server.member, boot: server.boot)):
+      guard host != server.origin else { return .replied }
+      // The address must not belong to another peer's node, where any user could forward a port to
+      // this peer.
+      let owner = operations.withState { state in
+        state.devices.servers.values.first {
+          $0.member != server.member && $0.origin == host && $0.hosts.contains(host)
+        }?.name
+      }
+      return owner.map { .wrongMember("the address belongs to the peer \($0)") } ?? .replied
     case .replied(let other):
       guard other.boot != 0 else { return .wrongMember("an MDS listens there") }
       let name = operations.withState { state in

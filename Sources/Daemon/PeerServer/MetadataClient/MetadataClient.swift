@@ -1,4 +1,5 @@
 import ClusterRPC
+import ClusterWire
 import Logging
 import NFSClient
 import NFSState
@@ -11,7 +12,7 @@ import Synchronization
 /// The peer's NFS client for the MDS. It maintains one NFSv4.2 session with a backchannel,
 /// reconnects after failures, and registers the peer as a data server within that session.
 ///
-///     connect → (session? BIND_CONN_TO_SESSION : EXCHANGE_ID, CREATE_SESSION) → CHALLENGE, PROVE
+///     connect → TLS handshake → (session? BIND_CONN_TO_SESSION : EXCHANGE_ID, CREATE_SESSION)
 ///             → RECLAIM_COMPLETE → REGISTER_DS → serving, renewed by SEQUENCE
 ///     serving → connection lost → reconnect immediately, same session, same registration
 ///             → session lost (BADSESSION …) → all grants end → connect and start over
@@ -26,9 +27,11 @@ final class MetadataClient: Sendable {
     var owner: ClientOwner4
     /// The credential of all requests.
     var credential: OpaqueAuth
-    var keys: ClusterKeys
+    var security: any ConnectionSecurity
     /// Returns the REGISTER_DS arguments for a connection. If nil, the peer does not register.
     var registration: (@Sendable (RPCConnection) async throws -> REGISTER_DS4args)?
+    /// Obtains a certificate before connecting, and receives revocations over the connection.
+    var enrollment: Enrollment?
   }
 
   static let waitingLimit = 4096
@@ -37,6 +40,8 @@ final class MetadataClient: Sendable {
 
   struct State: Sendable {
     var registration: REGISTER_DS4resok?
+    /// Verifies the grants in layouts; nil if the MDS has sent no key.
+    var grantSecret: GrantSecret?
     var registeredAt = Duration.zero
     /// The addresses that the peer registered, to which the MDS directs clients.
     var registeredAddresses: [DsregAddr4] = []
@@ -55,8 +60,7 @@ final class MetadataClient: Sendable {
 
   let state = Mutex(State())
   let configuration: Configuration
-  /// The session with the MDS. An attached connection has always proven the cluster key and is
-  /// bound to the session.
+  /// The session with the MDS. An attached connection is always bound to the session.
   let session: ClientSession
   let grants: GrantStore
   let directories: DirectoryLease
@@ -98,7 +102,7 @@ final class MetadataClient: Sendable {
   func run() async throws {
     var backoff = Backoff()
     var random = SystemRandomNumberGenerator()
-    var isOut = false
+    var (isOut, wasDistrusted) = (false, false)
     while !state.withLock({ $0.isStopping }) {
       do {
         try await serveOneConnection {
@@ -112,8 +116,10 @@ final class MetadataClient: Sendable {
       } catch is CancellationError {
         break
       } catch {
-        complain(of: error, isNews: !isOut)
-        isOut = true
+        // Log an untrusted MDS certificate even if the outage has already been logged.
+        let isDistrusted = (error as? HandshakeFailure)?.cause == .foreign
+        complain(of: error, isNews: !isOut || (isDistrusted && !wasDistrusted))
+        (isOut, wasDistrusted) = (true, isDistrusted)
       }
       guard !state.withLock({ $0.isStopping }) else { break }
       let wait = backoff.wait(random: &random)
@@ -127,10 +133,16 @@ final class MetadataClient: Sendable {
   private func complain(of error: any Error, isNews: Bool) {
     let text: Logger.Message =
       switch error {
-      case ProofError.unproven:
-        "the MDS did not prove that it has the cluster's key; compare gossip.key_file on both nodes"
-      case ProofError.refused:
-        "the MDS rejected this peer's copy of the cluster's key; compare gossip.key_file"
+      case is JoinRefusal1: "cannot join the cluster, trying again"
+      case let failure as HandshakeFailure where failure.cause == .foreign:
+        """
+        the MDS's certificate is not from this peer's CA; if the MDS has a new state_dir, stop the \
+        peer, remove the file 'identity' from cache.path and start it
+        """
+      case is HandshakeFailure:
+        "the TLS handshake with the MDS failed, trying again; check the certificates of both nodes"
+      case ConnectionFault.wrongMember:
+        "a peer listens at the address in 'mds', trying again; set it to the metadata server"
       case ConnectionFailure.noGossip:
         """
         cannot open the gossip socket, trying again; check that gossip.listen is a local address \
@@ -140,8 +152,6 @@ final class MetadataClient: Sendable {
         "the MDS rejected this peer's registration, trying again"
       case RPCCallError.refused(.progMismatch):
         "the MDS uses another version of the peer protocol; install the same version on both nodes"
-      case RPCCallError.refused:
-        "the MDS does not accept peers, trying again; check that it has gossip.key_file set"
       default:
         """
         cannot connect to the metadata server, trying again; check that it is running and that \
@@ -159,21 +169,49 @@ final class MetadataClient: Sendable {
 
   // MARK: One connection
 
-  private func serveOneConnection(established: () -> Void) async throws {
+  /// Opens a connection to a member that has the certificate of the MDS.
+  func connect(service: any RPCService) async throws -> RPCConnection {
+    do {
+      return try await RPCConnector.connect(
+        to: .mds, host: configuration.host, port: configuration.port,
+        security: configuration.security, group: group, service: service, timeout: .seconds(5),
+        logger: logger)
+    } catch let failure as HandshakeFailure where failure.cause == .protocolError {
+      try await checkProgram()
+      throw failure
+    }
+  }
+
+  /// Throws a clearer error than a failed handshake if the server is another product or version.
+  private func checkProgram() async throws {
     let connection = try await RPCConnector.connect(
-      host: configuration.host, port: configuration.port, group: group,
-      service: CallbackService(client: self), limits: RPCConnectionLimits(),
-      timeout: .seconds(5), logger: logger)
+      host: configuration.host, port: configuration.port, group: group, service: NoCalls(),
+      limits: RPCConnectionLimits(), timeout: .seconds(5), logger: logger)
     defer { connection.close() }
+    do {
+      _ = try await connection.call(
+        program: BlockProtocol.program, version: BlockProtocol.version,
+        procedure: BlockProtocol.Procedure.NULL.rawValue, arguments: ByteBuffer(),
+        timeout: Self.requestTimeout
+      ).get()
+    } catch RPCCallError.refused(.progUnavail) {
+      // This reply is not authenticated, so it must not stop a peer that has been in service.
+      guard state.withLock({ $0.registeredAddresses.isEmpty }) else { return }
+      throw MetadataClientError.serverKnowsNoPeers
+    }
+  }
+
+  private func serveOneConnection(established: () -> Void) async throws {
+    try await configuration.enrollment?.joinIfNeeded()
+    let connection = try await connect(service: CallbackService(client: self))
+    defer { connection.close() }
+    let version = try await configuration.enrollment?.attach(connection) ?? 0
+    // Leaving this scope cancels the task and waits for it.
+    async let _: Void? = configuration.enrollment?.run(from: version, on: connection)
     let wakeUp = wakeUp
     connection.channel.closeFuture.whenComplete { _ in wakeUp.yield() }
-    // A peer connects from an ordinary port. Proving the key first makes its client ID privileged,
-    // so that other users of this host cannot replace it.
-    let former = session.id
-    try await prove(on: connection, for: former ?? ClusterProof.member(0))
     let isNew = try await ensureSession(on: connection)
-    guard let current = session.id else { throw ConnectionFailure.sessionLost }
-    if current != former { try await prove(on: connection, for: current) }
+    guard session.id != nil else { throw ConnectionFailure.sessionLost }
     session.attach(connection)
     defer { session.detach(connection) }
     if isNew {
@@ -187,14 +225,6 @@ final class MetadataClient: Sendable {
     directories.requestSync()
     try await compareAddresses(connection)
     try await keepAlive(connection, established: established)
-  }
-
-  private func prove(on connection: RPCConnection, for session: Sessionid4) async throws {
-    do {
-      try await ClusterProof.prove(on: connection, session: session, keys: configuration.keys)
-    } catch ProofError.unknownProgram {
-      throw MetadataClientError.serverKnowsNoPeers
-    }
   }
 
   /// Registers, renews the lease and rebinds the backchannel until the connection or session ends.
@@ -273,12 +303,20 @@ final class MetadataClient: Sendable {
       grants.lease.setLease(seconds: resok.leaseTime)
       state.withLock { state in
         state.registration = resok
+        state.grantSecret = resok.grantKey.isEmpty ? nil : GrantSecret(resok.grantKey)
         state.registeredAt = MonotonicClock.now()
         state.registeredAddresses = arguments.addrs
         state.leaseSeconds = resok.leaseTime
       }
       logger.notice(
         "registered as a data server", metadata: ["lease_seconds": "\(resok.leaseTime)"])
+      let declared = [arguments.zone, arguments.rack, arguments.node]
+      if zip(declared, [resok.zone, resok.rack, resok.node]).contains(where: {
+        !$0.isEmpty && $1.isEmpty
+      }) {
+        logger.warning(
+          "the MDS ignored part of 'locality'; add this peer's address to 'localities' on the MDS")
+      }
       await onRegistered(resok, connection)
     } catch ClientError.status(let status, operation: _) {
       switch status {
@@ -300,10 +338,13 @@ final class MetadataClient: Sendable {
   private static func reason(_ status: Nfsstat4) -> StaticString {
     switch status {
     case .NFS4ERR_ACCESS:
-      "the MDS does not allow a data server at this address; add it to 'clients' of an export"
+      """
+      the MDS does not allow a data server at this address; add it to 'clients' of an export, \
+      and any other advertised address to 'peer_addresses'
+      """
     case .NFS4ERR_BADXDR:
       "the MDS runs an incompatible version, trying again; upgrade the MDS or this peer"
-    default: "the MDS has not authenticated this peer's cluster key, trying again"
+    default: "the MDS does not accept this certificate for a data server; it must name a peer"
     }
   }
 

@@ -1,4 +1,3 @@
-import ClusterRPC
 import Logging
 import NFSClient
 import NFSState
@@ -97,10 +96,7 @@ struct LockSession {
   }
 
   private mutating func serveOneConnection() async throws {
-    let client = context.client
-    let connection = try await RPCConnector.connect(
-      host: client.configuration.host, port: client.configuration.port, group: client.group,
-      service: link, limits: RPCConnectionLimits(), timeout: .seconds(5), logger: client.logger)
+    let connection = try await context.client.connect(service: link)
     defer {
       session.detach(connection)
       connection.close()
@@ -134,10 +130,7 @@ struct LockSession {
 
   /// Attaches the connection to the existing session, or to a new one.
   private mutating func join(on connection: RPCConnection) async throws {
-    let (former, keys) = (session.id, context.client.configuration.keys)
-    try await ClusterProof.prove(
-      on: connection, session: former ?? ClusterProof.member(0), keys: keys)
-    if former != nil {
+    if session.id != nil {
       do {
         try await session.bind(connection)
         return session.attach(connection)
@@ -146,10 +139,9 @@ struct LockSession {
       }
     }
     let client = try await session.exchangeId(on: connection)
-    let created = try await session.create(
+    _ = try await session.create(
       for: client.clientid, sequence: client.sequenceid, on: connection)
     clientid = client.clientid
-    try await ClusterProof.prove(on: connection, session: created.sessionid, keys: keys)
     session.attach(connection)
   }
 

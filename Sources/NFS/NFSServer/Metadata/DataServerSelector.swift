@@ -85,7 +85,7 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
   /// need not be registered, because it forwards calls also while it drains.
   func isOnNode(_ address: HostAddress, ofPeer clientid: Clientid4, at peer: HostAddress) -> Bool {
     let server = withState { $0.devices.dataServer(of: clientid, in: $0.index.clients) }
-    return server?.hosts.contains(address) == true
+    return server?.ownHosts.contains(address) == true
       || Distance(from: policy.locality(address), to: server?.locality ?? policy.locality(peer))
         == .sameNode
   }
@@ -107,8 +107,10 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
   }
 
   /// The locality of a data server. The MDS's `localities` override what the peer declares.
-  func locality(ofServerAt address: HostAddress, declared: Locality) -> Locality {
-    let configured = policy.locality(address)
+  /// - Parameter hosts: see `DataServer.ownHosts`. The first that `localities` covers applies.
+  public func locality(ofServerAt hosts: [HostAddress], declared: Locality) -> Locality {
+    let configured = hosts.map(policy.locality).first { $0 != Locality() } ?? Locality()
+    let declared = policy.unassignedLabels(declared)
     return Locality(
       zone: configured.zone ?? declared.zone, rack: configured.rack ?? declared.rack,
       node: configured.node ?? declared.node)
@@ -118,7 +120,7 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
   /// would now name a different one.
   public func localitiesChanged() {
     let localities = withState { $0.devices.servers }.mapValues {
-      locality(ofServerAt: $0.hosts.first ?? .unknown, declared: $0.declaredLocality)
+      locality(ofServerAt: $0.ownHosts, declared: $0.declaredLocality)
     }
     let candidates = withState { state in
       state.devices.setLocalities(localities)
@@ -152,6 +154,10 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
     let change = withState { $0.recordProbe(result, of: id, addressIndex: addressIndex, now: now) }
     guard let change else { return nil }
     issue(change.directives)
+    if change.new != change.old, let server = withState({ $0.devices.servers[id] }) {
+      let current = locality(ofServerAt: server.ownHosts, declared: server.declaredLocality)
+      if current != server.locality { withState { $0.devices.setLocalities([id: current]) } }
+    }
     if change.new.isUsable, !change.old.isUsable { moveClients(nearer: id) }
     return change.new
   }

@@ -9,8 +9,19 @@ extension MetadataOperations {
   func registerDs(
     _ arguments: REGISTER_DS4args, _ context: inout Context
   ) throws(Nfsstat4) -> REGISTER_DS4resok {
+    do throws(Nfsstat4) {
+      return try register(arguments, &context)
+    } catch {
+      serverState.events?.registrationRefused(on: context.ticket.connection, error)
+      throw error
+    }
+  }
+
+  private func register(
+    _ arguments: REGISTER_DS4args, _ context: inout Context
+  ) throws(Nfsstat4) -> REGISTER_DS4resok {
     let (caller, connection) = (context.caller, context.ticket.connection)
-    guard cluster.isProven(connection, session: context.ticket.sessionid) else {
+    guard let member = cluster.member(on: connection), member.role == .peer else {
       throw .NFS4ERR_PERM
     }
     guard policy.grantsLayouts else { throw .NFS4ERR_NOTSUPP }
@@ -19,6 +30,7 @@ extension MetadataOperations {
     guard arguments.flags.isSubset(of: [.READ_ONLY, .HAS_CACHE]), arguments.member != 0 else {
       throw .NFS4ERR_INVAL
     }
+    guard arguments.member == member.id.rawValue else { throw .NFS4ERR_PERM }
     let clientid = context.clientid
     guard sessions.withTable({ $0.hasBackchannel(clientid) }) else {
       // Without callbacks, delegations could not be recalled and grants could not be revoked.
@@ -36,18 +48,22 @@ extension MetadataOperations {
     // Stock clients use their mount's minor version with data servers, so both are required.
     guard arguments.minorversions & 0b110 == 0b110 else { throw .NFS4ERR_MINOR_VERS_MISMATCH }
     let hosts = parsed.compactMap { $0?.host }
+    let certified = [caller.address] + member.addresses
+    guard hosts.allSatisfy({ certified.contains($0) || policy.mayAdvertise($0) }) else {
+      throw .NFS4ERR_ACCESS
+    }
     let said = Locality(
       zone: Self.text(arguments.zone), rack: Self.text(arguments.rack),
       node: Self.text(arguments.node))
     let locality = selector.locality(
-      ofServerAt: hosts.first ?? caller.address, declared: said)
+      ofServerAt: (policy.probesAddresses ? [] : hosts) + [caller.address], declared: said)
     let now = now()
     let (server, directives, others) = try withState { state throws(Nfsstat4) in
       state.index.clients.add(context.clientid, from: context.caller.address)
       let (server, ended) = try state.register(
-        clientid: clientid, name: Self.text(arguments.name) ?? "", addresses: addresses,
+        clientid: clientid, name: member.name, addresses: addresses,
         hosts: hosts, origin: caller.address, locality: locality,
-        declaredLocality: said, member: MemberID(arguments.member), boot: arguments.verifier,
+        declaredLocality: said, member: member.id, boot: arguments.verifier,
         gossip: arguments.gossip, awaitsProbes: policy.probesAddresses, now: now)
       return (server, ended, Self.seeds(state.devices.servers.values, for: server))
     }
@@ -64,7 +80,7 @@ extension MetadataOperations {
       signingKey: identity.signingKey, member: identity.member.rawValue,
       seeds: (identity.gossipPort == 0 ? [] : [own].compactMap { $0 }) + others,
       zone: Array((locality.zone ?? "").utf8), rack: Array((locality.rack ?? "").utf8),
-      node: Array((locality.node ?? "").utf8))
+      node: Array((locality.node ?? "").utf8), grantKey: cluster.grantKey(of: member.id))
   }
 
   /// Returns up to eight gossip seeds. The choice is deterministic and differs between newcomers.

@@ -6,12 +6,15 @@ extension SessionTable {
   /// EXCHANGE_ID (RFC 8881 §18.35.4, cases 1 to 9). Creates or looks up a client ID.
   /// - Parameters:
   ///   - isPrivileged: see `Caller.isPrivileged`.
+  ///   - member: see `Caller.member`.
+  ///   - transport: see `Caller.transport`.
   ///   - hasState: whether a client holds state other than sessions; called for clients without
   ///     one.
   ///   - isNameTaken: whether another client with that name may still return after a restart.
   public mutating func exchangeId(
     _ arguments: EXCHANGE_ID4args, principal: RPCPrincipal, address: HostAddress, now: Duration,
-    isPrivileged: Bool = true, hasState: (Clientid4) -> Bool = { _ in false },
+    isPrivileged: Bool = true, member: MemberID? = nil, transport: TransportSecurity? = nil,
+    hasState: (Clientid4) -> Bool = { _ in false },
     isNameTaken: (ReclaimKey) -> Bool = { _ in false }
   ) throws(Nfsstat4) -> EXCHANGE_ID4resok {
     guard isWellFormed(arguments.flags) else { throw .NFS4ERR_INVAL }
@@ -58,6 +61,8 @@ extension SessionTable {
       clientid: UInt64(identity.instance) << 32 | UInt64(nextClient), owner: owner,
       principal: key, address: address, now: now)
     record.isPrivileged = isPrivileged
+    record.member = member
+    record.transport = transport
     record.followsReferrals = arguments.flags.contains(.SUPP_MOVED_REFER)
     nextClient &+= 1
     try admit(record, hasState: hasState)

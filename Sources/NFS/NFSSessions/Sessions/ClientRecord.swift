@@ -13,6 +13,8 @@ public struct ClientRecord: Sendable {
   public internal(set) var isConfirmed = false
   /// Whether the client has sent RECLAIM_COMPLETE for all file systems.
   public internal(set) var hasReclaimed = false
+  /// The IDs of the exports that the client has entered.
+  var mountedExports: Set<UInt32> = []
   /// Whether the client held state when the server restarted and may reclaim it.
   var mayReclaim = false
   public internal(set) var sessions: [Sessionid4] = []
@@ -41,6 +43,10 @@ public struct ClientRecord: Sendable {
   var principal: PrincipalKey
   /// Whether a privileged caller created the client ID: see `SessionTable.isProtected`.
   public internal(set) var isPrivileged = false
+  /// The cluster member that created the client ID; nil for an NFS client.
+  public internal(set) var member: MemberID?
+  /// The transport security of all of the client's connections: see `Caller.transport`.
+  public internal(set) var transport: TransportSecurity?
   /// Whether the client has said that it follows referrals (SUPP_MOVED_REFER).
   public internal(set) var followsReferrals = false
   /// The sequence ID that the next CREATE_SESSION must carry (`eir_sequenceid`).

@@ -1,5 +1,6 @@
 import NFSv4
 import Support
+import VFS
 
 /// Keeps unprivileged users of a host away from the client ID and sessions of its kernel.
 ///
@@ -12,6 +13,36 @@ extension SessionTable {
     case owner(ClientOwner4)
     case client(Clientid4)
     case session(Sessionid4)
+
+    /// The status for a caller that may not use the target. A client ID or session appears not to
+    /// exist.
+    var refusal: Nfsstat4 {
+      switch self {
+      case .owner: .NFS4ERR_CLID_INUSE
+      case .client: .NFS4ERR_STALE_CLIENTID
+      case .session: .NFS4ERR_BADSESSION
+      }
+    }
+  }
+
+  /// Whether the target was created by another kind of caller. Members cannot use each other's
+  /// client IDs or those of NFS clients, and NFS clients cannot use those of members. A client ID
+  /// is bound to one transport security mode, so that its cached replies, callbacks and grants
+  /// never reach a connection with a different mode.
+  func isForeign(_ target: Target, to caller: Caller) -> Bool {
+    switch target {
+    case .owner(let owner):
+      if let named = owner.namedMember, named != caller.member { return true }
+      return [confirmedByOwner[owner.ownerid], unconfirmedByOwner[owner.ownerid]].contains {
+        $0.map { isForeign(.client($0), to: caller) } ?? false
+      }
+    case .client(let clientid):
+      guard let index = clients.index(forKey: clientid) else { return false }
+      return clients.values[index].member != caller.member
+        || clients.values[index].transport != caller.transport
+    case .session(let sessionid):
+      return clientid(of: sessionid).map { isForeign(.client($0), to: caller) } ?? false
+    }
   }
 
   /// Whether only privileged callers may use the target. That is the case if a privileged caller
@@ -42,5 +73,35 @@ extension SessionTable {
     if hasMetadataExports { expectsMigratedMounts = true }
     return expectsMigratedMounts && isProtected(.session(sessionid))
       && sessions[sessionid]?.privilegedCreator == address
+  }
+}
+
+extension ClientOwner4 {
+  /// Returns the owner under which a client is recorded, which is different for each transport.
+  ///
+  /// Linux uses one owner for all its mounts, and merges those that get the same client ID into one
+  /// connection. A mount with TLS could otherwise end up on the connection of a mount without.
+  /// - Throws: NFS4ERR_INVAL if the result is too long for an owner.
+  func qualified(by transport: TransportSecurity) throws(Nfsstat4) -> ClientOwner4 {
+    func suffix(_ transport: TransportSecurity) -> [UInt8] {
+      Array(" (xprtsec=\(transport.rawValue))".utf8)
+    }
+    let looksQualified = TransportSecurity.allCases.contains {
+      ownerid.reversed().starts(with: suffix($0).reversed())
+    }
+    guard transport != .plain || looksQualified else { return self }
+    let name = ownerid + suffix(transport)
+    guard name.count <= NFS4.OPAQUE_LIMIT else { throw .NFS4ERR_INVAL }
+    return ClientOwner4(verifier: verifier, ownerid: name)
+  }
+
+  /// The member for which an owner of the form `p2pnfs peer NAME/ID[ …]` is reserved. The table is
+  /// empty after a restart, and an impostor could otherwise end that member's grace period.
+  fileprivate var namedMember: MemberID? {
+    guard ownerid.starts(with: "p2pnfs peer ".utf8),
+      let slash = ownerid.lastIndex(of: UInt8(ascii: "/"))
+    else { return nil }
+    let digits = ownerid[(slash + 1)...].prefix { $0 != UInt8(ascii: " ") }
+    return UInt64(String(decoding: digits, as: UTF8.self), radix: 16).map { MemberID($0) }
   }
 }

@@ -15,6 +15,9 @@ public struct DataServer: Sendable {
   public let origin: HostAddress?
   /// The result of probing each of `addresses`.
   public internal(set) var addressStates: [AddressState]
+  /// The members of `hosts` at which a probe has reached this data server and no other since. A
+  /// missed probe does not remove one, so a firewall does not change the data server's locality.
+  var reachedHosts: Set<HostAddress>
   /// The locality in the peer's own configuration.
   public let declaredLocality: Locality
   /// `declaredLocality`, overridden by the `localities` of the MDS.
@@ -42,6 +45,12 @@ public struct DataServer: Sendable {
   public internal(set) var isDraining = false
   /// False while its connection is down. New layouts do not name an unreachable data server.
   public var isReachable = true
+
+  /// The addresses that are known to be the data server's: those of `hosts` at which it has been
+  /// reached, and then `origin`. The others are only claims.
+  public var ownHosts: [HostAddress] {
+    hosts.filter { $0 == origin || reachedHosts.contains($0) } + [origin].compactMap { $0 }
+  }
 
   /// Whether all its addresses are verified, and it has had no fault and no new layout since
   /// `time`.

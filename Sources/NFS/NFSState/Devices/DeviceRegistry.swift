@@ -18,6 +18,10 @@ public struct DeviceRegistry: Sendable {
   /// The maximum number of unregistered data servers that are remembered.
   private static var formerLimit: Int { 256 }
 
+  /// The maximum number of data servers with one member ID. Honest peers share an ID only if their
+  /// cache directory was copied.
+  static var registrationsPerMember: Int { 4 }
+
   /// The registered data servers by ID.
   public private(set) var servers: [UInt64: DataServer] = [:]
   /// Recently unregistered data servers. Clients may just have received layouts that name them.
@@ -145,6 +149,11 @@ public struct DeviceRegistry: Sendable {
     let old = server.addressStates[index]
     let new = old.next(after: result)
     servers[id]?.addressStates[index] = new
+    switch result {
+    case .replied: servers[id]?.reachedHosts.insert(server.hosts[index])
+    case .wrongMember: servers[id]?.reachedHosts.remove(server.hosts[index])
+    case .noReply: break
+    }
     if old.isUsable, new != .verified { servers[id]?.lastFault = now }
     guard old.isUsable != new.isUsable else { return (old, new) }
     // Clients cache devices, so a different address list needs a different device ID.

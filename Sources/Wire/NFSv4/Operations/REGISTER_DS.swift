@@ -5,7 +5,7 @@ import XDR
 /// It needs no current filehandle. The registration belongs to the session's client ID. It ends
 /// with that client ID (lease expiry, EXCHANGE_ID with a new verifier, or DESTROY_CLIENTID), with
 /// UNREGISTER_DS, or when the same client registers again. While it lasts, the MDS may include the
-/// peer in layouts. The MDS refuses callers that have not proved that they hold the cluster key.
+/// peer in layouts. The MDS refuses callers without the certificate of the member they name.
 ///
 /// The peer handles the reply as follows; `docs/peer-protocol.md` has the full table.
 /// - `NFS4_OK`: the peer is registered, and serves filehandles that carry the returned cookie.
@@ -167,6 +167,7 @@ public struct REGISTER_DS4args: XDRCodable, Hashable, Sendable {
 ///         opaque    rdr_zone<128>;   /* the locality that the MDS assigns to the data server */
 ///         opaque    rdr_rack<128>;
 ///         opaque    rdr_node<128>;
+///         opaque    rdr_grant_key<32>; /* authenticates the grants in layouts for this member */
 ///     };
 ///     union REGISTER_DS4res switch (nfsstat4 rdr_status) {
 ///         case NFS4_OK: REGISTER_DS4resok rdr_resok4; default: void;
@@ -176,6 +177,8 @@ public struct REGISTER_DS4resok: XDRCodable, Hashable, Sendable {
   public static let seedLimit = 32
   /// The length of the public key that verifies block signatures, in bytes.
   public static let signingKeyBytes = 33
+  /// The length of the key that authenticates grants, in bytes.
+  public static let grantKeyBytes = 32
 
   public var stateid: Stateid4
   public var cookie: UInt64
@@ -187,10 +190,13 @@ public struct REGISTER_DS4resok: XDRCodable, Hashable, Sendable {
   public var zone: [UInt8]
   public var rack: [UInt8]
   public var node: [UInt8]
+  /// The key that authenticates grants; empty if the MDS does not put grants into layouts.
+  public var grantKey: [UInt8]
 
   public init(
     stateid: Stateid4, cookie: UInt64, leaseTime: UInt32, deviceid: Deviceid4, signingKey: [UInt8],
-    member: UInt64, seeds: [Netaddr4], zone: [UInt8] = [], rack: [UInt8] = [], node: [UInt8] = []
+    member: UInt64, seeds: [Netaddr4], zone: [UInt8] = [], rack: [UInt8] = [], node: [UInt8] = [],
+    grantKey: [UInt8] = []
   ) {
     self.stateid = stateid
     self.cookie = cookie
@@ -202,6 +208,7 @@ public struct REGISTER_DS4resok: XDRCodable, Hashable, Sendable {
     self.zone = zone
     self.rack = rack
     self.node = node
+    self.grantKey = grantKey
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
@@ -217,6 +224,7 @@ public struct REGISTER_DS4resok: XDRCodable, Hashable, Sendable {
     zone = try decoder.bytes(limit: REGISTER_DS4args.nameLimitBytes)
     rack = try decoder.bytes(limit: REGISTER_DS4args.nameLimitBytes)
     node = try decoder.bytes(limit: REGISTER_DS4args.nameLimitBytes)
+    grantKey = try decoder.bytes(limit: Self.grantKeyBytes)
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -230,5 +238,6 @@ public struct REGISTER_DS4resok: XDRCodable, Hashable, Sendable {
     encoder.opaque(zone)
     encoder.opaque(rack)
     encoder.opaque(node)
+    encoder.opaque(grantKey)
   }
 }

@@ -4,6 +4,7 @@ import NFSState
 import NFSv4
 import NIOCore
 import Support
+import Synchronization
 import VFS
 
 /// The state of the simulated MDS that survives a restart.
@@ -22,6 +23,7 @@ struct CoherenceDisk {
 ///
 /// It is `Sendable` for the same reason as `CoherenceWorld`.
 final class CoherenceServer: MetadataEvents, @unchecked Sendable {
+  private let environment = CoherenceEnvironment()
   let world: CoherenceWorld
   let tree: CoherenceTree
   let host: CoherenceHost
@@ -59,7 +61,7 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
           history: store.history, leaseSeconds: leaseSeconds, now: world.now,
           clock: tree.wallClock),
         now: { world.now }, store: store),
-      cluster: CoherenceEnvironment(), scheduler: CoherenceEnvironment(), now: { world.now })
+      cluster: environment, scheduler: environment, now: { world.now })
     sessions = operations.sessions
     watch = ChangeWatch(operations: operations, sessions: sessions)
     operations.serverState.events = self
@@ -95,6 +97,7 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
   /// Runs a COMPOUND.
   func reply(to arguments: ByteBuffer, _ caller: Caller, connection: ConnectionID) -> ByteBuffer {
     var pieces: [ByteBuffer] = []
+    environment.caller.withLock { $0 = MemberID(UInt64(caller.address[3])) }
     switch sessions.open(arguments, caller: caller, connection: connection) {
     case .garbage: break
     case .reply(let reply): pieces = reply
@@ -317,12 +320,18 @@ func coherenceCode(for message: [UInt8]) -> [UInt8] {
 }
 
 /// Trusts every peer, knows of no cached blocks, and runs all work on the calling thread.
-private struct CoherenceEnvironment: ClusterQueries, ExportScheduler {
+private final class CoherenceEnvironment: ClusterQueries, ExportScheduler {
+  /// The sender of the request that is running.
+  let caller = Mutex<MemberID>(0)
   let identity = ClusterIdentity()
 
-  func isProven(_ connection: ConnectionID, session: Sessionid4) -> Bool { true }
+  func member(on connection: ConnectionID) -> MemberIdentity? {
+    MemberIdentity(role: .peer, name: "", id: caller.withLock { $0 })
+  }
   func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool { false }
-  func grantCode(for message: [UInt8]) -> [UInt8]? { coherenceCode(for: message) }
+  func grantCode(for message: [UInt8], to member: MemberID) -> [UInt8]? {
+    coherenceCode(for: message)
+  }
   func runOnExportThread(_ export: UInt32, _ work: @escaping @Sendable () -> Void) { work() }
   func runInBackground(_ queue: UInt64, _ work: @escaping @Sendable () -> Void) { work() }
 }

@@ -1,0 +1,43 @@
+import Logging
+import NFSState
+import NFSv4
+import NIOPosix
+import NodeIdentity
+import ONCRPC
+import RPC
+import Synchronization
+import TestPKI
+import Testing
+
+@testable import PeerServer
+
+@Suite(.timeLimit(.minutes(1))) struct MetadataClientTests {
+  @Test(
+    "a server without the certificate of the MDS is logged and retried, and gets no session",
+    arguments: [false, true])
+  func impostor(isPeer: Bool) async throws {
+    let (pki, group) = (TestPKI.shared, MultiThreadedEventLoopGroup.singleton)
+    let server = ScriptedMetadataServer(script: ScriptedMetadataServer.Script())
+    let listener = try await server.listen(
+      on: group, as: isPeer ? pki.credentials(name: "other") : TestPKI().credentials(role: .mds))
+    let counts = CountingLogHandler.Counts()
+    let own = pki.credentials()
+    let client = MetadataClient(
+      configuration: MetadataClient.Configuration(
+        host: "127.0.0.1", port: server.port, owner: ClientOwner4(verifier: 1, ownerid: [1]),
+        credential: .none, security: own, registration: nil),
+      grants: GrantStore(loops: [], lease: LeaseClock()), group: group,
+      logger: Logger(label: "test") { _ in CountingLogHandler(counts: counts) },
+      onRegistered: { _, _ in })
+    let running = Task { try await client.run() }
+    defer { running.cancel() }
+    let expected = isPeer ? "a peer listens at" : "not from this peer's CA"
+    while !counts.texts.withLock({ $0.contains { $0.contains(expected) } })
+      || (!isPeer && own.failureCounts[.foreign, default: 0] < 2)
+    {
+      try await Task.sleep(for: .milliseconds(10))
+    }
+    #expect(client.session.id == nil)
+    await listener.close()
+  }
+}
