@@ -53,6 +53,9 @@ struct Key: ParsableCommand {
           p2pnfs key rotate use     # use the new key and keep accepting the old one
           p2pnfs key rotate drop    # remove the old key
 
+        When the metadata server loads the last step, it shuts out every node that has only the \
+        old key. Such a node returns as soon as it has the new one, unless it was revoked.
+
         Each step prints what to do next and fails if it is run out of order.
         """)
 

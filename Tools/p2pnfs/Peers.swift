@@ -6,6 +6,15 @@ import Reports
 /// `p2pnfs peers`
 struct Peers: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
+    abstract: "List the peers of a metadata server, or revoke one.",
+    subcommands: [PeerList.self, Identities.self, Revoke.self, Forget.self],
+    defaultSubcommand: PeerList.self)
+}
+
+/// `p2pnfs peers list`
+struct PeerList: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "list",
     abstract: "List the peers of a metadata server, starting with those that have problems.",
     discussion: """
       ADDRESS is the address that clients connect to. TO CLIENTS is the current read throughput. \

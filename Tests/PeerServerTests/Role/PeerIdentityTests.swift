@@ -1,4 +1,7 @@
 import Foundation
+import Logging
+import NodeIdentity
+import Support
 import Testing
 
 @testable import PeerServer
@@ -13,7 +16,10 @@ import Testing
   }
 
   private func number(_ directory: String, machine: String) -> String {
-    PeerIdentity(node: "node", cacheDirectory: directory, machine: machine).number
+    PeerIdentity(
+      node: "node", cacheDirectory: directory, credentials: NodeCredentials(),
+      logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, machine: machine
+    ).member.description
   }
 
   @Test("a peer keeps its ID, but a copy of its cache on another machine gets a new one")
@@ -28,17 +34,14 @@ import Testing
     }
   }
 
-  @Test("an identity file in the old format is accepted, and a malformed one is replaced")
-  func former() throws {
+  @Test("a malformed identity file is replaced")
+  func malformed() throws {
     try withDirectory { directory in
       let file = directory + "/identity"
-      try "00000000000000ab\n".write(toFile: file, atomically: false, encoding: .utf8)
-      #expect(number(directory, machine: "one") == "00000000000000ab")
-      #expect(number(directory, machine: "two") != "00000000000000ab")
-      for nonsense in ["", "ab", "not sixteen digits of anything"] {
+      for nonsense in ["", "one\n\nno key", "not sixteen digits of anything"] {
         try nonsense.write(toFile: file, atomically: false, encoding: .utf8)
         let made = number(directory, machine: "one")
-        #expect(UInt64(made, radix: 16) != nil && made.utf8.count == 16)
+        #expect(number(directory, machine: "one") == made)
       }
     }
   }

@@ -52,7 +52,7 @@ final class CacheDirectoryMonitor: Sendable {
   private func check() {
     switch exchange.store.checkDirectory() {
     case .intact:
-      if identity.isMissing(from: path) { saveFiles() }
+      if identity.isUnsaved { saveFiles() }
     case .lost:
       problems.report(Problem(.cacheDirectoryLost, subject: path))
       forgetBlocksInMemory()
@@ -70,7 +70,7 @@ final class CacheDirectoryMonitor: Sendable {
   private func forgetBlocksInMemory() { _ = exchange.forget { _ in true } }
 
   private func saveFiles() {
-    identity.save(in: path)
+    identity.save()
     service.save()
   }
 }

@@ -1,49 +1,91 @@
+import ClusterRPC
 import Crypto
 import Foundation
 import Glibc
+import Logging
 import NFSv4
+import NodeIdentity
+import Support
+import Synchronization
 
 /// The peer's identity, which is stable across restarts and unique even among peers on one machine.
-/// It is stored in the cache directory, which only one process can use. The machine's identity is
-/// stored with it, to detect a cache that was cloned as part of a disk image.
-struct PeerIdentity: Sendable {
-  /// The display name: the configured node name, or else the host name.
-  var name: String
-  /// The member ID as 16 hexadecimal digits.
-  var number: String
-  private let machineID: String
+/// It is stored in the cache directory, which only one process can use.
+final class PeerIdentity: Sendable {
+  /// The name that the peer asks for: that of its site certificate, the configured node name, or
+  /// else the host name.
+  let name: String
+  let member: MemberID
+  private let directory: String
+  private let logger: Logger
+  private let contents: Mutex<IdentityFile>
+  /// Serializes writes, and holds whether the last one failed.
+  private let hasWriteFailed = Mutex(false)
 
-  /// Reads the member ID from the cache directory. Generates a new one if there is none or it
-  /// belongs to another machine. An ID that cannot be saved is used until the process exits.
-  /// - Parameter machine: the machine's identity as 16 hexadecimal digits.
-  init(node: String?, cacheDirectory: String, machine: String = Self.machine()) {
-    name = node ?? Self.hostName()
-    machineID = machine
-    let path = cacheDirectory + "/identity"
-    let kept = Self.read(path)
-    if let kept, kept.machine == machine {
-      number = kept.number
-      return
+  /// Reads the identity from the cache directory and installs its certificate, unless `credentials`
+  /// has a site certificate. Creates a new identity if there is none or it belongs to another
+  /// machine. One that cannot be saved is used until the process exits.
+  init(
+    node: String?, cacheDirectory: String, credentials: NodeCredentials, logger: Logger,
+    machine: String = PeerIdentity.machine()
+  ) {
+    let site = credentials.own
+    var kept: IdentityFile?
+    do {
+      if let file = try IdentityFile(cacheDirectory: cacheDirectory) {
+        guard file.machine == machine else {
+          throw CertificateError("the host name or /etc/machine-id has changed")
+        }
+        if site == nil { try file.install(in: credentials) }
+        kept = file
+      }
+    } catch {
+      logger.warning(
+        "cannot use the identity in cache.path, so this peer creates a new one",
+        metadata: ["reason": "\(error)"])
     }
-    // Older versions did not record the machine.
-    let isOwn = kept.map { $0.machine == nil } ?? false
-    number = isOwn ? kept?.number ?? "" : Self.digits(.random(in: 0...(.max)))
-    save(in: cacheDirectory)
+    let file = kept ?? IdentityFile(machine: machine)
+    credentials.setRevoked { [excluded = file.excluded] in excluded.contains($0.id) }
+    name = site?.name ?? node ?? Self.hostName()
+    member = site?.id ?? MemberID(keyDigest: file.key.digest)
+    directory = cacheDirectory
+    self.logger = logger
+    contents = Mutex(file)
+    if kept == nil { save() }
   }
 
-  /// Writes the member ID to the cache directory, so that the peer keeps it across a restart.
-  func save(in cacheDirectory: String) {
-    Self.write("\(number) \(machineID)\n", to: cacheDirectory + "/identity")
+  var file: IdentityFile { contents.withLock { $0 } }
+
+  /// Changes the identity and saves it in the background, because the disk may hang.
+  func update(_ change: (inout IdentityFile) -> Void) {
+    contents.withLock { change(&$0) }
+    DispatchQueue.global().async { self.save() }
   }
 
-  /// Whether the file that `save` writes does not exist.
-  func isMissing(from cacheDirectory: String) -> Bool {
-    access(cacheDirectory + "/identity", F_OK) != 0 && errno == ENOENT
+  /// Writes the identity to the cache directory. It blocks.
+  func save() {
+    hasWriteFailed.withLock { hasFailed in
+      do {
+        try file.write(cacheDirectory: directory)
+        hasFailed = false
+      } catch {
+        logger.log(
+          level: hasFailed ? .debug : .warning,
+          "cannot save this peer's identity, trying again; check the disk of cache.path",
+          metadata: ["error": "\(error)"])
+        hasFailed = true
+      }
+    }
+  }
+
+  /// Whether the file that `save` writes is missing or out of date. It blocks.
+  var isUnsaved: Bool {
+    if hasWriteFailed.withLock({ $0 }) { return true }
+    return access(directory + "/identity", F_OK) != 0 && errno == ENOENT
   }
 
   /// `co_ownerid` of EXCHANGE_ID, for one process of the peer.
   func owner(verifier: Verifier4) -> ClientOwner4 {
-    ClientOwner4(verifier: verifier, ownerid: Array("p2pnfs peer \(name)/\(number)".utf8))
+    ClientOwner4(verifier: verifier, ownerid: Array("p2pnfs peer \(name)/\(member)".utf8))
   }
 
   static func hostName() -> String {
@@ -58,34 +100,6 @@ struct PeerIdentity: Sendable {
   static func machine() -> String {
     let id = (try? String(contentsOfFile: "/etc/machine-id", encoding: .utf8)) ?? ""
     let digest = SHA256.hash(data: Array("\(hostName())\n\(id)".utf8))
-    return digits(digest.prefix(8).reduce(0) { $0 << 8 | UInt64($1) })
-  }
-
-  private static func digits(_ number: UInt64) -> String {
-    let digits = String(number, radix: 16)
-    return String(repeating: "0", count: 16 - digits.count) + digits
-  }
-
-  private static func read(_ path: String) -> (number: String, machine: String?)? {
-    let file = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
-    guard file >= 0 else { return nil }
-    defer { close(file) }
-    var bytes = [UInt8](repeating: 0, count: 64)
-    let count = Glibc.read(file, &bytes, bytes.count)
-    guard count >= 16 else { return nil }
-    let words = String(decoding: bytes.prefix(count), as: UTF8.self)
-      .split(whereSeparator: \.isWhitespace).map(String.init)
-    guard let number = words.first, number.utf8.count == 16, UInt64(number, radix: 16) != nil
-    else { return nil }
-    return (number, words.count > 1 ? words[1] : nil)
-  }
-
-  private static func write(_ text: String, to path: String) {
-    let file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
-    guard file >= 0 else { return }
-    defer { close(file) }
-    let bytes = Array(text.utf8)
-    _ = Glibc.write(file, bytes, bytes.count)
-    fsync(file)
+    return MemberID(keyDigest: Array(digest)).description
   }
 }
