@@ -21,7 +21,7 @@ import Support
     let bytes = segment.encoded()
     #expect(
       Array(bytes.readableBytesView.prefix(24)) == [
-        0x50, 0x32, 0x53, 0x47, 3, 1, 0, 0, 0, 0, 0, 0, 1, 2, 3, 4, 0xA1, 0xA2, 0xA3, 0xA4, 0xA5,
+        0x50, 0x32, 0x53, 0x47, 4, 1, 0, 0, 0, 0, 0, 0, 1, 2, 3, 4, 0xA1, 0xA2, 0xA3, 0xA4, 0xA5,
         0xA6, 0xA7, 0xA8,
       ])
     #expect(bytes.readableBytes == SegmentHeader.encodedBytes)
@@ -49,7 +49,7 @@ import Support
     let header = try #require(RecordHeader(of: plain, key: key(7, 9, change: 3)))
     let bytes = Array(header.encoded(in: segment).readableBytesView)
     #expect(bytes.count == RecordHeader.encodedBytes)
-    var expected: [UInt8] = [0x50, 0x32, 0x42, 0x52, 2, 0, 0, 0]
+    var expected: [UInt8] = [0x50, 0x32, 0x42, 0x52, 3, 0, 0, 0]
     expected += [0, 0, 0, 0, 1, 2, 3, 4]
     expected += [255, 255, 255, 255, 255, 255, 255, 248] + [0, 0, 0, 0, 0, 0, 0, 7]
     expected += [0, 0, 0, 0, 0, 0, 0, 3] + [0, 0, 0, 9] + [0, 0, 0, 5] + [0, 0, 0, 5]
@@ -117,8 +117,8 @@ import Support
     SegmentCheckpoint(
       number: segment.number, queue: .probation, coveredBytes: 5000, recordCount: 3,
       blocks: [
-        .init(key: key(1), offset: 32, recordBytes: 200, visits: 3),
-        .init(key: key(2, 5), offset: 232, recordBytes: 4768),
+        .init(key: key(1), offset: 32, recordBytes: 500, visits: 3),
+        .init(key: key(2, 5), offset: 532, recordBytes: 4468),
       ])
   }
 

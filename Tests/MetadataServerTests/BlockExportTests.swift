@@ -87,40 +87,37 @@ import VFS
     }
   }
 
-  @Test("a prefetched block is signed in a batch with its neighbours not yet served")
-  func batch() throws {
+  @Test("a prefetched block shares its manifest with the following blocks that have none")
+  func sharedManifest() throws {
     let (handle, version) = try file()
     let named = named(handle, version.change)
-    let verifier = try #require(BatchVerifier(publicKey: export.signingKey))
-    #expect(try export.read(named, 0, for: rootCaller).batch == nil)
-    for index in [2, 1, 3] as [UInt32] {
-      let block = try export.read(named, index, isAhead: index == 2, for: rootCaller)
-      let stored = try #require(StoredBlock(block))
-      #expect(block.batch?.leaves.count == 3 * Batch1.leafBytes)
-      let key = BlockKey(version: named.version, index: index)
-      #expect(verifier.accepts(stored, as: key, in: block.batch))
+    let verifier = try #require(BlockVerifier(publicKey: export.signingKey))
+    #expect(try export.read(named, 3, for: rootCaller).manifest.digests.count == 1)
+    for index in [0, 2, 1] as [UInt32] {
+      let block = try export.read(named, index, isAhead: index != 1, for: rootCaller)
+      #expect(block.manifest.digests.count == 3)
+      #expect(verifier.open(block, as: BlockKey(version: named.version, index: index)) != nil)
     }
     #expect(verifier.signatureCount == 1 && export.blocks.value == 4)
   }
 
-  @Test("a file of one block has no batch")
-  func noBatch() throws {
+  @Test("a block of a 1 TiB file is served without hashing the rest of the file")
+  func hugeFile() throws {
+    try #require(truncate(fixture.path("export/file"), 1 << 40) == 0)
     let (handle, version) = try file()
-    let named = named(handle, version.change, blockBytes: 262_144)
-    #expect(try export.read(named, 0, isAhead: true, for: rootCaller).batch == nil)
+    let named = named(handle, version.change)
+    #expect(try export.read(named, 0, for: rootCaller).manifest.digests.count == 1)
+    let ahead = try export.read(named, 8_000_000, isAhead: true, for: rootCaller)
+    #expect(ahead.manifest.digests.count == Manifest1.blockLimit)
   }
 
-  @Test("a block that changed after its batch was signed does not get the batch's signature")
-  func changedSinceBatch() throws {
-    let version = FileVersion(file: FileID(high: 1, low: 2), change: 3)
-    let blocks: [SignedBatch.Content] = (0..<2).map {
-      (BlockKey(version: version, index: $0), 10, BlockCache.BlockDigest(high: 4, low: 5))
-    }
-    let batch = SignedBatch()
-    batch.make(by: signer) { blocks }
-    var changed = blocks[1]
-    changed.digest.low = 6
-    #expect(batch.signature(of: blocks[1]) != nil && batch.signature(of: changed) == nil)
+  @Test("a block that changed after its manifest was signed does not get that manifest")
+  func changedSinceManifest() {
+    let (range, checksum) = (ManifestRange(), BlockDigest(high: 4, low: 5))
+    let manifest = Manifest1(first: .max, digests: [[]], signature: [])
+    range.cover(.max) { _ in ManifestRange.Signed(manifest: manifest, checksums: [checksum]) }
+    #expect(range.manifest(of: .max, checksum: checksum) == manifest)
+    #expect(range.manifest(of: .max, checksum: BlockDigest(high: 4, low: 6)) == nil)
   }
 
   @Test("blocks are compressed, signed and deterministic, and none exist beyond the end")
@@ -134,9 +131,9 @@ import VFS
       #expect(block.plainBytes == plainBytes)
       // The block is compressed, because this content compresses well.
       #expect(block.bytes.readableBytes < Int(plainBytes))
-      let stored = try #require(StoredBlock(block))
-      #expect(verifier.accepts(stored, as: BlockKey(version: named.version, index: index)))
-      #expect(!verifier.accepts(stored, as: BlockKey(version: named.version, index: index + 1)))
+      let key = BlockKey(version: named.version, index: index)
+      let stored = try #require(verifier.open(block, as: key)).block
+      #expect(verifier.open(block, as: BlockKey(version: named.version, index: index + 1)) == nil)
       let start = Int(index) * 65536
       #expect(
         Array(try stored.decompressed().readableBytesView)

@@ -5,6 +5,8 @@ public enum BlockLimits {
   /// The maximum stored size of a block. LZ4 is used only if it shrinks the block, so this equals
   /// the maximum uncompressed size.
   public static let storedBytes = plainBytes
+  /// The maximum length of a block's encoded manifest, in bytes.
+  public static let manifestBytes = 328
   /// The maximum number of versions of one file in an index or memory tier. Adding another evicts
   /// the one that was added first.
   public static let versionsPerFile = 4

@@ -6,28 +6,28 @@ import Support
 ///
 ///     0   magic "P2BR" (4)    4   version (1)      5   encoding (1)     6   zero (2)
 ///     8   segment (8)         16  file high (8)    24  file low (8)     32  change (8)
-///     40  index (4)           44  plain bytes (4)  48  stored bytes (4) 52  zero (4)
+///     40  index (4)           44  plain bytes (4)  48  stored bytes (4) 52  manifest bytes (4)
 ///     56  digest high (8)     64  digest low (8)
 ///     72  XXH3-64 of the stored bytes (8)
-///     80  the MDS's signature, or zeros (64)
-///     144 XXH3-64 of bytes 0..<144, seeded with the segment's salt (8)
-///     152 state (1): 0, or anything else once the block was removed
-///     153 the stored bytes
+///     80  the MDS's manifest, padded with zeros (328)
+///     408 XXH3-64 of bytes 0..<408, seeded with the segment's salt (8)
+///     416 state (1): 0, or anything else once the block was removed
+///     417 the stored bytes
 ///
 /// Integers are big-endian. The state byte is not covered by the checksum, so a one-byte write
 /// removes a record permanently. A corrupt state byte only loses that block.
 public struct RecordHeader: Hashable, Sendable {
   /// The length of the header in bytes.
-  public static let encodedBytes = 153
+  public static let encodedBytes = 417
   /// The offset of the state byte in the header.
-  public static let stateOffset = 152
+  public static let stateOffset = 416
   /// The state of a record that was removed.
   public static let removedState: UInt8 = 0xFF
   /// The maximum length of a record, including its header.
   public static let maximumRecordBytes = encodedBytes + BlockLimits.storedBytes
-  static let formatVersion: UInt8 = 2
+  static let formatVersion: UInt8 = 3
   static let magic: UInt32 = 0x5032_4252
-  private static let coveredBytes = 144
+  private static let coveredBytes = 408
 
   /// The key of the block in this record.
   public var key: BlockKey
@@ -41,21 +41,22 @@ public struct RecordHeader: Hashable, Sendable {
   public var digest: BlockDigest
   /// The XXH3-64 checksum of the data as stored on disk.
   public var checksum: UInt64
-  /// The metadata server's signature, if the block has one.
-  public var signature: BlockSignature?
+  /// The MDS's encoded manifest; empty if the block has none.
+  public let manifest: [UInt8]
   /// Whether the record is marked as removed. It still takes up space, but its block is ignored.
   public var isRemoved: Bool
 
   /// Creates the header for `block`. Returns nil if the block's lengths are invalid.
   public init?(of block: StoredBlock, key: BlockKey) {
     do { try block.checkLengths() } catch { return nil }
+    guard block.manifest.count <= BlockLimits.manifestBytes else { return nil }
     self.key = key
     encoding = block.encoding
     plainBytes = block.plainBytes
     storedBytes = block.bytes.readableBytes
     digest = block.digest
     checksum = xxh3Hash64(block.bytes, seed: 0)
-    signature = block.signature
+    manifest = block.manifest
     isRemoved = false
   }
 
@@ -76,15 +77,12 @@ public struct RecordHeader: Hashable, Sendable {
     buffer.writeInteger(key.index)
     buffer.writeInteger(UInt32(clamping: plainBytes))
     buffer.writeInteger(UInt32(clamping: storedBytes))
-    buffer.writeInteger(0 as UInt32)
+    buffer.writeInteger(UInt32(manifest.count))
     buffer.writeInteger(digest.high)
     buffer.writeInteger(digest.low)
     buffer.writeInteger(checksum)
-    if let signature {
-      signature.write(to: &buffer)
-    } else {
-      buffer.writeRepeatingByte(0, count: BlockSignature.byteCount)
-    }
+    buffer.writeBytes(manifest)
+    buffer.writeRepeatingByte(0, count: BlockLimits.manifestBytes - manifest.count)
     buffer.writeInteger(xxh3Hash64(buffer, seed: segment.salt))
     buffer.writeInteger(isRemoved ? Self.removedState : 0)
     return buffer
@@ -106,11 +104,11 @@ public struct RecordHeader: Hashable, Sendable {
       let index = buffer.readInteger(as: UInt32.self),
       let plainBytes = buffer.readInteger(as: UInt32.self),
       let storedBytes = buffer.readInteger(as: UInt32.self),
-      let moreZero = buffer.readInteger(as: UInt32.self),
+      let manifestBytes = buffer.readInteger(as: UInt32.self),
       let digestHigh = buffer.readInteger(as: UInt64.self),
       let digestLow = buffer.readInteger(as: UInt64.self),
       let checksum = buffer.readInteger(as: UInt64.self),
-      let signature = BlockSignature(reading: &buffer),
+      let padded = buffer.readSlice(length: BlockLimits.manifestBytes),
       let headerChecksum = buffer.readInteger(as: UInt64.self),
       let state = buffer.readInteger(as: UInt8.self)
     else { throw .truncated }
@@ -119,7 +117,8 @@ public struct RecordHeader: Hashable, Sendable {
       throw .checksumMismatch
     }
     guard segmentNumber == segment.number else { throw .otherBlock }
-    guard zero == 0, moreZero == 0, let encoding = BlockEncoding(rawValue: encodingValue),
+    guard zero == 0, let encoding = BlockEncoding(rawValue: encodingValue),
+      let manifest = padded.getBytes(at: padded.readerIndex, length: Int(manifestBytes)),
       plainBytes <= BlockLimits.plainBytes,
       encoding == .plain ? storedBytes == plainBytes : storedBytes > 0 && storedBytes < plainBytes
     else { throw .fieldOutOfRange }
@@ -131,7 +130,7 @@ public struct RecordHeader: Hashable, Sendable {
     self.storedBytes = Int(storedBytes)
     digest = BlockDigest(high: digestHigh, low: digestLow)
     self.checksum = checksum
-    self.signature = signature.isZero ? nil : signature
+    self.manifest = manifest
     isRemoved = state != 0
   }
 
@@ -160,6 +159,6 @@ extension StoredBlock {
     guard isRight else { throw .checksumMismatch }
     self.init(
       encoding: header.encoding, plainBytes: header.plainBytes, digest: header.digest,
-      bytes: payload, signature: header.signature)
+      bytes: payload, manifest: header.manifest)
   }
 }

@@ -20,7 +20,7 @@ public struct SegmentHeader: Hashable, Sendable {
   /// The length of the header in bytes. The first record follows immediately.
   public static let encodedBytes = 32
   /// The format version. Segments with a different version are deleted.
-  public static let formatVersion: UInt8 = 3
+  public static let formatVersion: UInt8 = 4
   static let magic: UInt32 = 0x5032_5347
 
   /// The segment's number. Numbers increase and are never reused within a directory.
@@ -64,7 +64,8 @@ public struct SegmentHeader: Hashable, Sendable {
     else { throw .truncated }
     guard magic == Self.magic, version == Self.formatVersion else { throw .unrecognised }
     guard checksum == xxh3Hash64(covered, seed: 0) else { throw .checksumMismatch }
-    guard zero == 0, let queue = SegmentQueue(rawValue: queueValue) else {
+    // The bound leaves room to number later segments without overflow.
+    guard zero == 0, number <= Int64.max, let queue = SegmentQueue(rawValue: queueValue) else {
       throw .fieldOutOfRange
     }
     self.init(number: number, queue: queue, salt: salt)

@@ -3,8 +3,7 @@ import NIOCore
 /// A block in the form in which it is stored on disk and sent between peers. It is compressed once
 /// in the cluster and then stored and forwarded unchanged.
 ///
-/// The contents are untrusted until ``decompressed()`` or ``decompress(into:)`` has checked them
-/// against ``digest``. The digest itself is trusted only if it comes from the MDS.
+/// ``decompressed()`` and ``decompress(into:)`` detect corruption by means of ``digest``.
 public struct StoredBlock: Hashable, Sendable {
   /// How ``bytes`` is compressed.
   public var encoding: BlockEncoding
@@ -14,15 +13,16 @@ public struct StoredBlock: Hashable, Sendable {
   public var digest: BlockDigest
   /// The stored data: all readable bytes of the buffer.
   public var bytes: ByteBuffer
-  /// The MDS's signature of ``digest``, or nil if the MDS did not sign the block.
-  public var signature: BlockSignature?
+  /// The MDS's signed manifest, with which other peers verify the block; empty if there is none. It
+  /// is opaque here, and at most ``BlockLimits/manifestBytes`` long.
+  public var manifest: [UInt8]
 
-  /// Creates a block from received fields without validating them.
+  /// Creates a block from its fields without validating them.
   public init(
     encoding: BlockEncoding, plainBytes: Int, digest: BlockDigest, bytes: ByteBuffer,
-    signature: BlockSignature? = nil
+    manifest: [UInt8] = []
   ) {
-    self.signature = signature
+    self.manifest = manifest
     self.encoding = encoding
     self.plainBytes = plainBytes
     self.digest = digest
@@ -39,6 +39,24 @@ public struct StoredBlock: Hashable, Sendable {
       return StoredBlock(encoding: .lz4, plainBytes: plainBytes, digest: digest, bytes: packed)
     }
     return StoredBlock(encoding: .plain, plainBytes: plainBytes, digest: digest, bytes: plain)
+  }
+
+  /// Decompresses bytes from another node and computes their ``digest``. The caller must
+  /// authenticate `plain`. Throws if a length or the compressed data is invalid.
+  public static func decompressing(
+    _ bytes: ByteBuffer, encoding: BlockEncoding, plainBytes: Int
+  ) throws(BlockError) -> (block: StoredBlock, plain: ByteBuffer) {
+    var block = StoredBlock(
+      encoding: encoding, plainBytes: plainBytes, digest: BlockDigest(high: 0, low: 0), bytes: bytes
+    )
+    try block.checkLengths()
+    var plain = bytes
+    if encoding != .plain {
+      plain = ByteBufferAllocator().buffer(capacity: plainBytes)
+      try block.decode(into: &plain)
+    }
+    block.digest = BlockDigest(of: plain)
+    return (block, plain)
   }
 
   /// Throws if the block's lengths are invalid. Call it before allocating or writing anything.
@@ -77,6 +95,15 @@ public struct StoredBlock: Hashable, Sendable {
   public func decompress(into buffer: inout ByteBuffer) throws(BlockError) {
     try checkLengths()
     let start = buffer.writerIndex
+    try decode(into: &buffer)
+    let plain = buffer.getSlice(at: start, length: plainBytes)
+    guard let plain, BlockDigest(of: plain) == digest else {
+      buffer.moveWriterIndex(to: start)
+      throw .digestMismatch
+    }
+  }
+
+  private func decode(into buffer: inout ByteBuffer) throws(BlockError) {
     switch encoding {
     case .plain:
       buffer.writeImmutableBuffer(bytes)
@@ -84,11 +111,6 @@ public struct StoredBlock: Hashable, Sendable {
       guard lz4Decompress(bytes, plainBytes: plainBytes, into: &buffer) else {
         throw .malformedLZ4
       }
-    }
-    let plain = buffer.getSlice(at: start, length: plainBytes)
-    guard let plain, BlockDigest(of: plain) == digest else {
-      buffer.moveWriterIndex(to: start)
-      throw .digestMismatch
     }
   }
 }

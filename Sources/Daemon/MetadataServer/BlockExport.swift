@@ -29,14 +29,14 @@ enum BlockFailure: Error, Hashable {
   }
 }
 
-/// Reads blocks of exported files for peers, compresses them, and adds their digest and signature.
+/// Reads blocks of exported files for peers, compresses them, and adds their manifest.
 ///
 /// A block is compressed on its first request and then cached for a while, so that successive
 /// requests cost one compression.
 ///
-/// A peer that prefetches a block will also want its neighbours, so they are signed together as a
-/// batch that costs each peer one signature verification. This reads the neighbours an extra time,
-/// usually from the page cache. It is skipped for a demand read, where a client is waiting.
+/// A peer that prefetches a block will also want the next ones, so they share a manifest that costs
+/// each peer one signature verification. This reads them an extra time, usually from the page
+/// cache. A block for which a client is waiting gets a manifest of its own instead.
 final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   /// The size limit of the compressed block cache, in bytes.
   static var keptBytes: Int { 128 * 1024 * 1024 }
@@ -48,7 +48,8 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   private let kept: Mutex<RecentBlocks>
   /// The value of `blocks` when it was last seen to change, and the time of that.
   private let lastActivity = Mutex((blocks: 0, at: Duration.zero))
-  private let batches = Mutex(BatchTable<SignedBatch>())
+  /// The cached manifest ranges, keyed by their first block. They cover 8 GiB in blocks of 256 KiB.
+  private let manifests = Mutex(BoundedCache<BlockKey, ManifestRange>(capacity: 4096))
   private let lateDirectories = Mutex<DirectoryExport?>(nil)
   private let objectBlocks: Counter
   let blocks: Counter
@@ -78,10 +79,10 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     RecentBlocks(limitBytes: keptBytes, limitCount: RecentBlocks.daemonLimitCount)
   }
 
-  /// Releases unused batches, and the compressed blocks when no block was sent for 30 seconds. Call
-  /// it about once a second.
+  /// Releases unused manifests, and the compressed blocks when no block was sent for 30 seconds.
+  /// Call it about once a second.
   func expire(now: Duration) {
-    batches.withLock { $0.expire(now: now) }
+    manifests.withLock { $0.expire(unusedFor: .seconds(60), now: now) }
     let sent = Int(clamping: blocks.value)
     let isIdle = lastActivity.withLock { last in
       if last.blocks != sent { last = (sent, now) }
@@ -114,14 +115,15 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
         throw error
       }
     }
+    guard let wire = block.wire(index: index) else { throw .busy }
     blocks.add(1)
     plainBytes.add(block.plainBytes)
-    return block.wire(index: index, in: batches.withLock { $0[key] }?.wire)
+    return wire
   }
 
   // MARK: Directory objects and bundles
 
-  /// Reads a block of a `SignedObject`. The size in the request is ignored, because a peer learns
+  /// Reads a block of a `FramedObject`. The size in the request is ignored, because a peer learns
   /// it from the first block.
   private func read(
     _ name: ObjectName, _ key: BlockKey, blockBytes: Int, for caller: Caller
@@ -137,20 +139,15 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     case .bundle:
       let members = try directories.members(of: name)
       if let packed = kept.withLock({ $0[key] }) { return packed }
-      let body = try read(members, for: caller)
-      guard let signed = SignedObject.sign(body, as: name, by: signer) else { throw .busy }
-      object = signed
+      object = FramedObject.framing(try read(members, for: caller))
     }
     let offset = Int(key.index) * blockBytes
     guard offset < object.readableBytes,
       let plain = object.getSlice(
         at: object.readerIndex + offset, length: min(blockBytes, object.readableBytes - offset))
     else { throw .refused }
-    var stored = StoredBlock.compressing(plain)
-    stored.bytes = stored.bytes.compact
-    stored.signature = signer.sign(key, plainBytes: stored.plainBytes, digest: stored.digest)
-    guard stored.signature != nil else { throw .busy }
-    kept.withLock { [stored] in _ = $0.insert(stored, for: key) }
+    let stored = try pack(plain, as: key)
+    kept.withLock { _ = $0.insert(stored, for: key) }
     return stored
   }
 
@@ -187,7 +184,12 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     if let packed = kept.withLock({ $0[key] }) { return packed }
     // Check for writers before reading. A writer that starts later changes the version.
     guard !tree.isBeingWritten(file) else { throw .busy }
-    let block = try pack(key, of: sized, isAhead: isAhead)
+    var plain = ByteBuffer()
+    try read(key.index, of: sized, into: &plain)
+    if isAhead, sized.range(of: 1) != nil {
+      signAhead(from: key, plain, of: sized, version: version)
+    }
+    let block = try pack(plain, as: key)
     try confirm(version, of: file)
     kept.withLock { _ = $0.insert(block, for: key) }
     return block
@@ -236,50 +238,51 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     }
   }
 
-  private func pack(_ key: BlockKey, of file: Sized, isAhead: Bool) throws(Failure) -> StoredBlock {
-    var plain = ByteBuffer()
-    try read(key.index, of: file, into: &plain)
+  /// Compresses a block and attaches its manifest, which is created if there is none.
+  private func pack(_ plain: ByteBuffer, as key: BlockKey) throws(Failure) -> StoredBlock {
     var stored = StoredBlock.compressing(plain)
     stored.bytes = stored.bytes.compact
-    let content = (key, stored.plainBytes, stored.digest)
-    let batch: SignedBatch? =
-      isAhead ? signBatch(around: content, of: file) : batches.withLock { $0[key] }
-    stored.signature =
-      batch?.signature(of: content)
-      ?? signer.sign(key, plainBytes: stored.plainBytes, digest: stored.digest)
-    guard stored.signature != nil else { throw .busy }
-    return stored
+    let range = manifests.withLock { $0.use(ManifestRange.start(of: key)) }
+    let known = range?.manifest(of: key.index, checksum: stored.digest)
+    guard let manifest = known ?? signer.sign([BlockSigner.digest(of: plain)], from: key) else {
+      throw .busy
+    }
+    return stored.attaching(manifest)
   }
 
-  /// Signs a block together with its neighbours, unless that batch is already signed.
-  ///
-  /// A neighbour may be read while it is changing. That is safe, because its signature is sent only
-  /// with a block that has the same digest and was read between two version checks.
-  private func signBatch(around block: SignedBatch.Content, of file: Sized) -> SignedBatch {
-    let batch = batches.withLock { batches in
-      if let known = batches[block.key] { return known }
-      let batch = SignedBatch()
-      batches.set(batch, for: block.key)
-      return batch
+  /// Signs a block together with those that follow it in its range, unless it has a manifest.
+  private func signAhead(
+    from key: BlockKey, _ plain: ByteBuffer, of file: Sized, version: ContentVersion
+  ) {
+    let start = ManifestRange.start(of: key)
+    let range = manifests.withLock { manifests -> ManifestRange in
+      let range = manifests[start] ?? ManifestRange()
+      manifests[start] = range
+      return range
     }
-    batch.make(by: signer) {
-      let indices = BatchTable<SignedBatch>.indices(around: block.key)
-      // Start all reads together. Other requests wait for this batch, and sequential reads would
+    range.cover(key.index) { following in
+      // A block that was already served has its own manifest.
+      let indices = following.prefix(while: { index in
+        kept.withLock { $0[BlockKey(version: key.version, index: index)] == nil }
+      })
+      // Start all reads together. Other requests wait for this manifest, and sequential reads would
       // each pay the disk's latency.
       for (offset, length) in indices.compactMap(file.range) {
         tree.willRead(file.file, at: offset, byteCount: length)
       }
-      var plain = ByteBuffer()
-      return indices.compactMap { index in
-        if index == block.key.index { return block }
-        let key = BlockKey(version: block.key.version, index: index)
-        // A block that was already served has its own signature.
-        guard kept.withLock({ $0[key] == nil }), (try? read(index, of: file, into: &plain)) != nil
-        else { return nil }
-        return (key, plain.readableBytes, BlockCache.BlockDigest(of: plain))
+      var (digests, checksums) = ([BlockSigner.digest(of: plain)], [BlockDigest(of: plain)])
+      var next = ByteBuffer()
+      for index in indices {
+        guard (try? read(index, of: file, into: &next)) != nil else { break }
+        digests.append(BlockSigner.digest(of: next))
+        checksums.append(BlockDigest(of: next))
       }
+      // Another request may send the manifest at once, so it must not describe a later version.
+      guard (try? confirm(version, of: file.file)) != nil,
+        let manifest = signer.sign(digests, from: key)
+      else { return nil }
+      return ManifestRange.Signed(manifest: manifest, checksums: checksums)
     }
-    return batch
   }
 
   /// Reads a block into `plain`, replacing its contents.
@@ -311,7 +314,7 @@ extension BlockExport {
   var tableSizes: [TableSize] {
     [
       TableSize("recent_blocks", kept.withLock { $0.count }),
-      TableSize("signature_batches", batches.withLock { $0.count }),
+      TableSize("manifests", manifests.withLock { $0.count }),
     ] + (directories?.tableSizes ?? [])
   }
 }

@@ -13,7 +13,8 @@ extension Fixture {
 }
 
 @Suite struct FETCH1Tests {
-  private static let signature = ByteBuffer(bytes: (0..<64).map { UInt8($0) })
+  private static let manifest = Manifest1(
+    first: 6, digests: [Array(0..<32), Array(32..<64)], signature: Array(0..<64))
   private static let signatureWords: [UInt32] = (0..<16).map { word in
     (0..<4).reduce(0) { $0 << 8 | UInt32(word * 4 + $1) }
   }
@@ -24,7 +25,7 @@ extension Fixture {
       FETCH1args(
         file: Fixture.blockFile, index: 7, flags: [.DEMAND, .ASSIGNED], waiting: 3,
         excluded: [0x5_0000_0006]),
-      Fixture.blockFileWords + [7, 5, 3, 1, 5, 6],
+      Fixture.blockFileWords + [7, 5, 3, 1, 5, 6, 1, 0],
       [
         Corruption(0, 0x81, .tooLong(claimed: 0x81, limit: 128)),
         Corruption(11, 0x11, .tooLong(claimed: 0x11, limit: 16)),
@@ -32,44 +33,37 @@ extension Fixture {
       ])
   }
 
-  @Test("the fingerprint is encoded only with FETCH1_HOLDS")
+  @Test("a request can name several blocks and the digests of cached copies")
   func held() {
-    let arguments = FETCH1args(file: Fixture.blockFile, index: 7, flags: .DEMAND)
-    let withHeld = arguments.withFingerprint((0..<32).map { UInt8($0) })
-    expectWire(withHeld, Fixture.blockFileWords + [7, 9, 0, 0] + Self.signatureWords.prefix(8))
-    #expect(withHeld.withFingerprint(nil) == arguments)
+    var arguments = FETCH1args(file: Fixture.blockFile, index: 7, flags: .DEMAND)
+    (arguments.count, arguments.held) = (3, Self.manifest.digests)
+    let words: [UInt32] = [7, 1, 0, 0, 3, 2]
+    expectWire(
+      arguments, Fixture.blockFileWords + words + Self.signatureWords,
+      [
+        Corruption(12, 0, .badValue("a request for no blocks")),
+        Corruption(13, 9, .tooLong(claimed: 9, limit: 8)),
+      ])
   }
 
   @Test("a block matches the protocol's XDR definition")
   func block() {
+    let words: [[UInt32]] = [
+      [0, 1, 7, 1, 5, 6, 2], Self.signatureWords, Self.signatureWords,
+      [5, 0x0102_0304, 0x0500_0000],
+    ]
     expectWire(
       FETCH1res.block(
         Block1(
-          index: 7, encoding: 1, plainBytes: 5,
-          digest: BlockDigest(high: 0x0102_0304_0506_0708, low: 0x090a_0b0c_0d0e_0f10),
-          signature: Self.signature, bytes: ByteBuffer(bytes: [1, 2, 3, 4, 5]))),
-      [0, 7, 1, 5, 0x0102_0304, 0x0506_0708, 0x090a_0b0c, 0x0d0e_0f10]
-        + Self.signatureWords + [5, 0x0102_0304, 0x0500_0000],
+          index: 7, encoding: 1, plainBytes: 5, manifest: Self.manifest,
+          bytes: ByteBuffer(bytes: [1, 2, 3, 4, 5]))),
+      Array(words.joined()),
       [
         Corruption(0, 7, .badEnumeration(type: "fetch1_status", value: 7)),
-        Corruption(3, 0x0010_0001, .tooLong(claimed: 0x0010_0001, limit: 1_048_576)),
-        Corruption(24, 0x0011_0001, .tooLong(claimed: 0x0011_0001, limit: 1_114_112)),
-      ])
-  }
-
-  @Test("a batch is encoded before its block")
-  func batch() {
-    var block = Block1(
-      index: 7, encoding: 0, plainBytes: 0, digest: BlockDigest(high: 1, low: 2),
-      signature: Self.signature,
-      bytes: ByteBuffer())
-    block.batch = Batch1(leaves: Array(0..<64), signature: Array(0..<64))
-    let batchWords: [UInt32] = [6, 2] + Self.signatureWords + Self.signatureWords
-    expectWire(
-      FETCH1res.block(block), batchWords + [7, 0, 0, 0, 1, 0, 2] + Self.signatureWords + [0],
-      [
-        Corruption(1, 9, .tooLong(claimed: 9, limit: 8)),
-        Corruption(1, 0xffff_ffff, .tooLong(claimed: 0xffff_ffff, limit: 8)),
+        Corruption(1, 0, .badValue("a block count other than 1")),
+        Corruption(4, 0x0010_0001, .tooLong(claimed: 0x0010_0001, limit: 1_048_576)),
+        Corruption(6, 9, .tooLong(claimed: 9, limit: 8)),
+        Corruption(39, 0x0011_0001, .tooLong(claimed: 0x0011_0001, limit: 1_114_112)),
       ])
   }
 
@@ -86,8 +80,7 @@ extension Fixture {
   func largeBlock() throws {
     let payload = ByteBuffer(repeating: 0x5a, count: BlockProtocol.blockLimitBytes)
     let block = Block1(
-      index: 1, encoding: 0, plainBytes: 1_048_576, digest: BlockDigest(high: 1, low: 2),
-      signature: Self.signature, bytes: payload)
+      index: 1, encoding: 0, plainBytes: 1_048_576, manifest: Self.manifest, bytes: payload)
     var encoder = XDREncoder()
     FETCH1res.block(block).encode(to: &encoder)
     let pieces = encoder.finish()

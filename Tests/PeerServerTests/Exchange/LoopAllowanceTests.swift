@@ -9,7 +9,7 @@ import Testing
       var allowance = LoopAllowance()
       return (0..<1000).count { allowance.take(256 << 10, now: pause * $0) }
     }
-    #expect(taken(.microseconds(200)) == 64)
+    #expect(taken(.microseconds(200)) == 20)
     #expect(taken(.milliseconds(10)) == 1000)
   }
 }

@@ -3,8 +3,9 @@ import NIOCore
 /// The cluster-wide identity of a file: its export's number and an XXH3 hash of its MDS filehandle,
 /// without the routing cookie that layouts prepend.
 ///
-/// The hash has 96 bits and only the MDS chooses its input, so an accidental collision needs about
-/// 2^48 files in one export.
+/// The hash has 96 bits, and a genuine filehandle includes an HMAC that users cannot choose, so a
+/// collision between two files needs about 2^48 files in one export. XXH3 does not resist invented
+/// input, however: authenticate a filehandle before signing or granting anything under its ID.
 public struct FileID: Hashable, Sendable {
   /// The upper 64 bits of the hash.
   public var high: UInt64

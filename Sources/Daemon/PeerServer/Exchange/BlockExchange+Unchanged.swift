@@ -1,3 +1,4 @@
+import ClusterNode
 import ClusterRPC
 import ClusterWire
 import NIOCore
@@ -5,10 +6,10 @@ import Support
 
 /// Avoids transferring blocks that did not change between two versions of a file.
 ///
-///     FETCH with the fingerprint of the block in another version ─▶ a peer or the MDS
+///     FETCH with the SHA-256 digest of the block in another version ─▶ a peer or the MDS
 ///                 match: the block's header without data ◀──┴──▶ mismatch: the whole block
 ///
-/// The cached data is then verified against the new version's signature like any other block.
+/// The cached data is then verified against the new version's manifest like any other block.
 extension BlockExchange {
   /// The result of a FETCH.
   struct Taken: Sendable {
@@ -29,10 +30,9 @@ extension BlockExchange {
       return ask(member, arguments, mayBlock: false) { completion(Taken(reply: $0)) }
     }
     threads.submit { _ in
-      let held = self.store.read(former).map {
-        blockFingerprint(encoding: UInt32($0.encoding.rawValue), $0.bytes)
-      }
-      let arguments = arguments.withFingerprint(held)
+      let manifest = self.store.read(former)?.wire(index: key.index)?.manifest
+      var arguments = arguments
+      if let digest = manifest?.digest(of: key.index) { arguments.held = [digest] }
       self.ask(member, arguments, mayBlock: true) { reply in
         let taken = self.completed(reply, by: former)
         completion(taken)
@@ -48,12 +48,8 @@ extension BlockExchange {
     completion: @escaping @Sendable (FETCH1res?) -> Void
   ) {
     links.call(member, .FETCH, arguments, timeout: Self.fetchTimeout) { result in
-      if case .failure(.refused) = result, arguments.held != nil {
-        // A member that runs an older release rejects the fingerprint, so retry without it.
-        return self.ask(
-          member, arguments.withFingerprint(nil), mayBlock: mayBlock, completion: completion)
-      }
-      let (now, byteCount) = (MonotonicClock.now(), Int(arguments.file.blockBytes))
+      let byteCount = Int(min(UInt64(arguments.file.blockBytes), arguments.file.size))
+      let now = MonotonicClock.now()
       guard !mayBlock, self.allowance.withLock({ $0.take(byteCount, now: now) }) else {
         return self.threads.submit { _ in completion(Self.opened(result, FETCH1res.self)) }
       }
@@ -70,9 +66,8 @@ extension BlockExchange {
     }
     // The old block may have been evicted. The fetch then fails and is retried.
     guard let held = store.read(former) else { return Taken() }
-    guard held.digest.high == block.digest.high, held.digest.low == block.digest.low else {
-      return Taken(reply: reply)
-    }
+    let digest = held.wire(index: former.index)?.manifest.digest(of: former.index)
+    guard digest == block.manifest.digest(of: former.index) else { return Taken(reply: reply) }
     guard (try? held.decompressed()) != nil else {
       store.drop(former)
       return Taken()

@@ -1,11 +1,12 @@
 /// A budget for verifying blocks directly on the event loop that received them.
 ///
-/// Passing a block to another thread and back costs a third as much as verifying it, and adds
-/// latency. However, the loop also has READs to serve, and one CPU cannot keep up with a fast link.
+/// Passing a block to another thread and back costs two context switches, and adds latency.
+/// However, the loop also has READs to serve, and one CPU cannot keep up with a fast link.
 /// Work beyond about a tenth of a loop's time therefore goes to the thread pool.
 struct LoopAllowance: Sendable {
   private static let period = Duration.milliseconds(50)
-  private static let periodBytes = 4 << 20
+  /// About 5 ms of SHA-256 on a processor without SHA instructions.
+  private static let periodBytes = 1280 << 10
 
   private var since = Duration.zero
   private var usedBytes = 0

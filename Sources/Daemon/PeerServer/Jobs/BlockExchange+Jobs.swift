@@ -1,3 +1,4 @@
+import ClusterNode
 import Support
 import Synchronization
 
@@ -7,13 +8,13 @@ extension BlockExchange {
   enum Finding {
     /// The block is not in the disk cache.
     case absent
-    /// The block matches the MDS's signature.
+    /// The block matches the MDS's manifest.
     case good
     /// The block failed verification and was evicted.
     case corrupt
   }
 
-  /// Reads a block from the disk cache and verifies it against the MDS's signature. Blocks on disk
+  /// Reads a block from the disk cache and verifies it against the MDS's manifest. Blocks on disk
   /// I/O.
   func verify(_ key: BlockKey, plainBytes: Int) -> Finding {
     guard store.contains(key) else { return .absent }
@@ -22,8 +23,8 @@ extension BlockExchange {
       // Either the read dropped a corrupt record, or the block was evicted just now.
       return .corrupt
     }
-    if block.plainBytes == plainBytes, verifier.accepts(block, as: key, in: nil),
-      (try? block.decompressed()) != nil
+    if block.plainBytes == plainBytes, let wire = block.wire(index: key.index),
+      verifier.open(wire, as: key)?.block.digest == block.digest
     {
       return .good
     }
@@ -38,7 +39,7 @@ extension BlockExchange {
     if let block = recentBlock(key) {
       store.enqueue(block, for: key)
     } else {
-      // The copy in RAM has no signature and cannot be stored, so force a new fetch.
+      // The copy in RAM has no manifest and cannot be stored, so force a new fetch.
       memory.remove(key)
     }
   }
