@@ -1,3 +1,4 @@
+import Support
 import XDR
 
 /// Asks the MDS which of a peer's cached files the peer may keep. The exports' rules may have
@@ -62,6 +63,10 @@ public enum SecureExports1: UInt32, XDRCodable, Sendable {
 ///         uint64_t forbidden<8192>;  /* those of the files that are excluded or were removed */
 ///         uint32_t exports<65536>;   /* the exports whose files the caller may cache */
 ///         secure_exports1 secure;
+///         uint64_t withdrawals;      /* changes when a file is deleted or made private */
+///         uint32_t private_exports<65536>;  /* those that need PERMIT for each file */
+///         opaque   network<16>;      /* with prefix_bits: a range that all of exports admit */
+///         uint32_t prefix_bits;
 ///     };
 public struct KEEP1res: XDRCodable, Hashable, Sendable {
   public static let exportLimit = 65_536
@@ -70,6 +75,22 @@ public struct KEEP1res: XDRCodable, Hashable, Sendable {
   public var forbidden: [UInt64]
   public var exports: [UInt32]
   public var secure: SecureExports1
+  public var withdrawals: UInt64 = 0
+  public var privateExports: [UInt32] = []
+  /// The caller's address as the MDS sees it; empty if `exports` admit peers at all addresses.
+  public var network = HostAddress.unknown
+  public var prefixBits: UInt32 = 0
+
+  /// Whether a member at this address is known to be admitted to all of `exports`.
+  public func admits(_ address: HostAddress) -> Bool {
+    guard !network.isEmpty else { return true }
+    let other = address.unmapped
+    return other.hasSameVersion(as: network)
+      && (0..<min(Int(prefixBits), 8 * network.count)).allSatisfy { (bit: Int) -> Bool in
+        let difference: UInt8 = other[bit / 8] ^ network[bit / 8]
+        return difference.leadingZeroBitCount > bit % 8
+      }
+  }
 
   public init(
     rules: UInt64, forbidden: [UInt64], exports: [UInt32], secure: SecureExports1 = .SECURE1_ALL
@@ -89,6 +110,12 @@ public struct KEEP1res: XDRCodable, Hashable, Sendable {
       try d.uint32()
     }
     secure = try SecureExports1(from: &decoder)
+    withdrawals = try decoder.uint64()
+    privateExports = try decoder.array(limit: Self.exportLimit, elementBytes: 4) {
+      d throws(XDRError) in try d.uint32()
+    }
+    network = HostAddress(try decoder.bytes(limit: 16))
+    prefixBits = try decoder.uint32()
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -96,5 +123,9 @@ public struct KEEP1res: XDRCodable, Hashable, Sendable {
     encoder.array(forbidden) { $1.uint64($0) }
     encoder.array(exports) { $1.uint32($0) }
     secure.encode(to: &encoder)
+    encoder.uint64(withdrawals)
+    encoder.array(privateExports) { $1.uint32($0) }
+    encoder.opaque(network.bytes)
+    encoder.uint32(prefixBits)
   }
 }

@@ -34,6 +34,8 @@ struct JobTable: Sendable {
     var action: JobAction
     var paths: [String]
     var files: [JobFile]
+    /// The filehandles of `files` if the action is `warm`.
+    var warmed: Set<String>
     var totalBytes: Int
     var bytesPerSecond: Int?
     var issued: Duration
@@ -75,6 +77,7 @@ struct JobTable: Sendable {
     jobs.append(
       Job(
         id: id, action: action, paths: paths, files: files,
+        warmed: action == .warm ? Set(files.map(\.handle)) : [],
         totalBytes: files.reduce(0) { $0.addingReportingOverflow(Int(clamping: $1.size)).0 },
         bytesPerSecond: bytesPerSecond, issued: now,
         peers: Dictionary(peers.map { ($0, nil) }) { first, _ in first },
@@ -101,6 +104,14 @@ struct JobTable: Sendable {
         jobs[index].peers.updateValue(nil, forKey: peer)
         jobs[index].known[peer] = known
       }
+    }
+  }
+
+  /// Whether a peer has an unfinished job to warm the file with this base64 filehandle.
+  func isWarming(_ handle: String, at peer: MemberID) -> Bool {
+    jobs.contains { job in
+      guard !job.isCancelled, let progress = job.peers[peer] else { return false }
+      return progress?.hasEnded != true && job.warmed.contains(handle)
     }
   }
 

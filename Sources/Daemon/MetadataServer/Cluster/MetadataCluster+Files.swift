@@ -43,7 +43,7 @@ extension MetadataCluster {
     do throws(Nfsstat4) {
       let version = try service.operations.fileSystem.version(of: object)
       return Found(
-        object: object, version: version, refusal: refusal(object, version),
+        object: object, version: version, refusal: service.operations.refusal(object, version),
         bundle: bundle(of: object, at: path, change: version.change))
     } catch {
       throw .absent("\(path): \(error)")
@@ -64,20 +64,6 @@ extension MetadataCluster {
     let bundle = snapshot.bundles[index]
     let name = ObjectName(.bundle, directory: parent.handle, high: bundle.high, low: bundle.low)
     return (name, bundle.byteCount)
-  }
-
-  /// Returns why LAYOUTGET would refuse the file, applying its checks in the same order.
-  private func refusal(_ object: PosixObject, _ version: ContentVersion) -> String? {
-    let policy = service.operations.policy
-    if !policy.grantsLayouts { return "layouts are disabled ('layouts: none', or no cluster key)" }
-    if !service.operations.fileSystem.mayBeServedByPeers(object) {
-      return "the export's 'serve' rules exclude it"
-    }
-    if version.size < policy.minFileBytes {
-      return "it is smaller than placement.min_file_bytes"
-    }
-    if version.size == 0 { return "it is empty" }
-    return version.isSettled ? nil : "it was changed less than two seconds ago"
   }
 
   /// Returns every file at or below these paths that peers may cache.
@@ -108,6 +94,11 @@ extension MetadataCluster {
     // List each file once, even if it is named twice or lies below another path.
     var (tops, handles): (Set<NfsFh4>, Set<String>) = ([], [])
     let tree = service.operations.fileSystem
+    // A file that has just become private may still be cached or pinned.
+    let isRemoval = action == .evict || action == .unpin
+    func isListed(_ file: PosixObject) -> Bool {
+      isRemoval ? tree.serveRules.isSelected(file) : tree.mayBeServedByPeers(file)
+    }
     for path in paths {
       let top = try object(path)
       guard tops.insert(top.handle).inserted else { continue }
@@ -118,7 +109,8 @@ extension MetadataCluster {
           guard var version = try? tree.version(of: object),
             isDirectory
               ? [.warm, .evict].contains(action) && object.isMetadataServedByPeers
-              : version.size > 0 && tree.mayBeServedByPeers(object)
+                && (action == .evict || tree.serveRules.isPublic(object))
+              : version.size > 0 && isListed(object)
           else { return true }
           if isDirectory { version.size = 0 }
           let handle = Data(object.handle.bytes.readableBytesView).base64EncodedString()
@@ -143,7 +135,9 @@ extension MetadataCluster {
       }
     }
     guard !files.isEmpty || paths.isEmpty else {
-      throw .absent("no cacheable files found: all are empty or excluded by the 'serve' rules")
+      throw .absent(
+        "no cacheable files found: all are empty or excluded by the 'serve' rules, or private"
+          + " without 'serve.private'")
     }
     return (files, hasUnsettled)
   }
@@ -363,5 +357,23 @@ extension MetadataCluster {
       .compactMap { name, value in value.map { "\(name) \($0)" } }
     return known.isEmpty
       ? "unknown; add its address to 'localities'" : known.joined(separator: ", ")
+  }
+}
+
+extension MetadataOperations where FileSystem == PosixTree {
+  /// Returns why LAYOUTGET would refuse the file, applying its checks in the same order.
+  fileprivate func refusal(_ object: PosixObject, _ version: ContentVersion) -> String? {
+    if !policy.grantsLayouts { return "layouts are disabled ('layouts: none', or no cluster key)" }
+    let tree = fileSystem
+    if !tree.serveRules.isSelected(object) { return "the export's 'serve' rules exclude it" }
+    if !tree.mayBeServedByPeers(object) {
+      return "it is private (its mode, its ACL or a parent directory keeps some user from reading"
+        + " it), and the export does not set 'serve.private'"
+    }
+    if version.size < policy.minFileBytes {
+      return "it is smaller than placement.min_file_bytes"
+    }
+    if version.size == 0 { return "it is empty" }
+    return version.isSettled ? nil : "it was changed less than two seconds ago"
   }
 }

@@ -35,6 +35,10 @@ struct MountExplainer {
   private func distribution(
     of directory: PosixObject, client: IPAddress
   ) -> (isServed: Bool, reason: String) {
+    guard service.operations.fileSystem.serveRules.isPublic(directory) else {
+      let cause = "it is private: not every user may read and search it, or search a parent"
+      return (false, "peers forward calls on the directory to the MDS: \(cause)")
+    }
     if service.blocks.directories?.snapshot(of: directory.handle) != nil {
       return (true, "the directory is distributed to peers")
     }

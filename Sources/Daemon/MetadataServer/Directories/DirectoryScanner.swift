@@ -63,7 +63,7 @@ struct DirectoryScanner {
   enum Failure: Error {
     /// The directory is being changed.
     case changing
-    /// The directory is too large, or does not look the same to all users.
+    /// The directory is too large or private, or does not look the same to all users.
     case unsuitable
     case status(Nfsstat4)
   }
@@ -94,7 +94,9 @@ struct DirectoryScanner {
     _ handle: NfsFh4, watch: (PosixObject) -> DirectoryWatch.Watch?
   ) throws(Failure) -> (object: DirectoryObject, snapshot: DirectorySnapshot) {
     let directory = try attempt { () throws(Nfsstat4) in try tree.object(handle, for: caller) }
-    guard directory.type == .NF4DIR, !tree.containsExports(directory) else { throw .unsuitable }
+    guard directory.type == .NF4DIR, !tree.containsExports(directory),
+      tree.serveRules.isPublic(directory)
+    else { throw .unsuitable }
     let ownWatch = watch(directory)
     let (attributes, version, access) = try attempt { () throws(Nfsstat4) in
       (
@@ -281,7 +283,9 @@ struct DirectoryScanner {
     of handle: NfsFh4, from snapshot: DirectorySnapshot
   ) throws(Failure) -> [UInt64]? {
     let directory = try attempt { () throws(Nfsstat4) in try tree.object(handle, for: caller) }
-    guard try mark(of: directory) == snapshot.own else { return [snapshot.own.fileid] }
+    guard try mark(of: directory) == snapshot.own, tree.serveRules.isPublic(directory) else {
+      return [snapshot.own.fileid]
+    }
     let listed = try list(directory, mask: DirectorySnapshot.Mark.mask)
     guard listed.count == snapshot.entries.count else { return [snapshot.own.fileid] }
     var changed: [UInt64] = []

@@ -4,14 +4,16 @@ import NIOCore
 import NIOPosix
 import Support
 import Synchronization
+import XDR
 
-/// Evicts files that the MDS's export rules no longer allow peers to cache, and files that no
-/// longer exist.
+/// Evicts files that the MDS's export rules no longer allow peers to cache, and files that were
+/// deleted or made private.
 ///
 /// The peer learns the version of the rules from the replies to its reports, and polls the MDS if
 /// there is none for a few seconds. At startup and whenever the version changes, it asks the MDS
 /// about every cached file. It repeats the scan a minute later, because a block may meanwhile have
-/// arrived from a peer that still had the old rules.
+/// arrived from a peer that still had the old rules. Between versions it follows the MDS's log of
+/// withdrawn files, which it also reads twice.
 struct CacheRules: Sendable {
   /// Holds the rules in the latest reply to a report until they are applied.
   final class Inbox: Sendable {
@@ -40,9 +42,14 @@ struct CacheRules: Sendable {
     var step = 0
     var rescanStep: Int?
     var knownReopenCount = 0
+    var withdrawals: UInt64?
+    var rereads: [(step: Int, since: UInt64)] = []
     while true {
       var current = inbox.latest.withLock { $0.take() }
-      if current == nil { current = await ask(applied) }
+      if current == nil {
+        current = await ask(applied)
+        if let current { exchange.gate.update(current) }
+      }
       if let current {
         onSecureExports(current.secure)
         let exports = Set(current.exports)
@@ -67,6 +74,18 @@ struct CacheRules: Sendable {
           _ = await apply(applied)
         }
       }
+      if let current {
+        let known = withdrawals ?? current.withdrawals
+        withdrawals = known
+        let due = rereads.filter { $0.step < step }
+        if known != current.withdrawals || !due.isEmpty,
+          await applyWithdrawals(since: due.first?.since ?? known, rules: current.rules)
+        {
+          rereads.removeFirst(due.count)
+          if known != current.withdrawals { rereads.append((step + Self.rescanDelaySteps, known)) }
+          withdrawals = current.withdrawals
+        }
+      }
       guard current != nil else {
         try await Task.sleep(for: Self.retryInterval)
         continue
@@ -79,10 +98,22 @@ struct CacheRules: Sendable {
     }
   }
 
+  /// Checks the cached files that the MDS has withdrawn after a position in its log.
+  /// - Returns: whether that succeeded.
+  private func applyWithdrawals(since: UInt64, rules: UInt64) async -> Bool {
+    guard let body = await call(.WITHDRAWN, WITHDRAWN1args(since: since)),
+      let reply = try? WITHDRAWN1res(xdr: body)
+    else { return false }
+    return await apply(rules, among: reply.files.map { Set($0) })
+  }
+
   /// Checks every cached file with the MDS and evicts the forbidden ones.
+  /// - Parameter ids: the upper halves of the only IDs to check; nil for all.
   /// - Returns: whether all files were checked against this version of the rules.
-  private func apply(_ rules: UInt64) async -> Bool {
-    guard let held = try? await threads.runIfActive({ self.heldFiles() }) else { return false }
+  private func apply(_ rules: UInt64, among ids: Set<UInt64>? = nil) async -> Bool {
+    guard let held = try? await threads.runIfActive({ self.heldFiles(among: ids) }) else {
+      return false
+    }
     var forbidden: Set<UInt64> = []
     for (export, files) in held {
       for start in stride(from: 0, to: files.count, by: KEEP1args.fileLimit) {
@@ -107,24 +138,28 @@ struct CacheRules: Sendable {
   }
 
   /// Returns the files that have blocks on disk or queued for writing, grouped by export.
-  private func heldFiles() -> [UInt32: [UInt64]] {
+  private func heldFiles(among ids: Set<UInt64>?) -> [UInt32: [UInt64]] {
     let arrived = exchange.state.withLock { $0.holdings.versions }.map(\.file)
-    let files = Set(exchange.store.heldKeys().map(\.version.file)).union(arrived)
+    // Listing the disk's blocks is slow, and the holdings include them once they are loaded.
+    let isKnown = ids != nil && exchange.hasLoaded.load(ordering: .acquiring)
+    let stored: [FileID] = isKnown ? [] : exchange.store.heldKeys().map(\.version.file)
+    let files = Set(stored).union(arrived).filter { ids?.contains($0.high) != false }
     return Dictionary(grouping: files, by: \.export).mapValues { $0.map(\.high) }
   }
 
   private func ask(
     _ rules: UInt64, _ files: [UInt64] = [], of export: UInt32 = 0
   ) async -> KEEP1res? {
-    await withCheckedContinuation { continuation in
-      exchange.links.call(
-        BlockExchange.originLink, .KEEP, KEEP1args(rules: rules, export: export, files: files),
-        timeout: .seconds(5)
-      ) { result in
-        guard case .success(let reply) = result, let body = reply.opened() else {
-          return continuation.resume(returning: nil)
-        }
-        continuation.resume(returning: try? KEEP1res(xdr: body))
+    let body = await call(.KEEP, KEEP1args(rules: rules, export: export, files: files))
+    return body.flatMap { try? KEEP1res(xdr: $0) }
+  }
+
+  private func call(
+    _ procedure: BlockProtocol.Procedure, _ arguments: some XDRCodable & Sendable
+  ) async -> ByteBuffer? {
+    await withCheckedContinuation { (continuation: CheckedContinuation<ByteBuffer?, Never>) in
+      exchange.links.call(BlockExchange.originLink, procedure, arguments, timeout: .seconds(5)) {
+        continuation.resume(returning: try? $0.get())
       }
     }
   }

@@ -10,12 +10,74 @@ public final class ServeRules: Sendable {
   /// The number of directory renames in exports with `serve` rules. A rename may exclude the
   /// directory's files from peers.
   public let movedDirectories = Atomic<Int>(0)
+  /// The files whose blocks peers may hold.
+  public let distributed: DistributedFiles
+  let visibility: Visibility
 
-  init(host: HostFiles) {
+  init(host: HostFiles, distributed: DistributedFiles) {
     self.host = host
+    self.distributed = distributed
+    visibility = Visibility(host: host)
   }
 
   func mayBeServedByPeers(_ object: PosixObject) -> Bool {
+    isSelected(object) && (object.servesPrivateFiles || isPublic(object))
+  }
+
+  /// Whether every user of the export may read a file or list a directory, taking ACLs and the
+  /// directories above it into account. False if that cannot be established.
+  public func isPublic(_ object: PosixObject) -> Bool { (try? publicPath(of: object)) != nil }
+
+  /// Returns a path below the export by which every user can read an object; nil if it is private.
+  /// - Throws: I/O errors.
+  public func publicPath(of object: PosixObject) throws(Nfsstat4) -> [UInt8]? {
+    try visibility.publicPath(of: object) {
+      distributed.entry(FileID(hashing: object.handle.bytes).high)?.sources.first?.path
+    }
+  }
+
+  /// Records that peers receive blocks of `version`, which reveal the contents of `objects`.
+  /// - Parameter holder: the member that receives a private file; nil if all objects are public.
+  /// - Throws: NFS4ERR_STALE if an object was deleted, NFS4ERR_ACCESS if it should be public but
+  ///   is not.
+  public func noteDistributed(
+    _ version: FileVersion, of objects: [PosixObject], to holder: MemberID? = nil
+  ) throws(Nfsstat4) {
+    var record = Distributed(id: version.file.high, export: version.file.export, sources: [])
+    for object in objects { record.sources.append(try source(object, isPrivate: holder != nil)) }
+    if let holder { (record.privateChange, record.holders) = (version.change, [holder]) }
+    distributed.apply(record)
+  }
+
+  func source(_ object: PosixObject, isPrivate: Bool) throws(Nfsstat4) -> Distributed.Source {
+    guard case .file(let file) = object.backing else { throw .NFS4ERR_ACCESS }
+    let status = try host.status(of: file.descriptor)
+    guard status.nlink > 0 else { throw .NFS4ERR_STALE }
+    let path = try publicPath(of: object)
+    guard isPrivate || path != nil else { throw .NFS4ERR_ACCESS }
+    return Distributed.Source(
+      handle: Array(object.handle.bytes.readableBytesView),
+      path: path ?? file.export.relativePath(of: file.descriptor, host.procFD) ?? [],
+      inode: status.ino, changed: status.changed)
+  }
+
+  /// Called after a client has moved an object or changed its permissions, or with nil after the
+  /// exports' rules have changed.
+  func permissionsChanged(of status: FileStatus?) {
+    visibility.invalidate()
+    guard let status, !status.isDirectory else {
+      return distributed.table.withLock { $0.suspectAll() }
+    }
+    recheck(status)
+  }
+
+  /// Schedules a check whether peers may still hold an object.
+  func recheck(_ status: FileStatus) {
+    distributed.table.withLock { $0.suspect(inode: status.ino) }
+  }
+
+  /// Whether `include`, `exclude` and `max_size` let peers serve a file.
+  public func isSelected(_ object: PosixObject) -> Bool {
     guard object.type == .NF4REG, case .file(let file) = object.backing else { return false }
     let definition = file.export.definition
     guard definition.hasServeRules else { return true }

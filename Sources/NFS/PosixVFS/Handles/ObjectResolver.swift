@@ -91,7 +91,7 @@ final class ObjectResolver: Sendable {
     if let identity = filehandle.indexed, let location {
       index.record([PathIndex.Entry(identity: identity, location: location)], exportID: export.id)
     }
-    return cache.remember(
+    let object = cache.remember(
       PosixObject(
         handle: codec.encode(filehandle), type: type,
         backing: .file(
@@ -100,6 +100,15 @@ final class ObjectResolver: Sendable {
             identity: filehandle.indexed ?? mount.identity(of: descriptor, status)))),
       // Without index=on, a copy-up of another name turns the cached object into another file.
       replacing: mount.type == .overlay && type == .NF4REG && status.nlink > 1)
+    // Remember this path for the visibility check. The cached descriptor may refer to a hard link
+    // in a private directory, or have no known path.
+    if type == .NF4REG, case .file(let file) = object.backing, file.descriptor !== descriptor,
+      object.visibility.withLock({ $0.publicPath == nil })
+    {
+      let path = export.relativePath(of: descriptor, host.procFD)
+      object.visibility.withLock { ($0.stamp, $0.otherPath) = (nil, path) }
+    }
+    return object
   }
 
   /// Returns the object that a caller sees at a pseudo directory: the export's root if the caller

@@ -1,0 +1,137 @@
+import Dispatch
+import FoundationEssentials
+import Glibc
+import NFSv4
+import NIOCore
+import Support
+import Synchronization
+import Telemetry
+import XDR
+
+/// The files whose blocks peers may hold. Peers evict everything that is not listed here, so a file
+/// is withdrawn from all caches, including those of stopped peers, by removing its entry.
+///
+/// A cache knows only the hash of a filehandle. This list leads back to the file, which spares the
+/// MDS from walking whole exports. It is kept in a journal in the state directory. A lost record
+/// only makes peers fetch the file again, so appends are neither awaited nor flushed.
+public final class DistributedFiles: Sendable {
+  private struct Journal {
+    /// The number of records in the file; nil if it must be rewritten.
+    var count: Int?
+    var retryAt: Int64 = 0
+  }
+
+  private static let formatVersion: UInt32 = 1
+  let table: TableLock<DistributionTable>
+  let queue = DispatchQueue(label: "p2pnfs.DistributedFiles")
+  /// The records that await writing; nil if there were too many.
+  private let unwritten = Mutex<[Distributed]?>([])
+  private let journal: Mutex<Journal>
+  private let path: String
+  private let problems: ProblemTracker
+
+  init(path: String, problems: ProblemTracker, limit: Int = 1 << 20) {
+    var loaded = DistributionTable(limit: limit, position: .random(in: 0...(.max)))
+    var decoder = XDRDecoder(
+      ByteBuffer(bytes: FileManager.default.contents(atPath: path) ?? Data()))
+    if (try? decoder.uint32()) == Self.formatVersion {
+      while let record = try? Distributed(from: &decoder) { loaded.apply(record) }
+    }
+    table = TableLock(loaded)
+    // The first write replaces the file, whose last record a crash may have left incomplete.
+    journal = Mutex(Journal())
+    self.path = path
+    self.problems = problems
+  }
+
+  /// A number that changes whenever peers must evict something.
+  public var position: UInt64 { table.withLock { $0.position } }
+
+  /// The exports of which peers have ever held private files.
+  public var privateExports: Set<UInt32> { table.withLock { $0.privateExports } }
+
+  /// Returns the upper halves of the IDs withdrawn after a `position`; nil if they are not known.
+  public func withdrawn(since: UInt64) -> [UInt64]? {
+    table.withLock { $0.withdrawn(since: since) }
+  }
+
+  /// Whether a member may keep the blocks whose `FileID` has this upper half.
+  public func mayKeep(_ id: UInt64, _ member: MemberID) -> Bool {
+    entry(id).map { $0.privateChange == nil || $0.holders.contains(member) } ?? false
+  }
+
+  /// Whether a file is listed as public.
+  public func isPublic(_ file: FileID) -> Bool {
+    entry(file.high).map { $0.privateChange == nil } ?? false
+  }
+
+  /// Whether a member has been admitted to this version of a private file.
+  public func isHolder(_ member: MemberID, of version: FileVersion) -> Bool {
+    guard let entry = entry(version.file.high) else { return false }
+    return entry.privateChange == version.change && entry.holders.contains(member)
+  }
+
+  func entry(_ id: UInt64) -> Distributed? { table.withLock { $0.entries[id] } }
+
+  /// - Parameter expected: if given, nothing changes unless this is still the current entry.
+  func apply(_ record: Distributed, replacing expected: Distributed? = nil) {
+    let (evicted, isFirst) = table.withLock { table -> (Int, Bool) in
+      guard expected == nil || table.entries[record.id] == expected else { return (0, false) }
+      let isFirst = unwritten.withLock { records -> Bool in
+        if records?.count == 65_536 { records = nil }
+        records?.append(record)
+        return records?.count == 1
+      }
+      return (table.apply(record), isFirst)
+    }
+    if isFirst { queue.async { self.journal.withLock { self.save(&$0) } } }
+    if evicted > 0 { report("the list is full") }
+  }
+
+  private func save(_ journal: inout Journal) {
+    let added = unwritten.withLock { records -> [Distributed]? in
+      defer { records = [] }
+      return records
+    }
+    let live = table.withLock { $0.entries.count }
+    var encoder = XDREncoder()
+    if let added, let count = journal.count, count < 2 * live + 4096 {
+      for record in added { record.encode(to: &encoder) }
+      journal.count = count + added.count
+      if append(Array(encoder.finishContiguous().readableBytesView)) { return }
+    }
+    journal.count = nil
+    guard HostClock.uptime >= journal.retryAt else { return }
+    let records = table.withLock { $0 }.records
+    encoder = XDREncoder()
+    encoder.uint32(Self.formatVersion)
+    for record in records { record.encode(to: &encoder) }
+    do throws(Errno) {
+      try StateFile.replace(path, with: Array(encoder.finishContiguous().readableBytesView))
+      journal.count = records.count
+    } catch {
+      journal.retryAt = HostClock.uptime + 10
+      report("\(path): \(error.text)")
+    }
+  }
+
+  private func append(_ bytes: [UInt8]) -> Bool {
+    guard let file = try? Linux.open(path: path, flags: O_WRONLY | O_APPEND | O_CLOEXEC) else {
+      return false
+    }
+    return withExtendedLifetime(file) { write(file.number, bytes, bytes.count) == bytes.count }
+  }
+
+  private func report(_ detail: String) {
+    problems.report(Problem(.distributedFilesLost, subject: "distributed files", detail: detail))
+  }
+
+  var tableSizes: [TableSize] { [TableSize("distributed_files", table.withLock { $0.weight })] }
+}
+
+extension Problem.Kind {
+  static let distributedFilesLost = Problem.Kind(
+    "distributed_files_lost",
+    summary: "the MDS cannot record all files that peers cache, so peers will fetch some again",
+    remedy: "check the disk of state_dir; if the list is full, narrow the exports' 'serve' rules")
+}

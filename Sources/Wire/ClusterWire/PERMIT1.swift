@@ -1,0 +1,65 @@
+import Support
+import XDR
+
+/// Asks the MDS whether the calling peer may upload blocks to a member. A peer asks only if the
+/// rules in ``KEEP1res`` are not sufficient to decide.
+///
+///     struct PERMIT1args {
+///         member1  member;       /* the requester, as its certificate names it */
+///         opaque   address<16>;  /* its source address, used if it is not registered */
+///         uint32_t export;
+///         file1    *file;        /* present if the export is in private_exports */
+///     };
+public struct PERMIT1args: XDRCodable, Hashable, Sendable {
+  public var member: MemberID
+  public var address: HostAddress
+  public var export: UInt32
+  public var file: BlockFile1?
+
+  public init(member: MemberID, address: HostAddress, export: UInt32, file: BlockFile1?) {
+    (self.member, self.address, self.export, self.file) = (member, address, export, file)
+  }
+
+  public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    member = MemberID(try decoder.uint64())
+    address = HostAddress(try decoder.bytes(limit: 16))
+    export = try decoder.uint32()
+    if try decoder.bool() { file = try BlockFile1(from: &decoder) }
+  }
+
+  public func encode(to encoder: inout XDREncoder) {
+    encoder.uint64(member.rawValue)
+    encoder.opaque(address.bytes)
+    encoder.uint32(export)
+    encoder.bool(file != nil)
+    file?.encode(to: &encoder)
+  }
+}
+
+/// The result of PERMIT.
+///
+///     enum PERMIT1res {
+///         PERMIT1_REFUSED = 0,    /* the requester has no right to the blocks */
+///         PERMIT1_UNDECIDED = 1,  /* not now, or not through the caller */
+///         PERMIT1_MEMBER = 2,     /* this requester may have them */
+///         PERMIT1_PUBLIC = 3      /* so may every other member that the export admits */
+///     };
+public enum PERMIT1res: UInt32, XDRCodable, Sendable {
+  case PERMIT1_REFUSED = 0
+  case PERMIT1_UNDECIDED = 1
+  case PERMIT1_MEMBER = 2
+  case PERMIT1_PUBLIC = 3
+
+  /// Whether the caller may upload the blocks.
+  public var isGranted: Bool { self == .PERMIT1_MEMBER || self == .PERMIT1_PUBLIC }
+
+  public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    let value = try decoder.uint32()
+    guard let known = Self(rawValue: value) else {
+      throw .badEnumeration(type: "PERMIT1res", value: value)
+    }
+    self = known
+  }
+
+  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+}

@@ -1,0 +1,308 @@
+import ClusterWire
+import Foundation
+import Lab
+import NFSv4
+import NIOCore
+import ONCRPC
+import RawNFS
+import Support
+import Testing
+import XDR
+
+/// An MDS, a peer and a compromised member on the third host, which `/closed` does not admit.
+private struct PrivateSite: Sendable {
+  let cluster: Cluster
+  let mds: Daemon
+  let peer: Daemon
+  let rogue: RogueMember
+
+  static let files = [
+    "export/public", "export/secret", "export/secret2", "export/home/file", "export/removed",
+    "export/hidden", "export/shared/file", "closed/file", "env/file", "env/secret",
+    "env/home/open/file",
+  ]
+
+  static func start(servesPrivate: Bool) async throws -> PrivateSite {
+    let cluster = try await Cluster.create()
+    let base = cluster.directory
+    for name in files {
+      let url = URL(fileURLWithPath: base + "/" + name)
+      try FileManager.default.createDirectory(
+        at: url.deletingLastPathComponent(), withIntermediateDirectories: true)
+      // Random bytes are stored uncompressed, so they can be found on the cache disk.
+      try Data((0..<4096).map { _ in UInt8.random(in: 0...255) }).write(to: url)
+      chmod(url.path, name.contains("secret") ? 0o600 : 0o644)
+    }
+    for name in ["export/home", "env/home"] { chmod(base + "/" + name, 0o700) }
+    try cluster.writeKey(Array(1...32), to: base + "/token")
+    let open = "clients: [0.0.0.0/0], squash: none, serve: {private: \(servesPrivate)"
+    let admitted = "\(cluster.mdsNode.address), \(cluster.peerNode.address)"
+    let exports = """
+      exports:
+        - {path: \(base)/export, pseudo: /, access: rw, \(open)}}
+        - {path: \(base)/env, pseudo: /env, \(open), metadata: true}}
+        - {path: \(base)/closed, pseudo: /closed, clients: [\(admitted)]}
+      localities:
+        - {cidr: \(cluster.mdsNode.address), node: third}
+        - {cidr: \(cluster.stranger.address), node: third}
+        - {cidr: \(cluster.peerNode.address), node: first}
+      gossip:
+      """
+    let mds = try await cluster.startMDS(
+      cluster.mds(more: "  token_file: \(base)/token")
+        .replacing(/exports:\n(?s).*gossip:/, with: exports))
+    let peer = try await cluster.startPeer()
+    try await eventually("the peer has reported") {
+      String(decoding: try await mds.get("/v1/cluster"), as: UTF8.self).contains("serving")
+    }
+    return PrivateSite(
+      cluster: cluster, mds: mds, peer: peer, rogue: try await RogueMember.join(cluster))
+  }
+
+  @discardableResult
+  func run(_ arguments: String...) async throws -> String {
+    let options = ["--token-file", cluster.directory + "/token"]
+    return try await cluster.mdsNode.run([try Daemon.program("p2pnfs")] + arguments + options)
+  }
+
+  /// Runs `body` as root on a host that all exports admit.
+  func asClient<Value: Sendable>(
+    _ body: @escaping @Sendable (RawClient) throws -> Value
+  ) async throws -> Value {
+    try await cluster.mdsNode.inside {
+      try body(RawClient(RawConnection(to: cluster.mdsNode.address), owner: "\(UUID())"))
+    }
+  }
+
+  func file(_ path: String) async throws -> BlockFile1 {
+    try await asClient { client in
+      let handle = try client.resolve(path)
+      let change = try client.changeAttribute(of: handle)
+      return BlockFile1(fh: handle, change: change, size: 4096, blockBytes: 262_144)
+    }
+  }
+
+  /// Returns the reply that the compromised member gets to a FETCH.
+  func fetch(_ file: BlockFile1, from node: Node) async throws -> FETCH1res {
+    try await cluster.stranger.inside {
+      let arguments = FETCH1args(file: file, index: 0, flags: [.DEMAND, .NO_REDIRECT, .ASSIGNED])
+      return try FETCH1res(xdr: rogue.connect(to: node.address).call(.FETCH, arguments.xdr).results)
+    }
+  }
+
+  /// Returns which of the MDS and the peer give the compromised member a block.
+  func sources(of file: BlockFile1) async throws -> [String] {
+    var names: [String] = []
+    for (name, node) in [("mds", cluster.mdsNode), ("peer", cluster.peerNode)] {
+      if case .block = try await fetch(file, from: node) { names.append(name) }
+    }
+    return names
+  }
+
+  func content(_ name: String) throws -> Data {
+    try Data(contentsOf: URL(fileURLWithPath: cluster.directory + "/" + name))
+  }
+
+  func isOnDisk(_ content: Data) -> Bool {
+    let cache = cluster.directory + "/cache/"
+    return (FileManager.default.subpaths(atPath: cache) ?? []).contains {
+      FileManager.default.contents(atPath: cache + $0)?.range(of: content.prefix(64)) != nil
+    }
+  }
+
+  func count(_ metric: String, at daemon: Daemon) async throws -> Int {
+    String(decoding: try await daemon.get("/metrics"), as: UTF8.self).split(separator: "\n")
+      .first { $0.hasPrefix("p2pnfs_" + metric) }?.split(separator: " ").last
+      .flatMap { Int($0) } ?? -1
+  }
+}
+
+extension RawClient {
+  fileprivate func resolve(_ path: String) throws -> NfsFh4 {
+    let names = path.split(separator: "/")
+    var results = try compound {
+      $0.append(PUTROOTFH.self, Void4())
+      for name in names { $0.append(LOOKUP.self, LOOKUP4args(objname: Array(name.utf8))) }
+      $0.append(GETFH.self, Void4())
+    }
+    _ = try results.next(PUTROOTFH.self)
+    for _ in names { _ = try results.next(LOOKUP.self) }
+    return try results.next(GETFH.self).object.detached()
+  }
+
+  fileprivate func perform<Op: NfsOperation>(
+    _ operation: Op.Type, _ arguments: Op.Arguments, onPath path: String
+  ) throws {
+    let handle = try resolve(path)
+    var results = try compound {
+      $0.append(PUTFH.self, PUTFH4args(object: handle))
+      $0.append(operation, arguments)
+    }
+    _ = try results.next(PUTFH.self)
+    _ = try results.next(operation)
+  }
+}
+
+extension ProcessTests {
+  @Suite("Private files", .timeLimit(.minutes(3)))
+  struct PrivateFileTests {
+    private static let refusals = #"audit_events_total{event="fetch_refused"}"#
+
+    @Test("by default a member gets only public files of its exports, and caches keep no others")
+    func byDefault() async throws {
+      let site = try await PrivateSite.start(servesPrivate: false)
+      try await site.run("warm", "/")
+      #expect(try await site.sources(of: site.file("public")) == ["mds", "peer"])
+      let permits = try await site.count("permit_requests", at: site.mds)
+      #expect(try await site.sources(of: site.file("shared/file")) == ["mds", "peer"])
+      #expect(try await site.count("permit_requests", at: site.mds) == permits)
+      for path in ["secret", "home/file"] {
+        #expect(try await site.sources(of: site.file(path)).isEmpty)
+        #expect(try !site.isOnDisk(site.content("export/" + path)))
+        let why = try await site.run("why", "/" + path, "--client", site.cluster.peerNode.address)
+        #expect(why.contains("it is private"))
+      }
+      try await site.asClient { client in
+        let (handle, stateid) = try client.open("secret")
+        #expect(try client.layout(handle, stateid) == nil)
+        #expect(client.layoutRefusal == .NFS4ERR_LAYOUTUNAVAILABLE)
+        #expect(try client.read(handle, stateid).count == 64)
+      }
+      try await expectClosedExport(site)
+      try await expectNoPrivateListing(site)
+      try await expectEviction(site)
+      await site.cluster.close()
+    }
+
+    private func expectClosedExport(_ site: PrivateSite) async throws {
+      let file = try await site.file("closed/file")
+      #expect(try site.isOnDisk(site.content("closed/file")))
+      #expect(try await site.sources(of: file).isEmpty)
+      #expect(try await site.count(Self.refusals, at: site.mds) > 0)
+      #expect(try await site.count(Self.refusals, at: site.peer) > 0)
+      // The member may forward calls for this address, which the export admits.
+      let mds = site.cluster.mdsNode.address
+      let claimed = HostAddress(mds.split(separator: ".").compactMap { UInt8($0) })
+      try await site.cluster.stranger.inside {
+        var results = try site.rogue.client(of: mds).compound {
+          $0.append(PROXY_AS.self, PROXY_AS4args(address: claimed, isPrivileged: true))
+          $0.append(PUTFH.self, PUTFH4args(object: file.fh))
+          $0.append(READ.self, READ4args(stateid: .anonymous, offset: 0, count: 64))
+        }
+        let status = results.status
+        _ = try results.next(PROXY_AS.self)
+        #expect(status == .NFS4ERR_ACCESS)
+      }
+    }
+
+    private func expectNoPrivateListing(_ site: PrivateSite) async throws {
+      let epoch = try await site.cluster.stranger.inside { () throws -> UInt64 in
+        var results = try site.rogue.client(of: site.cluster.mdsNode.address).compound {
+          $0.append(PROXY_SYNC.self, PROXY_SYNC4args(epoch: 0, position: 0, state: .released))
+        }
+        return try results.next(PROXY_SYNC.self).epoch
+      }
+      for path in ["env", "env/home", "env/home/open"] {
+        var object = try await site.file(path)
+        object.fh = ObjectName(.directory, directory: object.fh, high: epoch, low: 0).handle
+        object.change = 0
+        let expected: [String] = path == "env" ? ["mds", "peer"] : []
+        #expect(try await site.sources(of: object) == expected, "\(path)")
+      }
+    }
+
+    private func expectEviction(_ site: PrivateSite) async throws {
+      var doomed: [(file: BlockFile1, content: Data)] = []
+      for path in ["removed", "hidden", "shared/file"] {
+        let content = try site.content("export/" + path)
+        #expect(site.isOnDisk(content))
+        doomed.append((try await site.file(path), content))
+      }
+      try await site.asClient { client in
+        try client.perform(REMOVE.self, REMOVE4args(target: Array("removed".utf8)), onPath: "")
+        var attributes = FileAttributes()
+        attributes.mode = 0o700
+        let change = SETATTR4args(stateid: .anonymous, objAttributes: Fattr4(attributes))
+        for path in ["hidden", "shared"] { try client.perform(SETATTR.self, change, onPath: path) }
+      }
+      for (file, content) in doomed {
+        try await eventually("the blocks are erased", within: .seconds(60)) {
+          try await Task.sleep(for: .milliseconds(200))
+          return !site.isOnDisk(content)
+        }
+        #expect(try await site.sources(of: file).isEmpty)
+      }
+      #expect(try site.isOnDisk(site.content("export/public")))
+    }
+
+    /// A second peer gets a private file for its client without a block from the MDS.
+    private func expectSharing(_ site: PrivateSite) async throws {
+      let cluster = site.cluster
+      let node = try await cluster.network.node("second")
+      let second = try await Daemon.start(
+        "second", on: node, configuration: cluster.peer(cache: cluster.directory + "/second"))
+      try await eventually("the second peer knows what the first one holds") {
+        try await site.count(#"table_entries{table="contents_versions"}"#, at: second) >= 3
+      }
+      let served = try await site.count("blocks_served_total", at: site.mds)
+      let bytes = try await node.inside {
+        try PeerReader(cluster, owner: "second", file: "secret2", at: node).read()
+      }
+      #expect(try bytes == Array(site.content("export/secret2").prefix(64)))
+      #expect(try await site.count("blocks_served_total", at: site.mds) == served)
+      _ = try await second.terminate()
+    }
+
+    @Test("with serve.private, only a grant or a warm job gets a member a private file")
+    func withProof() async throws {
+      let site = try await PrivateSite.start(servesPrivate: true)
+      let (cluster, rogue) = (site.cluster, site.rogue)
+      try await site.run("warm", "/secret2", "/home", "/public")
+      #expect(try site.isOnDisk(site.content("export/secret2")))
+      #expect(try await site.sources(of: site.file("public")) == ["mds", "peer"])
+      try await expectNoPrivateListing(site)
+
+      try await expectSharing(site)
+
+      let mounted = try site.content("env/secret")
+      try await eventually("a mount of the peer reads through its cache") {
+        try await Task.sleep(for: .milliseconds(200))
+        _ = try? await cluster.peerNode.inside { () throws -> [UInt8] in
+          let connection = try RawConnection(to: cluster.peerNode.address)
+          let client = try RawClient(connection, owner: "\(UUID())")
+          return try client.read(client.resolve("env/secret"))
+        }
+        return site.isOnDisk(mounted)
+      }
+
+      let expected = Array(try site.content("export/secret").prefix(64))
+      let stolen = try await cluster.peerNode.inside { () throws -> PROXY_OPEN4args in
+        let reader = try PeerReader(cluster, owner: "reader", file: "secret")
+        #expect(try reader.read() == expected)
+        var arguments = RawClient.proxyOpen(reader.handle, client: reader.atMDS.owner)
+        arguments.stateid = reader.stateid
+        return arguments
+      }
+      let granted = try await site.file("secret2")
+      try await cluster.stranger.inside {
+        let client = try rogue.client(of: cluster.mdsNode.address)
+        try client.register(rogue.registration())
+        _ = try client.connection.call(.KEEP, KEEP1args(rules: 0, files: []).xdr)
+        let status = try client.compound { $0.append(PROXY_OPEN.self, stolen) }.status
+        #expect(status == .NFS4ERR_PNFS_NO_LAYOUT)
+        _ = try client.compound {
+          $0.append(PROXY_AS.self, PROXY_AS4args(address: .unknown, isPrivileged: true))
+          $0.append(PUTFH.self, PUTFH4args(object: granted.fh))
+          $0.append(ACCESS.self, ACCESS4args(access: .READ))
+        }
+      }
+      #expect(try await site.sources(of: granted) == ["mds", "peer"])
+      for path in ["secret", "home/file", "env/secret"] {
+        for node in [cluster.mdsNode, cluster.peerNode] {
+          #expect(try await site.fetch(site.file(path), from: node) == .refused, "\(path)")
+        }
+      }
+      await cluster.close()
+    }
+  }
+}
