@@ -1,11 +1,11 @@
-# Prometheus scrape jobs. The admin API listens on loopback by default. Set admin.listen to an address
-# that Prometheus can reach, and restrict port 9701 to Prometheus.
+# Prometheus scrape jobs. Set admin.metrics_listen to 0.0.0.0:9700 on each node. That port names no
+# paths or clients; for alerts that do, scrape admin.listen with a token (see docs/securing-a-cluster.md).
 scrape_configs:
   - job_name: p2pnfs-mds
     # The MDS lists the problems of all peers, so this interval decides how soon an alert fires.
     scrape_interval: 5s
     static_configs:
-      - targets: [mds.example.org:9701]
+      - targets: [mds.example.org:9700]
   - job_name: p2pnfs-peer
     # Only a peer itself can report that it never reached the MDS.
     scrape_interval: 10s

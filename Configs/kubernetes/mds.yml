@@ -19,8 +19,8 @@ data:
       listen: 0.0.0.0:7946
       key_file: /run/p2pnfs/key
     admin:
-      # For the kubelet's probes and Prometheus. File names are shown only to loopback callers.
-      listen: 0.0.0.0:9701
+      # For the kubelet's probes and Prometheus. The API itself stays on loopback.
+      metrics_listen: 0.0.0.0:9700
       token_file: /run/p2pnfs/token
     log_format: json
 ---
@@ -34,7 +34,7 @@ spec:
   ports:
     - {name: nfs, port: 2049}
     - {name: gossip, port: 7946, protocol: UDP}
-    - {name: admin, port: 9701}
+    - {name: metrics, port: 9700}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -52,7 +52,7 @@ spec:
       labels: {app: p2pnfs-mds}
       annotations:
         prometheus.io/scrape: "true"
-        prometheus.io/port: "9701"
+        prometheus.io/port: "9700"
     spec:
       terminationGracePeriodSeconds: 30
       initContainers:
@@ -86,18 +86,18 @@ spec:
           ports:
             - {name: nfs, containerPort: 2049}
             - {name: gossip, containerPort: 7946, protocol: UDP}
-            - {name: admin, containerPort: 9701}
+            - {name: metrics, containerPort: 9700}
           startupProbe:
-            httpGet: {path: /healthz, port: admin}
+            httpGet: {path: /healthz, port: metrics}
             periodSeconds: 2
             failureThreshold: 60
           livenessProbe:
-            httpGet: {path: /healthz, port: admin}
+            httpGet: {path: /healthz, port: metrics}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /readyz, port: admin}
+            httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5
           resources:
             requests: {cpu: "2", memory: 2Gi}

@@ -49,7 +49,7 @@ data:
     cache: {path: /var/cache/p2pnfs/blocks, bytes: $CACHE_BYTES}
     locality: {zone: $(label topology.kubernetes.io/zone), rack: $(label p2pnfs/rack), node: "$NODE_NAME"}
     gossip: {key_file: /run/p2pnfs/key}
-    admin: {listen: "$host:9701"}
+    admin: {metrics_listen: "$host:9700"}
     log_format: json
     YAML
     install -m 0600 -o p2pnfs /secret/key /run/p2pnfs/key
@@ -70,7 +70,7 @@ spec:
       labels: {app: p2pnfs-peer}
       annotations:
         prometheus.io/scrape: "true"
-        prometheus.io/port: "9701"
+        prometheus.io/port: "9700"
     spec:
       serviceAccountName: p2pnfs-peer
       hostNetwork: true
@@ -107,16 +107,16 @@ spec:
           ports:
             - {name: nfs, containerPort: 2050}
             - {name: gossip, containerPort: 7946, protocol: UDP}
-            - {name: admin, containerPort: 9701}
+            - {name: metrics, containerPort: 9700}
           # Liveness must not depend on the metadata server, because restarting the peer would not help.
           livenessProbe:
-            httpGet: {path: /healthz, port: admin}
+            httpGet: {path: /healthz, port: metrics}
             initialDelaySeconds: 20
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /readyz, port: admin}
+            httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5
           resources:
             requests: {cpu: 200m, memory: 768Mi}

@@ -14,9 +14,9 @@ private final class Cluster: ClusterSource {
   let issued = Mutex<[JobRequest]>([])
   let policies = Mutex(PolicyRollout())
 
-  func cluster(includesFileNames: Bool) async -> ClusterDocument {
+  func cluster() async -> ClusterDocument {
     var document = ClusterDocument()
-    document.files = [.init(path: includesFileNames ? "/secret" : nil, bytesPerSecond: 1, peers: 1)]
+    document.files = [.init(path: "/secret", bytesPerSecond: 1, peers: 1)]
     return document
   }
 
@@ -86,7 +86,15 @@ extension Cluster {
   }
 }
 
+private struct NoIdentities: IdentitySource {
+  func list() -> [IdentityDocument] { [] }
+  func perform(_ action: IdentityAction, on node: String, by caller: String) async
+    -> Result<[IdentityDocument], AdminRefusal>
+  { .failure(.absent(node)) }
+}
+
 private struct Source: AdminSource {
+  var identities: (any IdentitySource)? { NoIdentities() }
   let events = EventLog()
   var cluster: (any ClusterSource)?
   func status() -> StatusDocument {
@@ -145,7 +153,7 @@ private struct Source: AdminSource {
     let cluster = Cluster()
     try await serving(cluster) { client in
       let post = { (body: String) in
-        try await client.post("/v1/jobs", json: Array(body.utf8), token: Self.token)
+        try await client.using(Self.token).post("/v1/jobs", json: Array(body.utf8))
       }
       for body in [
         "", "{", "[]", "{\"action\": \"destroy\"}", "{\"action\": \"warm\", \"paths\": 1}",
@@ -188,19 +196,19 @@ private struct Source: AdminSource {
           "'trial_seconds' must not be null"
         ),
       ] {
-        let answer = try await client.post(
-          "/v1/policy", json: Array(body.utf8), token: Self.token)
+        let answer = try await client.using(Self.token).post(
+          "/v1/policy", json: Array(body.utf8))
         #expect(answer.status == 400, "\(body)")
         #expect(text(answer).contains(reason), "\(text(answer))")
       }
       let job = Array("{\"policy\": {\"upload_slots\": 5}}".utf8)
-      #expect(try await client.post("/v1/policy", json: job, token: "x").status == 401)
+      #expect(try await client.using("x").post("/v1/policy", json: job).status == 401)
       #expect(cluster.policies.withLock { $0.kept } == nil)
-      #expect(try await client.post("/v1/policy", json: job, token: Self.token).status == 202)
+      #expect(try await client.using(Self.token).post("/v1/policy", json: job).status == 202)
       #expect(cluster.policies.withLock { $0.kept?.uploadSlots } == 5)
-      #expect(try await client.delete("/v1/policy", token: "x").status == 401)
-      #expect(try await client.delete("/v1/policy/trial", token: Self.token).status == 404)
-      #expect(try await client.delete("/v1/policy", token: Self.token).status == 200)
+      #expect(try await client.using("x").delete("/v1/policy").status == 401)
+      #expect(try await client.using(Self.token).delete("/v1/policy/trial").status == 404)
+      #expect(try await client.using(Self.token).delete("/v1/policy").status == 200)
     }
     #expect(cluster.policies.withLock { $0.kept } == nil)
   }
@@ -219,9 +227,9 @@ private struct Source: AdminSource {
     try await serving { client in
       let list = try ClientDocument.list(json: try await client.get("/v1/clients").body)
       #expect(list == Cluster().clients())
-      #expect(try await client.delete("/v1/clients/::1", token: "another").status == 401)
-      #expect(try await client.delete("/v1/clients/::1", token: Self.token).status == 204)
-      #expect(try await client.delete("/v1/clients/1.2.3.4", token: Self.token).status == 404)
+      #expect(try await client.using("another").delete("/v1/clients/::1").status == 401)
+      #expect(try await client.using(Self.token).delete("/v1/clients/::1").status == 204)
+      #expect(try await client.using(Self.token).delete("/v1/clients/1.2.3.4").status == 404)
     }
   }
 
@@ -229,9 +237,9 @@ private struct Source: AdminSource {
   func ownAction() async throws {
     try await serving(Cluster()) { client async throws in
       let others = Array(#"{"peers": ["b"]}"#.utf8)
-      #expect(try await client.post("/v1/drain", json: others, token: Self.token).status == 400)
+      #expect(try await client.using(Self.token).post("/v1/drain", json: others).status == 400)
       let large = Array(repeating: UInt8(32), count: 3 << 20)
-      #expect(try await client.post("/v1/drain", json: large, token: Self.token).status == 413)
+      #expect(try await client.using(Self.token).post("/v1/drain", json: large).status == 413)
     }
   }
 
@@ -239,8 +247,8 @@ private struct Source: AdminSource {
   func hugeBody() async throws {
     let cluster = Cluster()
     try await serving(cluster) { client in
-      let answer = try await client.post(
-        "/v1/jobs", json: Array(repeating: 32, count: 3 << 20), token: Self.token)
+      let answer = try await client.using(Self.token).post(
+        "/v1/jobs", json: Array(repeating: 32, count: 3 << 20))
       #expect(answer.status == 413)
     }
     #expect(cluster.issued.withLock { $0.isEmpty })
@@ -251,10 +259,10 @@ private struct Source: AdminSource {
     let cluster = Cluster()
     try await serving(cluster) { client async throws in
       let job = Array("{\"action\": \"drain\"}".utf8)
-      #expect(try await client.post("/v1/jobs", json: job, token: "x").status == 401)
-      #expect(try await client.delete("/v1/jobs/x", token: "x").status == 401)
-      #expect(try await client.delete("/v1/jobs/x", token: Self.token).status == 200)
-      #expect(try await client.delete("/v1/jobs/y", token: Self.token).status == 404)
+      #expect(try await client.using("x").post("/v1/jobs", json: job).status == 401)
+      #expect(try await client.using("x").delete("/v1/jobs/x").status == 401)
+      #expect(try await client.using(Self.token).delete("/v1/jobs/x").status == 200)
+      #expect(try await client.using(Self.token).delete("/v1/jobs/y").status == 404)
     }
     #expect(cluster.issued.withLock { $0.isEmpty })
   }
@@ -270,26 +278,36 @@ private struct Source: AdminSource {
     }
   }
 
-  @Test("only loopback addresses count as local for access to file names")
-  func names() throws {
-    let isLocal = { (address: String) in
-      AdminContext.isLoopback(try SocketAddress(ipAddress: address, port: 1))
+  @Test("every route under /v1 needs a token, and the read-only token changes nothing")
+  func rights() async throws {
+    guard case .object(let paths)? = JSONText.value(Dashboard.openAPI)?["paths"] else {
+      Issue.record("no paths")
+      return
     }
-    #expect(try isLocal("127.0.0.1"))
-    #expect(try isLocal("127.8.0.1"))
-    #expect(try isLocal("::1"))
-    #expect(try isLocal("::ffff:127.0.0.1"))
-    #expect(try !isLocal("10.0.0.127"))
-    #expect(try !isLocal("fe80::1"))
+    try await serving { reader async throws in
+      let anonymous = reader.using(nil)
+      for (path, methods) in paths where path.hasPrefix("/v1/") && path != "/v1/openapi.json" {
+        let path = path.filter { $0 != "{" && $0 != "}" }
+        if methods["get"] != nil {
+          #expect(try await anonymous.get(path).status == 401, "\(path)")
+          #expect(try await anonymous.get("/\(path)/").status == 401, "\(path)")
+        }
+        for (client, status) in [(anonymous, 401), (reader, 403)] {
+          #expect(try await client.post(path, json: []).status == status, "\(path)")
+          #expect(try await client.delete(path).status == status, "\(path)")
+        }
+      }
+    }
   }
 
-  @Test("a Host header that could come from DNS rebinding is not trusted")
-  func rebinding() {
-    for own in ["127.0.0.1:9701", "127.0.0.1", "[::1]:9701", "[::1]", "localhost:9701"] {
-      #expect(AdminGate.isLocalHostHeader(own))
-    }
-    for other in ["", "evil.example:9701", "127.0.0.1.evil.example", "localhost.evil:1"] {
-      #expect(!AdminGate.isLocalHostHeader(other))
+  @Test("metrics and health checks omit subjects and reasons for a caller without a token")
+  func redaction() async throws {
+    try await serving { client in
+      for path in ["/metrics", "/healthz", "/readyz"] {
+        let body = text(try await client.using(nil).get(path))
+        #expect(body.contains("the disk is full"))
+        #expect(!body.contains("/a") && !body.contains("draining"), "\(body)")
+      }
     }
   }
 

@@ -4,6 +4,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import ServiceLifecycle
+import Settings
 import Telemetry
 import Testing
 
@@ -66,7 +67,7 @@ private struct Idle: AdminSource {
     try await serving(Source()) { client, _ in
       let answer = try await client.get("/metrics")
       #expect(answer.status == 200)
-      #expect(text(answer) == "# HELP up Up.\n# TYPE up gauge\nup 1\n")
+      #expect(text(answer).hasPrefix("# HELP up Up.\n# TYPE up gauge\nup 1\n# HELP p2pnfs_audit"))
     }
   }
 
@@ -112,7 +113,8 @@ private struct Idle: AdminSource {
   func portInUse() async throws {
     try await serving(Source()) { _, port in
       let second = AdminServer(
-        host: "127.0.0.1", port: port, source: Source(), logger: Logger(label: "test"))
+        settings: AdminSettings(listen: Endpoint(host: "127.0.0.1", port: port)), source: Source(),
+        access: AdminAccess(), logger: Logger(label: "test"))
       let error = await #expect(throws: AdminError.self) { try await second.run() }
       #expect(
         error?.description
@@ -166,10 +168,10 @@ private struct Idle: AdminSource {
   @Test("an action with the correct token is performed")
   func job() async throws {
     try await serving(Source(), token: "a token of letters") { client, _ in
-      let done = try await client.perform(.drain, token: "a token of letters")
+      let done = try await client.using("a token of letters").perform(.drain)
       #expect(done.status == 200)
       #expect(text(done) == "{\n  \"draining\" : true\n}")
-      let refused = try await client.perform(.undrain, token: "a token of letters")
+      let refused = try await client.using("a token of letters").perform(.undrain)
       #expect(refused.status == 409)
       #expect(text(refused) == "not today\n")
     }
@@ -180,7 +182,7 @@ private struct Idle: AdminSource {
     arguments: ["", "a token of letter", "a token of lettersx", "A token of letters"])
   func wrongToken(token: String) async throws {
     try await serving(Source(), token: "a token of letters") { client, _ in
-      let answer = try await client.perform(.drain, token: token)
+      let answer = try await client.using(token).perform(.drain)
       #expect(answer.status == 401)
       #expect(text(answer).contains("admin.token_file"))
     }
@@ -190,7 +192,7 @@ private struct Idle: AdminSource {
   func noToken() async throws {
     try await serving(Source()) { client, _ in
       for token in ["", "a token of letters"] {
-        let answer = try await client.perform(.drain, token: token)
+        let answer = try await client.using(token).perform(.drain)
         #expect(answer.status == 403)
         #expect(text(answer).contains("admin.token_file"))
       }
@@ -200,10 +202,20 @@ private struct Idle: AdminSource {
   @Test("an unsupported action, or a GET of an action, returns 404")
   func noAction() async throws {
     try await serving(Idle(), token: "a token of letters") { client, _ in
-      let ordered = try await client.perform(.drain, token: "a token of letters")
+      let ordered = try await client.using("a token of letters").perform(.drain)
       #expect(ordered.status == 404)
       let read = try await client.get("/v1/drain")
       #expect(read.status == 404)
+    }
+  }
+
+  @Test("a client that expects a socket does not send its token to a local port without one")
+  func missingSocket() async throws {
+    try await serving(Source(), hasSocket: false) { client, _ in
+      var local = client
+      local.prefersSocket = true
+      let answer = try await local.get("/v1/status")
+      #expect(text(answer).hasPrefix("token required"))
     }
   }
 

@@ -139,6 +139,7 @@ extension ServiceTests {
     func dashboard() async throws {
       let site = try await AdminCluster.start()
       try await site.reported()
+      let token = try String(contentsOfFile: site.tokenPath, encoding: .utf8).dropLast()
       let picture = site.cluster.directory + "/dashboard.png"
       let page = try await site.cluster.mdsNode.run(
         [
@@ -149,7 +150,7 @@ extension ServiceTests {
             --window-size=1280,1000 --timeout=20000 --virtual-time-budget=5000 "$@" 2>&1
           """#,
           "sh", site.cluster.directory, "--screenshot=\(picture)", "--dump-dom",
-          "http://127.0.0.1:9701/",
+          "http://127.0.0.1:9701/#token=\(token)",
         ], within: .seconds(60))
       #expect(page.contains("1 of 1 serving"))
       #expect(page.contains("a/r1"))

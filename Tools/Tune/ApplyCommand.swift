@@ -98,7 +98,7 @@ struct ApplyCommand: AsyncParsableCommand {
       }
     }
     let trial = PolicyTrial(
-      live: live, token: try live.token.read(), policy: settings, watch: watch, duration: duration,
+      live: live, policy: settings, watch: watch, duration: duration,
       worseBy: try allowance())
     if reset { return try await trial.reset() }
     try await trial.run(first: stage)

@@ -15,7 +15,6 @@ extension Duration: @retroactive ExpressibleByArgument {
 /// Options for querying a live cluster through its metadata server's admin API.
 struct LiveOptions: ParsableArguments {
   @OptionGroup var node: NodeOption
-  @OptionGroup var token: TokenOption
 
   func counts() async throws -> CountsDocument {
     try await node.get("/v1/counts") { try CountsDocument(json: $0) }
@@ -28,7 +27,7 @@ struct LiveOptions: ParsableArguments {
   /// - Parameter after: the cursor from the previous response, or nil to start a recording.
   func reads(after: Int?) async throws -> ReadsDocument {
     let query = after.map { "?after=\($0)" } ?? ""
-    return try await node.get("/v1/reads" + query, token: token.readIfPresent()) {
+    return try await node.get("/v1/reads" + query) {
       try ReadsDocument(json: $0)
     }
   }
@@ -44,7 +43,7 @@ struct LiveOptions: ParsableArguments {
   }
 
   private func fetch(_ path: String) async -> [UInt8]? {
-    let response = try? await node.client.get(path, token: token.readIfPresent())
+    let response = try? await node.client.get(path)
     return response?.status == 200 ? response?.body : nil
   }
 

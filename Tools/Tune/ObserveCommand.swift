@@ -13,8 +13,8 @@ struct ObserveCommand: AsyncParsableCommand {
       Ideally the metadata server sends each block once, each block enters each rack once, all \
       peers upload the same amount, and no peer downloads a block twice. The output lists the \
       peers that upload much more or less than the others, the most-read files, and why certain \
-      peers were chosen as sources. Unless you run this command on the metadata server's host, \
-      pass the admin token with --token-file.
+      peers were chosen as sources. Unless you are root on the metadata server's host, \
+      pass a token with --token-file.
       """)
 
   @OptionGroup var live: LiveOptions
@@ -43,11 +43,10 @@ struct ObserveCommand: AsyncParsableCommand {
       throw Exit.failed
     }
     reads.warnAboutGaps()
-    let token = live.token.readIfPresent()
-    let cluster = try await live.node.get("/v1/cluster", token: token) {
+    let cluster = try await live.node.get("/v1/cluster") {
       try ClusterDocument(json: $0)
     }
-    let decisions = try await live.node.get("/v1/decisions", token: token) {
+    let decisions = try await live.node.get("/v1/decisions") {
       try DecisionDocument.list(json: $0)
     }
     let observation = Observation(

@@ -15,7 +15,6 @@ struct PolicyTrial {
   private static let timeout = Duration.seconds(60)
 
   let live: LiveOptions
-  let token: String
   let policy: Policy
   let watch: WatchedMetric
   let duration: Duration
@@ -24,11 +23,10 @@ struct PolicyTrial {
   private let interrupt = Interrupt()
 
   init(
-    live: LiveOptions, token: String, policy: Policy, watch: WatchedMetric, duration: Duration,
+    live: LiveOptions, policy: Policy, watch: WatchedMetric, duration: Duration,
     worseBy: Double
   ) {
     self.live = live
-    self.token = token
     self.policy = policy
     self.watch = watch
     self.duration = duration
@@ -75,7 +73,7 @@ struct PolicyTrial {
   /// Returns all nodes to the settings in their configuration files.
   func reset() async throws {
     _ = try await send { () throws(AdminClient.Failure) in
-      try await live.node.client.delete("/v1/policy", token: token)
+      try await live.node.client.delete("/v1/policy")
     }
     let waiting = try await untilCurrent()
     progress.clear()
@@ -106,7 +104,7 @@ struct PolicyTrial {
   private func checkPreconditions() async throws {
     let client = live.node.client
     // The server checks the token before it rejects the empty body, so this changes nothing.
-    let response = try? await client.post("/v1/policy", json: [], token: token)
+    let response = try? await client.post("/v1/policy", json: [])
     if let response, [401, 403].contains(response.status) {
       _ = try await send { () throws(AdminClient.Failure) in response }
     }
@@ -210,7 +208,7 @@ struct PolicyTrial {
       print("the trial is not running: \(reason)")
       throw Exit.failed
     }
-    let response = try? await live.node.client.delete("/v1/policy/trial", token: token)
+    let response = try? await live.node.client.delete("/v1/policy/trial")
     if response?.status == 200 {
       print("rolled back: \(reason); all nodes return to their previous settings")
       await untilRolledBack()
@@ -245,7 +243,7 @@ struct PolicyTrial {
     guard let bytes = try? request.json() else {
       throw .unexpected("cannot encode the policy as JSON")
     }
-    return try await live.node.client.post("/v1/policy", json: bytes, token: token)
+    return try await live.node.client.post("/v1/policy", json: bytes)
   }
 
   private func send(

@@ -18,7 +18,7 @@ struct RecordCommand: AsyncParsableCommand {
       becomes unreachable, recording resumes when it is back, and the length of the gap is printed.
 
       Link bandwidth is estimated from observed traffic, so specify it if you know it. Unless you \
-      run this command on the metadata server's host, pass the admin token with --token-file.
+      are root on the metadata server's host, pass a token with --token-file.
       """)
 
   @OptionGroup var live: LiveOptions

@@ -18,7 +18,6 @@ struct Clients: AsyncParsableCommand {
       """)
 
   @OptionGroup var node: NodeOption
-  @OptionGroup var token: TokenOption
 
   @Option(
     help: ArgumentHelp("Revoke all state of the clients at this address.", valueName: "ADDRESS"))
@@ -29,9 +28,8 @@ struct Clients: AsyncParsableCommand {
 
   func run() async throws {
     if let expire {
-      let token = try token.read()
       _ = try await node.body { () throws(AdminClient.Failure) in
-        try await node.client.delete("/v1/clients/\(queryValue("\(expire)"))", token: token)
+        try await node.client.delete("/v1/clients/\(queryValue("\(expire)"))")
       }
       print(
         try formatResult(
@@ -39,7 +37,7 @@ struct Clients: AsyncParsableCommand {
           ["address": "\(expire)", "state": "expired"], isJSON: json))
       return
     }
-    let bytes = try await node.get("/v1/clients", token: token.readIfPresent())
+    let bytes = try await node.get("/v1/clients")
     if json {
       print(String(decoding: bytes, as: UTF8.self))
     } else {

@@ -45,7 +45,7 @@ struct Drain: AsyncParsableCommand {
     let node = options.node
     let deadline = ContinuousClock.now + .seconds(timeout)
     guard options.peers.isEmpty else { return try await drainPeers(until: deadline) }
-    try await node.perform(force ? .forceDrain : .drain, token: options.token.read())
+    try await node.perform(force ? .forceDrain : .drain)
     var summary = "draining; to wait for it"
     if !options.background, try await awaitMounts(until: deadline) {
       printError("p2pnfs: all mounts have moved to the metadata server")
@@ -154,7 +154,7 @@ struct Undrain: AsyncParsableCommand {
       return
     }
     let node = options.node
-    try await node.perform(.undrain, token: options.token.read())
+    try await node.perform(.undrain)
     let isRegistered = try await node.status().detail["registered"] == .bool(true)
     try options.printState(
       isRegistered ? .serving : .registering,

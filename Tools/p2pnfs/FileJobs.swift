@@ -103,7 +103,6 @@ struct Jobs: AsyncParsableCommand {
     abstract: "List jobs and their progress, or cancel a job.")
 
   @OptionGroup var node: NodeOption
-  @OptionGroup var token: TokenOption
 
   @Option(help: ArgumentHelp("Cancel this job on all peers.", valueName: "JOB"))
   var cancel: String?
@@ -113,16 +112,15 @@ struct Jobs: AsyncParsableCommand {
 
   func run() async throws {
     if let cancel {
-      let token = try token.read()
       _ = try await node.body { () throws(AdminClient.Failure) in
-        try await node.client.delete("/v1/jobs/\(queryValue(cancel))", token: token)
+        try await node.client.delete("/v1/jobs/\(queryValue(cancel))")
       }
       print(
         try formatResult(
           "\(cancel): cancelled", ["id": cancel, "state": "cancelled"], isJSON: json))
       return
     }
-    let bytes = try await node.get("/v1/jobs", token: token.readIfPresent())
+    let bytes = try await node.get("/v1/jobs")
     if json {
       print(String(decoding: bytes, as: UTF8.self))
     } else {

@@ -8,7 +8,6 @@ import Reports
 /// The options and logic shared by all commands that run a job on peers through the MDS.
 struct JobOptions: ParsableArguments {
   @OptionGroup var node: NodeOption
-  @OptionGroup var token: TokenOption
 
   @Option(
     name: .customLong("peers"),
@@ -61,13 +60,12 @@ struct JobOptions: ParsableArguments {
     _ action: JobAction, _ paths: [String], bytesPerSecond: Int? = nil,
     deadline: ContinuousClock.Instant? = nil
   ) async throws -> JobDocument? {
-    let token = try token.read()
     let request = JobRequest(
       action: action, paths: paths, peers: peerList == nil ? nil : peers,
       bytesPerSecond: bytesPerSecond)
     let bytes = try request.json()
     let issued = try await node.body { () throws(AdminClient.Failure) in
-      try await node.client.post("/v1/jobs", json: bytes, token: token)
+      try await node.client.post("/v1/jobs", json: bytes)
     }
     var job = try node.decoded(issued) { try JobDocument(json: $0) }
     guard !background else {
@@ -78,7 +76,7 @@ struct JobOptions: ParsableArguments {
     while !job.hasEnded, deadline.map({ .now < $0 }) ?? true {
       if isTerminal { show("\r\u{1b}[K\(JobReport(job).progress)") }
       try await Task.sleep(for: .milliseconds(500))
-      job = try await node.get("/v1/jobs/\(job.id)", token: token) {
+      job = try await node.get("/v1/jobs/\(job.id)") {
         try JobDocument(json: $0)
       }
     }

@@ -14,7 +14,6 @@ struct Map: AsyncParsableCommand {
       """)
 
   @OptionGroup var node: NodeOption
-  @OptionGroup var token: TokenOption
 
   @Argument(
     help: ArgumentHelp("The absolute path of the file as clients see it.", valueName: "PATH"))
@@ -25,7 +24,7 @@ struct Map: AsyncParsableCommand {
 
   func run() async throws {
     let bytes = try await node.get(
-      "/v1/map?path=\(queryValue(path))", token: token.readIfPresent())
+      "/v1/map?path=\(queryValue(path))")
     if json {
       print(String(decoding: bytes, as: UTF8.self))
     } else {

@@ -28,7 +28,7 @@ struct Serve: AsyncParsableCommand {
       return
     }
     try await options.node.perform(
-      state == .on ? .serveOn : .serveOff, token: options.token.read())
+      state == .on ? .serveOn : .serveOff)
     try options.printState(
       state == .on ? .registering : .off,
       state == .on ? "switched on" : "switched off; clients and peers are directed to other nodes")

@@ -16,7 +16,6 @@ struct Top: AsyncParsableCommand {
       """)
 
   @OptionGroup var node: NodeOption
-  @OptionGroup var token: TokenOption
 
   @Flag(help: "Print one snapshot and exit.")
   var once = false
@@ -35,9 +34,8 @@ struct Top: AsyncParsableCommand {
 
   func run() async throws {
     let isTerminal = isatty(STDOUT_FILENO) == 1
-    let token = token.readIfPresent()
     while true {
-      let bytes = try await node.get("/v1/cluster", token: token)
+      let bytes = try await node.get("/v1/cluster")
       if json {
         print(String(decoding: bytes, as: UTF8.self))
       } else {

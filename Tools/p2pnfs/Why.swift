@@ -15,7 +15,6 @@ struct Why: AsyncParsableCommand {
       """)
 
   @OptionGroup var node: NodeOption
-  @OptionGroup var token: TokenOption
 
   @Argument(
     help: ArgumentHelp("The absolute path of the file as clients see it.", valueName: "PATH"))
@@ -29,7 +28,7 @@ struct Why: AsyncParsableCommand {
 
   func run() async throws {
     let question = "path=\(queryValue(path))&client=\(queryValue("\(client)"))"
-    let bytes = try await node.get("/v1/why?\(question)", token: token.readIfPresent())
+    let bytes = try await node.get("/v1/why?\(question)")
     if json {
       print(String(decoding: bytes, as: UTF8.self))
     } else {

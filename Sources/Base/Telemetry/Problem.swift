@@ -50,6 +50,13 @@ public struct Problem: Codable, Hashable, Sendable, CustomStringConvertible {
       + (detail.isEmpty ? ")" : ": \(detail))")
   }
 
+  /// The problem without its subject and detail, which may name paths and clients.
+  public var redacted: Problem {
+    var problem = self
+    (problem.subject, problem.detail) = ("see p2pnfs status", "")
+    return problem
+  }
+
   /// The headline and the remedy, on one line.
   public var description: String { "\(headline); \(remedy)" }
 

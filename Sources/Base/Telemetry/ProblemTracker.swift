@@ -37,7 +37,8 @@ public final class ProblemTracker: Sendable {
   }
 
   private let kinds = Mutex<[String: KindState]>([:])
-  private let logger: Logger
+  /// The daemon's logger.
+  public let logger: Logger
   private let now: @Sendable () -> Duration
 
   /// Creates a tracker without problems.

@@ -1,6 +1,7 @@
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import NIOSSL
 
 /// A client for a node's admin API. It opens one connection per request.
 public struct AdminClient: Sendable {
@@ -10,11 +11,13 @@ public struct AdminClient: Sendable {
     case unreachable(String)
     /// The response is not a valid admin API response.
     case unexpected(String)
+    /// One end did not accept the identity of the other.
+    case refused(String)
 
     /// A one-sentence description of the failure.
     public var description: String {
       switch self {
-      case .unreachable(let reason), .unexpected(let reason): reason
+      case .unreachable(let reason), .unexpected(let reason), .refused(let reason): reason
       }
     }
   }
@@ -30,6 +33,14 @@ public struct AdminClient: Sendable {
   /// The maximum size of a response body in bytes.
   public static let bodyLimit = 64 << 20
 
+  /// The token that is sent with each request.
+  public var token: String?
+  /// If set, TCP connections use TLS.
+  public var tls: AdminTLS?
+  /// Whether a daemon on this machine is reached through its ``AdminSocket``. If there is none, TCP
+  /// is used without the token, because any user can take the port of a stopped daemon.
+  public var prefersSocket = true
+
   private let host: String
   private let port: Int
   private let timeout: Duration
@@ -44,6 +55,10 @@ public struct AdminClient: Sendable {
   /// Fetches the node's status.
   public func status() async throws(Failure) -> StatusDocument {
     let response = try await get("/v1/status")
+    if response.status == 401 || response.status == 403 {
+      let line = response.body.prefix(500).prefix { $0 >= 0x20 }
+      throw .refused("\(host):\(port): \(String(decoding: line, as: UTF8.self))")
+    }
     guard response.status == 200 else {
       throw .unexpected("\(host):\(port) responded with HTTP status \(response.status)")
     }
@@ -55,37 +70,27 @@ public struct AdminClient: Sendable {
   }
 
   /// Sends a GET request.
-  /// - Parameter token: the admin token. Remote requests need it if the response has file names.
-  public func get(_ path: String, token: String? = nil) async throws(Failure) -> Reply {
-    try await ask(.GET, path, token: token)
-  }
+  public func get(_ path: String) async throws(Failure) -> Reply { try await ask(.GET, path) }
 
   /// Asks the node to perform an action.
-  /// - Parameter token: the node's admin token.
-  public func perform(
-    _ action: AdminAction, token: String
-  ) async throws(Failure) -> Reply {
-    try await ask(.POST, "/v1/\(action.rawValue)", token: token)
+  public func perform(_ action: AdminAction) async throws(Failure) -> Reply {
+    try await ask(.POST, "/v1/\(action.rawValue)")
   }
 
   /// Sends a POST request with a JSON body.
-  public func post(
-    _ path: String, json: [UInt8], token: String
-  ) async throws(Failure) -> Reply {
-    try await ask(.POST, path, token: token, body: json)
+  public func post(_ path: String, json: [UInt8]) async throws(Failure) -> Reply {
+    try await ask(.POST, path, body: json)
   }
 
   /// Sends a DELETE request.
-  public func delete(_ path: String, token: String) async throws(Failure) -> Reply {
-    try await ask(.DELETE, path, token: token)
-  }
+  public func delete(_ path: String) async throws(Failure) -> Reply { try await ask(.DELETE, path) }
 
   private func ask(
-    _ method: HTTPMethod, _ path: String, token: String?, body: [UInt8] = []
+    _ method: HTTPMethod, _ path: String, body: [UInt8] = []
   ) async throws(Failure) -> Reply {
     do {
       return try await withThrowingTaskGroup(of: Reply?.self) { [timeout] group in
-        group.addTask { try await request(method, path, token, body) }
+        group.addTask { try await request(method, path, body) }
         group.addTask {
           try await Task.sleep(for: timeout)
           return nil
@@ -104,6 +109,10 @@ public struct AdminClient: Sendable {
           (attempt.error as? IOError)?.reasonText ?? "\(attempt.error)"
         } ?? "unknown host name"
       throw .unreachable("cannot connect to \(host):\(port): \(reason)")
+    } catch let error where error is NIOSSLError || error is NIOSSLExtraError {
+      throw .refused(
+        "TLS with \(host):\(port) failed: \(error); check that it has admin.tls, with a current "
+          + "certificate for \(host) from the CA in --admin-ca")
     } catch let error as HTTPParserError {
       throw .unexpected("\(host):\(port) does not speak HTTP: \(error)")
     } catch {
@@ -112,25 +121,25 @@ public struct AdminClient: Sendable {
   }
 
   private func request(
-    _ method: HTTPMethod, _ path: String, _ token: String?, _ body: [UInt8]
+    _ method: HTTPMethod, _ path: String, _ body: [UInt8]
   ) async throws -> Reply {
     let authority = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     var headers: HTTPHeaders = ["Host": authority, "Connection": "close", "User-Agent": "p2pnfs"]
     if method != .GET { headers.add(name: "Content-Length", value: "\(body.count)") }
     if !body.isEmpty { headers.add(name: "Content-Type", value: "application/json") }
-    if let token { headers.add(name: "Authorization", value: "Bearer \(token)") }
+    let sockets = prefersSocket ? AdminSocket.names(host: host, port: port) : []
+    let local = try await connect(toOneOf: sockets)
+    if let token, sockets.isEmpty || local != nil {
+      headers.add(name: "Authorization", value: "Bearer \(token)")
+    }
     let head = HTTPRequestHead(version: .http1_1, method: method, uri: path, headers: headers)
-    let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-      .connectTimeout(.nanoseconds(Int64(timeout / .nanoseconds(1))))
-      .connect(host: host, port: port) { channel in
-        channel.eventLoop.makeCompletedFuture {
-          try channel.pipeline.syncOperations.addHTTPClientHandlers()
-          try channel.pipeline.syncOperations.addHandler(OneRequest(head, body))
-          return try NIOAsyncChannel<HTTPClientResponsePart, Never>(
-            wrappingChannelSynchronously: channel)
-        }
-      }
-    return try await channel.executeThenClose { inbound, _ in
+    let parts: [HTTPClientRequestPart] = [
+      .head(head), .body(.byteBuffer(ByteBuffer(bytes: body))), .end(nil),
+    ]
+    let connection = if let local { local } else { try await connectOverTCP() }
+    return try await connection.executeThenClose { inbound, outbound in
+      // A write error is ignored, because the next read returns its cause or an early response.
+      try? await outbound.write(contentsOf: parts)
       var response = Reply(status: 0, body: [])
       for try await part in inbound {
         switch part {
@@ -148,26 +157,48 @@ public struct AdminClient: Sendable {
       throw Failure.unreachable("\(host):\(port) closed the connection without responding")
     }
   }
-}
 
-/// Sends one request as soon as the connection is established.
-private final class OneRequest: ChannelInboundHandler {
-  typealias InboundIn = HTTPClientResponsePart
-  typealias OutboundOut = HTTPClientRequestPart
-  private let head: HTTPRequestHead
-  private let body: [UInt8]
+  private typealias Connection = NIOAsyncChannel<HTTPClientResponsePart, HTTPClientRequestPart>
 
-  init(_ head: HTTPRequestHead, _ body: [UInt8]) {
-    self.head = head
-    self.body = body
+  private var bootstrap: ClientBootstrap {
+    ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+      .connectTimeout(.nanoseconds(Int64(timeout / .nanoseconds(1))))
   }
 
-  func channelActive(context: ChannelHandlerContext) {
-    context.write(wrapOutboundOut(.head(head)), promise: nil)
-    if !body.isEmpty {
-      context.write(wrapOutboundOut(.body(.byteBuffer(ByteBuffer(bytes: body)))), promise: nil)
+  private func connectOverTCP() async throws -> Connection {
+    try await bootstrap.connect(host: host, port: port) { prepare($0, tls: tls) }
+  }
+
+  /// Connects to the first socket that a trusted user owns. Returns nil if none of them exists.
+  /// - Throws: if only untrusted users own them. Such a user may have taken the TCP port as well.
+  private func connect(toOneOf sockets: [String]) async throws -> Connection? {
+    var stranger: UInt32?
+    for name in sockets {
+      let connection: Connection? = try? await bootstrap.connect(unixDomainSocketPath: name) {
+        prepare($0, tls: nil)
+      }
+      guard let connection else { continue }
+      let uid = await AdminSocket.remoteUser(of: connection.channel) ?? .max
+      if AdminSocket.isPrivileged(uid) || uid == AdminSocket.serviceUser { return connection }
+      stranger = uid
+      try? await connection.executeThenClose { _, _ in }
     }
-    context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: nil)
-    context.fireChannelActive()
+    guard let stranger else { return nil }
+    throw Failure.refused(
+      "the admin socket of \(host):\(port) belongs to uid \(stranger), not to root or p2pnfs; if "
+        + "that is the daemon's user, run this command as that user or pass --token-file")
+  }
+
+  private func prepare(_ channel: any Channel, tls: AdminTLS?) -> EventLoopFuture<Connection> {
+    channel.eventLoop.makeCompletedFuture {
+      if let tls {
+        // SNI cannot carry an address. Without a name, the remote address is verified.
+        let name: String? = (try? SocketAddress(ipAddress: host, port: port)) == nil ? host : nil
+        try channel.pipeline.syncOperations.addHandler(
+          NIOSSLClientHandler(context: tls.context, serverHostname: name))
+      }
+      try channel.pipeline.syncOperations.addHTTPClientHandlers()
+      return try Connection(wrappingChannelSynchronously: channel)
+    }
   }
 }

@@ -1,74 +1,108 @@
+import AdminAPI
 import Hummingbird
+import Logging
 import NIOCore
+import Telemetry
 
-/// The per-request routing context, which records where the request came from.
+/// The per-request routing context, which records who sent the request.
 struct AdminContext: RequestContext {
+  /// What a caller may do, in ascending order.
+  enum Rights: Comparable {
+    case anonymous, reader, administrator
+  }
+
   var coreContext: CoreRequestContextStorage
-  /// Whether the request came from this machine.
-  let isLocal: Bool
+  let channel: any Channel
+  /// The remote address, or `uid:N` on the Unix socket.
+  var caller: String
+  var rights = Rights.anonymous
 
   init(source: ApplicationRequestContextSource) {
     coreContext = CoreRequestContextStorage(source: source)
-    isLocal = source.channel.remoteAddress.map(Self.isLoopback) ?? false
-  }
-
-  static func isLoopback(_ address: SocketAddress) -> Bool {
-    switch address {
-    case .v4(let address): address.address.sin_addr.s_addr & 0xff == 127
-    case .v6: address.ipAddress == "::1" || address.ipAddress?.hasPrefix("::ffff:127.") == true
-    case .unixDomainSocket: true
-    }
+    channel = source.channel
+    caller = source.channel.remoteAddress?.ipAddress ?? "unknown"
   }
 }
 
-/// Access control for the admin API. Reads need no token, except that remote requests need one to
-/// see file names. Every request that changes state needs the token.
-struct AdminGate: Sendable {
-  /// The admin token, or nil if the API is read-only.
-  let token: String?
+/// Authorizes every request before it reaches a route, and audits changes and refusals.
+///
+/// The method decides which rights a request needs, so a new route is protected by default.
+struct AdminGate: RouterMiddleware {
+  /// The paths that need no credentials: static files, and routes that redact their responses.
+  static let publicPaths: Set = ["/", "/v1/openapi.json", "/metrics", "/healthz", "/readyz"]
+  /// The maximum size of a request body in bytes.
+  static let bodyLimit = 1 << 20
 
-  /// Whether the request carries the admin token.
-  func isOperator(_ request: Request) -> Bool {
-    guard let token else { return false }
-    return Self.isEqual("Bearer \(token)", request.headers[.authorization] ?? "")
-  }
+  let access: AdminAccess
+  let logger: Logger
 
-  /// Returns the error response for a request that may not change state, or nil if it may.
-  func refusal(_ request: Request) -> Response? {
-    guard token != nil else {
-      return AdminResponses.line(
-        .forbidden, "the admin API is read-only because admin.token_file is not set")
+  func handle(
+    _ request: Request, context: AdminContext,
+    next: (Request, AdminContext) async throws -> Response
+  ) async throws -> Response {
+    var (request, context) = (request, context)
+    let secrets = access.current
+    let header = request.headers[.authorization]
+    if Self.matches(header, secrets.readToken) { context.rights = .reader }
+    if Self.matches(header, secrets.token) { context.rights = .administrator }
+    if let uid = await AdminSocket.remoteUser(of: context.channel) {
+      context.caller = "uid:\(uid)"
+      if AdminSocket.isPrivileged(uid) { context.rights = .administrator }
     }
-    guard isOperator(request) else {
-      var response = AdminResponses.line(
-        .unauthorized,
-        request.headers[.authorization] == nil
-          ? "admin token required; send it as 'Authorization: Bearer TOKEN' (see admin.token_file)"
-          : "invalid admin token; it does not match the node's admin.token_file")
-      response.headers[.wwwAuthenticate] = "Bearer"
+    let isChange = request.method != .get && request.method != .head
+    if !isChange, context.rights >= .reader || Self.publicPaths.contains(request.uri.path) {
+      return try await next(request, context)
+    }
+    let object = "\(request.method.rawValue) \(request.uri.description)"
+    guard context.rights == .administrator else {
+      let response = Self.refusal(context.rights, secrets, isChange: isChange, header: header)
+      logger.audit(
+        .adminRefused, caller: context.caller, object: object,
+        details: ["status": "\(response.status.code)"])
       return response
     }
-    return nil
+    var details: Logger.Metadata = [:]
+    defer { logger.audit(.adminAction, caller: context.caller, object: object, details: details) }
+    let response: Response
+    if let body = try? await request.collectBody(upTo: Self.bodyLimit) {
+      // Compact the JSON, so that indentation does not count toward the audit length limit.
+      if let json = try? JSONText.value(Array(body.readableBytesView))?.line() {
+        details["body"] = .string(json)
+      }
+      response = try await next(request, context)
+    } else {
+      response = AdminResponses.line(
+        .contentTooLarge, "the request body exceeds \(Self.bodyLimit) bytes")
+    }
+    details["status"] = "\(response.status.code)"
+    return response
   }
 
-  /// Returns the error response for a request that may not see file names, or nil if it may.
-  func fileNameRefusal(_ request: Request, _ context: AdminContext) -> Response? {
-    if context.isLocal, Self.isLocalHostHeader(request.head.authority ?? "") { return nil }
-    return isOperator(request) ? nil : refusal(request)
-  }
-
-  /// Whether the Host header is an IP address or `localhost`. Any other name could be a DNS
-  /// rebinding attack by a web page in the operator's browser.
-  static func isLocalHostHeader(_ authority: String) -> Bool {
-    var host = Substring(authority)
-    if let end = host.lastIndex(of: ":"), !authority.hasSuffix("]") { host = host[..<end] }
-    if host.hasPrefix("["), host.hasSuffix("]") { host = host.dropFirst().dropLast() }
-    return host == "localhost" || (try? SocketAddress(ipAddress: String(host), port: 0)) != nil
+  private static func refusal(
+    _ rights: AdminContext.Rights, _ secrets: AdminAccess.Secrets, isChange: Bool, header: String?
+  ) -> Response {
+    let keys = isChange ? "admin.token_file" : "admin.read_token_file or admin.token_file"
+    if secrets.token == nil, isChange || secrets.readToken == nil {
+      return AdminResponses.line(
+        .forbidden, "permission denied; run p2pnfs as root on the node, or set \(keys)")
+    }
+    if rights == .reader {
+      return AdminResponses.line(.forbidden, "this token is read-only; use the one in \(keys)")
+    }
+    var response = AdminResponses.line(
+      .unauthorized,
+      header == nil
+        ? "token required; run p2pnfs as root on the node, or send the token in \(keys) with "
+          + "--token-file or as 'Authorization: Bearer TOKEN'"
+        : "invalid token; it does not match the node's \(keys)")
+    response.headers[.wwwAuthenticate] = "Bearer"
+    return response
   }
 
   /// Compares in constant time, so that timing does not reveal where the strings differ.
-  private static func isEqual(_ left: String, _ right: String) -> Bool {
-    let (left, right) = (Array(left.utf8), Array(right.utf8))
+  private static func matches(_ header: String?, _ token: String?) -> Bool {
+    guard let header, let token else { return false }
+    let (left, right) = (Array(header.utf8), Array("Bearer \(token)".utf8))
     guard left.count == right.count else { return false }
     return zip(left, right).reduce(UInt8(0)) { $0 | ($1.0 ^ $1.1) } == 0
   }

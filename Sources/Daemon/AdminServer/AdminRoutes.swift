@@ -6,23 +6,29 @@ import Telemetry
 
 /// The routes of the admin API. `Dashboard/openapi.json` is their machine-readable description.
 struct AdminRoutes<Source: AdminSource>: Sendable {
-  /// The maximum size of a request body in bytes.
-  static var bodyLimit: Int { 1 << 20 }
-
   let source: Source
-  let gate: AdminGate
   let logger: Logger
 
-  func router() -> Router<AdminContext> {
+  /// The routes of `admin.metrics_listen`, where every caller is anonymous.
+  func monitoringRouter() -> Router<AdminContext> {
     let router = Router(context: AdminContext.self, options: .autoGenerateHeadEndpoints)
+    addMonitoring(to: router)
+    router.add(middleware: NoSuchPath(hint: "this port serves /metrics, /healthz and /readyz"))
+    return router
+  }
+
+  func router(_ access: AdminAccess) -> Router<AdminContext> {
+    let router = Router(context: AdminContext.self, options: .autoGenerateHeadEndpoints)
+    router.add(middleware: AdminGate(access: access, logger: logger))
+    addMonitoring(to: router)
     addPages(to: router)
     addReads(to: router)
     addClusterReads(to: router)
     addJobs(to: router)
     addTuning(to: router)
+    addIdentities(to: router)
     for action in AdminAction.allCases {
       router.post("v1/\(action.rawValue)") { request, _ in
-        if let refusal = gate.refusal(request) { return refusal }
         do throws(AdminRefusal) {
           guard try await Self.body(of: request).isEmpty else {
             throw .invalid("this action takes no request body; it applies only to this node")
@@ -38,7 +44,7 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
       }
     }
     // Middleware that is added after the routes runs only for requests that match none of them.
-    router.add(middleware: NoSuchPath())
+    router.add(middleware: NoSuchPath(hint: "see /v1/openapi.json"))
     return router
   }
 
@@ -68,27 +74,40 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
       }
       return AdminResponses.json { try JSONText.encoded(source.events.events(after: after)) }
     }
-    router.get("metrics") { _, _ in
-      let families = source.metrics() + [MetricFamily(source.problems())].compactMap { $0 }
+  }
+
+  private func addMonitoring(to router: Router<AdminContext>) {
+    router.get("metrics") { _, context in
+      var families = source.metrics() + AuditLog.shared.metrics
+      if let problems = MetricFamily(problems(for: context)) { families.append(problems) }
       return AdminResponses.response(
         .ok, "text/plain; version=0.0.4; charset=utf-8",
         bytes: Array(MetricFamily.exposition(families).utf8))
     }
-    router.get("healthz") { _, _ in
-      AdminResponses.health(source.health(), problems: source.problems())
-    }
-    router.get("readyz") { _, _ in
-      AdminResponses.health(source.readiness(), problems: source.problems())
-    }
+    router.get("healthz") { _, context in check(source.health(), for: context) }
+    router.get("readyz") { _, context in check(source.readiness(), for: context) }
+  }
+
+  private func problems(for context: AdminContext) -> [Problem] {
+    guard context.rights == .anonymous else { return source.problems() }
+    var seen = Set<Problem>()
+    return source.problems().map(\.redacted).filter { seen.insert($0).inserted }
+  }
+
+  private func check(_ health: Health, for context: AdminContext) -> Response {
+    // Anonymous callers do not get the reason, because it may quote settings.
+    let isRedacted = context.rights == .anonymous && health != .healthy
+    return AdminResponses.health(
+      isRedacted ? .unhealthy(reason: "unavailable; see p2pnfs status") : health,
+      problems: problems(for: context))
   }
 
   // MARK: The cluster
 
   private func addClusterReads(to router: Router<AdminContext>) {
-    router.get("v1/cluster") { request, context in
+    router.get("v1/cluster") { _, _ in
       guard let cluster = source.cluster else { return Self.noCluster }
-      let document = await cluster.cluster(
-        includesFileNames: gate.fileNameRefusal(request, context) == nil)
+      let document = await cluster.cluster()
       return AdminResponses.json { try document.json() }
     }
     router.get("v1/map") { request, context in
@@ -183,10 +202,10 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
     }
   }
 
-  /// Reads a request body of at most `bodyLimit` bytes.
+  /// Reads a request body of at most `AdminGate.bodyLimit` bytes.
   static func body(of request: Request) async throws(AdminRefusal) -> [UInt8] {
-    guard let body = try? await request.body.collect(upTo: bodyLimit) else {
-      throw .tooLarge("the request body exceeds \(bodyLimit) bytes")
+    guard let body = try? await request.body.collect(upTo: AdminGate.bodyLimit) else {
+      throw .tooLarge("the request body exceeds \(AdminGate.bodyLimit) bytes")
     }
     return Array(body.readableBytesView)
   }
@@ -196,12 +215,11 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
       .notFound, "this node is a peer; send cluster requests to the metadata server")
   }
 
-  /// Handles a request that changes cluster state, after checking the admin token.
+  /// Handles a request that changes cluster state.
   func change(
     _ request: Request,
     _ body: (any ClusterSource) async throws(AdminRefusal) -> Response
   ) async -> Response {
-    if let refusal = gate.refusal(request) { return refusal }
     guard let cluster = source.cluster else { return Self.noCluster }
     do throws(AdminRefusal) {
       return try await body(cluster)
@@ -213,12 +231,11 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
   /// Returns the value of a required query parameter.
   typealias Query = (String) throws(AdminRefusal) -> String
 
-  /// Handles a query whose response may contain file names, after checking access.
+  /// Handles a query about the cluster.
   func respond(
     _ request: Request, _ context: AdminContext,
     _ body: (any ClusterSource, Query) async throws(AdminRefusal) -> () throws -> [UInt8]
   ) async -> Response {
-    if let refusal = gate.fileNameRefusal(request, context) { return refusal }
     guard let cluster = source.cluster else { return Self.noCluster }
     let parameters = request.uri.queryParameters
     let query: Query = { name throws(AdminRefusal) in
@@ -238,12 +255,14 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
 
 /// Responds with 404 to requests whose path and method match no route.
 private struct NoSuchPath: RouterMiddleware {
+  let hint: String
+
   func handle(
     _ request: Request, context: AdminContext,
     next: (Request, AdminContext) async throws -> Response
   ) async throws -> Response {
     AdminResponses.line(
       .notFound,
-      "no route for \(request.method.rawValue) \(request.uri.path); see /v1/openapi.json")
+      "no route for \(request.method.rawValue) \(request.uri.path); \(hint)")
   }
 }

@@ -1,13 +1,10 @@
+import AdminAPI
 import Hummingbird
+import HummingbirdCore
 import Logging
 import NIOCore
 import ServiceLifecycle
-
-/// An error that prevents the admin server from starting.
-public struct AdminError: Error, Hashable, Sendable, CustomStringConvertible {
-  /// The failure and its remedy.
-  public let description: String
-}
+import Settings
 
 /// The HTTP/1.1 server of the admin API. `GET /v1/openapi.json` describes every route. The main
 /// ones are:
@@ -19,69 +16,128 @@ public struct AdminError: Error, Hashable, Sendable, CustomStringConvertible {
 /// - `GET /v1/cluster`, `GET /v1/map`, `GET /v1/why`, `/v1/jobs`: see `ClusterSource`;
 /// - `POST /v1/NAME` for each `AdminAction`.
 ///
-/// Requests that change state require `Authorization: Bearer TOKEN`. They fail with 401 if the
-/// token is wrong, 403 if the node has no token configured, 404 if its role does not support the
-/// action, and 409 with a reason if the action is not possible.
+/// The API is served at `admin.listen` and on an `AdminSocket`. Requests under `/v1` need
+/// `Authorization: Bearer TOKEN` unless they come through the socket from root or the daemon's
+/// user. They fail with 401 if the token is missing or wrong, 403 if it is read-only or the node
+/// has none, 404 if the role does not support the action, and 409 if the action is not possible.
+/// `admin.metrics_listen` serves only the metrics and health checks.
 ///
-/// The server allows at most `connectionLimit` connections (see `ConnectionLimiter`). It closes
+/// Each listener allows at most `connectionLimit` connections (see `ConnectionLimiter`). It closes
 /// connections that are idle for 30 seconds or whose request or response is too slow. It stops on
 /// graceful shutdown.
 public struct AdminServer<Source: AdminSource>: Service {
   /// The maximum number of concurrent connections.
   public static var connectionLimit: Int { 256 }
 
-  private let host: String
-  private let port: Int
-  private let source: Source
-  private let token: String?
+  private let settings: AdminSettings
+  private let routes: AdminRoutes<Source>
+  private let access: AdminAccess
   private let logger: Logger
   private let onServing: @Sendable (_ host: String, _ port: Int) async -> Void
 
   /// Creates a server. Call `run()` to start it.
-  /// - Parameters:
-  ///   - host: the local address or host name to bind.
-  ///   - port: the port to bind, or 0 for a free port.
-  ///   - token: the token that state-changing requests must carry, or nil for a read-only API.
-  ///   - onServing: called once, with the address and port that were bound.
+  /// - Parameter onServing: called once all listeners are bound, with the API's address and port.
   public init(
-    host: String, port: Int, source: Source, token: String? = nil, logger: Logger,
+    settings: AdminSettings, source: Source, access: AdminAccess, logger: Logger,
     onServing: @escaping @Sendable (_ host: String, _ port: Int) async -> Void = { _, _ in }
   ) {
-    self.host = host
-    self.port = port
-    self.source = source
-    self.token = token
+    self.settings = settings
+    routes = AdminRoutes(source: source, logger: logger)
+    self.access = access
     self.logger = logger
     self.onServing = onServing
   }
 
+  private enum Listener: Sendable {
+    case api(Endpoint)
+    case socket(name: String)
+    case metrics(Endpoint)
+
+    var address: BindAddress {
+      switch self {
+      case .api(let endpoint), .metrics(let endpoint): .hostname(endpoint.host, port: endpoint.port)
+      case .socket(let name): .unixDomainSocket(path: name)
+      }
+    }
+
+    func failure(_ reason: String) -> String {
+      let free = "a free address of this machine, or to port 0 for any."
+      return switch self {
+      case .api(let endpoint):
+        "cannot serve the admin interface on \(endpoint): \(reason). Set admin.listen to \(free)"
+      case .metrics(let endpoint):
+        "cannot serve metrics on \(endpoint): \(reason). Set admin.metrics_listen to \(free)"
+      case .socket(let name):
+        "cannot bind the admin socket @\(name.dropFirst()): \(reason). "
+          + "Find its owner with `ss -xlp`, or set admin.socket to false."
+      }
+    }
+  }
+
   /// Serves until graceful shutdown or cancellation.
-  /// - Throws: `AdminError` if the address cannot be bound.
+  /// - Throws: `AdminError` if an address cannot be bound.
   public func run() async throws {
+    try await withThrowingTaskGroup(of: Void.self) { tasks in
+      await startListeners(in: &tasks)
+      // The first error cancels the other listeners.
+      while try await tasks.next() != nil {}
+    }
+  }
+
+  private func startListeners(in tasks: inout ThrowingTaskGroup<Void, any Error>) async {
+    guard let api = await start(.api(settings.listen), in: &tasks) else { return }
+    if settings.hasSocket {
+      let name = AdminSocket.name(address: api.host, port: api.port)
+      guard await start(.socket(name: name), in: &tasks) != nil else { return }
+    }
+    if let endpoint = settings.metricsListen {
+      guard let bound = await start(.metrics(endpoint), in: &tasks) else { return }
+      logger.notice("serving metrics and health checks", metadata: ["address": "\(bound)"])
+    }
+    await onServing(api.host, api.port)
+  }
+
+  /// Waits until a listener is bound.
+  /// - Returns: its address, which is empty for the socket; nil if its task has ended instead.
+  private func start(
+    _ listener: Listener, in tasks: inout ThrowingTaskGroup<Void, any Error>
+  ) async -> Endpoint? {
+    let (addresses, bound) = AsyncStream.makeStream(of: Endpoint.self)
+    tasks.addTask {
+      defer { bound.finish() }
+      try await serve(listener) { channel in
+        let address = channel.localAddress
+        bound.yield(Endpoint(host: address?.ipAddress ?? "", port: address?.port ?? 0))
+      }
+    }
+    for await address in addresses { return address }
+    return nil
+  }
+
+  private func serve(
+    _ listener: Listener, onBound: @escaping @Sendable (any Channel) async -> Void
+  ) async throws {
     // Silence Hummingbird, which logs every cancelled connection as an error. Real failures are
     // thrown from this method.
     var quiet = logger
     quiet.logLevel = .critical
     let limiter = ConnectionLimiter(limit: Self.connectionLimit)
+    let http = HTTP1Channel.Configuration(
+      additionalChannelHandlers: [RequestDeadline(limiter)], idleTimeout: .seconds(30))
+    let tls: AdminAccess? = if case .api = listener { access } else { nil }
+    let router: Router<AdminContext> =
+      if case .metrics = listener { routes.monitoringRouter() } else { routes.router(access) }
     let application = Application(
-      router: AdminRoutes(source: source, gate: AdminGate(token: token), logger: logger).router(),
-      server: .http1(
-        configuration: .init(
-          additionalChannelHandlers: [RequestDeadline(limiter)], idleTimeout: .seconds(30))),
-      configuration: ApplicationConfiguration(address: .hostname(host, port: port)),
-      onServerRunning: { [host, port, onServing] channel in
-        await onServing(
-          channel.localAddress?.ipAddress ?? host, channel.localAddress?.port ?? port)
+      router: router,
+      server: HTTPServerBuilder { responder in
+        AdminChannel(http: HTTP1Channel(responder: responder, configuration: http), access: tls)
       },
-      logger: quiet)
+      configuration: ApplicationConfiguration(address: listener.address),
+      onServerRunning: onBound, logger: quiet)
     do {
       try await application.run()
     } catch let error as IOError {
-      throw AdminError(
-        description: """
-          cannot serve the admin interface on \(host):\(port): \(error.reasonText). \
-          Set admin.listen to a free address of this machine, or to port 0 for any.
-          """)
+      throw AdminError(listener.failure(error.reasonText))
     }
   }
 }

@@ -14,7 +14,8 @@ public enum Health: Hashable, Sendable {
 public protocol AdminSource: Sendable {
   /// Returns the response to `GET /v1/status`.
   func status() -> StatusDocument
-  /// Returns the metrics for `GET /metrics`, in output order.
+  /// Returns the metrics for `GET /metrics`, in output order. They are public, so their labels must
+  /// not name paths or clients.
   func metrics() -> [MetricFamily]
   /// Returns the liveness for `GET /healthz`. An unavailable dependency does not make the process
   /// unhealthy, because a restart would not fix it.
@@ -29,7 +30,9 @@ public protocol AdminSource: Sendable {
   func configuration() -> [String: String]
   /// The cluster-wide queries and actions of an MDS; nil for a peer.
   var cluster: (any ClusterSource)? { get }
-  /// Handles `POST /v1/NAME`. The admin token has already been verified.
+  /// The node identities of an MDS; nil for a peer.
+  var identities: (any IdentitySource)? { get }
+  /// Handles `POST /v1/NAME`. The caller has already been authorized.
   func perform(_ action: AdminAction) async -> AdminOutcome
 }
 
@@ -44,6 +47,8 @@ extension AdminSource {
   public func configuration() -> [String: String] { [:] }
   /// By default, the node has no cluster view.
   public var cluster: (any ClusterSource)? { nil }
+  /// By default, the node keeps no identities.
+  public var identities: (any IdentitySource)? { nil }
   /// By default, the node supports no actions.
   public func perform(_ action: AdminAction) async -> AdminOutcome { .unknown }
 }

@@ -15,7 +15,8 @@ extension Endpoint: ExpressibleByArgument {
   }
 }
 
-/// The `--admin` option, with helpers that send requests to that node and exit on failure.
+/// The options that select a node and the credentials for it, with helpers that send requests to
+/// that node and exit on failure.
 package struct NodeOption: ParsableArguments {
   @Option(
     name: .customLong("admin"),
@@ -25,6 +26,22 @@ package struct NodeOption: ParsableArguments {
       peer.yml, or else 127.0.0.1:9701)
       """, valueName: "HOST:PORT"))
   private var admin: Endpoint?
+
+  @Option(
+    help: ArgumentHelp(
+      """
+      A file with the node's admin token or read-only token. Root needs none on the node itself. \
+      (default: /etc/p2pnfs/admin-token, if it is readable)
+      """, valueName: "FILE"),
+    completion: .file())
+  private var tokenFile: String?
+
+  @Option(
+    name: .customLong("admin-ca"),
+    help: ArgumentHelp(
+      "Use HTTPS (admin.tls), and trust the CA certificates in this PEM file.", valueName: "FILE"),
+    completion: .file())
+  private var caFile: String?
 
   package var node: Endpoint { admin ?? Self.ofThisMachine }
 
@@ -43,7 +60,23 @@ package struct NodeOption: ParsableArguments {
 
   package init() {}
 
-  package var client: AdminClient { AdminClient(host: node.host, port: node.port) }
+  package var client: AdminClient { client(of: node) }
+
+  /// Returns a client with the credentials. If their files are invalid, prints the error and exits.
+  package func client(of node: Endpoint, timeout: Duration = .seconds(10)) -> AdminClient {
+    var client = AdminClient(host: node.host, port: node.port, timeout: timeout)
+    // Explicit credentials are used even where the socket would grant more.
+    client.prefersSocket = tokenFile == nil && caFile == nil
+    client.token = try? TokenFile.load(file: "/etc/p2pnfs/admin-token").token
+    do {
+      if let tokenFile { client.token = try TokenFile.load(file: tokenFile).token }
+      if let caFile { client.tls = try AdminTLS(caFile: caFile) }
+    } catch {
+      printError("\(error)")
+      Self.exit(withError: Exit.configuration)
+    }
+    return client
+  }
 
   /// Fetches the node's status. On failure, prints the error and exits.
   package func status() async throws -> StatusDocument {
@@ -51,22 +84,22 @@ package struct NodeOption: ParsableArguments {
   }
 
   /// Asks the node to perform an action. On failure, prints the error and exits.
-  package func perform(_ action: AdminAction, token: String) async throws {
+  package func perform(_ action: AdminAction) async throws {
     _ = try await body { () throws(AdminClient.Failure) in
-      try await client.perform(action, token: token)
+      try await client.perform(action)
     }
   }
 
   /// Sends a GET request and returns the response body. On failure, prints the error and exits.
-  package func get(_ path: String, token: String? = nil) async throws -> [UInt8] {
-    try await body { () throws(AdminClient.Failure) in try await client.get(path, token: token) }
+  package func get(_ path: String) async throws -> [UInt8] {
+    try await body { () throws(AdminClient.Failure) in try await client.get(path) }
   }
 
   /// Sends a GET request and decodes the response body with `read`.
   package func get<Document>(
-    _ path: String, token: String? = nil, _ read: ([UInt8]) throws -> Document
+    _ path: String, _ read: ([UInt8]) throws -> Document
   ) async throws -> Document {
-    try decoded(try await get(path, token: token), read)
+    try decoded(try await get(path), read)
   }
 
   /// Decodes a response body. On failure, prints an error and exits.
@@ -113,9 +146,11 @@ package struct NodeOption: ParsableArguments {
       printError(
         """
         Check that p2pnfsd is running and that this is its admin.listen address, which it prints \
-        in its 'ready' line. Use --admin HOST:PORT to select another address.
+        in its 'ready' line. Use --admin HOST:PORT to select another address, and --admin-ca FILE \
+        if it has admin.tls.
         """)
       return Exit.unreachable
+    case .refused: return Exit.failed
     case .unexpected:
       printError("Pass the address of the admin API, not the NFS address, to --admin HOST:PORT.")
       return Exit.failed

@@ -228,15 +228,18 @@ public final class Daemon: Sendable {
     return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
   }
 
-  /// Sends a GET request to the admin API from the daemon's own node.
+  /// Sends a GET request to the admin API from the daemon's own node, through its Unix socket if it
+  /// has one.
   /// - Returns: the body of a response with status 200.
   /// - Throws: ``LabError`` for any other status, or if there is no response.
   public func get(_ path: String) async throws -> [UInt8] {
     guard let admin = ready.admin else { throw LabError("\(name) reported no admin address") }
     let response: HTTPResponse
     do {
-      let descriptor = try await node.connect(
-        to: admin.address, port: admin.port, fromReservedPort: false)
+      let descriptor = try await node.inside {
+        try Sockets.connectToAdminSocket(of: admin)
+          ?? Node.connectHere(to: admin.address, port: admin.port, fromReservedPort: false)
+      }
       response = try await onThread {
         defer { Glibc.close(descriptor) }
         return try HTTPResponse.get(path, host: "\(admin)", over: descriptor)

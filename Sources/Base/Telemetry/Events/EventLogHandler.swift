@@ -21,9 +21,10 @@ public struct EventLogHandler: LogHandler {
     set { metadata[key] = newValue }
   }
 
-  /// Adds the message to the event log if its level is high enough.
+  /// Adds the message to the event log if its level is high enough. Audit records are left out,
+  /// because any caller could displace the other events with them.
   public func log(event: LogEvent) {
-    guard event.level >= Self.leastLevel else { return }
+    guard event.level >= Self.leastLevel, event.source != AuditLog.source else { return }
     let facts = metadata.merging(event.metadata ?? [:]) { $1 }
     events.add(
       level: event.level.rawValue, message: "\(event.message)",

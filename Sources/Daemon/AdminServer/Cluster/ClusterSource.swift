@@ -30,8 +30,7 @@ public enum AdminRefusal: Error, Hashable, Sendable {
 /// asynchronous and do that work off the event loops.
 public protocol ClusterSource: TuningSource {
   /// Handles `GET /v1/cluster`.
-  /// - Parameter includesFileNames: whether to include the names of hot files.
-  func cluster(includesFileNames: Bool) async -> ClusterDocument
+  func cluster() async -> ClusterDocument
   /// Handles `GET /v1/map`: returns which peers cache which blocks of a file.
   func map(_ path: String) async throws(AdminRefusal) -> FileMapDocument
   /// Handles `GET /v1/why`: returns the data server that a client would use for a file, and why.

@@ -12,6 +12,22 @@ extension MetadataOperations {
   /// and modifies the file only afterwards. If the client allows it, a read delegation takes the
   /// place of the open (RFC 9754 §4).
   func open(_ arguments: OPEN4args, _ context: inout Context) throws(Nfsstat4) -> OPEN4resok {
+    do throws(Nfsstat4) {
+      return try attemptOpen(arguments, &context)
+    } catch {
+      let refusals: [Nfsstat4] = [.NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_ROFS]
+      if refusals.contains(error), let handle = context.current?.handle {
+        var name: Component4?
+        if case .null(let entry) = arguments.claim { name = entry }
+        serverState.events?.refusedOpen(of: handle, name: name, by: context.caller)
+      }
+      throw error
+    }
+  }
+
+  private func attemptOpen(
+    _ arguments: OPEN4args, _ context: inout Context
+  ) throws(Nfsstat4) -> OPEN4resok {
     let request = try OpenRequest(
       arguments, validBits: context.shareAccessBits,
       hasLayouts: sessions.identity.roles.contains(.USE_PNFS_MDS))
