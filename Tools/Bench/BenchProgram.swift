@@ -12,6 +12,6 @@ struct BenchProgram: AsyncParsableCommand {
     subcommands: [
       CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
       GossipCommand.self, IdleCommand.self, FaultsCommand.self, SoakCommand.self, StateCommand.self,
-      ImportCommand.self, TreeCommand.self, ReaderCommand.self, ReplayCommand.self,
+      ImportCommand.self, TreeCommand.self, TLSCommand.self, ReaderCommand.self, ReplayCommand.self,
     ])
 }

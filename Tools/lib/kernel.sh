@@ -2,8 +2,9 @@
 
 # use_kernel VERSION: points LAB_KERNEL at Linux 6.1, 6.12, or the newest that Debian has.
 #
-# The kernel and its libraries are extracted from Debian's packages into .build-kernels/VERSION,
-# using this machine's Debian mirror. Nothing is installed. Remove that folder to update "newest".
+# The kernel, tlshd and their libraries are extracted from Debian's packages into
+# .build-kernels/VERSION, using this machine's Debian mirror. Nothing is installed.
+# Remove that folder to update "newest".
 use_kernel() {
   local suite
   case $1 in
@@ -15,13 +16,15 @@ use_kernel() {
   if [[ $(linux.uml --version) == "$1".* ]]; then unset LAB_KERNEL; return; fi
   export LAB_KERNEL=$repository/.build-kernels/$1
   # The kernel contains the absolute path of its loader, so it stops working if the folder is moved.
-  [ -e "$LAB_KERNEL/complete" ] && "$LAB_KERNEL/usr/bin/linux.uml" --version &>/dev/null ||
+  [ -e "$LAB_KERNEL/extracted" ] && "$LAB_KERNEL/usr/bin/linux.uml" --version &>/dev/null ||
     fetch_kernel "$suite" "$LAB_KERNEL"
 }
 
 # fetch_kernel SUITE ROOT: extracts user-mode-linux and its dependencies from a Debian suite.
 fetch_kernel() {
-  local suite=$1 root=$2 mirror package
+  local suite=$1 root=$2 mirror package packages=(user-mode-linux)
+  # Linux 6.1 has no RPC-with-TLS.
+  [ "$suite" = bookworm ] || packages+=(ktls-utils)
   need_packages debian-archive-keyring patchelf
   # shellcheck disable=SC2016 # apt expands these.
   mirror=${DEBIAN_MIRROR:-$(
@@ -38,10 +41,10 @@ fetch_kernel() {
     -o Dir::State::status=/dev/null -o Dir::Cache="$root/apt"
     -o Dir::Etc::SourceList="$root/apt/sources.list" -o Dir::Etc::SourceParts=-)
   "${apt[@]}" update --error-on=any >&2 &&
-    "${apt[@]}" install --download-only --no-install-recommends user-mode-linux >&2 ||
+    "${apt[@]}" install --download-only --no-install-recommends "${packages[@]}" >&2 ||
     die "The kernel of Debian $suite cannot be downloaded from $mirror."
-  for package in "$root"/apt/archives/{user-mode-linux_,lib}*.deb; do
-    dpkg-deb --extract "$package" "$root"
+  for package in "$root"/apt/archives/{user-mode-linux_,ktls-utils_,lib,zlib}*.deb; do
+    [ ! -e "$package" ] || dpkg-deb --extract "$package" "$root"
   done
   rm -rf "$root/apt"
   # The kernel needs its own suite's C library. It executes itself again while booting, so the
@@ -50,5 +53,5 @@ fetch_kernel() {
   loader=$(find "$root" -type f -name 'ld-linux*.so*' -print -quit)
   patchelf --set-interpreter "$loader" --force-rpath --set-rpath "${loader%/*}" \
     "$root/usr/bin/linux.uml"
-  touch "$root/complete"
+  touch "$root/extracted"
 }

@@ -54,8 +54,12 @@ final class MountMigration: Sendable {
     var obstacle: (reason: String, until: Duration)?
   }
 
-  /// The only obstacle that waiting does not remove.
-  static let permanentObstacle =
+  /// The obstacles that waiting does not remove.
+  static let permanentObstacles = [exportObstacle, tlsObstacle]
+  /// Linux does not pass a mount's TLS settings on to the new connection (`nfs4_update_server`).
+  private static let tlsObstacle =
+    "Linux cannot migrate a mount that uses TLS; unmount and mount again instead"
+  private static let exportObstacle =
     "the export no longer has 'serve.metadata'; unmount and mount again instead"
 
   private static let locations = Bitmap4(attributes: [FATTR4.FS_LOCATIONS])
@@ -111,7 +115,7 @@ final class MountMigration: Sendable {
   func mayMove(_ root: NfsFh4, of caller: Caller, holdsLocks: Bool, needsReservedPort: Bool) -> Bool
   {
     let reason =
-      needsReservedPort ? Self.permanentObstacle : prepare(root, of: caller, holdsLocks: holdsLocks)
+      needsReservedPort ? Self.exportObstacle : prepare(root, of: caller, holdsLocks: holdsLocks)
     guard let reason else { return true }
     let until = MonotonicClock.now() + Self.obstacleLifetime
     state.withLock { $0.obstacle = (reason, until) }
@@ -124,6 +128,7 @@ final class MountMigration: Sendable {
   /// cannot move back to this peer if the migration fails.
   /// - Returns: the reason if the mount must stay.
   private func prepare(_ root: NfsFh4, of caller: Caller, holdsLocks: Bool) -> String? {
+    guard caller.transport ?? .plain == .plain else { return Self.tlsObstacle }
     guard !holdsLocks || mode == .forced else { return "locks are held" }
     guard let server = forwarder.serverAddress, let host = server.hostAddress else {
       return "the MDS is unreachable"

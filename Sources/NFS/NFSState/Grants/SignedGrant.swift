@@ -43,26 +43,28 @@ package struct SignedGrant: Hashable, Sendable {
   /// - Parameters:
   ///   - registration: the stateid of the data server's registration.
   ///   - client: the address from which READs must come.
+  ///   - transport: the protection that their connection must have.
   ///   - sign: returns a code of `codeBytes` for a message.
   package func handle(
     cookie: UInt64, registration: StateidOther, client: HostAddress,
-    sign: ([UInt8]) -> [UInt8]?
+    transport: TransportSecurity = .plain, sign: ([UInt8]) -> [UInt8]?
   ) -> NfsFh4? {
     var bytes = ByteBufferAllocator().buffer(capacity: NFS4.FHSIZE)
     bytes.writeMultipleIntegers(
       Self.marked(cookie), proxyStateid.high, proxyStateid.low, clientid, change, size,
       UInt32(needsReservedPort ? 1 : 0))
-    guard let code = sign(Self.message(bytes.readableBytesView, file, registration, client))
-    else { return nil }
+    let message = Self.message(bytes.readableBytesView, file, registration, client, transport)
+    guard let code = sign(message) else { return nil }
     bytes.writeBytes(code)
     bytes.writeImmutableBuffer(file.bytes)
     return NfsFh4(bytes)
   }
 
   /// Decodes the grant in a filehandle.
-  /// - Returns: nil unless there is one that was signed for this registration and client address.
+  /// - Returns: nil unless it has one that was signed for this registration, address and transport.
   package init?(
     handle: NfsFh4, cookie: UInt64, registration: StateidOther, client: HostAddress,
+    transport: TransportSecurity = .plain,
     isAuthentic: (_ code: [UInt8], _ message: [UInt8]) -> Bool
   ) {
     var bytes = handle.bytes
@@ -72,19 +74,22 @@ package struct SignedGrant: Hashable, Sendable {
       marked == Self.marked(cookie), let code = bytes.readBytes(length: Self.codeBytes)
     else { return nil }
     let (fields, file) = (handle.bytes.readableBytesView.prefix(Self.fieldBytes), NfsFh4(bytes))
-    guard isAuthentic(code, Self.message(fields, file, registration, client)) else { return nil }
+    let message = Self.message(fields, file, registration, client, transport)
+    guard isAuthentic(code, message) else { return nil }
     self.init(
       file: file, proxyStateid: StateidOther(high: high, low: low), clientid: clientid,
       change: change, size: size, needsReservedPort: flags != 0)
   }
 
   private static func message(
-    _ fields: ByteBufferView, _ file: NfsFh4, _ registration: StateidOther, _ client: HostAddress
+    _ fields: ByteBufferView, _ file: NfsFh4, _ registration: StateidOther, _ client: HostAddress,
+    _ transport: TransportSecurity
   ) -> [UInt8] {
     var text = ByteBufferAllocator().buffer(capacity: 256)
     text.writeStaticString("p2pnfs grant, 1")
     text.writeMultipleIntegers(registration.high, registration.low, UInt8(client.count))
     text.writeBytes(client)
+    text.writeNullTerminatedString(transport.rawValue)
     text.writeBytes(fields)
     text.writeImmutableBuffer(file.bytes)
     return text.readBytes(length: text.readableBytes) ?? []

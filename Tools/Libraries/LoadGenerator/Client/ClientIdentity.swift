@@ -1,5 +1,6 @@
 import NFSv4
 import ONCRPC
+import RPC
 
 /// A client's identity. Like a stock client, it presents the same owner and verifier to the MDS and
 /// to every data server (RFC 8881 §13.6), so that a data server can recognise it.
@@ -15,6 +16,8 @@ public struct ClientIdentity: Sendable {
   public var minorversion: UInt32
   /// Whether the client tells servers that it follows referrals.
   var followsReferrals = false
+  /// The certificates with which a ``PnfsClient`` uses RPC-with-TLS; nil for plain TCP.
+  public var security: (any ConnectionSecurity)?
 
   /// - Parameters:
   ///   - name: the node's name, unique among a server's clients.

@@ -171,7 +171,7 @@ final class ServerLink: Sendable {
       try await RPCConnector.connectFromReservedPort(
         host: configuration.server.host, port: configuration.server.port, group: group,
         service: self, limits: RPCConnectionLimits(), timeout: configuration.connectTimeout,
-        logger: logger)
+        security: configuration.identity.security, use: .callServer, logger: logger)
     }
   }
 

@@ -1,0 +1,143 @@
+import Foundation
+import Glibc
+import Lab
+import NFSv4
+import RawNFS
+import Testing
+
+extension ServiceTests {
+  /// The `xprtsec` option against a client without TLS that has the address, the name, the
+  /// filehandles and the session ID of a client with TLS.
+  @Suite("Exports that require TLS", .timeLimit(.minutes(2)))
+  struct TransportSecurityTests {
+    private static func status(_ body: () throws -> Void) throws -> Nfsstat4 {
+      do {
+        try body()
+        return .NFS4_OK
+      } catch CompoundError.status(let status, _) {
+        return status
+      }
+    }
+
+    private static func waitForRefusal(_ body: () throws -> Void) throws {
+      for _ in 0..<300 {
+        if try [.NFS4ERR_ACCESS, .NFS4ERR_PNFS_NO_LAYOUT].contains(status(body)) { return }
+        usleep(100_000)
+      }
+      throw ProcessTestError("the client is still served")
+    }
+
+    private static func configuration(_ cluster: Cluster, _ export: String) -> String {
+      cluster.mds().replacing("pseudo: /\n", with: export.replacing("; ", with: "\n    ") + "\n")
+    }
+
+    private static func client(of node: Node, usesTLS: Bool) throws -> RawClient {
+      try RawClient(try RawConnection.asClient(of: node, usesTLS: usesTLS), owner: "kernel")
+    }
+
+    private static func expectSessionIsProtected(_ victim: RawClient, at node: Node) throws {
+      let thief = RawClient(try RawConnection(to: node.address), sharing: victim)
+      #expect(try status { _ = try thief.compound { _ in } } == .NFS4ERR_BADSESSION)
+      let bind = BIND_CONN_TO_SESSION4args(
+        sessid: victim.session, dir: .CDFC4_BACK, useConnInRdmaMode: false)
+      let bound = try status { _ = try thief.alone(BIND_CONN_TO_SESSION.self, bind) }
+      #expect(bound == .NFS4ERR_BADSESSION)
+      // Claiming that the client has restarted does not end its session either.
+      for owner in ["kernel", "kernel (xprtsec=tls)"] {
+        _ = try RawClient(try RawConnection(to: node.address), owner: owner, verifier: 2)
+      }
+      _ = try victim.compound { _ in }
+    }
+
+    @Test("a client without TLS gets no data from the MDS or a data server, and no TLS session")
+    func layouts() async throws {
+      let cluster = try await Cluster.create()
+      try Cluster.large.write(to: URL(fileURLWithPath: cluster.exportPath + "/second"))
+      let mds = try await cluster.startMDS(Self.configuration(cluster, "pseudo: /; xprtsec: [tls]"))
+      let peer = try await cluster.startPeer()
+      try await cluster.stranger.inside {
+        let reader = try PeerReader(cluster, owner: "kernel", usesTLS: true)
+        // The second READ of a cached block takes the inline path.
+        for _ in 0..<3 { #expect(try reader.read().count == 64) }
+        let file = try reader.atMDS.open("second")
+        let signed = try #require(try reader.atMDS.layout(file.handle, file.stateid))
+        #expect(try reader.atPeer.read(signed, file.stateid).count == 64)
+        #expect(try reader.atMDS.read(file.handle).count == 64)
+
+        let atMDS = try Self.client(of: cluster.mdsNode, usesTLS: false)
+        #expect(try Self.status { _ = try atMDS.open("large") } == .NFS4ERR_ACCESS)
+        #expect(try Self.status { _ = try atMDS.read(file.handle) } == .NFS4ERR_ACCESS)
+        let atPeer = try Self.client(of: cluster.peerNode, usesTLS: false)
+        let thief = RawClient(atPeer.connection, sharing: reader.atPeer)
+        for (handle, stateid) in [(reader.handle, reader.stateid), (signed, file.stateid)] {
+          #expect(try Self.status { _ = try atPeer.read(handle, stateid) } == .NFS4ERR_ACCESS)
+          #expect(try Self.status { _ = try thief.read(handle, stateid) } == .NFS4ERR_BADSESSION)
+        }
+        try Self.expectSessionIsProtected(reader.atMDS, at: cluster.mdsNode)
+        try Self.expectSessionIsProtected(reader.atPeer, at: cluster.peerNode)
+
+        let stricter = Self.configuration(cluster, "pseudo: /; xprtsec: [mtls]")
+        try cluster.write(stricter, to: cluster.directory + "/mds.yml")
+        mds.reload()
+        try Self.waitForRefusal { _ = try reader.atMDS.read(file.handle) }
+        try reader.atMDS.close(file.handle, file.stateid)
+        try Self.waitForRefusal { _ = try reader.read() }
+      }
+      let metrics = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
+      #expect(metrics.contains("p2pnfs_signed_grants_total 1"))
+      let log = try String(contentsOfFile: mds.logPath, encoding: .utf8)
+      #expect(log.contains("audit=transport_refused"))
+      await cluster.close()
+    }
+
+    @Test("a client without TLS gets nothing that a peer has cached for a mount with TLS")
+    func mounts() async throws {
+      let cluster = try await Cluster.create()
+      let export = "pseudo: /env; serve: {metadata: true}; xprtsec: "
+      let mds = try await cluster.startMDS(Self.configuration(cluster, export + "[tls, mtls]"))
+      let peer = try await cluster.startPeer()
+      @Sendable func lookUp(by client: RawClient) throws -> NfsFh4 {
+        let root = try client.lookup("env")
+        var results = try client.compound {
+          $0.append(PUTFH.self, PUTFH4args(object: root))
+          $0.append(LOOKUP.self, LOOKUP4args(objname: Array("small".utf8)))
+          $0.append(GETFH.self, Void4())
+        }
+        _ = try results.next(PUTFH.self)
+        _ = try results.next(LOOKUP.self)
+        return try results.next(GETFH.self).object.detached()
+      }
+      try await eventually("the peer has cached the directory") {
+        _ = try? await cluster.peerNode.inside {
+          let connection = try RawConnection.asClient(of: cluster.peerNode, usesTLS: true)
+          return try lookUp(by: try RawClient(connection, owner: "\(UUID())"))
+        }
+        return String(decoding: try await peer.get("/metrics"), as: UTF8.self)
+          .contains(#"mount_objects_loaded_total{kind="directory"} 1"#)
+      }
+      try await cluster.peerNode.inside {
+        let kernel = try Self.client(of: cluster.peerNode, usesTLS: true)
+        let file = try lookUp(by: kernel)
+        #expect(try kernel.read(file) == Array("small".utf8))
+        for node in [cluster.mdsNode, cluster.peerNode] {
+          let plain = try Self.client(of: node, usesTLS: false)
+          #expect(try Self.status { _ = try plain.lookup("env") } == .NFS4ERR_WRONGSEC)
+          #expect(try Self.status { _ = try plain.read(file) } == .NFS4ERR_ACCESS)
+        }
+        let stricter = Self.configuration(cluster, export + "mtls")
+        try cluster.write(stricter, to: cluster.directory + "/mds.yml")
+        mds.reload()
+        try Self.waitForRefusal { _ = try kernel.read(file) }
+      }
+      await cluster.close()
+    }
+  }
+}
+
+extension RawConnection {
+  /// Connects as a kernel does for a mount with `xprtsec=tls` or `xprtsec=none`.
+  static func asClient(of node: Node, usesTLS: Bool) throws -> RawConnection {
+    guard usesTLS else { return try RawConnection(to: node.address) }
+    return try RawConnection(to: node.address, tls: try anonymousTLS(), startTLS: true)
+  }
+}

@@ -1,0 +1,132 @@
+import Foundation
+import Lab
+import Testing
+
+extension StockClients {
+  /// Linux silently reads from the MDS if a data server's TLS fails, so every test counts the bytes
+  /// at the peer. Clients are set up only with the output of `p2pnfs tls`.
+  @Suite(
+    "RPC-with-TLS", .serialized, .timeLimit(.minutes(4)),
+    .enabled(if: Guest.supportsTLS, "needs Tools/test --kernel newest"),
+    .cluster(
+      fileCount: 20, byteCount: 100_000,
+      files: [
+        MadeFile(path: "data/one", byteCount: 3_000_000),
+        MadeFile(path: "data/two", byteCount: 1_000_000),
+      ], nodeCount: 1, sharesAddresses: true))
+  struct TLSMountTests {
+    /// Adds the exports /tls and /mtls, and the same with `serve.metadata`, and starts tlshd.
+    private func prepare() async throws -> (Cluster, Guest) {
+      let cluster = try SharedCluster.get()
+      let (guest, directory) = (cluster.guests[0], cluster.network.directory + "/tls")
+      if FileManager.default.fileExists(atPath: directory) { return (cluster, guest) }
+      var exports = "exports:\n"
+      for mode in ["tls", "mtls"] {
+        let common = "path: \(cluster.exportPath)/data, \(Cluster.allClients), xprtsec: [\(mode)]"
+        exports += "  - {pseudo: /\(mode), \(common)}\n"
+        exports += "  - {pseudo: /\(mode)-env, \(common), serve: {metadata: true}}\n"
+      }
+      try await cluster.mds.terminate()
+      try await cluster.startMdsAgain(
+        configuration: cluster.mdsConfiguration.replacing("exports:\n", with: exports))
+      try await cluster.peer(0)
+      let program = try Daemon.program("p2pnfs")
+      let script = """
+        mkdir "$1" && cd "$1" && "$0" tls ca --config ../mds.yml > ca.crt &&
+        "$0" tls issue client1 --config ../mds.yml
+        """
+      try await cluster.mdsNode.run(["sh", "-c", script, program, directory])
+      let copy = try guest.put(copyOf: directory, as: "tls")
+      try await guest.startTLSDaemon(
+        configuration: try await cluster.mdsNode.run(
+          [program, "tls", "tlshd", "--client", "client1", "--directory", copy]))
+      return (cluster, guest)
+    }
+
+    private func mount(_ export: String, _ mode: String, _ cluster: Cluster) async throws {
+      try await cluster.guests[0].mount(
+        cluster.mdsNode.address, path: "/\(export)", at: "/mnt/\(export)",
+        options: "vers=4.2,xprtsec=\(mode)")
+    }
+
+    /// Reads both files of a directory below /mnt, and returns how many bytes the peer served.
+    private func read(_ directory: String, _ cluster: Cluster) async throws -> Int {
+      let peer = try await cluster.peer(0)
+      let before = try await peer.status(as: NodeStatus.self).readBytes
+      let seen = try await cluster.guests[0].check("cd /mnt/\(directory) && md5sum *")
+      let expected = try await cluster.expected("md5sum *", in: "data")
+      #expect(seen == expected)
+      return try await peer.status(as: NodeStatus.self).readBytes - before
+    }
+
+    private func mountFromPeer(_ mode: String, _ cluster: Cluster) async throws {
+      let guest = cluster.guests[0]
+      try await eventually("the client is referred to its peer") {
+        try await mount("\(mode)-env", mode, cluster)
+        let line = try await guest.check("grep ' /mnt/\(mode)-env ' /proc/mounts")
+        let options = line.split { $0 == "," || $0 == " " }
+        if options.contains("addr=\(cluster.nodes[0].address)") { return true }
+        try await guest.unmount("/mnt/\(mode)-env")
+        return false
+      }
+    }
+
+    @Test("a client with TLS reads through its peer", arguments: ["tls", "mtls"])
+    func throughPeer(mode: String) async throws {
+      let (cluster, guest) = try await prepare()
+      try await mount(mode, mode, cluster)
+      #expect(try await read(mode, cluster) == 4_000_000)
+      try await guest.unmount("/mnt/\(mode)")
+    }
+
+    @Test("a client with TLS gets names and data from its peer", arguments: ["tls", "mtls"])
+    func metadataOnPeer(mode: String) async throws {
+      let (cluster, guest) = try await prepare()
+      try await mountFromPeer(mode, cluster)
+      #expect(try await read("\(mode)-env", cluster) == 4_000_000)
+      try await guest.unmount("/mnt/\(mode)-env")
+    }
+
+    @Test("a mount fails if the export does not list its xprtsec")
+    func refused() async throws {
+      let (cluster, _) = try await prepare()
+      for (export, mode) in [("tls", "none"), ("mtls", "tls"), ("mtls-env", "none")] {
+        let error = await #expect(throws: LabError.self) { try await mount(export, mode, cluster) }
+        // This is how busybox reports EPERM.
+        #expect(String(describing: error).contains("are you root?"))
+      }
+      #expect(cluster.mds.logTail.contains("export /tls does not accept xprtsec=none"))
+    }
+
+    @Test("a mount with TLS uses no connection of the same host's mount without TLS")
+    func mixed() async throws {
+      let (cluster, guest) = try await prepare()
+      try await mount("export", "none", cluster)
+      #expect(try await read("export/data", cluster) == 4_000_000)
+      try await mount("tls", "tls", cluster)
+      // Linux has one connection per data server, here without TLS, so the peer must refuse.
+      #expect(try await read("tls", cluster) == 0)
+      for export in ["tls", "export"] { try await guest.unmount("/mnt/\(export)") }
+    }
+
+    @Test("a mount with TLS survives a restart of its peer")
+    func peerRestart() async throws {
+      let (cluster, guest) = try await prepare()
+      try await mountFromPeer("mtls", cluster)
+      try await cluster.stopPeer(0)
+      #expect(try await read("mtls-env", cluster) > 0)
+      try await guest.unmount("/mnt/mtls-env")
+    }
+
+    @Test("a draining peer keeps serving a mount with TLS, which cannot migrate, and says so")
+    func drain() async throws {
+      let (cluster, guest) = try await prepare()
+      try await mountFromPeer("tls", cluster)
+      let activity = try guest.start("while stat -f /mnt/tls-env; do sleep 0.5; done")
+      defer { activity.kill() }
+      let error = await #expect(throws: LabError.self) { try await cluster.order(0, "drain") }
+      #expect(String(describing: error).contains("cannot migrate a mount that uses TLS"))
+      _ = try await read("tls-env", cluster)
+    }
+  }
+}
