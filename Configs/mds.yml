@@ -41,6 +41,9 @@ exports:
     # use such a port, and Linux mounts do by default. With false, every user of a client can claim
     # any user ID; it is needed for noresvport mounts and for NAT that changes ports. Default true.
     secure: true
+    # The accepted protections of clients' connections, here and at the peers: none, tls, or mtls
+    # (TLS with a client certificate). See 'p2pnfs tls --help'. Default [none, tls, mtls].
+    xprtsec: [none, tls, mtls]
     # Which users are mapped to the anonymous user: root, all or none. With "none", root on any
     # client can read every file. Default root.
     squash: root
@@ -61,8 +64,8 @@ exports:
     # files by atime. Reads served by peers count too, and the ctime never changes. The systemd unit
     # needs ReadWritePaths= with the path for relatime. Default noatime.
     atime: noatime
-    # The files that peers may cache and serve. Clients read all others from this server. Any holder
-    # of the cluster key can fetch the allowed files. Each list has at most 256 patterns, relative
+    # The files that peers may cache and serve. Clients read all others from the MDS. An admitted
+    # peer can fetch the allowed public files. Each list has at most 256 patterns, relative
     # to path: * matches within a name and ** across directories; ? and [a-z] work as in the shell.
     # Quote the patterns, because YAML gives * a special meaning.
     serve:
@@ -80,6 +83,9 @@ exports:
       # The export must be read-only, below the root, and have no export below it. See "Metadata on
       # peers" in docs/exports.md. Default false.
       # metadata: true
+      # Whether peers also serve files that not every user may read. They are then stored
+      # unencrypted on the cache disks. See "Private files" in docs/securing-a-cluster.md. Default false.
+      # private: true
 
 # The directory for persistent state: the secret that authenticates filehandles and blocks, client
 # recovery records, and the filehandle index. Put it on a local disk and back it up. If it is lost,
@@ -164,8 +170,14 @@ locality:
 # and node; the longest matching prefix applies. An entry overrides a peer's own "locality". If
 # there is any entry, a client that none covers is never sent to a peer on another host. SIGHUP
 # applies changes to running clients and peers. Default: none; peers use their own "locality", and
-# only a peer with the client's address counts as near.
+# only a peer with the client's address counts as near. A peer cannot declare a label that appears
+# here, so the entries must cover the peers as well as their clients.
 # localities: [{cidr: 10.1.0.0/16, zone: a}, {cidr: 10.1.7.0/24, zone: a, rack: a7}]
+
+# The ranges in which a peer may advertise addresses other than the one it connects from and those
+# in its certificate. Such an address is used only after this server has reached that peer there by
+# TLS. Use [] unless peers are behind address translation or on several networks. Default: all.
+# peer_addresses: [10.2.0.0/16]
 
 gossip:
   # The UDP address for gossip. Gossip starts when the first peer registers. With 0.0.0.0, the
@@ -173,8 +185,8 @@ gossip:
   # 0.0.0.0:7946. On a node that gossips at an IPv6 address, 0.0.0.0 includes IPv6. Where UDP is
   # blocked, gossip uses the NFS port as well and a problem is listed.
   listen: 0.0.0.0:7946
-  # A file with 1 to 16 cluster keys, one per line. The first is used and all are accepted. Only
-  # hosts with a key can become peers or fetch blocks. Create it with "p2pnfs key new --output FILE"
+  # A file with 1 to 16 cluster keys, one per line. A host needs one of them to join, and is shut
+  # out when its last key is removed from this file. Create it with "p2pnfs key new --output FILE"
   # and copy it to every node with mode 0600. SIGHUP reloads it. Default: none, which makes this a
   # plain NFS server.
   key_file: /etc/p2pnfs/key
@@ -184,14 +196,57 @@ gossip:
   # second, 1.3 kB/s). Default lan.
   preset: lan
 
+# Certificates. No key in this section is required. SIGHUP reloads it and the files that it names.
+tls:
+  # Whether new nodes can obtain a certificate with the cluster key. Nodes that have joined keep
+  # renewing theirs. Default true, or false with cert_file.
+  # join: false
+  # How long the node certificates that this server issues are valid, 10s to 3650d. Nodes renew them
+  # after half of that time. Not used with cert_file. Default 30d.
+  # certificate_lifetime: 30d
+  # Up to 32 further names or addresses under which clients mount this server with TLS. Its
+  # certificate always lists its host name, "advertise" and the addresses that it listens on (at
+  # most 128). Not used with cert_file. Default: none.
+  # names: [nfs.example.org]
+  # A PEM file with the CAs that issue node certificates, if the site has its own. It requires
+  # cert_file and key_file, and must then be set on all nodes. Default: none, and the metadata
+  # server runs a CA in its state directory.
+  # ca_file: /etc/p2pnfs/ca.crt
+  # A PEM file with this node's certificate, followed by any intermediate CAs. Its subject
+  # alternative names must include URI:p2pnfs://mds/NAME and the names that clients mount.
+  # Default: none.
+  # cert_file: /etc/p2pnfs/node.crt
+  # A PEM file with the certificate's unencrypted ECDSA or RSA key. Only its owner and group may
+  # have access to it. Default: none.
+  # key_file: /etc/p2pnfs/node.key
+  # A PEM file with the CAs whose certificates NFS clients may present for xprtsec=mtls. Use the
+  # same file on all nodes. Default: the CAs that issue node certificates.
+  # client_ca_file: /etc/p2pnfs/client-ca.crt
+
 admin:
-  # The HTTP address for status, metrics and the dashboard. Reading them needs no authentication, so
-  # keep it on loopback or a management network. Default 127.0.0.1:9701.
+  # The HTTP address of the admin API and the dashboard. Everything that names paths, clients or
+  # settings needs a token there. Default 127.0.0.1:9701.
   listen: 127.0.0.1:9701
-  # A file with the admin token: one line of 16 to 256 characters, mode 0600, readable by the
-  # daemon's user. Commands such as "p2pnfs drain" must present it. Create it with "p2pnfs key new
-  # --output FILE". It is read only at start. Default: none, and the admin API is read-only.
+  # A second HTTP address that serves only /metrics, /healthz and /readyz, without paths or clients.
+  # Use it for Prometheus and probes, and keep "listen" on loopback. Default: none.
+  # metrics_listen: 0.0.0.0:9700
+  # Whether root and the daemon's user can run "p2pnfs" on this node without a token. They use an
+  # abstract Unix socket, which root in a container with host networking can reach too.
+  # Default true.
+  socket: true
+  # A file with the token that permits every request: one line of 16 to 256 characters, mode 0600,
+  # readable by the daemon's user. Create it with "p2pnfs key new --output FILE". SIGHUP reads the
+  # file again. Default: none, and changes are possible only through the socket.
   # token_file: /etc/p2pnfs/admin-token
+  # A file with another token, which permits only reading, as the dashboard does. Default: none.
+  # read_token_file: /etc/p2pnfs/read-token
+  # The PEM files with which "listen" serves HTTPS instead of HTTP. Set them if tokens cross a
+  # network. SIGHUP reads the files again. Default: none.
+  tls:
+    # The server's certificate, followed by any intermediate CAs. Default: none.
+    # cert_file: /etc/p2pnfs/admin.crt
+    # The certificate's unencrypted key. Default: none.
+    # key_file: /etc/p2pnfs/admin.key
 
 limits:
   # The maximum number of TCP connections; further ones are closed. One in 16 is reserved for hosts

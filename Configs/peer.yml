@@ -109,7 +109,8 @@ placement:
 
 # The location of this node. Clients and peers prefer the nearest source, so a rack does not fetch a
 # block that it already has. The metadata server's "localities" overrides these values, and also
-# covers clients without a peer. All three keys are optional. Default: unknown.
+# covers clients without a peer. A label that it uses is ignored here. All three keys are optional.
+# Default: unknown.
 locality:
   # The largest tier, such as a data centre.
   # zone: a
@@ -136,8 +137,8 @@ gossip:
   # Additional members to join through: HOST or HOST:PORT (7946 by default). This is rarely needed,
   # because the metadata server supplies seeds at each registration. Default: none.
   # seeds: [mds.example.org:7946]
-  # A file with the same cluster keys as on the metadata server, one per line, mode 0600. The first
-  # is used and all are accepted. SIGHUP reloads it. Required.
+  # A file with the same cluster keys as on the metadata server, one per line, mode 0600. The peer
+  # joins with any of them. SIGHUP reloads it. Required unless tls.cert_file is set.
   key_file: /etc/p2pnfs/key
   # The gossip timing, which should be the same on all nodes. "lan" is for one data centre: with 64
   # members, a crash is detected in 10 s and each node sends 230 bytes/s. "wan" is for round trips
@@ -145,14 +146,47 @@ gossip:
   # second, 1.3 kB/s). Default lan.
   preset: lan
 
+# Certificates. No key in this section is required. SIGHUP reloads it and the files that it names.
+tls:
+  # A PEM file with the CAs that issue node certificates, if the site has its own. It requires
+  # cert_file and key_file, and must then be set on all nodes. Default: none, and the metadata
+  # server runs a CA in its state directory.
+  # ca_file: /etc/p2pnfs/ca.crt
+  # A PEM file with this node's certificate, followed by any intermediate CAs. Its subject
+  # alternative names must include URI:p2pnfs://peer/NAME and each advertised IP address.
+  # Default: none.
+  # cert_file: /etc/p2pnfs/node.crt
+  # A PEM file with the certificate's unencrypted ECDSA or RSA key. Only its owner and group may
+  # have access to it. Default: none.
+  # key_file: /etc/p2pnfs/node.key
+  # A PEM file with the CAs whose certificates NFS clients may present for xprtsec=mtls. Use the
+  # same file on all nodes. Default: the CAs that issue node certificates.
+  # client_ca_file: /etc/p2pnfs/client-ca.crt
+
 admin:
-  # The HTTP address for status, metrics and the dashboard. Reading them needs no authentication, so
-  # keep it on loopback or a management network. Default 127.0.0.1:9701.
+  # The HTTP address of the admin API and the dashboard. Everything that names paths, clients or
+  # settings needs a token there. Default 127.0.0.1:9701.
   listen: 127.0.0.1:9701
-  # A file with the admin token: one line of 16 to 256 characters, mode 0600, readable by the
-  # daemon's user. Commands such as "p2pnfs drain" must present it. Create it with "p2pnfs key new
-  # --output FILE". It is read only at start. Default: none, and the admin API is read-only.
+  # A second HTTP address that serves only /metrics, /healthz and /readyz, without paths or clients.
+  # Use it for Prometheus and probes, and keep "listen" on loopback. Default: none.
+  # metrics_listen: 0.0.0.0:9700
+  # Whether root and the daemon's user can run "p2pnfs" on this node without a token. They use an
+  # abstract Unix socket, which root in a container with host networking can reach too.
+  # Default true.
+  socket: true
+  # A file with the token that permits every request: one line of 16 to 256 characters, mode 0600,
+  # readable by the daemon's user. Create it with "p2pnfs key new --output FILE". SIGHUP reads the
+  # file again. Default: none, and changes are possible only through the socket.
   # token_file: /etc/p2pnfs/admin-token
+  # A file with another token, which permits only reading, as the dashboard does. Default: none.
+  # read_token_file: /etc/p2pnfs/read-token
+  # The PEM files with which "listen" serves HTTPS instead of HTTP. Set them if tokens cross a
+  # network. SIGHUP reads the files again. Default: none.
+  tls:
+    # The server's certificate, followed by any intermediate CAs. Default: none.
+    # cert_file: /etc/p2pnfs/admin.crt
+    # The certificate's unencrypted key. Default: none.
+    # key_file: /etc/p2pnfs/admin.key
 
 # trace, debug, info, notice, warning, error or critical. "debug" adds a line for every connection,
 # "trace" one for every operation. Default notice.

@@ -34,7 +34,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Unresponsive exports on {{ $labels.instance }}: {{ printf `%.0f` $value }}."
-          action: "Run curl 127.0.0.1:9701/healthz to list them, then check their disks or the server that they are mounted from. Do not restart p2pnfs; requests resume when the file systems do."
+          action: "Run p2pnfs status to list them, then check their disks or the server that they are mounted from. Do not restart p2pnfs; requests resume when the file systems do."
 
       - alert: P2pnfsRecoveryNotRecorded
         expr: p2pnfs_recovery_store_failing == 1
@@ -130,7 +130,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is receiving gossip that is encrypted with an unknown key."
-          action: "After a key rotation, copy gossip.key_file to this node and reload it. Otherwise another cluster or an unknown host is sending to this port."
+          action: "Stop any revoked peer, and check that this node reaches the MDS. Otherwise another cluster or an unknown host is sending to this port."
+
+      - alert: P2pnfsCertificateExpiring
+        # Lower the threshold if certificates are valid for less than 15 days.
+        expr: p2pnfs_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} has less than 7 days left."
+          action: "Replace a certificate from your own CA and reload the daemon. Otherwise renewal is failing: check the node's clock and its log."
 
       - alert: P2pnfsVersionsDiffer
         expr: count(count by (version) (p2pnfs_build_info)) > 1

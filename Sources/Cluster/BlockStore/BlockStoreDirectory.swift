@@ -126,7 +126,7 @@ final class BlockStoreDirectory: Sendable {
       }
       let parts = name.split(separator: ".", omittingEmptySubsequences: false)
       guard parts.count == 2, parts[0].utf8.count == 16,
-        let number = UInt64(parts[0], radix: 16), number < UInt64.max
+        let number = UInt64(parts[0], radix: 16), number <= Int64.max
       else { continue }
       switch parts[1] {
       case "segment": segments.insert(number)

@@ -1,7 +1,7 @@
 import Crypto
 import Support
 
-/// A cluster key and the values derived from it with HKDF (RFC 5869).
+/// A gossip key and the values derived from it with HKDF (RFC 5869).
 ///
 ///     key id            = the first 4 bytes of HKDF(key, info "p2pnfs gossip key id 1")
 ///     a session's key   = HKDF(key, salt = the sender's session, info "p2pnfs gossip datagram 1")

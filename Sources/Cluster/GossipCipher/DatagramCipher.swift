@@ -1,8 +1,8 @@
 import Crypto
 import Support
 
-/// Authenticates and encrypts gossip datagrams with the cluster's keys (ChaCha20-Poly1305, RFC
-/// 8439), and rejects replays.
+/// Authenticates and encrypts gossip datagrams with the gossip keys (ChaCha20-Poly1305, RFC 8439),
+/// and rejects replays.
 ///
 /// Every process chooses a random session ID. A datagram carries the sender's session and a
 /// counter, which a per-session sliding window accepts only once. It also carries the *receiver's*
@@ -20,7 +20,7 @@ import Support
 ///
 /// The clock is used only to rate-limit hellos.
 public struct DatagramCipher: Sendable {
-  /// The length of a cluster key.
+  /// The length of a gossip key.
   public static let keyBytes = 32
   /// The maximum size of a UDP payload that is sent or accepted.
   public static let datagramLimitBytes = 1400

@@ -31,6 +31,7 @@ extension Swim {
       try handleOwnID(encoded, incarnation: incarnation, random: &random)
       return false
     }
+    guard !excluded.contains(encoded.id) else { return false }
     guard let slot = context.table.slot(of: encoded.id), let row = context.table[slot] else {
       return try handleNewMember(encoded, incarnation: incarnation, by: channel, random: &random)
     }
@@ -199,7 +200,7 @@ extension Swim {
     return false
   }
 
-  private mutating func markDead(
+  mutating func markDead(
     _ row: MemberTable.Row, slot: Int, as state: MemberTable.State, incarnation: UInt64
   ) {
     let id = row.id

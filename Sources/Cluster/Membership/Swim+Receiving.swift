@@ -14,6 +14,7 @@ extension Swim {
     _ datagram: SwimDatagram, from source: GossipEndpoint,
     random: inout some RandomNumberGenerator
   ) {
+    guard !excluded.contains(datagram.sender) else { return }
     if datagram.sender == context.local.id {
       guard datagram.bootTag != context.local.bootTag else {
         context.statistics.ownDatagrams += 1

@@ -45,6 +45,8 @@ public struct Swim: Sendable {
   var broadcaster: Broadcaster
   var loadReporter = LoadReporter()
 
+  /// The members whose datagrams and records are ignored.
+  var excluded: Set<MemberID> = []
   var suspicions: [Suspicion] = []
   /// A lower bound on the earliest suspicion deadline.
   var suspicionsAt: Duration?
@@ -125,6 +127,18 @@ public struct Swim: Sendable {
   ) -> [SwimDirective] {
     advance(to: now)
     joiner.addSeeds(seeds, context: &context)
+    return finish()
+  }
+
+  /// Replaces the set of excluded members. They count as having left, and cannot refute that.
+  public mutating func exclude(_ members: Set<MemberID>, now: Duration) -> [SwimDirective] {
+    advance(to: now)
+    excluded = members
+    for id in members.sorted() {
+      guard let slot = context.table.slot(of: id), let row = context.table[slot], row.state.isLive
+      else { continue }
+      markDead(row, slot: slot, as: .left, incarnation: row.incarnation)
+    }
     return finish()
   }
 

@@ -29,12 +29,13 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   /// Processes a peer's report from an address and returns the reply with the peer's jobs; nil if
   /// the report is invalid.
   typealias Reporting =
-    @Sendable (_ member: MemberID, _ address: HostAddress, _ json: [UInt8]) -> [UInt8]?
+    @Sendable (_ caller: MemberIdentity, _ address: HostAddress, _ json: [UInt8]) -> [UInt8]?
 
   /// A closure stored directly in a `Mutex` gains a wrapper on each access; a struct field does
   /// not.
   private struct Hooks {
     var onReport: Reporting?
+    var access: BlockAccess?
     var onUnchanged: (@Sendable (MemberID) -> Bool)?
   }
 
@@ -55,6 +56,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   private let decodedReports: Counter
   private let unchangedReports: Counter
   private let rulePolls: Counter
+  private let permits: Counter
 
   init(
     own: MemberID, locality: Locality, policy: Policy, export: BlockExport<Tree>,
@@ -85,8 +87,16 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     decodedReports = metrics.counter("reports_decoded", "Whole status reports from peers.")
     unchangedReports = metrics.counter(
       "reports_unchanged", "Empty status reports, which idle peers send instead of whole ones.")
+    permits = metrics.counter(
+      "permit_requests", "Requests from peers for permission to upload blocks to a member.")
     rulePolls = metrics.counter(
       "rule_polls", "Requests for the cache rules from peers that have not reported recently.")
+  }
+
+  /// Decides which member may have which blocks. It needs the NFS server, which is created later.
+  var access: BlockAccess? {
+    get { hooks.withLock { $0.access } }
+    set { hooks.withLock { $0.access = newValue } }
   }
 
   /// Calls `body` with the exchange locked.
@@ -116,8 +126,11 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     case .PRIORITIZE: prioritized(call)
     case .REPORT_CORRUPT: reportedCorrupt(call)
     case .KEEP: receivedKeep(call)
+    case .PERMIT: receivedPermit(call)
+    case .WITHDRAWN: receivedWithdrawn(call)
     case .REPORT: reported(call)
-    case .NULL, .CHALLENGE, .PROVE, .IDENTIFY: call.refuse()
+    case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
+    case .NULL, .IDENTIFY: call.refuse()
     case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS: call.refuse()
     }
   }
@@ -194,9 +207,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     decodedReports.add(1)
     pool.submit { status in
       guard case .active = status,
-        let json = read(
-          call.member, call.connection.remoteHost,
-          Array(arguments.json.readableBytesView)),
+        let json = read(call.caller, call.address, Array(arguments.json.readableBytesView)),
         json.count <= REPORT1.limitBytes
       else { return call.refuse() }
       self.reply(toReport: call, REPORT1(json: ByteBuffer(bytes: json)))
@@ -210,6 +221,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   private func rules(_ arguments: KEEP1args, for call: MemberCall) -> KEEP1res {
     var reply = forbidden.reply(to: arguments, exports: exports(call.connection.remoteHost))
     reply.secure = secureExports()
+    access?.complete(&reply, to: arguments, from: call.member, at: call.address)
     return reply
   }
 
@@ -223,6 +235,23 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     pool.submit { status in
       guard case .active = status else { return call.refuse() }
       call.reply(self.rules(arguments, for: call))
+    }
+  }
+
+  private func receivedWithdrawn(_ call: MemberCall) {
+    guard let arguments = try? WITHDRAWN1args(xdr: call.body) else { return call.refuse() }
+    call.reply(WITHDRAWN1res(files: access?.distributed.withdrawn(since: arguments.since)))
+  }
+
+  private func receivedPermit(_ call: MemberCall) {
+    guard let arguments = try? PERMIT1args(xdr: call.body), let access else { return call.refuse() }
+    permits.add(1)
+    guard arguments.file != nil, exports(call.address).contains(arguments.export) else {
+      return call.reply(access.permit(arguments, uploader: call.member, at: call.address))
+    }
+    threads.submit(UInt64(arguments.export)) { turn in
+      guard case .now = turn else { return call.reply(PERMIT1res.PERMIT1_UNDECIDED) }
+      call.reply(access.permit(arguments, uploader: call.member, at: call.address))
     }
   }
 
@@ -260,10 +289,12 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
 
   private func fetchRequested(_ call: MemberCall) {
     guard let arguments = try? FETCH1args(xdr: call.body) else { return call.refuse() }
-    // A peer that may not cache a file is not redirected to its holders either.
-    guard let file = ExchangedFile(arguments.file),
-      exports(call.connection.remoteHost).contains(file.version.file.export)
-    else { return call.reply(FETCH1res.refused) }
+    guard let file = ExchangedFile(arguments.file) else { return call.reply(FETCH1res.refused) }
+    // A peer that may not cache an export is not redirected to its holders either.
+    guard exports(call.address).contains(file.version.file.export) else {
+      access?.auditRefusal(of: file, to: call.caller, mayBlock: false)
+      return call.reply(FETCH1res.refused)
+    }
     let request = OriginRequest(
       file: file, index: arguments.index, isDemand: arguments.flags.contains(.DEMAND),
       waiting: Int(arguments.waiting),
@@ -312,6 +343,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     let promise = call.connection.eventLoop.makePromise(of: Void.self)
     promise.futureResult.whenComplete { _ in self.sent(token) }
     do throws(BlockExport<Tree>.Failure) {
+      try access?.admit(request.file, member: call.member, caller: caller)
       let block = call.needed(
         of: try export.read(request.file, request.index, isAhead: !request.isDemand, for: caller))
       export.storedBytes.add(block.bytes.readableBytes)
@@ -320,6 +352,9 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       state.withLock { $0.exchange.leaving(token, now: now) }
       call.reply(FETCH1res.block(block), promise: promise)
     } catch {
+      if error == .refused {
+        access?.auditRefusal(of: request.file, to: call.caller, mayBlock: true)
+      }
       let result: FETCH1res =
         switch error {
         case .gone: .gone
@@ -346,6 +381,7 @@ extension BlockOrigin {
     }
     let parts: [[TableSize]] = [
       withExchange { $0.tableSizes }, forbidden.tableSizes, export.tableSizes,
+      access?.tableSizes ?? [],
     ]
     return own + parts.joined()
   }

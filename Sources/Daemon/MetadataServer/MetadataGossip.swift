@@ -35,8 +35,8 @@ final class MetadataGossip: Sendable {
   private let logger: Logger
 
   init(
-    settings: MetadataServerSettings, member: MemberID, locality: Locality, keys: KeyRing,
-    clusterKeys: ClusterKeys,
+    settings: MetadataServerSettings, member: MemberID, locality: Locality,
+    security: any ConnectionSecurity,
     service: MetadataService, listening: SocketAddress?, group: any EventLoopGroup, logger: Logger
   ) {
     self.settings = settings
@@ -54,15 +54,15 @@ final class MetadataGossip: Sendable {
       return GossipRoute(member: server.member, service: endpoint)
     }
     links = BlockLinks(
-      own: member, keys: clusterKeys, group: group, logger: logger)
+      own: member, security: security, group: group, logger: logger)
     gossip = ClusterGossip(
       view: service.origin, links: links, host: settings.gossip.listen.host,
-      port: settings.gossip.listen.port, keys: keys.keys, settings: settings.gossip.preset.settings,
+      port: settings.gossip.listen.port, keys: service.authority.gossipKeys,
+      settings: settings.gossip.preset.settings,
       group: group, logger: logger, problems: service.problems
     ) { [weak service] event in
       service?.happened(event)
     }
-    keys.onChange { [gossip] keys in gossip.replaceKeys(with: keys) }
   }
 
   /// The UDP port on which this server gossips; 0 if none is assigned yet.
@@ -134,7 +134,7 @@ final class MetadataGossip: Sendable {
     announced.withLock { $0 = host.map { Endpoint(host: "\($0)", port: servicePort).description } }
   }
 
-  /// Closes the connections to peers that are idle or were authenticated with a former key.
+  /// Closes the idle connections to peers.
   func closeIdleLinks() { links.expire() }
 
   func stop() async {

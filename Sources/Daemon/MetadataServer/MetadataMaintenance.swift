@@ -33,6 +33,8 @@ final class MetadataMaintenance: Sendable {
   private let isCheckingPaths = Atomic<Bool>(false)
   private let queue = DispatchQueue(label: "p2pnfs.Maintenance")
   private let isExpiring = Atomic<Bool>(false)
+  /// The exports whose distributed files are being checked.
+  private let distributionChecks = Mutex<Set<UInt32>>([])
   private let sessions: SessionService
   private let operations: MetadataOperations<PosixTree>
   private let origin: BlockOrigin<PosixTree>
@@ -137,6 +139,7 @@ final class MetadataMaintenance: Sendable {
       self.operations.fileSystem.localWriters.settle()
       self.checkFileSystems()
       self.blocks.directories?.tick()
+      self.checkDistributedFiles(now: now)
       self.recovery.tick()
       self.lastMaintenanceSeconds.store(Int(self.clock.now / .seconds(1)), ordering: .relaxed)
     }
@@ -249,6 +252,19 @@ final class MetadataMaintenance: Sendable {
       guard case .active = status else { return }
       self.operations.revoker.rulesChanged(in: changed)
       self.findForbiddenFiles()
+    }
+  }
+
+  /// Withdraws files that were deleted or made private from the peers' caches.
+  private func checkDistributedFiles(now: Duration) {
+    origin.access?.expire(now: now)
+    let busy = distributionChecks.withLock { $0 }
+    for check in DistributionCheck.due(in: operations.fileSystem, except: busy, now: now) {
+      _ = distributionChecks.withLock { $0.insert(check.export) }
+      threads.submit(UInt64(check.export)) { turn in
+        if case .now = turn, check.run() { self.operations.revoker.rulesChanged(in: []) }
+        _ = self.distributionChecks.withLock { $0.remove(check.export) }
+      }
     }
   }
 

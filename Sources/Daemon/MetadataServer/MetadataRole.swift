@@ -1,4 +1,3 @@
-import PosixVFS
 import AdminServer
 import ClusterRPC
 import Glibc
@@ -8,6 +7,8 @@ import NFSSessions
 import NFSv4
 import NIOCore
 import NIOPosix
+import NodeIdentity
+import PosixVFS
 import RPC
 import ServiceLifecycle
 import Settings
@@ -21,7 +22,7 @@ public struct MetadataRole: Service {
   private let settings: MetadataServerSettings
   private let live: LiveSettings
   private let keys: KeyRing
-  private let token: String?
+  private let adminAccess: AdminAccess
   private let events: EventLog
   private let logger: Logger
   private let onBeat: @Sendable () -> Void
@@ -31,21 +32,20 @@ public struct MetadataRole: Service {
   ///   - live: the reloadable settings. Changes to `exports` and `localities` are applied while
   ///     serving.
   ///   - keys: the cluster keys. Without one, no peer can register.
-  ///   - token: the token that admin requests must present to make changes; nil makes the admin API
-  ///     read-only.
+  ///   - adminAccess: the tokens and the certificate of the admin API.
   ///   - events: collects log messages and peer events.
   ///   - onBeat: called once a second while the server is healthy, for a watchdog.
   ///   - onReady: called once with a line that lists the server's addresses.
   public init(
     settings: MetadataServerSettings, live: LiveSettings? = nil, keys: KeyRing,
-    token: String? = nil, events: EventLog = EventLog(), logger: Logger,
+    adminAccess: AdminAccess = AdminAccess(), events: EventLog = EventLog(), logger: Logger,
     onBeat: @escaping @Sendable () -> Void = {},
     onReady: @escaping @Sendable (String) -> Void
   ) {
     self.settings = settings
     self.live = live ?? LiveSettings(.mds(settings))
     self.keys = keys
-    self.token = token
+    self.adminAccess = adminAccess
     self.events = events
     self.logger = logger
     self.onBeat = onBeat
@@ -72,6 +72,12 @@ public struct MetadataRole: Service {
     }
     let lock = try StateDirectoryLock(settings.stateDirectory)
     defer { withExtendedLifetime(lock) {} }
+    let certificate = try ServerCertificate(
+      settings: settings, live: live, memberID: tree.memberID, problems: problems, logger: logger)
+    let (credentials, memberID) = (certificate.credentials, certificate.memberID)
+    let authority = try NodeAuthority(
+      stateDirectory: settings.stateDirectory, ca: certificate.authority, credentials: credentials,
+      keys: keys, live: live, problems: problems, logger: logger)
     let group = MultiThreadedEventLoopGroup(numberOfThreads: MachineProcessors.count)
     let pool = NIOThreadPool(numberOfThreads: 4)
     pool.start()
@@ -83,13 +89,11 @@ public struct MetadataRole: Service {
     let reclaims = SQLiteRecoveryStore(
       stateDirectory: settings.stateDirectory, leaseSeconds: UInt32(settings.leaseSeconds),
       logger: logger)
-    let clusterKeys = ClusterKeys(keys.keys)
-    keys.onChange { clusterKeys.replace(with: $0) }
     let localities = TableLock(settings.localities)
     let service = MetadataService(
       tree: tree, policy: policy(localities), identity: identity(tree), reclaims: reclaims,
-      keys: clusterKeys,
-      cluster: (tree.memberID, ownLocality),
+      security: credentials, authority: authority,
+      cluster: (memberID, ownLocality),
       placement: settings.placement.policy, pool: pool, threads: threads, copying: copying,
       clock: clock, loop: group.next(), metrics: metrics, problems: problems, logger: logger)
     let listener: RPCListener
@@ -97,13 +101,13 @@ public struct MetadataRole: Service {
       listener = try await RPCListener.bind(
         host: settings.listen.host, port: settings.listen.port, group: group, service: service,
         limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
-        logger: logger)
+        security: credentials, logger: logger)
     } catch {
       throw StartError.listen(settings.listen, error)
     }
     let gossip = MetadataGossip(
-      settings: settings, member: tree.memberID, locality: ownLocality,
-      keys: keys, clusterKeys: clusterKeys, service: service, listening: listener.localAddress,
+      settings: settings, member: memberID, locality: ownLocality,
+      security: credentials, service: service, listening: listener.localAddress,
       group: group,
       logger: logger)
     service.setGossip(gossip)
@@ -130,17 +134,19 @@ public struct MetadataRole: Service {
     let nfs = Endpoint(host: settings.listen.host, port: port).description
     let cluster = MetadataCluster(service: service, pool: pool, events: events, nfs: nfs)
     let status = MetadataStatus(
-      service: service, metrics: metrics, events: events, cluster: cluster, live: live, nfs: nfs)
+      service: service, metrics: metrics, events: events, cluster: cluster, live: live,
+      credentials: credentials, nfs: nfs)
     let ticks = group.next().scheduleRepeatedTask(
       initialDelay: .seconds(1), delay: .seconds(1)
     ) { [onBeat] _ in
       service.maintenance.tick()
       cluster.tick()
+      certificate.tick()
+      authority.tick()
       if status.health() == .healthy { onBeat() }
     }
     let admin = AdminServer(
-      host: settings.admin.listen.host, port: settings.admin.listen.port,
-      source: status, token: token, logger: logger
+      settings: settings.admin, source: status, access: adminAccess, logger: logger
     ) { [logger, onReady] host, port in
       let address = Endpoint(host: host, port: port)
       logger.notice("serving", metadata: ["nfs": "\(nfs)", "admin": "\(address)"])
@@ -149,6 +155,7 @@ public struct MetadataRole: Service {
     try await admin.run()
     logger.notice("stopping")
     service.maintenance.stop()
+    authority.stop()
     await gossip.stop()
     await listener.close()
     ticks.cancel()
@@ -174,6 +181,16 @@ public struct MetadataRole: Service {
       return Locality(zone: configured?.zone, rack: configured?.rack, node: configured?.node)
     }
     policy.hasLocalities = { localities.withLock { !$0.isEmpty } }
+    policy.unassignedLabels = { declared in
+      let assigned = localities.withLock { $0 }.map(\.locality)
+      return Locality(
+        zone: assigned.contains { $0.zone == declared.zone } ? nil : declared.zone,
+        rack: assigned.contains { $0.rack == declared.rack } ? nil : declared.rack,
+        node: assigned.contains { $0.node == declared.node } ? nil : declared.node)
+    }
+    policy.mayAdvertise = { [ranges = settings.peerAddresses] address in
+      ranges.contains { $0.contains(addressBytes: address) }
+    }
     policy.maxDistance = settings.placement.maxDistance.distance
     policy.grantsLayouts = grantsLayouts
     policy.minFileBytes = UInt64(settings.placement.minFileBytes)
@@ -189,9 +206,11 @@ public struct MetadataRole: Service {
     MachineMemory.bytes.map { max(100_000, $0 / 4 / 1300) } ?? 4_000_000
   }
 
-  /// Whether layouts are granted. Without a cluster key no peer can register, so clients need not
-  /// ask.
-  private var grantsLayouts: Bool { settings.layouts == .files && !keys.keys.isEmpty }
+  /// Whether layouts are granted. Without a cluster key or a site CA no peer can register, so
+  /// clients need not ask.
+  private var grantsLayouts: Bool {
+    settings.layouts == .files && (!keys.keys.isEmpty || settings.tls.hasSiteCertificate)
+  }
 
   /// Returns the server's identity. The instance is new for each run, so that old client IDs and
   /// stateids are recognised as stale. The name is the same as before, so that clients reclaim.
@@ -247,7 +266,16 @@ extension ExportDefinition {
     }
     isWriter = { export.access(ofClient: $0) == .readWrite }
     isSecure = export.isSecure
+    transports = export.transports
     servesMetadata = serve.metadata
+    servesPrivateFiles = serve.privateFiles
+    let clients = export.clients.map(\.cidr)
+    peerPrefixBits = { address in
+      func widest(_ ranges: [CIDR]) -> Int {
+        ranges.filter { $0.contains(addressBytes: address) }.map(\.prefixLength).min() ?? 128
+      }
+      return max(widest(clients), widest(serve.peers))
+    }
     managesGroups = export.managesGroups
     delegatesWriting = export.delegatesWriting
     updatesAccessTimes = export.accessTimes == .relatime

@@ -13,6 +13,7 @@ import NIOPosix
 import ONCRPC
 import Placement
 import RPC
+import Settings
 import Support
 import Synchronization
 import Telemetry
@@ -37,6 +38,7 @@ final class MetadataService: RPCService {
   let maintenance: MetadataMaintenance
   let prober: DataServerProber
   let diagnostics: ClientDiagnostics
+  let authority: NodeAuthority
   private let members: BlockCalls
   private let peers: PeerDirectory
   private let callbacks: CallbackSender
@@ -53,13 +55,12 @@ final class MetadataService: RPCService {
   ///   - copying: for asynchronous copies, so that they do not take `threads` from requests.
   init(
     tree: Tree, policy: MetadataPolicy, identity: ServerIdentity, reclaims: any RecoveryStore,
-    keys: ClusterKeys,
+    security: any ConnectionSecurity, authority: NodeAuthority,
     cluster: (member: MemberID, locality: Locality), placement: Policy, pool: NIOThreadPool,
     threads: ExportThreads, copying: ExportThreads, clock: MonotonicClock, loop: any EventLoop,
     metrics: MetricRegistry, problems: ProblemTracker, logger: Logger
   ) {
     let connections = Connections()
-    let proofs = ConnectionProofs(keys: keys)
     var policy = policy
     policy.probesAddresses = true
     policy.delegatedFiles = tree.cache.budget.delegatedFiles
@@ -70,7 +71,7 @@ final class MetadataService: RPCService {
       pool: pool, threads: threads,
       metrics: metrics, logger: logger, clock: { clock.now })
     let peers = PeerDirectory(
-      member: cluster.member, signingKey: tree.blockSigner.publicKey, keys: keys, proofs: proofs,
+      member: cluster.member, signingKey: tree.blockSigner.publicKey,
       origin: origin, connections: connections)
     self.peers = peers
     let store = TimedRecoveryStore(reclaims, logger: logger)
@@ -86,12 +87,14 @@ final class MetadataService: RPCService {
       scheduler: ExportThreadScheduler(threads: threads, copying: copying, loop: loop),
       now: { clock.now })
     blocks.directories = DirectoryExport(
-      operations: operations, signer: tree.blockSigner, metrics: metrics, problems: problems
+      operations: operations, metrics: metrics, problems: problems
     ) { export, work in
       threads.submit(UInt64(export)) { turn in
         if case .now = turn { work(true) } else { work(false) }
       }
     }
+    origin.access = BlockAccess(
+      operations: operations, directories: blocks.directories, logger: logger)
     sessions = operations.sessions
     sessions.withTable { $0.secureExports = tree.secureExports }
     let diagnostics = ClientDiagnostics(sessions: sessions, problems: problems, clock: clock)
@@ -101,11 +104,10 @@ final class MetadataService: RPCService {
       connection: { connections[$0] },
       settle: { [recalls = operations.recalls] in recalls.callbackCompleted($0, $1) })
     members = BlockCalls(
-      proofs: proofs, handler: GossipCalls(gossip: { peers.gossip?.gossip }, next: origin),
-      identity: IDENTIFY1res(member: cluster.member, boot: 0),
-      onAuthenticationFailure: { diagnostics.keyWasRefused(on: $0) })
+      handler: GossipCalls(gossip: { peers.gossip?.gossip }, next: origin),
+      identity: IDENTIFY1res(member: cluster.member, boot: 0))
     prober = DataServerProber(
-      operations: operations, loop: loop, problems: problems, logger: logger)
+      operations: operations, security: security, loop: loop, problems: problems, logger: logger)
     let recovery = RecoveryMaintenance(
       operations: operations,
       rounds: ExportMaintenance(operations: operations, sessions: sessions, threads: threads),
@@ -120,6 +122,7 @@ final class MetadataService: RPCService {
       operations: operations, origin: origin, blocks: blocks, peers: peers, recovery: recovery,
       threads: threads, pool: pool, connections: connections, clients: clients, prober: prober,
       diagnostics: diagnostics, clock: clock, problems: problems, logger: logger)
+    self.authority = authority
     self.connections = connections
     self.threads = threads
     self.clock = clock
@@ -139,7 +142,10 @@ final class MetadataService: RPCService {
   var announcedAddress: String? { peers.gossip?.announcedAddress }
 
   /// Sets the gossip service that registering peers are told to join.
-  func setGossip(_ gossip: MetadataGossip) { peers.gossip = gossip }
+  func setGossip(_ gossip: MetadataGossip) {
+    peers.gossip = gossip
+    authority.start(with: self)
+  }
 
   /// Applies a gossip event about a member.
   func happened(_ event: GossipEvent) {
@@ -169,18 +175,30 @@ final class MetadataService: RPCService {
     hooks.withLock { $0.onLeave = body }
   }
 
+  /// The addresses of a registered member that are known to be its own.
+  func verifiedAddresses(of member: MemberID) -> [HostAddress] {
+    let servers = operations.withState { $0.devices.servers.values.filter { $0.member == member } }
+    var seen = Set<HostAddress>()
+    return servers.flatMap(\.ownHosts).filter { seen.insert($0).inserted }
+  }
+
   var connectionCount: Int { connections.count }
 
   // MARK: Connections
 
   func opened(_ connection: RPCConnection) {
     connections.insert(connection)
+    members.opened(connection)
+    // Detect the failure of a peer's host quickly, to redirect its clients.
+    if connection.identity.member != nil { connection.closeWhenHostIsUnresponsive() }
     logger.debug("connection opened", metadata: ["connection": "\(connection.id)"])
+    authority.opened(connection)
   }
 
   func closed(_ connection: RPCConnection) {
     connections.remove(connection.id)
     members.closed(connection)
+    authority.closed(connection)
     maintenance.connectionClosed(of: sessions.connectionClosed(connection.id))
     logger.debug("connection closed", metadata: ["connection": "\(connection.id)"])
   }
@@ -195,12 +213,7 @@ final class MetadataService: RPCService {
       && call.proc == BlockProtocol.Procedure.CLIENT_STATUS.rawValue:
       replyWithClientStatus(to: call, on: connection)
     case BlockProtocol.program:
-      // A caller that proves the key is a peer. Detect its host's failure quickly, to redirect its
-      // clients.
-      if call.proc == BlockProtocol.Procedure.PROVE.rawValue {
-        connection.closeWhenHostIsUnresponsive()
-      }
-      members.received(call, on: connection)
+      if !authority.received(call, on: connection) { members.received(call, on: connection) }
     default: connection.reply(xid: call.xid, .progUnavail)
     }
   }
@@ -222,10 +235,24 @@ final class MetadataService: RPCService {
       }
       let caller = Caller(
         principal: principal, address: connection.remoteHost,
-        isPrivileged: members.isPrivileged(connection))
+        isPrivileged: members.isPrivileged(connection), member: connection.identity.member?.id,
+        transport: connection.identity.transport)
       runner.start(call, caller, on: connection)
     default:
       connection.reply(xid: call.xid, .procUnavail)
+    }
+  }
+}
+
+extension MetadataService: NodeAuthorityDelegate {
+  func keyWasRefused(on connection: RPCConnection) { diagnostics.keyWasRefused(on: connection) }
+
+  func trustChanged(gossipKeys: [[UInt8]], excluded: Set<MemberID>) {
+    peers.gossip?.gossip.setTrust(keys: gossipKeys, excluded: excluded)
+    for client in sessions.withTable({ Array($0.confirmedClients) }) {
+      guard let member = client.member, excluded.contains(member) else { continue }
+      sessions.cutOff(client.clientid)
+      hooks.withLock { $0.onLeave }?(member)
     }
   }
 }
@@ -240,12 +267,37 @@ extension MetadataService: MetadataEvents {
     callbacks.forget(clients.map(\.clientid))
   }
 
+  func mounted(export id: UInt32, named name: [UInt8]?, by caller: Caller) {
+    // A caller may pass through the root export without being admitted to it.
+    guard let path = operations.fileSystem.pseudoPath(ofExport: id, admitting: caller) else {
+      return
+    }
+    logger.audit(.mount, by: caller, object: "export \(path)")
+  }
+
+  func refusedOpen(of handle: NfsFh4, name: [UInt8]?, by caller: Caller) {
+    let path = operations.fileSystem.paths.path(of: handle)
+    logger.audit(.openRefused, by: caller, handle: handle, path: path, name: name)
+  }
+
   func refusedUnprivileged(_ caller: Caller) {
     problems.reportUnprivileged(caller, using: "another client's session")
   }
 
   func dataServerRegistered(on connection: ConnectionID, gossip: Netaddr4) {
     peers.gossip?.registered(from: connections[connection], gossip)
+    audit(.registration, on: connection)
+  }
+
+  func registrationRefused(on connection: ConnectionID, _ status: Nfsstat4) {
+    audit(.registrationRefused, on: connection, details: ["reason": "\(status)"])
+  }
+
+  private func audit(_ event: AuditEvent, on id: ConnectionID, details: Logger.Metadata = [:]) {
+    guard let connection = connections[id] else { return }
+    logger.audit(
+      event, caller: IPAddress(bytes: connection.remoteHost)?.description ?? "unknown",
+      object: connection.identity.member?.name ?? "no member", details: details)
   }
 
   func layoutUsageChanged(_ event: LayoutUsageEvent, of clientid: Clientid4) {
@@ -270,7 +322,7 @@ extension MetadataService {
     ]
     let parts: [[TableSize]] = [
       sessions.withTable { $0.tableSizes }, operations.tableSizes, operations.fileSystem.tableSizes,
-      origin.tableSizes, members.tableSizes, callbacks.tableSizes, threads.tableSizes,
+      origin.tableSizes, authority.tableSizes, callbacks.tableSizes, threads.tableSizes,
       peers.gossip?.tableSizes ?? [],
     ]
     return own + parts.joined()

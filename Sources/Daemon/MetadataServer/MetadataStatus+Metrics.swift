@@ -1,3 +1,4 @@
+import ClusterRPC
 import PosixVFS
 import NFSServer
 import NFSState
@@ -8,7 +9,9 @@ import Telemetry
 extension MetadataStatus {
   func metrics() -> [MetricFamily] {
     trafficMetrics + service.runner.counters.metrics + stateMetrics + recoveryMetrics
+      + MetricFamily.memberCalls
       + registry.families() + service.gossipMetrics + [MetricFamily(countsOf: service.problems)]
+      + credentials.metrics
   }
 
   private var trafficMetrics: [MetricFamily] {
@@ -56,7 +59,7 @@ extension MetadataStatus {
     return [
       .single("clients", "Clients with a lease, including peers.", .gauge, clients),
       .single("sessions", "Active NFS sessions.", .gauge, sessions),
-      .tables(tableSizes()),
+      .tables(tableSizes() + AuditLog.shared.tableSizes + credentials.tableSizes),
       .single("connections", "Open TCP connections.", .gauge, service.connectionCount),
       .single(
         "unresponsive_exports", "Exports whose file system has been unresponsive for a minute.",

@@ -2,6 +2,7 @@ import AdminAPI
 import AdminServer
 import NFSServer
 import NFSState
+import NodeIdentity
 import Placement
 import Settings
 import Support
@@ -27,7 +28,9 @@ struct MetadataStatus: AdminSource {
   let service: MetadataService
   let registry: MetricRegistry
   let events: EventLog
+  let credentials: NodeCredentials
   let cluster: (any ClusterSource)?
+  var identities: (any IdentitySource)? { service.authority }
   private let ownPolicy: @Sendable () -> Policy?
   private let peerProblems: @Sendable () -> [Problem]
   let tableSizes: @Sendable () -> [TableSize]
@@ -37,7 +40,7 @@ struct MetadataStatus: AdminSource {
 
   init(
     service: MetadataService, metrics: MetricRegistry, events: EventLog, cluster: MetadataCluster,
-    live: LiveSettings, nfs: String
+    live: LiveSettings, credentials: NodeCredentials, nfs: String
   ) {
     self.service = service
     self.registry = metrics
@@ -50,6 +53,7 @@ struct MetadataStatus: AdminSource {
     }
     tableSizes = { service.tableSizes + cluster.tableSizes }
     self.live = live
+    self.credentials = credentials
     self.nfs = nfs
   }
 

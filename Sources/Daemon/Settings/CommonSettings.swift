@@ -26,42 +26,13 @@ public struct LocalitySettings: Hashable, Sendable {
   }
 }
 
-/// Settings for the HTTP admin API, which serves status, metrics and the dashboard.
-public struct AdminSettings: Hashable, Sendable {
-  /// The listen address, 127.0.0.1:9701 by default. Port 0 selects a free port.
-  public var listen: Endpoint
-  /// The path of the admin token file (see `TokenFile`). If nil, the admin API is read-only.
-  public var tokenFile: String?
-
-  static let keys = ["listen", "token_file"]
-  static let defaultListen = Endpoint(host: "127.0.0.1", port: 9701)
-
-  init(_ section: Section) {
-    listen = section.optional("listen", .listener("127.0.0.1:9701")) ?? Self.defaultListen
-    tokenFile = section.optional(
-      "token_file",
-      .absolutePath(
-        "the absolute path of a token file; create one with `p2pnfs key new --output FILE`"))
-  }
-}
-
-extension Section {
-  /// Reports a problem if the NFS and admin listeners would bind the same address and port.
-  func checkPorts(_ listen: Endpoint, _ admin: AdminSettings) {
-    let hosts = Set([listen.host, admin.listen.host])
-    let isShared = hosts.count == 1 || !hosts.isDisjoint(with: ["0.0.0.0", "::"])
-    guard listen.port != 0, listen.port == admin.listen.port, isShared else { return }
-    refuse("listen", expected: "a port that is not used by 'admin.listen' (\(admin.listen))")
-  }
-}
-
-/// Settings for the gossip protocol, including the cluster keys that authenticate members.
+/// Settings for the gossip protocol, including the cluster keys with which nodes join.
 public struct GossipSettings: Hashable, Sendable {
   /// The listen address, 0.0.0.0:7946 by default. Port 0 selects a free port.
   public var listen: Endpoint
   /// The members that a peer contacts to join the cluster. If empty, it contacts the MDS host.
   public var seeds: [Endpoint]
-  /// The path of the cluster key file (see `KeyFile`). If nil, no peer can register.
+  /// The path of the cluster key file (see `KeyFile`). If nil, no peer can join.
   public var keyFile: String?
   /// The timing preset for probes and gossip, `lan` by default.
   public var preset: SwimPreset

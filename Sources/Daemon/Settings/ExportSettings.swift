@@ -51,6 +51,8 @@ public struct ExportSettings: Hashable, Sendable {
   public var clients: [ClientRange]
   /// Whether requests must come from a source port below 1024; true by default.
   public var isSecure: Bool
+  /// The transport security modes that clients may use (key `xprtsec`); all three by default.
+  public var transports: [TransportSecurity]
   /// Which requests are mapped to the anonymous user, `root` by default.
   public var squash: Squash
   /// The user ID of squashed and unauthenticated requests; 65534 by default.
@@ -68,7 +70,7 @@ public struct ExportSettings: Hashable, Sendable {
 
   static let keys = [
     "path", "pseudo", "access", "clients", "secure", "squash", "anonuid", "anongid", "manage_gids",
-    "write_delegations", "atime", "serve",
+    "write_delegations", "atime", "xprtsec", "serve",
   ]
 
   /// Whether a client with this address may use the export.
@@ -99,6 +101,9 @@ public struct ExportSettings: Hashable, Sendable {
     access = section.optional("access", .word()) ?? .readOnly
     clients = Self.clientRanges(section, defaultAccess: access)
     isSecure = section.optional("secure", .boolean) ?? true
+    transports =
+      section.list("xprtsec", Kind<TransportSecurity>.word(), orOne: true)
+      ?? TransportSecurity.allCases
     squash = section.optional("squash", .word()) ?? .root
     // To the kernel, 2^32 - 1 means "leave the ID unchanged".
     let ids = 0...Int(UInt32.max - 1)
@@ -153,8 +158,11 @@ public struct ServeSettings: Hashable, Sendable {
   public var peers: [CIDR]
   /// Whether the peer on a client's node also serves names and attributes; false by default.
   public var metadata: Bool
+  /// Whether peers also serve files that not every user may read (configuration key `private`);
+  /// false by default.
+  public var privateFiles: Bool
 
-  static let keys = ["include", "exclude", "max_size", "peers", "metadata"]
+  static let keys = ["include", "exclude", "max_size", "peers", "metadata", "private"]
 
   /// Whether a peer with this address may serve files.
   public func admits(peer: HostAddress) -> Bool {
@@ -180,5 +188,6 @@ public struct ServeSettings: Hashable, Sendable {
     maxBytes = section.optional("max_size", .bytes(1...Int.max, such: "4GiB"))
     peers = section.list("peers", .cidr, orOne: true, mayBeEmpty: true) ?? CIDR.everyone
     metadata = section.optional("metadata", .boolean) ?? false
+    privateFiles = section.optional("private", .boolean) ?? false
   }
 }

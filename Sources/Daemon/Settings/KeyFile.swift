@@ -1,9 +1,9 @@
 import FoundationEssentials
 
-/// The cluster keys. Any host that has one of them is accepted as a member.
+/// The cluster keys. A host needs one of them to join the cluster and obtain a certificate.
 ///
 /// The file contains one 32-byte key per line, in base64. Blank lines and lines that begin with `#`
-/// are ignored. A node uses the first key and accepts all of them, so keys can be rotated without
+/// are ignored. A node can join with any key that the MDS also has, so keys can be rotated without
 /// downtime: append the new key on every node, then move it to the top, then remove the old key.
 public struct KeyFile: Hashable, Sendable, CustomStringConvertible {
   /// The length of a key in bytes.

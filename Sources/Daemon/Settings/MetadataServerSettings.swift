@@ -44,8 +44,12 @@ public struct MetadataServerSettings: Hashable, Sendable {
   public var locality: LocalitySettings
   /// The localities of address ranges, in file order.
   public var localities: [Locality]
-  /// The gossip settings. Peers can register only if `keyFile` is set.
+  /// The ranges in which a peer may advertise addresses other than the one it connects from.
+  public var peerAddresses: [CIDR]
+  /// The gossip settings. Peers can register only with `keyFile` or a site certificate.
   public var gossip: GossipSettings
+  /// The source of this node's certificate.
+  public var tls: TLSSettings
   /// The admin API settings.
   public var admin: AdminSettings
   /// Limits on the resources that clients can use.
@@ -57,7 +61,8 @@ public struct MetadataServerSettings: Hashable, Sendable {
 
   static let keys = [
     "role", "listen", "advertise", "exports", "state_dir", "lease_seconds", "layouts", "placement",
-    "locality", "localities", "gossip", "admin", "limits", "log_level", "log_format",
+    "locality", "localities", "peer_addresses",
+    "gossip", "tls", "admin", "limits", "log_level", "log_format",
   ]
 
   init(_ root: Section) {
@@ -78,6 +83,8 @@ public struct MetadataServerSettings: Hashable, Sendable {
     layouts = givenLayouts ?? .files
     placement = PlacementSettings(root.section("placement", keys: PlacementSettings.keys))
     locality = LocalitySettings(root.section("locality", keys: LocalitySettings.keys))
+    peerAddresses =
+      root.list("peer_addresses", .cidr, orOne: true, mayBeEmpty: true) ?? CIDR.everyone
     let localityKeys = ["cidr"] + LocalitySettings.keys
     localities = root.sections("localities", keys: localityKeys, mayBeEmpty: true)
       .compactMap { section in
@@ -88,6 +95,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
         return section.required("cidr", .cidr).map { Locality(cidr: $0, locality: locality) }
       }
     gossip = GossipSettings(root.section("gossip", keys: ["listen", "key_file", "preset"]))
+    tls = TLSSettings(root.section("tls", keys: TLSSettings.serverKeys))
     admin = AdminSettings(root.section("admin", keys: AdminSettings.keys))
     root.checkPorts(listen, admin)
     let bounds = root.section("limits", keys: ["connections", "delegations_per_client"])
@@ -97,7 +105,8 @@ public struct MetadataServerSettings: Hashable, Sendable {
         "delegations_per_client", .number("a number", 0...1_000_000)) ?? 4500)
     logLevel = root.optional("log_level", .word()) ?? .notice
     logFormat = root.optional("log_format", .word()) ?? .text
-    if givenLayouts == .files, !root.has("gossip") {
+    let admitsPeers = root.has("gossip") || tls.hasSiteCertificate
+    if givenLayouts == .files, !admitsPeers {
       root.refuse(
         "layouts", expected: "'none', because peers cannot register without gossip.key_file")
     }
@@ -105,7 +114,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
       root.missing("exports", "a list of at least one mapping with 'path' and 'clients'")
     }
     checkPseudoPaths(exportSections)
-    checkMetadataExports(exportSections, hasPeers: layouts != .none && root.has("gossip"))
+    checkMetadataExports(exportSections, hasPeers: layouts != .none && admitsPeers)
   }
 
   /// Returns the top-level configuration keys whose values differ from those in `other`.
@@ -118,7 +127,9 @@ public struct MetadataServerSettings: Hashable, Sendable {
       ("layouts", layouts != other.layouts),
       ("placement", placement.values != other.placement.values),
       ("locality", locality != other.locality), ("localities", localities != other.localities),
-      ("gossip", gossip != other.gossip), ("admin", admin != other.admin),
+      ("peer_addresses", peerAddresses != other.peerAddresses),
+      ("gossip", gossip != other.gossip), ("tls", tls != other.tls),
+      ("admin", admin != other.admin),
       ("limits", limits != other.limits), ("log_level", logLevel != other.logLevel),
       ("log_format", logFormat != other.logFormat),
     ]

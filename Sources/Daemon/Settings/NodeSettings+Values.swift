@@ -20,13 +20,17 @@ extension MetadataServerSettings {
       "lease_seconds": "\(leaseSeconds)", "layouts": layouts.rawValue,
       "gossip.listen": "\(gossip.listen)", "gossip.key_file": gossip.keyFile,
       "gossip.preset": gossip.preset.rawValue,
-      "admin.listen": "\(admin.listen)", "admin.token_file": admin.tokenFile,
       "limits.delegations_per_client": "\(limits.delegationsPerClient)",
       "limits.connections": "\(limits.connections)", "log_level": logLevel.rawValue,
       "log_format": logFormat.rawValue,
     ]
     for (key, value) in placement.values { values[key] = value }
+    values.merge(admin.values) { $1 }
     values.add(locality, under: "locality")
+    values.add(tls.files)
+    values["tls.join"] = "\(tls.allowsJoining)"
+    values["tls.certificate_lifetime"] = "\(tls.lifetime.components.seconds)s"
+    values["tls.names"] = list(tls.names)
     for (index, export) in exports.enumerated() {
       let key = "exports[\(index)]"
       values["\(key).path"] = export.path
@@ -35,6 +39,7 @@ extension MetadataServerSettings {
       values["\(key).squash"] = export.squash.rawValue
       values["\(key).clients"] = list(export.clients)
       values["\(key).secure"] = "\(export.isSecure)"
+      values["\(key).xprtsec"] = list(export.transports.map(\.rawValue))
       values["\(key).anonuid"] = "\(export.anonymousUID)"
       values["\(key).anongid"] = "\(export.anonymousGID)"
       values["\(key).manage_gids"] = "\(export.managesGroups)"
@@ -44,8 +49,10 @@ extension MetadataServerSettings {
       values["\(key).serve.exclude"] = list(export.serve.exclude)
       values["\(key).serve.peers"] = list(export.serve.peers) ?? "[]"
       values["\(key).serve.metadata"] = "\(export.serve.metadata)"
+      values["\(key).serve.private"] = "\(export.serve.privateFiles)"
       values["\(key).serve.max_size"] = export.serve.maxBytes.map { "\(ByteSize(bytes: $0))" }
     }
+    values["peer_addresses"] = list(peerAddresses) ?? "[]"
     for (index, locality) in localities.enumerated() {
       values["localities[\(index)].cidr"] = "\(locality.cidr)"
       values.add(locality.locality, under: "localities[\(index)]")
@@ -69,12 +76,13 @@ extension PeerSettings {
       "limits.connections": "\(limits.connections)", "gossip.listen": "\(gossip.listen)",
       "gossip.seeds": list(gossip.seeds), "gossip.key_file": keyFile,
       "gossip.preset": gossip.preset.rawValue,
-      "admin.listen": "\(admin.listen)", "admin.token_file": admin.tokenFile,
       "log_level": logLevel.rawValue,
       "log_format": logFormat.rawValue,
     ]
     for (key, value) in placement.values { values[key] = value }
+    values.merge(admin.values) { $1 }
     values.add(locality, under: "locality")
+    values.add(tls.files)
     return values.compactMapValues { $0 }
   }
 }
@@ -85,6 +93,13 @@ private func list<Value>(_ values: [Value]) -> String? {
 }
 
 extension [String: String?] {
+  fileprivate mutating func add(_ files: CertificateFiles) {
+    self["tls.ca_file"] = files.site?.ca
+    self["tls.cert_file"] = files.site?.certificate
+    self["tls.key_file"] = files.site?.key
+    self["tls.client_ca_file"] = files.clientCA
+  }
+
   fileprivate mutating func add(_ locality: LocalitySettings, under key: String) {
     self["\(key).zone"] = locality.zone
     self["\(key).rack"] = locality.rack

@@ -60,6 +60,22 @@ public enum NodeSettings: Hashable, Sendable {
     }
   }
 
+  /// The role that the node's certificate must name.
+  public var role: MemberIdentity.Role {
+    switch self {
+    case .mds: .mds
+    case .peer: .peer
+    }
+  }
+
+  /// The source of the node's certificate.
+  public var tls: TLSSettings {
+    switch self {
+    case .mds(let settings): settings.tls
+    case .peer(let settings): settings.tls
+    }
+  }
+
   /// The admin API settings.
   public var admin: AdminSettings {
     switch self {

@@ -46,10 +46,12 @@ public struct PeerSettings: Hashable, Sendable {
   public var locality: LocalitySettings
   /// Limits on the resources that clients and other peers can use.
   public var limits: Limits
-  /// The gossip settings. For a peer, `keyFile` is never nil.
+  /// The gossip settings. `keyFile` is nil only if the peer has a site certificate.
   public var gossip: GossipSettings
-  /// The path of the cluster key file (`gossip.key_file`), which is required for a peer.
-  public var keyFile: String
+  /// The path of the cluster key file (`gossip.key_file`).
+  public var keyFile: String? { gossip.keyFile }
+  /// The source of this node's certificate.
+  public var tls: TLSSettings
   /// The admin API settings.
   public var admin: AdminSettings
   /// The minimum severity that is logged, `notice` by default.
@@ -59,7 +61,7 @@ public struct PeerSettings: Hashable, Sendable {
 
   static let keys = [
     "role", "mds", "listen", "advertise", "serve", "cache", "placement", "locality", "limits",
-    "gossip", "admin", "log_level", "log_format",
+    "gossip", "tls", "admin", "log_level", "log_format",
   ]
 
   init(_ root: Section) {
@@ -76,9 +78,11 @@ public struct PeerSettings: Hashable, Sendable {
     locality = LocalitySettings(root.section("locality", keys: LocalitySettings.keys))
     limits = Limits(root.section("limits", keys: Limits.keys))
     let gossip = root.section("gossip", keys: ["listen", "seeds", "key_file", "preset"])
-    if !gossip.has("key_file") { gossip.missing("key_file", GossipSettings.keyFileExpected) }
     self.gossip = GossipSettings(gossip)
-    keyFile = self.gossip.keyFile ?? ""
+    tls = TLSSettings(root.section("tls", keys: TLSSettings.peerKeys))
+    if !gossip.has("key_file"), !tls.hasSiteCertificate {
+      gossip.missing("key_file", GossipSettings.keyFileExpected)
+    }
     admin = AdminSettings(root.section("admin", keys: AdminSettings.keys))
     root.checkPorts(listen, admin)
     logLevel = root.optional("log_level", .word()) ?? .notice
@@ -93,7 +97,8 @@ public struct PeerSettings: Hashable, Sendable {
       ("cache", cache != other.cache), ("placement", placement.values != other.placement.values),
       ("locality", locality != other.locality),
       ("limits", limits != other.limits), ("gossip", gossip != other.gossip),
-      ("admin", admin != other.admin), ("log_level", logLevel != other.logLevel),
+      ("tls", tls != other.tls), ("admin", admin != other.admin),
+      ("log_level", logLevel != other.logLevel),
       ("log_format", logFormat != other.logFormat),
     ]
     return keys.filter(\.1).map(\.0)

@@ -1,6 +1,6 @@
 import FoundationEssentials
 
-/// The admin token, which authorizes requests that change a running node.
+/// A token that authorizes requests to the admin API.
 ///
 /// The file contains the token on one line: 16 to 256 printable ASCII characters without spaces.
 /// Blank lines and lines that begin with `#` are ignored.

@@ -1,8 +1,10 @@
+import AdminServer
 import ArgumentParser
 import CLinux
 import Glibc
 import Logging
 import MetadataServer
+import NodeIdentity
 import PeerServer
 import ServiceLifecycle
 import Settings
@@ -49,16 +51,15 @@ struct P2pnfsd: AsyncParsableCommand {
     let isSupervised = Heartbeat.inherited != nil
     let settings: NodeSettings
     let keys: [[UInt8]]
-    let token: String?
-    do throws(ConfigurationError) {
+    let adminAccess = AdminAccess()
+    do {
       settings = try NodeSettings.load(file: config)
+      try NodeCredentials().load(settings.tls.files, role: settings.role)
       keys =
         try settings.keyFile.map { file throws(ConfigurationError) in
           try KeyFile.load(file: file).keys
         } ?? []
-      token = try settings.admin.tokenFile.map { file throws(ConfigurationError) in
-        try TokenFile.load(file: file).token
-      }
+      try adminAccess.load(settings.admin)
     } catch {
       Self.say("\(error)")
       throw ExitCode(Self.exConfig)
@@ -79,7 +80,7 @@ struct P2pnfsd: AsyncParsableCommand {
       if case .peer = settings, !noWatchdog, !isSupervised {
         throw ExitCode(try supervise(settings))
       }
-      try await serve(settings, keys: KeyRing(keys), token: token, events: events)
+      try await serve(settings, keys: KeyRing(keys), adminAccess: adminAccess, events: events)
     } catch let status as ExitCode {
       throw status
     } catch {
@@ -89,16 +90,27 @@ struct P2pnfsd: AsyncParsableCommand {
   }
 
   private func serve(
-    _ settings: NodeSettings, keys: KeyRing, token: String?, events: EventLog
+    _ settings: NodeSettings, keys: KeyRing, adminAccess: AdminAccess, events: EventLog
   ) async throws {
     signal(SIGPIPE, SIG_IGN)
     // Blocks and RPC records are below these thresholds and are allocated and freed constantly.
     clinux_keep_freed_memory(4 << 20, 16 << 20)
     let logger = Self.logger(settings)
     let live = LiveSettings(settings)
-    let reload = Reload(file: config, settings: live, keys: keys, logger: logger)
+    let reload = Reload(
+      file: config, admin: (adminAccess, settings.admin), settings: live, keys: keys, logger: logger
+    )
     let hangUps = reload.onHangUp()
     defer { hangUps.cancel() }
+    let auditIntervals = Task {
+      while (try? await Task.sleep(for: AuditLog.interval)) != nil {
+        AuditLog.shared.endInterval(logger: logger)
+      }
+    }
+    defer {
+      auditIntervals.cancel()
+      AuditLog.shared.endInterval(logger: logger)
+    }
     let onReady: @Sendable (String) -> Void = { line in
       print(line)
       fflush(nil)
@@ -108,11 +120,12 @@ struct P2pnfsd: AsyncParsableCommand {
       switch settings {
       case .mds(let settings):
         MetadataRole(
-          settings: settings, live: live, keys: keys, token: token, events: events,
+          settings: settings, live: live, keys: keys, adminAccess: adminAccess, events: events,
           logger: logger, onBeat: { ServiceManager.beat() }, onReady: onReady)
       case .peer(let settings):
         PeerRole(
-          settings: settings, keys: keys, token: token, events: events, logger: logger,
+          settings: settings, live: live, keys: keys, adminAccess: adminAccess, events: events,
+          logger: logger,
           // Report readiness early, or the service manager would time out a healthy peer while the
           // MDS is down.
           onListening: {

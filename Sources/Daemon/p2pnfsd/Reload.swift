@@ -1,3 +1,4 @@
+import AdminServer
 import Dispatch
 import Glibc
 import Logging
@@ -8,6 +9,8 @@ import Settings
 /// configuration is invalid, nothing changes.
 struct Reload: Sendable {
   let file: String
+  /// The admin API keeps the file names with which it started.
+  let admin: (access: AdminAccess, settings: AdminSettings)
   let settings: LiveSettings
   let keys: KeyRing
   let logger: Logger
@@ -22,9 +25,20 @@ struct Reload: Sendable {
     return source
   }
 
+  private func reloadAdminAccess() {
+    do {
+      try admin.access.load(admin.settings)
+    } catch {
+      logger.warning(
+        "keeping the current admin tokens and certificate; fix their files and send SIGHUP again",
+        metadata: ["problems": "\(error)"])
+    }
+  }
+
   private func run() {
     do {
       let current = try NodeSettings.load(file: file)
+      reloadAdminAccess()
       if let keyFile = current.keyFile {
         let read = try KeyFile.load(file: keyFile).keys
         if keys.keys.isEmpty {

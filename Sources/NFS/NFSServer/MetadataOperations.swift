@@ -34,6 +34,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   public let directories: DirectoryLeases<FileSystem>
   /// The files that are open on the nodes of those peers.
   public let keptFiles: KeptFiles<FileSystem>
+  let privateReads = PrivateReads()
   /// The counters of served requests.
   public let counters = MetadataCounters()
   /// The buffer pool for large READs. Return each buffer once its reply is sent.
@@ -232,6 +233,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     recalls.revokeOverdue()
     directories.advanceTime()
     keptFiles.expire()
+    privateReads.granted.withLock { [time = currentTime] in $0.expire(now: time) }
     let now = now()
     issue(withState { $0.noticeOverload(now: now) })
     layoutMonitor.checkArrivals()
@@ -249,6 +251,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       TableSize("listings", listings.withLock { $0.count }),
       TableSize("rankings", selector.rankingCount),
       TableSize("kept_files", keptFiles.count),
+      TableSize("private_reads", privateReads.count),
     ]
     let parts: [[TableSize]] = [
       withState { $0.tableSizes }, recovery.tableSizes, rangeLocks.tableSizes,

@@ -60,6 +60,7 @@ public final class PosixObject: FileObject {
   let idleReader = Mutex<Descriptor?>(nil)
   /// The last result of `AccessControl.isWorldReadable`, and the version that it is for.
   let worldReadable = Mutex<(change: Changeid4, isReadable: Bool)?>(nil)
+  let visibility = Mutex(Visibility.Memo())
 
   /// The export's ID; 0 for the pseudo file system.
   public var exportID: UInt32 {
@@ -73,6 +74,12 @@ public final class PosixObject: FileObject {
   public var isMetadataServedByPeers: Bool {
     guard case .file(let file) = backing else { return false }
     return file.export.definition.servesMetadata
+  }
+
+  /// Whether the object is in an export with `serve.private`.
+  public var servesPrivateFiles: Bool {
+    guard case .file(let file) = backing else { return false }
+    return file.export.definition.servesPrivateFiles
   }
 
   /// Whether the object is in an export that the client at this address may use.

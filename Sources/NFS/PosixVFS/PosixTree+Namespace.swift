@@ -57,6 +57,12 @@ extension PosixTree: NamespaceReading {
     return object
   }
 
+  /// Returns the path under which clients see an export, or nil if it does not admit the caller.
+  public func pseudoPath(ofExport id: UInt32, admitting caller: Caller) -> String? {
+    guard let export = registry.export(id: id), export.admits(caller) else { return nil }
+    return export.definition.pseudo
+  }
+
   public func exportID(of handle: NfsFh4) -> UInt32 {
     guard let id = Filehandle.exportID(claimedBy: handle), registry.export(id: id) != nil
     else {
@@ -156,6 +162,10 @@ extension PosixTree: AttributeReading {
 extension PosixTree: ExportPolicy {
   public func mayBeServedByPeers(_ object: PosixObject) -> Bool {
     serveRules.mayBeServedByPeers(object)
+  }
+
+  public func isServedPrivately(_ object: PosixObject) -> Bool {
+    object.servesPrivateFiles && !serveRules.isPublic(object)
   }
 
   public func peersAllowed(

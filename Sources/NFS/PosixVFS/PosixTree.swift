@@ -155,7 +155,9 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     host = HostFiles(procFD: procFD, callers: callers, cache: cache, removedFiles: removedFiles)
     changes = ChangeTracker(host: host, options: options)
     let storage = StableStorage(host: host)
-    serveRules = ServeRules(host: host)
+    serveRules = ServeRules(
+      host: host,
+      distributed: DistributedFiles(path: stateDirectory + "/distributed", problems: problems))
     let codec = FilehandleCodec(key: key, stateDirectory: stateInode, host: host)
     mountTracker = MountTracker(
       procFD: procFD, cache: cache, removedFiles: removedFiles, fileSystems: fileSystems,
@@ -245,6 +247,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   public func expireCaches(now: Duration) {
     permissions.expire(now: now)
     names.expire(now: now)
+    serveRules.visibility.expire(now: now)
   }
 
   /// The number of entries in each long-lived table. docs/state.md describes them.
@@ -259,7 +262,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       permissions.tableSizes, counts, cache.objects.withLock { $0.tableSizes }, names.tableSizes,
       serveRules.excludedNames.withLock { $0.tableSizes }, index.tableSizes,
       changes.inFlight.tableSizes, removedFiles.tableSizes, localWriters.tableSizes,
-      groups.tableSizes,
+      groups.tableSizes, serveRules.visibility.tableSizes, serveRules.distributed.tableSizes,
     ]
     return Array(parts.joined())
   }

@@ -6,19 +6,32 @@ public struct Caller: Hashable, Sendable {
   public var principal: RPCPrincipal
   /// The client's address.
   public var address: HostAddress
-  /// Whether the request came from a source port below 1024, which only root can bind, or over a
-  /// connection that has itself proved the cluster key. Any other caller can forge its principal.
+  /// Whether the request came from a source port below 1024, which only root can bind, or from a
+  /// cluster member. Any other caller can forge its principal.
   public var isPrivileged: Bool
   /// Whether the request comes from an unreserved port but uses a session that was created from a
   /// reserved port at the same address. Linux does this for a mount that has migrated from a peer.
   /// Such a caller may use only exports with `serve.metadata`, even if they are `secure`.
   public var isMigrated = false
+  /// The address of the peer that forwards the request. The peer can forge the other fields, so an
+  /// export grants no more than it would to that address.
+  public var proxy: HostAddress?
+  /// The member whose certificate authenticated the connection; nil for an NFS client.
+  public var member: MemberID?
+  /// The protection of an NFS client's connection. It is nil for members and for the server's own
+  /// lookups, to which an export's `xprtsec` does not apply.
+  public var transport: TransportSecurity?
 
   /// - Parameter isPrivileged: the default is for the server's own lookups. For a request from the
   ///   network it must be derived from the connection that carried the request.
-  public init(principal: RPCPrincipal, address: HostAddress, isPrivileged: Bool = true) {
+  public init(
+    principal: RPCPrincipal, address: HostAddress, isPrivileged: Bool = true,
+    member: MemberID? = nil, transport: TransportSecurity? = nil
+  ) {
     self.principal = principal
     self.address = address
     self.isPrivileged = isPrivileged
+    self.member = member
+    self.transport = member == nil ? transport : nil
   }
 }

@@ -11,6 +11,9 @@ public protocol ExportPolicy<Object>: Sendable {
   /// Whether the object's export allows peers to cache and serve it.
   func mayBeServedByPeers(_ object: Object) -> Bool
 
+  /// Whether peers may serve a file only because its export has `serve.private`.
+  func isServedPrivately(_ object: Object) -> Bool
+
   /// Returns a predicate for the peer addresses that may cache and serve files of the object's
   /// export; nil if all may.
   func peersAllowed(for object: Object) -> (@Sendable (_ address: HostAddress) -> Bool)?
@@ -47,6 +50,8 @@ extension ExportPolicy {
   }
 
   public func isWorldReadable(_ object: Object, change: UInt64) -> Bool { false }
+
+  public func isServedPrivately(_ object: Object) -> Bool { false }
 
   public func hasExports(for address: HostAddress) -> Bool { true }
 

@@ -14,6 +14,7 @@ extension ProblemTracker {
   /// Reports that a request was refused because of its source port.
   /// - Parameter target: what the caller tried to use.
   public func reportUnprivileged(_ caller: Caller, using target: String) {
+    logger.audit(.portRefused, by: caller, object: target)
     let address = try? SocketAddress(packedIPAddress: ByteBuffer(bytes: caller.address), port: 0)
     report(
       Problem(

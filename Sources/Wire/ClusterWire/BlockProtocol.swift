@@ -3,52 +3,47 @@ import XDR
 /// The RPC program that peers use to fetch blocks from each other and from the MDS.
 ///
 /// It runs over TCP on the same port as NFS, and its number is in the range for local use (RFC 5531
-/// §8.4). Both ends of a connection first prove that they hold the cluster key, without sending it:
-///
-///     caller                                    callee
-///     CHALLENGE(nonce A, session)  ─────────▶
-///                                  ◀─────────   nonce B, proof that the callee holds the key
-///     PROVE(proof that the caller holds it) ─▶
-///                                  ◀─────────   PROVE1_OK: the connection is authenticated
-///                                               PROVE1_REFUSED: all further calls are refused
-///
-/// After that, every call and reply is a `message1`, which carries a MAC that only the two ends of
-/// this connection can compute. On an unauthenticated connection, the procedures from LOCATE to
-/// PROBE fail with AUTH_TOOWEAK.
+/// §8.4). Members start TLS 1.3 with the first byte of a connection, and both ends present their
+/// certificates. For any other caller, procedures fail with AUTH_TOOWEAK unless they are marked
+/// "unauthenticated".
 ///
 ///     program P2P_BLOCK_PROGRAM {
-///         version P2P_BLOCK_V2 {
+///         version P2P_BLOCK_V3 {
 ///             void          NULL(void) = 0;
-///             CHALLENGE1res CHALLENGE(CHALLENGE1args) = 1;
-///             PROVE1res     PROVE(PROVE1args) = 2;
-///             message1      LOCATE(message1) = 3;          /* LOCATE1args, LOCATE1res */
-///             message1      FETCH(message1) = 4;           /* FETCH1args, FETCH1res */
-///             message1      CANCEL(message1) = 5;          /* CANCEL1args, void */
-///             message1      STATUS(message1) = 6;          /* void, STATUS1res */
-///             message1      SYNC(message1) = 7;            /* SYNC1args, SYNC1res */
-///             message1      REPORT_CORRUPT(message1) = 8;  /* REPORT_CORRUPT1args, void: MDS */
-///             message1      PRIORITIZE(message1) = 9;      /* CANCEL1args, void */
-///             message1      DEADLOCK_PROBE(message1) = 10; /* DEADLOCK_PROBE1args, void */
-///             message1      REPORT(message1) = 11;         /* REPORT1args, REPORT1reply: MDS */
-///             message1      KEEP(message1) = 12;           /* KEEP1args, KEEP1res: MDS */
-///             message1      GOSSIP(message1) = 13;         /* GOSSIP1args, void */
-///             message1      MEMBERS(message1) = 14;        /* void, REPORT1res */
-///             message1      PROBE(message1) = 15;          /* REPORT1args, REPORT1res */
+///             CLUSTER_INFO1res CLUSTER_INFO(key_codes1) = 1; /* MDS; unauthenticated */
+///             JOIN1res      JOIN(JOIN1args) = 2;          /* MDS; unauthenticated, over TLS */
+///             LOCATE1res    LOCATE(LOCATE1args) = 3;
+///             FETCH1res     FETCH(FETCH1args) = 4;
+///             void          CANCEL(CANCEL1args) = 5;
+///             STATUS1res    STATUS(void) = 6;
+///             SYNC1res      SYNC(SYNC1args) = 7;
+///             void          REPORT_CORRUPT(REPORT_CORRUPT1args) = 8; /* MDS */
+///             void          PRIORITIZE(CANCEL1args) = 9;
+///             void          DEADLOCK_PROBE(DEADLOCK_PROBE1args) = 10;
+///             REPORT1reply  REPORT(REPORT1args) = 11;     /* MDS */
+///             KEEP1res      KEEP(KEEP1args) = 12;         /* MDS */
+///             void          GOSSIP(GOSSIP1args) = 13;
+///             REPORT1res    MEMBERS(void) = 14;
+///             REPORT1res    PROBE(REPORT1args) = 15;
 ///             REPORT1res    CLIENT_STATUS(void) = 16;      /* MDS; unauthenticated */
 ///             IDENTIFY1res  IDENTIFY(void) = 17;           /* unauthenticated */
-///         } = 2;
+///             JOIN1res      RENEW(JOIN1args) = 18;         /* MDS */
+///             TRUST1res     TRUST(TRUST1args) = 19;        /* MDS */
+///             PERMIT1res    PERMIT(PERMIT1args) = 22;        /* MDS */
+///             WITHDRAWN1res WITHDRAWN(WITHDRAWN1args) = 23;  /* MDS */
+///         } = 3;
 ///     } = 0x20503250;
 ///
 /// Only the MDS serves the procedures marked "MDS".
 public enum BlockProtocol {
   public static let program: UInt32 = 0x2050_3250
-  public static let version: UInt32 = 2
+  public static let version: UInt32 = 3
 
   /// The program's procedures.
   public enum Procedure: UInt32, Sendable {
     case NULL = 0
-    case CHALLENGE = 1
-    case PROVE = 2
+    case CLUSTER_INFO = 1
+    case JOIN = 2
     case LOCATE = 3
     case FETCH = 4
     case CANCEL = 5
@@ -64,12 +59,12 @@ public enum BlockProtocol {
     case PROBE = 15
     case CLIENT_STATUS = 16
     case IDENTIFY = 17
+    case RENEW = 18
+    case TRUST = 19
+    case PERMIT = 22
+    case WITHDRAWN = 23
   }
 
-  /// The length of a nonce, in bytes.
-  public static let nonceBytes = 32
-  /// The length of a proof, in bytes.
-  public static let proofBytes = 32
   /// The maximum number of members that one request can exclude.
   public static let excludedLimit = 16
   /// The maximum stored size of a block, in bytes: 1 MiB plus the overhead of an encoding.

@@ -112,7 +112,8 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
 
   /// Small, world-readable files of the directory that travel as one object.
   public struct Bundle: Hashable, Sendable {
-    /// The maximum size of a bundle, in bytes. With its signature it fits a default block.
+    /// The maximum size of a bundle, in bytes. A bundle and its length prefix fit in one block of
+    /// the default size.
     public static let limitBytes = (256 << 10) - 128
     /// The size of the largest file in a bundle, in bytes. A higher value saves requests, but
     /// transfers more data that no client reads.

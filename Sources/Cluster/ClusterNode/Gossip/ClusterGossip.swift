@@ -58,6 +58,7 @@ public final class ClusterGossip: Sendable {
     /// The most recently announced record.
     var record: MemberRecord?
     var isDraining = false
+    var excluded: Set<MemberID> = []
     var budget = AnnouncementBudget(seed: .random(in: 0 ... .max))
     var pulls = 0
     var ticks: [RepeatedTask] = []
@@ -82,7 +83,7 @@ public final class ClusterGossip: Sendable {
   /// - Parameters:
   ///   - host: the address to bind for gossip.
   ///   - port: the UDP port, or 0 for any free port.
-  ///   - keys: the cluster keys.
+  ///   - keys: the gossip keys; empty if `setTrust` is called before gossip starts.
   ///   - problems: lists blocked UDP paths and failing TCP connections.
   ///   - onNews: called for each event, after `view` has been updated.
   public init(
@@ -110,8 +111,10 @@ public final class ClusterGossip: Sendable {
   /// The gossip node; nil until gossip has started.
   var node: GossipNode? { state.withLock { $0.node } }
 
-  /// Tests connectivity to addresses, using the current cluster keys.
-  var prober: Prober { Prober(keys: keys.withLock { $0 }, group: group) }
+  /// Tests connectivity to addresses, as this member.
+  var prober: Prober {
+    Prober(security: links.security, gossipKeys: keys.withLock { $0 }, id: links.own, group: group)
+  }
 
   /// The number of members that failed and left since the start.
   var gone: (failed: UInt64, left: UInt64) { state.withLock { $0.gone } }
@@ -119,18 +122,26 @@ public final class ClusterGossip: Sendable {
   /// The gossip counters; nil until gossip has started.
   public var statistics: GossipStatistics? { state.withLock { $0.node }?.statistics }
 
-  /// Replaces the cluster keys. The first is used for sending, and all are accepted.
-  public func replaceKeys(with keys: [[UInt8]]) {
+  /// Applies the gossip keys and the excluded members that the MDS has announced.
+  /// - Parameters:
+  ///   - keys: the gossip keys. The first is used for sending, and all are accepted.
+  ///   - excluded: the members to keep out of the member list.
+  public func setTrust(keys: [[UInt8]], excluded: Set<MemberID>) {
     self.keys.withLock { $0 = keys }
-    guard let node = state.withLock({ $0.node }) else { return }
-    Task { [logger] in
-      do {
-        try await node.rotate(keys: keys)
-      } catch {
-        logger.error(
-          "cannot replace the gossip keys; the previous keys remain in use",
-          metadata: ["error": "\(error)"])
-      }
+    state.withLock { $0.excluded = excluded }
+    applyTrust()
+  }
+
+  private func applyTrust() {
+    // The node only queues these calls. The lock keeps an older value from overtaking a newer one.
+    let rotation = state.withLock { state in
+      state.node?.exclude(state.excluded)
+      return state.node?.rotate(keys: keys.withLock { $0 })
+    }
+    rotation?.whenFailure { [logger] error in
+      logger.error(
+        "cannot replace the gossip keys; the previous keys remain in use",
+        metadata: ["error": "\(error)"])
     }
   }
 
@@ -176,6 +187,7 @@ public final class ClusterGossip: Sendable {
       state.node = node
       state.ticks = [ticks, checks]
     }
+    applyTrust()
     return node.localEndpoint
   }
 
@@ -357,7 +369,7 @@ public final class ClusterGossip: Sendable {
     links.call(pull.member, .SYNC, message, timeout: Self.syncTimeout) { result in
       var pull = pull
       let now = self.view.now
-      let response = (try? result.get())?.opened()
+      let response = (try? result.get())
         .flatMap { try? SYNC1(xdr: $0) }
         .flatMap {
           try? AntiEntropyResponse(decoding: Array($0.message.readableBytesView))

@@ -240,7 +240,11 @@ final class GossipCore {
 
   func rotate(keys: [[UInt8]]) throws {
     try cipher.rotate(keys: keys)
-    logger.notice("cluster keys replaced", metadata: ["count": "\(keys.count)"])
+    logger.debug("gossip keys replaced", metadata: ["count": "\(keys.count)"])
+  }
+
+  func exclude(_ members: Set<MemberID>) {
+    call { swim, now, _ in swim.exclude(members, now: now) }
   }
 
   func leave(_ promise: EventLoopPromise<Void>) {

@@ -35,7 +35,7 @@ public final class GossipNode: Sendable {
   ///   - port: the UDP port, or 0 for any free port.
   ///   - record: the record to announce. Port 0 in its gossip endpoint is replaced by the bound
   ///     port.
-  ///   - keys: the cluster keys, 32 bytes each. The first is used for sending, and all are
+  ///   - keys: the gossip keys, 32 bytes each. The first is used for sending, and all are
   ///     accepted.
   ///   - tunnel: carries datagrams over TCP where UDP is blocked; nil for UDP only.
   ///   - onEvent: called on the event loop, in order. It must not block.
@@ -151,10 +151,13 @@ public final class GossipNode: Sendable {
   }
 
   /// Replaces the keys; see `DatagramCipher.rotate(keys:)`.
-  /// - Throws: `DatagramCipherError`, in which case the keys are unchanged.
-  public func rotate(keys: [[UInt8]]) async throws {
-    try await eventLoop.submit { try self.core.value.rotate(keys: keys) }.get()
+  /// - Returns: a future that fails with `DatagramCipherError` if the keys are unchanged.
+  public func rotate(keys: [[UInt8]]) -> EventLoopFuture<Void> {
+    eventLoop.submit { try self.core.value.rotate(keys: keys) }
   }
+
+  /// Replaces the set of members that are kept out of the member list.
+  public func exclude(_ members: Set<MemberID>) { run { $0.exclude(members) } }
 
   /// Announces the departure to some members and then closes the socket. Takes a few gossip
   /// intervals, and at most two seconds.

@@ -38,7 +38,7 @@ final class LinkTunnel: GossipTunnel {
       at: route.service, timeout: BlockLinks.silenceLimit
     ) { result in
       self.callCount.subtract(1, ordering: .relaxed)
-      completion((try? result.get())?.opened() != nil)
+      completion((try? result.get()) != nil)
     }
   }
 }

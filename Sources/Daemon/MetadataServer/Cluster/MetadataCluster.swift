@@ -70,6 +70,10 @@ final class MetadataCluster: ClusterSource {
     service.origin.onReport { [weak self] member, address, json in
       self?.reported(json, by: member, at: address)
     }
+    service.origin.access?.onWarmQuery { [weak self] member, file in
+      let handle = Data(file.bytes.readableBytesView).base64EncodedString()
+      return self?.state.withLock { $0.jobs.isWarming(handle, at: member) } ?? false
+    }
     service.origin.onUnchangedReport { [weak self] member in
       self?.reportedUnchanged(by: member) ?? false
     }
@@ -105,10 +109,20 @@ final class MetadataCluster: ClusterSource {
     tickTuning(now)
   }
 
-  private func reported(_ json: [UInt8], by member: MemberID, at address: HostAddress) -> [UInt8]? {
+  private func reported(
+    _ json: [UInt8], by caller: MemberIdentity, at address: HostAddress
+  ) -> [UInt8]? {
     guard var report = try? PeerReport(json: json) else { return nil }
+    let member = caller.id
+    report.name = caller.name
     let last = state.withLock { $0.board.entries[member]?.answer }
     let server = dataServer(of: member, formerly: last?.server)
+    // Jobs select peers by name and locality, so the MDS does not rely on a peer's own claims.
+    let declared = Locality(zone: report.zone, rack: report.rack, node: report.node)
+    let locality =
+      server?.locality
+      ?? service.operations.selector.locality(ofServerAt: [address], declared: declared)
+    (report.zone, report.rack, report.node) = (locality.zone, locality.rack, locality.node)
     // The MDS knows the address that clients use better than a peer that listens on a wildcard
     // address.
     if let server {
@@ -181,7 +195,7 @@ final class MetadataCluster: ClusterSource {
 
   // MARK: Queries
 
-  func cluster(includesFileNames: Bool) async -> ClusterDocument {
+  func cluster() async -> ClusterDocument {
     let document = await onThread { () throws(AdminRefusal) in
       let (board, policy) = self.state.withLock { ($0.board, $0.policies.own) }
       let servers = self.service.operations.withState { Array($0.devices.servers.values) }
@@ -189,7 +203,7 @@ final class MetadataCluster: ClusterSource {
       var document = board.document(
         time: EventLog.wallClock(), now: self.now,
         standing: { byMember[$0].map(Self.standing) ?? .unregistered },
-        path: { includesFileNames ? self.path($0) : nil })
+        path: { self.path($0) })
       document.mds.policy = policy
       return document
     }

@@ -39,7 +39,7 @@ final class DirectoryExport: Sendable {
   private final class Distribution: Sendable {
     let name: ObjectName
     let key: UInt64
-    /// The signed object.
+    /// The directory object with its length prefix (see `FramedObject`).
     let bytes: ByteBuffer
     let snapshot: DirectorySnapshot
     let caller: Caller
@@ -83,7 +83,6 @@ final class DirectoryExport: Sendable {
   }
 
   private let operations: MetadataOperations<PosixTree>
-  private let signer: BlockSigner
   private let problems: ProblemTracker
   private let schedule: @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
   private let watch = DirectoryWatch()
@@ -97,12 +96,11 @@ final class DirectoryExport: Sendable {
   ///   - directoryLimit: the maximum number of distributed directories.
   ///   - schedule: runs work on a thread of an export, and tells it whether it may use that export.
   init(
-    operations: MetadataOperations<PosixTree>, signer: BlockSigner, metrics: MetricRegistry,
+    operations: MetadataOperations<PosixTree>, metrics: MetricRegistry,
     problems: ProblemTracker, directoryLimit: Int = 16_384,
     schedule: @escaping @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
   ) {
     self.operations = operations
-    self.signer = signer
     self.problems = problems
     self.schedule = schedule
     self.directoryLimit = directoryLimit
@@ -115,7 +113,7 @@ final class DirectoryExport: Sendable {
 
   // MARK: Serving
 
-  /// Returns the signed object of a directory, and builds it on the first request. May block.
+  /// Returns the framed object of a directory, and builds it on the first request. May block.
   func object(_ name: ObjectName, for caller: Caller) throws(BlockFailure) -> ByteBuffer {
     let key = PROXY_SYNC.key(of: name.directory)
     let group = DispatchGroup()
@@ -144,7 +142,7 @@ final class DirectoryExport: Sendable {
   /// Returns the files of a bundle.
   /// - Throws: `gone` unless the current object of its directory lists it.
   func members(of name: ObjectName) throws(BlockFailure) -> [DirectorySnapshot.Member] {
-    guard let snapshot = current(PROXY_SYNC.key(of: name.directory))?.snapshot,
+    guard let snapshot = self.snapshot(of: name.directory),
       let index = snapshot.bundles.firstIndex(where: { $0.high == name.high && $0.low == name.low })
     else { throw .gone }
     return snapshot.members[index]
@@ -152,7 +150,9 @@ final class DirectoryExport: Sendable {
 
   /// Returns the snapshot of a directory's current object; nil if there is no such object.
   func snapshot(of directory: NfsFh4) -> DirectorySnapshot? {
-    current(PROXY_SYNC.key(of: directory))?.snapshot
+    // The key is a weak hash, which an invented filehandle can match.
+    let known = current(PROXY_SYNC.key(of: directory))
+    return known?.name.directory == directory ? known?.snapshot : nil
   }
 
   private func current(_ key: UInt64) -> Distribution? {
@@ -240,7 +240,7 @@ final class DirectoryExport: Sendable {
     }
     let body = scanned.object.xdr
     guard body.readableBytes <= DirectoryObject.limitBytes else { throw .refused }
-    guard let bytes = SignedObject.sign(body, as: name, by: signer) else { throw .busy }
+    let bytes = FramedObject.framing(body)
     return Distribution(name: name, bytes: bytes, snapshot: scanned.snapshot, caller: caller)
   }
 

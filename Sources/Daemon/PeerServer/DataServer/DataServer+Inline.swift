@@ -85,7 +85,7 @@ extension DataServer {
     for frame: ReadFrame, in record: UnsafeRawBufferPointer, on connection: RPCConnection,
     now: Duration
   ) -> GrantCache.Entry? {
-    let isPrivileged = connection.identity == .reservedPort
+    let isPrivileged = connection.identity.hasReservedPort
     let generation = grants.generation
     let recent = recentGrants.value(making: GrantCache.init)
     if let entry = recent.entry(for: frame, in: record, generation: generation),

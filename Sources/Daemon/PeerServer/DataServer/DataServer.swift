@@ -116,7 +116,11 @@ final class DataServer: RPCService {
 
   func opened(_ connection: RPCConnection) {
     connectionCount.wrappingAdd(1, ordering: .relaxed)
-    clients.value(making: ClientConnections.init).insert(connection)
+    members.opened(connection)
+    // Blocks sent to a member do not depend on grants, so its connection is not tracked.
+    if connection.identity.member == nil {
+      clients.value(making: ClientConnections.init).insert(connection)
+    }
     // Discard unsent replies in time: once this peer is considered dead, the files may change.
     connection.dropUnsent(after: limits.silence) { [lease = grants.lease] in
       TimeAmount(lease.timeLeft(now: MonotonicClock.now()))
@@ -132,10 +136,6 @@ final class DataServer: RPCService {
 
   func received(_ call: RPCCall, on connection: RPCConnection) {
     if call.prog == BlockProtocol.program {
-      // The caller is a peer. Blocks sent to it do not depend on grants, so stop tracking it.
-      if call.proc == BlockProtocol.Procedure.PROVE.rawValue {
-        clients.currentValue?.remove(connection)
-      }
       return members.received(call, on: connection)
     }
     guard call.prog == NFS4.program else { return connection.reply(xid: call.xid, .progUnavail) }
@@ -156,7 +156,8 @@ final class DataServer: RPCService {
       caller = Caller(
         principal: try connection.authenticator.principal(for: call.cred),
         address: connection.remoteHost,
-        isPrivileged: members.isPrivileged(connection))
+        isPrivileged: members.isPrivileged(connection), member: connection.identity.member?.id,
+        transport: connection.identity.transport)
     } catch {
       return connection.reply(xid: call.xid, .authError(error))
     }
@@ -207,7 +208,9 @@ final class DataServer: RPCService {
       plans[index].key = key
       guard
         let grant = grants.grant(for: key, now: now)
-          ?? broker.signedGrant(for: key, from: run.caller.address, now: now)
+          ?? broker.signedGrant(
+            for: key, from: run.caller.address,
+            over: run.caller.transport ?? .plain, now: now)
       else {
         isComplete = false
         continue
@@ -327,7 +330,7 @@ extension DataServer {
     ]
     let parts: [[TableSize]] = [
       sessions.withTable { $0.tableSizes }, broker.tableSizes, reader.tableSizes,
-      members.tableSizes, mounts.tableSizes,
+      mounts.tableSizes,
     ]
     return own + parts.joined()
   }

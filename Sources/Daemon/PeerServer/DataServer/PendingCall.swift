@@ -4,6 +4,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import RPC
+import VFS
 
 /// A COMPOUND whose READs are waiting for grants or blocks. It obtains them asynchronously and
 /// replies when all have arrived or the timeout expires. It is confined to the connection's event
@@ -81,9 +82,9 @@ final class PendingCall: @unchecked Sendable {
   }
 
   /// The client's address, by which the MDS applies `clients` and `secure`. Port 0 stands for a
-  /// connection that is privileged because it has proved the cluster key.
+  /// connection that is privileged because it comes from a member.
   private var fromAddress: Netaddr4 {
-    let isExempt = run.caller.isPrivileged && connection.identity != .reservedPort
+    let isExempt = run.caller.isPrivileged && !connection.identity.hasReservedPort
     let port = isExempt ? 0 : UInt16(clamping: connection.remoteAddress?.port ?? .max)
     return Uaddr(host: connection.remoteHost, port: port)?.netaddr
       ?? Netaddr4(netid: Netaddr4.tcp, addr: Array("0.0.0.0.255.255".utf8))
@@ -99,6 +100,8 @@ final class PendingCall: @unchecked Sendable {
         server.sessions.withTable({ $0.secureExports }) == .SECURE1_ALL
       {
         server.problems.reportUnprivileged(run.caller, using: "READ")
+      } else if status == .NFS4ERR_ACCESS, let handle = plans[index].handle {
+        server.problems.logger.audit(.openRefused, by: run.caller, handle: handle)
       }
     case .success(let grant):
       plans[index].grant = grant

@@ -60,7 +60,7 @@ extension BlockExchange {
   private func take(
     _ call: ExchangeCall, from member: MemberID, _ request: FetchRequest
   ) {
-    var flags: FETCH1args.Flags = request.isDemand ? [.DEMAND, .BATCHES] : .BATCHES
+    var flags: FETCH1args.Flags = request.isDemand ? .DEMAND : []
     if request.isAssigned { flags.insert(.ASSIGNED) }
     let arguments = FETCH1args(file: request.file.wire, index: request.index, flags: flags)
     take(request.key, from: member, arguments) { taken in
@@ -73,7 +73,7 @@ extension BlockExchange {
   }
 
   private func readOrigin(_ call: ExchangeCall, _ request: OriginRequest) {
-    var flags: FETCH1args.Flags = request.isDemand ? [.DEMAND, .BATCHES] : .BATCHES
+    var flags: FETCH1args.Flags = request.isDemand ? .DEMAND : []
     if request.refusesRedirect { flags.insert(.NO_REDIRECT) }
     if request.isHedge { flags.insert(.HEDGE) }
     let arguments = FETCH1args(
@@ -142,9 +142,9 @@ extension BlockExchange {
   }
 
   static func opened<Reply: XDRCodable>(
-    _ result: Result<SignedReply, LinkError>, _ type: Reply.Type
+    _ result: Result<ByteBuffer, LinkError>, _ type: Reply.Type
   ) -> Reply? {
-    guard case .success(let reply) = result, let body = reply.opened() else { return nil }
+    guard case .success(let body) = result else { return nil }
     return try? Reply(xdr: body)
   }
 
@@ -180,12 +180,10 @@ extension BlockExchange {
     switch taken.reply {
     case .block(let wire):
       let key = BlockKey(version: file.version, index: index)
-      guard wire.index == index, let block = StoredBlock(wire) else { return .wrong }
       guard let verifier = state.withLock({ $0.verifier }) else { return .failed }
-      // Do not check the length against the file size. The signature covers the length, whereas the
+      // Do not check the length against the file size. The digest covers the length, whereas the
       // size may come from another member and must not get an honest sender reported as corrupt.
-      guard verifier.accepts(block, as: key, in: wire.batch), let plain = try? block.decompressed()
-      else {
+      guard let (block, plain) = verifier.open(wire, as: key) else {
         counters.fetchErrors.wrappingAdd(1, ordering: .relaxed)
         return .wrong
       }

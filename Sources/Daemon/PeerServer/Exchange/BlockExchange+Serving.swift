@@ -12,13 +12,21 @@ import Swarm
 extension BlockExchange: MemberCallHandler {
   func received(_ call: MemberCall) {
     switch call.procedure {
-    case .LOCATE: locateRequested(call)
-    case .FETCH: fetchRequested(call)
+    case .LOCATE:
+      gate.check(call) {
+        if $0 { self.locateRequested(call) } else { call.reply(LOCATE1res.nobody) }
+      }
+    case .FETCH:
+      gate.check(call) {
+        if $0 { self.fetchRequested(call) } else { call.reply(FETCH1res.refused) }
+      }
     case .CANCEL, .PRIORITIZE: changed(call)
     case .DEADLOCK_PROBE: receivedDeadlockProbe(call)
     case .STATUS: statusAsked(call)
     case .SYNC: syncAsked(call)
-    case .NULL, .CHALLENGE, .PROVE, .IDENTIFY, .REPORT_CORRUPT, .REPORT, .KEEP: call.refuse()
+    case .PERMIT, .WITHDRAWN: call.refuse()
+    case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
+    case .NULL, .IDENTIFY, .REPORT_CORRUPT, .REPORT, .KEEP: call.refuse()
     case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS: call.refuse()
     }
   }
@@ -141,7 +149,7 @@ extension BlockExchange: MemberCallHandler {
   // MARK: Blocks
 
   /// Sends a cached block. A block in RAM is sent from the connection's event loop, because
-  /// computing its MAC is cheaper than waking another thread. The send is never synchronous,
+  /// that is cheaper than waking another thread. The send is never synchronous,
   /// because its completion starts the next one.
   func send(_ token: ExchangeToken, _ key: BlockKey) {
     guard let call = state.withLock({ $0.calls.removeValue(forKey: token) }) else {
@@ -157,7 +165,7 @@ extension BlockExchange: MemberCallHandler {
   private func sendBlock(
     _ call: MemberCall, _ token: ExchangeToken, with block: StoredBlock?, as key: BlockKey
   ) {
-    guard let block else {
+    guard let whole = block?.wire(index: key.index) else {
       if store.isSilent {
         call.reply(FETCH1res.busy)
         return sent(token, bytes: 0)
@@ -168,8 +176,7 @@ extension BlockExchange: MemberCallHandler {
       return sent(token, bytes: 0)
     }
     let promise = call.connection.eventLoop.makePromise(of: Void.self)
-    let batch = state.withLock { $0.verifier }?.batch(of: key)
-    let wire = call.needed(of: block.wire(index: key.index, in: batch))
+    let wire = call.needed(of: whole)
     let byteCount = wire.bytes.readableBytes
     promise.futureResult.whenComplete { _ in self.sent(token, bytes: byteCount) }
     counters.sentBytes.wrappingAdd(byteCount, ordering: .relaxed)
@@ -181,9 +188,7 @@ extension BlockExchange: MemberCallHandler {
 
   /// Returns a block in its stored form, from RAM or disk.
   private func held(_ key: BlockKey) -> StoredBlock? {
-    if let block = recentBlock(key) { return block }
-    guard let block = store.read(key), block.signature != nil else { return nil }
-    return block
+    recentBlock(key) ?? store.read(key)
   }
 
   /// Returns a decompressed block from RAM or disk. Call it only on a thread that may block.

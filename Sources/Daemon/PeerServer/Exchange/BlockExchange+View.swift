@@ -168,9 +168,10 @@ extension BlockExchange {
     }
     let parts: [[TableSize]] = [
       state.withLock { $0.exchange.tableSizes + $0.holdings.tableSizes }, reads.tableSizes,
+      gate.tableSizes,
       [
         TableSize("recent_blocks", recent.withLock { $0.count }),
-        TableSize("signature_batches", state.withLock { $0.verifier }?.batchCount ?? 0),
+        TableSize("manifests", state.withLock { $0.verifier }?.manifestCount ?? 0),
       ],
     ]
     return own + parts.joined()

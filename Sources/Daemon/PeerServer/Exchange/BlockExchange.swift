@@ -20,8 +20,7 @@ import Synchronization
 ///                 └──────────────────────────┘
 ///     calls from members ─▶ Exchange ─▶ directives ─▶ replies, blocks from RAM or disk
 ///
-/// A received block is accepted only if the MDS's signature covers its digest and its data matches
-/// that digest.
+/// A received block is accepted only if its SHA-256 digest is in a manifest that the MDS signed.
 final class BlockExchange: Sendable {
   typealias Completion = @Sendable (Result<LoadedBlock, BlockFailure>) -> Void
 
@@ -45,7 +44,7 @@ final class BlockExchange: Sendable {
     var nextToken: ExchangeToken = 1
     var files = WantedFiles()
     /// Verifies block signatures. It is nil before the first registration.
-    var verifier: BatchVerifier?
+    var verifier: BlockVerifier?
     var holdings: Holdings
   }
 
@@ -59,6 +58,7 @@ final class BlockExchange: Sendable {
 
   let state: TableLock<State>
   let links: BlockLinks
+  let gate: UploadGate
   let store: BlockStore
   let memory: MemoryShards
   let recent: TableLock<RecentBlocks>
@@ -102,6 +102,7 @@ final class BlockExchange: Sendable {
           own: own, contents: ContentsView(own: own.id), settings: settings),
         holdings: Holdings(generation: .random(in: 1...(.max)))))
     self.links = links
+    gate = UploadGate(links: links, logger: logger)
     self.blockBytes = blockBytes
     self.store = store
     self.memory = memory
@@ -131,7 +132,7 @@ final class BlockExchange: Sendable {
 
   /// Sets the MDS's public key for block signatures, which arrives with the registration.
   func setSigningKey(_ publicKey: [UInt8]) {
-    state.withLock { $0.verifier = BatchVerifier(publicKey: publicKey) }
+    state.withLock { $0.verifier = BlockVerifier(publicKey: publicKey) }
   }
 
   // MARK: Fetching
@@ -218,6 +219,7 @@ final class BlockExchange: Sendable {
 
   /// Discards the state of files that are no longer being read. Call it about once a second.
   func expire(now: Duration) {
+    gate.expire(now: now)
     let verifier = state.withLock { state in
       state.exchange.expire(now: now)
       let wanted = state.exchange.wantedVersions

@@ -42,10 +42,13 @@ final class GrantBroker: Sendable {
 
   /// Returns the grant that the MDS signed into the key's filehandle, if it is valid for a READ
   /// from this address.
-  func signedGrant(for key: GrantKey, from address: HostAddress, now: Duration) -> Grant? {
+  func signedGrant(
+    for key: GrantKey, from address: HostAddress, over transport: TransportSecurity, now: Duration
+  ) -> Grant? {
+    guard let secret = client.state.withLock({ $0.grantSecret }) else { return nil }
     let grant = store.insertSigned(
-      key, from: address, blockBytes: blockBytes, now: now,
-      isAuthentic: client.configuration.keys.isGrantCode)
+      key, from: address, over: transport, blockBytes: blockBytes, now: now,
+      isAuthentic: secret.isCode)
     if grant != nil { counters.signedGrants.wrappingAdd(1, ordering: .relaxed) }
     return grant
   }

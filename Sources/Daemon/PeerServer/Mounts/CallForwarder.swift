@@ -36,7 +36,8 @@ final class CallForwarder: Sendable {
   /// Returns the PROXY_AS arguments that make the MDS run a COMPOUND on behalf of `caller`.
   func proxyArguments(for caller: Caller) -> PROXY_AS4args {
     PROXY_AS4args(
-      address: isOwn(caller.address) ? .unknown : caller.address, isPrivileged: caller.isPrivileged)
+      address: isOwn(caller.address) ? .unknown : caller.address, isPrivileged: caller.isPrivileged,
+      transport: caller.transport)
   }
 
   /// Asks the MDS whether an address is on this node. Unlike the other methods, it does not block.

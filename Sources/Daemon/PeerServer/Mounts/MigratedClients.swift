@@ -36,7 +36,8 @@ final class MigratedClients: Sendable {
     guard (try? CompoundArguments(from: &decoder)) != nil, let number = try? decoder.uint32(),
       let clientid = try? decoder.uint64(), clients.withLock({ $0.contains(clientid) }),
       let client = sessions.withTable({ $0.client(clientid) }),
-      client.address == caller.address, caller.isPrivileged || !client.isPrivileged
+      client.address == caller.address, caller.isPrivileged || !client.isPrivileged,
+      client.transport == caller.transport
     else { return nil }
     // The client never closes its files here, and retries NFS4ERR_CLIENTID_BUSY for ten seconds.
     if number == NfsOpnum4.OP_DESTROY_CLIENTID.rawValue, client.sessions.isEmpty {

@@ -123,7 +123,10 @@ final class MountServer: Sendable {
     var run = run
     // A lone SEQUENCE succeeds, because readers with layouts send it from any node.
     if run.remainingOperations > 0 {
-      if isOnNode == false { counters.refused.add(1, ordering: .relaxed) }
+      if isOnNode == false {
+        counters.refused.add(1, ordering: .relaxed)
+        problems.logger.audit(.hostRefused, by: run.caller, object: "the mounts of this node")
+      }
       let status: Nfsstat4 = isOnNode == nil ? .NFS4ERR_DELAY : .NFS4ERR_ACCESS
       run.step { _, _, _ throws(OperationFailure) in throw OperationFailure(status) }
     }
@@ -292,6 +295,15 @@ extension MountServer: MetadataEvents {
     locks.reclaims.record.remove(clients.map(\.owner.ownerid))
   }
 
+  func mounted(export id: UInt32, named name: [UInt8]?, by caller: Caller) {
+    let name = name.map { String(decoding: $0, as: UTF8.self) } ?? "/"
+    problems.logger.audit(.mount, by: caller, object: "export \(name)")
+  }
+
+  func refusedOpen(of handle: NfsFh4, name: [UInt8]?, by caller: Caller) {
+    problems.logger.audit(.openRefused, by: caller, handle: handle, name: name)
+  }
+
   func refusedUnprivileged(_ caller: Caller) {
     problems.reportUnprivileged(caller, using: "another client's session")
   }
@@ -308,7 +320,7 @@ private struct NoRecords: RecoveryStore {
 /// No data server can register at a peer.
 private struct NoCluster: ClusterQueries {
   var identity: ClusterIdentity { ClusterIdentity() }
-  func isProven(_ connection: ConnectionID, session: Sessionid4) -> Bool { false }
+  func member(on connection: ConnectionID) -> MemberIdentity? { nil }
   func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool { false }
 }
 

@@ -122,7 +122,7 @@ final class ReplicaContents: Sendable {
     return parts
   }
 
-  /// Loads and verifies an object. Its first block states its size.
+  /// Loads an object. Its first block states its size.
   private func object(
     _ name: ObjectName
   ) throws(Nfsstat4) -> (body: ByteBuffer, source: BlockSource)? {
@@ -131,10 +131,9 @@ final class ReplicaContents: Sendable {
         handle: name.handle, change: name.low, size: UInt64(size), blockBytes: reader.blockBytes)
     }
     try requireWorkerThread()
-    guard let verifier = exchange.state.withLock({ $0.verifier?.verifier }),
-      let first = try load(0...0, of: file(size: reader.blockBytes))?.first,
-      let size = SignedObject.size(startingWith: first.bytes),
-      size <= DirectoryObject.limitBytes + SignedObject.headerBytes
+    guard let first = try load(0...0, of: file(size: reader.blockBytes))?.first,
+      let size = FramedObject.size(startingWith: first.bytes),
+      size <= DirectoryObject.limitBytes + FramedObject.headerBytes
     else { return nil }
     var whole = first.bytes
     let blockCount = file(size: size).blockCount(blockBytes: reader.blockBytes)
@@ -142,7 +141,7 @@ final class ReplicaContents: Sendable {
       guard let rest = try load(1...blockCount - 1, of: file(size: size)) else { return nil }
       for block in rest { whole.writeImmutableBuffer(block.bytes) }
     }
-    guard let body = SignedObject.body(of: whole, named: name, verifier: verifier) else {
+    guard let body = FramedObject.body(of: whole) else {
       counters.fetchErrors.wrappingAdd(1, ordering: .relaxed)
       return nil
     }

@@ -60,7 +60,8 @@ final class MDSAddressCheck: Sendable {
       }
       let reason: String
       switch await AddressProbe.identify(
-        host: endpoint.host, port: endpoint.port, group: client.group, logger: client.logger)
+        host: endpoint.host, port: endpoint.port, security: client.configuration.security,
+        group: client.group, logger: client.logger)
       {
       case .inconclusive: continue
       case .replied(let identity) where identity.member == MemberID(member):

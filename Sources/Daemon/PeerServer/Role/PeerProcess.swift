@@ -10,6 +10,7 @@ import NFSState
 import NFSv4
 import NIOCore
 import NIOPosix
+import NodeIdentity
 import ONCRPC
 import RPC
 import ServiceLifecycle
@@ -28,14 +29,15 @@ struct PeerProcess {
   private static let mountThreadCount = 16
 
   private let settings: PeerSettings
-  private let token: String?
+  private let live: LiveSettings
+  private let adminAccess: AdminAccess
+  private let credentials: NodeCredentials
   private let problems: ProblemTracker
   private let logger: Logger
   private let group: MultiThreadedEventLoopGroup
   private let identity: PeerIdentity
   private let serverOwner: ServerOwner4
   private let verifier: Verifier4
-  private let keys: ClusterKeys
   private let ring: KeyRing
   private let boot = UInt64.random(in: 1...(.max))
   private let counters = PeerCounters()
@@ -47,26 +49,28 @@ struct PeerProcess {
   private let events: EventLog
 
   init(
-    settings: PeerSettings, keys: KeyRing, token: String?, events: EventLog, store: BlockStore,
+    settings: PeerSettings, keys: KeyRing, adminAccess: AdminAccess, events: EventLog,
+    store: BlockStore,
     threads: NIOThreadPool, group: MultiThreadedEventLoopGroup, problems: ProblemTracker,
-    logger: Logger,
+    credentials: NodeCredentials, live: LiveSettings, logger: Logger,
     onListening: @escaping @Sendable () -> Void, onReady: @escaping @Sendable (String) -> Void
   ) {
     self.settings = settings
-    self.token = token
-    let clusterKeys = ClusterKeys(keys.keys)
-    keys.onChange { clusterKeys.replace(with: $0) }
-    self.keys = clusterKeys
+    self.live = live
+    self.adminAccess = adminAccess
     ring = keys
     self.store = store
     self.threads = threads
     self.group = group
+    self.credentials = credentials
     self.problems = problems
     self.logger = logger
-    identity = PeerIdentity(node: settings.locality.node, cacheDirectory: settings.cache.path)
+    identity = PeerIdentity(
+      node: settings.locality.node, cacheDirectory: settings.cache.path, credentials: credentials,
+      logger: logger)
     // Clients treat servers with the same server_owner4 as one server, and a mount expects it to
     // stay the same across restarts.
-    serverOwner = ServerOwner4(minorId: 0, majorId: Array(identity.number.utf8))
+    serverOwner = ServerOwner4(minorId: 0, majorId: Array(identity.member.description.utf8))
     verifier = .random(in: 1...(.max))
     grants = GrantStore(loops: Array(group.makeIterator()), lease: LeaseClock())
     ready = ReadyLine(onReady, onListening: onListening)
@@ -76,17 +80,13 @@ struct PeerProcess {
   func run() async throws {
     let listening = Mutex<SocketAddress?>(nil)
     let listeningAddress = { @Sendable in listening.withLock { $0 } }
-    let links = BlockLinks(own: member, keys: keys, group: group, logger: logger)
+    let links = BlockLinks(own: member, security: credentials, group: group, logger: logger)
     links.setAddress(BlockExchange.originLink, (settings.mds.host, settings.mds.port))
     let exchange = makeExchange(links)
     let gossip = ClusterGossip(
       view: exchange, links: links, host: settings.gossip.listen.host,
-      port: settings.gossip.listen.port, keys: ring.keys, settings: settings.gossip.preset.settings,
+      port: settings.gossip.listen.port, keys: [], settings: settings.gossip.preset.settings,
       group: group, logger: logger, problems: problems)
-    ring.onChange { keys in
-      gossip.replaceKeys(with: keys)
-      links.keysChanged()
-    }
     let registration = ClusterRegistration(
       settings: settings, member: member, name: identity.name, boot: boot,
       serverOwner: serverOwner, gossip: gossip, exchange: exchange, listening: listeningAddress)
@@ -123,14 +123,14 @@ struct PeerProcess {
     }
     let adminAddress = AdminAddress()
     let status = PeerStatus(
-      settings: settings, name: identity.name, nfs: "\(nfs)", counters: counters, grants: grants,
+      settings: settings, requestedName: identity.name, nfs: "\(nfs)", counters: counters,
+      grants: grants,
       client: client, sessions: server.sessions, server: server, reader: reader, store: store,
       exchange: exchange,
       gossip: gossip, service: service, events: events, problemTracker: problems,
-      adminAddress: adminAddress)
+      credentials: credentials, live: live, adminAddress: adminAddress)
     let admin = AdminServer(
-      host: settings.admin.listen.host, port: settings.admin.listen.port, source: status,
-      token: token, logger: logger,
+      settings: settings.admin, source: status, access: adminAccess, logger: logger,
       onServing: { host, port in
         adminAddress.value = "\(Endpoint(host: host, port: port))"
         ready.set(admin: adminAddress.value)
@@ -148,18 +148,10 @@ struct PeerProcess {
     try await serve(client, exchange, gossip, admin, reporter, main)
   }
 
-  /// This peer's member ID, which is stored in its cache directory.
-  private var member: MemberID { MemberID(rawValue: UInt64(identity.number, radix: 16) ?? boot) }
+  private var member: MemberID { identity.member }
 
   private func memberCalls(_ handler: some MemberCallHandler) -> BlockCalls {
-    BlockCalls(
-      proofs: ConnectionProofs(keys: keys), handler: handler,
-      identity: IDENTIFY1res(member: member, boot: boot)
-    ) { [problems] connection in
-      problems.report(
-        Problem(.wrongClusterKey, subject: connection.remoteAddress?.ipAddress ?? "?"),
-        for: .seconds(30))
-    }
+    BlockCalls(handler: handler, identity: IDENTIFY1res(member: member, boot: boot))
   }
 
   private func makeExchange(_ links: BlockLinks) -> BlockExchange {
@@ -223,7 +215,7 @@ struct PeerProcess {
       let listener = try await RPCListener.bind(
         host: settings.listen.host, port: port, socket: socket, group: group, service: server,
         limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
-        logger: logger)
+        security: credentials, logger: logger)
       return (listener, socket)
     } catch {
       throw PeerListenError(Endpoint(host: settings.listen.host, port: port), error)
@@ -274,6 +266,7 @@ struct PeerProcess {
           exchange.expire(now: MonotonicClock.now())
           server.expire(now: MonotonicClock.now())
           cacheDirectory.tick()
+          credentials.tick()
         }
       }
       tasks.addTask { [grants] in
@@ -309,7 +302,11 @@ struct PeerProcess {
     let machine = Array(identity.name.utf8.prefix(AuthsysParms.machinenameLimitBytes))
     var configuration = MetadataClient.Configuration(
       host: settings.mds.host, port: settings.mds.port, owner: identity.owner(verifier: verifier),
-      credential: AuthsysParms(machinename: machine, uid: 0, gid: 0).credential, keys: keys)
+      credential: AuthsysParms(machinename: machine, uid: 0, gid: 0).credential,
+      security: credentials)
+    configuration.enrollment = Enrollment(
+      settings: settings, identity: identity, credentials: credentials, keys: ring,
+      gossip: cluster.gossip, group: group, problems: problems, logger: logger)
     if settings.serve {
       configuration.registration = { connection in try await cluster.arguments(on: connection) }
     }

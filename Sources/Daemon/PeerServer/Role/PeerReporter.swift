@@ -103,9 +103,10 @@ struct PeerReporter: Sendable {
         continuation.resume(returning: $0)
       }
     }
-    guard let body = try? result.get().opened(), let reply = try? REPORT1reply(xdr: body) else {
+    guard let body = try? result.get(), let reply = try? REPORT1reply(xdr: body) else {
       return nil
     }
+    status.exchange.gate.update(reply.rules)
     rules.latest.withLock { $0 = reply.rules }
     return reply.jobs
   }

@@ -1,8 +1,10 @@
+import AdminServer
 import BlockStore
 import Glibc
 import Logging
 import NIOCore
 import NIOPosix
+import NodeIdentity
 import RPC
 import ServiceLifecycle
 import Settings
@@ -34,8 +36,9 @@ public struct PeerListenError: Error, Hashable, Sendable, CustomStringConvertibl
 /// the peer stay, and wait until it is started again.
 public struct PeerRole: Service {
   private let settings: PeerSettings
+  private let live: LiveSettings
   private let keys: KeyRing
-  private let token: String?
+  private let adminAccess: AdminAccess
   private let events: EventLog
   private let logger: Logger
   private let onListening: @Sendable () -> Void
@@ -46,8 +49,9 @@ public struct PeerRole: Service {
 
   /// Creates a peer. Call `run()` to start it.
   /// - Parameters:
+  ///   - live: the reloadable settings. Certificates are read again on each reload.
   ///   - keys: the cluster keys, which may be replaced while the peer runs.
-  ///   - token: the admin token, or nil for a read-only admin API.
+  ///   - adminAccess: the tokens and the certificate of the admin API.
   ///   - events: the log of recent events that the admin API exposes.
   ///   - onListening: called once, when the ports are open. The peer is healthy from then on, even
   ///     if the MDS is unavailable.
@@ -55,13 +59,16 @@ public struct PeerRole: Service {
   ///     does not serve clients. Its argument is the line to print: `ready role=peer nfs=HOST:PORT
   ///     admin=HOST:PORT`.
   public init(
-    settings: PeerSettings, keys: KeyRing, token: String? = nil, events: EventLog = EventLog(),
+    settings: PeerSettings, live: LiveSettings? = nil, keys: KeyRing,
+    adminAccess: AdminAccess = AdminAccess(),
+    events: EventLog = EventLog(),
     logger: Logger, onListening: @escaping @Sendable () -> Void = {},
     onReady: @escaping @Sendable (String) -> Void
   ) {
     self.settings = settings
+    self.live = live ?? LiveSettings(.peer(settings))
     self.keys = keys
-    self.token = token
+    self.adminAccess = adminAccess
     self.events = events
     self.logger = logger
     self.onListening = onListening
@@ -80,6 +87,9 @@ public struct PeerRole: Service {
       let settings = settings
       let logger = logger
       let problems = ProblemTracker(logger: logger)
+      let credentials = NodeCredentials(problems: problems, logger: logger)
+      try credentials.load(settings.tls.files, role: .peer)
+      live.onReload(of: ["tls"]) { next, _ in try credentials.load(next.tls.files, role: .peer) }
       let store = try await threads.runIfActive {
         try BlockStore.open(
           directory: settings.cache.path, quotaBytes: settings.cache.bytes,
@@ -88,8 +98,9 @@ public struct PeerRole: Service {
       }
       do {
         try await PeerProcess(
-          settings: settings, keys: keys, token: token, events: events, store: store,
-          threads: threads, group: group, problems: problems, logger: logger,
+          settings: settings, keys: keys, adminAccess: adminAccess, events: events, store: store,
+          threads: threads, group: group, problems: problems, credentials: credentials,
+          live: live, logger: logger,
           onListening: onListening, onReady: onReady
         ).run()
         result = .success(())

@@ -1,3 +1,4 @@
+import ClusterRPC
 import Support
 import Synchronization
 import Telemetry
@@ -6,7 +7,7 @@ import Telemetry
 extension PeerStatus {
   func metrics() -> [MetricFamily] {
     clientMetrics + mountMetrics + blockMetrics + stateMetrics + cacheMetrics + gossip.metrics
-      + gossip.connectionMetrics
+      + gossip.connectionMetrics + credentials.metrics + MetricFamily.memberCalls
       + [MetricFamily(countsOf: problemTracker)]
   }
 
@@ -108,7 +109,7 @@ extension PeerStatus {
       .single(
         "signed_grants_total", "Grants taken from layouts, without PROXY_OPEN.", .counter,
         load(counters.signedGrants)),
-      .tables(tableSizes),
+      .tables(tableSizes + AuditLog.shared.tableSizes),
       .single("grants", "Grants held.", .gauge, grants.count),
       .single(
         "registered", "1 while registered as a data server.", .gauge, client.isRegistered ? 1 : 0),
@@ -159,6 +160,7 @@ extension PeerStatus {
     let own: [TableSize] = [TableSize("mds_requests", client.session.waitingCount)]
     let parts: [[TableSize]] = [
       server.tableSizes, store.tableSizes, exchange.tableSizes, gossip.tableSizes,
+      credentials.tableSizes,
     ]
     return own + parts.joined()
   }

@@ -5,6 +5,7 @@ import ClusterNode
 import Glibc
 import NFSSessions
 import NFSState
+import NodeIdentity
 import Settings
 import Support
 import Synchronization
@@ -22,7 +23,8 @@ extension Problem.Kind {
 /// The peer's implementation of the admin API.
 struct PeerStatus: AdminSource {
   let settings: PeerSettings
-  let name: String
+  let requestedName: String
+  var name: String { credentials.own?.name ?? requestedName }
   let nfs: String
   let counters: PeerCounters
   let grants: GrantStore
@@ -36,6 +38,8 @@ struct PeerStatus: AdminSource {
   let service: ServiceSwitch
   let events: EventLog
   let problemTracker: ProblemTracker
+  let credentials: NodeCredentials
+  let live: LiveSettings
   /// The address of the admin API, once it is listening.
   let adminAddress: AdminAddress
 
@@ -113,7 +117,7 @@ struct PeerStatus: AdminSource {
     return [
       "clients": .int(mounts.remainingClientCount), "locks": .array(locks.map(JSONValue.string)),
       "obstacle": .string(obstacle),
-      "is_permanent": .bool(obstacle == MountMigration.permanentObstacle),
+      "is_permanent": .bool(MountMigration.permanentObstacles.contains { $0 == obstacle }),
     ]
   }
 
@@ -157,7 +161,7 @@ struct PeerStatus: AdminSource {
     return problems
   }
 
-  func configuration() -> [String: String] { NodeSettings.peer(settings).values }
+  func configuration() -> [String: String] { live.valuesInUse }
 
   func load(_ count: borrowing Atomic<Int>) -> Int { count.load(ordering: .relaxed) }
 }

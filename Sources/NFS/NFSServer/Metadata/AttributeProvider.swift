@@ -175,9 +175,9 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     of object: FileSystem.Object, _ attributes: FileAttributes, _ context: inout Context
   ) -> ThresholdItem4 {
     var readBytes = policy.minFileBytes
-    if policy.grantsLayouts, exportPolicy.mayBeServedByPeers(object),
+    if policy.grantsLayouts,
       let size = attributes.size, size > 0, size >= readBytes, size <= policy.firstReadBytes,
-      let change = attributes.change,
+      let change = attributes.change, exportPolicy.mayBeServedByPeers(object),
       firstReads.withLock({ $0.isLikelyOnly(object.handle, change: change) }),
       !cluster.isHeldByPeers(object.handle, change: change, size: size)
     {

@@ -37,7 +37,9 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
     for (file, readers, servers) in withState({ $0.servedFiles }) {
       var isServed = true
       for reader in readers {
-        let caller = Caller(principal: .none, address: addresses[reader] ?? .unknown)
+        let caller = Caller(
+          principal: .none, address: addresses[reader] ?? .unknown,
+          transport: sessions.withTable { $0.client(reader)?.transport })
         do throws(Nfsstat4) {
           let object = try fileSystem.object(file, for: caller)
           if exports?.contains(object.exportID) != false { touched.insert(file) }

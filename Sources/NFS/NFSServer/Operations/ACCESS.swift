@@ -11,6 +11,13 @@ extension MetadataOperations {
       ? [.READ, .LOOKUP, .MODIFY, .EXTEND, .DELETE] : [.READ, .MODIFY, .EXTEND, .EXECUTE]
     let supported = arguments.access.intersection(meaningful.union(extended))
     let granted = try fileSystem.access(to: object, wanted: supported.rawValue, for: context.caller)
+    if context.isProxied, object.type == .NF4REG,
+      !Access4(rawValue: granted).isDisjoint(with: [.READ, .EXECUTE]),
+      exportPolicy.isServedPrivately(object)
+    {
+      let key = PrivateReads.Key(peer: context.clientid, file: object.handle.detached())
+      privateReads.granted.withLock { $0[key] = true }
+    }
     return ACCESS4resok(
       supported: supported, access: supported.intersection(Access4(rawValue: granted)))
   }

@@ -177,6 +177,7 @@ extension MetadataOperations {
       needsReservedPort: context.caller.isPrivileged || context.caller.isMigrated)
     return signed.handle(
       cookie: routing.value, registration: server.stateid.other, client: context.caller.address,
-      sign: cluster.grantCode)
+      transport: context.caller.transport ?? .plain,
+      sign: { cluster.grantCode(for: $0, to: server.member) })
   }
 }

@@ -4,7 +4,7 @@ import Support
 extension MetadataOperations {
   /// PROXY_AS. Runs the rest of the COMPOUND for a client on the peer's node.
   func proxyAs(_ arguments: PROXY_AS4args, _ context: inout Context) throws(Nfsstat4) -> Void4 {
-    guard cluster.isProven(context.ticket.connection, session: context.ticket.sessionid) else {
+    guard cluster.member(on: context.ticket.connection) != nil else {
       throw .NFS4ERR_PERM
     }
     guard [0, 4, 16].contains(arguments.address.count) else { throw .NFS4ERR_INVAL }
@@ -14,6 +14,8 @@ extension MetadataOperations {
       throw .NFS4ERR_ACCESS
     }
     context.act(for: client, isPrivileged: arguments.isPrivileged)
+    context.caller.proxy = peer
+    context.caller.transport = arguments.transport
     return Void4()
   }
 }

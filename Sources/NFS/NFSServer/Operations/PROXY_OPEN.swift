@@ -10,18 +10,21 @@ extension MetadataOperations {
     _ arguments: PROXY_OPEN4args, _ context: Context
   ) throws(Nfsstat4) -> PROXY_OPEN4resok {
     let server = context.clientid
-    guard cluster.isProven(context.ticket.connection, session: context.ticket.sessionid),
+    guard cluster.member(on: context.ticket.connection) != nil,
       withState({ $0.devices.dataServer(of: server, in: $0.index.clients) != nil }),
       sessions.withTable({ $0.hasBackchannel(server) })
     else { throw .NFS4ERR_PERM }
     try admission.admitDataServer(server, context)
     guard arguments.access == OPEN4.SHARE_ACCESS_READ else { throw .NFS4ERR_INVAL }
-    guard
-      let reader = sessions.withTable({ $0.client(owner: arguments.client)?.clientid })
-    else { throw .NFS4ERR_BAD_STATEID }
+    // The owner names the transport that the client uses at the data server: see `qualified(by:)`.
+    let client = sessions.withTable { table in
+      table.client(owner: arguments.client).map { ($0.clientid, $0.transport) }
+    }
+    guard let (reader, transport) = client else { throw .NFS4ERR_BAD_STATEID }
     layoutMonitor.noteArrival(
       of: reader, at: server, for: try? routing.handle(routed: arguments.fh))
-    let caller = try reading(arguments)
+    var caller = try reading(arguments)
+    caller.transport = transport
     let object = try object(try routing.handle(routed: arguments.fh), for: caller, context)
     guard object.type == .NF4REG else { throw .NFS4ERR_WRONG_TYPE }
     guard exportPolicy.mayBeServed(object, byPeerAt: context.caller.address) else {
@@ -37,9 +40,17 @@ extension MetadataOperations {
     // A data server sends PROXY_OPEN on a client's first READ, so this counts as a read.
     try updateAccessTime(of: openFile, context)
     let others = fileSystem.otherHandles(of: object)
+    let isPrivate = exportPolicy.isServedPrivately(object)
     let (grant, delegation, isToBeKept) = try withState { state throws(Nfsstat4) in
       guard !others.contains(where: state.index.files.isClosedToReaders) else {
         throw .NFS4ERR_PNFS_NO_LAYOUT
+      }
+      // A stateid can be guessed, so only the layout proves that this is the reader's data server.
+      if isPrivate {
+        let named = state.layouts.dataServer(of: file, for: reader)
+        guard let named, state.devices.servers[named]?.clientid == server else {
+          throw .NFS4ERR_PNFS_NO_LAYOUT
+        }
       }
       let (grant, delegation) = try state.proxyOpen(
         file, stateid: arguments.stateid, reader: reader, server: server, change: version.change)
@@ -63,7 +74,7 @@ extension MetadataOperations {
   }
 
   /// The client on whose behalf the data server asks. The client's own source port counts: the
-  /// data server's proof of the cluster key does not extend to its clients.
+  /// data server's certificate does not extend to its clients.
   private func reading(_ arguments: PROXY_OPEN4args) throws(Nfsstat4) -> Caller {
     guard let credential = try? OpaqueAuth(xdr: arguments.cred),
       let principal = try? RPCPrincipal(credential),

@@ -8,7 +8,7 @@ extension MetadataOperations {
   func proxySync(
     _ arguments: PROXY_SYNC4args, _ context: Context
   ) throws(Nfsstat4) -> PROXY_SYNC4resok {
-    guard cluster.isProven(context.ticket.connection, session: context.ticket.sessionid) else {
+    guard cluster.member(on: context.ticket.connection) != nil else {
       throw .NFS4ERR_PERM
     }
     let (clientid, address) = (context.clientid, context.caller.address)

@@ -9,7 +9,12 @@ extension MetadataOperations {
   ) throws(Nfsstat4) -> SECINFO4resok {
     let directory = try context.object()
     try requireDirectory(directory)
-    _ = try fileSystem.lookup(arguments.name, in: directory, for: context.caller)
+    do throws(Nfsstat4) {
+      _ = try fileSystem.lookup(arguments.name, in: directory, for: context.caller)
+    } catch {
+      // SECINFO is how a client follows up on this error (RFC 8881 §2.6.3.1).
+      guard error == .NFS4ERR_WRONGSEC else { throw error }
+    }
     context.current = nil
     context.currentStateid = nil
     return flavors

@@ -159,8 +159,11 @@ public final class SessionService: Sendable {
         let fingerprint = isMigrated ? fingerprint ^ 2 : fingerprint
         // The RPC header and the COMPOUND header count towards the size (RFC 8881 §18.36.3).
         let outcome = self.table.withLock { table -> Result<SequenceVerdict, Nfsstat4> in
-          Result { () throws(Nfsstat4) in
-            try table.sequence(
+          Result { () throws(Nfsstat4) -> SequenceVerdict in
+            guard !table.isForeign(.session(arguments.sessionid), to: caller) else {
+              throw .NFS4ERR_BADSESSION
+            }
+            return try table.sequence(
               arguments, fingerprint: fingerprint, operationCount: header.operationCount,
               requestBytes: requestBytes, connection: connection, now: now)
           }
@@ -260,17 +263,19 @@ public final class SessionService: Sendable {
       throw OperationFailure(.NFS4ERR_SEQUENCE_POS)
     case .OP_EXCHANGE_ID:
       try run.run(EXCHANGE_ID.self, &encoder) { arguments throws(Nfsstat4) in
-        try self.checkPort(of: caller, for: .owner(arguments.clientowner))
+        var arguments = arguments
+        arguments.clientowner = try arguments.clientowner.qualified(by: caller.transport ?? .plain)
+        try self.checkAccess(of: caller, for: .owner(arguments.clientowner))
         return try self.change { table throws(Nfsstat4) in
           try table.exchangeId(
             arguments, principal: caller.principal, address: caller.address, now: now,
-            isPrivileged: caller.isPrivileged,
+            isPrivileged: caller.isPrivileged, member: caller.member, transport: caller.transport,
             hasState: self.hasState, isNameTaken: self.isNameTaken)
         }
       }
     case .OP_CREATE_SESSION:
       try run.run(CREATE_SESSION.self, &encoder) { arguments throws(Nfsstat4) in
-        try self.checkPort(of: caller, for: .client(arguments.clientid))
+        try self.checkAccess(of: caller, for: .client(arguments.clientid))
         var random = SystemRandomNumberGenerator()
         return try self.change { table throws(Nfsstat4) in
           try table.createSession(
@@ -284,7 +289,7 @@ public final class SessionService: Sendable {
       // It must be the only operation, without SEQUENCE (RFC 8881 §18.34.3).
       guard run.operationCount == 1 else { throw OperationFailure(.NFS4ERR_NOT_ONLY_OP) }
       try run.run(BIND_CONN_TO_SESSION.self, &encoder) { arguments throws(Nfsstat4) in
-        try self.checkPort(of: caller, for: .session(arguments.sessid))
+        try self.checkAccess(of: caller, for: .session(arguments.sessid))
         return try self.change { table throws(Nfsstat4) in
           try table.bindConnToSession(arguments, connection: connection, now: now)
         }
@@ -293,7 +298,7 @@ public final class SessionService: Sendable {
       try performDestroySession(&run, &encoder)
     case .OP_DESTROY_CLIENTID:
       try run.run(DESTROY_CLIENTID.self, &encoder) { arguments throws(Nfsstat4) in
-        try self.checkPort(of: caller, for: .client(arguments.clientid))
+        try self.checkAccess(of: caller, for: .client(arguments.clientid))
         let hasState = self.hasState(arguments.clientid)
         return try self.change { table throws(Nfsstat4) in
           try table.destroyClientid(arguments, hasState: hasState)
@@ -314,7 +319,7 @@ public final class SessionService: Sendable {
     let (ticket, connection, isLast) = (run.ticket, run.connection, run.isLastOperation)
     let caller = run.caller
     try run.run(DESTROY_SESSION.self, &encoder) { arguments throws(Nfsstat4) in
-      try self.checkPort(of: caller, for: .session(arguments.sessionid))
+      try self.checkAccess(of: caller, for: .session(arguments.sessionid))
       // A COMPOUND may destroy its own session only in its last operation (RFC 8881 §18.37.3).
       guard ticket?.sessionid != arguments.sessionid || isLast else { throw .NFS4ERR_NOT_ONLY_OP }
       return try self.change { table throws(Nfsstat4) in
@@ -359,6 +364,12 @@ public final class SessionService: Sendable {
     }
   }
 
+  /// Refuses a request that names a client owner, client ID or session that its caller may not use.
+  private func checkAccess(of caller: Caller, for target: SessionTable.Target) throws(Nfsstat4) {
+    try checkPort(of: caller, for: target)
+    if table.withLock({ $0.isForeign(target, to: caller) }) { throw target.refusal }
+  }
+
   /// Refuses an unprivileged caller that refers to a privileged client.
   /// - Throws: NFS4ERR_CLID_INUSE for an owner; a client ID or session appears not to exist.
   private func checkPort(of caller: Caller, for target: SessionTable.Target) throws(Nfsstat4) {
@@ -374,11 +385,7 @@ public final class SessionService: Sendable {
     }
     guard isRefused else { return }
     onUnprivileged(caller)
-    switch target {
-    case .owner: throw .NFS4ERR_CLID_INUSE
-    case .client: throw .NFS4ERR_STALE_CLIENTID
-    case .session: throw .NFS4ERR_BADSESSION
-    }
+    throw target.refusal
   }
 
   /// Modifies the table under the lock, then notifies the role of any clients that were dropped.

@@ -47,6 +47,11 @@ public struct SessionTable: Sendable {
   /// Returns the client with this ID.
   public func client(_ clientid: Clientid4) -> ClientRecord? { clients[clientid] }
 
+  /// Records that a client has entered an export, and returns whether that was the first time.
+  public mutating func noteMount(of export: UInt32, by clientid: Clientid4) -> Bool {
+    clients[clientid]?.mountedExports.insert(export).inserted ?? false
+  }
+
   /// Whether a client exists. Cheaper than copying its record.
   public func knows(_ clientid: Clientid4) -> Bool { clients.index(forKey: clientid) != nil }
 

@@ -59,14 +59,16 @@ package struct DirectoryCache: Sendable {
     case unavailable
   }
 
-  /// A client address and port type (reserved or not) that the MDS has allowed to use an export.
+  /// A client address, port type and transport that the MDS has allowed to use an export.
   private struct Admission: Hashable {
     let address: HostAddress
     let isPrivileged: Bool
+    let transport: TransportSecurity?
     let export: UInt32
 
     init(_ caller: Caller, _ handle: NfsFh4) {
       (address, isPrivileged, export) = (caller.address, caller.isPrivileged, handle.exportID)
+      transport = caller.transport
     }
   }
 

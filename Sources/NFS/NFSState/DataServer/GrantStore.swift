@@ -112,14 +112,15 @@ package final class GrantStore: Sendable {
   /// - Returns: nil unless the grant is known to be valid for this READ. The caller must then
   ///   request a grant from the MDS.
   package func insertSigned(
-    _ key: GrantKey, from client: HostAddress, blockBytes: Int, now: Duration,
+    _ key: GrantKey, from client: HostAddress, over transport: TransportSecurity = .plain,
+    blockBytes: Int, now: Duration,
     isAuthentic: (_ code: [UInt8], _ message: [UInt8]) -> Bool
   ) -> Grant? {
     guard lease.isValid(now: now), let cookie,
       let registration = table.withLock({ $0.registration }),
       let signed = SignedGrant(
         handle: key.handle, cookie: cookie, registration: registration, client: client,
-        isAuthentic: isAuthentic),
+        transport: transport, isAuthentic: isAuthentic),
       key.isPrivileged || !signed.needsReservedPort
     else { return nil }
     // Copy the filehandle, so that the long-lived key does not retain the receive buffer.

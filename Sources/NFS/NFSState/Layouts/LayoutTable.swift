@@ -64,6 +64,11 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
     return layouts[other].map { $0.recalled == nil } ?? false
   }
 
+  /// Returns the ID of the data server that a client's layout for a file names.
+  public func dataServer(of file: NfsFh4, for clientid: Clientid4) -> UInt64? {
+    layoutByKey[ClientFile(clientid: clientid, file: file)].flatMap { layouts[$0]?.dataServer }
+  }
+
   /// Checks that a stateid is the current or an earlier stateid of the client's layout for the
   /// file.
   /// - Throws: NFS4ERR_BAD_STATEID.

@@ -75,7 +75,7 @@ public final class Export: Sendable {
     rules.withLock { $0 }.definition.isClientAllowed(address)
   }
 
-  /// Whether both the caller's address and its source port may use the export.
+  /// Whether the caller's address, source port and transport may use the export.
   func admits(_ caller: Caller) -> Bool {
     let rules = rules.withLock { $0 }
     let admitsPort =
@@ -83,6 +83,8 @@ public final class Export: Sendable {
       ? rules.definition.servesMetadata && !rules.definition.isWritable
       : caller.isPrivileged || !rules.definition.isSecure
     return admitsPort && rules.definition.isClientAllowed(caller.address)
+      && rules.definition.acceptsTransport(of: caller)
+      && caller.proxy.map(rules.definition.isClientAllowed) != false
   }
 
   /// Whether at least some clients may write.
@@ -93,6 +95,7 @@ public final class Export: Sendable {
   func isWritable(for caller: Caller) -> Bool {
     let rules = rules.withLock { $0 }
     return rules.definition.isWritable && rules.definition.isWriter(caller.address)
+      && caller.proxy.map(rules.definition.isWriter) != false
   }
 
   /// The identity under which a principal's requests are carried out.

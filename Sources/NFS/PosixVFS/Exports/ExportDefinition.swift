@@ -1,5 +1,6 @@
 import Support
 import Crypto
+import VFS
 
 /// The configuration of one exported directory.
 public struct ExportDefinition: Sendable {
@@ -24,6 +25,8 @@ public struct ExportDefinition: Sendable {
   public var isWriter: @Sendable (_ address: HostAddress) -> Bool = { _ in true }
   /// Whether only privileged callers may use the export: see `Caller.isPrivileged`.
   public var isSecure = true
+  /// The transport security modes that clients may use.
+  public var transports = TransportSecurity.allCases
   /// Whether supplementary groups come from this host's user database instead of the request.
   public var managesGroups = false
   /// Whether clients that state no preference get write delegations.
@@ -50,6 +53,11 @@ public struct ExportDefinition: Sendable {
   public var hasServeRules: Bool
   /// Whether the peer on a client's node also serves names and attributes.
   public var servesMetadata = false
+  /// Whether peers also serve files that not every user of the export may read.
+  public var servesPrivateFiles = false
+  /// For an address that `isPeerAllowed` admits, the prefix length of a network around it that is
+  /// admitted entirely.
+  public var peerPrefixBits: @Sendable (_ address: HostAddress) -> Int = { 8 * $0.count }
 
   /// - Parameters:
   ///   - path: the absolute path of an existing directory.
@@ -70,6 +78,10 @@ public struct ExportDefinition: Sendable {
     self.isClientAllowed = isClientAllowed
     self.mayServe = mayServe ?? { _, _ in true }
     hasServeRules = mayServe != nil
+  }
+
+  func acceptsTransport(of caller: Caller) -> Bool {
+    caller.transport.map { transports.contains($0) } ?? true
   }
 
   /// The rule that maps callers to local identities.

@@ -134,6 +134,7 @@ public final class ExportRegistry: Sendable {
     for (export, definition) in zip(next.exports, definitions) { export.adopt(definition) }
     serveRules.excludedNames.withLock { $0.forget() }
     served.withLock { $0 = next }
+    serveRules.permissionsChanged(of: nil)
     for export in added { fileSystems.note(export.rootMount.rootIdentity, of: export) }
     for export in next.exports { removedFiles.prepare(on: export.rootMount, of: export) }
     findAliases(next.exports)

@@ -8,7 +8,7 @@ final class FileOpener: Sendable {
   private let cache: DescriptorCache
   private let removedFiles: RemovedFiles
   private let permissions: AccessControl
-  private let serveRules: ServeRules
+  let serveRules: ServeRules
   private let storage: StableStorage
 
   init(
@@ -133,7 +133,7 @@ final class FileOpener: Sendable {
     // Commit data from a request that outlived CLOSE or that opened the file only for itself.
     if isUncommitted { try? storage.synchronize(descriptor) }
     // If the file has outgrown the size limit for peers, this check records it as excluded.
-    if access.contains(.write) { _ = serveRules.mayBeServedByPeers(object) }
+    if access.contains(.write) { _ = serveRules.isSelected(object) }
     guard let last = cache.objects.withLock({ $0.unpin(object, for: access) }) else { return }
     removedFiles.release(last)
   }

@@ -11,7 +11,7 @@ extension FileWriter {
     var set = Bitmap4()
     do throws(Nfsstat4) {
       let (file, identity) = try permissions.checkModifiable(object, caller)
-      _ = try host.liveStatus(of: object, file)
+      let before = try host.liveStatus(of: object, file)
       let new = try NewAttributes(
         attributes, supported: file.mount.supportedAttributes, type: object.type,
         isNew: false)
@@ -34,6 +34,9 @@ extension FileWriter {
           return error
         }
       }.result
+      if new.mode != nil || new.acl != nil || new.uid != nil || new.gid != nil {
+        opener.serveRules.permissionsChanged(of: before)
+      }
       try storage.synchronize(file, object.type, through: open)
       return SetAttributesResult(status: status, set: set)
     } catch {

@@ -36,6 +36,7 @@ final class NameResolver: Sendable {
     if let child = registry.node(of: directory)?.child(name) {
       guard child.isVisible(to: caller) else {
         try permissions.checkPort(of: caller, for: child.exports)
+        try permissions.checkTransport(of: caller, for: child.exports, else: .NFS4ERR_WRONGSEC)
         throw .NFS4ERR_NOENT
       }
       return try resolver.objectAt(child, for: caller)

@@ -153,6 +153,7 @@ struct NamespaceMutator: NamespaceMutation {
       }.change
     }.change
     isMoved = true
+    serveRules.permissionsChanged(of: source.status)
     if let target { forget(newName, in: to, of: target) }
     if let indexed {
       record(newName, in: to, of: indexed)
@@ -311,6 +312,7 @@ struct NamespaceMutator: NamespaceMutation {
   /// Updates the index and caches after a name was unlinked, and drops the object if that was its
   /// last link. An open file stays usable.
   private func forget(_ name: [UInt8], in parent: PosixObject.File, of entry: Entry) {
+    serveRules.recheck(entry.status)
     guard let status = try? host.status(of: entry.descriptor) else { return }
     let isGone = status.nlink == 0 || status.isDirectory
     // If the export is an NFS mount, the local NFS client silly-renames a removed file for as long
