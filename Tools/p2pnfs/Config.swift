@@ -1,6 +1,8 @@
+import AdminAPI
 import ArgumentParser
 import Commands
 import Glibc
+import NodeIdentity
 import Settings
 import Telemetry
 
@@ -26,7 +28,7 @@ struct Config: ParsableCommand {
       abstract: "Validate a configuration file and report all of its problems.",
       discussion: """
         Prints one line per problem, with its file, line and key, and exits with status 78 if \
-        there are any. The cluster key file and the admin token file are also checked if they \
+        there are any. The key, token and certificate files are also checked if they \
         exist on this machine. A missing export directory is reported but is not an error, because \
         its file system may be mounted later.
         """)
@@ -38,16 +40,27 @@ struct Config: ParsableCommand {
 
     func run() throws {
       let settings = try Config.load(file)
-      do throws(ConfigurationError) {
-        let secrets = [settings.keyFile, settings.admin.tokenFile].compactMap(\.self)
+      do {
+        let secrets = [settings.keyFile].compactMap(\.self) + settings.admin.files
         if let keyFile = settings.keyFile, KeyFile.exists(file: keyFile) {
           _ = try KeyFile.load(file: keyFile)
         }
-        if let tokenFile = settings.admin.tokenFile, KeyFile.exists(file: tokenFile) {
+        for tokenFile in settings.admin.tokenFiles where KeyFile.exists(file: tokenFile) {
           _ = try TokenFile.load(file: tokenFile)
         }
+        if let tls = settings.admin.tls, KeyFile.exists(file: tls.keyFile) {
+          _ = try AdminTLS(certificateFile: tls.certificateFile, keyFile: tls.keyFile)
+        }
+        let certificates = settings.tls.files.paths
+        let credentials = NodeCredentials()
+        if certificates.allSatisfy({ KeyFile.exists(file: $0) }) {
+          try credentials.load(settings.tls.files, role: settings.role)
+        }
         print("\(file): valid (\(settings.summary))")
-        for secret in secrets where !KeyFile.exists(file: secret) {
+        if credentials.certificate?.isExpired == true {
+          print("warning: the certificate in tls.cert_file has expired; other nodes will refuse it")
+        }
+        for secret in secrets + certificates where !KeyFile.exists(file: secret) {
           print("not checked: \(secret) does not exist on this machine")
         }
         for path in settings.exportedPaths where access(path, F_OK) != 0 {

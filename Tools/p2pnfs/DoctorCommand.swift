@@ -17,7 +17,7 @@ struct DoctorCommand: AsyncParsableCommand {
       host name, interfaces and the clock. For each mount it checks the pNFS state, asks the \
       server what it knows about this client, and connects to the data servers.
 
-      On a node it also checks ports, files and capabilities, proves the key to the metadata \
+      On a node it also checks ports, files and capabilities, authenticates to the metadata \
       server, tests TCP and UDP to other members, and has them connect back to this node's \
       advertised addresses. If the daemon is running, its current problems are listed too.
 
@@ -55,9 +55,15 @@ struct DoctorCommand: AsyncParsableCommand {
   private func examineNode(_ settings: NodeSettings?) async -> [Finding] {
     var admin = node.isGiven ? node.node : settings?.admin.listen ?? node.node
     if admin.isEverywhere { admin.host = "127.0.0.1" }
-    let client = AdminClient(host: admin.host, port: admin.port, timeout: .seconds(3))
+    let client = node.client(of: admin, timeout: .seconds(3))
     var values = settings?.values
-    var status = try? await client.status()
+    var status: StatusDocument?
+    var refusal: String?
+    do throws(AdminClient.Failure) {
+      status = try await client.status()
+    } catch {
+      if case .refused(let reason) = error { refusal = reason }
+    }
     // Another daemon on this machine may have the admin port.
     if let role = values?["role"], status?.role != role { status = nil }
     if values == nil, status != nil, let reply = try? await client.get("/v1/settings") {
@@ -68,9 +74,13 @@ struct DoctorCommand: AsyncParsableCommand {
     var findings: [Finding] = []
     if let settings {
       findings += NodeCheck.findings(
-        settings, writesToDisk: config != nil && !noDisk, daemonIsRunning: status != nil)
+        settings, writesToDisk: config != nil && !noDisk,
+        daemonIsRunning: status != nil || refusal != nil)
     }
     findings += await values.flatMap { ClusterCheck(values: $0) }?.findings() ?? []
+    if let refusal {
+      return findings + [Finding(.advice, "the daemon's problems are not listed", remedy: refusal)]
+    }
     guard let status else {
       guard settings != nil || node.isGiven else { return findings }
       return findings + [

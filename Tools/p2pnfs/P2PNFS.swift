@@ -13,7 +13,7 @@ struct P2PNFS: AsyncParsableCommand {
       This tool inspects and controls running nodes and prepares their configuration.
 
       These commands must be sent to the metadata server: top, peers, clients, map, why, warm, \
-      check, evict, pin, jobs. Commands that change state need the admin token (admin.token_file).
+      check, evict, pin, jobs. Run them as root on the node, or pass a token with --token-file.
 
       Getting started:
         p2pnfs key new --output /etc/p2pnfs/key     # copy the key to every node
@@ -42,6 +42,6 @@ struct P2PNFS: AsyncParsableCommand {
           Warm.self, Check.self, Evict.self, Pin.self, Unpin.self, Jobs.self,
         ]),
       CommandGroup(name: "Node", subcommands: [Drain.self, Undrain.self, Serve.self]),
-      CommandGroup(name: "Configuration", subcommands: [Config.self, Key.self]),
+      CommandGroup(name: "Configuration", subcommands: [Config.self, Key.self, TLS.self]),
     ])
 }

@@ -13,6 +13,8 @@ public struct ClusterCheck: Sendable {
   private static let failureLimit = 5
   private static let udpRemedy =
     "allow UDP to this port between all nodes in both directions; until then gossip uses TCP"
+  private static let serverIsDown = Finding(
+    .advice, "this server cannot be queried, so the network is not tested")
 
   /// Nil on the metadata server.
   private let mds: HostPort?
@@ -20,17 +22,17 @@ public struct ClusterCheck: Sendable {
   private let listen: Endpoint
   private let gossipListen: Endpoint
   private let advertised: [HostPort]
-  private let keyFile: String
+  private let values: [String: String]
 
   /// - Parameter values: the node's settings by key, as `NodeSettings.values` or the admin API
   ///   give them.
-  /// - Returns: nil for a node without a cluster key.
+  /// - Returns: nil for a node with neither a cluster key nor a site certificate.
   public init?(values: [String: String]) {
-    guard let keyFile = values["gossip.key_file"],
+    guard values["gossip.key_file"] != nil || values["tls.cert_file"] != nil,
       let listen = values["listen"].flatMap({ Endpoint($0) }),
       let gossipListen = values["gossip.listen"].flatMap({ Endpoint($0) })
     else { return nil }
-    (self.keyFile, self.listen, self.gossipListen) = (keyFile, listen, gossipListen)
+    (self.values, self.listen, self.gossipListen) = (values, listen, gossipListen)
     mds = values["mds"].flatMap { Endpoint($0) }.map { HostPort(host: $0.host, port: $0.port) }
     serves = values["serve"] != "false"
     let list = mds == nil ? "" : values["advertise"] ?? ""
@@ -41,39 +43,35 @@ public struct ClusterCheck: Sendable {
 
   /// Runs the tests, which takes a few seconds where packets are dropped.
   public func findings() async -> [Finding] {
-    guard let keys = try? KeyFile.load(file: keyFile).keys else {
-      return [
-        Finding(
-          .advice, "the cluster's network is not tested, because \(keyFile) cannot be used",
-          remedy: "run this command as root")
-      ]
-    }
-    let prober = Prober(keys: keys, group: MultiThreadedEventLoopGroup.singleton)
-    var findings: [Finding] = []
-    var daemon: MembersReply?
-    do throws(ConnectionFault) {
-      let loopback = listen.host.contains(":") ? "::1" : "127.0.0.1"
-      let address = HostPort(host: listen.isEverywhere ? loopback : listen.host, port: listen.port)
-      if listen.port != 0 { daemon = try await prober.members(at: address).reply }
+    let identity: IdentityCheck
+    do {
+      identity = try IdentityCheck(values: values)
     } catch {
-      if error == .wrongKey {
-        findings.append(
-          Finding(
-            .bad, "the running daemon uses another cluster key than \(keyFile)",
-            remedy: "reload the daemon (SIGHUP) if the file is correct"))
-      }
+      let finding = Finding(
+        .advice, "the cluster's network is not tested: \(error)", remedy: "run this command as root"
+      )
+      let server = values["mds"].flatMap { Endpoint($0) }
+      return [finding] + (server.map { [Sockets.reach($0, "the metadata server (mds)")] } ?? [])
     }
-    guard let mds else { return await findings + examineServer(daemon, prober) }
-    return await findings + examinePeer(daemon, mds: mds, prober, keys: keys)
+    let loopback = listen.host.contains(":") ? "::1" : "127.0.0.1"
+    let own = HostPort(host: listen.isEverywhere ? loopback : listen.host, port: listen.port)
+    do throws(ConnectionFault) {
+      let (findings, access) = try await identity.authenticate(at: mds ?? own)
+      guard let access else { return findings }
+      let daemon = try? await access.prober.members(at: own).reply
+      guard let mds else { return await findings + examineServer(daemon, access.prober) }
+      return await findings + examinePeer(daemon, mds: mds, access.prober, keys: access.gossipKeys)
+    } catch {
+      return [mds.map { Self.finding(error, ofServer: $0) } ?? Self.serverIsDown]
+    }
   }
 
   // MARK: Roles
 
   private func examineServer(_ daemon: MembersReply?, _ prober: Prober) async -> [Finding] {
-    guard let daemon, let own = daemon.own, !daemon.members.isEmpty else {
-      let reason =
-        daemon == nil ? "this server cannot be queried" : "no peer has joined this server"
-      return [Finding(daemon == nil ? .advice : .good, "\(reason), so the network is not tested")]
+    guard let daemon else { return [Self.serverIsDown] }
+    guard let own = daemon.own, !daemon.members.isEmpty else {
+      return [Finding(.good, "no peer has joined this server, so the network is not tested")]
     }
     let (findings, reached) = await testPeers(daemon.members, prober)
     let request = ProbeRequest(tcp: [own.service], udp: own.gossip)
@@ -88,13 +86,13 @@ public struct ClusterCheck: Sendable {
     do throws(ConnectionFault) {
       server = try await prober.members(at: mds)
     } catch {
-      return [Self.finding(error, ofServer: mds, keyFile: keyFile)]
+      return [Self.finding(error, ofServer: mds)]
     }
-    var findings = [Finding(.good, "the metadata server \(mds) accepts the key in \(keyFile)")]
+    var findings = [Finding(.good, "the metadata server \(mds) accepts this node as a member")]
     do throws(ConnectionFault) {
       _ = try await prober.clientStatus(at: mds)
     } catch {
-      // The key was accepted above, so this refusal concerns the address.
+      // CLIENT_STATUS needs no authentication, so the MDS must have refused this node's address.
       if error == .wrongKey {
         findings.append(
           Finding(
@@ -138,18 +136,11 @@ public struct ClusterCheck: Sendable {
     return findings
   }
 
-  private static func finding(
-    _ fault: ConnectionFault, ofServer mds: HostPort, keyFile: String
-  ) -> Finding {
-    guard fault == .wrongKey else {
-      return Finding(
-        .bad, "the metadata server \(mds) cannot be used: \(fault.text)",
-        remedy: fault.remedy
-          ?? "check that it is running, that 'mds' is its address, and that firewalls allow TCP")
-    }
-    return Finding(
-      .bad, "the metadata server \(mds) does not accept the key in \(keyFile)",
-      remedy: "copy the file that gossip.key_file names on the metadata server to this node")
+  private static func finding(_ fault: ConnectionFault, ofServer mds: HostPort) -> Finding {
+    Finding(
+      .bad, "the metadata server \(mds) cannot be used: \(fault.text)",
+      remedy: fault.remedy
+        ?? "check that it is running, that 'mds' is its address, and that firewalls allow TCP")
   }
 
   // MARK: From this node to others

@@ -10,7 +10,7 @@ public enum MountCheck {
 
   /// Asks each mounted server about this host and connects to the data servers.
   public static func findings(_ machine: Machine) async -> [Finding] {
-    let prober = Prober(keys: [], group: MultiThreadedEventLoopGroup.singleton)
+    let prober = Prober(group: MultiThreadedEventLoopGroup.singleton)
     let mounts = NFSMount.all(machine)
     let servers = Array(mounts.map(\.server).uniqued().prefix(serverLimit))
     let statuses = await servers.concurrentMap { server -> Result<ClientStatus, ConnectionFault> in

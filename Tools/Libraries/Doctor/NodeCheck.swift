@@ -3,7 +3,7 @@ import Settings
 
 /// Checks whether this machine can run the node that a configuration describes.
 public enum NodeCheck {
-  /// Checks ports, files, the cache disk, capabilities and the connection to the MDS.
+  /// Checks ports, files, the cache disk and capabilities.
   /// - Parameters:
   ///   - writesToDisk: whether to measure the cache disk with a temporary 64 MiB file.
   ///   - daemonIsRunning: whether the node's ports are expected to be in use.
@@ -15,7 +15,7 @@ public enum NodeCheck {
     }
     var findings: [Finding] = []
     if let keyFile = settings.keyFile { findings.append(key(keyFile)) }
-    if let tokenFile = settings.admin.tokenFile { findings.append(token(tokenFile)) }
+    findings += settings.admin.tokenFiles.map { token($0) }
     switch settings {
     case .mds(let settings):
       findings += Capabilities.findings(Machine.this)
@@ -25,7 +25,7 @@ public enum NodeCheck {
         port(settings.gossip.listen, .datagram, "gossip (gossip.listen)"),
       ]
     case .peer(let settings):
-      let secrets = [settings.keyFile, settings.admin.tokenFile].compactMap { $0 }
+      let secrets = [settings.keyFile].compactMap { $0 } + settings.admin.files
       findings += secrets.compactMap { otherOwner(of: $0, than: "p2pnfs") }
       findings.append(cacheCapacity(settings.cache))
       if writesToDisk { findings.append(DiskSpeed.finding(directory: settings.cache.path)) }
@@ -33,12 +33,11 @@ public enum NodeCheck {
         port(settings.listen, .stream, "NFS (listen)"),
         port(settings.gossip.listen, .datagram, "gossip (gossip.listen)"),
       ]
-      // With a usable key, `ClusterCheck` tests this connection and reports its failure.
-      if (try? KeyFile.load(file: settings.keyFile)) == nil {
-        findings.append(Sockets.reach(settings.mds, "the metadata server (mds)"))
-      }
     }
     findings.append(port(settings.admin.listen, .stream, "admin API (admin.listen)"))
+    if let metrics = settings.admin.metricsListen {
+      findings.append(port(metrics, .stream, "metrics (admin.metrics_listen)"))
+    }
     return findings
   }
 

@@ -26,10 +26,7 @@ public struct ImportCluster: Sendable {
   public let origin: Node
   public let nodes: [Node]
   private let originLog = RPCLog()
-  /// The traffic of the last node.
-  private let nodeLog = RPCLog()
   private let originLink: Wiretap
-  private let nodeLink: Wiretap
 
   /// Creates the machines. `nodeCount` must be at least 2.
   public init(on network: Network, nodeCount: Int) async throws {
@@ -39,7 +36,6 @@ public struct ImportCluster: Sendable {
     for number in 1...nodeCount { nodes.append(try await network.node("node\(number)")) }
     self.nodes = nodes
     originLink = try await Wiretap(on: origin) { [originLog] in originLog.observe($0) }
-    nodeLink = try await Wiretap(on: nodes[nodeCount - 1]) { [nodeLog] in nodeLog.observe($0) }
   }
 
   /// Starts an MDS and empty peers, measures the stages in order, and stops the daemons.
@@ -66,7 +62,7 @@ public struct ImportCluster: Sendable {
         originLink.setRoundTrip(stage == .distant ? roundTrip : .zero)
         defer { originLink.setRoundTrip(.zero) }
         var run = ImportRun(workload: workload, mode: mode, stage: stage)
-        let calls = try await measure(&run, at: mds, client)
+        let calls = try await measure(&run, at: mds, lastPeer: daemons.dropFirst().last, client)
         try await report(run, calls)
       }
     } catch {
@@ -77,12 +73,13 @@ public struct ImportCluster: Sendable {
   }
 
   private func measure(
-    _ run: inout ImportRun, at mds: Daemon,
+    _ run: inout ImportRun, at mds: Daemon, lastPeer: Daemon?,
     _ client: @escaping @Sendable (Int) async throws -> Duration
   ) async throws -> [ObservedCall] {
     let indices = run.stage == .first || run.stage == .again ? 0..<1 : 1..<nodes.count
+    let memberCalls = try await Self.memberCalls(of: mds)
+    let peerRequests = try await Self.requestCount(of: lastPeer)
     try originLog.take()
-    try nodeLog.take()
     let (counters, cpuSeconds) = (try await origin.counters(), try mds.cpuSeconds())
     run.seconds = try await withThrowingTaskGroup(of: Duration.self) { group in
       for index in indices { group.addTask { try await client(index) } }
@@ -91,9 +88,9 @@ public struct ImportCluster: Sendable {
     // Wait for the revocations that follow the unmount. The wait is bounded, because periodic
     // reports may keep the link busy.
     for _ in 0..<10 {
-      let count = originLog.callCount
+      let count = originLog.segmentCount
       try await Task.sleep(for: .milliseconds(200))
-      if originLog.callCount == count { break }
+      if originLog.segmentCount == count { break }
     }
     let share = 1 / Double(indices.count)
     run.cpuSeconds = (try mds.cpuSeconds() - cpuSeconds) * share
@@ -108,14 +105,34 @@ public struct ImportCluster: Sendable {
       run.operations[name, default: 0] += 1
       if name == "READ" || name == "READ_PLUS", let file = call.handle { files.insert(file) }
     }
+    for (name, total) in try await Self.memberCalls(of: mds) where total != memberCalls[name] {
+      run.operations["member " + name, default: 0] += total - (memberCalls[name] ?? 0)
+    }
     run.operations = run.operations.mapValues { $0 * share }
-    run.rpcs = Double(traffic.calls.count) * share
+    run.rpcs = run.operations.values.reduce(0, +)
     run.filesRead = files.count
     if indices.lowerBound > 0 {
-      run.peerRequests = try nodeLog.take().calls
-        .count { $0.isBetweenMembers && $0.source == nodes.last?.address }
+      run.peerRequests = try await Self.requestCount(of: lastPeer) - peerRequests
     }
     return traffic.calls
+  }
+
+  /// Returns a daemon's own count of the calls on its member connections, by procedure.
+  private static func memberCalls(
+    of daemon: Daemon, directions: Set<Substring> = ["sent", "received"]
+  ) async throws -> [String: Double] {
+    let metrics = String(decoding: try await daemon.get("/metrics"), as: UTF8.self)
+    var counts: [String: Double] = [:]
+    for match in metrics.matches(of: #/p2pnfs_member_calls_(\w+)_total\{procedure="(\w+)"\} (\S+)/#)
+    where directions.contains(match.1) {
+      counts[String(match.2), default: 0] += Double(match.3) ?? 0
+    }
+    return counts
+  }
+
+  private static func requestCount(of peer: Daemon?) async throws -> Int {
+    guard let peer else { return 0 }
+    return Int(try await memberCalls(of: peer, directions: ["sent"]).values.reduce(0, +))
   }
 
   private func startMDS(_ mode: ImportMode, root: String, scratch: String) async throws -> Daemon {

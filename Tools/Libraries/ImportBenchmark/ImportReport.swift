@@ -156,5 +156,6 @@ public struct ImportReport: Encodable, Sendable {
     }
     rows.append(["(gossip datagrams)"] + runs.map { cell($0.datagrams) })
     return TextTable.lines(rows)
+      + ["Clients' RPCs are counted on the link. Members' RPCs use TLS, so the daemons count them."]
   }
 }

@@ -6,13 +6,10 @@ import ONCRPC
 import Synchronization
 import XDR
 
-/// One RPC that crossed a link, in either direction and of any program.
+/// One RPC that crossed a link in clear text, in either direction and of any program.
 public struct ObservedCall: Sendable {
   /// The caller's IPv4 address.
   public var source: String
-  /// Whether the connection is between cluster members, that is, it has carried a block protocol
-  /// call.
-  public var isBetweenMembers: Bool
   public var call: RPCCall
   public var sent: ContinuousClock.Instant
   public var replied: ContinuousClock.Instant?
@@ -76,13 +73,14 @@ public struct ObservedCall: Sendable {
   }
 }
 
-/// Reassembles the TCP streams on a link and collects their RPCs.
+/// Reassembles the TCP streams on a link and collects their RPCs. It skips TLS connections.
 final class RPCLog: Sendable {
   /// Everything that crossed the link in an interval.
   struct Traffic {
     var calls: [ObservedCall] = []
     /// The number of UDP datagrams, which carry gossip.
     var datagramCount = 0
+    var segmentCount = 0
     /// The number of records that were not RPC messages.
     var malformedCount = 0
   }
@@ -98,7 +96,7 @@ final class RPCLog: Sendable {
   private struct Stream {
     private static let keptBytes = 4096
     var next: UInt32
-    var isBetweenMembers = false
+    var isEncrypted = false
     var unanswered: [UInt32: Int] = [:]
     /// Segments by sequence number that have not been consumed, because an earlier one is missing.
     var segments: [UInt32: ArraySlice<UInt8>] = [:]
@@ -108,6 +106,7 @@ final class RPCLog: Sendable {
 
     /// Adds a segment, which may be early or repeated, and returns the records that it completes.
     mutating func add(_ payload: ArraySlice<UInt8>, at sequence: UInt32) -> [[UInt8]] {
+      guard !isEncrypted else { return [] }
       if payload.count > segments[sequence]?.count ?? 0 { segments[sequence] = payload }
       var records: [[UInt8]] = []
       while let (start, bytes) = segments.first(where: { Int32(bitPattern: next &- $0.key) >= 0 }) {
@@ -117,6 +116,9 @@ final class RPCLog: Sendable {
         while !rest.isEmpty {
           if mark.count < 4 {
             mark.append(rest.removeFirst())
+            // These bytes begin a TLS handshake. As a record mark they would announce 369 MB.
+            isEncrypted = mark == [0x16, 0x03]
+            guard !isEncrypted else { return records }
             if mark.count == 4 { missingBytes = Int(RPCLog.integer(mark[...]) & 0x7fff_ffff) }
           } else {
             let part = rest.prefix(missingBytes)
@@ -140,8 +142,8 @@ final class RPCLog: Sendable {
 
   private let state = Mutex(State())
 
-  /// The number of calls since the last ``take()``.
-  var callCount: Int { state.withLock { $0.traffic.calls.count } }
+  /// The number of TCP segments with data since the last ``take()``.
+  var segmentCount: Int { state.withLock { $0.traffic.segmentCount } }
 
   /// Returns the traffic since the last call of this method.
   /// - Throws: `LabError` if some of it could not be decoded, so that the count would be too low.
@@ -180,15 +182,15 @@ final class RPCLog: Sendable {
       .dropFirst(header + 4 * (number(header + 12, 1) >> 4))
     state.withLock { state in
       if number(header + 13, 1) & syn != 0 { state.streams[flow] = Stream(next: sequence &+ 1) }
+      if !payload.isEmpty { state.traffic.segmentCount += 1 }
       for record in state.streams[flow]?.add(payload, at: sequence) ?? [] {
         switch try? RPCMessage(record: ByteBuffer(bytes: record)) {
         case .call(let call):
-          if call.prog == BlockProtocol.program { state.streams[flow]?.isBetweenMembers = true }
           let index = state.traffic.calls.count
           state.streams[flow]?.unanswered[call.xid] = index
           let observed = ObservedCall(
             source: flow.source.prefix(4).map { "\($0)" }.joined(separator: "."),
-            isBetweenMembers: state.streams[flow]?.isBetweenMembers == true, call: call, sent: .now)
+            call: call, sent: .now)
           state.traffic.calls.append(observed)
         case .reply(let reply):
           if let index = state.streams[flow.reversed]?.unanswered.removeValue(forKey: reply.xid) {

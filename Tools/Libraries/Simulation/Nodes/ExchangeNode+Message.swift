@@ -5,8 +5,9 @@ import Support
 import Swarm
 
 extension ExchangeNode {
-  /// A request or reply, with the size of the daemons' real message: a call has 44 bytes of RPC
-  /// header and 40 for its MAC, and identifies a file in 68 bytes, including a 44-byte filehandle.
+  /// A request or reply, with about the size of the daemons' real message. A call has 44 bytes of
+  /// RPC header and an allowance of 40 for transport security, and identifies a file in 68 bytes,
+  /// including a 44-byte filehandle.
   public enum Message: SimulatedMessage {
     case locate(ExchangeCall, LocateRequest)
     case located(ExchangeCall, LocateReply)
