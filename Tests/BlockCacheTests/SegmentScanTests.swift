@@ -72,6 +72,12 @@ import Testing
     #expect(found.recordCount == 2 && found.corruptCount == 0)
   }
 
+  @Test("a segment whose successor's number would overflow is rejected")
+  func hugeNumber() {
+    var bytes = SegmentHeader(number: .max - 1, queue: .main, salt: 0).encoded()
+    #expect(throws: RecordError.fieldOutOfRange) { try SegmentHeader(decoding: &bytes) }
+  }
+
   @Test("a record forged inside a block's data is never found, even after a torn header")
   func forged() {
     // The file's author knows the format but not this segment's salt.

@@ -211,7 +211,7 @@ private func send(
     var number: UInt8 = 0
     for keys in [[key, otherKey], [otherKey, key], [otherKey]] {
       for node in [one.node, two.node] {
-        try await node.rotate(keys: keys)
+        try await node.rotate(keys: keys).get()
         number += 1
         one.node.broadcast([number])
         await two.wait { [number] in $0 == .delivered([number], from: one.id) }
@@ -219,7 +219,9 @@ private func send(
         await one.wait { [number] in $0 == .delivered([number], from: two.id) }
       }
     }
-    await #expect(throws: DatagramCipherError.noKeys) { try await one.node.rotate(keys: []) }
+    await #expect(throws: DatagramCipherError.noKeys) {
+      try await one.node.rotate(keys: []).get()
+    }
     #expect(one.node.statistics.cipher.refused[.unknownKey] == nil)
     await one.node.close()
     await two.node.close()

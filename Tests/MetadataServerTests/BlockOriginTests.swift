@@ -6,11 +6,13 @@ import Logging
 import NFSServer
 import NIOCore
 import NIOPosix
+import NodeIdentity
 import ONCRPC
 import Placement
 import RPC
 import Support
 import Telemetry
+import TestPKI
 import Testing
 
 @testable import PosixVFS
@@ -55,14 +57,12 @@ private struct ServedBlocks {
       export: BlockExport(tree: tree, signer: tree.blockSigner, metrics: metrics),
       exports: { tree.registry.exportIDs(forPeerAt: $0) }, pool: .singleton, threads: threads,
       metrics: metrics, logger: logger, clock: { .zero })
-    let keys = ClusterKeys([[UInt8](repeating: 1, count: 32)])
-    let calls = BlockCalls(proofs: ConnectionProofs(keys: keys), handler: origin) { _ in }
+    let calls = BlockCalls(handler: origin)
     let listener = try await RPCListener.bind(
       host: "127.0.0.1", port: 0, group: .singletonMultiThreadedEventLoopGroup,
       service: Service(calls: calls), limits: RPCConnectionLimits(), connectionLimit: 10,
-      logger: logger)
-    let member = try await TestMember(
-      port: try #require(listener.localAddress?.port), keys: keys)
+      security: TestPKI.shared.credentials(role: .mds), logger: logger)
+    let member = try await TestMember(port: try #require(listener.localAddress?.port))
     try await body(ServedBlocks(files: files, tree: tree, origin: origin, member: member))
     member.connection.close()
     await listener.close()
@@ -80,7 +80,8 @@ private struct ServedBlocks {
   func take(
     _ file: BlockFile1, _ index: UInt32 = 0, held: [UInt8]? = nil
   ) async throws -> FETCH1res {
-    let arguments = FETCH1args(file: file, index: index, flags: .NO_REDIRECT).withFingerprint(held)
+    var arguments = FETCH1args(file: file, index: index, flags: .NO_REDIRECT)
+    if let held { arguments.held = [held] }
     return try await FETCH1res(xdr: member.call(.FETCH, arguments.xdr))
   }
 
@@ -123,25 +124,23 @@ private struct ServedBlocks {
       #expect(whole.bytes.readableBytes > 0)
       var rest = whole
       rest.bytes = ByteBuffer()
-      let held = blockFingerprint(encoding: whole.encoding, whole.bytes)
+      let held = whole.manifest.digests[0]
       #expect(try await blocks.take(file, held: held) == .block(rest))
       #expect(try await blocks.take(file, held: held.reversed()) == .block(whole))
     }
   }
 
-  @Test("only a caller that sets FETCH1_BATCHES gets a batch")
-  func batches() async throws {
+  @Test("a request for several blocks gets the first of them")
+  func several() async throws {
     try await ServedBlocks.with { blocks in
-      let file = try blocks.named("file")
-      for flags: FETCH1args.Flags in [[.NO_REDIRECT, .BATCHES], .NO_REDIRECT] {
-        let arguments = FETCH1args(file: file, index: 0, flags: flags)
-        let answer = try await FETCH1res(xdr: blocks.member.call(.FETCH, arguments.xdr))
-        guard case .block(let block) = answer else {
-          Issue.record("no block")
-          return
-        }
-        #expect((block.batch != nil) == flags.contains(.BATCHES))
+      var arguments = FETCH1args(file: try blocks.named("file"), index: 0, flags: .NO_REDIRECT)
+      arguments.count = .max
+      let reply = try await FETCH1res(xdr: blocks.member.call(.FETCH, arguments.xdr))
+      guard case .block(let block) = reply else {
+        Issue.record("no block")
+        return
       }
+      #expect(block.index == 0)
     }
   }
 
@@ -224,7 +223,7 @@ private struct ServedBlocks {
   func reports() async throws {
     try await ServedBlocks.with { blocks in
       blocks.origin.onReport { member, address, json in
-        member == 77 && address == [127, 0, 0, 1] && json == Array("{}".utf8)
+        member.id == 77 && address == [127, 0, 0, 1] && json == Array("{}".utf8)
           ? Array("[]".utf8) : nil
       }
       await blocks.expectGarbage(.REPORT, REPORT1(json: ByteBuffer(string: "nonsense")).xdr)

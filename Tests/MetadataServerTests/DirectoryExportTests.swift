@@ -25,7 +25,9 @@ import VFS
     let history = ReclaimHistory()
     let clock = Mutex(Duration.zero)
 
-    func isProven(_ connection: ConnectionID, session: Sessionid4) -> Bool { true }
+    func member(on connection: ConnectionID) -> MemberIdentity? {
+      MemberIdentity(role: .peer, name: "peer", id: 7)
+    }
     func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool { false }
     func runOnExportThread(_ export: UInt32, _ work: @escaping @Sendable () -> Void) { work() }
     func runInBackground(_ queue: UInt64, _ work: @escaping @Sendable () -> Void) { work() }
@@ -72,7 +74,7 @@ import VFS
     let metrics = MetricRegistry(prefix: "test")
     blocks = BlockExport(tree: tree, signer: tree.blockSigner, metrics: metrics)
     directories = DirectoryExport(
-      operations: operations, signer: tree.blockSigner, metrics: metrics,
+      operations: operations, metrics: metrics,
       problems: ProblemTracker(logger: Logger(label: "test")), directoryLimit: 16
     ) { _, work in work(true) }
     blocks.directories = directories
@@ -93,14 +95,15 @@ import VFS
   private func fetch(_ name: ObjectName) throws -> ByteBuffer {
     let file = ExchangedFile(
       handle: name.handle.bytes, change: name.low, size: 1, blockBytes: 65536)
+    let verifier = try #require(BlockVerifier(publicKey: blocks.signingKey))
     var (object, index) = (ByteBuffer(), UInt32(0))
-    while object.readableBytes < SignedObject.size(startingWith: object) ?? 1 {
+    while object.readableBytes < FramedObject.size(startingWith: object) ?? 1 {
       let block = try blocks.read(file, index, for: peer)
-      object.writeImmutableBuffer(try #require(StoredBlock(block)).decompressed())
+      let key = BlockKey(version: file.version, index: index)
+      object.writeImmutableBuffer(try #require(verifier.open(block, as: key)).plain)
       index += 1
     }
-    let verifier = try #require(BlockVerifier(publicKey: blocks.signingKey))
-    return try #require(SignedObject.body(of: object, named: name, verifier: verifier))
+    return try #require(FramedObject.body(of: object))
   }
 
   private func entries() throws -> [String: DirectoryObject.Entry] {

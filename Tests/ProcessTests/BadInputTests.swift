@@ -2,6 +2,7 @@ import ClusterWire
 import Glibc
 import NFSv4
 import NIOCore
+import NodeIdentity
 import ONCRPC
 import RawNFS
 import Support
@@ -35,6 +36,7 @@ extension ProcessTests {
         return client.call(builder.finish()).record
       }
       let root = Void4()
+      let codes = KeyCodes1([[UInt8](repeating: 5, count: 32)])
       let attributes = Bitmap4(0xffff_ffff, 0xffff_ffff, 0xffff_ffff)
       let other = RawClient.parameters(ClientOwner4(verifier: 3, ownerid: Array("other".utf8)))
       return [
@@ -76,12 +78,8 @@ extension ProcessTests {
         compound {
           $0.append(PROXY_OPEN.self, RawClient.proxyOpen(handle, client: client.owner))
         },
-        client.blockCall(
-          .CHALLENGE,
-          CHALLENGE1args(nonce: .init(repeating: 5, count: 32), sessionid: client.session)
-            .xdr
-        ).record,
-        client.blockCall(.PROVE, PROVE1args(proof: .init(repeating: 6, count: 32)).xdr).record,
+        client.blockCall(.CLUSTER_INFO, codes.xdr).record,
+        client.blockCall(.JOIN, JOIN1args(request: [1], tokens: codes, name: "node").xdr).record,
         client.blockCall(.FETCH, RawClient.take(handle, change: 1).xdr).record,
       ]
     }
@@ -205,14 +203,12 @@ extension ProcessTests {
     func members() async throws {
       let cluster = try await Cluster.create()
       let mds = try await cluster.startMDS()
+      let member = try await RogueMember.join(cluster)
       try await cluster.stranger.inside {
         let address = cluster.mdsNode.address
         let barrage = try Barrage(to: address) {
-          let client = try RawClient(try RawConnection(to: address), owner: "member")
-          guard try client.prove(Cluster.key) == .PROVE1_OK else {
-            throw ProcessTestError("the right key was refused")
-          }
-          _ = try client.register(at: "10.77.0.9")
+          let client = try member.client(of: address)
+          try client.register(member.registration())
           return client
         }
         let handle = try barrage.client.lookup("large")
@@ -222,7 +218,7 @@ extension ProcessTests {
             112,
             {
               barrage.request(slot: 0) {
-                $0.append(REGISTER_DS.self, RawClient.registration(at: "10.77.0.9"))
+                $0.append(REGISTER_DS.self, member.registration())
               }
             }
           ),
@@ -246,9 +242,8 @@ extension ProcessTests {
           }
           try barrage.fire([record()])
         }
-        // The MAC is valid, so the server goes on to parse the arguments.
         func fire(_ procedure: BlockProtocol.Procedure, _ body: ByteBuffer) throws {
-          try barrage.fire([barrage.client.memberCall(procedure, body).record])
+          try barrage.fire([barrage.client.blockCall(procedure, body).record])
         }
         let file = RawClient.take(handle, change: change).file
         let bodies: [(BlockProtocol.Procedure, ByteBuffer)] = [
@@ -261,6 +256,8 @@ extension ProcessTests {
           (.PRIORITIZE, CANCEL1args(file: file, index: 1).xdr),
           (.DEADLOCK_PROBE, DEADLOCK_PROBE1args(file: file, index: 1, initiator: 1).xdr),
           (.STATUS, ByteBuffer()),
+          (.TRUST, TRUST1args().xdr),
+          (.RENEW, JOIN1args(request: try NodeKey().signingRequest()).xdr),
           (.SYNC, SYNC1(message: ByteBuffer(repeating: 1, count: 40)).xdr),
           (.REPORT_CORRUPT, REPORT_CORRUPT1args(member: 5).xdr),
           (.KEEP, KEEP1args(rules: 1, files: [5]).xdr),
@@ -278,17 +275,6 @@ extension ProcessTests {
           }
           try fire(procedure, body)
         }
-        // An invalid MAC closes the connection.
-        let member = try RawClient(
-          try RawConnection(to: cluster.mdsNode.address), owner: "another member")
-        guard try member.prove(Cluster.key) == .PROVE1_OK else {
-          throw ProcessTestError("the right key was refused")
-        }
-        var forged = member.memberCall(.STATUS, ByteBuffer()).arguments
-        forged.setInteger(UInt8(forged.getInteger(at: 20, as: UInt8.self) ?? 0) ^ 1, at: 20)
-        let refusal = try member.connection.call(member.blockCall(.STATUS, forged))
-        #expect(refusal.status == .authError(.AUTH_BADVERF))
-        #expect(try member.connection.isClosedByOtherSide())
       }
       #expect(mds.isRunning)
       await cluster.close()
@@ -371,7 +357,7 @@ extension ProcessTests {
         try expect(.progMismatch(low: 4, high: 4)) { $0.vers = .max }
         try expect(.procUnavail) { $0.proc = 2 }
         if target == .mds {
-          try expect(.progMismatch(low: 2, high: 2)) {
+          try expect(.progMismatch(low: 3, high: 3)) {
             $0.prog = BlockProtocol.program
             $0.vers = 1
           }

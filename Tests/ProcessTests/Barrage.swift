@@ -1,4 +1,3 @@
-import ClusterRPC
 import ClusterWire
 import NFSServer
 import NFSv4
@@ -101,17 +100,15 @@ final class Barrage {
       {
         client.slots[Int(sequence.slotid)] = sequence.sequenceid
       }
-    case (BlockProtocol.program, BlockProtocol.Procedure.CHALLENGE.rawValue):
-      _ = try CHALLENGE1res(xdr: reply.results)
-    case (BlockProtocol.program, BlockProtocol.Procedure.PROVE.rawValue):
-      _ = try PROVE1res(xdr: reply.results)
+    case (BlockProtocol.program, BlockProtocol.Procedure.FETCH.rawValue):
+      _ = try FETCH1res(xdr: reply.results)
+    case (BlockProtocol.program, BlockProtocol.Procedure.LOCATE.rawValue):
+      _ = try LOCATE1res(xdr: reply.results)
     case (BlockProtocol.program, BlockProtocol.Procedure.IDENTIFY.rawValue):
       _ = try IDENTIFY1res(xdr: reply.results)
     case (BlockProtocol.program, let number)
     where number != BlockProtocol.Procedure.NULL.rawValue:
-      guard reply.results.readableBytes >= MessageAuthenticator.overheadBytes else {
-        throw ProcessTestError("the reply has no valid MAC")
-      }
+      break
     default:
       guard reply.results.readableBytes == 0 else { throw ProcessTestError("NULL with results") }
     }

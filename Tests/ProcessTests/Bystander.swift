@@ -18,10 +18,12 @@ struct PeerReader {
 
   /// - Parameter node: the peer's node. Every data server accepts the same filehandle.
   init(
-    _ cluster: Cluster, owner: String, file: String = "large", at node: Node? = nil
+    _ cluster: Cluster, owner: String, file: String = "large", at node: Node? = nil,
+    usesTLS: Bool = false
   ) throws {
     content = try Data(contentsOf: URL(fileURLWithPath: cluster.exportPath + "/" + file))
-    atMDS = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: owner)
+    atMDS = try RawClient(
+      try RawConnection.asClient(of: cluster.mdsNode, usesTLS: usesTLS), owner: owner)
     let opened = try atMDS.open(file)
     stateid = opened.stateid
     var routed: NfsFh4?
@@ -36,7 +38,7 @@ struct PeerReader {
     }
     handle = routed
     atPeer = try RawClient(
-      try RawConnection(to: (node ?? cluster.peerNode).address), owner: owner)
+      try RawConnection.asClient(of: node ?? cluster.peerNode, usesTLS: usesTLS), owner: owner)
   }
 
   func read(offset: UInt64 = 0, count: UInt32 = 64) throws -> [UInt8] {

@@ -141,15 +141,20 @@ extension ProcessTests {
     }
 
     /// The watchdog is frozen too, so the peer is not killed and its connections stay open.
-    @Test("a peer that was frozen for longer than its lease sends no stale data on resuming")
-    func frozen() async throws {
+    @Test(
+      "a peer that was frozen for longer than its lease sends no stale data on resuming",
+      arguments: [false, true])
+    func frozen(usesTLS: Bool) async throws {
       let cluster = try await Cluster.create()
+      // The test's TLS client reads without backpressure, so the link must hold the replies back.
+      if usesTLS { try await cluster.peerNode.limit(megabitsPerSecond: 100) }
       let mds = try await cluster.startMDS(cluster.mds(access: "rw", more: "lease_seconds: 5"))
       chmod(cluster.exportPath + "/large", 0o666)
       let peer = try await cluster.startPeer()
       let (started, frozen, written) = (Flag(), Flag(), Flag())
       async let oldCount = cluster.stranger.inside {
-        try answersUnderWay(cluster, started: started, frozen: frozen, written: written)
+        try answersUnderWay(
+          cluster, usesTLS: usesTLS, started: started, frozen: frozen, written: written)
       }
       defer { frozen.set() }
       try await eventually("replies are in flight") { started.isSet }
@@ -260,9 +265,9 @@ private func firstAnswer(_ ask: (Int) throws -> [UInt8]) throws -> [UInt8] {
 /// frozen.
 /// - Returns: the number of replies with data that arrived after the write.
 private func answersUnderWay(
-  _ cluster: Cluster, started: Flag, frozen: Flag, written: Flag
+  _ cluster: Cluster, usesTLS: Bool, started: Flag, frozen: Flag, written: Flag
 ) throws -> Int {
-  let reader = try PeerReader(cluster, owner: "reader")
+  let reader = try PeerReader(cluster, owner: "reader", usesTLS: usesTLS)
   try reader.readWhole()
   let client = reader.atPeer
   let slots = 0..<min(60, client.slots.count)

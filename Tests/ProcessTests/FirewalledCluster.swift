@@ -89,7 +89,8 @@ extension Cluster {
   /// Runs `p2pnfs doctor` with a configuration for which no daemon is running.
   func faults(on node: Node, configuration: String) async throws -> String {
     let path = directory + "/doctor-\(node.name).yml"
-    try write(configuration, to: path)
+    // The nodes share a file system, and this one must not find the running peer's identity.
+    try write(configuration.replacing("/cache\n", with: "/cache-\(node.name)\n"), to: path)
     return try await faults(on: node, ["--config", path])
   }
 }

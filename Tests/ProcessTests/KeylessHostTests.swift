@@ -1,32 +1,37 @@
+import ClusterRPC
 import ClusterWire
+import Foundation
+import Lab
 import NFSServer
 import NFSv4
 import NIOCore
+import NodeIdentity
 import ONCRPC
+import RPC
 import RawNFS
+import TestPKI
 import Testing
 
 extension ProcessTests {
   @Suite("A host without the cluster's key", .timeLimit(.minutes(2)))
   struct KeylessHostTests {
-    private func atMDS(
-      _ body: @escaping @Sendable (Cluster, RawClient) throws -> Void
-    ) async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      try await cluster.stranger.inside {
-        try body(
-          cluster, try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: "stranger"))
+    /// Checks that a connection is refused every procedure that is reserved for members.
+    private static func expectNoMember(_ connection: RawConnection) throws {
+      let open: [BlockProtocol.Procedure] = [
+        .NULL, .IDENTIFY, .CLIENT_STATUS, .CLUSTER_INFO, .JOIN,
+      ]
+      for number in UInt32(0)..<64 {
+        guard let procedure = BlockProtocol.Procedure(rawValue: number), !open.contains(procedure)
+        else { continue }
+        #expect(try connection.call(procedure).status == .authError(.AUTH_TOOWEAK), "\(procedure)")
       }
-      #expect(mds.isRunning)
-      await cluster.close()
     }
 
-    /// Checks that the client is refused every operation that requires the cluster key.
+    /// Checks that the client is refused every operation that requires a node certificate.
     private static func expectNothing(_ client: RawClient) throws {
       let handle = try client.lookup("large")
       #expect(throws: CompoundError.status(.NFS4ERR_PERM, operation: .OP_REGISTER_DS)) {
-        _ = try client.register(at: "10.77.0.3")
+        try client.register(RawClient.registration(at: "10.77.0.3"))
       }
       #expect(throws: CompoundError.status(.NFS4ERR_PERM, operation: .OP_PROXY_OPEN)) {
         var results = try client.compound {
@@ -35,66 +40,126 @@ extension ProcessTests {
         _ = try results.next(PROXY_OPEN.self)
       }
       #expect(try client.take(handle, change: 1).status == .authError(.AUTH_TOOWEAK))
+      try expectNoMember(client.connection)
       // Ordinary NFS operations still work.
       #expect(try client.read(handle).count == 64)
       let small = try client.lookup("small")
       #expect(try client.read(small) == Array("small".utf8))
     }
 
-    @Test("a client without the key can read files but cannot use any peer operation")
-    func noProof() async throws {
-      try await atMDS { _, client in try Self.expectNothing(client) }
-    }
-
-    @Test("a proof with the wrong key is refused, and its connection stays unauthenticated")
-    func wrongKey() async throws {
-      try await atMDS { _, client in
-        #expect(try client.prove(.init(repeating: 8, count: 32)) == .PROVE1_REFUSED)
-        try Self.expectNothing(client)
-        // The connection cannot authenticate afterwards, even with the right key.
-        let again = Result { try client.prove(Cluster.key) }
-        if case .success(.PROVE1_OK) = again { Issue.record("accepted after a refusal") }
-        try Self.expectNothing(client)
-      }
-    }
-
-    @Test("a proof without a challenge and a reflection of the server's proof are refused")
-    func reflected() async throws {
-      try await atMDS { cluster, client in
-        let reply = try client.connection.call(
-          client.blockCall(.PROVE, PROVE1args(proof: .init(repeating: 0, count: 32)).xdr))
-        #expect(try PROVE1res(xdr: reply.results).status == .PROVE1_REFUSED)
-        let second = try RawClient(
-          try RawConnection(to: cluster.mdsNode.address), owner: "mirror")
-        let challenge = try CHALLENGE1res(
-          xdr: try second.connection.call(
-            second.blockCall(
-              .CHALLENGE,
-              CHALLENGE1args(nonce: .init(repeating: 1, count: 32), sessionid: second.session).xdr)
-          ).results)
-        let mirrored = try second.connection.call(
-          second.blockCall(.PROVE, PROVE1args(proof: challenge.proof).xdr))
-        #expect(try PROVE1res(xdr: mirrored.results).status == .PROVE1_REFUSED)
-        try Self.expectNothing(second)
-      }
-    }
-
-    @Test("a proof authenticates only its connection, not the same session on another one")
-    func otherConnection() async throws {
-      try await atMDS { cluster, member in
-        #expect(try member.prove(Cluster.key) == .PROVE1_OK)
-        let handle = try member.lookup("large")
-        #expect(try member.take(handle, change: 1).status == .success)
-        _ = try member.register(at: "10.77.0.3")
-        let thief = RawClient(
-          try RawConnection(to: cluster.mdsNode.address), sharing: member)
-        try Self.expectNothing(thief)
-        // A proof for one session does not authenticate another session on the same connection.
-        let other = try RawClient(member.connection, owner: "other")
-        #expect(throws: CompoundError.status(.NFS4ERR_PERM, operation: .OP_REGISTER_DS)) {
-          _ = try other.register(at: "10.77.0.3")
+    @Test("a client without a node certificate can read files but cannot use any peer operation")
+    func noCertificate() async throws {
+      let cluster = try await Cluster.create()
+      let mds = try await cluster.startMDS()
+      let peer = try await cluster.startPeer()
+      try await cluster.stranger.inside {
+        let tls = try RawConnection.anonymousTLS()
+        func connections(to node: Node) throws -> [RawConnection] {
+          try [
+            RawConnection(to: node.address), RawConnection(to: node.address, tls: tls),
+            RawConnection(to: node.address, tls: tls, startTLS: true),
+          ]
         }
+        for connection in try connections(to: cluster.mdsNode) {
+          try Self.expectNothing(try RawClient(connection, owner: UUID().uuidString))
+        }
+        try connections(to: cluster.peerNode).forEach(Self.expectNoMember)
       }
+      #expect(mds.isRunning && peer.isRunning)
+      await cluster.close()
+    }
+
+    @Test("an NFS client's certificate from the cluster's own CA confers no membership")
+    func clientCertificate() async throws {
+      let (cluster, pki) = (try await Cluster.create(), TestPKI())
+      let tls = try pki.writeSiteFiles(in: cluster.directory, role: .mds, name: "mds")
+      let mds = try await cluster.startMDS(cluster.mds(more: tls))
+      let context = try #require(pki.client().context(for: .callServer))
+      try await cluster.stranger.inside {
+        let address = cluster.mdsNode.address
+        let mount = try RawConnection(to: address, tls: context, startTLS: true)
+        try Self.expectNothing(try RawClient(mount, owner: "client"))
+        #expect(try RawConnection(to: address, tls: context).isClosedByOtherSide())
+      }
+      #expect(mds.isRunning)
+      await cluster.close()
+    }
+
+    @Test("a host with the wrong key gets no certificate")
+    func wrongKey() async throws {
+      let cluster = try await Cluster.create()
+      let mds = try await cluster.startMDS()
+      let wrong = [UInt8](repeating: 8, count: 32)
+      await #expect(throws: JoinRefusal1.wrongKey) {
+        try await RogueMember.join(cluster, key: wrong)
+      }
+      // An attacker skips the check of the CA, and tries every code that it can obtain.
+      try await cluster.stranger.inside {
+        let connection = try RawConnection(
+          to: cluster.mdsNode.address, tls: RawConnection.anonymousTLS())
+        let right = JoinKeys([Cluster.key])
+        let info = try CLUSTER_INFO1res(
+          xdr: connection.call(.CLUSTER_INFO, right.codes(.identifier).xdr).results)
+        let (key, other) = (NodeKey(), NodeKey())
+        func join(_ tokens: KeyCodes1, for digest: [UInt8]) throws -> JOIN1res {
+          let arguments = JOIN1args(
+            request: try key.signingRequest(), keyDigest: digest, tokens: tokens, name: "thief")
+          return try JOIN1res(xdr: connection.call(.JOIN, arguments.xdr).results)
+        }
+        let stolen = right.codes(.token, other.digest)
+        let guessed = JoinKeys([wrong]).codes(.token, key.digest)
+        for tokens in [KeyCodes1(), guessed, info.codes, right.codes(.identifier), stolen] {
+          #expect(try join(tokens, for: key.digest) == .refused(.wrongKey))
+        }
+        #expect(try join(stolen, for: other.digest) == .refused(.invalid))
+      }
+      #expect(mds.isRunning)
+      await cluster.close()
+    }
+
+    @Test("a certificate authenticates only its connection, not the same session on another one")
+    func otherConnection() async throws {
+      let cluster = try await Cluster.create()
+      let mds = try await cluster.startMDS()
+      let node = try await RogueMember.join(cluster)
+      try await cluster.stranger.inside {
+        let member = try node.client(of: cluster.mdsNode.address)
+        #expect(try member.take(member.lookup("large"), change: 1).status == .success)
+        try member.register(node.registration())
+        let thief = RawClient(try RawConnection(to: cluster.mdsNode.address), sharing: member)
+        #expect(throws: CompoundError.status(.NFS4ERR_BADSESSION, operation: .OP_SEQUENCE)) {
+          try thief.register(node.registration())
+        }
+        try Self.expectNoMember(thief.connection)
+      }
+      #expect(mds.isRunning)
+      await cluster.close()
+    }
+
+    @Test("a capture of the traffic between members contains no file data")
+    func eavesdropping() async throws {
+      let cluster = try await Cluster.create()
+      // Compression leaves random data as it is.
+      try Noise.write(Cluster.largeBytes, seed: 1, to: cluster.exportPath + "/large")
+      let mds = try await cluster.startMDS()
+      let peer = try await cluster.startPeer()
+      var captures: [Capture] = []
+      for other in [cluster.mdsNode, cluster.stranger] {
+        captures.append(
+          try await Capture.start(other.name, on: cluster.peerNode, filter: "host \(other.address)")
+        )
+      }
+      let bytes = try await cluster.stranger.inside {
+        try PeerReader(cluster, owner: "reader").read()
+      }
+      for capture in captures { #expect(try await capture.stop().dropped == 0) }
+      let traffic = try captures.map { try Data(contentsOf: URL(filePath: $0.path)) }
+      #expect(traffic[0].count > 256 << 10)
+      // The client mounted without TLS, so its traffic shows that the search works.
+      let isReadable = traffic.map { $0.range(of: Data(bytes)) != nil }
+      #expect(isReadable == [false, true])
+      #expect(mds.isRunning && peer.isRunning)
+      await cluster.close()
     }
 
     @Test("a peer refuses MDS-only requests, even from an authenticated member")
@@ -102,17 +167,16 @@ extension ProcessTests {
       let cluster = try await Cluster.create()
       let mds = try await cluster.startMDS()
       let peer = try await cluster.startPeer()
+      let member = try await RogueMember.join(cluster)
       try await cluster.stranger.inside {
-        let client = try RawClient(
-          try RawConnection(to: cluster.peerNode.address), owner: "member")
-        #expect(try client.prove(Cluster.key) == .PROVE1_OK)
+        let connection = try member.connect(to: cluster.peerNode.address)
         let calls: [(BlockProtocol.Procedure, ByteBuffer)] = [
           (.REPORT_CORRUPT, REPORT_CORRUPT1args(member: 5).xdr),
           (.REPORT, REPORT1(json: ByteBuffer()).xdr),
           (.KEEP, KEEP1args(rules: 0, files: []).xdr),
         ]
         for (procedure, body) in calls {
-          let reply = try client.connection.call(client.memberCall(procedure, body))
+          let reply = try connection.call(procedure, body)
           #expect(reply.status == .garbageArgs, "\(procedure)")
         }
       }
@@ -129,10 +193,10 @@ extension ProcessTests {
       }
       configuration = lines.joined(separator: "\n") + "\n"
       let mds = try await cluster.startMDS(configuration)
+      await #expect(throws: (any Error).self) { try await RogueMember.join(cluster) }
       try await cluster.stranger.inside {
         let client = try RawClient(
           try RawConnection(to: cluster.mdsNode.address), owner: "stranger")
-        #expect(throws: (any Error).self) { _ = try client.prove(Cluster.key) }
         try Self.expectNothing(client)
       }
       #expect(mds.isRunning)

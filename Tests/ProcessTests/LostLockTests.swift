@@ -61,6 +61,11 @@ extension ProcessTests {
       try await eventually("the client has its lock") { hasLock.withLock { $0 } }
       // Without its recovery records, the MDS has no grace period.
       await mds.kill()
+      // It keeps its CA and its members, or the peer would not accept it.
+      try await cluster.mdsNode.run([
+        "sh", "-c", #"cd "$0" && mkdir second && cp -p first/ca.pem first/identities.json second"#,
+        cluster.directory,
+      ])
       let second = try await startMDS(state: "second")
       let refused = try await refusal
       #expect(refused == .NFS4ERR_BADSESSION)

@@ -1,4 +1,3 @@
-import ClusterRPC
 import ClusterWire
 import Glibc
 import Lab
@@ -14,8 +13,6 @@ import XDR
 final class RawClient {
   let connection: RawConnection
   private var raw: RawSession
-  /// Computes the MACs of peer protocol calls after the client has proved the cluster key.
-  private(set) var authenticator: MessageAuthenticator?
   /// The error from the last LAYOUTGET that returned no layout.
   private(set) var layoutRefusal: Nfsstat4?
   static let credential = AuthsysParms(machinename: Array("test".utf8), uid: 0, gid: 0).credential
@@ -208,31 +205,10 @@ final class RawClient {
     _ = try results.next(CLOSE.self)
   }
 
-  // MARK: The cluster's key
+  // MARK: The peer protocol
 
   func blockCall(_ procedure: BlockProtocol.Procedure, _ arguments: ByteBuffer) -> RPCCall {
-    RPCCall(
-      xid: connection.nextXid(), prog: BlockProtocol.program, vers: BlockProtocol.version,
-      proc: procedure.rawValue, arguments: arguments)
-  }
-
-  /// Authenticates with CHALLENGE and PROVE, using the given key.
-  func prove(_ key: [UInt8]) throws -> Prove1Status {
-    let keys = ClusterKeys([key])
-    let nonce = ClusterKeys.newNonce()
-    let challenge = try CHALLENGE1res(
-      xdr: try connection.results(
-        of: blockCall(.CHALLENGE, CHALLENGE1args(nonce: nonce, sessionid: session).xdr)))
-    let proof = keys.proof(
-      by: .caller, session: session, callerNonce: nonce, calleeNonce: challenge.nonce)
-    let status = try PROVE1res(
-      xdr: try connection.results(of: blockCall(.PROVE, PROVE1args(proof: proof ?? []).xdr))
-    ).status
-    if status == .PROVE1_OK {
-      authenticator = keys.messageAuthenticator(
-        session: session, callerNonce: nonce, calleeNonce: challenge.nonce)
-    }
-    return status
+    connection.blockCall(procedure, arguments)
   }
 
   static func registration(at address: String) -> REGISTER_DS4args {
@@ -246,10 +222,9 @@ final class RawClient {
       member: 77, gossip: Netaddr4(netid: Array("udp".utf8), addr: Array("\(words).8.1".utf8)))
   }
 
-  func register(at address: String) throws -> REGISTER_DS4resok {
-    var results = try compound {
-      $0.append(REGISTER_DS.self, Self.registration(at: address))
-    }
+  @discardableResult
+  func register(_ arguments: REGISTER_DS4args) throws -> REGISTER_DS4resok {
+    var results = try compound { $0.append(REGISTER_DS.self, arguments) }
     return try results.next(REGISTER_DS.self)
   }
 
@@ -260,16 +235,6 @@ final class RawClient {
       from: Netaddr4(netid: Netaddr4.tcp, addr: Array("10.77.0.3.3.1".utf8)))
   }
 
-  /// Returns a peer protocol call, with a MAC if the client has authenticated.
-  func memberCall(_ procedure: BlockProtocol.Procedure, _ body: ByteBuffer) -> RPCCall {
-    guard let authenticator else { return blockCall(procedure, body) }
-    var message = ByteBuffer()
-    for piece in authenticator.authenticated([body], number: 1, procedure, .call) {
-      message.writeImmutableBuffer(piece)
-    }
-    return blockCall(procedure, message)
-  }
-
   static func take(_ handle: NfsFh4, change: Changeid4) -> FETCH1args {
     FETCH1args(
       file: BlockFile1(fh: handle, change: change, size: 1 << 20, blockBytes: 262_144), index: 1,
@@ -278,15 +243,13 @@ final class RawClient {
 
   /// Fetches the second block of a file.
   func take(_ handle: NfsFh4, change: Changeid4) throws -> RPCReply {
-    try connection.call(memberCall(.FETCH, Self.take(handle, change: change).xdr))
+    try connection.call(.FETCH, Self.take(handle, change: change).xdr)
   }
 
-  /// Verifies and decodes the reply to FETCH.
+  /// Decodes the reply to FETCH.
   func taken(_ reply: RPCReply) throws -> FETCH1res {
-    guard let (_, body) = authenticator?.opened(reply.results, .FETCH, .reply) else {
-      throw ProcessTestError("the reply has no valid MAC")
-    }
-    return try FETCH1res(xdr: body)
+    guard reply.status == .success else { throw ProcessTestError("FETCH: \(reply.status)") }
+    return try FETCH1res(xdr: reply.results)
   }
 
   /// A file's current change attribute.

@@ -38,15 +38,18 @@ extension ServiceTests {
       mds.reload()
     }
 
-    private static func expectRefusalsAtMDS(_ cluster: Cluster, _ handle: NfsFh4) throws {
+    private static func expectRefusalsAtMDS(
+      _ cluster: Cluster, _ handle: NfsFh4, _ node: RogueMember
+    ) throws {
       let user = try RawClient(try unprivileged(to: cluster.mdsNode), owner: "user")
       #expect(try status { _ = try user.lookup("large") } == .NFS4ERR_ACCESS)
       #expect(try status { _ = try user.read(handle) } == .NFS4ERR_ACCESS)
-      // A proof of the cluster key exempts its connection, but not the session or the address.
-      #expect(try user.prove(Cluster.key) == .PROVE1_OK)
-      #expect(try user.read(handle).count == 64)
-      let second = RawClient(try unprivileged(to: cluster.mdsNode), sharing: user)
-      #expect(try status { _ = try second.read(handle) } == .NFS4ERR_ACCESS)
+      // A node certificate exempts its connection, but not the session or the address.
+      let member = try node.client(of: cluster.mdsNode.address)
+      #expect(try member.read(handle).count == 64)
+      #expect(try status { _ = try user.read(handle) } == .NFS4ERR_ACCESS)
+      let second = RawClient(try unprivileged(to: cluster.mdsNode), sharing: member)
+      #expect(try status { _ = try second.read(handle) } == .NFS4ERR_BADSESSION)
     }
 
     private static func expectRefusalsAtPeer(_ cluster: Cluster, _ reader: PeerReader) throws {
@@ -82,9 +85,10 @@ extension ServiceTests {
       let cluster = try await Cluster.create()
       let mds = try await cluster.startMDS()
       let peer = try await cluster.startPeer()
+      let member = try await RogueMember.join(cluster, on: cluster.peerNode)
       try await cluster.peerNode.inside {
         let reader = try PeerReader(cluster, owner: "kernel")
-        try Self.expectRefusalsAtMDS(cluster, try reader.atMDS.lookup("large"))
+        try Self.expectRefusalsAtMDS(cluster, try reader.atMDS.lookup("large"), member)
         try Self.expectRefusalsAtPeer(cluster, reader)
         try Self.expectGrantIsNotShared(cluster)
 

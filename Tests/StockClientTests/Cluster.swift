@@ -54,12 +54,14 @@ actor Cluster {
   ///   - leaseSeconds: the lease time of clients and peers.
   ///   - breaks: how many client connections to the MDS are broken while in use.
   ///   - delegatesWriting: whether clients get write delegations.
+  ///   - servesPrivate: whether peers also serve files that not every user may read.
   ///   - sharesAddresses: whether each client uses its node's address, as its peer does.
   ///   - isolatesMounts: whether the first MDS runs in its own mount namespace.
   static func start(
     fileCount: Int, byteCount: Int, access: String = "ro", squash: String = "root",
     files: [MadeFile] = [], nodeCount: Int = 2, racks: Int = 0, leaseSeconds: Int = 90,
-    breaks: Int = 0, delegatesWriting: Bool = false, sharesAddresses: Bool = false,
+    breaks: Int = 0, delegatesWriting: Bool = false, servesPrivate: Bool = false,
+    sharesAddresses: Bool = false,
     isolatesMounts: Bool = false
   ) async throws -> Cluster {
     let network = try await Network.create()
@@ -90,6 +92,7 @@ actor Cluster {
           access: \(access)
           squash: \(squash)
           write_delegations: \(delegatesWriting)
+          serve: {private: \(servesPrivate)}
       state_dir: \(state)
       lease_seconds: \(leaseSeconds)
       gossip:
@@ -130,7 +133,8 @@ actor Cluster {
         tasks.addTask {
           let guest = try await Guest.boot(
             "client\(index + 1)", on: node, address: addresses[index], userland: .whole,
-            sharesNodeAddress: sharesAddresses, memoryMiB: 256)
+            sharesNodeAddress: sharesAddresses, memoryMiB: 256,
+            modules: Guest.supportsTLS ? Guest.tlsModules : [])
           return (index, guest)
         }
       }
@@ -353,6 +357,7 @@ struct SharedCluster: SuiteTrait, TestScoping {
   var leaseSeconds = 90
   var breaks = 0
   var delegatesWriting = false
+  var servesPrivate = false
   var sharesAddresses = false
   var isolatesMounts = false
 
@@ -370,7 +375,8 @@ struct SharedCluster: SuiteTrait, TestScoping {
     let cluster = try await Cluster.start(
       fileCount: fileCount, byteCount: byteCount, access: access, squash: squash, files: files,
       nodeCount: nodeCount, racks: racks, leaseSeconds: leaseSeconds, breaks: breaks,
-      delegatesWriting: delegatesWriting, sharesAddresses: sharesAddresses,
+      delegatesWriting: delegatesWriting, servesPrivate: servesPrivate,
+      sharesAddresses: sharesAddresses,
       isolatesMounts: isolatesMounts)
     do {
       try await Self.$current.withValue(cluster) { try await body() }
@@ -387,13 +393,15 @@ extension Trait where Self == SharedCluster {
   static func cluster(
     fileCount: Int, byteCount: Int, access: String = "ro", squash: String = "root",
     files: [MadeFile] = [], nodeCount: Int = 2, racks: Int = 0, leaseSeconds: Int = 90,
-    breaks: Int = 0, delegatesWriting: Bool = false, sharesAddresses: Bool = false,
+    breaks: Int = 0, delegatesWriting: Bool = false, servesPrivate: Bool = false,
+    sharesAddresses: Bool = false,
     isolatesMounts: Bool = false
   ) -> Self {
     SharedCluster(
       fileCount: fileCount, byteCount: byteCount, access: access, squash: squash, files: files,
       nodeCount: nodeCount, racks: racks, leaseSeconds: leaseSeconds, breaks: breaks,
-      delegatesWriting: delegatesWriting, sharesAddresses: sharesAddresses,
+      delegatesWriting: delegatesWriting, servesPrivate: servesPrivate,
+      sharesAddresses: sharesAddresses,
       isolatesMounts: isolatesMounts)
   }
 }

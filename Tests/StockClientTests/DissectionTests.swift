@@ -11,8 +11,7 @@ extension StockClients {
       fileCount: 150, byteCount: 12_000_000,
       files: [MadeFile(path: "private/secret", byteCount: 100_000, mode: 0o640)]))
   struct DissectionTests {
-    @Test(
-      "tshark decodes every field of every packet, except for the private operations")
+    @Test("tshark decodes every field of the clients' packets, and members use TLS 1.3")
     func dissection() async throws {
       let cluster = try SharedCluster.get()
       let guests = cluster.guests.map(\.address)
@@ -28,7 +27,7 @@ extension StockClients {
         atPeers.append(
           try await Capture.start(
             "peer\(index)", on: node, interface: "br0",
-            filter: "tcp port 2049 and not host \(cluster.mdsNode.address)"))
+            filter: "tcp port 2049 and (\(clients)) and not host \(cluster.mdsNode.address)"))
       }
 
       try await run(cluster)
@@ -105,32 +104,18 @@ extension StockClients {
       try await cluster.stopPeer(1)
     }
 
-    /// Checks that, between peers and the MDS, tshark fails to decode only the private operations.
+    /// Checks that peers and the MDS negotiate TLS 1.3 and send no NFS operation in clear text.
     private func checkPeers(_ capture: Capture, on node: Node) async throws {
-      let isPrivate =
-        "(nfs.opcode >= 0x50325000 || nfs.cb.operation >= 0x50325000"
-        + " || rpc.program == 0x20503250)"
-      let complaints = try await node.run(
+      let versions = try await node.run(
         [
-          "sh", "-c",
-          #"""
-          tshark -n -r "$0" -d tcp.port==1-2049,rpc -V -Y "(rpc || _ws.malformed) && !$1" |
-            grep -aE '^Frame [0-9]+:|[Uu]nknown|Malformed Packet|Expert Info .Error' |
-            grep -av 'Name: Unknown' |
-            awk '/^Frame [0-9]+:/ { frame = $2; next } n++ < 100 { print frame, $0 }'
-          """#, capture.path, isPrivate,
+          "tshark", "-n", "-r", capture.path, "-d", "tcp.port==1-2049,tls",
+          "-Y", "tls.handshake.type == 2",
+          "-T", "fields", "-e", "tls.handshake.extensions.supported_version",
         ], within: .seconds(60))
-      #expect(complaints == "")
-      let seen = try await operations("nfs.opcode", capture, on: node)
-      let known: [NfsOpnum4] = [
-        .OP_EXCHANGE_ID, .OP_CREATE_SESSION, .OP_SEQUENCE, .OP_REGISTER_DS, .OP_PROXY_OPEN,
-        .OP_UNREGISTER_DS,
-      ]
-      for operation in known {
-        #expect(seen.contains(operation.rawValue), "\(operation)")
+      #expect(Set(versions.split(separator: "\n")) == ["0x0304"])
+      for field in ["nfs.opcode", "nfs.cb.operation"] {
+        #expect(try await operations(field, capture, on: node).isEmpty)
       }
-      let callbacks = try await operations("nfs.cb.operation", capture, on: node)
-      #expect(callbacks.contains(NfsCbOpnum4.OP_CB_PROXY_REVOKE.rawValue))
     }
 
     /// Returns the operation numbers that occur in a tshark field of a capture.

@@ -11,7 +11,7 @@ extension WorkingClients {
       fileCount: 5, byteCount: 100_000, access: "rw",
       files: [MadeFile(path: "large", byteCount: 500_000)]
         + (1...20).map { MadeFile(path: "groups/\($0)", byteCount: 50_000, mode: 0o640) },
-      isolatesMounts: true))
+      servesPrivate: true, isolatesMounts: true))
   struct ExportOptionTests {
     /// False in a user namespace with a single user, where files cannot have other owners.
     private static let hasOtherUsers =

@@ -16,7 +16,7 @@ extension StockClients {
       files: [
         MadeFile(path: "private/first", byteCount: 300_000, mode: 0o640),
         MadeFile(path: "private/second", byteCount: 300_000, mode: 0o640),
-      ]))
+      ], servesPrivate: true))
   struct RefusalTests {
     /// A user with access through a supplementary group. Group 0 is the only group in a user
     /// namespace, and the user need not exist there.

@@ -11,7 +11,7 @@ extension StockClients {
         MadeFile(path: "other/first", byteCount: 2_000_000, mode: 0o644),
         MadeFile(path: "other/private", byteCount: 2_000_000, mode: 0o640),
         MadeFile(path: "other/public", byteCount: 2_000_000, mode: 0o644),
-      ], nodeCount: 1))
+      ], nodeCount: 1, servesPrivate: true))
   struct SignedGrantTests {
     @Test("only private files take a PROXY_OPEN, and revocations share callbacks")
     func smallFiles() async throws {

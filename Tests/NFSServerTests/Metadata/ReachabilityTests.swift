@@ -43,7 +43,7 @@ extension TestClient {
   fileprivate func register(_ addresses: [String], member: UInt64) throws -> UInt64 {
     var arguments = REGISTER_DS4args.test(addresses: addresses)
     arguments.member = member
-    server.prove(connection)
+    server.prove(connection, member: member)
     return try run(REGISTER_DS.self, arguments).deviceid.low
   }
 }

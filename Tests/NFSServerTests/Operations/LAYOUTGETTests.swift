@@ -184,7 +184,7 @@ import Testing
     var members: [UInt64: UInt64] = [:]
     for host: UInt64 in [1, 2] {
       let peer = try TestClient(server, "peer\(host)")
-      server.prove(peer.connection)
+      server.prove(peer.connection, member: host)
       var arguments = REGISTER_DS4args.test(addresses: ["10.0.0.\(host).8.1"])
       arguments.member = host
       members[try peer.run(REGISTER_DS.self, arguments).deviceid.low] = host

@@ -55,7 +55,7 @@ import Testing
     }
   }
 
-  @Test("a connection that has not proved the key is refused")
+  @Test("a connection without a member's certificate is refused")
   func unproven() throws {
     #expect(try send(TestClient(server), as: []) == .NFS4ERR_PERM)
   }

@@ -122,7 +122,7 @@ import Testing
     #expect(records() == 0)
   }
 
-  @Test("a connection that has not proved the key is refused")
+  @Test("a connection without a member's certificate is refused")
   func unproven() throws {
     let bench = try Bench()
     let arguments = PROXY_SYNC4args(epoch: 0, position: 0, state: .serving)

@@ -25,12 +25,13 @@ final class TestClient {
     _ server: TestServer, _ name: String = "client", verifier: Verifier4 = 1, uid: UInt32 = 1000,
     address: HostAddress = [10, 0, 0, 1], back: Bool = true, maxResponseBytes: UInt32 = 1 << 20,
     maxCachedResponseBytes: UInt32 = 4096, isThrough: Bool = true, isPrivileged: Bool = true,
-    flags: Exchgid4Flags = []
+    flags: Exchgid4Flags = [], member: MemberID? = nil
   ) throws {
     self.server = server
     owner = ClientOwner4(verifier: verifier, ownerid: Array(name.utf8))
     let connection = server.newConnection()
-    let caller = Caller(principal: sys(uid), address: address, isPrivileged: isPrivileged)
+    let caller = Caller(
+      principal: sys(uid), address: address, isPrivileged: isPrivileged, member: member)
     var parameters = SessionParameters.test(owner)
     parameters.exchangeFlags = flags
     if !back { parameters.sessionFlags = [] }
@@ -157,7 +158,9 @@ extension SessionParameters {
 }
 
 extension EXCHANGE_ID4args {
-  static func test(_ owner: ClientOwner4, flags: Exchgid4Flags = []) -> EXCHANGE_ID4args {
+  static func test(_ owner: ClientOwner4, flags: Exchgid4Flags = [], member: MemberID? = nil)
+    -> EXCHANGE_ID4args
+  {
     EXCHANGE_ID4args(clientowner: owner, flags: flags, stateProtect: .none, clientImplId: nil)
   }
 }

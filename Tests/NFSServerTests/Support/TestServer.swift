@@ -48,11 +48,11 @@ final class TestServer: MetadataEvents {
     /// Peers cache the files of these sizes.
     let heldSizes = Mutex<Set<UInt64>>([])
     fileprivate let clock = Mutex(Duration.seconds(1000))
-    fileprivate let proven = Mutex<Set<ConnectionID>>([])
+    fileprivate let members = Mutex<[ConnectionID: MemberIdentity]>([:])
     fileprivate let background = Mutex<[@Sendable () -> Void]>([])
 
-    func isProven(_ connection: ConnectionID, session: Sessionid4) -> Bool {
-      proven.withLock { $0.contains(connection) }
+    func member(on connection: ConnectionID) -> MemberIdentity? {
+      members.withLock { $0[connection] }
     }
 
     func localAddress(of connection: ConnectionID) -> HostAddress { [10, 0, 0, 100] }
@@ -74,7 +74,12 @@ final class TestServer: MetadataEvents {
   var sessions: SessionService { operations.sessions }
   var now: Duration { host.clock.withLock { $0 } }
   func pass(_ duration: Duration) { host.clock.withLock { $0 += duration } }
-  func prove(_ connection: ConnectionID) { _ = host.proven.withLock { $0.insert(connection) } }
+
+  /// Gives a connection the certificate of a member.
+  func prove(_ connection: ConnectionID, member: UInt64 = 7) {
+    let identity = MemberIdentity(role: .peer, name: "peer", id: MemberID(member))
+    host.members.withLock { $0[connection] = identity }
+  }
 
   func send(_ directives: [MetadataDirective]) { issued.withLock { $0 += directives } }
   func filesCleared(_ files: [NfsFh4]) { clearedFiles.withLock { $0 += files } }

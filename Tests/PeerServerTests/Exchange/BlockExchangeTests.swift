@@ -1,4 +1,5 @@
 import BlockCache
+import ClusterNode
 import ClusterWire
 import NFSServer
 import NFSState
@@ -30,7 +31,7 @@ import Testing
     try await RunningExchange.with(script) { running in
       var lie = script
       lie.corruption = corruption
-      let liar = ScriptedMetadataServer(keys: RunningExchange.keys, script: lie)
+      let liar = ScriptedMetadataServer(script: lie)
       try await running.meet(liar, as: MemberID(2), holding: running.key(0))
       let block = try await running.fetch(0)
       #expect(Array(block.bytes.readableBytesView) == Array(script.content.prefix(65_536)))
@@ -45,46 +46,39 @@ import Testing
   func rightBlock() async throws {
     let script = Self.script()
     try await RunningExchange.with(script) { running in
-      let other = ScriptedMetadataServer(keys: RunningExchange.keys, script: script)
+      let other = ScriptedMetadataServer(script: script)
       try await running.meet(other, as: MemberID(2), holding: running.key(0))
       #expect(try await running.fetch(0).source == .peer)
       #expect(running.server.seen.withLock { $0.blocks.isEmpty })
     }
   }
 
-  @Test("a batch needs one signature, which is forwarded to members that support batches")
-  func batch() async throws {
+  @Test("a manifest needs one signature check and is forwarded with its blocks")
+  func sharedManifest() async throws {
     let script = Self.script()
     try await RunningExchange.with(script) { running in
       let plain = [script.content[..<65_536], script.content[65_536...]]
-      var blocks = plain.map { StoredBlock.compressing(ByteBuffer(bytes: $0)) }
-      let made = try #require(
-        running.server.signer.sign(
-          together: blocks.enumerated().map { (running.key(UInt32($0)), $1.plainBytes, $1.digest) })
-      )
-      for index in blocks.indices {
-        blocks[index].signature = made.signatures[index]
-        let answer = blocks[index].wire(index: UInt32(index), in: made.batch)
+        .map { ByteBuffer(bytes: $0) }
+      let digests = plain.map { BlockSigner.digest(of: $0) }
+      let manifest = try #require(running.server.signer.sign(digests, from: running.key(0)))
+      let blocks = plain.enumerated().compactMap { index, bytes in
+        StoredBlock.compressing(bytes).attaching(manifest).wire(index: UInt32(index))
+      }
+      for (index, answer) in blocks.enumerated() {
         running.server.script.withLock { $0.takeAnswer = .block(answer) }
         _ = try await running.fetch(UInt32(index))
       }
       #expect(running.exchange.state.withLock { $0.verifier?.signatureCount } == 1)
-      let member = try await TestMember(port: running.port, keys: RunningExchange.keys)
-      for (flags, batch): (FETCH1args.Flags, Batch1?) in [(.BATCHES, made.batch), ([], nil)] {
-        let take = FETCH1args(file: named(running.file), index: 1, flags: flags)
-        let answer = try await FETCH1res(xdr: member.call(.FETCH, take.xdr))
-        #expect(answer == .block(blocks[1].wire(index: 1, in: batch)))
-      }
+      let member = try await TestMember(port: running.port)
+      let take = FETCH1args(file: named(running.file), index: 1, flags: [])
+      #expect(try await FETCH1res(xdr: member.call(.FETCH, take.xdr)) == .block(blocks[1]))
       member.connection.close()
     }
   }
 
-  @Test(
-    "unchanged blocks of a modified file are not transferred again",
-    arguments: [true, false])
-  func unchanged(isKnown: Bool) async throws {
+  @Test("unchanged blocks of a modified file are not transferred again")
+  func unchanged() async throws {
     var script = Self.script()
-    script.knowsHeld = isKnown
     try await RunningExchange.with(script) { running in
       let store = running.exchange.store
       for index in 0..<2 as Range<UInt32> { _ = try await running.fetch(index) }
@@ -94,7 +88,7 @@ import Testing
         ($0.change, $0.content) = (2, content)
       }
       let (first, second) = (try await running.fetch(0), try await running.fetch(1))
-      #expect(first.source == (isKnown ? .disk : .mds))
+      #expect(first.source == .disk)
       #expect(second.source == .mds)
       #expect(
         Array(first.bytes.readableBytesView) + Array(second.bytes.readableBytesView)
@@ -125,7 +119,7 @@ import Testing
     try await RunningExchange.with(Self.script()) { running in
       let key = running.key(0)
       running.exchange.state.withLock { _ = $0.holdings.insert(key) }
-      let member = try await TestMember(port: running.port, keys: RunningExchange.keys)
+      let member = try await TestMember(port: running.port)
       let take = FETCH1args(file: named(running.file), index: 0, flags: .DEMAND)
       #expect(try await FETCH1res(xdr: member.call(.FETCH, take.xdr)) == .missing)
       #expect(running.exchange.state.withLock { !$0.holdings.contains(key) })
@@ -136,7 +130,7 @@ import Testing
   @Test("undecodable arguments and MDS-only procedures fail with GARBAGE_ARGS")
   func undecodable() async throws {
     try await RunningExchange.with(Self.script()) { running in
-      let member = try await TestMember(port: running.port, keys: RunningExchange.keys)
+      let member = try await TestMember(port: running.port)
       let absurd = named(running.file, blockBytes: 1000)
       let nonsense = ByteBuffer(integer: UInt32.max)
       let calls: [(BlockProtocol.Procedure, ByteBuffer)] = [
@@ -168,7 +162,7 @@ import Testing
     "CANCEL, PRIORITIZE and DEADLOCK_PROBE for an unknown block succeed without effect")
   func stray() async throws {
     try await RunningExchange.with(Self.script()) { running in
-      let member = try await TestMember(port: running.port, keys: RunningExchange.keys)
+      let member = try await TestMember(port: running.port)
       let wish = CANCEL1args(file: named(running.file), index: 0)
       let deadlockProbe = DEADLOCK_PROBE1args(file: wish.file, index: 0, initiator: 77)
       #expect(try await member.call(.CANCEL, wish.xdr).readableBytes == 0)
@@ -184,9 +178,9 @@ import Testing
   func falseSize() async throws {
     let script = Self.script()
     try await RunningExchange.with(script) { running in
-      let honest = ScriptedMetadataServer(keys: RunningExchange.keys, script: script)
+      let honest = ScriptedMetadataServer(script: script)
       try await running.meet(honest, as: MemberID(2), holding: running.key(0))
-      let member = try await TestMember(port: running.port, keys: RunningExchange.keys)
+      let member = try await TestMember(port: running.port)
       var file = named(running.file)
       file.size = 10
       _ = try await member.call(.FETCH, FETCH1args(file: file, index: 0, flags: .ASSIGNED).xdr)
@@ -201,7 +195,7 @@ import Testing
     let script = Self.script()
     try await RunningExchange.with(script) { running in
       running.exchange.insert(Neighbor(id: MemberID(77), locality: Locality(), isServing: false))
-      let member = try await TestMember(port: running.port, keys: RunningExchange.keys)
+      let member = try await TestMember(port: running.port)
       let file = named(running.file)
       let calls: [(BlockProtocol.Procedure, ByteBuffer)] = [
         (.LOCATE, LOCATE1args(file: file, chunk: 0, wanted: 3, isDemand: true, excluded: [2]).xdr),

@@ -4,6 +4,7 @@ import NFSState
 import NFSv4
 import NIOCore
 import NIOPosix
+import NodeIdentity
 import ONCRPC
 import Synchronization
 import Testing
@@ -36,7 +37,7 @@ import Testing
       client = MetadataClient(
         configuration: MetadataClient.Configuration(
           host: "127.0.0.1", port: 1, owner: ClientOwner4(verifier: 1, ownerid: [1]),
-          credential: .none, keys: ClusterKeys([]), registration: nil),
+          credential: .none, security: NodeCredentials(), registration: nil),
         grants: grants, group: MultiThreadedEventLoopGroup.singleton, logger: quiet,
         onRegistered: { _, _ in })
       broker = GrantBroker(

@@ -7,6 +7,7 @@ import NFSState
 import NFSv4
 import NIOCore
 import NIOPosix
+import NodeIdentity
 import Support
 import Testing
 
@@ -36,7 +37,7 @@ import Testing
     let client = MetadataClient(
       configuration: MetadataClient.Configuration(
         host: "127.0.0.1", port: 1, owner: ClientOwner4(verifier: 1, ownerid: [1]),
-        credential: .none, keys: ClusterKeys([]), registration: nil),
+        credential: .none, security: NodeCredentials(), registration: nil),
       grants: GrantStore(loops: [], lease: LeaseClock()),
       group: MultiThreadedEventLoopGroup.singleton, logger: quiet, onRegistered: { _, _ in })
     let gossip = ClusterGossip(
