@@ -8,8 +8,8 @@ import Testing
   private let disk = DispatchSemaphore(value: 0)
   private let news = AsyncStream.makeStream(of: Bool.self)
 
-  private func calls(timeLimit: Duration, rest: Int = 0) -> TimedBlockingCalls {
-    TimedBlockingCalls(timeLimit: timeLimit, rest: rest) { [news] in news.continuation.yield($0) }
+  private func calls(timeLimit: Duration) -> TimedBlockingCalls {
+    TimedBlockingCalls(timeLimit: timeLimit) { [news] in news.continuation.yield($0) }
   }
 
   @Test("a call returns its closure's result")
@@ -35,12 +35,15 @@ import Testing
   }
 
   @Test("calls stay suspended for a cool-down period after a late call returns")
-  func rest() async {
-    let calls = calls(timeLimit: .milliseconds(50), rest: 1_000_000)
+  func rest() {
+    // The test must not suspend, because other tests could delay it beyond the cool-down period.
+    let returned = DispatchSemaphore(value: 0)
+    let calls = TimedBlockingCalls(timeLimit: .milliseconds(50), rest: 1_000_000) { isSilent in
+      if !isSilent { returned.signal() }
+    }
     #expect(hasAnswered(calls) == false)
     disk.signal()
-    var changes = news.stream.makeAsyncIterator()
-    while await changes.next() == true {}
+    returned.wait()
     #expect(calls.areOff)
   }
 

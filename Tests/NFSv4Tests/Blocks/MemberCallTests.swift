@@ -41,7 +41,7 @@ import Testing
   func reportReply() {
     expectWire(
       REPORT1reply(jobs: .unchanged, rules: KEEP1res(rules: 7, forbidden: [], exports: [9])),
-      [0, 0, 7, 0, 1, 9, 2])
+      [0, 0, 7, 0, 1, 9, 2, 0, 0, 0, 0, 0])
   }
 
   @Test("KEEP carries at most 8192 files, as 64-bit identifiers")
@@ -50,7 +50,8 @@ import Testing
       KEEP1args(rules: 7, export: 9, files: [0x1_0000_0002]), [0, 7, 9, 1, 1, 2],
       [Corruption(3, 0x2001, .tooLong(claimed: 0x2001, limit: 8192))])
     expectWire(
-      KEEP1res(rules: 7, forbidden: [0x1_0000_0002], exports: [9]), [0, 7, 1, 1, 2, 1, 9, 2],
+      KEEP1res(rules: 7, forbidden: [0x1_0000_0002], exports: [9]),
+      [0, 7, 1, 1, 2, 1, 9, 2, 0, 0, 0, 0, 0],
       [
         Corruption(2, 0x2001, .tooLong(claimed: 0x2001, limit: 8192)),
         Corruption(5, 0x1_0001, .tooLong(claimed: 0x1_0001, limit: 65_536)),
