@@ -19,6 +19,7 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler {
 
   /// How long a handshake may take. A stalled one holds a connection slot for this long.
   static let timeLimit = TimeAmount.seconds(10)
+  private static let decryptionStepBytes = 64 << 10
   private static let probeXid: UInt32 = 1
 
   private enum State {
@@ -103,8 +104,20 @@ final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler {
       received = ByteBuffer()
       startTLS(.callServer, context)
     case .connecting: context.close(promise: nil)
-    case .handshaking, .unconfirmed, .finished: context.fireChannelRead(data)
+    case .handshaking, .unconfirmed, .finished: decrypt(unwrapInboundIn(data), context)
     }
+  }
+
+  /// Passes ciphertext to NIOSSL in pieces. It would otherwise collect megabytes of plaintext in
+  /// one buffer, which it keeps and copies whole whenever a record still refers to it.
+  private func decrypt(_ bytes: ByteBuffer, _ context: ChannelHandlerContext) {
+    var rest = bytes
+    while let piece = rest.readSlice(length: Self.decryptionStepBytes) {
+      context.fireChannelRead(wrapInboundOut(piece))
+      context.fireChannelReadComplete()
+      guard context.channel.isActive else { return }
+    }
+    if rest.readableBytes > 0 { context.fireChannelRead(wrapInboundOut(rest)) }
   }
 
   func read(context: ChannelHandlerContext) {
