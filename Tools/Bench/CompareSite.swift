@@ -97,15 +97,16 @@ struct CompareSite {
     try await untilRegistered()
   }
 
-  static func mds(_ node: Node, key: String) -> ConfigurationTree {
+  /// - Parameter allowsAnyPort: false omits `secure`, a key that older builds reject.
+  static func mds(_ node: Node, key: String, allowsAnyPort: Bool = true) -> ConfigurationTree {
     var tree = ConfigurationTree()
     tree.set("role", "mds")
     tree.set("listen", "\(node.address):2049")
     // Some cases open more connections than there are reserved ports.
     tree.set(
       "exports",
-      "[{path: \"\(root(node))\", pseudo: /\(exportPath), access: rw, secure: false, "
-        + "clients: [0.0.0.0/0, '::/0']}]")
+      "[{path: \"\(root(node))\", pseudo: /\(exportPath), access: rw, "
+        + (allowsAnyPort ? "secure: false, " : "") + "clients: [0.0.0.0/0, '::/0']}]")
     tree.set("state_dir", "\"\(node.network.directory)/mds-state\"")
     tree.set("gossip.listen", "\(node.address):7946")
     tree.set("gossip.key_file", "\"\(key)\"")

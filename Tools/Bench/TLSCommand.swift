@@ -87,7 +87,8 @@ private struct WarmSite: Sendable {
     try RandomFiles.make([Self.megabytes << 20], seed: 1, in: root)
     let settled = ContinuousClock.now + .seconds(4)
     mds = try await Daemon.start(
-      "mds", on: node, configuration: CompareSite.mds(node, key: key).yaml, program: program)
+      "mds", on: node, configuration: CompareSite.mds(node, key: key, allowsAnyPort: false).yaml,
+      program: program)
     let tree = CompareSite.peer(node, key: key, megabytes: Self.megabytes, memory: "256MiB")
     peer = try await Daemon.start("peer", on: node, configuration: tree.yaml, program: program)
     loop = try await NodeLoop(on: node)
