@@ -16,7 +16,7 @@ extension MetadataOperations {
     else { throw .NFS4ERR_PERM }
     try admission.admitDataServer(server, context)
     guard arguments.access == OPEN4.SHARE_ACCESS_READ else { throw .NFS4ERR_INVAL }
-    // The owner names the transport that the client uses at the data server: see `qualified(by:)`.
+    // The client_owner4 includes the transport used at the data server: see `qualified(by:)`.
     let client = sessions.withTable { table in
       table.client(owner: arguments.client).map { ($0.clientid, $0.transport) }
     }

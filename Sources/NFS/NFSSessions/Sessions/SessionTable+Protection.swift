@@ -77,7 +77,7 @@ extension SessionTable {
 }
 
 extension ClientOwner4 {
-  /// Returns the owner under which a client is recorded, which is different for each transport.
+  /// Returns the client_owner4 under which a client is recorded. It differs for each transport.
   ///
   /// Linux uses one owner for all its mounts, and merges those that get the same client ID into one
   /// connection. A mount with TLS could otherwise end up on the connection of a mount without.
