@@ -126,6 +126,34 @@ private func records(
     #expect(try assembler.next()?.storageCapacity == stream.count)
   }
 
+  @Test(
+    "with trusted lengths, a long record moves to its final buffer as soon as its mark arrives",
+    arguments: [1000, 40_006, 40_100])
+  func trusted(pieceBytes: Int) throws {
+    let sent = [40_000, 262_344].map { count in (0..<count).map { UInt8($0 % 251) } }
+    var stream = ByteBuffer(bytes: sent.flatMap { fragment($0) })
+    var assembler = RecordAssembler(recordLimitBytes: 1 << 20, trustsLengths: true)
+    var all: [[UInt8]] = []
+    while stream.readableBytes > 0 {
+      let piece = stream.readSlice(length: min(pieceBytes, stream.readableBytes))
+      assembler.append(try #require(piece))
+      all += try records(&assembler)
+      if assembler.missingBytes > 0 {
+        let whole = 4 + sent[all.count].count
+        #expect((whole..<whole * 3 / 2).contains(assembler.capacityBytes))
+      }
+    }
+    #expect(all == sent && assembler.heldBytes == 0)
+  }
+
+  @Test("a trusted length is still subject to the limit")
+  func trustedTooLong() {
+    var assembler = RecordAssembler(recordLimitBytes: 1 << 20, trustsLengths: true)
+    assembler.append(ByteBuffer(integer: recordMark(recordBytes: 2 << 20)))
+    #expect(throws: RecordMarkingError.self) { try assembler.next() }
+    #expect(assembler.capacityBytes <= 1024)
+  }
+
   @Test("one segment may carry many records")
   func manyRecords() throws {
     var assembler = RecordAssembler(recordLimitBytes: 8)

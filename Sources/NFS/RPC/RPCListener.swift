@@ -163,6 +163,8 @@ public enum RPCConnector {
     handshakeTimeout: TimeAmount? = nil,
     security: (any ConnectionSecurity)? = nil, use: TLSUse = .callMember, logger: Logger
   ) async throws -> RPCConnection {
+    // A connection keeps the buffer of its largest read, and a peer connects to many members.
+    let readLimitBytes = security != nil && use == .callMember ? 256 << 10 : 1 << 20
     var bootstrap = ClientBootstrap(group: group)
       .connectTimeout(timeout)
       .channelOption(.tcpOption(.tcp_nodelay), value: 1)
@@ -170,7 +172,7 @@ public enum RPCConnector {
       .channelOption(
         .recvAllocator,
         value: AdaptiveRecvByteBufferAllocator(
-          minimum: 4096, initial: 16384, maximum: 1 << 20)
+          minimum: 4096, initial: 16384, maximum: readLimitBytes)
       )
       .channelInitializer { channel in
         channel.eventLoop.makeCompletedFuture {

@@ -22,6 +22,7 @@ public struct RecordAssembler {
   private static let longBytes = 16 << 10
 
   private let recordLimitBytes: Int
+  private let trustsLengths: Bool
   private var received = ByteBuffer()
   /// Whether `received` is a dedicated buffer for one fragment. Later bytes are then in
   /// `following`.
@@ -31,7 +32,12 @@ public struct RecordAssembler {
   private var fragmentCount = 0
 
   /// Creates an assembler that rejects records longer than `recordLimitBytes`.
-  public init(recordLimitBytes: Int) { self.recordLimitBytes = recordLimitBytes }
+  /// - Parameter trustsLengths: whether a long fragment gets its buffer as soon as its mark
+  ///   arrives. That saves copies, but lets four bytes tie up `recordLimitBytes` of memory.
+  public init(recordLimitBytes: Int, trustsLengths: Bool = false) {
+    self.recordLimitBytes = recordLimitBytes
+    self.trustsLengths = trustsLengths
+  }
 
   /// The number of bytes buffered for incomplete records.
   public var heldBytes: Int {
@@ -73,17 +79,18 @@ public struct RecordAssembler {
     buffer.writeImmutableBuffer(bytes)
   }
 
-  /// Allocates a buffer of exactly the right size for a long incoming fragment, so that it is
-  /// copied only once and retaining it retains nothing else. The declared size is trusted once an
-  /// eighth of it has arrived.
+  /// Allocates a buffer of the right size for a long incoming fragment, so that it is
+  /// copied only once and retaining it retains nothing else. Without `trustsLengths`, an eighth of
+  /// the fragment must have arrived.
   /// - Returns: whether the fragment has a dedicated buffer and is still incomplete.
   private mutating func allocateForFragment(adding byteCount: Int) -> Bool {
     let missing = missingBytes
     guard missing > 0, !hasExactBuffer else { return missing > 0 }
     let whole = received.readableBytes + missing
     guard whole >= Self.longBytes, whole - 4 <= recordLimitBytes,
-      whole <= 8 * (received.readableBytes + byteCount),
-      var exact = ByteBuffer(exactCapacity: whole)
+      trustsLengths || whole <= 8 * (received.readableBytes + byteCount),
+      var exact = trustsLengths
+        ? BufferPool.buffer(capacity: whole) : ByteBuffer(exactCapacity: whole)
     else { return false }
     exact.writeImmutableBuffer(received)
     (received, hasExactBuffer) = (exact, true)
@@ -122,7 +129,11 @@ public struct RecordAssembler {
         throw .recordTooLong(
           claimedBytes: heldBefore + fragmentBytes, limitBytes: recordLimitBytes)
       }
-      guard received.readableBytes - 4 >= fragmentBytes else { return nil }
+      guard received.readableBytes - 4 >= fragmentBytes else {
+        // Release the caller's buffer now. TLS would copy all of it before it decrypts more.
+        if trustsLengths { _ = allocateForFragment(adding: 0) }
+        return nil
+      }
       received.moveReaderIndex(forwardBy: 4)
       guard let fragment = received.readSlice(length: fragmentBytes) else { return nil }
       advanceIfConsumed()
