@@ -21,12 +21,31 @@ public struct MemberCall: Sendable {
   /// The encoded arguments of the call.
   public let body: ByteBuffer
   public let connection: RPCConnection
-  fileprivate let xid: UInt32
+  fileprivate var xid: UInt32
 
   /// The caller's member ID.
   public var member: MemberID { caller.id }
   /// The address from which the caller completed the TLS handshake. Export rules apply to it.
   public var address: HostAddress { connection.remoteHost }
+
+  /// Splits a call that expects `count` replies into one call per reply. Each must be answered
+  /// once, in any order, in place of this call. Refusing the first fails all that are unanswered.
+  ///
+  /// Call it at most once, before ``MemberCallHandler/received(_:)`` returns.
+  /// - Returns: the calls, indexed by the caller's offset. If `count` is not between 1 and
+  ///   ``BlockLinks/replyLimit``, the call is refused and the result is empty.
+  public func split(_ count: Int) -> [MemberCall] {
+    guard (1...BlockLinks.replyLimit).contains(count) else {
+      refuse()
+      return []
+    }
+    connection.addReplies(count - 1)
+    return (0..<UInt32(count)).map { offset in
+      var part = self
+      part.xid &+= offset
+      return part
+    }
+  }
 
   /// Sends the reply. Call it once, from any thread.
   /// - Parameter promise: succeeds when the reply is about to be sent.
@@ -62,8 +81,8 @@ public protocol MemberCallHandler: Sendable {
 
 /// The server side of the block program. It passes the calls of members to a handler.
 public final class BlockCalls: Sendable {
-  /// The maximum number of unanswered calls per connection. It can be high because calls are small
-  /// and concurrent uploads are limited elsewhere.
+  /// The number of owed replies at which a connection stops accepting calls. It can be high because
+  /// calls are small and concurrent uploads are limited elsewhere.
   static let callsInFlight = 4096
 
   private let handler: any MemberCallHandler

@@ -31,8 +31,11 @@ public enum LinkError: Error, Hashable, Sendable {
 public final class BlockLinks: Sendable {
   /// The maximum unsent bytes that the kernel may buffer per connection. The kernel asks for more
   /// data when one block is left, so a busy node has one block's transfer time before its link goes
-  /// idle. More urgent data cannot overtake these bytes.
+  /// idle. More urgent data cannot overtake these bytes. Bytes in flight do not count, so the value
+  /// does not limit the TCP window on a fast or long link.
   public static let unsentBytes = 512 << 10
+  /// The maximum number of replies to one call.
+  public static let replyLimit = 32
   /// The pseudo member ID of the link to the MDS's configured address. No real member has it.
   public static let originLink = MemberID(.max)
   /// The maximum number of calls queued while a connection is being established.
@@ -62,8 +65,13 @@ public final class BlockLinks: Sendable {
   private struct Waiting: Sendable {
     var procedure: BlockProtocol.Procedure
     var body: ByteBuffer
+    var replyCount = 1
     var timeout: TimeAmount
-    var completion: Completion
+    var completion: @Sendable (Int, Result<ByteBuffer, LinkError>) -> Void
+
+    func fail(_ error: LinkError) {
+      for offset in 0..<replyCount { completion(offset, .failure(error)) }
+    }
   }
 
   /// The kind of traffic that a connection carries.
@@ -78,7 +86,7 @@ public final class BlockLinks: Sendable {
 
     init(_ procedure: BlockProtocol.Procedure) {
       switch procedure {
-      case .FETCH, .CANCEL, .PRIORITIZE: self = .blocks
+      case .FETCH, .CANCEL: self = .blocks
       case .GOSSIP: self = .gossip
       default: self = .control
       }
@@ -190,8 +198,28 @@ public final class BlockLinks: Sendable {
   ) {
     call(
       Name(member: member, lane: Lane(procedure)),
-      Waiting(procedure: procedure, body: arguments.xdr, timeout: timeout, completion: completion),
+      Waiting(procedure: procedure, body: arguments.xdr, timeout: timeout) { completion($1) },
       at: address)
+  }
+
+  /// Calls a procedure that sends several replies, so that each can be used as soon as it arrives.
+  /// The callee answers through ``MemberCall/split(_:)``. Safe to call from any thread.
+  /// - Parameters:
+  ///   - replyCount: from 1 to ``replyLimit``.
+  ///   - timeout: the time limit for all replies together.
+  ///   - completion: called once for each offset in `0..<replyCount`, in any order, now or later,
+  ///     on any thread. If the member rejects the call, every offset fails.
+  public func call(
+    _ member: MemberID, _ procedure: BlockProtocol.Procedure, _ arguments: some XDRCodable,
+    replyCount: Int, timeout: TimeAmount,
+    completion: @escaping @Sendable (_ offset: Int, Result<ByteBuffer, LinkError>) -> Void
+  ) {
+    precondition((1...Self.replyLimit).contains(replyCount), "a call with \(replyCount) replies")
+    call(
+      Name(member: member, lane: Lane(procedure)),
+      Waiting(
+        procedure: procedure, body: arguments.xdr, replyCount: replyCount, timeout: timeout,
+        completion: completion))
   }
 
   /// Opens any missing connections to `members` and keeps them from expiring. Call it periodically.
@@ -242,7 +270,7 @@ public final class BlockLinks: Sendable {
   }
 
   private func callNull(_ name: Name) {
-    call(name, Waiting(procedure: .NULL, body: ByteBuffer(), timeout: silenceLimit) { _ in })
+    call(name, Waiting(procedure: .NULL, body: ByteBuffer(), timeout: silenceLimit) { _, _ in })
   }
 
   private func call(_ name: Name, _ waiting: Waiting, at address: GossipEndpoint? = nil) {
@@ -271,7 +299,7 @@ public final class BlockLinks: Sendable {
     case .send(let connection): send(waiting, on: connection)
     case .connect(let generation): connect(name, generation, fallback: address)
     case .wait: return
-    case .refuse: waiting.completion(.failure(.tooManyCalls))
+    case .refuse: waiting.fail(.tooManyCalls)
     }
   }
 
@@ -321,7 +349,7 @@ public final class BlockLinks: Sendable {
     switch link.state {
     case .open(let connection): connection.close()
     case .connecting(let queue):
-      for waiting in queue { waiting.completion(.failure(.unreachable)) }
+      for waiting in queue { waiting.fail(.unreachable) }
     }
   }
 
@@ -415,22 +443,24 @@ public final class BlockLinks: Sendable {
   }
 
   private func send(_ waiting: Waiting, on connection: RPCConnection) {
-    let (sent, silenceLimit) = (NIODeadline.now(), silenceLimit)
-    // The blocks of a chunk are requested in quick succession, so batch the writes.
+    guard connection.eventLoop.inEventLoop else {
+      return connection.eventLoop.execute { self.send(waiting, on: connection) }
+    }
+    let sent = NIODeadline.now()
+    // Calls are often made in quick succession, so batch the writes.
     connection.cork()
-    connection.call(
+    let replies = connection.call(
       program: BlockProtocol.program, version: BlockProtocol.version,
-      procedure: waiting.procedure.rawValue, arguments: waiting.body, timeout: waiting.timeout
-    ).whenComplete { result in
-      switch result {
-      case .success(let results): waiting.completion(.success(results))
-      case .failure(let error):
-        let error = LinkError(error)
-        let heard = max(sent, connection.lastHeard?.at ?? sent)
-        if error == .timedOut, NIODeadline.now() - heard >= silenceLimit {
-          self.giveUp(connection)
+      procedure: waiting.procedure.rawValue, arguments: waiting.body,
+      replyCount: waiting.replyCount, timeout: waiting.timeout)
+    for (offset, reply) in replies.enumerated() {
+      reply.whenComplete { outcome in
+        let result = outcome.mapError { LinkError($0) }
+        if case .failure(.timedOut) = result {
+          let heard = max(sent, connection.lastHeard?.at ?? sent)
+          if NIODeadline.now() - heard >= self.silenceLimit { self.giveUp(connection) }
         }
-        waiting.completion(.failure(error))
+        waiting.completion(offset, result)
       }
     }
   }

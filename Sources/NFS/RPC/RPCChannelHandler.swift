@@ -32,6 +32,8 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     var promise: EventLoopPromise<ByteBuffer>
     /// When the call times out.
     var deadline: NIODeadline
+    /// For the first XID of a call, the number of further XIDs that belong to it; otherwise 0.
+    var followingCount: UInt32
   }
 
   /// The maximum size of an inline reply.
@@ -118,7 +120,8 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     self.logger = logger
     self.budget = budget
     self.account = ConnectionAccount(budget: nil, id: 0)
-    self.assembler = RecordAssembler(recordLimitBytes: limits.recordBytes)
+    self.assembler = RecordAssembler(
+      recordLimitBytes: limits.recordBytes, trustsLengths: identity?.member != nil)
     self.nextXid = firstXid
   }
 
@@ -239,7 +242,10 @@ final class RPCChannelHandler: ChannelDuplexHandler {
       if reply.status == .success {
         call.promise.succeed(reply.results)
       } else {
-        call.promise.fail(RPCCallError.refused(reply.status))
+        let following = (0..<call.followingCount).compactMap {
+          outstanding.removeValue(forKey: reply.xid &+ 1 &+ $0)
+        }
+        for part in [call] + following { part.promise.fail(RPCCallError.refused(reply.status)) }
       }
     case .call(let call):
       guard let connection else { return }
@@ -282,6 +288,9 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     limits.callsInFlight = limit
     account.isMember = true
   }
+
+  /// See `RPCConnection.addReplies`.
+  func addReplies(_ count: Int) { callsInFlight += count }
 
   /// Whether one more call may be accepted.
   private func hasCapacity(_ context: ChannelHandlerContext) -> Bool {
@@ -455,17 +464,24 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     context.write(wrapOutboundOut(buffer), promise: promise)
   }
 
-  func sendCall(_ call: RPCCall, timeout: TimeAmount, promise: EventLoopPromise<ByteBuffer>) {
-    guard let context else { return promise.fail(RPCCallError.closed) }
-    guard outstanding.count < limits.callsOutstanding else {
-      return promise.fail(RPCCallError.tooManyCalls)
+  /// - Parameter promises: one for each expected reply, in the order of their XIDs.
+  func sendCall(
+    _ call: RPCCall, timeout: TimeAmount, promises: some Collection<EventLoopPromise<ByteBuffer>>
+  ) {
+    guard let context, outstanding.count + promises.count <= limits.callsOutstanding else {
+      let error: RPCCallError = self.context == nil ? .closed : .tooManyCalls
+      for promise in promises { promise.fail(error) }
+      return
     }
+    let count = UInt32(promises.count)
     var call = call
-    repeat { nextXid &+= 1 } while outstanding[nextXid] != nil
-    call.xid = nextXid
+    call.xid = takeXids(count)
     if identity?.member != nil { MemberCallCounts.add(call, isSent: true) }
     let deadline = context.eventLoop.now + timeout
-    outstanding[nextXid] = Outstanding(promise: promise, deadline: deadline)
+    for (offset, promise) in zip(0..<count, promises) {
+      outstanding[call.xid &+ offset] = Outstanding(
+        promise: promise, deadline: deadline, followingCount: offset == 0 ? count - 1 : 0)
+    }
     watchForOverdue(at: deadline, context)
     writeGathered(context)
     var head = context.channel.allocator.buffer(capacity: 128 + call.arguments.readableBytes)
@@ -474,6 +490,16 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     call.encode(to: &encoder)
     write(headed: &encoder, payload: [], context)
     if !isReading, !isCorked { flushIfNeeded(context) }
+  }
+
+  /// Returns the first of `count` consecutive unused XIDs, which may wrap around.
+  private func takeXids(_ count: UInt32) -> UInt32 {
+    var unusedCount: UInt32 = 0
+    while unusedCount < count {
+      nextXid &+= 1
+      unusedCount = outstanding[nextXid] == nil ? unusedCount + 1 : 0
+    }
+    return nextXid &- (count - 1)
   }
 
   /// Schedules the timeout check for `deadline`, unless it is already due earlier.

@@ -54,7 +54,7 @@ public struct RPCConnectionLimits: Sendable {
   /// The maximum number of received calls in progress. At the limit, reading from the socket
   /// pauses. Each call may need a reply of 1 MiB, and a session has 64 slots.
   public var callsInFlight: Int
-  /// The maximum number of sent calls awaiting a reply. At the limit, further calls fail.
+  /// The maximum number of replies that sent calls await. At the limit, further calls fail.
   public var callsOutstanding: Int
 
   public init(
@@ -227,14 +227,36 @@ public final class RPCConnection: Sendable {
       xid: 0, prog: program, vers: version, proc: procedure, cred: credential,
       arguments: arguments)
     if eventLoop.inEventLoop {
-      handler.value.sendCall(call, timeout: timeout, promise: promise)
+      handler.value.sendCall(call, timeout: timeout, promises: CollectionOfOne(promise))
     } else {
       eventLoop.execute {
-        self.handler.value.sendCall(call, timeout: timeout, promise: promise)
+        self.handler.value.sendCall(call, timeout: timeout, promises: CollectionOfOne(promise))
       }
     }
     return promise.futureResult
   }
+
+  /// Sends one call that takes `replyCount` consecutive XIDs and gets a reply for each, in any
+  /// order. This extends RFC 5531, so only members understand it. Call it on the event loop.
+  /// - Parameters:
+  ///   - replyCount: at least 1. The callee must derive the same number from `arguments`.
+  ///   - timeout: the time limit for all replies together.
+  /// - Returns: the results in the order of their XIDs. Each can fail with `RPCCallError`. A
+  ///   rejection of the first XID also fails those that are still outstanding.
+  public func call(
+    program: UInt32, version: UInt32, procedure: UInt32, arguments: ByteBuffer, replyCount: Int,
+    timeout: TimeAmount
+  ) -> [EventLoopFuture<ByteBuffer>] {
+    let promises = (0..<replyCount).map { _ in eventLoop.makePromise(of: ByteBuffer.self) }
+    let call = RPCCall(
+      xid: 0, prog: program, vers: version, proc: procedure, cred: .none, arguments: arguments)
+    handler.value.sendCall(call, timeout: timeout, promises: promises)
+    return promises.map(\.futureResult)
+  }
+
+  /// Declares that the current call gets `count` further replies, with the XIDs after its own. Each
+  /// counts as a call in progress until it is sent. Call it within `RPCService.received`.
+  public func addReplies(_ count: Int) { handler.value.addReplies(count) }
 
   /// Closes the connection. Thread-safe and idempotent.
   public func close() { channel.close(promise: nil) }

@@ -55,7 +55,7 @@ final class ScriptedCallee: RPCService {
   }
 
   private static func answer(_ call: RPCCall, _ connection: RPCConnection) {
-    connection.reply(xid: call.xid, .success, results: [STATUS1res(progress: 5).xdr])
+    connection.reply(xid: call.xid, .success, results: [STATUS1res(isQueued: true).xdr])
   }
 
   /// Sends STATUS.
@@ -130,7 +130,7 @@ final class ScriptedCallee: RPCService {
     try await withCallee(refuse) { links, callee in
       for _ in statuses { #expect(await failure(ask(links)) == .refused) }
       let answer = try await answer(of: links)
-      #expect(answer == STATUS1res(progress: 5).xdr)
+      #expect(answer == STATUS1res(isQueued: true).xdr)
       #expect(callee.opened.load(ordering: .relaxed) == 1)
     }
   }
@@ -163,6 +163,64 @@ final class ScriptedCallee: RPCService {
       while await failure(ask(links)) == .unreachable {}
       #expect(callee.opened.load(ordering: .relaxed) == 2)
     }
+  }
+
+  /// Splits every call and replies in reverse order, with a block filled with the offset.
+  private struct Splitter: MemberCallHandler {
+    let count: Int
+
+    static func block(_ offset: Int) -> ByteBuffer {
+      ByteBuffer(repeating: UInt8(offset), count: 256 << 10)
+    }
+
+    func received(_ call: MemberCall) {
+      for (offset, part) in call.split(count).enumerated().reversed() {
+        part.reply([Self.block(offset)])
+      }
+    }
+
+    func closed(_ connection: RPCConnection) {}
+  }
+
+  private typealias Part = (offset: Int, result: Result<ByteBuffer, LinkError>)
+
+  /// Makes one call to a `Splitter` and returns the completions in their order of arrival.
+  private func parts(_ count: Int, split: Int, from member: MemberID = 2) async throws -> [Part] {
+    let calls = BlockCalls(handler: Splitter(count: split))
+    let answer: ScriptedCallee.Reply = { calls.received($0, on: $1) }
+    let (stream, source) = AsyncStream<Part>.makeStream()
+    var all: [Part] = []
+    try await withCallee(answer) { links, _ in
+      links.call(member, .FETCH, Void4(), replyCount: count, timeout: .seconds(30)) {
+        source.yield((offset: $0, result: $1))
+      }
+      for await part in stream.prefix(count) { all.append(part) }
+    }
+    return all
+  }
+
+  @Test("each block of a split call arrives at its offset, in a buffer without spare capacity")
+  func severalReplies() async throws {
+    let all = try await parts(32, split: 32)
+    #expect(all.map(\.offset) == Array((0..<32).reversed()))
+    for (offset, result) in all {
+      let block = try result.get()
+      #expect(block == Splitter.block(offset))
+      #expect(block.storageCapacity - block.readableBytes < 64)
+    }
+  }
+
+  @Test("a call cannot be split into no replies or too many", arguments: [0, 33])
+  func invalidSplit(count: Int) async throws {
+    let errors = try await parts(2, split: count).map { failure($0.result) }
+    #expect(errors == [.refused, .refused])
+  }
+
+  @Test("every reply of a call to an unreachable member fails")
+  func severalUnreachable() async throws {
+    let all = try await parts(3, split: 3, from: 4)
+    #expect(all.map(\.offset) == [0, 1, 2])
+    for part in all { #expect(failure(part.result) == .unreachable) }
   }
 
   /// Checks that calls to `member` fail without reaching a callee that has these credentials.
