@@ -70,6 +70,20 @@ enum FormatTargets {
     return object.entries.count { directory.attributes(of: $0) != nil } > 0
   }
 
+  /// The input is an encoding, a 16-bit uncompressed length and a block's stored bytes. Those bytes
+  /// are also compressed as if they were a file's contents.
+  static func encoding(_ input: [UInt8]) throws -> Bool {
+    var bytes = ByteBuffer(bytes: input)
+    guard let (number, length) = bytes.readMultipleIntegers(as: (UInt8, UInt16).self),
+      let encoding = BlockEncoding(rawValue: number)
+    else { return false }
+    guard try StoredBlock.compressing(bytes).decompressed() == bytes else {
+      throw FuzzError("a block changed when it was compressed and decompressed")
+    }
+    let block = StoredBlock(encoding: encoding, plainBytes: Int(length), bytes: bytes)
+    return (try? block.decompressed()) != nil
+  }
+
   /// The input is a segment header followed by records or by a checkpoint. Checksums are corrected
   /// first, because the fuzzer would never guess them.
   static func segment(_ input: [UInt8]) -> Bool {
@@ -89,10 +103,13 @@ enum FormatTargets {
       scan.take(payload: file.getSlice(at: start, length: length) ?? ByteBuffer())
     }
     for block in scan.blocks {
-      let record = file.getSlice(at: Int(block.offset), length: Int(block.recordBytes))
-      _ = try? StoredBlock(
-        record: record ?? ByteBuffer(), key: block.key, in: header, needsDecompression: true
-      ).decompressed()
+      var record =
+        file.getSlice(at: Int(block.offset), length: Int(block.recordBytes)) ?? ByteBuffer()
+      _ = try? StoredBlock(record: record, key: block.key, in: header)
+      // Decompress the payload even if its checksum is wrong.
+      guard let found = try? RecordHeader(decoding: &record, in: header) else { continue }
+      _ = try? StoredBlock(encoding: found.encoding, plainBytes: found.plainBytes, bytes: record)
+        .decompressed()
     }
 
     var index = BlockIndex(limits: BlockIndexLimits(quotaBytes: 1 << 20, freeSpaceFloorBytes: 0))

@@ -28,6 +28,7 @@ struct FuzzError: Error, CustomStringConvertible {
     case "blocks": try DaemonTarget(.blocks, in: scratch).run
     case "gossip": FormatTargets.gossip
     case "directory": FormatTargets.directory
+    case "encoding": FormatTargets.encoding
     case "segment": FormatTargets.segment
     case "configuration": FormatTargets.configuration
     default: throw FuzzError("there is no fuzz target named \(name)")

@@ -7,6 +7,6 @@ public enum BlockError: Error, Hashable, Sendable {
   case storedBytesOutOfRange(stored: Int, plain: Int)
   /// The data is not a valid LZ4 block or does not decompress to the declared length.
   case malformedLZ4
-  /// The uncompressed bytes do not match the digest.
-  case digestMismatch
+  /// The data is not a valid byte-grouped encoding of the declared length.
+  case malformedGrouping
 }

@@ -2,7 +2,7 @@
 public enum BlockLimits {
   /// The maximum uncompressed size of a block: 1 MiB, the largest configurable block size.
   public static let plainBytes = 1 << 20
-  /// The maximum stored size of a block. LZ4 is used only if it shrinks the block, so this equals
+  /// The maximum stored size of a block. A block is compressed only if it shrinks, so this equals
   /// the maximum uncompressed size.
   public static let storedBytes = plainBytes
   /// The maximum length of a block's encoded manifest, in bytes.

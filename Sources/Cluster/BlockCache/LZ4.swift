@@ -2,15 +2,14 @@
 
 import CLZ4
 import NIOCore
+import ONCRPC
 
 /// Compresses `plain` into an LZ4 block, or returns nil if the result would exceed `limitBytes`.
-/// Stopping at the limit makes incompressible data cheap and keeps the buffer no larger than the
-/// input's.
 func lz4Compress(_ plain: ByteBuffer, limitBytes: Int) -> ByteBuffer? {
   guard limitBytes > 0, let sourceCount = CInt(exactly: plain.readableBytes),
     let limit = CInt(exactly: limitBytes)
   else { return nil }
-  var packed = ByteBufferAllocator().buffer(capacity: limitBytes)
+  var packed = BufferPool.buffer(capacity: limitBytes)
   let written = plain.withUnsafeReadableBytes { source in
     packed.writeWithUnsafeMutableBytes(minimumWritableBytes: limitBytes) { target in
       let count = LZ4_compress_default(

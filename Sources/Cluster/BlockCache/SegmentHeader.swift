@@ -20,7 +20,7 @@ public struct SegmentHeader: Hashable, Sendable {
   /// The length of the header in bytes. The first record follows immediately.
   public static let encodedBytes = 32
   /// The format version. Segments with a different version are deleted.
-  public static let formatVersion: UInt8 = 4
+  public static let formatVersion: UInt8 = 5
   static let magic: UInt32 = 0x5032_5347
 
   /// The segment's number. Numbers increase and are never reused within a directory.
