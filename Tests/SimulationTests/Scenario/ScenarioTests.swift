@@ -7,7 +7,7 @@ import Testing
     "the example scenarios load, and their readers finish",
     arguments: [
       "storm-16", "two-racks", "slow-peer", "slow-first", "killed-parent", "late-joiner",
-      "recorded",
+      "recorded", "storm-8-10mbit",
     ])
   func examples(name: String) throws {
     var scenario = try Scenario.load(file: "\(scenarioFolder)/\(name).yml")

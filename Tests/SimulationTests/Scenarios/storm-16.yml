@@ -30,9 +30,12 @@ topology:
   # A peer's disk: rates, latency per operation and capacity. Uploads are read from the disk, except
   # for the last 64 MiB received; local reads take no time. Default: instantaneous and unlimited.
   disk: {read: 400MB/s, write: 200MB/s, latency: 100us, capacity: 10GiB}
+  # A peer's cores, and the time of one core for each GiB and each message that the peer sends or
+  # receives. All connections share the cores. Default: messages cost no CPU time.
+  # cpu: {cores: 4, send_per_gib: 1s, receive_per_gib: 2s, per_message: 20us}
 
 # The metadata server is in a rack of peers (default rack-1), or with 'own' in a separate rack whose
-# uplink is rack_link. By default its link is the same as a peer's.
+# uplink is rack_link. By default its link and cpu are the same as a peer's.
 mds:
   rack: rack-1
   link: {up: 100Mbit, down: 100Mbit}

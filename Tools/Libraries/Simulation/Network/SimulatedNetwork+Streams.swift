@@ -71,7 +71,14 @@ extension SimulatedNetwork {
     precondition(Int(channel) < PairTable.channelCount, "channel \(channel)")
     let index = Int32(connections.count)
     let tier = topology.tier(Int(source), Int(destination))
-    let path = path(from: Int(source), to: Int(destination), tier)
+    var path = path(from: Int(source), to: Int(destination), tier)
+    // The sender's uplink stays first, because send notices follow the first hop.
+    if topology.nodes[Int(source)].processor != nil {
+      path.insert(Int32(firstProcessor) + source, at: 1)
+    }
+    if topology.nodes[Int(destination)].processor != nil {
+      path.append(Int32(firstProcessor) + destination)
+    }
     connections.append(
       SimulatedConnection(
         source: source, destination: destination, channel: channel, tier: tier,
@@ -206,8 +213,7 @@ extension SimulatedNetwork {
         links[link].currentBytes = bytes
         links[link].currentGeneration = connections[Int(flow.connection)].generation
         links[link].busyUntil =
-          max(now, links[link].reservedUntil)
-          + transferNanoseconds(bytes, bytesPerSecond: links[link].bytesPerSecond)
+          max(now, links[link].reservedUntil) + nanoseconds(forNext: bytes, of: flow)
         queue.schedule(
           SimulatedEvent(kind: .forwarded, a: Int32(link)), at: links[link].busyUntil)
         return
@@ -215,6 +221,23 @@ extension SimulatedNetwork {
       flows[Int(index)].isScheduled = false
       if bytes > 0 { stall(Int(flow.connection), &queue) }
     }
+  }
+
+  /// Returns how long a piece occupies its link or processor.
+  private func nanoseconds(forNext bytes: Int, of flow: SimulatedFlow) -> Int64 {
+    let node = Int(flow.link) - firstProcessor
+    guard node >= 0, let cost = topology.nodes[node].processor else {
+      return transferNanoseconds(bytes, bytesPerSecond: links[Int(flow.link)].bytesPerSecond)
+    }
+    let connection = connections[Int(flow.connection)]
+    var (slot, messages) = (Int(connection.head), 0)
+    while slot >= 0, envelopes[slot].end <= flow.forwarded + bytes {
+      if envelopes[slot].end > flow.forwarded { messages += 1 }
+      slot = Int(envelopes[slot].next)
+    }
+    let isReceiving = node == Int(connection.destination)
+    return cost.nanoseconds(bytes: bytes, messages: messages, isReceiving: isReceiving)
+      / Int64(cost.cores)
   }
 
   // MARK: - Endpoints
@@ -230,7 +253,10 @@ extension SimulatedNetwork {
       guard envelope.end <= through else { return }
       connections[index].head = envelope.next
       if envelope.next < 0 { connections[index].tail = -1 }
-      let arrival = queue.nowNanoseconds + latency(connections[index].tier)
+      var arrival = queue.nowNanoseconds + latency(connections[index].tier)
+      if let cost = topology.nodes[Int(envelope.destination)].processor {
+        arrival += cost.nanoseconds(bytes: envelope.messageBytes, messages: 1, isReceiving: true)
+      }
       connections[index].lastArrival = max(connections[index].lastArrival, arrival)
       queue.schedule(
         SimulatedEvent(kind: .delivery, a: slot), at: connections[index].lastArrival)

@@ -3,8 +3,8 @@
 ///
 /// Reliable messages cross each link of their path in store-and-forward pieces, with connections
 /// served round-robin, and then incur the tier's latency. Each connection has a bounded window, so
-/// a slow receiver does not delay others. The effect of packet loss on TCP throughput is not
-/// modelled.
+/// a slow receiver does not delay others. The effects of packet loss and of the round-trip time on
+/// TCP throughput are not modelled. A node's processor, if it has a cost, is one more link.
 struct SimulatedNetwork {
   let settings: NetworkSettings
   let topology: Topology
@@ -13,6 +13,8 @@ struct SimulatedNetwork {
   let stallNanoseconds: Int64
   let datagramQueueNanoseconds: Int64
   var links: ContiguousArray<SimulatedLink> = []
+  /// The index in ``links`` of node 0's processor. Those of the other nodes follow it.
+  let firstProcessor: Int
   var flows: ContiguousArray<SimulatedFlow> = []
   var connections: ContiguousArray<SimulatedConnection> = []
   var pairs = PairTable()
@@ -44,6 +46,7 @@ struct SimulatedNetwork {
     traffic = Array(repeating: NodeTraffic(), count: topology.nodes.count)
     let rates =
       topology.nodes.map(\.link) + topology.racks.map(\.link) + topology.zones.map(\.link)
+    firstProcessor = 2 * rates.count
     for rate in rates {
       for bytesPerSecond in [rate.up, rate.down] {
         links.append(
@@ -51,6 +54,8 @@ struct SimulatedNetwork {
             bytesPerSecond: bytesPerSecond ?? 0, lossProbability: topology.lossProbability))
       }
     }
+    // A processor's speed comes from its cost. Any rate but 0 makes flows queue for it.
+    links += topology.nodes.map { _ in SimulatedLink(bytesPerSecond: .max, lossProbability: 0) }
   }
 
   /// The links on the way from one node to another.

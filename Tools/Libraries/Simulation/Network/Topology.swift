@@ -27,13 +27,19 @@ public struct Topology: Hashable, Sendable {
     public var link: LinkRates
     /// The node's disk.
     public var disk: DiskSpeed
+    /// The CPU time that messages cost, or nil if they are free.
+    public var processor: ProcessorCost?
 
     /// Creates a node.
-    public init(name: String, rack: Int, link: LinkRates, disk: DiskSpeed = DiskSpeed()) {
+    public init(
+      name: String, rack: Int, link: LinkRates, disk: DiskSpeed = DiskSpeed(),
+      processor: ProcessorCost? = nil
+    ) {
       self.name = name
       self.rack = rack
       self.link = link
       self.disk = disk
+      self.processor = processor
     }
   }
 

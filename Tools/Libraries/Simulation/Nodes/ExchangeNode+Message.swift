@@ -6,23 +6,17 @@ import Swarm
 
 extension ExchangeNode {
   /// A request or reply, with about the size of the daemons' real message. A call has 44 bytes of
-  /// RPC header and an allowance of 40 for transport security, and identifies a file in 68 bytes,
-  /// including a 44-byte filehandle.
+  /// RPC header and identifies a file in 68 bytes, including a 44-byte filehandle.
   public enum Message: SimulatedMessage {
     case locate(ExchangeCall, LocateRequest)
     case located(ExchangeCall, LocateReply)
-    case take(ExchangeCall, FetchRequest)
-    case readOrigin(ExchangeCall, OriginRequest)
-    /// A block, in reply to a fetch from a peer or from the origin.
+    case fetch(ExchangeCall, FetchRequest)
+    /// The reply for one block of a fetch from a peer or from the origin.
     case block(ExchangeCall, BlockKey, storedBytes: Int)
-    case refused(ExchangeCall, FetchRefusal)
-    case elsewhere(ExchangeCall, MemberID)
-    case busy(ExchangeCall)
+    case refused(ExchangeCall, BlockKey, FetchRefusal)
     case cancel(BlockKey)
-    case prioritize(BlockKey)
-    case deadlockProbe(BlockKey, MemberID)
-    case status(ExchangeCall)
-    case progress(ExchangeCall, UInt64)
+    case status
+    case queued(Bool)
     /// An NFS call that only the MDS can answer, and its reply.
     case nfsCall, nfsReply
     /// The sender's load. It is used only when gossip is not simulated.
@@ -35,42 +29,44 @@ extension ExchangeNode {
     /// Whether the message is an RPC call, as opposed to a reply or a datagram.
     var isRequest: Bool {
       switch self {
-      case .locate, .take, .readOrigin, .cancel, .prioritize, .deadlockProbe, .status, .nfsCall,
-        .sync:
-        true
-      case .located, .block, .refused, .elsewhere, .busy, .progress, .nfsReply, .load, .gossip,
-        .synced:
-        false
+      case .locate, .fetch, .cancel, .status, .nfsCall, .sync: true
+      case .located, .block, .refused, .queued, .nfsReply, .load, .gossip, .synced: false
       }
     }
 
     public var wireBytes: Int {
+      let bytes = plaintextBytes
+      if case .gossip = self { return bytes + DatagramCipher.overheadBytes }
+      // TLS 1.3 adds 22 bytes to each record of at most 16 KiB (RFC 8446 §5.2).
+      return bytes + (bytes + 16383) / 16384 * 22
+    }
+
+    private var plaintextBytes: Int {
       switch self {
-      case .locate: 168
-      case .located: 84
-      case .take, .readOrigin: 168
-      case .block(_, _, let storedBytes): storedBytes + 200
-      case .refused, .elsewhere, .busy, .status: 96
-      case .cancel, .prioritize, .deadlockProbe: 160
-      case .progress: 96
-      case .nfsCall, .nfsReply: 300
-      case .load: 100
-      case .gossip(let bytes): bytes.count + DatagramCipher.overheadBytes
-      case .sync(let request): request.encoded.count + 96
-      case .synced(let response): response.encoded.count + 96
+      case .locate: 128
+      case .located: 44
+      case .fetch: 128
+      case .block(_, _, let storedBytes): storedBytes + 160
+      case .refused, .status: 56
+      case .cancel: 120
+      case .queued: 56
+      case .nfsCall, .nfsReply: 260
+      case .load: 60
+      case .gossip(let bytes): bytes.count
+      case .sync(let request): request.encoded.count + 56
+      case .synced(let response): response.encoded.count + 56
       }
     }
 
     public var traceCode: UInt32 {
       switch self {
-      case .locate(let call, _), .located(let call, _), .take(let call, _),
-        .readOrigin(let call, _), .block(let call, _, _), .refused(let call, _),
-        .elsewhere(let call, _), .busy(let call), .status(let call), .progress(let call, _):
-        UInt32(truncatingIfNeeded: call)
-      case .cancel(let key), .prioritize(let key), .deadlockProbe(let key, _): key.index
+      case .locate(let call, _), .located(let call, _), .fetch(let call, _),
+        .block(let call, _, _), .refused(let call, _, _):
+        UInt32(truncatingIfNeeded: call.number)
+      case .cancel(let key): key.index
       case .load(let load): UInt32(clamping: load.capacityBytesPerSecond)
       case .gossip(let bytes): MembershipNode.Message(bytes: bytes).traceCode
-      case .nfsCall, .nfsReply, .sync, .synced: 0
+      case .status, .queued, .nfsCall, .nfsReply, .sync, .synced: 0
       }
     }
   }

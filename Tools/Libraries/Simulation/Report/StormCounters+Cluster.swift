@@ -109,14 +109,24 @@ extension StormCounters {
         bytesPerSecond: cluster.bytesPerSecond(direction).map(Double.init), mustCarryBytes: must,
         carriedBytes: carried)
     }
-    var links = [
-      link(.up(.node(mds)), "mds up", bytes(workload.scenario.peers), carried.sent[mds])
-    ]
+    var links: [Link] = []
+    // Whatever crosses a node's link also passes through its processor.
+    func append(_ link: Link, of node: Int) {
+      links.append(link)
+      guard let cost = topology.nodes[node].processor else { return }
+      var processor = link
+      processor.name = "\(topology.nodes[node].name) CPU"
+      processor.bytesPerSecond = cost.bytesPerSecond(
+        messageBytes: workload.files.blockBytes, isReceiving: node != mds)
+      links.append(processor)
+    }
+    append(
+      link(.up(.node(mds)), "mds up", bytes(workload.scenario.peers), carried.sent[mds]), of: mds)
     for node in workload.scenario.peers where !needs[node].isEmpty && !disturbed.contains(node) {
-      links.append(
+      append(
         link(
           .down(.node(node)), "\(topology.nodes[node].name) down", bytes([node]),
-          carried.received[node]))
+          carried.received[node]), of: node)
     }
     let mdsRack = topology.nodes[mds].rack
     let byRack = Dictionary(grouping: workload.scenario.peers) { topology.nodes[$0].rack }

@@ -49,7 +49,7 @@ public struct StormCounters: Hashable, Sendable, Codable {
     }
   }
 
-  /// One direction of a link.
+  /// One direction of a link, or a simulated node's processor.
   public struct Link: Hashable, Sendable, Codable {
     /// The display name.
     public var name: String

@@ -9,7 +9,7 @@ struct TopologyPlan {
 
   private static let keys = [
     "zones", "racks", "peers", "link", "rack_link", "zone_link", "latency", "jitter",
-    "loss_percent", "disk", "nodes",
+    "loss_percent", "disk", "cpu", "nodes",
   ]
   private static let nodeKeys = ["name", "zone", "rack", "up", "down"]
 
@@ -22,6 +22,7 @@ struct TopologyPlan {
     let rackLink = section.link("rack_link")
     let zoneLink = section.link("zone_link")
     let disk = DiskSpeed(section.section("disk", keys: DiskSpeed.keys))
+    let processor = ProcessorCost(in: section)
     var topology = Topology(
       nodes: [], racks: [], zones: [],
       latency: section.tiers("latency", Topology.usualLatency),
@@ -29,9 +30,10 @@ struct TopologyPlan {
       lossProbability: (section.fraction("loss_percent", "a percentage", 0...100) ?? 0) / 100)
     topology.zones = Array(repeating: Topology.Zone(link: zoneLink), count: nodeNames.zoneCount)
     topology.racks = nodeNames.zoneOfRack.map { Topology.Rack(zone: $0, link: rackLink) }
-    topology.nodes.append(Self.mds(root, nodeNames, link, &topology))
+    topology.nodes.append(Self.mds(root, nodeNames, link, processor, &topology))
     for (peer, rack) in nodeNames.rackOfPeer.enumerated() {
-      var node = Topology.Node(name: "peer-\(peer + 1)", rack: rack, link: link, disk: disk)
+      var node = Topology.Node(
+        name: "peer-\(peer + 1)", rack: rack, link: link, disk: disk, processor: processor)
       if nodes.indices.contains(peer) { node.take(nodes[peer]) }
       topology.nodes.append(node)
     }
@@ -71,9 +73,10 @@ struct TopologyPlan {
 
   /// Returns the MDS's node, and adds its dedicated rack if it has one.
   private static func mds(
-    _ root: Section, _ nodeNames: NodeNames, _ peerLink: LinkRates, _ topology: inout Topology
+    _ root: Section, _ nodeNames: NodeNames, _ peerLink: LinkRates, _ peerProcessor: ProcessorCost?,
+    _ topology: inout Topology
   ) -> Topology.Node {
-    let section = root.section("mds", keys: ["rack", "link", "rack_link", "disk"])
+    let section = root.section("mds", keys: ["rack", "link", "rack_link", "disk", "cpu"])
     let expected = "own, or rack-1 to rack-\(nodeNames.rackCount)"
     let kind = Kind<String>.text(expected)
       .which(expected) { $0 == "own" || nodeNames.rack($0) != nil }
@@ -87,7 +90,8 @@ struct TopologyPlan {
     }
     return Topology.Node(
       name: "mds", rack: rack, link: section.link("link", peerLink),
-      disk: DiskSpeed(section.section("disk", keys: DiskSpeed.keys)))
+      disk: DiskSpeed(section.section("disk", keys: DiskSpeed.keys)),
+      processor: ProcessorCost(in: section, peerProcessor) ?? peerProcessor)
   }
 }
 
@@ -111,6 +115,25 @@ extension DiskSpeed {
     if let bytes = section.optional("capacity", .bytes(0...Int.max, such: "100GiB")) {
       capacityBytes = bytes
     }
+  }
+}
+
+extension ProcessorCost {
+  /// Parses the `cpu` key of `parent`, or returns nil if it is absent. `usual` supplies defaults.
+  fileprivate init?(in parent: Section, _ usual: ProcessorCost? = nil) {
+    guard parent.has("cpu") else { return nil }
+    let section = parent.section(
+      "cpu", keys: ["cores", "send_per_gib", "receive_per_gib", "per_message"])
+    func time(_ key: String) -> Duration? {
+      guard let duration = section.duration(key) else { return nil }
+      if duration > .seconds(3600) { section.refuse(key, expected: "a duration of at most 1h") }
+      return duration
+    }
+    self = usual ?? ProcessorCost(cores: 1)
+    cores = section.optional("cores", .number("a number", 1...4096)) ?? cores
+    sendPerGiB = time("send_per_gib") ?? sendPerGiB
+    receivePerGiB = time("receive_per_gib") ?? receivePerGiB
+    perMessage = time("per_message") ?? perMessage
   }
 }
 

@@ -1,0 +1,25 @@
+# A thousand peers in 25 racks read a 1 GiB image at once. The cores are sufficient to fill the links.
+# The CPU costs are assumptions; 'Tools/bench compare' measures those of a real machine.
+
+title: a thousand peers read 1 GiB at once over 10 Gbit/s
+topology:
+  racks: 25
+  peers: 40
+  link: {up: 10Gbit, down: 10Gbit}
+  rack_link: {up: 40Gbit, down: 40Gbit}
+  latency: {rack: 25us, zone: 50us}
+  cpu: {cores: 8, send_per_gib: 1s, receive_per_gib: 2s, per_message: 20us}
+# The MDS also reads, hashes and signs what it sends.
+mds:
+  rack: own
+  cpu: {send_per_gib: 2s}
+# Larger pieces need fewer events, and still take little time on these links.
+network: {piece: 128KiB, window: 2MiB}
+files:
+  list: [{name: image, size: 1GiB}]
+readers:
+  read_ahead: 16MiB
+  in_flight: 64
+arrival:
+  at: 5s
+limit: 10m
