@@ -94,7 +94,7 @@ import VFS
     let verifier = try #require(BlockVerifier(publicKey: export.signingKey))
     #expect(try export.read(named, 3, for: rootCaller).manifest.digests.count == 1)
     for index in [0, 2, 1] as [UInt32] {
-      let block = try export.read(named, index, isAhead: index != 1, for: rootCaller)
+      let block = try export.read(named, index, following: index == 1 ? 0 : .max, for: rootCaller)
       #expect(block.manifest.digests.count == 3)
       #expect(verifier.open(block, as: BlockKey(version: named.version, index: index)) != nil)
     }
@@ -107,17 +107,38 @@ import VFS
     let (handle, version) = try file()
     let named = named(handle, version.change)
     #expect(try export.read(named, 0, for: rootCaller).manifest.digests.count == 1)
-    let ahead = try export.read(named, 8_000_000, isAhead: true, for: rootCaller)
+    #expect(try export.read(named, 1, following: 3, for: rootCaller).manifest.digests.count == 4)
+    let ahead = try export.read(named, 8_000_000, following: .max, for: rootCaller)
     #expect(ahead.manifest.digests.count == Manifest1.blockLimit)
   }
 
-  @Test("a block that changed after its manifest was signed does not get that manifest")
-  func changedSinceManifest() {
-    let (range, checksum) = (ManifestRange(), BlockDigest(high: 4, low: 5))
-    let manifest = Manifest1(first: .max, digests: [[]], signature: [])
-    range.cover(.max) { _ in ManifestRange.Signed(manifest: manifest, checksums: [checksum]) }
-    #expect(range.manifest(of: .max, checksum: checksum) == manifest)
-    #expect(range.manifest(of: .max, checksum: BlockDigest(high: 4, low: 6)) == nil)
+  @Test("concurrent requests prepare each block once")
+  func preparedOnce() {
+    let (prepared, seen) = (PreparedBlocks(), TableLock<[UInt32]>([]))
+    let version = FileVersion(file: FileID(high: 1, low: 2), change: 3)
+    DispatchQueue.concurrentPerform(iterations: 1024) { number in
+      let key = BlockKey(version: version, index: UInt32(number / 4))
+      let block = try? prepared.block(key, through: key.index | 7) { keys in
+        seen.withLock { $0 += keys.map(\.index) }
+        sched_yield()
+        return keys.map { StoredBlock.compressing(ByteBuffer(integer: $0.index)) }
+      }
+      #expect(block?.bytes == ByteBuffer(integer: key.index))
+    }
+    let indices = seen.withLock { $0.sorted() }
+    #expect(indices == Array(0..<256))
+  }
+
+  @Test("a failed prefetch does not hold up the blocks that it would have prepared")
+  func failedPreparation() throws {
+    let prepared = PreparedBlocks()
+    let version = FileVersion(file: FileID(high: 1, low: 2), change: 3)
+    func fail(_ keys: [BlockKey]) throws(BlockFailure) -> [StoredBlock] { throw .busy }
+    for index in [.max - 1, .max] as [UInt32] {
+      #expect(throws: BlockFailure.busy) {
+        try prepared.block(BlockKey(version: version, index: index), through: .max, prepare: fail)
+      }
+    }
   }
 
   @Test("blocks are compressed, signed and deterministic, and none exist beyond the end")

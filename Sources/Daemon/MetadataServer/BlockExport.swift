@@ -1,9 +1,11 @@
 import BlockCache
 import ClusterNode
 import ClusterWire
+import Dispatch
 import NFSServer
 import NFSv4
 import NIOCore
+import ONCRPC
 import Support
 import Swarm
 import Synchronization
@@ -31,27 +33,23 @@ enum BlockFailure: Error, Hashable {
 
 /// Reads blocks of exported files for peers, compresses them, and adds their manifest.
 ///
-/// A block is compressed on its first request and then cached for a while, so that successive
-/// requests cost one compression.
+/// A block is read, hashed and compressed on its first request and then cached for a while.
 ///
-/// A peer that prefetches a block will also want the next ones, so they share a manifest that costs
-/// each peer one signature verification. This reads them an extra time, usually from the page
-/// cache. A block for which a client is waiting gets a manifest of its own instead.
+/// A peer that prefetches a block will also want the next ones. They are prepared together, on
+/// several processors, and share a manifest that costs each peer one signature verification. If a
+/// client is waiting, only the requested blocks are prepared.
 final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
-  /// The size limit of the compressed block cache, in bytes.
-  static var keptBytes: Int { 128 * 1024 * 1024 }
-
   typealias Failure = BlockFailure
 
   private let tree: Tree
   private let signer: BlockSigner
-  private let kept: Mutex<RecentBlocks>
+  private let prepared = PreparedBlocks()
   /// The value of `blocks` when it was last seen to change, and the time of that.
   private let lastActivity = Mutex((blocks: 0, at: Duration.zero))
-  /// The cached manifest ranges, keyed by their first block. They cover 8 GiB in blocks of 256 KiB.
-  private let manifests = Mutex(BoundedCache<BlockKey, ManifestRange>(capacity: 4096))
   private let lateDirectories = Mutex<DirectoryExport?>(nil)
   private let objectBlocks: Counter
+  /// Indexed by the raw value of the encoding.
+  private let encodedBlocks: [Counter]
   let blocks: Counter
   let plainBytes: Counter
   let storedBytes: Counter
@@ -59,10 +57,14 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   init(tree: Tree, signer: BlockSigner, metrics: MetricRegistry) {
     self.tree = tree
     self.signer = signer
-    self.kept = Mutex(Self.emptyCache)
     blocks = metrics.counter("blocks_served", "Blocks sent to peers.")
     objectBlocks = metrics.counter(
       "object_blocks_served", "Blocks of directory objects and bundles sent to peers.")
+    encodedBlocks = BlockEncoding.allCases.map {
+      metrics.counter(
+        "blocks_encoded", "Blocks prepared for peers, by the encoding that was chosen.",
+        labels: [.init("encoding", "\($0)")])
+    }
     plainBytes = metrics.counter(
       "blocks_served_plain_bytes", "Uncompressed bytes of the blocks sent to peers.")
     storedBytes = metrics.counter(
@@ -75,20 +77,15 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     set { lateDirectories.withLock { $0 = newValue } }
   }
 
-  private static var emptyCache: RecentBlocks {
-    RecentBlocks(limitBytes: keptBytes, limitCount: RecentBlocks.daemonLimitCount)
-  }
-
-  /// Releases unused manifests, and the compressed blocks when no block was sent for 30 seconds.
-  /// Call it about once a second.
+  /// Releases the prepared blocks when none was sent for 30 seconds. Call it about once a second.
   func expire(now: Duration) {
-    manifests.withLock { $0.expire(unusedFor: .seconds(60), now: now) }
+    BufferPool.releaseIfIdle()
     let sent = Int(clamping: blocks.value)
     let isIdle = lastActivity.withLock { last in
       if last.blocks != sent { last = (sent, now) }
       return now - last.at >= .seconds(30)
     }
-    if isIdle { kept.withLock { $0 = Self.emptyCache } }
+    if isIdle { prepared.removeAll() }
   }
 
   /// The public key that verifies block signatures.
@@ -97,9 +94,9 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   /// Reads a block of a file version, a directory object or a bundle. May block on disk I/O.
   ///
   /// The version is checked before and after the read.
-  /// - Parameter isAhead: whether this is a prefetch, for which no client is waiting yet.
+  /// - Parameter following: how many of the next blocks may be read and signed with this one.
   func read(
-    _ file: ExchangedFile, _ index: UInt32, isAhead: Bool = false, for caller: Caller
+    _ file: ExchangedFile, _ index: UInt32, following: Int = 0, for caller: Caller
   ) throws(Failure) -> Block1 {
     let handle = NfsFh4(ByteBuffer(bytes: file.handle))
     let key = BlockKey(version: file.version, index: index)
@@ -109,7 +106,8 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
       objectBlocks.add(1)
     } else {
       do throws(Failure) {
-        block = try read(handle, key, blockBytes: file.blockBytes, isAhead: isAhead, for: caller)
+        block = try read(
+          handle, key, blockBytes: file.blockBytes, following: following, for: caller)
       } catch {
         if error == .gone { directories?.suspect(handle) }
         throw error
@@ -119,6 +117,26 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     blocks.add(1)
     plainBytes.add(block.plainBytes)
     return wire
+  }
+
+  /// Reads part of a block of a file version, uncompressed and unsigned. May block on disk I/O.
+  /// - Parameter range: offsets within the block.
+  func readRange(
+    _ range: Range<Int>, of wanted: ExchangedFile, _ index: UInt32, for caller: Caller
+  ) throws(Failure) -> ByteBuffer {
+    let handle = NfsFh4(ByteBuffer(bytes: wanted.handle))
+    let (file, version) = try open(handle, change: wanted.version.change, for: caller)
+    let sized = Sized(file: file, size: version.size, blockBytes: wanted.blockBytes)
+    guard let block = sized.range(of: index), range.upperBound <= block.length else {
+      throw .refused
+    }
+    guard !tree.isBeingWritten(file) else { throw .busy }
+    var plain = ByteBuffer()
+    try read(range.count, at: block.offset + UInt64(range.lowerBound), of: sized, into: &plain)
+    try confirm(version, of: file)
+    plainBytes.add(range.count)
+    storedBytes.add(range.count)
+    return plain
   }
 
   // MARK: Directory objects and bundles
@@ -131,24 +149,26 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     guard let directories,
       tree.metadataExports(forPeerAt: caller.address).contains(key.version.file.export)
     else { throw .refused }
-    let object: ByteBuffer
+    var directory: ByteBuffer?
+    var members: [DirectorySnapshot.Member] = []
     switch name.kind {
-    case .directory:
-      object = try directories.object(name, for: caller)
-      if let packed = kept.withLock({ $0[key] }) { return packed }
-    case .bundle:
-      let members = try directories.members(of: name)
-      if let packed = kept.withLock({ $0[key] }) { return packed }
-      object = FramedObject.framing(try read(members, for: caller))
+    case .directory: directory = try directories.object(name, for: caller)
+    case .bundle: members = try directories.members(of: name)
     }
-    let offset = Int(key.index) * blockBytes
-    guard offset < object.readableBytes,
-      let plain = object.getSlice(
-        at: object.readerIndex + offset, length: min(blockBytes, object.readableBytes - offset))
-    else { throw .refused }
-    let stored = try pack(plain, as: key)
-    kept.withLock { _ = $0.insert(stored, for: key) }
-    return stored
+    return try prepared.block(key, through: key.index) { _ throws(Failure) in
+      let object: ByteBuffer
+      if let directory {
+        object = directory
+      } else {
+        object = FramedObject.framing(try read(members, for: caller))
+      }
+      let offset = Int(key.index) * blockBytes
+      guard offset < object.readableBytes,
+        let plain = object.getSlice(
+          at: object.readerIndex + offset, length: min(blockBytes, object.readableBytes - offset))
+      else { throw Failure.refused }
+      return try compressAndSign([plain], from: key)
+    }
   }
 
   /// Returns the concatenated contents of a bundle's files.
@@ -176,23 +196,36 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   // MARK: Files
 
   private func read(
-    _ handle: NfsFh4, _ key: BlockKey, blockBytes: Int, isAhead: Bool, for caller: Caller
+    _ handle: NfsFh4, _ key: BlockKey, blockBytes: Int, following: Int, for caller: Caller
   ) throws(Failure) -> StoredBlock {
     let (file, version) = try open(handle, change: key.version.change, for: caller)
     let sized = Sized(file: file, size: version.size, blockBytes: blockBytes)
     guard sized.range(of: key.index) != nil else { throw .refused }
-    if let packed = kept.withLock({ $0[key] }) { return packed }
-    // Check for writers before reading. A writer that starts later changes the version.
-    guard !tree.isBeingWritten(file) else { throw .busy }
-    var plain = ByteBuffer()
-    try read(key.index, of: sized, into: &plain)
-    if isAhead, sized.range(of: 1) != nil {
-      signAhead(from: key, plain, of: sized, version: version)
+    let rest = (key.index | UInt32(Manifest1.blockLimit - 1)) - key.index
+    let last = key.index + min(UInt32(clamping: following), rest)
+    return try prepared.block(key, through: last) { keys throws(Failure) in
+      // Check for writers before reading. A writer that starts later changes the version.
+      guard !tree.isBeingWritten(file) else { throw Failure.busy }
+      let ranges = keys.compactMap { sized.range(of: $0.index) }
+      if ranges.count > 1 {
+        // Start all reads together, or each would pay the disk's latency.
+        for (offset, length) in ranges { tree.willRead(file, at: offset, byteCount: length) }
+      }
+      var contents: [ByteBuffer] = []
+      for (next, range) in zip(keys, ranges) {
+        var plain = BufferPool.buffer(capacity: range.length)
+        do throws(Failure) {
+          try read(next.index, of: sized, into: &plain)
+        } catch {
+          // The failure of a later block is reported when that block is requested.
+          if contents.isEmpty { throw error }
+          break
+        }
+        contents.append(plain)
+      }
+      try confirm(version, of: file)
+      return try compressAndSign(contents, from: key)
     }
-    let block = try pack(plain, as: key)
-    try confirm(version, of: file)
-    kept.withLock { _ = $0.insert(block, for: key) }
-    return block
   }
 
   /// Opens a file if the peer may cache it and its change attribute equals `change`.
@@ -238,56 +271,34 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     }
   }
 
-  /// Compresses a block and attaches its manifest, which is created if there is none.
-  private func pack(_ plain: ByteBuffer, as key: BlockKey) throws(Failure) -> StoredBlock {
-    var stored = StoredBlock.compressing(plain)
-    stored.bytes = stored.bytes.compact
-    let range = manifests.withLock { $0.use(ManifestRange.start(of: key)) }
-    let known = range?.manifest(of: key.index, checksum: stored.digest)
-    guard let manifest = known ?? signer.sign([BlockSigner.digest(of: plain)], from: key) else {
-      throw .busy
+  /// Compresses consecutive blocks and attaches one manifest to all of them.
+  private func compressAndSign(
+    _ contents: [ByteBuffer], from first: BlockKey
+  ) throws(Failure) -> [StoredBlock] {
+    typealias Hashed = (block: StoredBlock, digest: [UInt8])
+    let results = TableLock([Hashed?](repeating: nil, count: contents.count))
+    // These threads are shared by all exports, so they must not touch a file system.
+    DispatchQueue.concurrentPerform(iterations: contents.count) { offset in
+      var block = StoredBlock.compressing(contents[offset])
+      block.bytes = block.bytes.compact
+      encodedBlocks[Int(block.encoding.rawValue)].add(1)
+      let hashed: Hashed = (block, BlockSigner.digest(of: contents[offset]))
+      results.withLock { $0[offset] = hashed }
     }
-    return stored.attaching(manifest)
-  }
-
-  /// Signs a block together with those that follow it in its range, unless it has a manifest.
-  private func signAhead(
-    from key: BlockKey, _ plain: ByteBuffer, of file: Sized, version: ContentVersion
-  ) {
-    let start = ManifestRange.start(of: key)
-    let range = manifests.withLock { manifests -> ManifestRange in
-      let range = manifests[start] ?? ManifestRange()
-      manifests[start] = range
-      return range
-    }
-    range.cover(key.index) { following in
-      // A block that was already served has its own manifest.
-      let indices = following.prefix(while: { index in
-        kept.withLock { $0[BlockKey(version: key.version, index: index)] == nil }
-      })
-      // Start all reads together. Other requests wait for this manifest, and sequential reads would
-      // each pay the disk's latency.
-      for (offset, length) in indices.compactMap(file.range) {
-        tree.willRead(file.file, at: offset, byteCount: length)
-      }
-      var (digests, checksums) = ([BlockSigner.digest(of: plain)], [BlockDigest(of: plain)])
-      var next = ByteBuffer()
-      for index in indices {
-        guard (try? read(index, of: file, into: &next)) != nil else { break }
-        digests.append(BlockSigner.digest(of: next))
-        checksums.append(BlockDigest(of: next))
-      }
-      // Another request may send the manifest at once, so it must not describe a later version.
-      guard (try? confirm(version, of: file.file)) != nil,
-        let manifest = signer.sign(digests, from: key)
-      else { return nil }
-      return ManifestRange.Signed(manifest: manifest, checksums: checksums)
-    }
+    let all: [Hashed] = results.withLock { $0 }.compactMap { $0 }
+    guard let manifest = signer.sign(all.map { $0.digest }, from: first) else { throw .busy }
+    return all.map { $0.block.attaching(manifest) }
   }
 
   /// Reads a block into `plain`, replacing its contents.
   private func read(_ index: UInt32, of file: Sized, into plain: inout ByteBuffer) throws(Failure) {
     guard let (offset, length) = file.range(of: index) else { throw .refused }
+    try read(length, at: offset, of: file, into: &plain)
+  }
+
+  private func read(
+    _ length: Int, at offset: UInt64, of file: Sized, into plain: inout ByteBuffer
+  ) throws(Failure) {
     plain.clear(minimumCapacity: length)
     var failure: Nfsstat4?
     plain.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { destination in
@@ -312,9 +323,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
 
 extension BlockExport {
   var tableSizes: [TableSize] {
-    [
-      TableSize("recent_blocks", kept.withLock { $0.count }),
-      TableSize("manifests", manifests.withLock { $0.count }),
-    ] + (directories?.tableSizes ?? [])
+    prepared.tableSizes + [TableSize("spare_buffers", BufferPool.spareCount)]
+      + (directories?.tableSizes ?? [])
   }
 }
