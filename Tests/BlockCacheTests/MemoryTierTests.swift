@@ -149,4 +149,15 @@ import Testing
     tier.replace(held, by: copy, for: key(1))
     #expect(tier.get(key(1)) == copy)
   }
+
+  @Test("reserved capacity is freed at once and stays free until it is returned")
+  func reserved() {
+    var tier = MemoryTier(limitBytes: 4 * chargeBytes)
+    for (reserved, before, after) in [(0, 0, 4), (3, 1, 1), (9, 0, 0), (0, 0, 4)] {
+      tier.reserve(reserved * chargeBytes)
+      #expect(tier.count == before)
+      for name in [key(1), key(2), key(3), key(4)] { tier.insert(noise(4096), for: name) }
+      #expect(tier.count == after)
+    }
+  }
 }

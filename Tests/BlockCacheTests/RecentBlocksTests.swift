@@ -12,7 +12,7 @@ import Support
   private func block(_ byte: UInt8) -> StoredBlock {
     let bytes = ByteBuffer(repeating: byte, count: 1 << 16)
     return StoredBlock(
-      encoding: .plain, plainBytes: 1 << 16, digest: BlockDigest(of: bytes), bytes: bytes)
+      encoding: .plain, plainBytes: 1 << 16, bytes: bytes)
   }
 
   @Test("the oldest blocks are evicted to stay within the memory limit")

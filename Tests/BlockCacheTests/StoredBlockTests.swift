@@ -5,21 +5,17 @@ import Testing
 import Support
 
 @Suite struct StoredBlockTests {
-  @Test("the digest is XXH3-128 of the plain bytes")
+  @Test("XXH3-128 matches the reference vectors")
   func digestVectors() {
-    #expect(
-      BlockDigest(of: ByteBuffer())
-        == BlockDigest(high: 0x99AA_06D3_0147_98D8, low: 0x6001_C324_468D_497F))
-    #expect(
-      BlockDigest(of: ByteBuffer(string: "a"))
-        == BlockDigest(high: 0xA96F_AF70_5AF1_6834, low: 0xE6C6_32B6_1E96_4E1F))
+    let (empty, letter) = (xxh3Hash128(ByteBuffer()), xxh3Hash128(ByteBuffer(string: "a")))
+    #expect(empty.high == 0x99AA_06D3_0147_98D8 && empty.low == 0x6001_C324_468D_497F)
+    #expect(letter.high == 0xA96F_AF70_5AF1_6834 && letter.low == 0xE6C6_32B6_1E96_4E1F)
   }
 
   @Test("only the readable bytes of a buffer are hashed")
   func digestOfSlice() throws {
     var buffer = ByteBuffer(string: "xxab")
     buffer.moveReaderIndex(forwardBy: 2)
-    #expect(BlockDigest(of: buffer) == BlockDigest(of: ByteBuffer(string: "ab")))
     #expect(FileID(hashing: buffer) == FileID(hashing: ByteBuffer(string: "ab")))
   }
 
@@ -65,7 +61,7 @@ import Support
     }
   }
 
-  @Test("a block with any bit flipped is rejected or still yields the correct data")
+  @Test("a block with any bit flipped is rejected or keeps its length")
   func flips() throws {
     for block in [StoredBlock.compressing(prose(900)), StoredBlock.compressing(noise(300))] {
       let plain = try block.decompressed()
@@ -74,7 +70,9 @@ import Support
           var flipped = block
           flipped.bytes = block.bytes.replacing(
             offset, with: block.bytes.byte(offset) ^ UInt8(1 << bit))
-          if let decompressed = try? flipped.decompressed() { #expect(decompressed == plain) }
+          if let decompressed = try? flipped.decompressed() {
+            #expect(decompressed.readableBytes == plain.readableBytes)
+          }
         }
       }
     }
@@ -88,7 +86,7 @@ import Support
   func hostileLengths(plainBytes: Int) {
     for encoding in BlockEncoding.allCases {
       let block = StoredBlock(
-        encoding: encoding, plainBytes: plainBytes, digest: BlockDigest(high: 0, low: 0),
+        encoding: encoding, plainBytes: plainBytes,
         bytes: prose(100))
       #expect(throws: BlockError.plainBytesOutOfRange(plainBytes)) { try block.decompressed() }
       var target = ByteBuffer()
@@ -108,15 +106,12 @@ import Support
     }
   }
 
-  @Test("a digest mismatch is rejected and leaves a pooled buffer unchanged")
-  func wrongDigest() {
-    for plain in [prose(1000), noise(1000)] {
-      var block = StoredBlock.compressing(plain)
-      block.digest.low ^= 1
-      #expect(throws: BlockError.digestMismatch) { try block.decompressed() }
-      var pooled = ByteBuffer(string: "before")
-      #expect(throws: BlockError.digestMismatch) { try block.decompress(into: &pooled) }
-      #expect(pooled == ByteBuffer(string: "before"))
-    }
+  @Test("a rejected block leaves a pooled buffer unchanged")
+  func rejectedIntoPooled() {
+    var block = StoredBlock.compressing(prose(1000))
+    block.plainBytes += 1
+    var pooled = ByteBuffer(string: "before")
+    #expect(throws: BlockError.self) { try block.decompress(into: &pooled) }
+    #expect(pooled == ByteBuffer(string: "before"))
   }
 }

@@ -116,7 +116,7 @@ extension ProcessTests {
         {
           guard !header.isRemoved, header.verifies(bytes) else { continue }
           let block = StoredBlock(
-            encoding: header.encoding, plainBytes: header.plainBytes, digest: header.digest,
+            encoding: header.encoding, plainBytes: header.plainBytes,
             bytes: bytes, manifest: header.manifest)
           let offset = rest.readerIndex - header.recordBytes
           found.append(

@@ -5,13 +5,13 @@ import Support
 /// A size-limited cache of the most recently received blocks, in their stored form. Other peers
 /// request a block soon after it arrives, possibly before it is on disk.
 ///
-/// In a ring, each block is requested once. Blocks that were sent are therefore evicted early, so
+/// In a chain, each block is requested once. Blocks that were sent are therefore evicted early, so
 /// that their memory is reused instead of faulting in fresh pages. They do not wait behind older
-/// unsent blocks, because every peer is last in the ring for some blocks, which are never
+/// unsent blocks, because every peer is last in a chain for some blocks, which are never
 /// requested.
 public struct RecentBlocks: Sendable {
-  /// The capacity that a peer uses.
-  public static let peerLimitBytes = 64 << 20
+  /// The capacity that a peer uses. A requester that is further behind is served from disk.
+  public static let peerLimitBytes = 24 << 20
   /// The maximum number of blocks that a daemon keeps in this cache. Without this limit, a workload
   /// of small files would need hundreds of thousands of files to fill the cache.
   public static let daemonLimitCount = 8192

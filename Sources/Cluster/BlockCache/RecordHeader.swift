@@ -7,27 +7,26 @@ import Support
 ///     0   magic "P2BR" (4)    4   version (1)      5   encoding (1)     6   zero (2)
 ///     8   segment (8)         16  file high (8)    24  file low (8)     32  change (8)
 ///     40  index (4)           44  plain bytes (4)  48  stored bytes (4) 52  manifest bytes (4)
-///     56  digest high (8)     64  digest low (8)
-///     72  XXH3-64 of the stored bytes (8)
-///     80  the MDS's manifest, padded with zeros (328)
-///     408 XXH3-64 of bytes 0..<408, seeded with the segment's salt (8)
-///     416 state (1): 0, or anything else once the block was removed
-///     417 the stored bytes
+///     56  XXH3-64 of the stored bytes (8)
+///     64  the MDS's manifest, padded with zeros (328)
+///     392 XXH3-64 of bytes 0..<392, seeded with the segment's salt (8)
+///     400 state (1): 0, or anything else once the block was removed
+///     401 the stored bytes
 ///
 /// Integers are big-endian. The state byte is not covered by the checksum, so a one-byte write
 /// removes a record permanently. A corrupt state byte only loses that block.
 public struct RecordHeader: Hashable, Sendable {
   /// The length of the header in bytes.
-  public static let encodedBytes = 417
+  public static let encodedBytes = 401
   /// The offset of the state byte in the header.
-  public static let stateOffset = 416
+  public static let stateOffset = 400
   /// The state of a record that was removed.
   public static let removedState: UInt8 = 0xFF
   /// The maximum length of a record, including its header.
   public static let maximumRecordBytes = encodedBytes + BlockLimits.storedBytes
-  static let formatVersion: UInt8 = 3
+  static let formatVersion: UInt8 = 4
   static let magic: UInt32 = 0x5032_4252
-  private static let coveredBytes = 408
+  private static let coveredBytes = 392
 
   /// The key of the block in this record.
   public var key: BlockKey
@@ -37,8 +36,6 @@ public struct RecordHeader: Hashable, Sendable {
   public var plainBytes: Int
   /// The number of bytes that follow the header.
   public var storedBytes: Int
-  /// The XXH3-128 digest of the uncompressed data.
-  public var digest: BlockDigest
   /// The XXH3-64 checksum of the data as stored on disk.
   public var checksum: UInt64
   /// The MDS's encoded manifest; empty if the block has none.
@@ -54,7 +51,6 @@ public struct RecordHeader: Hashable, Sendable {
     encoding = block.encoding
     plainBytes = block.plainBytes
     storedBytes = block.bytes.readableBytes
-    digest = block.digest
     checksum = xxh3Hash64(block.bytes, seed: 0)
     manifest = block.manifest
     isRemoved = false
@@ -78,8 +74,6 @@ public struct RecordHeader: Hashable, Sendable {
     buffer.writeInteger(UInt32(clamping: plainBytes))
     buffer.writeInteger(UInt32(clamping: storedBytes))
     buffer.writeInteger(UInt32(manifest.count))
-    buffer.writeInteger(digest.high)
-    buffer.writeInteger(digest.low)
     buffer.writeInteger(checksum)
     buffer.writeBytes(manifest)
     buffer.writeRepeatingByte(0, count: BlockLimits.manifestBytes - manifest.count)
@@ -105,8 +99,6 @@ public struct RecordHeader: Hashable, Sendable {
       let plainBytes = buffer.readInteger(as: UInt32.self),
       let storedBytes = buffer.readInteger(as: UInt32.self),
       let manifestBytes = buffer.readInteger(as: UInt32.self),
-      let digestHigh = buffer.readInteger(as: UInt64.self),
-      let digestLow = buffer.readInteger(as: UInt64.self),
       let checksum = buffer.readInteger(as: UInt64.self),
       let padded = buffer.readSlice(length: BlockLimits.manifestBytes),
       let headerChecksum = buffer.readInteger(as: UInt64.self),
@@ -128,7 +120,6 @@ public struct RecordHeader: Hashable, Sendable {
     self.encoding = encoding
     self.plainBytes = Int(plainBytes)
     self.storedBytes = Int(storedBytes)
-    digest = BlockDigest(high: digestHigh, low: digestLow)
     self.checksum = checksum
     self.manifest = manifest
     isRemoved = state != 0
@@ -144,21 +135,15 @@ extension StoredBlock {
   /// Decodes the block `key` from a whole record read from `segment`. The block's bytes are a slice
   /// of `record`. Throws if the record belongs to another block, is marked as removed or fails a
   /// checksum.
-  /// - Parameter needsDecompression: true if the caller will decompress the block. That verifies
-  ///   the digest, so the checksum of the stored bytes is skipped.
-  public init(
-    record: ByteBuffer, key: BlockKey, in segment: SegmentHeader, needsDecompression: Bool = false
-  ) throws(RecordError) {
+  public init(record: ByteBuffer, key: BlockKey, in segment: SegmentHeader) throws(RecordError) {
     var payload = record
     let header = try RecordHeader(decoding: &payload, in: segment)
     guard header.key == key else { throw .otherBlock }
     guard !header.isRemoved else { throw .removed }
     guard payload.readableBytes >= header.storedBytes else { throw .truncated }
-    let isRight =
-      needsDecompression ? payload.readableBytes == header.storedBytes : header.verifies(payload)
-    guard isRight else { throw .checksumMismatch }
+    guard header.verifies(payload) else { throw .checksumMismatch }
     self.init(
-      encoding: header.encoding, plainBytes: header.plainBytes, digest: header.digest,
+      encoding: header.encoding, plainBytes: header.plainBytes,
       bytes: payload, manifest: header.manifest)
   }
 }

@@ -1,6 +1,7 @@
 import CLinux
 import Glibc
 import NIOCore
+import ONCRPC
 import Synchronization
 
 /// A failed operation on a cache file.
@@ -127,7 +128,7 @@ final class SystemBlockFileIO: BlockFileIO {
   func read(
     _ byteCount: Int, from file: CInt, at offset: Int
   ) throws(BlockFileError) -> ByteBuffer {
-    var buffer = ByteBufferAllocator().buffer(capacity: byteCount)
+    var buffer = BufferPool.buffer(capacity: byteCount)
     while buffer.readableBytes < byteCount {
       let position = offset + buffer.readableBytes
       let wanted = byteCount - buffer.readableBytes
@@ -146,7 +147,7 @@ final class SystemBlockFileIO: BlockFileIO {
   }
 
   func readCached(_ byteCount: Int, from file: CInt, at offset: Int) -> ByteBuffer? {
-    var buffer = ByteBufferAllocator().buffer(capacity: byteCount)
+    var buffer = BufferPool.buffer(capacity: byteCount)
     let count = buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: byteCount) { target in
       max(0, clinux_pread_nowait(file, target.baseAddress, byteCount, Int64(offset)))
     }

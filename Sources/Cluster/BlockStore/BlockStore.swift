@@ -107,13 +107,15 @@ public final class BlockStore: Sendable {
   ///
   /// Blocks while it reads the checkpoints and the record headers written after them. Corrupt data
   /// is discarded and logged. The cache's files total at most `quotaBytes` (minimum 1 MiB), and
-  /// nothing is written while the file system has less than `freeSpaceFloorBytes` free.
+  /// nothing is written while the file system has less than `freeSpaceFloorBytes` free. At most
+  /// `queueBytes` of blocks wait in memory for the disk.
   public static func open(
     directory: String, quotaBytes: Int, freeSpaceFloorBytes: Int,
-    eviction: Eviction = .s3FIFO, logger: Logger
+    eviction: Eviction = .s3FIFO, queueBytes: Int = 64 << 20, logger: Logger
   ) throws(BlockStoreError) -> BlockStore {
     var options = Options()
     options.eviction = eviction
+    options.queueBytes = queueBytes
     return try open(
       directory: directory, quotaBytes: quotaBytes, freeSpaceFloorBytes: freeSpaceFloorBytes,
       logger: logger, options: options)
@@ -121,6 +123,9 @@ public final class BlockStore: Sendable {
 
   /// Whether the disk is unresponsive. Its blocks remain in the index but cannot be read now.
   public var isSilent: Bool { reads.areOff }
+
+  /// The memory that the blocks waiting for the disk occupy, in bytes.
+  public var queuedBytes: Int { state.withLock { $0.queue.bytes } }
 
   /// Returns whether the block is queued for writing or on disk. Never blocks on disk I/O.
   public func contains(_ key: BlockKey) -> Bool {
@@ -157,8 +162,7 @@ public final class BlockStore: Sendable {
   public func takeForgotten() -> [BlockKey]? { state.withLock { $0.index.takeForgotten() } }
 
   /// Returns the block, or nil. Blocks on disk I/O for at most two seconds. This method verifies
-  /// the record's checksums and key. The caller verifies the digest by decompressing the block and
-  /// calls ``drop(_:)`` if that fails.
+  /// the record's checksums and key.
   public func read(_ key: BlockKey) -> StoredBlock? {
     switch find(key) {
     case .waiting(let block): counted(block)
@@ -167,20 +171,12 @@ public final class BlockStore: Sendable {
     }
   }
 
-  /// Returns the block's uncompressed bytes, or nil. Blocks like ``read(_:)``. Verifies the digest,
-  /// which makes the checksum of the stored bytes redundant.
+  /// Returns the block's uncompressed bytes, or nil. Blocks like ``read(_:)``.
   public func readPlain(_ key: BlockKey) -> ByteBuffer? {
-    switch find(key) {
-    case .waiting(let block): return counted(try? block.decompressed())
-    case .nowhere: return counted(nil)
-    case .onDisk(let location, let file):
-      guard let block = record(of: key, at: location, in: file, needsDecompression: true) else {
-        return counted(nil)
-      }
-      let plain = try? block.decompressed()
-      if plain == nil { forget(key, at: location, isCorrupt: true) }
-      return counted(plain)
-    }
+    guard let block = read(key) else { return nil }
+    let plain = try? block.decompressed()
+    if plain == nil { drop(key) }
+    return plain
   }
 
   /// Counts a hit, or a miss if `value` is nil.
@@ -225,7 +221,7 @@ public final class BlockStore: Sendable {
   /// Detects a hung write and retries a failed disk. Call it periodically.
   public func checkWriter() { writer.checkProgress() }
 
-  /// Removes a block that failed digest verification and counts it as corrupt.
+  /// Removes a block that failed verification and counts it as corrupt.
   public func drop(_ key: BlockKey) {
     remove(key)
     corruption.report()
@@ -338,8 +334,7 @@ public final class BlockStore: Sendable {
   }
 
   private func record(
-    of key: BlockKey, at location: BlockLocation, in file: SegmentFile,
-    needsDecompression: Bool = false
+    of key: BlockKey, at location: BlockLocation, in file: SegmentFile
   ) -> StoredBlock? {
     let io = options.io
     // Try the page cache first, to avoid a round trip to the thread that performs blocking reads.
@@ -357,8 +352,7 @@ public final class BlockStore: Sendable {
     switch outcome {
     case .success(let record):
       do throws(RecordError) {
-        return try StoredBlock(
-          record: record, key: key, in: file.header, needsDecompression: needsDecompression)
+        return try StoredBlock(record: record, key: key, in: file.header)
       } catch {
         forget(key, at: location, isCorrupt: error != .removed)
       }

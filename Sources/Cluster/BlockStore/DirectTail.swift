@@ -124,14 +124,21 @@ final class DirectTail: Sendable {
 }
 
 /// Page-aligned memory that is reused across writes, because faulting in fresh pages costs more
-/// than filling them.
+/// than filling them. It asks for huge pages, with which a direct write reaches the device as a few
+/// contiguous ranges instead of hundreds.
 struct PageBuffer: ~Copyable {
+  private static let hugeBytes = 2 << 20
+
   private var memory = UnsafeMutableRawBufferPointer(start: nil, count: 0)
 
   mutating func pages(byteCount: Int) -> UnsafeMutableRawBufferPointer {
     if memory.count < byteCount {
       memory.deallocate()
-      memory = .allocate(byteCount: byteCount, alignment: DirectTail.pageBytes)
+      let rounded = (byteCount + Self.hugeBytes - 1) / Self.hugeBytes * Self.hugeBytes
+      memory = .allocate(byteCount: rounded, alignment: Self.hugeBytes)
+      // Discard the small pages that malloc may have used here before. Both calls are only hints.
+      _ = madvise(memory.baseAddress, rounded, MADV_DONTNEED)
+      _ = madvise(memory.baseAddress, rounded, MADV_HUGEPAGE)
     }
     return UnsafeMutableRawBufferPointer(rebasing: memory[..<byteCount])
   }

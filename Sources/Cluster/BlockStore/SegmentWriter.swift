@@ -245,7 +245,9 @@ final class SegmentWriter: Sendable {
     case .create(let number, let queue): return create(number, queue)
     case .move(let move): return copy(move)
     case .seal(let number):
-      writeCheckpoint(of: number)
+      // The queue would overflow during a flush. If a power failure loses the checkpoint,
+      // recovery scans the segment instead.
+      writeCheckpoint(of: number, flushes: false)
       return true
     case .discard(let number):
       do throws(BlockFileError) {
@@ -329,7 +331,7 @@ final class SegmentWriter: Sendable {
       try options.io.append(
         run.map { ($0.header.encoded(in: segment.header), $0.payload) }, to: segment.file,
         at: location.offset,
-        allowsBuffering: waitingBytes > options.queueBytes / 4)
+        allowsBuffering: waitingBytes > options.queueBytes / 2)
       return true
     } catch {
       // Remove the partial record, because the next record will be written here.
@@ -371,12 +373,12 @@ final class SegmentWriter: Sendable {
       $0.index.outdatedCheckpoints(includingVisits: includingVisits)
     }
     for number in numbers {
-      guard writeCheckpoint(of: number) else { return }
+      guard writeCheckpoint(of: number, flushes: true) else { return }
     }
   }
 
   @discardableResult
-  private func writeCheckpoint(of number: UInt64) -> Bool {
+  private func writeCheckpoint(of number: UInt64, flushes: Bool) -> Bool {
     guard let (checkpoint, salt) = state.withLock({ $0.index.checkpoint(of: number) }) else {
       return true
     }
@@ -385,7 +387,7 @@ final class SegmentWriter: Sendable {
     do throws(BlockFileError) {
       let file = try OpenFile(path: path, flags: O_WRONLY | O_CREAT | O_TRUNC)
       try options.io.write(bytes, ByteBuffer(), to: file.descriptor, at: 0)
-      try file.synchronize()
+      if flushes { try file.synchronize() }
       guard rename(path, directory.checkpointPath(number)) == 0 else {
         throw BlockFileError(operation: "rename", errno: errno)
       }

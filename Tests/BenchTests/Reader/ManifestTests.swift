@@ -1,4 +1,3 @@
-import BlockCache
 import Foundation
 import NIOCore
 import Testing

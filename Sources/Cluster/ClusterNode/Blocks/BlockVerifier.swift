@@ -27,12 +27,14 @@ public final class BlockVerifier: Sendable {
   public func open(_ wire: Block1, as name: BlockKey) -> (block: StoredBlock, plain: ByteBuffer)? {
     guard wire.index == name.index, let digest = wire.manifest.digest(of: name.index),
       let encoding = UInt8(exactly: wire.encoding).flatMap(BlockEncoding.init),
-      isSigned(wire.manifest, for: name.version),
-      let opened = try? StoredBlock.decompressing(
-        wire.bytes.compact, encoding: encoding, plainBytes: Int(wire.plainBytes)),
-      BlockSigner.digest(of: opened.plain) == digest
+      isSigned(wire.manifest, for: name.version)
     else { return nil }
-    return (opened.block.attaching(wire.manifest), opened.plain)
+    let block = StoredBlock(
+      encoding: encoding, plainBytes: Int(wire.plainBytes), bytes: wire.bytes.compact)
+    guard let plain = try? block.decompressed(), BlockSigner.digest(of: plain) == digest else {
+      return nil
+    }
+    return (block.attaching(wire.manifest), plain)
   }
 
   /// The number of signature checks performed.

@@ -24,7 +24,7 @@ extension BlockExchange {
       return .corrupt
     }
     if block.plainBytes == plainBytes, let wire = block.wire(index: key.index),
-      verifier.open(wire, as: key)?.block.digest == block.digest
+      verifier.open(wire, as: key) != nil
     {
       return .good
     }

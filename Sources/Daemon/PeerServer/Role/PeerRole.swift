@@ -94,7 +94,9 @@ public struct PeerRole: Service {
         try BlockStore.open(
           directory: settings.cache.path, quotaBytes: settings.cache.bytes,
           freeSpaceFloorBytes: settings.cache.freeSpaceFloorBytes,
-          eviction: settings.cache.eviction, logger: logger)
+          eviction: settings.cache.eviction,
+          queueBytes: MemoryShards.writeQueueBytes(limitBytes: settings.cache.memoryBytes),
+          logger: logger)
       }
       do {
         try await PeerProcess(

@@ -3,8 +3,8 @@ import Glibc
 import LoadGenerator
 import NIOCore
 
-/// Measures the CPU time to decompress a file's blocks and verify their digests, without disk or
-/// network I/O. This is the lower bound for serving compressed blocks on this machine.
+/// Measures the CPU time to decompress a file's blocks, without disk or network I/O. This is the
+/// lower bound for serving compressed blocks on this machine.
 public struct DecompressionCost: Sendable {
   private let blocks: [StoredBlock]
 
@@ -35,7 +35,7 @@ public struct DecompressionCost: Sendable {
     }
     let spread = Spread(seconds)
     var figure = Figure(
-      "unpack_seconds", "LZ4 decompression and digest check alone, CPU time per GB",
+      "unpack_seconds", "LZ4 decompression alone, CPU time per GB",
       spread?.median, .seconds)
     figure.noise = spread?.noise
     return figure

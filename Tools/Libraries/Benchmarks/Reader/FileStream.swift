@@ -1,4 +1,3 @@
-import BlockCache
 import LoadGenerator
 import NFSClient
 import NIOCore
