@@ -24,6 +24,7 @@ private struct ServedBlocks {
   let tree: PosixTree
   let origin: BlockOrigin<PosixTree>
   let member: TestMember
+  let port: Int
 
   private struct Service: RPCService {
     let calls: BlockCalls
@@ -62,8 +63,10 @@ private struct ServedBlocks {
       host: "127.0.0.1", port: 0, group: .singletonMultiThreadedEventLoopGroup,
       service: Service(calls: calls), limits: RPCConnectionLimits(), connectionLimit: 10,
       security: TestPKI.shared.credentials(role: .mds), logger: logger)
-    let member = try await TestMember(port: try #require(listener.localAddress?.port))
-    try await body(ServedBlocks(files: files, tree: tree, origin: origin, member: member))
+    let port = try #require(listener.localAddress?.port)
+    let member = try await TestMember(port: port)
+    try await body(
+      ServedBlocks(files: files, tree: tree, origin: origin, member: member, port: port))
     member.connection.close()
     await listener.close()
     await threads.stop()
@@ -80,9 +83,16 @@ private struct ServedBlocks {
   func take(
     _ file: BlockFile1, _ index: UInt32 = 0, held: [UInt8]? = nil
   ) async throws -> FETCH1res {
-    var arguments = FETCH1args(file: file, index: index, flags: .NO_REDIRECT)
+    var arguments = FETCH1args(file: file, index: index, isDemand: false, rank: 0)
     if let held { arguments.held = [held] }
     return try await FETCH1res(xdr: member.call(.FETCH, arguments.xdr))
+  }
+
+  func range(_ file: BlockFile1, _ index: UInt32, _ range: Range<Int>) async throws
+    -> FETCH_RANGE1res
+  {
+    let arguments = FETCH_RANGE1args(file: file, index: index, range: range)
+    return try await FETCH_RANGE1res(xdr: member.call(.FETCH_RANGE, arguments.xdr))
   }
 
   func expectGarbage(_ procedure: BlockProtocol.Procedure, _ body: ByteBuffer) async {
@@ -97,19 +107,18 @@ private struct ServedBlocks {
   func undecodable() async throws {
     try await ServedBlocks.with { blocks in
       let procedures: [BlockProtocol.Procedure] = [
-        .LOCATE, .FETCH, .CANCEL, .STATUS, .SYNC, .REPORT_CORRUPT, .PRIORITIZE, .DEADLOCK_PROBE,
-        .REPORT, .KEEP,
+        .LOCATE, .FETCH, .CANCEL, .STATUS, .SYNC, .REPORT_CORRUPT, .REPORT, .KEEP,
       ]
       for procedure in procedures {
         await blocks.expectGarbage(procedure, ByteBuffer(integer: UInt32.max))
       }
       let absurd = try blocks.named("file", blockBytes: 1000)
-      let locate = LOCATE1args(file: absurd, chunk: 0, wanted: 1, isDemand: true, excluded: [])
+      let locate = LOCATE1args(file: absurd, index: 0)
       await blocks.expectGarbage(.LOCATE, locate.xdr)
       await blocks.expectGarbage(.CANCEL, CANCEL1args(file: absurd, index: 0).xdr)
-      await blocks.expectGarbage(.PRIORITIZE, CANCEL1args(file: absurd, index: 0).xdr)
-      await blocks.expectGarbage(
-        .DEADLOCK_PROBE, DEADLOCK_PROBE1args(file: absurd, index: 0, initiator: 1).xdr)
+      let file = try blocks.named("file")
+      let twoChunks = FETCH1args(file: file, index: 3, count: 2, isDemand: true)
+      await blocks.expectGarbage(.FETCH, twoChunks.xdr)
     }
   }
 
@@ -130,17 +139,33 @@ private struct ServedBlocks {
     }
   }
 
-  @Test("a request for several blocks gets the first of them")
+  @Test("one FETCH gets a reply for each block, without the bytes that the caller holds")
   func several() async throws {
     try await ServedBlocks.with { blocks in
-      var arguments = FETCH1args(file: try blocks.named("file"), index: 0, flags: .NO_REDIRECT)
-      arguments.count = .max
-      let reply = try await FETCH1res(xdr: blocks.member.call(.FETCH, arguments.xdr))
-      guard case .block(let block) = reply else {
-        Issue.record("no block")
-        return
+      let file = try blocks.named("file")
+      var expected: [Block1] = []
+      for index: UInt32 in 1...3 {
+        if case .block(let block) = try await blocks.take(file, index) { expected.append(block) }
       }
-      #expect(block.index == 0)
+      try #require(expected.count == 3)
+      let digest = try #require(expected[1].manifest.digest(of: 2))
+      expected[1].bytes = ByteBuffer()
+      var arguments = FETCH1args(file: file, index: 1, count: 3, isDemand: false, rank: 0)
+      arguments.held = [[UInt8](repeating: 0, count: 32), digest]
+      let links = BlockLinks(
+        own: 5, security: TestPKI.shared.credentials(id: 5),
+        group: MultiThreadedEventLoopGroup.singleton, logger: Logger(label: "test"))
+      defer { links.close() }
+      links.setAddress(BlockLinks.originLink, ("127.0.0.1", blocks.port))
+      let (replies, sink) = AsyncStream.makeStream(of: (Int, ByteBuffer?).self)
+      links.call(BlockLinks.originLink, .FETCH, arguments, replyCount: 3, timeout: .seconds(30)) {
+        offset, result in
+        _ = sink.yield((offset, try? result.get()))
+      }
+      for await (offset, body) in replies.prefix(3) {
+        let reply = try FETCH1res(xdr: body ?? ByteBuffer())
+        #expect(reply == .block(expected[offset]))
+      }
     }
   }
 
@@ -148,19 +173,15 @@ private struct ServedBlocks {
   func notAPeer() async throws {
     try await ServedBlocks.with { blocks in
       let (member, file) = (blocks.member, try blocks.named("file"))
-      let locate = LOCATE1args(file: file, chunk: 0, wanted: 1, isDemand: true, excluded: [])
+      let locate = LOCATE1args(file: file, index: 0)
       #expect(try await LOCATE1res(xdr: member.call(.LOCATE, locate.xdr)) == .nobody)
       let nothing = AntiEntropyRequest.compare(root: Holdings(generation: 5).summary.root)
       let sync = try await SYNC1(
         xdr: member.call(.SYNC, SYNC1(message: ByteBuffer(bytes: nothing.encoded)).xdr))
       let response = try AntiEntropyResponse(decoding: Array(sync.message.readableBytesView))
       #expect(response.body == .same)
-      for procedure: BlockProtocol.Procedure in [.CANCEL, .PRIORITIZE] {
-        let answer = try await member.call(procedure, CANCEL1args(file: file, index: 0).xdr)
-        #expect(answer.readableBytes == 0)
-      }
-      let deadlockProbe = DEADLOCK_PROBE1args(file: file, index: 0, initiator: 1)
-      #expect(try await member.call(.DEADLOCK_PROBE, deadlockProbe.xdr).readableBytes == 0)
+      let reply = try await member.call(.CANCEL, CANCEL1args(file: file, index: 0).xdr)
+      #expect(reply.readableBytes == 0)
       guard case .block = try await blocks.take(file) else {
         Issue.record("no block after CANCEL")
         return
@@ -230,6 +251,45 @@ private struct ServedBlocks {
       let answer = try await blocks.member.call(
         .REPORT, REPORT1(json: ByteBuffer(string: "{}")).xdr)
       #expect(try REPORT1reply(xdr: answer).jobs.json == ByteBuffer(string: "[]"))
+    }
+  }
+}
+
+@Suite(.timeLimit(.minutes(1))) struct RangeOriginTests {
+  @Test("a block is in demand after repeated ranges, or for a large range")
+  func demand() async throws {
+    try await ServedBlocks.with { blocks in
+      let file = try blocks.named("file")
+      for _ in 0..<RangeOrigin<PosixTree>.rangesPerBlock {
+        #expect(try await blocks.range(file, 1, 1..<6) == .data(ByteBuffer(string: "extte")))
+      }
+      #expect(try await blocks.range(file, 1, 1..<6) == .inDemand)
+      #expect(try await blocks.range(file, 2, 0..<40_000) == .inDemand)
+    }
+  }
+
+  @Test("a range of another version, of a directory or beyond the end of the file is refused")
+  func refused() async throws {
+    try await ServedBlocks.with { blocks in
+      var file = try blocks.named("file")
+      file.size = .max
+      #expect(try await blocks.range(file, 3, 3390..<3393) == .refused)
+      #expect(try await blocks.range(file, .max, 0..<1) == .refused)
+      file.change &+= 1
+      #expect(try await blocks.range(file, 0, 0..<1) == .refused)
+      #expect(try await blocks.range(blocks.named("directory"), 0, 0..<1) == .refused)
+      #expect(try await blocks.range(blocks.named("file", blockBytes: 1000), 0, 0..<1) == .refused)
+    }
+  }
+
+  @Test("a range that is empty or leaves its block gets GARBAGE_ARGS")
+  func malformed() async throws {
+    try await ServedBlocks.with { blocks in
+      let ranges: [Range<Int>] = [5..<5, 65_535..<65_537, 0xffff_ffff..<0x1_ffff_fffe]
+      for range in ranges {
+        let arguments = FETCH_RANGE1args(file: try blocks.named("file"), index: 0, range: range)
+        await blocks.expectGarbage(.FETCH_RANGE, arguments.xdr)
+      }
     }
   }
 }

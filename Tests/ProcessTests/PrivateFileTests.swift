@@ -85,7 +85,9 @@ private struct PrivateSite: Sendable {
   /// Returns the reply that the compromised member gets to a FETCH.
   func fetch(_ file: BlockFile1, from node: Node) async throws -> FETCH1res {
     try await cluster.stranger.inside {
-      let arguments = FETCH1args(file: file, index: 0, flags: [.DEMAND, .NO_REDIRECT, .ASSIGNED])
+      // The MDS must not redirect, and a peer must fetch the block if it lacks it.
+      let rank: UInt32 = node.address == cluster.mdsNode.address ? 0 : .max
+      let arguments = FETCH1args(file: file, index: 0, isDemand: true, rank: rank)
       return try FETCH1res(xdr: rogue.connect(to: node.address).call(.FETCH, arguments.xdr).results)
     }
   }
@@ -95,6 +97,17 @@ private struct PrivateSite: Sendable {
     var names: [String] = []
     for (name, node) in [("mds", cluster.mdsNode), ("peer", cluster.peerNode)] {
       if case .block = try await fetch(file, from: node) { names.append(name) }
+    }
+    // A member that is refused blocks gets no range either. No peer holds blocks of this size, so
+    // the MDS cannot decline the range as being in demand.
+    if !names.contains("mds") {
+      let reply = try await cluster.stranger.inside {
+        var arguments = FETCH_RANGE1args(file: file, index: 0, range: 0..<1)
+        arguments.file.blockBytes = 65_536
+        let connection = try rogue.connect(to: cluster.mdsNode.address)
+        return try FETCH_RANGE1res(xdr: connection.call(.FETCH_RANGE, arguments.xdr).results)
+      }
+      if case .data = reply { names.append("range") }
     }
     return names
   }
