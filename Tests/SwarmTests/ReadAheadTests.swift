@@ -2,81 +2,190 @@ import Testing
 
 @testable import Swarm
 
+/// A client of a peer that starts with an empty cache and follows the advice.
+private struct ReadingClient {
+  static let block = 256 << 10
+  var readAhead = ReadAhead(blockBytes: ReadingClient.block)
+  var id: UInt64 = 1
+  var size = 1 << 30
+  var limit: UInt32 = 64
+  private(set) var held: [Int: Set<Int>] = [:]
+  private(set) var prefetches: [[UInt32]] = []
+  /// The number of times that a READ needed a block that was not loaded.
+  private(set) var misses = 0
+  private var askedBytes = 0
+  private var rangeBytes = 0
+
+  var fetchedOverAsked: Double {
+    let blocks: Int = held.values.reduce(0) { $0 + $1.count }
+    return Double(blocks * Self.block + rangeBytes) / Double(askedBytes)
+  }
+
+  @discardableResult
+  mutating func read(_ offset: Int, _ count: Int = 128 << 10, file: Int = 0) -> ReadAhead.Advice {
+    let end = offset + count
+    let advice = readAhead.access(
+      UInt64(offset)..<UInt64(end), of: UInt64(file), size: UInt64(size), by: id,
+      windowLimit: limit)
+    askedBytes += count
+    let (first, last) = (offset / Self.block, (end - 1) / Self.block)
+    for index in first...last where held[file]?.contains(index) != true {
+      misses += 1
+      if advice.isSparse { rangeBytes += count } else { held[file, default: []].insert(index) }
+    }
+    held[file, default: []].formUnion(advice.prefetch.map { Int($0) })
+    if !advice.prefetch.isEmpty { prefetches.append(advice.prefetch) }
+    return advice
+  }
+
+  /// Reads in sequence, and returns the number of blocks that are loaded beyond the end.
+  @discardableResult
+  mutating func scan(from start: Int = 0, _ count: Int, file: Int = 0) -> Int {
+    for offset in stride(from: start, to: start + count, by: 128 << 10) { read(offset, file: file) }
+    let next = (start + count) / Self.block
+    return held[file, default: []].count { $0 >= next }
+  }
+}
+
 @Suite struct ReadAheadTests {
-  @Test("the read-ahead window of a sequential reader grows")
+  private let mib = 1 << 20
+
+  @Test("the window grows with the bytes read in sequence, up to the limit")
   func grows() {
-    var pattern = ReadAhead(limit: 8)
-    var asked: [Range<UInt32>] = []
-    for index in UInt32(0)..<20 {
-      let ahead = pattern.access(index...index, blockCount: 1000)
-      if !ahead.isEmpty { asked.append(ahead) }
+    var client = ReadingClient()
+    let windows = [
+      client.scan(mib / 4), client.scan(from: mib / 4, 768 << 10), client.scan(from: mib, 9 * mib),
+    ]
+    #expect(windows == [15, 64, 64])
+  }
+
+  @Test("each block is prefetched once, in whole chunks and not beyond the end of the file")
+  func chunks() {
+    var client = ReadingClient()
+    client.size = 101 * ReadingClient.block
+    client.scan(client.size)
+    #expect(Array(client.prefetches.joined()) == Array(UInt32(1)...100))
+    #expect(client.prefetches.dropFirst().allSatisfy { $0[0].isMultiple(of: Chunk.blockCount) })
+    #expect(client.readAhead.prefetchedBytes == 25 * mib)
+    #expect(client.readAhead.unusedPrefetchBytes == 0)
+  }
+
+  @Test("read-ahead resumes after a seek, with a window that shrinks when prefetches go unused")
+  func shrinks() {
+    var client = ReadingClient()
+    let windows = [client.scan(from: 100 * mib, 16 * mib), client.scan(from: 200 * mib, 16 * mib)]
+    #expect(windows == [16, 4])
+    #expect(client.readAhead.unusedPrefetchBytes == 5 * mib)
+  }
+
+  @Test("touching the end of each tensor first does not interrupt read-ahead")
+  func backwardJumps() {
+    var client = ReadingClient()
+    let (tensor, body) = (32 * mib, 32 * mib - (128 << 10))
+    for start in stride(from: 0, to: 4 * tensor, by: tensor) {
+      client.read(start + body)
+      client.scan(from: start, body)
     }
-    #expect(asked.first == 1..<5)
-    // The ranges are contiguous and do not overlap.
-    for (former, latter) in zip(asked, asked.dropFirst()) {
-      #expect(former.upperBound == latter.lowerBound)
-    }
-    #expect((asked.last?.upperBound ?? 0) > 20)
-    #expect((asked.last?.upperBound ?? 0) <= 28)
+    // The first block, and the four ends, which lie beyond the window.
+    #expect(client.misses == 5)
   }
 
-  @Test("read-ahead stops at the end of the file")
-  func end() {
-    var pattern = ReadAhead(limit: 16)
-    var last: UInt32 = 0
-    for index in UInt32(0)..<5 {
-      let ahead = pattern.access(index...index, blockCount: 5)
-      #expect(ahead.upperBound <= 5)
-      last = max(last, ahead.upperBound)
-    }
-    #expect(last == 5)
-  }
-
-  @Test("reads of less than a block do not widen the window")
-  func smallReads() {
-    var pattern = ReadAhead(limit: 16)
-    var asked = 0
-    for _ in 0..<8 { asked += pattern.access(0...0, blockCount: 1000).count }
-    #expect(asked == 4)
-  }
-
-  @Test("random reads trigger no read-ahead")
-  func random() {
-    var pattern = ReadAhead(limit: 16)
-    var asked = 0
-    for index in [500, 20, 900, 300, 700, 100] as [UInt32] {
-      asked += pattern.access(index...index, blockCount: 1000).count
-    }
-    #expect(asked == 0)
-  }
-
-  @Test("read-ahead resumes when a reader continues sequentially after a seek")
-  func resumes() {
-    var pattern = ReadAhead(limit: 16)
-    _ = pattern.access(500...500, blockCount: 1000)
-    let ahead = pattern.access(501...501, blockCount: 1000)
-    #expect(ahead == 502..<506)
-  }
-
-  @Test("accesses within the window may come in any order")
+  @Test("concurrent READs may arrive in any order")
   func outOfOrder() {
-    var pattern = ReadAhead(limit: 16)
-    _ = pattern.access(0...0, blockCount: 1000)
-    let first = pattern.access(2...2, blockCount: 1000)
-    let ahead = pattern.access(1...1, blockCount: 1000)
-    let next = pattern.access(3...3, blockCount: 1000)
-    #expect(!first.isEmpty || !ahead.isEmpty || !next.isEmpty)
+    var client = ReadingClient()
+    for piece in [3, 1, 7, 0, 5, 2, 6, 4] { client.read(piece << 17) }
+    #expect(client.held[0] == Set(0..<68))
+  }
+
+  @Test("a second scan of a file is prefetched too")
+  func secondPass() {
+    var client = ReadingClient()
+    client.size = 8 * mib
+    for _ in 0..<2 { client.scan(client.size) }
+    #expect(client.prefetches.joined().count == 62)
+  }
+
+  @Test("only a client that read its last file whole starts the next with the full window")
+  func wholeFiles() {
+    var client = ReadingClient()
+    client.size = 8 * mib
+    client.scan(client.size)
+    client.id = 2
+    let other = client.read(0, file: 1)
+    client.id = 1
+    let same = client.read(0, file: 1)
+    #expect(other.prefetch.isEmpty)
+    #expect(same.prefetch.count == 31)
+  }
+
+  @Test("a client that reads only the heads of files stops getting a large window")
+  func longHeads() {
+    var client = ReadingClient()
+    let windows = (0..<20).map { client.scan(mib, file: $0) }
+    #expect(windows.first == 64)
+    #expect(windows.last == 1)
+  }
+
+  @Test("the first 4 KiB of many files cost no more than those bytes")
+  func shortHeads() {
+    var client = ReadingClient()
+    client.size = 4 * mib
+    for file in 0..<100 { client.read(0, 4096, file: file) }
+    #expect(client.fetchedOverAsked == 1)
+  }
+
+  @Test("scattered small READs trigger no read-ahead and fetch at most twice their size")
+  func scattered() {
+    var client = ReadingClient()
+    for number in 1...2000 { client.read(((number * 104_729) % 262_144) << 12, 4096) }
+    #expect(client.prefetches.isEmpty)
+    #expect(client.fetchedOverAsked <= 2)
+  }
+
+  @Test("a reader of one eighth of each tensor fetches less than 1.2 times that")
+  func rank() {
+    var client = ReadingClient()
+    for tensor in 0..<30 { client.scan(from: (32 * tensor + 12) * mib + 4096, 4 * mib) }
+    #expect(client.fetchedOverAsked < 1.2)
+  }
+
+  @Test("a sparsely read block is loaded once its reader proves to be dense")
+  func dense() {
+    var client = ReadingClient()
+    let first = client.read(500 * mib, 4096)
+    client.scan(from: 100 * mib, 4 * mib)
+    #expect(first.isSparse)
+    #expect(client.held[0]?.contains(2000) == true)
+  }
+
+  @Test("a small file is loaded whole")
+  func smallFile() {
+    var client = ReadingClient()
+    client.size = mib
+    let advice = client.read(300_000, 10)
+    #expect(advice == ReadAhead.Advice(prefetch: [0, 2, 3], isSparse: false))
   }
 
   @Test("nothing is prefetched with a limit of zero or for an access past the end")
   func none() {
-    var off = ReadAhead(limit: 0)
-    let nothing = off.access(0...0, blockCount: 1000)
-    #expect(nothing.isEmpty)
-    var pattern = ReadAhead(limit: 4)
-    let behind = pattern.access(5...5, blockCount: 5)
-    #expect(behind.isEmpty)
-    let last = pattern.access(UInt32.max - 1...UInt32.max - 1, blockCount: .max)
-    #expect(last.isEmpty)
+    var client = ReadingClient()
+    client.read(client.size, mib)
+    client.size = .max
+    client.read(Int.max - mib, mib)
+    client.read(Int(UInt32.max) * ReadingClient.block - mib, mib)
+    client.limit = 0
+    client.scan(4 * mib)
+    #expect(client.prefetches.isEmpty)
+  }
+
+  @Test("the tables are bounded, and empty once the clients have stopped")
+  func bounded() {
+    var readAhead = ReadAhead(blockBytes: 65_536)
+    for id in UInt64(0)..<5000 {
+      _ = readAhead.access(0..<65_536, of: id, size: 1 << 30, by: id, windowLimit: 4)
+    }
+    #expect(readAhead.tableSizes.map(\.entries) == [4096, 4096, 16_384])
+    readAhead.expire(now: .seconds(31))
+    #expect(readAhead.tableSizes.map(\.entries) == [0, 0, 0])
   }
 }

@@ -54,8 +54,8 @@ import Testing
 
   @Test("one node alone sends the MDS the mount's calls and one request for each block")
   func alone() throws {
-    // Three directories, four bundles, one block that is read and four that are prefetched.
-    #expect(try report(peers: 1).alone.mdsRequestsPerNode == 34 + 12)
+    // Three directories, four bundles and one block. A single small READ prefetches nothing.
+    #expect(try report(peers: 1).alone.mdsRequestsPerNode == 34 + 8)
   }
 
   @Test("the think time is scaled, and adds to the time of the transfers")

@@ -6,6 +6,7 @@ import NIOCore
 import NIOPosix
 import RPC
 import Support
+import Swarm
 
 /// Loads blocks from the nearest source: RAM, disk, other peers or the MDS.
 ///
@@ -19,7 +20,7 @@ import Support
 /// A flight outlives its waiters: the block still reaches the cache if the READ that needed it has
 /// already timed out or failed.
 final class BlockReader: Sendable {
-  typealias Completion = @Sendable (Result<LoadedBlock, BlockFailure>) -> Void
+  typealias Completion = @Sendable (_ index: UInt32, Result<LoadedBlock, BlockFailure>) -> Void
 
   struct Limits: Sendable {
     /// The maximum number of READs that wait for one block. Further READs fail.
@@ -56,6 +57,8 @@ final class BlockReader: Sendable {
   private let counters: PeerCounters
   private let limits: Limits
   private let state = TableLock(State())
+  private let readAhead: TableLock<ReadAhead>
+  private let ranges: RangeFetcher
 
   init(
     blockBytes: Int, memory: MemoryShards, store: BlockStore, exchange: BlockExchange,
@@ -68,6 +71,8 @@ final class BlockReader: Sendable {
     self.threads = threads
     self.counters = counters
     self.limits = limits
+    readAhead = TableLock(ReadAhead(blockBytes: blockBytes))
+    ranges = RangeFetcher(exchange: exchange)
   }
 
   /// Returns a block if it is in the memory cache.
@@ -77,16 +82,67 @@ final class BlockReader: Sendable {
     return plain
   }
 
-  /// Loads a block.
-  /// - Parameters:
-  ///   - isDemand: whether a reader is waiting for the block.
-  ///   - completion: called exactly once, on any thread, possibly before this method returns.
-  func load(
-    _ index: UInt32, of file: BlockFile, isDemand: Bool = true, completion: @escaping Completion
-  ) {
-    if let plain = inMemory(index, of: file) {
-      return completion(.success(LoadedBlock(bytes: plain, source: .memory)))
+  /// Records a client's READ and returns what to load for it, without the blocks that are in RAM.
+  func advise(_ bytes: Range<UInt64>, of file: BlockFile, client: UInt64) -> ReadAhead.Advice {
+    var advice = readAhead.withLock {
+      $0.access(
+        bytes, of: file.id.high ^ file.version.change, size: file.size, by: client,
+        windowLimit: UInt32(exchange.windowBytes.load(ordering: .relaxed) / blockBytes))
     }
+    advice.prefetch.removeAll { memory.contains(BlockKey(version: file.version, index: $0)) }
+    return advice
+  }
+
+  /// Forgets the access patterns of readers that have stopped. Call it about once a second.
+  func expire(now: Duration) { readAhead.withLock { $0.expire(now: now) } }
+
+  /// The bytes that read-ahead has selected, and the part of them that has not been read.
+  var prefetchedBytes: (total: Int, unused: Int) {
+    readAhead.withLock { ($0.prefetchedBytes, $0.unusedPrefetchBytes) }
+  }
+
+  /// Loads blocks of a file. Those that must be fetched are requested together.
+  /// - Parameters:
+  ///   - isDemand: whether a reader is waiting for the blocks.
+  ///   - sparse: the file offsets of a sparse READ that overlaps each of the blocks. A result may
+  ///     then contain only that part of its block.
+  ///   - completion: called exactly once per index, on any thread, possibly before this method
+  ///     returns.
+  func load(
+    _ indices: [UInt32], of file: BlockFile, isDemand: Bool = true, sparse: Range<UInt64>? = nil,
+    completion: @escaping Completion
+  ) {
+    var started: [UInt32] = []
+    for index in indices {
+      let key = BlockKey(version: file.version, index: index)
+      if let plain = inMemory(index, of: file) {
+        completion(index, .success(LoadedBlock(bytes: plain, source: .memory)))
+      } else if let sparse, state.withLock({ $0.flights[key] == nil }), !isHeld(key) {
+        loadPart(sparse, ofBlock: index, in: file, completion)
+      } else if join(index, of: file, isDemand: isDemand, completion) {
+        started.append(index)
+      }
+    }
+    start(started, of: file)
+  }
+
+  private func loadPart(
+    _ bytes: Range<UInt64>, ofBlock index: UInt32, in file: BlockFile,
+    _ completion: @escaping Completion
+  ) {
+    let start = UInt64(index) * UInt64(blockBytes)
+    let part = bytes.clamped(to: start..<start + UInt64(blockBytes))
+    let offset = Int(part.lowerBound - start)
+    ranges.fetch(offset..<offset + part.count, ofBlock: index, in: file) { data in
+      guard let data else { return self.load([index], of: file, completion: completion) }
+      completion(index, .success(LoadedBlock(bytes: data, source: .mds, offset: offset)))
+    }
+  }
+
+  /// Adds a waiter to a block's flight, and returns whether the caller must start that flight.
+  private func join(
+    _ index: UInt32, of file: BlockFile, isDemand: Bool, _ completion: @escaping Completion
+  ) -> Bool {
     let key = BlockKey(version: file.version, index: index)
     enum Role { case leads, waits, waitsForFetch, refused }
     let role = state.withLock { state -> Role in
@@ -102,17 +158,11 @@ final class BlockReader: Sendable {
       return .leads
     }
     switch role {
-    case .leads: start(key, of: file)
-    case .waits: return
+    case .leads, .waits: break
     case .waitsForFetch: exchange.promote(index, of: file)
-    case .refused: completion(.failure(.unavailable))
+    case .refused: completion(index, .failure(.unavailable))
     }
-  }
-
-  /// Returns the part of `indices` that starts at the first block that is not in RAM.
-  func missing(_ indices: Range<UInt32>, of file: BlockFile) -> Range<UInt32> {
-    let first = indices.first { !memory.contains(BlockKey(version: file.version, index: $0)) }
-    return (first ?? indices.upperBound)..<indices.upperBound
+    return role == .leads
   }
 
   /// Records that `byteCount` bytes of a block were served from RAM. A fully read block becomes an
@@ -135,10 +185,11 @@ final class BlockReader: Sendable {
   }
 
   /// Starts loading blocks that a reader is likely to need soon.
-  func prefetch(_ indices: Range<UInt32>, of file: BlockFile) {
+  func prefetch(_ indices: [UInt32], of file: BlockFile) {
     // With a small memory cache, local blocks are decompressed on demand. If they were decompressed
     // early, they could be evicted before use and have to be decompressed again.
     let decompressesAhead = memory.limitBytes >= limits.predecompressBytes
+    var started: [UInt32] = []
     for index in indices {
       let key = BlockKey(version: file.version, index: index)
       guard !memory.contains(key), decompressesAhead || !isHeld(key) else { continue }
@@ -150,8 +201,9 @@ final class BlockReader: Sendable {
         state.prefetchCount += 1
         return true
       }
-      if isMine { start(key, of: file) }
+      if isMine { started.append(index) }
     }
+    start(started, of: file)
   }
 
   private func isHeld(_ key: BlockKey) -> Bool {
@@ -164,18 +216,25 @@ final class BlockReader: Sendable {
       || index == 0 && ObjectName.isObject(file.handle)
   }
 
-  private func start(_ key: BlockKey, of file: BlockFile) {
+  private func start(_ indices: [UInt32], of file: BlockFile) {
+    let keys = indices.map { BlockKey(version: file.version, index: $0) }
+    fetch(keys.filter { !startFromCache($0, of: file) }, of: file)
+  }
+
+  /// Starts loading a block from the local cache, and returns false if it is not there.
+  private func startFromCache(_ key: BlockKey, of file: BlockFile) -> Bool {
     let recent = exchange.recentBlock(key)
-    guard recent != nil || store.contains(key) else { return fetch(key, of: file) }
+    guard recent != nil || store.contains(key) else { return false }
     let since = exchange.reads.isOn ? MonotonicClock.now() : nil
     threads.submit { work in
       guard work == .active, let (plain, source) = self.held(recent, key, of: file) else {
-        return self.fetch(key, of: file)
+        return self.fetch([key], of: file)
       }
       self.memory.insert(plain, for: key)
       if let since { self.note(key, of: file, since: since) }
       self.finish(key, .success(LoadedBlock(bytes: plain, source: source)))
     }
+    return true
   }
 
   /// Records a local cache hit in the read trace.
@@ -206,16 +265,21 @@ final class BlockReader: Sendable {
     return nil
   }
 
-  private func fetch(_ key: BlockKey, of file: BlockFile) {
-    let isDemand = state.withLock { state in
-      state.flights[key]?.isFetching = true
-      return state.flights[key]?.isDemand == true
+  private func fetch(_ keys: [BlockKey], of file: BlockFile) {
+    guard !keys.isEmpty else { return }
+    let demanded = state.withLock { state -> [Bool] in
+      for key in keys { state.flights[key]?.isFetching = true }
+      return keys.map { state.flights[$0]?.isDemand == true }
     }
-    exchange.fetch(key.index, of: file, isDemand: isDemand) { result in
-      // The block was signed for a different file size than the grant's, so the file was growing.
-      guard case .success(let block) = result, !self.isWhole(block.bytes, key.index, of: file)
-      else { return self.finish(key, result) }
-      self.finish(key, .failure(.unavailable))
+    for isDemand in [true, false] where demanded.contains(isDemand) {
+      let indices = zip(keys, demanded).filter { $0.1 == isDemand }.map { $0.0.index }
+      exchange.fetch(indices, of: file, isDemand: isDemand) { index, result in
+        let key = BlockKey(version: file.version, index: index)
+        // The block was signed for a different file size than the grant's, so the file was growing.
+        guard case .success(let block) = result, !self.isWhole(block.bytes, index, of: file)
+        else { return self.finish(key, result) }
+        self.finish(key, .failure(.unavailable))
+      }
     }
   }
 
@@ -225,7 +289,7 @@ final class BlockReader: Sendable {
       if flight.isPrefetch { state.prefetchCount -= 1 }
       return flight.waiters
     }
-    for waiter in waiters { waiter(result) }
+    for waiter in waiters { waiter(key.index, result) }
   }
 }
 
@@ -234,6 +298,6 @@ extension BlockReader {
     [
       TableSize("block_loads", state.withLock { $0.flights.count }),
       TableSize("memory_blocks", memory.usage.blocks),
-    ]
+    ] + readAhead.withLock { $0.tableSizes }
   }
 }

@@ -27,4 +27,6 @@ enum BlockFailure: Error, Hashable, Sendable {
 struct LoadedBlock: Sendable {
   var bytes: ByteBuffer
   var source: BlockSource
+  /// The position of `bytes` in the block. A sparse READ may get only the part that it asked for.
+  var offset = 0
 }

@@ -76,7 +76,7 @@ extension DataServer {
         sequence, isEOF: frame.read.offset + UInt64(range.count) >= known.grant.file.size,
         data: UnsafeRawBufferPointer(rebasing: plain[range]), to: &replies)
     }
-    noteAccess(index...index, known.grant)
+    noteAccess(frame.read.offset..<frame.read.offset + UInt64(range.count), known.grant)
     return range.count
   }
 

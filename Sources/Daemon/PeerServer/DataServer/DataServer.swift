@@ -9,6 +9,7 @@ import NIOPosix
 import ONCRPC
 import RPC
 import Support
+import Swarm
 import Synchronization
 import Telemetry
 import VFS
@@ -34,16 +35,12 @@ final class DataServer: RPCService {
     var readBytes = 1 << 20
     /// The maximum number of READs in a COMPOUND. If there are more, they all fail.
     var readsPerCompound = 16
-    /// The maximum number of readers whose access pattern is tracked.
-    var readers = 4096
     /// How long a client has to receive replies that were sent under a grant that is being revoked.
     /// After that its connection is reset, so that it does not delay other clients.
     var arrival = TimeAmount.seconds(1)
     /// How long a client may accept no reply data before the kernel resets its connection. This
     /// works even if this process is stalled.
     var silence = TimeAmount.seconds(5)
-    /// The maximum read-ahead window per reader, in blocks.
-    var readAheadBlocks: UInt32 = 64
   }
 
   let sessions: SessionService
@@ -57,7 +54,6 @@ final class DataServer: RPCService {
   private let members: BlockCalls
   private let logger: Logger
   private let connectionCount = Atomic<Int>(0)
-  private let patterns: TableLock<ReaderPatterns>
   /// One grant cache per event loop.
   let recentGrants = ThreadSpecificVariable<GrantCache>()
   private let clients = ThreadSpecificVariable<ClientConnections>()
@@ -77,8 +73,6 @@ final class DataServer: RPCService {
     self.limits = limits
     self.problems = problems
     self.logger = logger
-    self.patterns = TableLock(
-      ReaderPatterns(limit: limits.readers, windowLimit: limits.readAheadBlocks))
     grants.setSender { [clients] topics, isOver, arrived in
       let limit = isOver ? .zero : limits.arrival
       let arriving = clients.currentValue?.arriving(on: topics, within: limit) ?? []
@@ -100,9 +94,6 @@ final class DataServer: RPCService {
       self?.watchLease(on: loop, wasValid: left > .zero)
     }
   }
-
-  /// Forgets the access patterns of readers that have stopped. Call it about once a second.
-  func expire(now: Duration) { patterns.withLock { $0.expire(now: now) } }
 
   /// Periodically updates `PeerCounters.backlogBytes` for the clients of one event loop.
   func watchBacklog(on loop: any EventLoop) {
@@ -230,21 +221,24 @@ final class DataServer: RPCService {
     plan.firstBlock = range.lowerBound
     plan.blocks = range.map { reader.inMemory($0, of: grant.file) }
     plan.sources = Array(repeating: .memory, count: plan.blocks.count)
-    noteAccess(range, grant)
+    let count = plan.byteCount(size: grant.file.size, limitBytes: limits.readBytes)
+    let bytes = plan.arguments.offset..<plan.arguments.offset + UInt64(count)
+    plan.sparse = noteAccess(bytes, grant) ? bytes : nil
     return !plan.blocks.contains { $0 == nil }
   }
 
   /// Records an access and prefetches the blocks that the reader is likely to need next.
-  func noteAccess(_ range: ClosedRange<UInt32>, _ grant: Grant) {
-    let blockCount = grant.file.blockCount(blockBytes: reader.blockBytes)
-    let ahead = patterns.withLock { $0.access(grant.id, range, blockCount: blockCount) }
-    guard !ahead.isEmpty else { return }
-    // Usually the whole window is already in RAM.
-    let missing = reader.missing(ahead, of: grant.file)
-    guard !missing.isEmpty else { return }
-    let (reader, file) = (reader, grant.file)
-    // Defer the prefetch so that the current reply is sent first.
-    MultiThreadedEventLoopGroup.currentEventLoop?.execute { reader.prefetch(missing, of: file) }
+  /// - Returns: whether the access is sparse.
+  @discardableResult
+  func noteAccess(_ bytes: Range<UInt64>, _ grant: Grant) -> Bool {
+    let advice = reader.advise(bytes, of: grant.file, client: grant.clientid)
+    if !advice.prefetch.isEmpty {
+      // Defer the prefetch so that the current reply is sent first.
+      MultiThreadedEventLoopGroup.currentEventLoop?.execute { [reader] in
+        reader.prefetch(advice.prefetch, of: grant.file)
+      }
+    }
+    return advice.isSparse
   }
 
   /// Checks that a filehandle belongs to the current registration. A data server filehandle is the
@@ -326,7 +320,6 @@ extension DataServer {
     let own: [TableSize] = [
       TableSize("connections", connectionCount.load(ordering: .relaxed)),
       TableSize("grants", grants.count),
-      TableSize("read_patterns", patterns.withLock { $0.count }),
     ]
     let parts: [[TableSize]] = [
       sessions.withTable { $0.tableSizes }, broker.tableSizes, reader.tableSizes,

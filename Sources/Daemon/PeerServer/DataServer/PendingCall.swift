@@ -112,12 +112,11 @@ final class PendingCall: @unchecked Sendable {
 
   private func load(_ index: Int) {
     guard let grant = plans[index].grant else { return }
-    for blockOffset in plans[index].blocks.indices where plans[index].blocks[blockOffset] == nil {
-      outstanding += 1
-      let block = plans[index].firstBlock + UInt32(blockOffset)
-      server.reader.load(block, of: grant.file) { result in
-        self.onLoop { self.loaded(index, blockOffset, result) }
-      }
+    let (blocks, first) = (plans[index].blocks, plans[index].firstBlock)
+    let missing = blocks.indices.filter { blocks[$0] == nil }.map { first + UInt32($0) }
+    outstanding += missing.count
+    server.reader.load(missing, of: grant.file, sparse: plans[index].sparse) { block, result in
+      self.onLoop { self.loaded(index, Int(block - first), result) }
     }
   }
 
@@ -128,6 +127,7 @@ final class PendingCall: @unchecked Sendable {
     case .success(let block):
       plans[index].blocks[blockOffset] = block.bytes
       plans[index].sources[blockOffset] = block.source
+      if blockOffset == 0 { plans[index].omittedBytes = block.offset }
     case .failure: plans[index].refusal = .NFS4ERR_PNFS_NO_LAYOUT
     }
     finished()

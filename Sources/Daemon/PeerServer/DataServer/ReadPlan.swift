@@ -20,6 +20,10 @@ struct ReadPlan: Sendable {
   var blocks: [ByteBuffer?] = []
   var sources: [BlockSource] = []
   var firstBlock: UInt32 = 0
+  /// The file offsets of the READ if it is sparse. `blocks` may then lack the bytes outside them.
+  var sparse: Range<UInt64>?
+  /// The number of bytes that the first element of `blocks` lacks at its start.
+  var omittedBytes = 0
   /// The error status, once the READ has failed.
   var refusal: Nfsstat4?
 
@@ -57,7 +61,7 @@ struct ReadPlan: Sendable {
     var slices: [ByteBuffer] = []
     slices.reserveCapacity(blocks.count)
     var left = count
-    var start = Int(arguments.offset - UInt64(firstBlock) * UInt64(blockBytes))
+    var start = Int(arguments.offset - UInt64(firstBlock) * UInt64(blockBytes)) - omittedBytes
     for block in blocks {
       guard let block else { return .refused(.NFS4ERR_PNFS_NO_LAYOUT) }
       let length = min(left, block.readableBytes - start)

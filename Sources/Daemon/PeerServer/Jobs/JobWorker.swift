@@ -156,7 +156,7 @@ struct JobWorker: Sendable {
   private func get(_ index: UInt32, of file: BlockFile) async -> Bool {
     for attempt in 0..<Self.attempts {
       let result = await withCheckedContinuation { continuation in
-        reader.load(index, of: file, isDemand: false) { continuation.resume(returning: $0) }
+        reader.load([index], of: file, isDemand: false) { continuation.resume(returning: $1) }
       }
       switch result {
       case .success: return true

@@ -4,6 +4,7 @@ import NFSState
 import NFSv4
 import NIOCore
 import Support
+import Swarm
 import Synchronization
 
 /// Loads directory objects, bundles and file data for mounts, through the block exchange.
@@ -17,7 +18,6 @@ final class ReplicaContents: Sendable {
   private let mountCounters: MountCounters
   /// The verified bodies of recently used bundles, 32 MiB at most.
   private let bundles = TableLock(BoundedCache<ObjectName, ByteBuffer>(capacity: 128))
-  private let patterns = TableLock(ReaderPatterns(limit: 4096, windowLimit: 64))
 
   init(
     reader: BlockReader, exchange: BlockExchange, counters: PeerCounters,
@@ -99,14 +99,16 @@ final class ReplicaContents: Sendable {
     let cached = (first...last).compactMap { reader.inMemory($0, of: file) }
     let isCached = cached.count == (first...last).count
     if !isCached { try requireWorkerThread() }
-    let blockCount = file.blockCount(blockBytes: reader.blockBytes)
-    let ahead = patterns.withLock { $0.access(file.id.high, first...last, blockCount: blockCount) }
-    let missing = reader.missing(ahead, of: file)
+    // All mounts are on this node, so they count as one client.
+    let advice = reader.advise(range, of: file, client: 0)
     var blocks = cached.map { LoadedBlock(bytes: $0, source: .memory) }
     if isCached {
-      reader.prefetch(missing, of: file)
+      reader.prefetch(advice.prefetch, of: file)
     } else {
-      guard let loaded = try load(first...last, of: file, thenPrefetch: missing) else { return nil }
+      let loaded = try load(
+        first...last, of: file, sparse: advice.isSparse ? range : nil,
+        thenPrefetch: advice.prefetch)
+      guard let loaded else { return nil }
       blocks = loaded
     }
     var parts: [LoadedBlock] = []
@@ -115,7 +117,8 @@ final class ReplicaContents: Sendable {
       let part = range.clamped(to: start..<start + blockBytes)
       guard
         let bytes = block.bytes.getSlice(
-          at: block.bytes.readerIndex + Int(part.lowerBound - start), length: part.count)
+          at: block.bytes.readerIndex + Int(part.lowerBound - start) - block.offset,
+          length: part.count)
       else { return nil }
       parts.append(LoadedBlock(bytes: bytes, source: block.source))
     }
@@ -150,19 +153,18 @@ final class ReplicaContents: Sendable {
 
   /// Loads blocks in parallel and waits for all of them.
   private func load(
-    _ indices: ClosedRange<UInt32>, of file: BlockFile, thenPrefetch ahead: Range<UInt32> = 0..<0
+    _ indices: ClosedRange<UInt32>, of file: BlockFile, sparse: Range<UInt64>? = nil,
+    thenPrefetch ahead: [UInt32] = []
   ) throws(Nfsstat4) -> [LoadedBlock]? {
     let arrived = TableLock([UInt32: LoadedBlock]())
     let isComplete: Bool = try waitFor { completion in
-      for index in indices {
-        reader.load(index, of: file) { result in
-          guard case .success(let block) = result else { return completion(false) }
-          let count = arrived.withLock { arrived in
-            arrived[index] = block
-            return arrived.count
-          }
-          if count == indices.count { completion(true) }
+      reader.load(Array(indices), of: file, sparse: sparse) { index, result in
+        guard case .success(let block) = result else { return completion(false) }
+        let count = arrived.withLock { arrived in
+          arrived[index] = block
+          return arrived.count
         }
+        if count == indices.count { completion(true) }
       }
       reader.prefetch(ahead, of: file)
     }
@@ -185,16 +187,12 @@ final class ReplicaContents: Sendable {
     }
   }
 
-  /// Releases the bundles and access patterns that are no longer used.
+  /// Releases the bundles that are no longer used.
   func expire(now: Duration) {
     bundles.withLock { $0.expire(now: now) }
-    patterns.withLock { $0.expire(now: now) }
   }
 
   var tableSizes: [TableSize] {
-    [
-      TableSize("bundles", bundles.withLock { $0.count }),
-      TableSize("mount_read_patterns", patterns.withLock { $0.count }),
-    ]
+    [TableSize("bundles", bundles.withLock { $0.count })]
   }
 }

@@ -16,6 +16,12 @@ final class PeerCounters: Sendable {
   let mdsBytes = Atomic<Int>(0)
   /// Compressed bytes fetched from the MDS, including read-ahead.
   let fetchedBytes = Atomic<Int>(0)
+  /// Uncompressed bytes of the blocks received from any source.
+  let fetchedBlockBytes = Atomic<Int>(0)
+  /// Bytes received from the MDS as parts of blocks, for sparse readers.
+  let fetchedRangeBytes = Atomic<Int>(0)
+  /// The number of range requests that returned no data.
+  let rangeFallbacks = Atomic<Int>(0)
   /// Compressed bytes downloaded from other peers.
   let downloadedBytes = Atomic<Int>(0)
   /// The part of `downloadedBytes` that came from other racks.

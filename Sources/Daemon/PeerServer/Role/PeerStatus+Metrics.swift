@@ -8,7 +8,7 @@ extension PeerStatus {
   func metrics() -> [MetricFamily] {
     clientMetrics + mountMetrics + blockMetrics + stateMetrics + cacheMetrics + gossip.metrics
       + gossip.connectionMetrics + credentials.metrics + MetricFamily.memberCalls
-      + [MetricFamily(countsOf: problemTracker)]
+      + readAheadMetrics + [MetricFamily(countsOf: problemTracker)]
   }
 
   /// Metrics about client READs.
@@ -36,6 +36,26 @@ extension PeerStatus {
         load(counters.timedOut)),
       .single(
         "clients", "Clients with a session.", .gauge, sessions.withTable { $0.clientCount }),
+    ]
+  }
+
+  /// Metrics that relate what the peer loads to what its clients read.
+  private var readAheadMetrics: [MetricFamily] {
+    let prefetched = reader.prefetchedBytes
+    return [
+      .family(
+        "fetched_data_bytes_total", "Uncompressed bytes received from peers and the MDS, by kind.",
+        .counter, "kind",
+        [("block", load(counters.fetchedBlockBytes)), ("range", load(counters.fetchedRangeBytes))]),
+      .single(
+        "prefetched_bytes_total", "Bytes that read-ahead selected, including cached blocks.",
+        .counter, prefetched.total),
+      .single(
+        "prefetch_unused_bytes", "Bytes that read-ahead selected and the client has not read.",
+        .gauge, prefetched.unused),
+      .single(
+        "range_fallbacks_total", "Range requests after which the whole block had to be fetched.",
+        .counter, load(counters.rangeFallbacks)),
     ]
   }
 
@@ -88,15 +108,15 @@ extension PeerStatus {
       .single(
         "sources_abandoned_total",
         "Sources abandoned because they were down, unresponsive or stalled.",
-        .counter, counts.left),
+        .counter, counts.abandonedSources),
       .single(
         "tracker_timeouts_total",
         "LOCATE requests that a tracker did not reply to in time.", .counter,
         counts.trackerTimeouts),
       .single(
         "origin_fallbacks_total",
-        "Blocks requested from the MDS because a reader had waited too long for peers.", .counter,
-        counts.lastResort),
+        "Blocks requested from the MDS because no peer had delivered them.", .counter,
+        counts.originFallbacks),
     ]
   }
 

@@ -71,7 +71,7 @@ private struct ColdPeer {
   private var blockCount = 0
   /// The blocks that an earlier call has waited for.
   private var loaded: Set<Int> = []
-  private var patterns: [String: ReadAhead] = [:]
+  private var readAhead: ReadAhead
   private(set) var files: [FileSet.File] = []
   private(set) var plan = ReadPlan()
   /// The think time since the last call of the plan.
@@ -79,6 +79,7 @@ private struct ColdPeer {
 
   init(_ trace: ImportTrace, blockBytes: Int, compressionRatio: Double) {
     (self.trace, self.blockBytes, self.compressionRatio) = (trace, blockBytes, compressionRatio)
+    readAhead = ReadAhead(blockBytes: blockBytes)
     let paths = trace.directories + Array(trace.files.keys) + Array(trace.links.keys)
     entries = Dictionary(grouping: paths.sorted(), by: Self.parent)
   }
@@ -104,12 +105,14 @@ private struct ColdPeer {
       return load(object: bundle, bytes: bundleBytes[bundle] ?? 0)
     }
     let all = add("file " + step.path, bytes: size)
-    let (first, last) = (start / blockBytes, (min(size, start + Int(count)) - 1) / blockBytes)
-    let ahead = patterns[step.path, default: ReadAhead(limit: Self.windowLimit)]
-      .access(UInt32(first)...UInt32(last), blockCount: UInt32(all.count))
+    let end = min(size, start + Int(count))
+    let advice = readAhead.access(
+      UInt64(start)..<UInt64(end), of: UInt64(all.lowerBound), size: UInt64(size), by: 0,
+      windowLimit: Self.windowLimit)
+    // Every node makes the same READs, so even sparsely read blocks are in demand and load whole.
     load(
-      first..<last + 1, of: all, bytes: size,
-      prefetch: all.dropFirst(Int(ahead.lowerBound)).prefix(ahead.count))
+      start / blockBytes..<(end - 1) / blockBytes + 1, of: all, bytes: size,
+      prefetch: advice.prefetch.map { all.lowerBound + Int($0) })
   }
 
   /// Loads a directory's object, and packs its small files as `DirectoryScanner` does.
@@ -139,7 +142,7 @@ private struct ColdPeer {
 
   /// Adds a call for blocks of a file, unless it would neither wait nor prefetch.
   private mutating func load(
-    _ indices: Range<Int>, of all: Range<Int>, bytes: Int, prefetch: Range<Int> = 0..<0
+    _ indices: Range<Int>, of all: Range<Int>, bytes: Int, prefetch: [Int] = []
   ) {
     var steps: [ReadPlan.Step] = []
     for index in indices where loaded.insert(all.lowerBound + index).inserted {
@@ -152,7 +155,7 @@ private struct ColdPeer {
   }
 
   mutating func call(
-    _ steps: [ReadPlan.Step] = [], prefetch: Range<Int> = 0..<0, isForwarded: Bool = false
+    _ steps: [ReadPlan.Step] = [], prefetch: [Int] = [], isForwarded: Bool = false
   ) {
     plan.calls.append(
       ReadPlan.Call(

@@ -20,7 +20,7 @@ public struct ReadPlan: Hashable, Sendable {
     /// The steps whose blocks the call needs. They are requested together.
     var steps: Range<Int>
     /// The blocks that the peer prefetches because of the call.
-    var prefetch: Range<Int> = 0..<0
+    var prefetch: [Int] = []
     /// Whether the call needs a reply from the MDS.
     var isForwarded = false
   }

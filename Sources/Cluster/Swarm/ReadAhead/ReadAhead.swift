@@ -1,0 +1,237 @@
+import Support
+
+/// Decides from the READs of a peer's clients which blocks to prefetch, and which READs are too
+/// sparse to be worth a whole block.
+///
+/// The window is proportional to the length of the sequential run that a READ extends, less the
+/// bytes of the file that were loaded and never read. A run from the start of a file usually
+/// continues to its end, so its window grows quickly: when many peers read a file, blocks pass
+/// through a chain of peers, and only a window longer than the chain keeps every link busy.
+///
+/// The decisions do not depend on what is cached. Nodes that run the same program therefore load
+/// the same blocks, and can get all of them from each other.
+public struct ReadAhead: Sendable {
+  /// What to load for one READ.
+  public struct Advice: Hashable, Sendable {
+    /// The indices of the blocks to load in the background.
+    public var prefetch: [UInt32] = []
+    /// Whether to fetch only the requested bytes of a block that is not cached.
+    public var isSparse = false
+  }
+
+  /// Files up to this size are loaded whole at their first READ.
+  static let smallFileBytes = 1 << 20
+  /// The window over the length of a run that began at the start of the file. A larger value fills
+  /// a chain of peers sooner, and wastes more on a client that reads only the heads of files.
+  static let headGain = 16
+  /// The length of any other run over its window, which bounds the share that is loaded in vain.
+  static let seekDivisor = 4
+  /// The length of a run over its smallest window, however much of the file has gone unused.
+  static let floorDivisor = 16
+  /// The maximum number of sparsely read blocks that are remembered per reader.
+  static let skippedLimit = 32
+
+  private struct Key: FastHashable, Sendable {
+    var owner: UInt64
+    var item: UInt64
+    var hashedWords: (UInt64, UInt64) { (owner, item) }
+  }
+
+  /// One client's use of one file version.
+  private struct Reader: Sendable {
+    let id: UInt64
+    /// The number of files that the client had left unfinished when it began this one, counted from
+    /// the last file that it read whole. Nil if this is its first file.
+    let unfinishedFiles: Int?
+    var runs = SequentialRuns()
+    var askedBytes = 0
+    /// The bytes that were loaded for this reader and that it has not read.
+    var unusedBytes = 0
+    /// Blocks that were read sparsely.
+    var skipped: [UInt32] = []
+
+    /// Returns the number of bytes to keep loaded beyond the end of a run.
+    func window(after run: SequentialRuns.Run, blockBytes: Int) -> Int {
+      let length = run.end - run.start
+      if run.start == 0, unfinishedFiles == 0, length >= blockBytes / 4 { return .max }
+      guard length >= blockBytes else { return 0 }
+      let head = run.start == 0 ? (length * headGain) >> ((unfinishedFiles ?? 0) / 2) : 0
+      let wasted = max(0, unusedBytes - max(0, run.prefetchEnd - run.end))
+      return max(length / floorDivisor, max(head, length / seekDivisor) - wasted)
+    }
+  }
+
+  /// How much of each loaded block its reader has yet to read.
+  private struct Ledger: Sendable {
+    var blocks = BoundedCache<Key, (unreadBytes: Int, isPrefetch: Bool)>(capacity: 16_384)
+    var prefetchedBytes = 0
+    var unusedPrefetchBytes = 0
+
+    /// Charges a block to a reader, and returns false if that has happened before.
+    @discardableResult
+    mutating func load(_ index: Int, bytes: Int, isPrefetch: Bool, for reader: inout Reader) -> Bool
+    {
+      let key = Key(owner: reader.id, item: UInt64(index))
+      guard blocks[key] == nil else { return false }
+      blocks[key] = (bytes, isPrefetch)
+      reader.unusedBytes += bytes
+      if isPrefetch {
+        prefetchedBytes += bytes
+        unusedPrefetchBytes += bytes
+      }
+      return true
+    }
+
+    /// Credits bytes of a block to a reader, and returns false if the block was not loaded for it.
+    mutating func read(_ index: Int, bytes: Int, by reader: inout Reader) -> Bool {
+      let key = Key(owner: reader.id, item: UInt64(index))
+      guard let block = blocks.use(key) else { return false }
+      let used = min(bytes, block.unreadBytes)
+      if used > 0 { blocks.update(key) { $0.unreadBytes -= used } }
+      reader.unusedBytes -= used
+      if block.isPrefetch { unusedPrefetchBytes -= used }
+      return true
+    }
+  }
+
+  private let blockBytes: Int
+  private var readers = BoundedCache<Key, Reader>(capacity: 4096)
+  /// For each client, the number of large files that it has begun since it last read one whole.
+  private var clients = BoundedCache<UInt64, Int>(capacity: 4096)
+  private var ledger = Ledger()
+  private var nextReader: UInt64 = 0
+
+  /// - Parameter blockBytes: the block size, greater than zero.
+  public init(blockBytes: Int) { self.blockBytes = blockBytes }
+
+  /// The total size of the blocks that were chosen for prefetching, whether cached or not.
+  public var prefetchedBytes: Int { ledger.prefetchedBytes }
+  /// The part of ``prefetchedBytes`` that has not been read.
+  public var unusedPrefetchBytes: Int { ledger.unusedPrefetchBytes }
+
+  /// Records a READ. One that is empty or ends beyond the file or block 2^32 - 2 is ignored.
+  /// - Parameters:
+  ///   - bytes: the range of the file that the READ returns.
+  ///   - file: a number that identifies the file version. A collision only costs efficiency.
+  ///   - size: the file's size in bytes.
+  ///   - client: a number that identifies the client.
+  ///   - windowLimit: the maximum window in blocks, or 0 to disable prefetching.
+  public mutating func access(
+    _ bytes: Range<UInt64>, of file: UInt64, size: UInt64, by client: UInt64, windowLimit: UInt32
+  ) -> Advice {
+    let size = Int(min(size, UInt64(UInt32.max) * UInt64(blockBytes)))
+    guard size > blockBytes, !bytes.isEmpty, bytes.upperBound <= UInt64(size) else {
+      return Advice()
+    }
+    let access = Access(
+      bytes: Int(bytes.lowerBound)..<Int(bytes.upperBound), size: size, blockBytes: blockBytes,
+      windowLimit: Int(windowLimit))
+    let key = Key(owner: client, item: file)
+    if readers.use(key) == nil {
+      nextReader += 1
+      readers[key] = Reader(id: nextReader, unfinishedFiles: clients[client])
+      if !access.isSmallFile { clients[client, default: 0] += 1 }
+    }
+    var advice = Advice()
+    readers.update(key) { reader in
+      var run = reader.runs.take(extendedBy: access.bytes, gapLimit: access.blockBytes)
+      advice.isSparse = access.record(in: run, &reader, &ledger)
+      advice.prefetch = access.prefetch(after: &run, &reader, &ledger)
+      reader.runs.add(run)
+      if run.start == 0, run.end == size, !access.isSmallFile { clients[client] = 0 }
+    }
+    return advice
+  }
+
+  /// One READ, with the geometry of its file.
+  private struct Access {
+    let bytes: Range<Int>
+    let size: Int
+    let blockBytes: Int
+    let windowLimit: Int
+
+    var isSmallFile: Bool { size <= smallFileBytes }
+
+    func extent(of index: Int) -> Range<Int> {
+      index * blockBytes..<min(size, (index + 1) * blockBytes)
+    }
+
+    func blocks(covering byteCount: Int) -> Int { (byteCount + blockBytes - 1) / blockBytes }
+
+    /// Accounts for the requested bytes, and returns whether the READ is sparse: its run is short,
+    /// and another block would leave the reader with more bytes unused than it has asked for.
+    func record(in run: SequentialRuns.Run, _ reader: inout Reader, _ ledger: inout Ledger) -> Bool
+    {
+      reader.askedBytes += bytes.count
+      let needsBlocks =
+        isSmallFile || run.end - run.start >= blockBytes / 4
+        || (run.start == 0 && reader.unfinishedFiles == 0)
+        || reader.unusedBytes + blockBytes <= reader.askedBytes
+      var isSparse = false
+      for index in bytes.lowerBound / blockBytes..<blocks(covering: bytes.upperBound) {
+        let count = bytes.clamped(to: extent(of: index)).count
+        if ledger.read(index, bytes: count, by: &reader) { continue }
+        if needsBlocks {
+          ledger.load(
+            index, bytes: extent(of: index).count - count, isPrefetch: false, for: &reader)
+        } else {
+          isSparse = true
+          if reader.skipped.count < skippedLimit, !reader.skipped.contains(UInt32(index)) {
+            reader.skipped.append(UInt32(index))
+          }
+        }
+      }
+      return isSparse
+    }
+
+    /// Advances the window of a run, and returns the blocks to prefetch.
+    func prefetch(
+      after run: inout SequentialRuns.Run, _ reader: inout Reader, _ ledger: inout Ledger
+    ) -> [UInt32] {
+      guard windowLimit > 0 else { return [] }
+      var chosen: [UInt32] = []
+      func load(_ index: Int) -> Bool {
+        ledger.load(index, bytes: extent(of: index).count, isPrefetch: true, for: &reader)
+      }
+      if isSmallFile {
+        guard reader.askedBytes == bytes.count else { return [] }
+        for index in 0..<blocks(covering: size) where load(index) { chosen.append(UInt32(index)) }
+        return chosen
+      }
+      let window = min(windowLimit, reader.window(after: run, blockBytes: blockBytes) / blockBytes)
+      var end = blocks(covering: run.end) + window
+      // A whole chunk costs one LOCATE and one FETCH.
+      if window >= Int(Chunk.blockCount) { end -= end % Int(Chunk.blockCount) }
+      end = min(end, blocks(covering: size))
+      for index in min(end, blocks(covering: max(run.end, run.prefetchEnd)))..<end {
+        // A block that was loaded before may have left the memory cache since.
+        _ = load(index)
+        chosen.append(UInt32(index))
+      }
+      run.prefetchEnd = max(run.prefetchEnd, min(size, end * blockBytes))
+      // The reader is dense after all. Ranges are not cached, so load the blocks that it skipped,
+      // or the next node would have to ask the MDS for them.
+      if 2 * (reader.unusedBytes + blockBytes) <= reader.askedBytes,
+        let index = reader.skipped.popLast(), load(Int(index))
+      {
+        chosen.append(index)
+      }
+      return chosen
+    }
+  }
+
+  /// Forgets clients and files without a READ in 30 seconds. Call it about once a second.
+  public mutating func expire(now: Duration) {
+    readers.expire(now: now)
+    clients.expire(now: now)
+    ledger.blocks.expire(now: now)
+  }
+
+  /// The number of entries in each table.
+  public var tableSizes: [TableSize] {
+    [
+      TableSize("read_patterns", readers.count), TableSize("read_clients", clients.count),
+      TableSize("read_blocks", ledger.blocks.count),
+    ]
+  }
+}
