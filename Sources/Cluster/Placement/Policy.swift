@@ -19,7 +19,7 @@ public struct Policy: Hashable, Sendable {
   public var tierCost: Double?
   /// In a large zone, the number of readers in a rack that take turns uploading to another rack.
   public var turnLength: Int?
-  /// The maximum number of concurrent block uploads per peer.
+  /// The maximum number of blocks on a peer's link.
   public var uploadSlots: Int?
   /// The maximum number of concurrent uploads to one peer. Values above `uploadSlots` have no
   /// effect.
@@ -27,15 +27,15 @@ public struct Policy: Hashable, Sendable {
   /// The maximum number of concurrent uploads to all peers in other racks. Stalled uploads do not
   /// count.
   public var uploadSlotsFar: Int?
-  /// How long a source may be unresponsive before blocks that a reader is waiting for are also
-  /// requested from another peer.
+  /// The least time for which a source may be unresponsive before its blocks are requested
+  /// elsewhere.
   public var hedgeAfter: Duration?
   /// A source is abandoned if it is this many times slower than other peers.
   public var hysteresis: Double?
   /// How much shorter the queue of an equally near data server must be for a client to be sent
   /// there instead.
   public var clientHysteresis: Duration?
-  /// The maximum number of concurrent block uploads by the MDS.
+  /// The maximum number of blocks on the MDS's link.
   public var originSlots: Int?
   /// The maximum number of concurrent uploads from the MDS to one peer. Values above `originSlots`
   /// have no effect.

@@ -2,7 +2,7 @@ import Support
 
 /// A group of consecutive blocks of one file version: the unit for which a tracker assigns parents.
 /// Larger chunks concentrate load on one tracker; smaller ones need more LOCATE calls.
-public struct Chunk: Hashable, Sendable {
+public struct Chunk: Hashable, Comparable, Sendable {
   /// The number of blocks per chunk in the peer protocol.
   public static let blockCount: UInt32 = 4
 
@@ -26,25 +26,42 @@ public struct Chunk: Hashable, Sendable {
     self.init(version: key.version, number: key.index / blockCount, blockCount: blockCount)
   }
 
-  /// The number of consecutive chunks that form a region and share a tracker. See
-  /// `Exchange+Seeders`.
+  /// The number of consecutive chunks that form a region and share a tracker.
   static let regionChunks: UInt32 = 16
 
   /// The region that contains this chunk, represented as a chunk with the region's number.
   var region: Chunk { Chunk(version: version, number: number / Self.regionChunks) }
 
-  /// Whether this chunk follows the first two of its region, which are enough to measure the
-  /// seeder's link. See `Exchange.chooseSeeder`.
-  var followsTrialChunks: Bool { number % Self.regionChunks >= 2 }
-
   /// The index of the first block.
   public var firstIndex: UInt32 { number &* blockCount }
 
-  /// The indices of its blocks, including any beyond the end of the file.
-  public var indices: [UInt32] { (0..<blockCount).map { firstIndex &+ $0 } }
+  public static func < (lhs: Chunk, rhs: Chunk) -> Bool {
+    (lhs.version.file.high, lhs.version.file.low, lhs.version.change, lhs.number)
+      < (rhs.version.file.high, rhs.version.file.low, rhs.version.change, rhs.number)
+  }
 
-  /// A mask with one bit set per block.
-  public var allBits: UInt32 { UInt32.max >> (32 - blockCount) }
+  func contains(_ key: BlockKey) -> Bool { self == Chunk(of: key, blockCount: blockCount) }
+
+  /// Returns the mask bit for a block of the chunk.
+  func bit(of index: UInt32) -> UInt32 { 1 << (index % blockCount) }
+
+  /// Returns the runs of consecutive blocks whose bits are set, as indices in the file.
+  func runs(in bits: UInt32) -> [Range<UInt32>] {
+    var (rest, runs) = (bits, [Range<UInt32>]())
+    while rest != 0 {
+      let start = rest.trailingZeroBitCount
+      let end = start + (~(rest >> start)).trailingZeroBitCount
+      runs.append(firstIndex + UInt32(start)..<firstIndex + UInt32(end))
+      rest &= .max << end
+    }
+    return runs
+  }
+}
+
+extension Chunk: FastHashable {
+  @inlinable public var hashedWords: (UInt64, UInt64) {
+    BlockKey(version: version, index: number).hashedWords
+  }
 }
 
 /// A file version in the block exchange, with everything a peer needs to fetch its blocks from the

@@ -1,128 +1,115 @@
 import Support
 
+/// The position of a fetch in the distribution of its chunk. Lower ranks are nearer to the MDS.
+///
+/// A request may wait only for a fetch with a lower rank, and the rank of a fetch stays below those
+/// of the requests that wait for it. Ranks therefore decrease along every wait edge, and no cycle
+/// can form, even if trackers disagree or fail.
+public struct Rank: Hashable, Comparable, Sendable {
+  /// The rank of a fetch that may wait only for the MDS.
+  public static let lowest = Rank(0)
+  /// The limit for a fetch that no request is waiting for.
+  public static let highest = Rank(.max)
+
+  public var rawValue: UInt32
+
+  public init(_ rawValue: UInt32) { self.rawValue = rawValue }
+
+  public static func < (lhs: Rank, rhs: Rank) -> Bool { lhs.rawValue < rhs.rawValue }
+
+  /// Adds an offset, saturating at both ends of the range.
+  static func + (rank: Rank, offset: Int) -> Rank {
+    Rank(UInt32(clamping: Int(rank.rawValue) + offset))
+  }
+}
+
 /// A LOCATE request: a peer asks a chunk's tracker which member to fetch the chunk from.
 public struct LocateRequest: Hashable, Sendable {
   /// The maximum length of `excluded`.
   public static let excludedLimit = 16
 
   public var file: ExchangedFile
-  public var chunk: Chunk
-  /// Bit i: block i of the chunk is wanted.
-  public var wanted: UInt32
-  /// Whether a reader is waiting for one of the blocks, as opposed to a prefetch.
-  public var isDemand: Bool
+  /// The index in the file of the first wanted block of the chunk.
+  public var index: UInt32
+  /// The highest rank that the requester can accept.
+  public var rank: Rank
   /// Members that lacked the blocks or failed to send them. The requester lists itself if it has
   /// been reported as slow.
   public var excluded: [MemberID]
   /// A counter that the requester increments for each chunk's worth of blocks, across files. If
-  /// several uploaders feed it in rotation, this selects one. 0 means unspecified.
-  public var turn: UInt16
+  /// several uploaders feed it in rotation, this selects one.
+  public var turn: UInt32
 
   public init(
-    file: ExchangedFile, chunk: Chunk, wanted: UInt32, isDemand: Bool, excluded: [MemberID],
-    turn: UInt16 = 0
+    file: ExchangedFile, index: UInt32, rank: Rank = .highest, excluded: [MemberID] = [],
+    turn: UInt32 = 0
   ) {
-    self.turn = turn
-    self.file = file
-    self.chunk = chunk
-    self.wanted = wanted
-    self.isDemand = isDemand
-    self.excluded = excluded
+    (self.file, self.index, self.rank) = (file, index, rank)
+    (self.excluded, self.turn) = (excluded, turn)
   }
+
+  public var key: BlockKey { BlockKey(version: file.version, index: index) }
 }
 
 /// A tracker's reply to LOCATE.
 public enum LocateReply: Hashable, Sendable {
-  /// Fetch from this member, which has the blocks or is expected to have the first within
-  /// `expectedIn`.
-  case parent(MemberID, expectedIn: Duration)
-  /// The tracker knows no source. Ask the next tier.
+  /// Fetch from this member, with this rank.
+  case parent(MemberID, Rank)
+  /// The requester is the seeder of this tier, and asks the next tier.
   case nobody
 }
 
-/// A FETCH request for one block from another peer.
+/// A FETCH request to a peer or the MDS. Each block gets its own reply.
 public struct FetchRequest: Hashable, Sendable {
   public var file: ExchangedFile
-  public var index: UInt32
-  /// Whether a reader is waiting for the block, as opposed to a prefetch.
+  /// The blocks: at least one, all in the same chunk.
+  public var indices: Range<UInt32>
+  /// Whether a reader is waiting for the blocks, as opposed to a prefetch.
   public var isDemand: Bool
-  /// Whether a tracker assigned the receiver as the parent. If so, the receiver must fetch the
-  /// block if it does not have it.
-  public var isAssigned: Bool
-
-  public init(file: ExchangedFile, index: UInt32, isDemand: Bool, isAssigned: Bool) {
-    self.file = file
-    self.index = index
-    self.isDemand = isDemand
-    self.isAssigned = isAssigned
-  }
-
-  public var key: BlockKey { BlockKey(version: file.version, index: index) }
-}
-
-/// A peer's request for one block from the MDS.
-public struct OriginRequest: Hashable, Sendable {
-  public var file: ExchangedFile
-  public var index: UInt32
-  /// Whether a reader is waiting for the block, as opposed to a prefetch.
-  public var isDemand: Bool
-  /// The number of other peers waiting for the requester to get the block.
-  public var waiting: Int
-  /// Members that lacked the block or failed to send it.
+  /// For a peer, the rank of the requester's fetch. For the MDS, the highest rank that the
+  /// requester can accept in a redirect; ``Rank/lowest`` rules a redirect out.
+  public var rank: Rank
+  /// The members to which the MDS must not redirect.
   public var excluded: [MemberID]
-  /// Whether the requester wants the data instead of a redirect to another peer.
-  public var refusesRedirect: Bool
-  /// Whether it refuses a redirect only because its current source is late. See `HedgedBlocks`.
-  public var isHedge: Bool
 
   public init(
-    file: ExchangedFile, index: UInt32, isDemand: Bool, waiting: Int, excluded: [MemberID],
-    refusesRedirect: Bool, isHedge: Bool = false
+    file: ExchangedFile, indices: Range<UInt32>, isDemand: Bool, rank: Rank = .highest,
+    excluded: [MemberID] = []
   ) {
-    self.file = file
-    self.index = index
-    self.isDemand = isDemand
-    self.waiting = waiting
-    self.excluded = excluded
-    self.refusesRedirect = refusesRedirect
-    self.isHedge = isHedge
+    (self.file, self.indices, self.isDemand) = (file, indices, isDemand)
+    (self.rank, self.excluded) = (rank, excluded)
   }
 
-  public var key: BlockKey { BlockKey(version: file.version, index: index) }
+  public var keys: [BlockKey] { indices.map { BlockKey(version: file.version, index: $0) } }
 }
 
-/// The reason a peer refuses a FETCH.
+/// The destination of a FETCH.
+public enum FetchSource: Hashable, Sendable {
+  case peer(MemberID)
+  case origin
+}
+
+/// A reply to FETCH that carries no block.
 public enum FetchRefusal: Hashable, Sendable {
-  /// The peer does not have the block and is not fetching it.
+  /// The source does not have the block, or may not send it.
   case missing
-  /// The peer is overloaded.
+  /// The source is overloaded, or its own fetch does not have a lower rank.
   case busy
+  /// From the MDS: fetch from this member, with this rank.
+  case elsewhere(MemberID, Rank)
+  /// From the MDS: the file has changed or no longer exists.
+  case gone
 }
 
-/// The result of a FETCH.
+/// The result of a FETCH for one block.
 public enum FetchOutcome: Hashable, Sendable {
-  /// The block was received, verified and stored.
-  case arrived
+  /// The block was received, verified and cached. `bytes` is its size on the wire.
+  case arrived(bytes: Int)
   case refused(FetchRefusal)
-  /// There was no reply, because the connection or the peer failed.
+  /// There was no reply, because the connection or the source failed.
   case failed
   /// The data failed verification.
-  case wrong
-}
-
-/// The result of a block request to the MDS.
-public enum OriginOutcome: Hashable, Sendable {
-  case arrived
-  /// A redirect to a member that has the block or will soon.
-  case elsewhere(MemberID)
-  /// The file has changed or no longer exists.
-  case gone
-  /// The MDS is overloaded; retry later.
-  case busy
-  /// There was no reply.
-  case failed
-  /// The MDS refuses the request permanently.
-  case refused
+  case corrupt
 }
 
 /// The reason a wanted block cannot be delivered.
@@ -137,37 +124,36 @@ public enum ExchangeFailure: Hashable, Sendable {
 public enum ExchangeDirective: Hashable, Sendable {
   /// Send LOCATE to a tracker, and pass the reply to `located`.
   case locate(ExchangeCall, at: MemberID, LocateRequest)
-  /// Send FETCH to a member, and pass the result to `taken`.
-  case take(ExchangeCall, from: MemberID, FetchRequest)
-  /// Request a block from the MDS, and pass the result to `originReplied`.
-  case readOrigin(ExchangeCall, OriginRequest)
-  /// Cancel a FETCH.
-  case cancel(BlockKey, at: MemberID)
-  /// Send PRIORITIZE, because a reader is now waiting for a block that was prefetched from this
-  /// member.
-  case prioritize(BlockKey, at: MemberID)
-  /// Send PRIORITIZE to the MDS.
-  case prioritizeAtOrigin(BlockKey)
-  /// Cancel a block request to the MDS.
-  case cancelAtOrigin(BlockKey)
-  /// Send a deadlock probe with the initiator's ID to the block's source, which passes it to
-  /// `receivedDeadlockProbe`.
-  case deadlockProbe(BlockKey, MemberID, at: MemberID)
-  /// Send STATUS to check a member's progress, and pass the reply to `statusReplied`.
-  case askStatus(ExchangeCall, of: MemberID)
+  /// Send FETCH, and pass the result for each block to `fetched`.
+  case fetch(ExchangeCall, from: FetchSource, FetchRequest)
+  /// Send CANCEL for the chunk that contains a block.
+  case cancel(ExchangedFile, index: UInt32, at: FetchSource)
+  /// Send STATUS, and pass the reply to `statusReplied`.
+  case askStatus(of: MemberID)
   /// Reply to a LOCATE.
   case replyToLocate(ExchangeToken, LocateReply)
-  /// Reply to a FETCH with a cached block, and call `sent` when it has been sent.
-  case send(ExchangeToken, BlockKey, to: MemberID)
-  /// Refuse a FETCH.
-  case refuse(ExchangeToken, FetchRefusal)
+  /// Reply to a FETCH.
+  case upload(UploadDirective)
   /// Fail the readers of a block that cannot be fetched.
   case fail(BlockKey, ExchangeFailure)
   /// Report a member that sent a block that failed verification.
   case reportCorrupt(MemberID)
 }
 
-/// Identifies an outgoing request.
-public typealias ExchangeCall = UInt64
-/// Identifies an incoming request that needs a reply. The caller chooses the value.
+/// The reply that a peer or the MDS must send for one block of a FETCH.
+public enum UploadDirective: Hashable, Sendable {
+  /// Read the block, call `sending`, send it, and call `sent`.
+  case send(ExchangeToken, BlockKey)
+  case refuse(ExchangeToken, FetchRefusal)
+}
+
+/// Identifies one attempt to locate or fetch a chunk, so that late replies can be recognized.
+public struct ExchangeCall: Hashable, Sendable {
+  let chunk: Chunk
+  /// A number that is unique within the exchange.
+  public let number: UInt64
+}
+
+/// Identifies an incoming request that needs a reply. The caller chooses the value. The blocks of
+/// one FETCH have consecutive tokens.
 public typealias ExchangeToken = UInt64

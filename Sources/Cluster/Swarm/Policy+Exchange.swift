@@ -13,12 +13,12 @@ extension Policy {
     hedgeAfter = peer.hedgeAfter
     hysteresis = peer.hysteresis
     clientHysteresis = origin.clientHysteresis
-    originSlots = origin.slots
-    originSlotsPerMember = origin.slotsPerMember
+    originSlots = origin.uploads.slots
+    originSlotsPerMember = origin.uploads.slotsPerMember
   }
 
   /// The number of serving peers at which a zone counts as large and `turnLength` takes effect.
-  public static let largeZonePeers = Sections.leastMembers
+  public static let largeZonePeers = Sections.sizeLimit
 
   /// Applies the fields that are set to a peer's settings.
   public func apply(to settings: inout Exchange.Settings) {
@@ -34,8 +34,8 @@ extension Policy {
   public func apply(to settings: inout OriginExchange.Settings) {
     apply(to: &settings.tracker)
     if let clientHysteresis { settings.clientHysteresis = clientHysteresis }
-    if let originSlots { settings.slots = originSlots }
-    if let originSlotsPerMember { settings.slotsPerMember = originSlotsPerMember }
+    if let originSlots { settings.uploads.slots = originSlots }
+    if let originSlotsPerMember { settings.uploads.slotsPerMember = originSlotsPerMember }
   }
 
   private func apply(to settings: inout Tracker.Settings) {

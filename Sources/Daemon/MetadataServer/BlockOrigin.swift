@@ -1,3 +1,4 @@
+import ClusterNode
 import ClusterRPC
 import ClusterWire
 import Contents
@@ -20,7 +21,7 @@ import VFS
 final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandler {
   private struct State: Sendable {
     var exchange: OriginExchange
-    var calls: [ExchangeToken: MemberCall] = [:]
+    var calls: [ExchangeToken: (call: MemberCall, request: FetchRequest)] = [:]
     var nextToken: ExchangeToken = 1
     /// For each member, the members that reported corrupt blocks from it.
     var reporters = BoundedCache<MemberID, Set<MemberID>>(capacity: 4096)
@@ -51,6 +52,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   let clock: @Sendable () -> Duration
   /// The files that peers must not cache.
   let forbidden: ForbiddenFiles
+  let ranges: RangeOrigin<Tree>
   let redirects: Counter
   let accusations: Counter
   private let decodedReports: Counter
@@ -80,6 +82,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     self.logger = logger
     self.clock = clock
     forbidden = ForbiddenFiles(now: clock, logger: logger)
+    ranges = RangeOrigin(export: export, threads: threads, metrics: metrics)
     redirects = metrics.counter(
       "blocks_redirected", "Block requests that were redirected to a peer that has the block.")
     accusations = metrics.counter(
@@ -122,12 +125,14 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     case .STATUS: receivedStatus(call)
     case .SYNC: receivedSync(call)
     case .CANCEL: cancelled(call)
-    case .DEADLOCK_PROBE: receivedDeadlockProbe(call)
-    case .PRIORITIZE: prioritized(call)
     case .REPORT_CORRUPT: reportedCorrupt(call)
     case .KEEP: receivedKeep(call)
     case .PERMIT: receivedPermit(call)
     case .WITHDRAWN: receivedWithdrawn(call)
+    case .FETCH_RANGE:
+      ranges.received(call, exports: exports(call.address), access: access) { key in
+        withExchange { !$0.contents.holders(of: key).isEmpty }
+      }
     case .REPORT: reported(call)
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
     case .NULL, .IDENTIFY: call.refuse()
@@ -137,7 +142,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
 
   func closed(_ connection: RPCConnection) {
     state.withLock { state in
-      for (token, call) in state.calls where call.connection.id == connection.id {
+      for (token, entry) in state.calls where entry.call.connection.id == connection.id {
         state.calls[token] = nil
       }
     }
@@ -153,7 +158,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
 
   private func receivedStatus(_ call: MemberCall) {
     guard (try? Void4(xdr: call.body)) != nil else { return call.refuse() }
-    call.reply(STATUS1res(progress: UInt64(export.blocks.value)))
+    call.reply(STATUS1res(isQueued: false))
   }
 
   private func cancelled(_ call: MemberCall) {
@@ -161,15 +166,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       let file = ExchangedFile(arguments.file)
     else { return call.refuse() }
     let key = BlockKey(version: file.version, index: arguments.index)
-    carryOut(withExchange { $0.cancelled(by: call.member, key) })
-    call.reply([])
-  }
-
-  /// The MDS never waits for a peer, so no wait cycle can pass through it.
-  private func receivedDeadlockProbe(_ call: MemberCall) {
-    guard let arguments = try? DEADLOCK_PROBE1args(xdr: call.body),
-      ExchangedFile(arguments.file) != nil
-    else { return call.refuse() }
+    carryOut(withExchange { $0.cancelRequested(by: call.member, key) })
     call.reply([])
   }
 
@@ -255,15 +252,6 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     }
   }
 
-  private func prioritized(_ call: MemberCall) {
-    guard let arguments = try? CANCEL1args(xdr: call.body),
-      let file = ExchangedFile(arguments.file)
-    else { return call.refuse() }
-    let key = BlockKey(version: file.version, index: arguments.index)
-    withExchange { $0.prioritized(by: call.member, key) }
-    call.reply([])
-  }
-
   private func reportedCorrupt(_ call: MemberCall) {
     guard let arguments = try? REPORT_CORRUPT1args(xdr: call.body) else { return call.refuse() }
     let (reportedCorrupt, reporter) = (arguments.member, call.member)
@@ -288,68 +276,63 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   func forgetReports(about member: MemberID) { state.withLock { $0.reporters[member] = nil } }
 
   private func fetchRequested(_ call: MemberCall) {
-    guard let arguments = try? FETCH1args(xdr: call.body) else { return call.refuse() }
-    guard let file = ExchangedFile(arguments.file) else { return call.reply(FETCH1res.refused) }
+    guard let (request, calls) = call.fetchRequest() else { return }
     // A peer that may not cache an export is not redirected to its holders either.
-    guard exports(call.address).contains(file.version.file.export) else {
-      access?.auditRefusal(of: file, to: call.caller, mayBlock: false)
-      return call.reply(FETCH1res.refused)
+    guard exports(call.address).contains(request.file.version.file.export) else {
+      access?.auditRefusal(of: request.file, to: call.caller, mayBlock: false)
+      for call in calls { call.reply(FETCH1res.refused) }
+      return
     }
-    let request = OriginRequest(
-      file: file, index: arguments.index, isDemand: arguments.flags.contains(.DEMAND),
-      waiting: Int(arguments.waiting),
-      excluded: arguments.excluded,
-      refusesRedirect: arguments.flags.contains(.NO_REDIRECT),
-      isHedge: arguments.flags.contains(.HEDGE))
     let now = clock()
     carryOut(
       state.withLock { state in
-        let token = state.nextToken
-        state.nextToken &+= 1
-        state.calls[token] = call
-        return state.exchange.asked(
-          token, by: call.member, request, now: now)
+        let first = state.nextToken
+        state.nextToken += UInt64(calls.count)
+        for (token, call) in zip(first..., calls) { state.calls[token] = (call, request) }
+        return state.exchange.fetchRequested(first, by: call.member, request, now: now)
       })
   }
 
-  func carryOut(_ directives: [OriginExchange.Directive]) {
+  func carryOut(_ directives: [UploadDirective]) {
     for directive in directives {
       switch directive {
-      case .send(let token, let request, _):
-        threads.submit(UInt64(request.file.version.file.export)) { turn in
+      case .send(let token, let key):
+        threads.submit(UInt64(key.version.file.export)) { turn in
           switch turn {
-          case .now: self.send(token, request)
+          case .now: self.send(token, key.index)
           case .silent:
-            self.take(token)?.reply(FETCH1res.busy)
-            self.sent(token)
+            self.take(token)?.call.reply(FETCH1res.busy)
+            self.sent(token, bytes: 0)
           case .never: return
           }
         }
-      case .redirect(let token, let member):
-        redirects.add(1)
-        take(token)?.reply(FETCH1res.elsewhere(member: member))
-      case .busy(let token): take(token)?.reply(FETCH1res.busy)
+      case .refuse(let token, let refusal):
+        if case .elsewhere = refusal { redirects.add(1) }
+        take(token)?.call.reply(refusal.wire)
       }
     }
   }
 
-  private func take(_ token: ExchangeToken) -> MemberCall? {
+  private func take(_ token: ExchangeToken) -> (call: MemberCall, request: FetchRequest)? {
     state.withLock { $0.calls.removeValue(forKey: token) }
   }
 
-  private func send(_ token: ExchangeToken, _ request: OriginRequest) {
-    guard let call = take(token) else { return sent(token) }
+  private func send(_ token: ExchangeToken, _ index: UInt32) {
+    guard let (call, request) = take(token) else { return sent(token, bytes: 0) }
     let caller = Caller(principal: .none, address: call.connection.remoteHost)
     let promise = call.connection.eventLoop.makePromise(of: Void.self)
-    promise.futureResult.whenComplete { _ in self.sent(token) }
     do throws(BlockExport<Tree>.Failure) {
       try access?.admit(request.file, member: call.member, caller: caller)
+      let following = request.isDemand ? Int(request.indices.upperBound) - Int(index) - 1 : Int.max
       let block = call.needed(
-        of: try export.read(request.file, request.index, isAhead: !request.isDemand, for: caller))
+        of: try export.read(request.file, index, following: following, for: caller))
       export.storedBytes.add(block.bytes.readableBytes)
       forbidden.noteServed(request.file.version.file)
-      let now = clock()
-      state.withLock { $0.exchange.leaving(token, now: now) }
+      let (now, bytes) = (clock(), block.bytes.readableBytes)
+      state.withLock { $0.exchange.sending(token, bytes: bytes, now: now) }
+      promise.futureResult.whenComplete {
+        self.sent(token, bytes: (try? $0.get()) == nil ? 0 : bytes)
+      }
       call.reply(FETCH1res.block(block), promise: promise)
     } catch {
       if error == .refused {
@@ -361,13 +344,14 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
         case .refused: .refused
         case .busy: .busy
         }
+      promise.futureResult.whenComplete { _ in self.sent(token, bytes: 0) }
       call.reply(result, promise: promise)
     }
   }
 
-  private func sent(_ token: ExchangeToken) {
+  private func sent(_ token: ExchangeToken, bytes: Int) {
     let now = clock()
-    carryOut(state.withLock { $0.exchange.sent(token, now: now) })
+    carryOut(state.withLock { $0.exchange.sent(token, bytes: bytes, now: now) })
   }
 }
 
@@ -381,7 +365,7 @@ extension BlockOrigin {
     }
     let parts: [[TableSize]] = [
       withExchange { $0.tableSizes }, forbidden.tableSizes, export.tableSizes,
-      access?.tableSizes ?? [],
+      access?.tableSizes ?? [], ranges.tableSizes,
     ]
     return own + parts.joined()
   }

@@ -146,7 +146,7 @@ final class MetadataGossip: Sendable {
 extension BlockOrigin: ClusterView {
   var now: Duration { clock() }
 
-  func insert(_ member: Neighbor) { withExchange { $0.insert(member) } }
+  func insert(_ member: Neighbor) { withExchange { $0.neighborhood.insert(member) } }
 
   func remove(_ id: MemberID) {
     forgetReports(about: id)
@@ -156,7 +156,7 @@ extension BlockOrigin: ClusterView {
   func setOrigin(_ id: MemberID, locality: Locality) {}
 
   func setLoad(_ load: MemberLoad, of id: MemberID) {
-    withExchange { $0.setLoad(load, of: id) }
+    withExchange { $0.neighborhood.setLoad(load, of: id) }
   }
 
   func withContents<Value: Sendable>(_ body: (inout ContentsView) -> Value) -> Value {
@@ -173,7 +173,7 @@ extension BlockOrigin: ClusterView {
   func load() -> MemberLoad {
     let now = now
     let (directives, slowDownloader) = withExchange {
-      ($0.tick(now: now), $0.slowDownloader(now: now))
+      ($0.tick(now: now), $0.slowDownloader)
     }
     carryOut(directives)
     return MemberLoad(slowDownloader: slowDownloader)

@@ -8,7 +8,7 @@ import XDR
 /// "unauthenticated".
 ///
 ///     program P2P_BLOCK_PROGRAM {
-///         version P2P_BLOCK_V3 {
+///         version P2P_BLOCK_V4 {
 ///             void          NULL(void) = 0;
 ///             CLUSTER_INFO1res CLUSTER_INFO(key_codes1) = 1; /* MDS; unauthenticated */
 ///             JOIN1res      JOIN(JOIN1args) = 2;          /* MDS; unauthenticated, over TLS */
@@ -18,8 +18,6 @@ import XDR
 ///             STATUS1res    STATUS(void) = 6;
 ///             SYNC1res      SYNC(SYNC1args) = 7;
 ///             void          REPORT_CORRUPT(REPORT_CORRUPT1args) = 8; /* MDS */
-///             void          PRIORITIZE(CANCEL1args) = 9;
-///             void          DEADLOCK_PROBE(DEADLOCK_PROBE1args) = 10;
 ///             REPORT1reply  REPORT(REPORT1args) = 11;     /* MDS */
 ///             KEEP1res      KEEP(KEEP1args) = 12;         /* MDS */
 ///             void          GOSSIP(GOSSIP1args) = 13;
@@ -31,13 +29,14 @@ import XDR
 ///             TRUST1res     TRUST(TRUST1args) = 19;        /* MDS */
 ///             PERMIT1res    PERMIT(PERMIT1args) = 22;        /* MDS */
 ///             WITHDRAWN1res WITHDRAWN(WITHDRAWN1args) = 23;  /* MDS */
-///         } = 3;
+///             FETCH_RANGE1res FETCH_RANGE(FETCH_RANGE1args) = 24; /* MDS */
+///         } = 4;
 ///     } = 0x20503250;
 ///
 /// Only the MDS serves the procedures marked "MDS".
 public enum BlockProtocol {
   public static let program: UInt32 = 0x2050_3250
-  public static let version: UInt32 = 3
+  public static let version: UInt32 = 4
 
   /// The program's procedures.
   public enum Procedure: UInt32, Sendable {
@@ -50,8 +49,6 @@ public enum BlockProtocol {
     case STATUS = 6
     case SYNC = 7
     case REPORT_CORRUPT = 8
-    case PRIORITIZE = 9
-    case DEADLOCK_PROBE = 10
     case REPORT = 11
     case KEEP = 12
     case GOSSIP = 13
@@ -63,6 +60,7 @@ public enum BlockProtocol {
     case TRUST = 19
     case PERMIT = 22
     case WITHDRAWN = 23
+    case FETCH_RANGE = 24
   }
 
   /// The maximum number of members that one request can exclude.

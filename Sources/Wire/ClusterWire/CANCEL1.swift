@@ -1,8 +1,7 @@
 import XDR
 
-/// The arguments of CANCEL and PRIORITIZE, which refer to an outstanding FETCH on the same
-/// connection. CANCEL withdraws it, although a block that is already being sent still arrives.
-/// PRIORITIZE reports that a reader is now waiting for the block.
+/// The arguments of CANCEL, which withdraws the caller's FETCH requests for the chunk that contains
+/// block `index`. They get FETCH1_BUSY, but a block that is already being sent still arrives.
 ///
 ///     struct CANCEL1args { file1 file; uint32_t index; };
 public struct CANCEL1args: XDRCodable, Hashable, Sendable {

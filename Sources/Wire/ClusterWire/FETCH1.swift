@@ -2,58 +2,45 @@ import Support
 import NIOCore
 import XDR
 
-/// Requests consecutive blocks from a peer or the MDS. Many calls can be outstanding, and replies
-/// come in any order. A peer that is still fetching the first block replies when it has it.
-///
-///     const FETCH1_DEMAND      = 0x1;  /* a reader is waiting for the block */
-///     const FETCH1_NO_REDIRECT = 0x2;  /* to the MDS: do not reply FETCH1_ELSEWHERE */
-///     const FETCH1_ASSIGNED    = 0x4;  /* a tracker assigned the block to the callee */
-///     const FETCH1_HEDGE       = 0x10; /* with FETCH1_NO_REDIRECT: a peer's reply is overdue */
+/// Requests consecutive blocks of one chunk from a peer or the MDS. Block `index + i` gets its own
+/// reply, with the call's XID plus i, and replies come in any order. A peer that is still fetching
+/// a block replies when it has it.
 ///
 ///     struct FETCH1args {
 ///         file1    file;
 ///         uint32_t index;           /* of the first block: offset / block_bytes */
-///         uint32_t flags;
-///         uint32_t waiting;         /* the number of members that are waiting for the caller */
-///         member1  excluded<16>;    /* sources that failed */
-///         uint32_t count;           /* the maximum number of blocks in the reply: at least 1 */
+///         uint32_t count;           /* the number of blocks and replies: at least 1 */
+///         bool     demand;          /* a reader is waiting for the blocks */
+///         uint32_t rank;            /* of the caller's fetch; to the MDS, the highest rank that
+///                                      a redirect may assign, where 0 rules a redirect out */
+///         member1  excluded<16>;    /* to the MDS: sources that failed */
 ///         digest1  held<8>;         /* of the blocks from index on in another version of the file,
 ///                                      which the caller has cached */
 ///     };
 public struct FETCH1args: XDRCodable, Hashable, Sendable {
-  /// The bits of `flags`.
-  public struct Flags: OptionSet, Hashable, Sendable {
-    public let rawValue: UInt32
-    public init(rawValue: UInt32) { self.rawValue = rawValue }
-    public static let DEMAND = Flags(rawValue: 0x1)
-    public static let NO_REDIRECT = Flags(rawValue: 0x2)
-    public static let ASSIGNED = Flags(rawValue: 0x4)
-    public static let HEDGE = Flags(rawValue: 0x10)
-  }
-
   public var file: BlockFile1
   public var index: UInt32
-  public var flags: Flags
-  public var waiting: UInt32
+  /// The number of blocks. The decoder rejects 0, and a sum with `index` that overflows.
+  public var count: UInt32
+  public var isDemand: Bool
+  public var rank: UInt32
   public var excluded: [MemberID]
-  /// The maximum number of blocks in the reply, at least 1. The callee may send fewer.
-  public var count: UInt32 = 1
   /// The digests of the caller's cached copies of the blocks, starting with the one at `index`.
   public var held: [[UInt8]] = []
 
   public init(
-    file: BlockFile1, index: UInt32, flags: Flags, waiting: UInt32 = 0, excluded: [MemberID] = []
+    file: BlockFile1, index: UInt32, count: UInt32 = 1, isDemand: Bool, rank: UInt32 = .max,
+    excluded: [MemberID] = []
   ) {
-    self.file = file
-    self.index = index
-    self.flags = flags
-    self.waiting = waiting
-    self.excluded = excluded
+    (self.file, self.index, self.count) = (file, index, count)
+    (self.isDemand, self.rank, self.excluded) = (isDemand, rank, excluded)
   }
 
   /// Returns a block for the reply. Its bytes are omitted if the caller already holds them.
   public func needed(of block: Block1) -> Block1 {
-    guard let digest = held.first, digest == block.manifest.digest(of: index) else { return block }
+    guard let digest = held.dropFirst(Int(block.index &- index)).first,
+      digest == block.manifest.digest(of: block.index)
+    else { return block }
     var rest = block
     rest.bytes = ByteBuffer()
     return rest
@@ -62,23 +49,23 @@ public struct FETCH1args: XDRCodable, Hashable, Sendable {
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     file = try BlockFile1(from: &decoder)
     index = try decoder.uint32()
-    flags = Flags(rawValue: try decoder.uint32())
-    waiting = try decoder.uint32()
+    count = try decoder.uint32()
+    guard count > 0, count <= .max - index else { throw .badValue("an invalid block count") }
+    isDemand = try decoder.bool()
+    rank = try decoder.uint32()
     excluded = try decoder.array(limit: BlockProtocol.excludedLimit) { d throws(XDRError) in
       MemberID(try d.uint64())
     }
-    count = try decoder.uint32()
-    guard count > 0 else { throw .badValue("a request for no blocks") }
     held = try Manifest1.decodeDigests(from: &decoder)
   }
 
   public func encode(to encoder: inout XDREncoder) {
     file.encode(to: &encoder)
     encoder.uint32(index)
-    encoder.uint32(flags.rawValue)
-    encoder.uint32(waiting)
-    encoder.array(excluded) { $1.uint64($0.rawValue) }
     encoder.uint32(count)
+    encoder.bool(isDemand)
+    encoder.uint32(rank)
+    encoder.array(excluded) { $1.uint64($0.rawValue) }
     encoder.array(held) { $1.fixedOpaque($0) }
   }
 }
@@ -87,7 +74,7 @@ public struct FETCH1args: XDRCodable, Hashable, Sendable {
 ///
 ///     struct block1 {
 ///         uint32_t  index;          /* of the block in its file */
-///         uint32_t  encoding;       /* of bytes: 0 uncompressed, 1 LZ4 */
+///         uint32_t  encoding;       /* of bytes: 0 uncompressed, 1 LZ4, 2 and 3 grouped */
 ///         uint32_t  plain_bytes;    /* the uncompressed length */
 ///         manifest1 manifest;       /* covers index */
 ///         opaque    bytes<1114112>; /* empty if the digest matches held */
@@ -132,26 +119,24 @@ public struct Block1: XDRCodable, Hashable, Sendable {
   }
 }
 
-/// The result of FETCH: the block, a redirect, or the reason for a refusal.
+/// The reply for one block of a FETCH: the block, a redirect, or the reason for a refusal.
 ///
 ///     enum fetch1_status {
 ///         FETCH1_OK = 0,
 ///         FETCH1_ELSEWHERE = 1,  /* from the MDS: that member has the block or is fetching it */
 ///         FETCH1_MISSING = 2,    /* the callee neither has nor expects the block */
-///         FETCH1_BUSY = 3,       /* try again later */
+///         FETCH1_BUSY = 3,       /* overloaded, cancelled, or the rank is too low */
 ///         FETCH1_GONE = 4,       /* from the MDS: the file was removed or has changed */
 ///         FETCH1_REFUSED = 5     /* peers may not cache the file, or the block size is invalid */
 ///     };
 ///     union FETCH1res switch (fetch1_status status) {
-///         case FETCH1_OK:        block1   blocks<>;  /* from index on: 1 to count */
-///         case FETCH1_ELSEWHERE: member1  member;
+///         case FETCH1_OK:        block1   block;
+///         case FETCH1_ELSEWHERE: parent1  parent;
 ///         default:               void;
 ///     };
-///
-/// This implementation requests and sends one block per call.
 public enum FETCH1res: XDRCodable, Hashable, Sendable {
   case block(Block1)
-  case elsewhere(member: MemberID)
+  case elsewhere(member: MemberID, rank: UInt32)
   case missing
   case busy
   case gone
@@ -160,9 +145,8 @@ public enum FETCH1res: XDRCodable, Hashable, Sendable {
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     switch try decoder.uint32() {
     case 0:
-      guard try decoder.uint32() == 1 else { throw .badValue("a block count other than 1") }
       self = .block(try Block1(from: &decoder))
-    case 1: self = .elsewhere(member: MemberID(try decoder.uint64()))
+    case 1: self = .elsewhere(member: MemberID(try decoder.uint64()), rank: try decoder.uint32())
     case 2: self = .missing
     case 3: self = .busy
     case 4: self = .gone
@@ -174,11 +158,12 @@ public enum FETCH1res: XDRCodable, Hashable, Sendable {
   public func encode(to encoder: inout XDREncoder) {
     switch self {
     case .block(let block):
-      encoder.uint32s(0, 1)
+      encoder.uint32(0)
       block.encode(to: &encoder)
-    case .elsewhere(let member):
+    case .elsewhere(let member, let rank):
       encoder.uint32(1)
       encoder.uint64(member.rawValue)
+      encoder.uint32(rank)
     case .missing: encoder.uint32(2)
     case .busy: encoder.uint32(3)
     case .gone: encoder.uint32(4)

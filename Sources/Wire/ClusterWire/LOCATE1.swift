@@ -5,42 +5,33 @@ import XDR
 ///
 ///     struct LOCATE1args {
 ///         file1    file;
-///         uint32_t chunk;           /* block index / 4 */
-///         uint32_t wanted;          /* bit i: block i of the chunk; upper 16 bits: turn */
-///         bool     demand;          /* a reader is waiting for one of the blocks */
+///         uint32_t index;           /* of the first wanted block; the chunk is index / 4 */
+///         uint32_t rank;            /* the highest rank that the caller can accept */
+///         uint32_t turn;            /* the caller's count of wanted chunks, across files */
 ///         member1  excluded<16>;    /* sources that failed; the caller itself if it is known to
 ///                                      be slow */
 ///     };
 public struct LOCATE1args: XDRCodable, Hashable, Sendable {
   public var file: BlockFile1
-  public var chunk: UInt32
-  public var wanted: UInt32
-  public var isDemand: Bool
+  public var index: UInt32
+  public var rank: UInt32
+  /// When several parents share the caller's stream, this selects one of them.
+  public var turn: UInt32
   public var excluded: [MemberID]
 
   public init(
-    file: BlockFile1, chunk: UInt32, wanted: UInt32, isDemand: Bool, excluded: [MemberID]
+    file: BlockFile1, index: UInt32, rank: UInt32 = .max, turn: UInt32 = 0,
+    excluded: [MemberID] = []
   ) {
-    self.file = file
-    self.chunk = chunk
-    self.wanted = wanted
-    self.isDemand = isDemand
-    self.excluded = excluded
-  }
-
-  /// A counter that increases by one for every chunk's worth of blocks that the caller wants,
-  /// across all files. When several parents share the caller's stream, it selects one of them. 0
-  /// means unspecified.
-  public var turn: UInt16 {
-    get { UInt16(wanted >> 16) }
-    set { wanted = wanted & 0xffff | UInt32(newValue) << 16 }
+    (self.file, self.index, self.rank) = (file, index, rank)
+    (self.turn, self.excluded) = (turn, excluded)
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     file = try BlockFile1(from: &decoder)
-    chunk = try decoder.uint32()
-    wanted = try decoder.uint32()
-    isDemand = try decoder.bool()
+    index = try decoder.uint32()
+    rank = try decoder.uint32()
+    turn = try decoder.uint32()
     excluded = try decoder.array(limit: BlockProtocol.excludedLimit) { d throws(XDRError) in
       MemberID(try d.uint64())
     }
@@ -48,9 +39,9 @@ public struct LOCATE1args: XDRCodable, Hashable, Sendable {
 
   public func encode(to encoder: inout XDREncoder) {
     file.encode(to: &encoder)
-    encoder.uint32(chunk)
-    encoder.uint32(wanted)
-    encoder.bool(isDemand)
+    encoder.uint32(index)
+    encoder.uint32(rank)
+    encoder.uint32(turn)
     encoder.array(excluded) { $1.uint64($0.rawValue) }
   }
 }
@@ -58,21 +49,20 @@ public struct LOCATE1args: XDRCodable, Hashable, Sendable {
 /// The result of LOCATE: the parent from which to fetch the blocks, if there is one.
 ///
 ///     enum locate1_status { LOCATE1_PARENT = 0, LOCATE1_NOBODY = 1 };
-///     struct parent1 { member1 member; uint32_t expected_ms; };
+///     struct parent1 { member1 member; uint32_t rank; };
 ///     union LOCATE1res switch (locate1_status status) {
-///         case LOCATE1_PARENT: parent1 parent;   /* has the blocks, or expects the first in
-///                                                   expected_ms */
+///         case LOCATE1_PARENT: parent1 parent;   /* fetch from that member, with that rank */
 ///         case LOCATE1_NOBODY: void;             /* no source: ask the next tier */
 ///     };
 public enum LOCATE1res: XDRCodable, Hashable, Sendable {
-  case parent(member: MemberID, expectedMilliseconds: UInt32)
+  case parent(member: MemberID, rank: UInt32)
   case nobody
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     switch try decoder.uint32() {
     case 0:
       self = .parent(
-        member: MemberID(try decoder.uint64()), expectedMilliseconds: try decoder.uint32())
+        member: MemberID(try decoder.uint64()), rank: try decoder.uint32())
     case 1: self = .nobody
     case let value: throw .badEnumeration(type: "locate1_status", value: value)
     }
@@ -80,10 +70,10 @@ public enum LOCATE1res: XDRCodable, Hashable, Sendable {
 
   public func encode(to encoder: inout XDREncoder) {
     switch self {
-    case .parent(let member, let milliseconds):
+    case .parent(let member, let rank):
       encoder.uint32(0)
       encoder.uint64(member.rawValue)
-      encoder.uint32(milliseconds)
+      encoder.uint32(rank)
     case .nobody: encoder.uint32(1)
     }
   }

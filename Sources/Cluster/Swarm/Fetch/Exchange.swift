@@ -9,232 +9,565 @@ import Support
 /// It performs no I/O: each method takes an event and returns directives for the caller to perform
 /// in order. Peers and the simulator run the same code.
 ///
-/// A wanted block is located as follows:
+///     wanted ─▶ LOCATE at the tier's tracker ─▶ FETCH from the parent, which sends each
+///                  │ "nobody"                   block as soon as it has it
+///                  ▼
+///               LOCATE at the next tier's tracker … ─▶ FETCH from the MDS
 ///
-///     wanted ─▶ does a member on the same node hold it? ─▶ FETCH from that member
-///        │ no
-///        ▼
-///     LOCATE at the tier's tracker ─▶ parent ─▶ FETCH from the parent, which sends
-///        │ this member is the seeder            the block as soon as it has it
-///        ▼
-///     LOCATE at the next tier's tracker … ─▶ the MDS
-///
-/// A source that fails, is unresponsive or stalls is abandoned, and its blocks are requested
-/// elsewhere (see `Exchange+StallDetection`). A block normally has one request outstanding, and the
-/// final fallback is always the MDS.
+/// Every failure has the same remedy: exclude the source and start again. ``Rank`` rules out wait
+/// cycles, so every chain of waits ends at a cached block or at the MDS.
 public struct Exchange: Sendable {
   public struct Settings: Hashable, Sendable {
     /// The maximum number of blocks being fetched. Further blocks fail as unavailable.
     public var wantedLimit = 16_384
-    /// The maximum number of queued requests for blocks that this peer is still fetching. Further
-    /// requests are refused as busy.
-    public var parkedLimit = 16_384
-    /// How long a source may send nothing before it is sent STATUS.
-    public var statusAfter = Duration.milliseconds(100)
-    /// The minimum timeout for STATUS, after which the source is abandoned. It grows to twice the
-    /// source's recent reply time.
-    public var stallAfter = Duration.milliseconds(250)
-    /// The upper bound of a member's adaptive timeout.
-    public var timeoutLimit = Duration.milliseconds(900)
-    /// How long a source may be unresponsive before blocks that a reader is waiting for are also
-    /// requested from another member.
+    /// The maximum number of other peers' requests for blocks that this peer is still fetching.
+    /// Further requests are refused as busy.
+    public var waiterLimit = 16_384
+    /// The minimum time for which a source may be unresponsive before its blocks are requested
+    /// elsewhere. The timeout grows with the source's reply time.
     public var hedgeAfter = Policy.Default.hedgeAfter
-    /// How long a responsive source may make no progress before it is abandoned.
-    public var noProgressTimeout = Duration.milliseconds(900)
     /// A source is abandoned if it is this many times slower than other members.
     public var hysteresis = Policy.Default.hysteresis
-    /// The timeout for LOCATE if nothing at all arrives from the tracker.
-    public var locateAfter = Duration.milliseconds(400)
-    /// The timeout for LOCATE even if other data arrives from the tracker.
-    public var locateLimit = Duration.seconds(2)
-    /// How long a reader waits for a block before a deadlock probe is sent.
-    public var deadlockProbeDelay = Duration.milliseconds(300)
-    /// The deadlock probe delay for a prefetched block whose source is sending nothing.
-    public var prefetchDeadlockProbeDelay = Duration.seconds(1)
-    /// How long a reader waits for a prefetched block before PRIORITIZE is sent.
-    public var prioritizeDelay = Duration.milliseconds(50)
-    /// The cap on a tracker's estimate of when a block will arrive, so that a reader does not wait
-    /// indefinitely.
-    public var expectationLimit = Duration.seconds(2)
-    /// How long a reader waits for a block before it is requested from the MDS.
-    public var originFallbackDelay = Duration.seconds(3)
-    /// Replaces `originFallbackDelay` while the block's source is still sending other blocks.
-    public var originFallbackLimit = Duration.seconds(15)
-    /// How long a source may deliver no block before it is abandoned, whatever progress it reports.
-    /// It is long because a healthy source may be queued at a busy MDS, and all members downstream
-    /// would time out together.
-    public var noBlockTimeout = Duration.seconds(60)
-    /// How long an abandoned member is skipped.
-    public var avoidFor = Duration.seconds(5)
-    /// How long a member is skipped after it sent a block that failed verification.
-    public var quarantineFor = Duration.seconds(600)
-    /// The number of blocks per chunk. It must be the same on all members.
-    public var chunkBlocks = Chunk.blockCount
     public var tracker = Tracker.Settings()
-    public var uploads = UploadQueue.Settings()
+    public var uploads = UploadScheduler.Settings()
 
     public init() {}
   }
 
-  /// The destination of a block request.
-  enum Source: Hashable, Sendable {
-    case member(MemberID)
-    case origin
+  /// The numbers of failures that this peer has worked around.
+  public struct Counts: Hashable, Sendable {
+    /// Parents that failed, were unresponsive or stalled.
+    public var abandonedSources = 0
+    /// Trackers that did not reply to LOCATE.
+    public var trackerTimeouts = 0
+    /// Blocks that were demanded from the MDS because no peer had delivered them.
+    public var originFallbacks = 0
+    /// Requests that were refused because waiting could have closed a cycle.
+    public var rankRefusals = 0
   }
 
-  /// A block that this peer needs and has not received yet.
-  struct Pending: Sendable {
-    var isDemand: Bool
-    /// Whether a reader is now waiting and PRIORITIZE has not been sent yet.
-    var needsPrioritizing = false
-    /// When the block was first wanted, was prioritized or last fell back to the MDS.
-    var wantedAt: Duration
-    /// The outstanding requests. There are several if the first is late.
-    var asked: [Asked] = []
-    var attempts = 0
-    /// Whether the MDS redirected a fallback request. The next request then demands the data.
-    var wasRedirected = false
-    /// When this member last started a deadlock probe for the block. `passedOn` is the last probe
-    /// that it forwarded.
-    var lastDeadlockProbeAt: Duration?
-    var passedOn: (initiator: MemberID, at: Duration)?
-  }
+  private typealias Upload = UploadScheduler.Upload
 
-  struct Asked: Hashable, Sendable {
-    var source: Source
-    var call: ExchangeCall
-    var since: Duration
-    /// See `Exchange+Hedging`.
-    var isHedge = false
+  /// The settings. Changing them does not disturb transfers in progress.
+  public var settings: Settings {
+    didSet { (tracker.settings, uploads.settings) = (settings.tracker, settings.uploads) }
   }
-
-  /// A chunk that contains at least one wanted block.
-  struct ChunkState: Sendable {
-    var file: ExchangedFile
-    /// See `LocateRequest.turn`.
-    var turn: UInt16
-    /// Bit i: block i is wanted.
-    var wanted: UInt32 = 0
-    /// The outstanding LOCATE.
-    var locating: ExchangeCall?
-    var locatingAt: MemberID?
-    /// The extent of the tier that the outstanding LOCATE's tracker is responsible for.
-    var locatingReach = Distance.sameAddress
-    /// If set, this member is the seeder for all members within this distance.
-    var seederWithin: Distance?
-    /// The current or most recent source of the chunk's blocks.
-    var parent: MemberID?
-    /// The parent that a tracker assigned for all blocks of the chunk.
-    var assigned: MemberID?
-    var excluded: [MemberID] = []
-    /// Trackers that know no source or are themselves waiting for this member.
-    var skippedTrackers: [MemberID] = []
-    var retryAt: Duration?
-    /// When the tracker expects the first block to arrive here.
-    var expectedAt = Duration.zero
-  }
-
-  /// The subject of an outstanding call.
-  enum Call: Sendable {
-    case locate(Chunk, at: MemberID, since: Duration)
-    case take(BlockKey, from: MemberID)
-    case origin(BlockKey)
-    case status(MemberID)
-  }
-
-  /// The state of a member with outstanding FETCH requests.
-  struct SourceState: Sendable {
-    var outstanding: Set<BlockKey> = []
-    /// When any data or reply last arrived.
-    var lastActivity = Duration.zero
-    var status: ExchangeCall?
-    var statusSince = Duration.zero
-    /// When STATUS was last answered.
-    var repliedAt = Duration.zero
-    var progress: UInt32 = 0
-    /// When `progress` last changed or a block arrived.
-    var lastProgress = Duration.zero
-    /// When the last whole block arrived, or the first one was requested.
-    var lastBlock = Duration.zero
-  }
-
-  public private(set) var settings: Settings
-  public internal(set) var neighborhood: Neighborhood
+  /// The members. Remove them with ``remove(_:now:)``.
+  public var neighborhood: Neighborhood
   /// The other members' cache contents, as learned by gossip.
   public var contents: ContentsView
-  var tracker: Tracker
-  var uploads: UploadQueue
-  var pending: [BlockKey: Pending] = [:]
-  var chunks: [Chunk: ChunkState] = [:]
-  var calls: [ExchangeCall: Call] = [:]
-  var sources: [MemberID: SourceState] = [:]
-  var avoided: [MemberID: Duration] = [:]
-  var activity = BoundedCache<MemberID, MemberActivity>(capacity: Self.activityLimit)
-  /// The assigned parents of completed chunks. Further blocks of such a chunk go to the same
-  /// parent, which saves a LOCATE and cannot create a cycle.
-  var formerParents = BoundedCache<Chunk, MemberID>(capacity: 4096)
-  /// The seeder of each region that this member is the tracker for.
-  var regionSeeders = BoundedCache<Chunk, (member: MemberID, isCompared: Bool)>(capacity: 4096)
-  /// LOCATE requests whose replies are deferred.
-  var deferred: [Chunk: [Locating]] = [:]
-  /// Incoming FETCH requests for blocks that this member is still fetching.
-  var parked: [BlockKey: [UploadQueue.Upload]] = [:]
-  var parkedCount = 0
-  /// Whether this member was considered slow at the last tick.
-  var wasSlow = false
-  var nextCall: ExchangeCall = 1
-  var nextTurn: UInt64 = 0
-  /// The total number of blocks in all chunks wanted so far.
-  var chunkedBlockCount: UInt64 = 0
-  var stream = StreamOrder()
-  /// Incremented for every block or partial block received and every block sent. See
-  /// `status(now:)`.
-  var progress: UInt32 = 0
-  /// The end of the timeout extension for a low-bandwidth link here or upstream.
-  var waitDeadline = Duration.zero
-  /// The number of sources abandoned because they failed, were unresponsive or stalled.
-  public internal(set) var leftCount = 0
-  /// The number of hedged requests.
-  public internal(set) var hedgedCount = 0
-  /// The number of LOCATE requests that timed out.
-  public internal(set) var trackerTimeoutCount = 0
-  /// The number of fallbacks to the MDS because a reader had waited too long.
-  public internal(set) var lastResortCount = 0
-  /// The number of wait cycles that this member has broken.
-  public internal(set) var cycleCount = 0
-  /// Whether this member is draining. It then assigns no parents and fetches no new blocks for
+  /// Whether this member is draining. It then assigns no parents and fetches no new chunks for
   /// others.
   public var isDraining = false
+  public private(set) var counts = Counts()
+  /// The number of blocks being fetched.
+  public private(set) var wantedCount = 0
+
+  private var fetches: [Chunk: ChunkFetch] = [:]
+  private var waiterCount = 0
+  private var health = BoundedCache<MemberID, SourceHealth>(capacity: 4096)
+  private var skipped: [MemberID: (fault: SourceHealth.Fault, until: Duration)] = [:]
+  private var tracker: Tracker
+  private var uploads: UploadScheduler
+  private var window = FetchWindow()
+  /// Whether this member was considered slow at the last tick.
+  private var wasSlow = false
+  private var callCount: UInt64 = 0
+  /// The number of blocks wanted so far.
+  private var blockCount: UInt64 = 0
+  /// The directives of the current event.
+  private var directives: [ExchangeDirective] = []
 
   public init(own: Neighbor, contents: ContentsView, settings: Settings = Settings()) {
-    self.settings = settings
+    (self.settings, self.contents) = (settings, contents)
     neighborhood = Neighborhood(own: own)
-    self.contents = contents
     tracker = Tracker(settings: settings.tracker)
-    uploads = UploadQueue(settings: settings.uploads)
+    uploads = UploadScheduler(settings: settings.uploads)
   }
 
-  /// Applies new settings without disturbing transfers in progress.
-  public mutating func change(_ settings: Settings) {
-    self.settings = settings
-    tracker.settings = settings.tracker
-    uploads.settings = settings.uploads
+  // MARK: Fetching
+
+  /// Starts fetching blocks of a file that are not cached.
+  /// - Parameter isDemand: whether a reader is waiting for the blocks, which may be wanted already.
+  public mutating func want(
+    _ indices: some Sequence<UInt32>, of file: ExchangedFile, isDemand: Bool, now: Duration
+  ) -> [ExchangeDirective] {
+    var added: [Chunk: UInt32] = [:]
+    for key in indices.map({ BlockKey(version: file.version, index: $0) }) {
+      if !add(key, of: file, isDemand: isDemand, to: &added, now: now) {
+        directives.append(.fail(key, .unavailable))
+      }
+    }
+    request(added, now: now)
+    return finish()
   }
 
-  /// The chunk that a block belongs to.
-  func chunk(of key: BlockKey) -> Chunk { Chunk(of: key, blockCount: settings.chunkBlocks) }
+  /// Fails all wanted blocks of a version because the file has changed.
+  public mutating func forget(_ version: FileVersion) -> [ExchangeDirective] {
+    for chunk in chunks(where: { $0.chunk.version == version }) { fail(chunk, .versionGone) }
+    return finish()
+  }
 
-  /// Returns a sample of the tracker's parent assignments since the last call.
-  public mutating func takeDecisions() -> [Decision] { tracker.decisions.take() }
+  /// Handles a tracker's reply to LOCATE. `reply` is nil if there was none.
+  public mutating func located(_ call: ExchangeCall, _ reply: LocateReply?, now: Duration)
+    -> [ExchangeDirective]
+  {
+    handle(call, reply, now: now)
+    return finish()
+  }
 
-  /// Returns a member that downloads from this one many times more slowly than others do.
-  public func slowDownloader(now: Duration) -> MemberID? { uploads.slowDownloader(now: now) }
-  /// The number of blocks being fetched.
-  public var wantedCount: Int { pending.count }
-  /// The number of incoming FETCH requests that are not yet complete.
-  public var waitingCount: Int { parkedCount + uploads.count }
+  /// Handles the result of a FETCH for one block. A block is accepted even after a cancellation.
+  public mutating func fetched(
+    _ call: ExchangeCall, _ index: UInt32, from source: FetchSource, _ outcome: FetchOutcome,
+    now: Duration
+  ) -> [ExchangeDirective] {
+    let (chunk, key) = (call.chunk, BlockKey(version: call.chunk.version, index: index))
+    switch (outcome, source) {
+    case (.arrived(let bytes), _): arrived(key, bytes: bytes, from: source, by: call, now: now)
+    case (.corrupt, .peer(let member)):
+      directives.append(.reportCorrupt(member))
+      abandon(member, .corrupt, now: now)
+    case (.refused(.gone), .origin): return forget(chunk.version)
+    case _ where fetches[chunk]?.call != call: break
+    case (.failed, .peer(let member)): abandon(member, .failed, now: now)
+    case (.refused(let refusal), .peer(let member)):
+      if refusal == .missing { contents.disproved(member, key, now: now) }
+      retry(chunk, excluding: member, now: now)
+    case (.refused(.elsewhere(let parent, let rank)), .origin):
+      follow(parent, rank, for: chunk, now: now)
+    case (.refused(.missing), .origin): fail(chunk, .unavailable, only: chunk.bit(of: index))
+    case (.refused(.busy), .origin), (.failed, .origin), (.corrupt, .origin):
+      cancel(chunk)
+      fetches[chunk]?.attempts += 1
+      enter(.backingOff(until: now + Timing.originRetry), for: chunk, now: now)
+    }
+    return finish()
+  }
+
+  /// Adds a block to its chunk's fetch, and to `added` if it is new.
+  /// - Returns: false if too many blocks are wanted.
+  private mutating func add(
+    _ key: BlockKey, of file: ExchangedFile, isDemand: Bool, to added: inout [Chunk: UInt32],
+    now: Duration
+  ) -> Bool {
+    let chunk = tracker.chunk(of: key)
+    let bit = chunk.bit(of: key.index)
+    if (fetches[chunk]?.wanted ?? 0) & bit == 0 {
+      guard wantedCount < settings.wantedLimit, key.index < .max else { return false }
+      // Turns start halfway through a rotation, because one that ends with a file delays the
+      // reader of the next file.
+      let turn = UInt64(settings.tracker.turnLength / 2) + blockCount / UInt64(chunk.blockCount)
+      fetches[chunk, default: ChunkFetch(chunk, of: file, turn: UInt32(truncatingIfNeeded: turn))]
+        .wanted |= bit
+      added[chunk, default: 0] |= bit
+      (wantedCount, blockCount) = (wantedCount + 1, blockCount + 1)
+    }
+    if isDemand { fetches[chunk]?.demand(bit, now: now) }
+    return true
+  }
+
+  private mutating func request(_ added: [Chunk: UInt32], now: Duration) {
+    for (chunk, bits) in added.sorted(by: <) {
+      guard let fetch = fetches[chunk], fetch.call != nil else {
+        start(chunk, now: now)
+        continue
+      }
+      directives += fetch.requests(for: bits, excluding: excluded(for: fetch))
+    }
+  }
+
+  /// Asks the next tracker for a parent or, if none is left, the MDS for the data.
+  private mutating func start(_ chunk: Chunk, now: Duration) {
+    guard let fetch = fetches[chunk] else { return }
+    guard fetch.attempts < ChunkFetch.attemptLimit else { return fail(chunk, .unavailable) }
+    let tiers = neighborhood.trackers(of: chunk, avoiding: Set(skipped.keys))
+    guard fetch.rankLimit > .lowest,
+      let tier = tiers.first(where: { tier in fetch.seederWithin.map { tier.reach > $0 } ?? true })
+    else {
+      if fetch.rankLimit == .lowest, !fetch.excluded.isEmpty {
+        counts.originFallbacks += fetch.wanted.nonzeroBitCount
+      }
+      enter(.fetchingFromOrigin, for: chunk, now: now)
+      return
+    }
+    let call = enter(.locating(tier), for: chunk, now: now)
+    let request = LocateRequest(
+      file: fetch.file, index: chunk.firstIndex + UInt32(fetch.wanted.trailingZeroBitCount),
+      rank: fetch.rankLimit, excluded: excluded(for: fetch), turn: fetch.turn)
+    guard tier.trackerID == neighborhood.own else {
+      return directives.append(.locate(call, at: tier.trackerID, request))
+    }
+    locate(call.number, by: neighborhood.own, request, isHeld: false, now: now)
+  }
+
+  @discardableResult
+  private mutating func enter(_ state: ChunkFetch.State, for chunk: Chunk, now: Duration)
+    -> ExchangeCall
+  {
+    callCount += 1
+    let call = ExchangeCall(chunk: chunk, number: callCount)
+    fetches[chunk]?.enter(state, as: call, now: now)
+    if let fetch = fetches[chunk] {
+      directives += fetch.requests(for: fetch.wanted, excluding: excluded(for: fetch))
+    }
+    return call
+  }
+
+  private mutating func handle(_ call: ExchangeCall, _ reply: LocateReply?, now: Duration) {
+    guard let fetch = fetches[call.chunk], fetch.call == call,
+      case .locating(let tier) = fetch.state
+    else { return }
+    switch reply {
+    case .parent(let parent, let rank): follow(parent, rank, for: call.chunk, now: now)
+    case .nobody:
+      fetches[call.chunk]?.seederWithin = tier.reach
+      start(call.chunk, now: now)
+    case nil: abandon(tier.trackerID, .failed, now: now)
+    }
+  }
+
+  private mutating func follow(_ parent: MemberID, _ rank: Rank, for chunk: Chunk, now: Duration) {
+    guard parent != neighborhood.own else { return retry(chunk, excluding: nil, now: now) }
+    guard neighborhood.members[parent] != nil, skipped[parent] == nil,
+      fetches[chunk]?.excluded.contains(parent) == false
+    else { return retry(chunk, excluding: parent, now: now) }
+    enter(.fetching(parent: parent, rank), for: chunk, now: now)
+  }
+
+  private mutating func arrived(
+    _ key: BlockKey, bytes: Int, from source: FetchSource, by call: ExchangeCall, now: Duration
+  ) {
+    uploads.speeds.incoming.count(bytes, now: now)
+    if case .peer(let member) = source { health[member, default: .init()].progressed(at: now) }
+    let chunk = tracker.chunk(of: key)
+    let bit = chunk.bit(of: key.index)
+    guard let fetch = fetches[chunk], fetch.wanted & bit != 0 else { return }
+    if fetch.call == call {
+      window.record(latency: now - fetch.since, now: now)
+    } else if fetch.wanted == bit {
+      cancel(chunk)
+    }
+    emit(uploads.add(remove(bit, from: chunk, now: now), now: now))
+  }
+
+  /// Removes blocks from a fetch and returns the requests that waited for them.
+  private mutating func remove(_ bits: UInt32, from chunk: Chunk, now: Duration?) -> [Upload] {
+    let waiting = release(chunk) { bits & chunk.bit(of: $0.key.index) != 0 }
+    wantedCount -= bits.nonzeroBitCount
+    fetches[chunk]?.remove(bits, now: now)
+    if fetches[chunk]?.wanted == 0 { fetches[chunk] = nil }
+    return waiting
+  }
+
+  // MARK: Failures
+
+  /// The peers whose replies are outstanding. The caller needs to call `heard` only for these.
+  public var awaitedMembers: Set<MemberID> {
+    Set(fetches.values.lazy.compactMap(\.awaited)).subtracting([neighborhood.own])
+  }
+
+  /// Records when data of any kind last arrived from a member, and the total bytes so far.
+  public mutating func heard(from member: MemberID, at time: Duration, byteCount: UInt64) {
+    health[member, default: .init()].heard(at: time, byteCount: byteCount)
+  }
+
+  /// Handles a reply to STATUS. `isQueued` is nil if there was none.
+  public mutating func statusReplied(by member: MemberID, isQueued: Bool?, now: Duration)
+    -> [ExchangeDirective]
+  {
+    if !health[member, default: .init()].probeEnded(isQueued: isQueued, now: now) {
+      abandon(member, .failed, now: now)
+    } else if skipped[member]?.fault == .unresponsive {
+      skipped[member] = nil
+    }
+    return finish()
+  }
+
+  /// Handles the loss of the connection to a member.
+  public mutating func disconnected(from member: MemberID, now: Duration) -> [ExchangeDirective] {
+    health[member] = nil
+    abandon(member, .failed, now: now)
+    return finish()
+  }
+
+  /// Removes a member that failed or left. Blocks requested from it are requested elsewhere, and
+  /// its own requests are refused.
+  public mutating func remove(_ id: MemberID, now: Duration) -> [ExchangeDirective] {
+    neighborhood.remove(id)
+    contents.forget(id)
+    health[id] = nil
+    refuse(requests(of: id, in: fetches.keys.sorted()) { _ in true }, .busy)
+    if awaitedMembers.contains(id) { abandon(id, .failed, now: now) }
+    return finish()
+  }
+
+  /// Returns the latest time at which `tick` must be called, or nil if nothing is in progress.
+  public func nextDeadline(now: Duration) -> Duration? {
+    guard !fetches.isEmpty || uploads.count > 0 else { return tracker.nextDeadline }
+    let regular = now + Timing.tick
+    return min(regular, tracker.nextDeadline ?? regular, uploads.nextAllowed(now: now) ?? regular)
+  }
+
+  /// Runs the timers.
+  public mutating func tick(now: Duration) -> [ExchangeDirective] {
+    skipped = skipped.filter { $0.value.until > now }
+    emit(uploads.tick(now: now))
+    deliver(tracker.tick(in: neighborhood, now: now), now: now)
+    checkSources(now: now)
+    bypassSlowMembers(now: now)
+    for chunk in chunks(where: { $0.isDue(now) }) where fetches[chunk]?.isDue(now) == true {
+      if let member = fetches[chunk]?.awaited {
+        abandon(member, .overdue, now: now)
+      } else {
+        start(chunk, now: now)
+      }
+    }
+    return finish()
+  }
+
+  /// Discards old measurements and assignments. Call it about once a second.
+  public mutating func expire(now: Duration) {
+    skipped = skipped.filter { $0.value.until > now }
+    health.expire(unusedFor: Timing.memory, now: now)
+    tracker.expire(in: neighborhood, now: now)
+    uploads.expire(now: now)
+    neighborhood.expire(now: now)
+  }
+
+  private mutating func checkSources(now: Duration) {
+    let oldest = Dictionary(
+      fetches.values.compactMap { fetch in fetch.awaited.map { ($0, fetch.since) } },
+      uniquingKeysWith: min)
+    for (member, since) in oldest.sorted(by: <) where member != neighborhood.own {
+      let least = settings.hedgeAfter
+      switch health[member, default: .init()].check(since: since, least: least, now: now) {
+      case .wait: break
+      case .probe: directives.append(.askStatus(of: member))
+      case .unresponsive: abandon(member, .unresponsive, now: now)
+      case .stalled: abandon(member, .failed, now: now)
+      }
+    }
+  }
+
+  /// Moves slow members, including this one, to the end of their chain. Only the last member has
+  /// bandwidth to spare for them.
+  private mutating func bypassSlowMembers(now: Duration) {
+    neighborhood.setSlowDownloaders(Set(uploads.speeds.slow.keys))
+    let slow = awaitedMembers.filter {
+      neighborhood.members[$0].map(neighborhood.slowness) ?? 1 >= settings.hysteresis
+    }
+    for member in slow.sorted() {
+      for chunk in chunks(where: { $0.source == .peer(member) && $0.isMovable }) {
+        retry(chunk, excluding: member, now: now)
+      }
+    }
+    let isSlow =
+      neighborhood.isSeenToBeSlow(neighborhood.own)
+      && Neighborhood.downloaderSlowness >= settings.hysteresis
+    defer { wasSlow = isSlow }
+    guard isSlow, !wasSlow else { return }
+    for chunk in chunks(where: \.isMovable) {
+      // The rank can rise only after the waiters have left.
+      refuse(release(chunk) { _ in true }, .busy)
+      fetches[chunk]?.seederWithin = nil
+      retry(chunk, excluding: neighborhood.own, now: now)
+    }
+  }
+
+  /// Skips a member for a while, and repeats the requests to it elsewhere.
+  private mutating func abandon(_ member: MemberID, _ fault: SourceHealth.Fault, now: Duration) {
+    if fault >= skipped[member]?.fault ?? fault {
+      skipped[member] = (fault, now + fault.backoff)
+    }
+    let chunks = chunks { $0.awaited == member }
+    if chunks.contains(where: { fetches[$0]?.source != nil }) { counts.abandonedSources += 1 }
+    if chunks.contains(where: { fetches[$0]?.source == nil }) { counts.trackerTimeouts += 1 }
+    for chunk in chunks { retry(chunk, excluding: member, now: now) }
+  }
+
+  private mutating func retry(_ chunk: Chunk, excluding member: MemberID?, now: Duration) {
+    cancel(chunk)
+    fetches[chunk]?.attempts += 1
+    if let member { fetches[chunk]?.excluded.append(member) }
+    start(chunk, now: now)
+  }
+
+  private mutating func cancel(_ chunk: Chunk) {
+    guard let fetch = fetches[chunk], let source = fetch.source else { return }
+    if case .peer(let parent) = source, neighborhood.members[parent] == nil { return }
+    directives.append(.cancel(fetch.file, index: chunk.firstIndex, at: source))
+  }
+
+  private mutating func fail(_ chunk: Chunk, _ failure: ExchangeFailure, only: UInt32 = .max) {
+    let bits = (fetches[chunk]?.wanted ?? 0) & only
+    if case .peer = fetches[chunk]?.source { cancel(chunk) }
+    refuse(remove(bits, from: chunk, now: nil), .missing)
+    for index in chunk.runs(in: bits).joined() {
+      directives.append(.fail(BlockKey(version: chunk.version, index: index), failure))
+    }
+  }
+
+  private func excluded(for fetch: ChunkFetch) -> [MemberID] {
+    let others = skipped.keys.filter { !fetch.excluded.contains($0) }.sorted()
+    return (others + fetch.excluded).suffix(LocateRequest.excludedLimit)
+  }
+
+  // MARK: Serving
+
+  /// Handles a LOCATE as the chunk's tracker.
+  /// - Parameter isHeld: whether the requested block is cached here.
+  public mutating func locateRequested(
+    _ token: ExchangeToken, by requester: MemberID, _ request: LocateRequest, isHeld: Bool,
+    now: Duration
+  ) -> [ExchangeDirective] {
+    guard !isDraining, neighborhood.isServing(neighborhood.own),
+      requester != neighborhood.own, neighborhood.members[requester] != nil,
+      request.index < request.file.blockCount
+    else { return [.replyToLocate(token, .nobody)] }
+    locate(token, by: requester, request, isHeld: isHeld, now: now)
+    return finish()
+  }
+
+  /// Handles a FETCH, whose blocks have consecutive tokens from `token` on. A tracker has made this
+  /// member the parent, so it fetches the blocks that it lacks.
+  public mutating func fetchRequested(
+    _ token: ExchangeToken, by requester: MemberID, _ request: FetchRequest, now: Duration,
+    isHeld: (BlockKey) -> Bool
+  ) -> [ExchangeDirective] {
+    var added: [Chunk: UInt32] = [:]
+    var held: [Upload] = []
+    for upload in request.uploads(from: token, to: requester, isFar: neighborhood.isFar(requester))
+    {
+      let (key, chunk) = (upload.key, tracker.chunk(of: upload.key))
+      if isHeld(key) {
+        held.append(upload)
+      } else if key.index >= request.file.blockCount || isDraining && fetches[chunk] == nil {
+        refuse([upload], .missing)
+      } else if fetches[chunk]?.rank ?? .lowest >= request.rank {
+        counts.rankRefusals += 1
+        refuse([upload], .busy)
+      } else if waiterCount < settings.waiterLimit,
+        add(key, of: request.file, isDemand: request.isDemand, to: &added, now: now)
+      {
+        fetches[chunk]?.admit(ChunkFetch.Waiter(upload: upload, rank: request.rank))
+        waiterCount += 1
+      } else {
+        refuse([upload], .busy)
+      }
+    }
+    emit(uploads.add(held, now: now))
+    self.request(added, now: now)
+    return finish()
+  }
+
+  /// Returns the reply to STATUS: whether a member's requests are waiting here for a parent, a
+  /// block or an upload slot. It is false during an upload, when the member should be seeing data.
+  public func isQueued(for member: MemberID) -> Bool {
+    guard !uploads.isActive(for: member) else { return false }
+    return uploads.isQueued(for: member) || tracker.isDeferred(for: member)
+      || fetches.values.contains { $0.waiters.contains { $0.upload.member == member } }
+  }
+
+  /// Handles CANCEL for the chunk that contains `key`. Uploads that have started continue.
+  public mutating func cancelRequested(by requester: MemberID, _ key: BlockKey)
+    -> [ExchangeDirective]
+  {
+    let chunk = tracker.chunk(of: key)
+    refuse(requests(of: requester, in: [chunk]) { chunk.contains($0.key) }, .busy)
+    return finish()
+  }
+
+  /// Drops a member's FETCH requests that arrived on a connection that has closed.
+  public mutating func drop(_ tokens: Set<ExchangeToken>, of member: MemberID) {
+    guard !tokens.isEmpty else { return }
+    _ = requests(of: member, in: Array(fetches.keys)) { tokens.contains($0.token) }
+  }
+
+  /// Reports that a block of `bytes` has been read and is about to be sent.
+  public mutating func sending(_ token: ExchangeToken, bytes: Int, now: Duration) {
+    uploads.sending(token, bytes: bytes, now: now)
+  }
+
+  /// Reports that an upload has ended. `bytes` is 0 if it failed.
+  public mutating func sent(_ token: ExchangeToken, bytes: Int, now: Duration)
+    -> [ExchangeDirective]
+  {
+    uploads.sent(token, bytes: bytes, now: now).map { .upload($0) }
+  }
+
+  /// Forgets the holders of a version that an operator has evicted. If they were still assigned as
+  /// parents, they would have to fetch the blocks again.
+  public mutating func forgetHolders(of version: FileVersion) { tracker.forget(version) }
+
+  private mutating func locate(
+    _ token: ExchangeToken, by requester: MemberID, _ request: LocateRequest, isHeld: Bool,
+    now: Duration
+  ) {
+    neighborhood.ownBytesPerSecond = uploads.speeds.bytesPerSecond
+    let query = Tracker.Query(token: token, requester: requester, request: request, since: now)
+    let own = isHeld ? [neighborhood.own] : []
+    let replies = tracker.locate(query, in: &neighborhood) { [contents] in
+      own + contents.holders(of: request.key)
+    }
+    deliver(replies, now: now)
+  }
+
+  private mutating func deliver(_ replies: [Tracker.Reply], now: Duration) {
+    for (query, reply) in replies {
+      if query.requester == neighborhood.own {
+        let call = ExchangeCall(chunk: tracker.chunk(of: query.request.key), number: query.token)
+        handle(call, reply, now: now)
+      } else {
+        directives.append(.replyToLocate(query.token, reply))
+      }
+    }
+  }
+
+  /// Removes and returns a member's matching requests, whether they wait for a block or a slot.
+  private mutating func requests(
+    of member: MemberID, in chunks: [Chunk], where matches: (Upload) -> Bool
+  ) -> [Upload] {
+    uploads.remove(of: member, where: matches)
+      + chunks.flatMap { release($0) { $0.member == member && matches($0) } }
+  }
+
+  private mutating func release(_ chunk: Chunk, where matches: (Upload) -> Bool) -> [Upload] {
+    let released = fetches[chunk]?.release(where: matches) ?? []
+    waiterCount -= released.count
+    return released
+  }
+
+  private mutating func refuse(_ uploads: [Upload], _ refusal: FetchRefusal) {
+    emit(uploads.map { .refuse($0.token, refusal) })
+  }
+
+  private mutating func emit(_ replies: [UploadDirective]) {
+    directives += replies.map { .upload($0) }
+  }
+
+  private mutating func finish() -> [ExchangeDirective] {
+    defer { directives = [] }
+    return directives
+  }
+
+  /// Returns the chunks of the matching fetches, in the order in which they were wanted.
+  private func chunks(where matches: (ChunkFetch) -> Bool) -> [Chunk] {
+    fetches.values.filter(matches).map { ($0.turn, $0.chunk) }.sorted(by: <).map(\.1)
+  }
+
+  // MARK: Measurements
+
+  /// The number of bytes that a sequential reader should have in flight.
+  public var windowBytes: Int { window.bytes(at: uploads.speeds.incoming.bytesPerSecond) }
+  /// A member that downloads from this one many times more slowly than others do.
+  public var slowDownloader: MemberID? { uploads.speeds.slowest }
+  /// The number of blocks that other peers have requested and not yet received.
+  public var waitingCount: Int { waiterCount + uploads.count }
+  /// The number of uploads of cached blocks that are queued or in progress.
+  public var queuedCount: Int { uploads.count }
   /// The totals of back-to-back uploads within this rack, used to estimate the link's capacity.
   public var steadySending: SteadySending { uploads.steady }
+
   /// Returns the seconds needed to drain the upload queue at `bytesPerSecond`, or at the configured
   /// rate limit if that is lower.
   public func queueSeconds(at bytesPerSecond: Double) -> Double {
@@ -242,96 +575,41 @@ public struct Exchange: Sendable {
     return rate > 0 ? Double(uploads.bytes) / rate : 0
   }
 
-  /// The number of uploads of cached blocks that are queued or in progress.
-  public var queuedCount: Int { uploads.count }
+  /// Returns a sample of the tracker's parent assignments since the last call.
+  public mutating func takeDecisions() -> [Decision] { tracker.decisions.take() }
 
-  /// The members with outstanding FETCH requests.
-  public var sourcesAsked: [MemberID] { Array(sources.keys) }
-
-  /// The file versions that currently have wanted blocks.
-  public var wantedVersions: Set<FileVersion> { Set(chunks.keys.lazy.map(\.version)) }
-
-  /// Discards the state of files that are no longer being read. Call it about once a second.
-  public mutating func expire(now: Duration) {
-    // After this time, transfers have ended or timed out, and gossip has announced who holds the
-    // blocks.
-    let age = max(settings.noBlockTimeout, neighborhood.gossipDelay)
-    for chunk in chunks.keys.sorted() { tracker.chunks.use(chunk) }
-    tracker.expire(unusedFor: age, now: now)
-    formerParents.expire(unusedFor: age, now: now)
-    regionSeeders.expire(unusedFor: age, now: now)
-    stream.expire(unusedFor: age, now: now)
-    neighborhood.expire(now: now)
-    avoided = avoided.filter { $0.value > now }
+  /// The table sizes (docs/state.md).
+  public var tableSizes: [TableSize] {
+    let own = [
+      TableSize("wanted_blocks", wantedCount), TableSize("wanted_chunks", fetches.count),
+      TableSize("parked_requests", waiterCount), TableSize("exchange_sources", health.count),
+      TableSize("skipped_members", skipped.count),
+    ]
+    return own + tracker.tableSizes + neighborhood.tableSizes + uploads.tableSizes
+      + contents.tableSizes
   }
 
-  // MARK: Members
-
-  /// Returns up to sixteen members from which this member is most likely to download when all
-  /// members read the same files at once.
-  public mutating func likelyParents() -> [MemberID] { neighborhood.likelyParents() }
-
-  /// Forgets the holders of a version that an operator has evicted. If they were still assigned as
-  /// parents, they would have to fetch the blocks themselves.
-  public mutating func forgetHolders(of version: FileVersion) { tracker.forget(version) }
-
-  /// Adds or updates a member.
-  public mutating func insert(_ member: Neighbor) { neighborhood.insert(member) }
-
-  /// Identifies the member that is the MDS.
-  public mutating func setOrigin(_ id: MemberID?, locality: Locality) {
-    neighborhood.setOrigin(id, locality: locality)
+  /// Describes on one line how the fetch of a block stands, for diagnostics.
+  public func account(of key: BlockKey) -> String {
+    guard let fetch = fetches[tracker.chunk(of: key)] else { return "not wanted" }
+    return "\(fetch.state); \(fetch.attempts) failed attempts; excluded: \(fetch.excluded); "
+      + "waiting: \(fetch.waiters.map(\.upload.member))"
   }
 
-  /// Records a member's reported load.
-  public mutating func setLoad(_ load: MemberLoad, of id: MemberID) {
-    neighborhood.setLoad(load, of: id)
-  }
-
-  /// Removes a member that failed or left. Blocks requested from it are requested elsewhere, and
-  /// its own requests are refused.
-  public mutating func remove(
-    _ id: MemberID, now: Duration, random: inout some RandomNumberGenerator
-  ) -> [ExchangeDirective] {
-    neighborhood.remove(id)
-    contents.forget(id)
-    activity[id] = nil
-    // If it is still alive, the refusal makes it ask elsewhere.
-    var directives = uploads.remove(member: id).map { ExchangeDirective.refuse($0, .busy) }
-    for key in parked.keys.sorted() {
-      for upload in parked[key] ?? [] where upload.member == id {
-        directives.append(.refuse(upload.token, .busy))
-      }
-      unpark(key) { $0.member == id }
+  /// For each chunk, the parent that this peer waits for and the peers that wait for this one.
+  public var waits: [Chunk: (parent: MemberID, waiters: [MemberID])] {
+    fetches.compactMapValues { fetch in
+      guard case .peer(let parent) = fetch.source else { return nil }
+      return (parent, fetch.waiters.map(\.upload.member))
     }
-    return directives + leave(id, isGone: true, now: now, random: &random)
   }
 
-  /// Returns whether a member is currently skipped.
-  func isAvoided(_ id: MemberID, now: Duration) -> Bool {
-    avoided[id].map { $0 > now } ?? false
-  }
-
-  /// Skips a member for at least `time`.
-  mutating func avoid(_ id: MemberID, for time: Duration, now: Duration) {
-    avoided[id] = max(avoided[id] ?? .zero, now + time)
-  }
-
-  func avoidedNow(_ now: Duration) -> Set<MemberID> {
-    Set(avoided.lazy.filter { $0.value > now }.map(\.key))
-  }
-
-  mutating func newCall(_ call: Call) -> ExchangeCall {
-    defer { nextCall &+= 1 }
-    calls[nextCall] = call
-    return nextCall
-  }
-
-  mutating func unpark(_ key: BlockKey, where isMeant: (UploadQueue.Upload) -> Bool) {
-    guard var waiting = parked[key] else { return }
-    let count = waiting.count
-    waiting.removeAll(where: isMeant)
-    parkedCount -= count - waiting.count
-    parked[key] = waiting.isEmpty ? nil : waiting
+  /// A description of an invariant that does not hold, or nil. The simulator checks it regularly.
+  public var brokenInvariant: String? {
+    if let broken = fetches.values.lazy.compactMap(\.brokenInvariant).first { return broken }
+    guard wantedCount == fetches.values.reduce(0, { $0 + $1.wanted.nonzeroBitCount }),
+      waiterCount == fetches.values.reduce(0, { $0 + $1.waiters.count }), uploads.isConsistent
+    else { return "a counter disagrees with its table" }
+    return directives.isEmpty ? nil : "directives were not returned"
   }
 }

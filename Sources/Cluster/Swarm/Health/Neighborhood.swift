@@ -40,8 +40,10 @@ public struct Neighborhood: Sendable {
   public let own: MemberID
   public private(set) var locality: Locality
   public private(set) var members: [MemberID: Neighbor] = [:]
-  /// Each member's position in reader rings.
-  private var positions: [MemberID: RingPosition] = [:]
+  /// The measured capacity of this member's link; 0 if unknown.
+  var ownBytesPerSecond = 0.0
+  /// Each member's rack, in a form that is quick to compare.
+  private var racks: [MemberID: Section] = [:]
   /// The metadata server.
   public private(set) var origin: MemberID?
   private var originLocality = Locality()
@@ -52,7 +54,7 @@ public struct Neighborhood: Sendable {
   /// The sections of this member's zone, computed together with the tiers.
   private(set) var sections = Sections()
   /// The cached result of `likelyParents`; nil if it must be recomputed.
-  var knownLikelyParents: [MemberID]?
+  private var knownLikelyParents: [MemberID]?
   private var medianCapacity = 0.0
   /// Whether the link capacity of at least half of the serving members is known.
   private var knowsMostLinks = false
@@ -73,7 +75,7 @@ public struct Neighborhood: Sendable {
     self.own = own.id
     locality = own.locality
     members[own.id] = own
-    positions[own.id] = RingPosition(own.id, own.locality)
+    racks[own.id] = Section(own.locality)
     arrange()
   }
 
@@ -97,21 +99,21 @@ public struct Neighborhood: Sendable {
     let former = members.updateValue(member, forKey: member.id)
     if member.id == own { locality = member.locality }
     if former?.locality != member.locality {
-      positions[member.id] = RingPosition(member.id, member.locality)
+      racks[member.id] = Section(member.locality)
     }
     if former?.locality != member.locality || former?.isServing != member.isServing { arrange() }
   }
 
   /// Removes a member.
-  public mutating func remove(_ id: MemberID) {
+  mutating func remove(_ id: MemberID) {
     guard id != own, members.removeValue(forKey: id) != nil else { return }
-    positions[id] = nil
+    racks[id] = nil
     _ = downloaders.set(nil, saidBy: id)
     arrange()
   }
 
   /// Records a member's reported load.
-  mutating func setLoad(_ load: MemberLoad, of id: MemberID) {
+  public mutating func setLoad(_ load: MemberLoad, of id: MemberID) {
     setLoad(
       id, capacity: Double(load.capacityBytesPerSecond),
       received: Double(load.receivedBytesPerSecond),
@@ -127,6 +129,7 @@ public struct Neighborhood: Sendable {
     _ id: MemberID, capacity: Double, received: Double = 0, queueSeconds: Double,
     slowDownloader: MemberID? = nil
   ) {
+    guard members[id] != nil || id == origin else { return }
     if downloaders.set(slowDownloader, saidBy: id) { forgetTrackers() }
     guard var member = members[id] else { return }
     let (former, formerMost) = (weight(of: member), mostReceived)
@@ -162,7 +165,7 @@ public struct Neighborhood: Sendable {
   /// report, which is long enough to assign it a new position; after that only the others' reports
   /// count.
   mutating func noteOwnSlowness(of id: MemberID) {
-    if downloaders.set(id, saidBy: id) { forgetTrackers() }
+    if members[id] != nil, downloaders.set(id, saidBy: id) { forgetTrackers() }
   }
 
   /// Returns the distance to a member. Unknown members are at the maximum distance.
@@ -178,34 +181,39 @@ public struct Neighborhood: Sendable {
   /// Returns whether two members are known to be in different racks. Members without a rack label
   /// are assumed to share one.
   func areInOtherRacks(_ one: MemberID, _ other: MemberID) -> Bool {
-    guard let one = positions[one], let other = positions[other] else { return false }
+    guard let one = racks[one], let other = racks[other] else { return false }
     return one.isInOtherRack(than: other)
   }
 
-  /// Returns whether two members are in the same zone and that zone is not this member's.
-  func shareOtherZone(_ one: MemberID, _ other: MemberID) -> Bool {
-    guard let zone = members[one]?.locality.zone, zone != locality.zone else { return false }
-    return zone == members[other]?.locality.zone
-  }
+  /// Returns whether a member is known to be in another rack.
+  public func isFar(_ id: MemberID) -> Bool { areInOtherRacks(own, id) }
 
-  /// Returns the trackers to ask about a chunk, in order, before the MDS. Tiers in which this
-  /// member is itself the tracker are omitted, so the result may be empty.
+  /// Returns the trackers to ask about a chunk, in order, before the MDS. A member that tracks it
+  /// in several tiers appears once, with the widest.
   /// - Parameter avoided: unresponsive members. The next best candidate replaces them.
-  public mutating func trackers(
-    of chunk: Chunk, avoiding avoided: Set<MemberID>
-  ) -> [TierTracker] {
-    var trackerIDs = trackerIDs(of: chunk)
-    for (tier, trackerID) in trackerIDs.enumerated()
-    where trackerID != own && avoided.contains(trackerID) {
-      trackerIDs[tier] = best(tiers[tier].members, chunk.region) { !avoided.contains($0) } ?? own
-    }
-    let above = trackerIDs.lastIndex(of: own).map { $0 + 1 } ?? 0
+  public mutating func trackers(of chunk: Chunk, avoiding avoided: Set<MemberID> = [])
+    -> [TierTracker]
+  {
     var result: [TierTracker] = []
-    for tier in above..<trackerIDs.count
-    where !result.contains(where: { $0.trackerID == trackerIDs[tier] }) {
-      result.append(TierTracker(trackerID: trackerIDs[tier], reach: tiers[tier].reach))
+    for (tier, usual) in trackerIDs(of: chunk).enumerated() {
+      let trackerID =
+        avoided.contains(usual)
+        ? best(tiers[tier].members, chunk.region) { !avoided.contains($0) } ?? own : usual
+      result.removeAll { $0.trackerID == trackerID || trackerID == own }
+      result.append(TierTracker(trackerID: trackerID, reach: tiers[tier].reach))
     }
     return result
+  }
+
+  /// Returns up to sixteen serving members, nearest first, that are worth keeping connections to.
+  public mutating func likelyParents() -> [MemberID] {
+    let likely =
+      knownLikelyParents
+      ?? members.values.filter { $0.isServing && $0.id != own }
+      .map { (isFar($0.id) ? 1 : 0, own.rawValue &- $0.id.rawValue, $0.id) }.sorted(by: <)
+      .prefix(16).map(\.2)
+    knownLikelyParents = likely
+    return likely
   }
 
   /// Returns whether a member is no farther from the MDS than this one is.
@@ -215,25 +223,11 @@ public struct Neighborhood: Sendable {
       <= max(.sameRack, Distance(from: originLocality, to: locality))
   }
 
-  /// Returns a member's position in reader rings.
-  func position(of id: MemberID) -> RingPosition {
-    positions[id] ?? RingPosition(id, Locality())
+  /// Returns an estimate of the time to send `bytes` over a typical link.
+  func time(toSend bytes: Int) -> Duration {
+    let rate = min(1e11, max(medianCapacity, ownBytesPerSecond))
+    return rate >= 1 ? .seconds(Double(bytes) / rate) : Timing.initialBlockTime
   }
-
-  /// Returns a member's position, or nil if the member is unknown.
-  func positionIfKnown(of id: MemberID) -> RingPosition? { positions[id] }
-
-  /// Returns a member's section as of the last `findTiers`, or nil if this zone is too small to
-  /// have sections.
-  func section(of id: MemberID) -> RingPosition? { sections.section(of: position(of: id)) }
-
-  /// Returns an upper estimate of the time to send `bytes` over a median link, or 0 if unknown.
-  func usualSeconds(for bytes: Int) -> Double {
-    medianCapacity > 0 ? Double(bytes) / medianCapacity : 0
-  }
-
-  /// Returns whether this member is the chunk's tracker in any tier.
-  public mutating func isTracker(of chunk: Chunk) -> Bool { trackerIDs(of: chunk).contains(own) }
 
   private mutating func trackerIDs(of chunk: Chunk) -> [MemberID] {
     let chunk = chunk.region
@@ -285,6 +279,8 @@ public struct Neighborhood: Sendable {
   /// Returns whether a member has been observed to download many times more slowly than others.
   func isSeenToBeSlow(_ id: MemberID) -> Bool { members[id].map(downloadsSlowly) ?? false }
 
+  func isServing(_ id: MemberID) -> Bool { members[id]?.isServing == true }
+
   /// Returns whether a member can be a parent: it serves blocks and is not slow.
   func canFeed(_ id: MemberID) -> Bool {
     members[id].map { $0.isServing && slowness(of: $0) == 1 } ?? false
@@ -300,10 +296,6 @@ public struct Neighborhood: Sendable {
 
   /// Expires the cached assignments of regions to trackers.
   mutating func expire(now: Duration) { trackerIDs.expire(now: now) }
-
-  /// How long gossip may take to spread what a member holds: in a cluster of N members, each one
-  /// announces its contents about every N seconds.
-  var gossipDelay: Duration { .seconds(members.count) }
 
   /// Invalidates the derived state after a member joined, left or moved.
   private mutating func arrange() {
@@ -322,7 +314,8 @@ public struct Neighborhood: Sendable {
   mutating func findTiers() {
     guard tiers.isEmpty else { return }
     let serving = members.values.filter(\.isServing)
-    sections = Sections(serving.map { position(of: $0.id) }, around: position(of: own))
+    sections = Sections(
+      racks.filter { $0.value.zone == racks[own]?.zone && members[$0.key]?.isServing == true })
     let toOrigin = Distance(from: locality, to: originLocality)
     let reaches: [Distance] = locality.zone == nil ? [.elsewhere] : [.sameZone, .elsewhere]
     tiers = reaches.map { reach in

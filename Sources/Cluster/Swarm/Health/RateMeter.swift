@@ -25,14 +25,14 @@ public struct RateMeter: Sendable {
   private var latestReceived = 0.0
   /// The download rates at recent samples.
   private var recentRates: [(rate: Double, at: Duration)] = []
-  private static let recentSeconds = 3.0
+  private static let recentSeconds = Timing.recentRate.inSeconds
   /// The received byte counts over about the last half second.
   private var marks: [Mark] = []
   /// The minimum measurement period. On a slow link, one of the five samples per second contains a
   /// whole block and the others none.
-  private static let leastSeconds = 0.5
+  private static let leastSeconds = Timing.ratePeriod.inSeconds
   /// A single sample interval with more than this many bytes also counts. If a slow member is first
-  /// in a ring, the others receive only a few blocks quickly, and without this all would seem
+  /// in a chain, the others receive only a few blocks quickly, and without this all would seem
   /// equally slow.
   private static let burstBytes = 512 << 10
   /// The decay factor applied to the best rates after each upload period.

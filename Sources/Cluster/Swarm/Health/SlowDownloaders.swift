@@ -1,8 +1,8 @@
 import Support
 
 /// The members that download many times more slowly than others, as observed locally or reported by
-/// gossip. A single report is enough, because in a ring only a member's predecessor sees its
-/// download speed. A wrong report merely moves the member out of the ring.
+/// gossip. A single report is enough, because in a chain only a member's parent sees its
+/// download speed. A wrong report merely moves the member to the end of the chain.
 struct SlowDownloaders: Sendable {
   private(set) var slow: Set<MemberID> = []
   private var seen: Set<MemberID> = []

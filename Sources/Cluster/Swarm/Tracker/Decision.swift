@@ -4,13 +4,13 @@ import Support
 public struct Decision: Hashable, Sendable {
   /// The rule that chose the parent.
   public enum Rule: String, CaseIterable, Hashable, Sendable {
-    /// The parent precedes the requester in the file's reader ring, or is next in the rotation.
-    case ring
+    /// The parent precedes the requester in its chain, or feeds that chain.
+    case chain
     /// The parent has the lowest cost among the members that have or are fetching the block.
     case cost
   }
 
-  /// A possible parent and its cost. See `Tracker` for the cost function.
+  /// A possible parent and its cost. See `ParentPolicy` for the cost function.
   public struct Candidate: Hashable, Sendable {
     public var member: MemberID
     public var seconds: Double
@@ -32,7 +32,7 @@ public struct Decision: Hashable, Sendable {
   public var parent: MemberID
   public var version: FileVersion
   /// The metadata server's filehandle.
-  public internal(set) var handle: [UInt8] = []
+  public var handle: [UInt8]
   /// The index of the first block concerned.
   public var block: UInt32
   public var rule: Rule
@@ -43,30 +43,24 @@ public struct Decision: Hashable, Sendable {
 /// A sample of recent decisions, at most one per second.
 struct DecisionLog: Sendable {
   static let limit = 16
-  private static let intervalSeconds = 1.0
 
   private var decisions: [Decision] = []
-  private var nextAt = 0.0
+  private var nextAt = Duration.zero
 
-  /// Returns whether the next decision should be recorded. Sampling limits that cost to once a
-  /// second.
-  func isDue(_ now: Double) -> Bool { now >= nextAt }
-
-  mutating func add(_ decision: Decision) {
-    nextAt = decision.at.inSeconds + Self.intervalSeconds
+  /// Records a decision if one is due. Only then are the candidates evaluated.
+  mutating func sample(
+    _ query: Tracker.Query, parent: MemberID, rule: Decision.Rule, now: Duration,
+    candidates: () -> [Decision.Candidate]
+  ) {
+    guard now >= nextAt else { return }
+    nextAt = now + Timing.decisionInterval
     if decisions.count >= Self.limit { decisions.removeFirst() }
-    var decision = decision
-    decision.candidates.sort { ($0.seconds, $0.member) < ($1.seconds, $1.member) }
-    decision.candidates.removeLast(max(0, decision.candidates.count - Decision.candidateLimit))
-    decisions.append(decision)
-  }
-
-  /// Adds the filehandle to the last decision, if it was recorded and concerns this file.
-  mutating func note(_ file: ExchangedFile) {
-    guard let last = decisions.indices.last, decisions[last].handle.isEmpty,
-      decisions[last].version == file.version
-    else { return }
-    decisions[last].handle = file.handle
+    let best = candidates().sorted { ($0.seconds, $0.member) < ($1.seconds, $1.member) }
+    decisions.append(
+      Decision(
+        at: now, requester: query.requester, parent: parent, version: query.request.file.version,
+        handle: query.request.file.handle, block: query.request.index, rule: rule,
+        candidates: Array(best.prefix(Decision.candidateLimit))))
   }
 
   /// Removes and returns the recorded decisions.

@@ -1,3 +1,5 @@
+import Support
+
 /// Lets a member that uploads to both its own rack and another give its own rack priority until
 /// that has caught up.
 ///
@@ -5,37 +7,41 @@
 ///        └▶ other rack
 ///
 /// A requester from another rack is assigned to the last member of this rack that has requested the
-/// chunk. If the rest of the rack started later, that is the first member, whose link is then
-/// shared. With equal shares the gap never closes, the same happens for every file, and all members
-/// stay at half the throughput.
+/// chunk. If the rest of the rack started later, that member's link is shared. With equal shares
+/// the gap never closes, and all members stay at half the throughput.
 struct RackFirst: Sendable {
   /// The number of uploads within the rack for each upload to another rack.
   private static let nearCount = 3
-  /// The maximum delay of an upload to another rack. After a longer one the requester would hedge,
-  /// and the local uploads may be stalled.
-  private static let longestWait = Duration.milliseconds(200)
-
   /// The lead in blocks that this rack needs so that all its members request a chunk first.
-  private static let leadBlocks: UInt64 = 16
+  private static let leadBlocks = 16
+  private static let regionBlocks = Chunk.regionChunks * Chunk.blockCount
 
-  private var sinceFar = (nearCount: 0, at: Duration.zero)
-  /// The stream position of the latest upload within the rack.
-  private var nearPosition: UInt64?
+  /// For each recent region, its position in the stream of requests, in blocks.
+  private(set) var regions = BoundedCache<Chunk, Int>(capacity: 256)
+  private var streamEnd = 0
+  /// The position of the latest upload within the rack.
+  private var nearPosition = 0
+  private var sinceFarCount = 0
 
   /// Records the start of an upload.
-  mutating func begin(_ upload: UploadQueue.Upload, now: Duration) {
-    guard !upload.isFar else { return sinceFar = (0, now) }
-    sinceFar.nearCount += 1
-    nearPosition = upload.streamPosition
+  mutating func begin(_ upload: UploadScheduler.Upload) {
+    let position = position(of: upload.key)
+    if regions.use(Chunk(of: upload.key).region) == nil {
+      regions[Chunk(of: upload.key).region] = streamEnd
+    }
+    streamEnd = max(streamEnd, position + 1)
+    if !upload.isFar { nearPosition = position }
+    sinceFarCount = upload.isFar ? 0 : sinceFarCount + 1
   }
 
-  /// Returns whether an upload to another rack should wait while uploads within the rack are
-  /// active.
-  func holdsBack(_ upload: UploadQueue.Upload, now: Duration) -> Bool {
-    guard let position = upload.streamPosition, (nearPosition ?? 0) < position + Self.leadBlocks
-    else {
-      return false
-    }
-    return sinceFar.nearCount < Self.nearCount && now - sinceFar.at < Self.longestWait
+  /// Returns whether an upload to another rack should wait while uploads within the rack run.
+  func holdsBack(_ key: BlockKey) -> Bool {
+    sinceFarCount < Self.nearCount && nearPosition < position(of: key) + Self.leadBlocks
+  }
+
+  mutating func expire(now: Duration) { regions.expire(unusedFor: Timing.memory, now: now) }
+
+  private func position(of key: BlockKey) -> Int {
+    (regions[Chunk(of: key).region] ?? streamEnd) + Int(key.index % Self.regionBlocks)
   }
 }

@@ -33,8 +33,8 @@ public struct DecisionDocument: Codable, Hashable, Sendable {
   public var file: String?
   /// The index of the first block.
   public var block: Int
-  /// The rule that applied. `ring` chooses the requester's predecessor among the file's readers,
-  /// which has no downloader yet. `cost` chooses the cheapest of `candidates`.
+  /// The rule that applied. `chain` chooses the requester's predecessor in its chain, or a member
+  /// that feeds the chain. `cost` chooses the cheapest of `candidates`.
   public var rule: String
   /// The candidates, cheapest first.
   public var candidates: [Candidate]

@@ -125,7 +125,7 @@ extension MetadataCluster {
     state.withLock { state in
       var settings = fileSettings
       state.policies.own?.apply(to: &settings)
-      service.origin.withExchange { $0.change(settings) }
+      service.origin.withExchange { $0.settings = settings }
       service.operations.withState { $0.devices.clientHysteresis = settings.clientHysteresis }
     }
   }

@@ -1,4 +1,5 @@
 import BlockCache
+import ClusterNode
 import ClusterRPC
 import ClusterWire
 import Logging
@@ -15,18 +16,14 @@ extension BlockExchange {
     for directive in directives {
       switch directive {
       case .locate(let call, let trackerID, let request): locate(call, at: trackerID, request)
-      case .take(let call, let member, let request): take(call, from: member, request)
-      case .readOrigin(let call, let request): readOrigin(call, request)
-      case .cancel(let key, let member): say(.CANCEL, key, to: member)
-      case .prioritize(let key, let member): say(.PRIORITIZE, key, to: member)
-      case .deadlockProbe(let key, let initiator, let member):
-        deadlockProbe(key, initiator, at: member)
-      case .prioritizeAtOrigin(let key): say(.PRIORITIZE, key, to: Self.originLink)
-      case .cancelAtOrigin(let key): say(.CANCEL, key, to: Self.originLink)
-      case .askStatus(let call, let member): askStatus(call, of: member)
+      case .fetch(let call, let source, let request): fetch(call, from: source, request)
+      case .cancel(let file, let index, let source):
+        let arguments = CANCEL1args(file: file.wire, index: index)
+        links.call(source.link, .CANCEL, arguments, timeout: Self.locateTimeout) { _ in }
+      case .askStatus(let member): askStatus(of: member)
       case .replyToLocate(let token, let reply): replyToLocate(token, reply)
-      case .send(let token, let key, _): send(token, key)
-      case .refuse(let token, let refusal): refuse(token, refusal)
+      case .upload(.send(let token, let key)): send(token, key)
+      case .upload(.refuse(let token, let refusal)): takeCall(token)?.reply(refusal.wire)
       case .fail(let key, let failure): fail(key, failure)
       case .reportCorrupt(let member): reportCorrupt(member)
       }
@@ -38,93 +35,33 @@ extension BlockExchange {
   // MARK: Outgoing requests
 
   private func locate(_ call: ExchangeCall, at trackerID: MemberID, _ request: LocateRequest) {
-    var arguments = LOCATE1args(
-      file: request.file.wire, chunk: request.chunk.number, wanted: request.wanted,
-      isDemand: request.isDemand, excluded: request.excluded)
-    arguments.turn = request.turn
+    let arguments = LOCATE1args(
+      file: request.file.wire, index: request.index, rank: request.rank.rawValue,
+      turn: request.turn, excluded: request.excluded)
     links.call(trackerID, .LOCATE, arguments, timeout: Self.locateTimeout) { result in
       let reply: LocateReply? =
         switch Self.opened(result, LOCATE1res.self) {
-        case .parent(let member, let milliseconds):
-          .parent(member, expectedIn: .milliseconds(Int64(milliseconds)))
+        case .parent(let member, let rank): .parent(member, Rank(rank))
         case .nobody: .nobody
         case nil: nil
         }
-      self.carryOut(
-        self.change { exchange, random, now in
-          exchange.located(call, reply, now: now, random: &random)
-        })
+      self.carryOut(self.change { $0.located(call, reply, now: $1) })
     }
   }
 
-  private func take(
-    _ call: ExchangeCall, from member: MemberID, _ request: FetchRequest
-  ) {
-    var flags: FETCH1args.Flags = request.isDemand ? .DEMAND : []
-    if request.isAssigned { flags.insert(.ASSIGNED) }
-    let arguments = FETCH1args(file: request.file.wire, index: request.index, flags: flags)
-    take(request.key, from: member, arguments) { taken in
-      let outcome = self.outcome(taken, request.file, request.index, from: .peer(member))
-      self.carryOut(
-        self.change { exchange, random, now in
-          exchange.taken(call, outcome, now: now, random: &random)
-        })
+  private func fetch(_ call: ExchangeCall, from source: FetchSource, _ request: FetchRequest) {
+    send(request, to: source.link) { index, fetched in
+      let outcome = self.outcome(fetched, request.file, index, from: source)
+      if outcome == .refused(.gone), source == .origin { self.versionGone(request.file) }
+      self.carryOut(self.change { $0.fetched(call, index, from: source, outcome, now: $1) })
     }
   }
 
-  private func readOrigin(_ call: ExchangeCall, _ request: OriginRequest) {
-    var flags: FETCH1args.Flags = request.isDemand ? .DEMAND : []
-    if request.refusesRedirect { flags.insert(.NO_REDIRECT) }
-    if request.isHedge { flags.insert(.HEDGE) }
-    let arguments = FETCH1args(
-      file: request.file.wire, index: request.index, flags: flags,
-      waiting: UInt32(clamping: request.waiting), excluded: request.excluded)
-    take(request.key, from: Self.originLink, arguments) { taken in
-      let outcome: OriginOutcome =
-        switch taken.reply {
-        case .block:
-          // The MDS is trusted, so a block that fails verification was corrupted in transit.
-          self.outcome(taken, request.file, request.index, from: .origin) == .arrived
-            ? .arrived : .failed
-        case .elsewhere(let member): .elsewhere(member)
-        case .busy: .busy
-        case .gone: .gone
-        case .missing, .refused: .refused
-        case nil: .failed
-        }
-      if outcome == .gone { self.versionGone(request.file) }
-      self.carryOut(
-        self.change { exchange, random, now in
-          exchange.originReplied(call, outcome, now: now, random: &random)
-        })
-    }
-  }
-
-  private func askStatus(_ call: ExchangeCall, of member: MemberID) {
+  private func askStatus(of member: MemberID) {
     links.call(member, .STATUS, Void4(), timeout: Self.locateTimeout) { result in
-      let progress = Self.opened(result, STATUS1res.self)?.progress
-      self.carryOut(
-        self.change { exchange, random, now in
-          exchange.statusReplied(call, progress: progress, now: now, random: &random)
-        })
+      let isQueued = Self.opened(result, STATUS1res.self)?.isQueued
+      self.carryOut(self.change { $0.statusReplied(by: member, isQueued: isQueued, now: $1) })
     }
-  }
-
-  private func say(_ procedure: BlockProtocol.Procedure, _ key: BlockKey, to member: MemberID) {
-    guard let file = state.withLock({ $0.files[key.version] }) else { return }
-    links.call(
-      member, procedure, CANCEL1args(file: file.wire, index: key.index),
-      timeout: Self.locateTimeout
-    ) { _ in }
-  }
-
-  private func deadlockProbe(_ key: BlockKey, _ initiator: MemberID, at member: MemberID) {
-    guard let file = state.withLock({ $0.files[key.version] }) else { return }
-    links.call(
-      member, .DEADLOCK_PROBE,
-      DEADLOCK_PROBE1args(file: file.wire, index: key.index, initiator: initiator),
-      timeout: Self.locateTimeout
-    ) { _ in }
   }
 
   private func reportCorrupt(_ member: MemberID) {
@@ -175,9 +112,9 @@ extension BlockExchange {
 
   /// Converts a FETCH reply to an outcome. A block is verified and cached.
   private func outcome(
-    _ taken: Taken, _ file: ExchangedFile, _ index: UInt32, from sender: Sender
+    _ fetched: Fetched, _ file: ExchangedFile, _ index: UInt32, from source: FetchSource
   ) -> FetchOutcome {
-    switch taken.reply {
+    switch fetched.reply {
     case .block(let wire):
       let key = BlockKey(version: file.version, index: index)
       guard let verifier = state.withLock({ $0.verifier }) else { return .failed }
@@ -185,11 +122,14 @@ extension BlockExchange {
       // size may come from another member and must not get an honest sender reported as corrupt.
       guard let (block, plain) = verifier.open(wire, as: key) else {
         counters.fetchErrors.wrappingAdd(1, ordering: .relaxed)
-        return .wrong
+        return .corrupt
       }
-      keep(block, plain, key, of: file, from: taken.isUnchanged ? .nobody : sender)
-      return .arrived
-    case .missing, .elsewhere, .gone, .refused: return .refused(.missing)
+      let sender: Sender = if case .peer(let member) = source { .peer(member) } else { .origin }
+      keep(block, plain, key, of: file, from: fetched.isUnchanged ? .nobody : sender)
+      return .arrived(bytes: fetched.isUnchanged ? 0 : wire.bytes.readableBytes)
+    case .elsewhere(let member, let rank): return .refused(.elsewhere(member, Rank(rank)))
+    case .gone: return .refused(.gone)
+    case .missing, .refused: return .refused(.missing)
     case .busy: return .refused(.busy)
     case nil: return .failed
     }
@@ -205,7 +145,7 @@ extension BlockExchange {
     case .peer(let member):
       let (isFar, locality) = state.withLock { state in
         (
-          state.exchange.isFar(member),
+          state.exchange.neighborhood.isFar(member),
           state.exchange.neighborhood.members[member]?.locality
         )
       }
@@ -213,8 +153,12 @@ extension BlockExchange {
       if isFar { counters.farBytes.wrappingAdd(byteCount, ordering: .relaxed) }
     case .origin: counters.fetchedBytes.wrappingAdd(byteCount, ordering: .relaxed)
     }
+    if byteCount > 0 {
+      counters.fetchedBlockBytes.wrappingAdd(block.plainBytes, ordering: .relaxed)
+    }
     let gone = recent.withLock { $0.insert(block, for: key) }
     let isToBeWritten = store.offer(block, for: key)
+    memory.reserve(forQueuedBytes: store.queuedBytes)
     forget(gone)
     // Complete the waiter before starting the disk write.
     defer { if isToBeWritten { store.scheduleWriterSoon() } }
@@ -249,5 +193,11 @@ extension BlockExchange {
       BlockFile(
         handle: NfsFh4(ByteBuffer(bytes: file.handle)), change: file.version.change,
         size: file.size, blockBytes: file.blockBytes))
+  }
+}
+
+extension FetchSource {
+  fileprivate var link: MemberID {
+    if case .peer(let member) = self { member } else { BlockLinks.originLink }
   }
 }

@@ -1,4 +1,5 @@
 import BlockCache
+import ClusterNode
 import ClusterRPC
 import ClusterWire
 import Contents
@@ -12,19 +13,12 @@ import Swarm
 extension BlockExchange: MemberCallHandler {
   func received(_ call: MemberCall) {
     switch call.procedure {
-    case .LOCATE:
-      gate.check(call) {
-        if $0 { self.locateRequested(call) } else { call.reply(LOCATE1res.nobody) }
-      }
-    case .FETCH:
-      gate.check(call) {
-        if $0 { self.fetchRequested(call) } else { call.reply(FETCH1res.refused) }
-      }
-    case .CANCEL, .PRIORITIZE: changed(call)
-    case .DEADLOCK_PROBE: receivedDeadlockProbe(call)
+    case .LOCATE: locateRequested(call)
+    case .FETCH: fetchRequested(call)
+    case .CANCEL: cancelRequested(call)
     case .STATUS: statusAsked(call)
     case .SYNC: syncAsked(call)
-    case .PERMIT, .WITHDRAWN: call.refuse()
+    case .PERMIT, .WITHDRAWN, .FETCH_RANGE: call.refuse()
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
     case .NULL, .IDENTIFY, .REPORT_CORRUPT, .REPORT, .KEEP: call.refuse()
     case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS: call.refuse()
@@ -33,50 +27,40 @@ extension BlockExchange: MemberCallHandler {
 
   /// Abandons the pending requests of a member's connection that has closed.
   func closed(_ connection: RPCConnection) {
-    let directives = state.withLock { state -> [ExchangeDirective] in
+    guard let member = connection.identity.member?.id else { return }
+    state.withLock { state in
       let tokens = state.calls.filter { $0.value.connection.id == connection.id }.map(\.key)
       for token in tokens { state.calls[token] = nil }
-      return state.exchange.abandoned(tokens, now: MonotonicClock.now())
+      state.exchange.drop(Set(tokens), of: member)
     }
-    carryOut(directives)
   }
 
   private func locateRequested(_ call: MemberCall) {
     guard let arguments = try? LOCATE1args(xdr: call.body),
       let file = ExchangedFile(arguments.file)
     else { return call.refuse() }
-    // A tracker may fetch and cache blocks for other peers, so it must be allowed to cache them.
-    guard mayKeep(file.version.file) else { return call.reply(LOCATE1res.nobody) }
-    let chunk = Chunk(version: file.version, number: arguments.chunk)
-    let wanted = arguments.wanted & chunk.allBits
-    guard wanted != 0 else { return call.reply(LOCATE1res.nobody) }
     let request = LocateRequest(
-      file: file, chunk: chunk, wanted: wanted, isDemand: arguments.isDemand,
-      excluded: arguments.excluded, turn: arguments.turn)
-    let directives = state.withLock { state in
-      var held: UInt32 = 0
-      for (offset, index) in chunk.indices.enumerated()
-      where state.holdings.contains(BlockKey(version: chunk.version, index: index)) {
-        held |= 1 << UInt32(offset)
+      file: file, index: arguments.index, rank: Rank(arguments.rank), excluded: arguments.excluded,
+      turn: arguments.turn)
+    gate.check(call, for: file) { [self] isAllowed in
+      // A tracker may fetch and cache blocks for other peers, so it must be allowed to cache them.
+      guard isAllowed, mayKeep(file.version.file) else { return call.reply(LOCATE1res.nobody) }
+      let directives = state.withLock { state in
+        state.exchange.locateRequested(
+          state.tokens(for: [call]), by: call.member, request,
+          isHeld: state.holdings.contains(request.key), now: MonotonicClock.now())
       }
-      state.files.insert(file)
-      return state.exchange.locateRequested(
-        state.token(for: call), by: call.member, request, held: held,
-        now: MonotonicClock.now(), random: &state.random)
+      carryOut(directives)
     }
-    carryOut(directives)
   }
 
   func replyToLocate(_ token: ExchangeToken, _ reply: LocateReply) {
-    guard let call = state.withLock({ $0.calls.removeValue(forKey: token) }) else { return }
-    switch reply {
-    case .parent(let member, let expectedIn):
-      call.reply(
-        LOCATE1res.parent(
-          member: member,
-          expectedMilliseconds: UInt32(clamping: Int(expectedIn / .milliseconds(1)))))
-    case .nobody: call.reply(LOCATE1res.nobody)
-    }
+    let result: LOCATE1res =
+      switch reply {
+      case .parent(let member, let rank): .parent(member: member, rank: rank.rawValue)
+      case .nobody: .nobody
+      }
+    takeCall(token)?.reply(result)
   }
 
   /// Whether the MDS allows this peer to cache files from the export that contains `file`.
@@ -85,56 +69,34 @@ extension BlockExchange: MemberCallHandler {
   }
 
   private func fetchRequested(_ call: MemberCall) {
-    guard let arguments = try? FETCH1args(xdr: call.body),
-      let file = ExchangedFile(arguments.file)
-    else { return call.refuse() }
-    guard mayKeep(file.version.file) else { return call.reply(FETCH1res.missing) }
-    let request = FetchRequest(
-      file: file, index: arguments.index, isDemand: arguments.flags.contains(.DEMAND),
-      isAssigned: arguments.flags.contains(.ASSIGNED))
-    let directives = state.withLock { state in
-      // The uncompressed size is an estimate. The exact size is known when the block is sent.
-      let bytes = state.holdings.contains(request.key) ? file.plainBytes(of: request.index) : nil
-      if bytes == nil { state.files.insert(file) }
-      return state.exchange.fetchRequested(
-        state.token(for: call), by: call.member, request, bytes: bytes,
-        now: MonotonicClock.now(), random: &state.random)
+    guard let (request, calls) = call.fetchRequest() else { return }
+    gate.check(call, for: request.file) { [self] isAllowed in
+      guard isAllowed, mayKeep(request.file.version.file) else {
+        for call in calls { call.reply(isAllowed ? FETCH1res.missing : .refused) }
+        return
+      }
+      let directives = state.withLock { state in
+        let held = request.keys.filter { state.holdings.contains($0) }
+        return state.exchange.fetchRequested(
+          state.tokens(for: calls), by: call.member, request, now: MonotonicClock.now(),
+          isHeld: held.contains)
+      }
+      carryOut(directives)
     }
-    carryOut(directives)
   }
 
-  /// Handles CANCEL and PRIORITIZE for a pending request.
-  private func changed(_ call: MemberCall) {
+  private func cancelRequested(_ call: MemberCall) {
     guard let arguments = try? CANCEL1args(xdr: call.body),
       let file = ExchangedFile(arguments.file)
     else { return call.refuse() }
     let key = BlockKey(version: file.version, index: arguments.index)
-    let member = call.member
-    let directives = change { exchange, _, now in
-      call.procedure == .PRIORITIZE
-        ? exchange.prioritizeRequested(by: member, key, now: now)
-        : exchange.cancelRequested(by: member, key)
-    }
-    carryOut(directives)
+    carryOut(state.withLock { $0.exchange.cancelRequested(by: call.member, key) })
     call.reply([])
   }
 
   private func statusAsked(_ call: MemberCall) {
     guard (try? Void4(xdr: call.body)) != nil else { return call.refuse() }
-    let now = MonotonicClock.now()
-    call.reply(STATUS1res(progress: state.withLock { $0.exchange.status(now: now) }))
-  }
-
-  private func receivedDeadlockProbe(_ call: MemberCall) {
-    guard let arguments = try? DEADLOCK_PROBE1args(xdr: call.body),
-      let file = ExchangedFile(arguments.file)
-    else { return call.refuse() }
-    let key = BlockKey(version: file.version, index: arguments.index)
-    carryOut(
-      change { exchange, _, now in
-        exchange.receivedDeadlockProbe(key, arguments.initiator, now: now)
-      })
-    call.reply([])
+    call.reply(STATUS1res(isQueued: state.withLock { $0.exchange.isQueued(for: call.member) }))
   }
 
   private func syncAsked(_ call: MemberCall) {
@@ -152,7 +114,7 @@ extension BlockExchange: MemberCallHandler {
   /// that is cheaper than waking another thread. The send is never synchronous,
   /// because its completion starts the next one.
   func send(_ token: ExchangeToken, _ key: BlockKey) {
-    guard let call = state.withLock({ $0.calls.removeValue(forKey: token) }) else {
+    guard let call = takeCall(token) else {
       return threads.submit { _ in self.sent(token, bytes: 0) }
     }
     guard let block = recentBlock(key) else {
@@ -178,7 +140,10 @@ extension BlockExchange: MemberCallHandler {
     let promise = call.connection.eventLoop.makePromise(of: Void.self)
     let wire = call.needed(of: whole)
     let byteCount = wire.bytes.readableBytes
-    promise.futureResult.whenComplete { _ in self.sent(token, bytes: byteCount) }
+    state.withLock { $0.exchange.sending(token, bytes: byteCount, now: MonotonicClock.now()) }
+    promise.futureResult.whenComplete {
+      self.sent(token, bytes: (try? $0.get()) == nil ? 0 : byteCount)
+    }
     counters.sentBytes.wrappingAdd(byteCount, ordering: .relaxed)
     call.reply(FETCH1res.block(wire), promise: promise)
   }
@@ -197,19 +162,20 @@ extension BlockExchange: MemberCallHandler {
   }
 
   private func sent(_ token: ExchangeToken, bytes: Int) {
-    carryOut(change { exchange, _, now in exchange.sent(token, bytes: bytes, now: now) })
+    carryOut(change { $0.sent(token, bytes: bytes, now: $1) })
   }
 
-  func refuse(_ token: ExchangeToken, _ refusal: FetchRefusal) {
-    guard let call = state.withLock({ $0.calls.removeValue(forKey: token) }) else { return }
-    call.reply(refusal == .busy ? FETCH1res.busy : FETCH1res.missing)
+  /// Removes and returns a call that awaits its reply, unless its connection has closed.
+  func takeCall(_ token: ExchangeToken) -> MemberCall? {
+    state.withLock { $0.calls.removeValue(forKey: token) }
   }
 }
 
 extension BlockExchange.State {
-  mutating func token(for call: MemberCall) -> ExchangeToken {
-    defer { nextToken &+= 1 }
-    calls[nextToken] = call
+  /// Records calls under consecutive tokens, and returns the first.
+  mutating func tokens(for new: [MemberCall]) -> ExchangeToken {
+    for (token, call) in zip(nextToken..., new) { calls[token] = call }
+    defer { nextToken += UInt64(new.count) }
     return nextToken
   }
 }

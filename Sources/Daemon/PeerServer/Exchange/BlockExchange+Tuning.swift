@@ -8,7 +8,7 @@ extension BlockExchange {
     var settings = fileSettings
     policy?.apply(to: &settings)
     state.withLock { state in
-      state.exchange.change(settings)
+      state.exchange.settings = settings
       state.policy = policy
     }
   }

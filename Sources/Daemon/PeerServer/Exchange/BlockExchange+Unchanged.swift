@@ -1,8 +1,10 @@
+import BlockCache
 import ClusterNode
 import ClusterRPC
 import ClusterWire
 import NIOCore
 import Support
+import Swarm
 
 /// Avoids transferring blocks that did not change between two versions of a file.
 ///
@@ -11,8 +13,8 @@ import Support
 ///
 /// The cached data is then verified against the new version's manifest like any other block.
 extension BlockExchange {
-  /// The result of a FETCH.
-  struct Taken: Sendable {
+  /// The result of a FETCH for one block.
+  struct Fetched: Sendable {
     /// The reply, or nil if none arrived or it failed authentication.
     var reply: FETCH1res?
     /// Whether the data came from a cached version of the block.
@@ -20,24 +22,35 @@ extension BlockExchange {
   }
 
   /// Sends a FETCH to a member.
-  /// - Parameter completion: called once, asynchronously. If a block arrived, it may run on an
-  ///   event loop.
-  func take(
-    _ key: BlockKey, from member: MemberID, _ arguments: FETCH1args,
-    completion: @escaping @Sendable (Taken) -> Void
+  /// - Parameter completion: called once per block, asynchronously. If a block arrived, it may run
+  ///   on an event loop.
+  func send(
+    _ request: FetchRequest, to member: MemberID,
+    completion: @escaping @Sendable (_ index: UInt32, Fetched) -> Void
   ) {
-    guard let former = store.otherVersion(of: key) else {
-      return ask(member, arguments, mayBlock: false) { completion(Taken(reply: $0)) }
+    let keys = request.keys
+    let formers = keys.map { store.otherVersion(of: $0) }
+    guard formers.contains(where: { $0 != nil }) else {
+      return ask(member, request.wire, mayBlock: false) {
+        completion(keys[$0].index, Fetched(reply: $1))
+      }
     }
     threads.submit { _ in
-      let manifest = self.store.read(former)?.wire(index: key.index)?.manifest
-      var arguments = arguments
-      if let digest = manifest?.digest(of: key.index) { arguments.held = [digest] }
-      self.ask(member, arguments, mayBlock: true) { reply in
-        let taken = self.completed(reply, by: former)
-        completion(taken)
+      var arguments = request.wire
+      // Zeros stand for a block without a cached version, because they match no digest.
+      arguments.held = formers.map { former in
+        former.flatMap { self.store.read($0)?.digest(at: $0.index) }
+          ?? Array(repeating: 0, count: 32)
+      }
+      self.ask(member, arguments, mayBlock: true) { offset, reply in
+        let key = keys[offset]
+        guard let former = formers[offset] else {
+          return completion(key.index, Fetched(reply: reply))
+        }
+        let fetched = self.completed(reply, by: former)
+        completion(key.index, fetched)
         // The old version of the block is no longer needed.
-        if case .block = taken.reply { self.store.remove(former, replacedBy: key) }
+        if case .block = fetched.reply { self.store.remove(former, replacedBy: key) }
       }
     }
   }
@@ -45,35 +58,45 @@ extension BlockExchange {
   /// - Parameter mayBlock: whether `completion` may do disk I/O for any kind of reply.
   private func ask(
     _ member: MemberID, _ arguments: FETCH1args, mayBlock: Bool,
-    completion: @escaping @Sendable (FETCH1res?) -> Void
+    completion: @escaping @Sendable (_ offset: Int, FETCH1res?) -> Void
   ) {
-    links.call(member, .FETCH, arguments, timeout: Self.fetchTimeout) { result in
+    links.call(
+      member, .FETCH, arguments, replyCount: Int(arguments.count), timeout: Self.fetchTimeout
+    ) { offset, received in
+      // A short reply is a slice of the TLS buffer, which would be copied if it were retained.
+      let result = received.map { $0.compact }
       let byteCount = Int(min(UInt64(arguments.file.blockBytes), arguments.file.size))
       let now = MonotonicClock.now()
       guard !mayBlock, self.allowance.withLock({ $0.take(byteCount, now: now) }) else {
-        return self.threads.submit { _ in completion(Self.opened(result, FETCH1res.self)) }
+        return self.threads.submit { _ in completion(offset, Self.opened(result, FETCH1res.self)) }
       }
       let reply = Self.opened(result, FETCH1res.self)
-      if case .block = reply { return completion(reply) }
-      self.threads.submit { _ in completion(reply) }
+      if case .block = reply { return completion(offset, reply) }
+      self.threads.submit { _ in completion(offset, reply) }
     }
   }
 
   /// Fills in the data of an unchanged block from the cached version `former`.
-  private func completed(_ reply: FETCH1res?, by former: BlockKey) -> Taken {
+  private func completed(_ reply: FETCH1res?, by former: BlockKey) -> Fetched {
     guard case .block(var block) = reply, block.bytes.readableBytes == 0 else {
-      return Taken(reply: reply)
+      return Fetched(reply: reply)
     }
     // The old block may have been evicted. The fetch then fails and is retried.
-    guard let held = store.read(former) else { return Taken() }
-    let digest = held.wire(index: former.index)?.manifest.digest(of: former.index)
-    guard digest == block.manifest.digest(of: former.index) else { return Taken(reply: reply) }
+    guard let held = store.read(former) else { return Fetched() }
+    let digest = held.digest(at: former.index)
+    guard digest == block.manifest.digest(of: former.index) else { return Fetched(reply: reply) }
     guard (try? held.decompressed()) != nil else {
       store.drop(former)
-      return Taken()
+      return Fetched()
     }
     block.encoding = UInt32(held.encoding.rawValue)
     block.bytes = held.bytes
-    return Taken(reply: .block(block), isUnchanged: true)
+    return Fetched(reply: .block(block), isUnchanged: true)
+  }
+}
+
+extension StoredBlock {
+  fileprivate func digest(at index: UInt32) -> [UInt8]? {
+    wire(index: index)?.manifest.digest(of: index)
   }
 }

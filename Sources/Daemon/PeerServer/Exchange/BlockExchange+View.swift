@@ -2,6 +2,7 @@ import ClusterNode
 import Contents
 import Dispatch
 import Membership
+import ONCRPC
 import Support
 import Swarm
 import Telemetry
@@ -11,20 +12,19 @@ extension BlockExchange: ClusterView {
   var now: Duration { MonotonicClock.now() }
 
   func insert(_ member: Neighbor) {
-    state.withLock { $0.exchange.insert(member) }
+    state.withLock { $0.exchange.neighborhood.insert(member) }
   }
 
   func remove(_ id: MemberID) {
-    carryOut(
-      change { exchange, random, now in exchange.remove(id, now: now, random: &random) })
+    carryOut(change { $0.remove(id, now: $1) })
   }
 
   func setOrigin(_ id: MemberID, locality: Locality) {
-    state.withLock { $0.exchange.setOrigin(id, locality: locality) }
+    state.withLock { $0.exchange.neighborhood.setOrigin(id, locality: locality) }
   }
 
   func setLoad(_ load: MemberLoad, of id: MemberID) {
-    state.withLock { $0.exchange.setLoad(load, of: id) }
+    state.withLock { $0.exchange.neighborhood.setLoad(load, of: id) }
   }
 
   func withContents<Value: Sendable>(_ body: (inout ContentsView) -> Value) -> Value {
@@ -86,7 +86,7 @@ extension BlockExchange: ClusterView {
   func load() -> MemberLoad {
     let now = now
     let (waiting, steady, slowDownloader) = state.withLock {
-      ($0.exchange.waitingCount, $0.exchange.steadySending, $0.exchange.slowDownloader(now: now))
+      ($0.exchange.waitingCount, $0.exchange.steadySending, $0.exchange.slowDownloader)
     }
     let rates = rates.withLock { rates in
       rates.sample(
@@ -98,7 +98,7 @@ extension BlockExchange: ClusterView {
     let own = MemberLoad(
       capacityBytesPerSecond: UInt64(rates.capacity),
       receivedBytesPerSecond: UInt64(rates.received))
-    state.withLock { $0.exchange.setLoad(own, of: $0.exchange.neighborhood.own) }
+    state.withLock { $0.exchange.neighborhood.setLoad(own, of: $0.exchange.neighborhood.own) }
     let link = rates.capacity > 0 ? rates.capacity : 12_500_000
     let forClients = backlog.withLock { backlog in
       backlog.seconds(
@@ -133,9 +133,10 @@ extension BlockExchange {
         "blocks_wanted": .int(exchange.wantedCount),
         "blocks_awaited_by_peers": .int(exchange.waitingCount),
         "blocks_to_send": .int(exchange.queuedCount),
-        "sources_in_use": .int(exchange.sourcesAsked.count),
-        "sources_abandoned": .int(exchange.leftCount),
-        "wait_cycles_broken": .int(exchange.cycleCount),
+        "sources_in_use": .int(exchange.awaitedMembers.count),
+        "sources_abandoned": .int(exchange.counts.abandonedSources),
+        "rank_refusals": .int(exchange.counts.rankRefusals),
+        "window_bytes": .int(exchange.windowBytes),
         "members_serving": .int(exchange.neighborhood.members.values.count { $0.isServing }),
         "blocks_held": .int(state.holdings.blockCount),
         "contents_members": .int(exchange.contents.members.count),
@@ -148,13 +149,7 @@ extension BlockExchange {
   /// This peer's locality, as assigned by the MDS.
   var ownLocality: Locality { state.withLock { $0.exchange.neighborhood.locality } }
 
-  /// Failure counters: abandoned sources, tracker timeouts, and blocks requested from the MDS as a
-  /// last resort.
-  var counts: (left: Int, trackerTimeouts: Int, lastResort: Int) {
-    state.withLock {
-      ($0.exchange.leftCount, $0.exchange.trackerTimeoutCount, $0.exchange.lastResortCount)
-    }
-  }
+  var counts: Exchange.Counts { state.withLock { $0.exchange.counts } }
 }
 
 extension BlockExchange {
@@ -163,7 +158,6 @@ extension BlockExchange {
       [
         TableSize("block_waiters", state.waiting.count),
         TableSize("member_calls", state.calls.count),
-        TableSize("wanted_files", state.files.count),
       ]
     }
     let parts: [[TableSize]] = [
@@ -171,6 +165,7 @@ extension BlockExchange {
       gate.tableSizes,
       [
         TableSize("recent_blocks", recent.withLock { $0.count }),
+        TableSize("spare_buffers", BufferPool.spareCount),
         TableSize("manifests", state.withLock { $0.verifier }?.manifestCount ?? 0),
       ],
     ]

@@ -7,6 +7,7 @@ import Logging
 import NFSState
 import NIOCore
 import NIOPosix
+import ONCRPC
 import Placement
 import Support
 import Swarm
@@ -36,13 +37,13 @@ final class BlockExchange: Sendable {
     var exchange: Exchange
     /// The policy that overrides the configuration file, if any.
     var policy: Policy?
-    var random = SystemRandomNumberGenerator()
+    /// When the next tick is due, if one is scheduled.
+    var tickAt: Duration?
     /// The local waiters. Blocks that are fetched only for other peers have no entry.
     var waiting: [BlockKey: Waiter] = [:]
     /// The calls from members that are awaiting a reply.
     var calls: [ExchangeToken: MemberCall] = [:]
     var nextToken: ExchangeToken = 1
-    var files = WantedFiles()
     /// Verifies block signatures. It is nil before the first registration.
     var verifier: BlockVerifier?
     var holdings: Holdings
@@ -76,7 +77,8 @@ final class BlockExchange: Sendable {
   let logger: Logger
   let onVersionGone: @Sendable (BlockFile) -> Void
   private let loop: any EventLoop
-  private let isTicking = Atomic<Bool>(false)
+  /// A copy of `Exchange.windowBytes` that READs can use without the lock.
+  let windowBytes = Atomic<Int>(0)
   /// Whether the initial contents of the disk cache have been loaded. No block is removed from the
   /// holdings before then.
   let hasLoaded = Atomic<Bool>(false)
@@ -114,6 +116,7 @@ final class BlockExchange: Sendable {
     recent = TableLock(
       RecentBlocks(
         limitBytes: RecentBlocks.peerLimitBytes, limitCount: RecentBlocks.daemonLimitCount))
+    windowBytes.store(state.withLock { $0.exchange.windowBytes }, ordering: .relaxed)
     links.onClosed { [weak self] member in self?.disconnected(member) }
   }
 
@@ -137,36 +140,48 @@ final class BlockExchange: Sendable {
 
   // MARK: Fetching
 
-  /// Fetches a block. There must be no other fetch of the same block in progress.
+  /// Fetches blocks of a file. There must be no other fetch of any of them in progress.
   /// - Parameters:
-  ///   - isDemand: whether a reader is waiting for the block.
-  ///   - completion: called exactly once, on any thread, possibly before this method returns.
+  ///   - isDemand: whether a reader is waiting for the blocks.
+  ///   - completion: called exactly once per index, on any thread, possibly before this method
+  ///     returns.
   func fetch(
-    _ index: UInt32, of file: BlockFile, isDemand: Bool, completion: @escaping Completion
+    _ indices: [UInt32], of file: BlockFile, isDemand: Bool,
+    completion: @escaping @Sendable (UInt32, Result<LoadedBlock, BlockFailure>) -> Void
   ) {
     let wanted = ExchangedFile(file, blockBytes: blockBytes)
-    let key = BlockKey(version: file.version, index: index)
-    let directives = state.withLock { state -> [ExchangeDirective]? in
-      // The block may have been fetched for another peer since the caller checked the cache.
-      guard !state.holdings.contains(key) else { return nil }
+    var (held, missing) = ([BlockKey](), [UInt32]())
+    let directives = state.withLock { state -> [ExchangeDirective] in
       let now = MonotonicClock.now()
-      state.waiting[key] = Waiter(completion: completion, since: now, isDemand: isDemand)
-      state.files.insert(wanted)
-      return state.exchange.want(
-        CollectionOfOne(index), of: wanted, isDemand: isDemand, now: now, random: &state.random)
-    }
-    if let directives { return carryOut(directives) }
-    threads.submit { _ in
-      if let plain = self.decompressedHeld(key) {
-        self.memory.insert(plain, for: key)
-        return completion(.success(LoadedBlock(bytes: plain, source: .disk)))
+      for index in indices {
+        let key = BlockKey(version: file.version, index: index)
+        // The block may have been fetched for another peer since the caller checked the cache.
+        if state.holdings.contains(key) {
+          held.append(key)
+          continue
+        }
+        missing.append(index)
+        state.waiting[key] = Waiter(
+          completion: { completion(index, $0) }, since: now, isDemand: isDemand)
       }
-      self.state.withLock { _ = $0.holdings.remove(key) }
-      self.fetch(index, of: file, isDemand: isDemand, completion: completion)
+      guard !missing.isEmpty else { return [] }
+      return state.exchange.want(
+        missing, of: wanted, isDemand: isDemand, now: now)
+    }
+    carryOut(directives)
+    for key in held {
+      threads.submit { _ in
+        if let plain = self.decompressedHeld(key) {
+          self.memory.insert(plain, for: key)
+          return completion(key.index, .success(LoadedBlock(bytes: plain, source: .disk)))
+        }
+        self.state.withLock { _ = $0.holdings.remove(key) }
+        self.fetch([key.index], of: file, isDemand: isDemand, completion: completion)
+      }
     }
   }
 
-  /// Raises the priority of a prefetch because a reader is now waiting for the block.
+  /// Records that a reader is now waiting for a prefetched block, which starts its time limit.
   func promote(_ index: UInt32, of file: BlockFile) {
     let wanted = ExchangedFile(file, blockBytes: blockBytes)
     let key = BlockKey(version: file.version, index: index)
@@ -175,8 +190,7 @@ final class BlockExchange: Sendable {
       guard state.waiting[key] != nil else { return [] }
       state.waiting[key]?.isDemand = true
       return state.exchange.want(
-        CollectionOfOne(index), of: wanted, isDemand: true, now: MonotonicClock.now(),
-        random: &state.random)
+        CollectionOfOne(index), of: wanted, isDemand: true, now: MonotonicClock.now())
     }
     carryOut(directives)
   }
@@ -185,24 +199,32 @@ final class BlockExchange: Sendable {
 
   /// Schedules the next tick. Ticks continue for as long as the exchange has pending work.
   func keepTicking() {
-    guard !isTicking.exchange(true, ordering: .acquiringAndReleasing) else { return }
-    loop.scheduleTask(in: .milliseconds(50)) { self.tick() }
+    let now = MonotonicClock.now()
+    let due = state.withLock { state -> Duration? in
+      guard let due = state.exchange.nextDeadline(now: now),
+        state.tickAt.map({ due < $0 }) ?? true
+      else { return nil }
+      state.tickAt = due
+      return due
+    }
+    if let due { loop.scheduleTask(in: TimeAmount(due - now)) { self.tick(due) } }
   }
 
-  private func tick() {
-    isTicking.store(false, ordering: .releasing)
-    let directives = change { exchange, random, now in
-      for member in exchange.membersListenedTo {
-        let link = member == exchange.neighborhood.origin ? Self.originLink : member
-        guard let heard = self.links.lastHeard(from: link) else { continue }
-        let age = NIODeadline.now() - heard.at
-        exchange.heard(
-          from: member, at: now - .nanoseconds(age.nanoseconds), byteCount: heard.byteCount)
+  private func tick(_ due: Duration) {
+    let now = MonotonicClock.now()
+    let directives = state.withLock { state -> [ExchangeDirective] in
+      // An earlier tick may have replaced this one.
+      guard state.tickAt == due else { return [] }
+      state.tickAt = nil
+      for member in state.exchange.awaitedMembers {
+        guard let heard = links.lastHeard(from: member) else { continue }
+        let age = Duration(NIODeadline.now() - heard.at)
+        state.exchange.heard(from: member, at: now - age, byteCount: heard.byteCount)
       }
-      return exchange.tick(now: now, random: &random)
+      windowBytes.store(state.exchange.windowBytes, ordering: .relaxed)
+      return state.exchange.tick(now: now)
     }
-    let isBusy = state.withLock { $0.exchange.nextDeadline(now: .zero) != nil }
-    if isBusy || !directives.isEmpty { carryOut(directives) }
+    carryOut(directives)
   }
 
   /// Keeps connections to likely parents open, ready for a burst of reads, and closes other idle
@@ -211,7 +233,7 @@ final class BlockExchange: Sendable {
     let likely = state.withLock { state -> [MemberID] in
       // Blocks cannot be verified before the first registration, so no links are needed yet.
       guard state.verifier != nil else { return [] }
-      return [Self.originLink] + state.exchange.likelyParents()
+      return [Self.originLink] + state.exchange.neighborhood.likelyParents()
     }
     links.keepOpen(to: likely)
     links.expire()
@@ -220,10 +242,10 @@ final class BlockExchange: Sendable {
   /// Discards the state of files that are no longer being read. Call it about once a second.
   func expire(now: Duration) {
     gate.expire(now: now)
+    memory.reserve(forQueuedBytes: store.queuedBytes)
+    BufferPool.releaseIfIdle()
     let verifier = state.withLock { state in
       state.exchange.expire(now: now)
-      let wanted = state.exchange.wantedVersions
-      state.files.sweep(keeping: wanted)
       return state.verifier
     }
     verifier?.expire(now: now)
@@ -231,18 +253,15 @@ final class BlockExchange: Sendable {
 
   /// Calls `body` on the exchange with the lock held and returns its directives.
   func change(
-    _ body: (inout Exchange, inout SystemRandomNumberGenerator, Duration) -> [ExchangeDirective]
+    _ body: (inout Exchange, Duration) -> [ExchangeDirective]
   ) -> [ExchangeDirective] {
     let now = MonotonicClock.now()
-    return state.withLock { state in body(&state.exchange, &state.random, now) }
+    return state.withLock { state in body(&state.exchange, now) }
   }
 
   private func disconnected(_ member: MemberID) {
     guard member != Self.originLink else { return }
-    carryOut(
-      change { exchange, random, now in
-        exchange.disconnected(from: member, now: now, random: &random)
-      })
+    carryOut(change { $0.disconnected(from: member, now: $1) })
   }
 
   /// Sets whether the peer is draining. A draining peer is not assigned as a source.

@@ -1,12 +1,13 @@
+import ClusterNode
 import ClusterRPC
 import ClusterWire
 import Logging
 import NFSv4
 import NIOCore
 import Support
+import Swarm
 import Synchronization
 import Telemetry
-import XDR
 
 /// Decides whether a member may have the blocks that it requests from this peer.
 ///
@@ -49,21 +50,21 @@ final class UploadGate: Sendable {
     }
   }
 
-  /// Checks a LOCATE or FETCH, whose arguments begin with the file.
+  /// Checks a LOCATE or FETCH.
   /// - Parameter completion: called once, on any thread, with whether the request may proceed.
-  func check(_ call: MemberCall, completion: @escaping @Sendable (Bool) -> Void) {
-    var decoder = XDRDecoder(call.body)
-    // The handlers themselves reject invalid arguments and requests that precede the first rules.
-    guard var file = try? BlockFile1(from: &decoder), let rules = state.withLock({ $0.rules })
-    else { return completion(true) }
-    let id = FileID(hashing: file.fh.bytes)
+  func check(
+    _ call: MemberCall, for file: ExchangedFile, completion: @escaping @Sendable (Bool) -> Void
+  ) {
+    // The handlers themselves reject requests that precede the first rules.
+    guard let rules = state.withLock({ $0.rules }) else { return completion(true) }
+    let id = file.version.file
     guard rules.exports.contains(id.export) else { return completion(false) }
     let isPerFile = rules.privateExports.contains(id.export)
     let isAdmitted = rules.admits(call.address)
     if isAdmitted, !isPerFile { return completion(true) }
-    file.fh = file.fh.detached()
     let question = PERMIT1args(
-      member: call.member, address: call.address, export: id.export, file: isPerFile ? file : nil)
+      member: call.member, address: call.address, export: id.export,
+      file: isPerFile ? file.wire : nil)
     let waiter = Waiter { [logger] reply in
       if reply == .PERMIT1_REFUSED {
         logger.audit(

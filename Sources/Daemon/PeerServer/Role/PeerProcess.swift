@@ -264,7 +264,7 @@ struct PeerProcess {
           server.mounts.expire(now: MonotonicClock.now())
           exchange.maintainLinks()
           exchange.expire(now: MonotonicClock.now())
-          server.expire(now: MonotonicClock.now())
+          server.reader.expire(now: MonotonicClock.now())
           cacheDirectory.tick()
           credentials.tick()
         }

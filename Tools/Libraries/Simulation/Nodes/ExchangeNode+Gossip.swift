@@ -116,11 +116,11 @@ extension ExchangeNode {
         context.sendDatagram(.gossip(bytes), to: other)
       case .joined(let record), .updated(let record):
         let member = Self.neighbor(Self.node(of: record.id), in: topology)
-        exchange?.insert(member)
-        origin?.insert(member)
+        exchange?.neighborhood.insert(member)
+        origin?.neighborhood.insert(member)
       case .failed(let id, _), .left(let id, _):
         abandonPull(from: Self.node(of: id), now: now)
-        carryOut(exchange?.remove(id, now: now, random: &context.random), &context)
+        carryOut(exchange?.remove(id, now: now), &context)
         carryOut(origin?.remove(id) ?? [], &context)
       case .load(let id, let load): setLoad(load, of: id)
       case .delivered(let payload, let id):
@@ -132,8 +132,8 @@ extension ExchangeNode {
   }
 
   mutating func setLoad(_ load: MemberLoad, of id: MemberID) {
-    exchange?.setLoad(load, of: id)
-    origin?.setLoad(load, of: id)
+    exchange?.neighborhood.setLoad(load, of: id)
+    origin?.neighborhood.setLoad(load, of: id)
   }
 }
 

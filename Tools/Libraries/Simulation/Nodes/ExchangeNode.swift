@@ -26,7 +26,7 @@ public struct ExchangeNode: SimulatedNode {
   private struct Asked {
     var peer: Int
     var call: ExchangeCall
-    var key: BlockKey?
+    var key: BlockKey
   }
 
   /// The peer's reader and counters, or nil on the MDS.
@@ -61,10 +61,11 @@ public struct ExchangeNode: SimulatedNode {
   /// after it was reported as slow.
   private var allOtherNodes: [Int] { topology.nodes.indices.filter { $0 != node } }
   private var isReportedSlow = false
-  private var isTicking = false
+  /// When the next tick is due, in nanoseconds.
+  private var tickAt: Int64 = .max
   private var againAt: Int64 = .max
-  /// The outstanding requests to trackers and the MDS, with the node that each was sent to.
-  private var pendingCalls: [ExchangeCall: Int] = [:]
+  /// The outstanding requests to the MDS.
+  private var originCalls: [Int: ExchangeCall] = [:]
   private var rates = RateMeter()
   private var sampledAt = Duration.zero
   private var reportedCapacity = 0.0
@@ -103,15 +104,15 @@ public struct ExchangeNode: SimulatedNode {
     if node == mds {
       var origin = OriginExchange(
         own: own, contents: ContentsView(own: own.id), settings: originSettings)
-      for other in known { origin.insert(neighbor(other)) }
+      for other in known { origin.neighborhood.insert(neighbor(other)) }
       self.origin = origin
     } else {
       cache = SimulatedCache(topology.nodes[node].disk, for: files)
       if workload.scenario.diskMatters(at: node) { recent = RecentArrivals() }
       peer = StormCounters.PeerState(reader: workload.reader(of: node))
       var exchange = Exchange(own: own, contents: ContentsView(own: own.id), settings: settings)
-      exchange.setOrigin(Self.id(of: mds), locality: neighbor(mds).locality)
-      for other in known where other != node { exchange.insert(neighbor(other)) }
+      exchange.neighborhood.setOrigin(Self.id(of: mds), locality: neighbor(mds).locality)
+      for other in known where other != node { exchange.neighborhood.insert(neighbor(other)) }
       self.exchange = exchange
     }
   }
@@ -170,40 +171,32 @@ public struct ExchangeNode: SimulatedNode {
     _ message: Message, from sender: Int, _ context: inout Context
   ) {
     switch message {
-    case .readOrigin(let call, let request):
-      let key = BlockKey(version: request.file.version, index: request.index)
-      let token = token(Asked(peer: sender, call: call, key: key))
+    case .fetch(let call, let request):
+      let token = tokens(for: request.keys, call, of: sender)
       carryOut(
-        origin?.asked(token, by: Self.id(of: sender), request, now: context.now) ?? [], &context)
-    case .status(let call): context.send(.progress(call, UInt64(egressBytes)), to: sender)
-    case .prioritize(let key): origin?.prioritized(by: Self.id(of: sender), key)
+        origin?.fetchRequested(token, by: Self.id(of: sender), request, now: context.now) ?? [],
+        &context)
     case .cancel(let key):
-      carryOut(origin?.cancelled(by: Self.id(of: sender), key) ?? [], &context)
+      carryOut(origin?.cancelRequested(by: Self.id(of: sender), key) ?? [], &context)
     case .load(let load): setLoad(load, of: Self.id(of: sender))
     case .nfsCall: context.send(.nfsReply, to: sender, channel: 1)
     default: return
     }
   }
 
-  mutating func carryOut(_ directives: [OriginExchange.Directive], _ context: inout Context) {
+  mutating func carryOut(_ directives: [UploadDirective], _ context: inout Context) {
     for directive in directives {
       switch directive {
-      case .send(let token, _, _):
-        guard let asked = asked.removeValue(forKey: token), let key = asked.key else {
-          carryOut(origin?.sent(token, now: context.now) ?? [], &context)
-          continue
+      case .send(let token, let key):
+        cache?.read(key)
+        if recent?.send(key) == false {
+          context.readDisk(bytes: files.storedBytes(of: block(key)), token: token)
+        } else {
+          send(token, &context)
         }
-        let bytes = files.storedBytes(of: block(key))
-        egressBytes += bytes
-        leaving[token] = (asked.peer, bytes)
-        origin?.leaving(token, now: context.now)
-        context.send(.block(asked.call, key, storedBytes: bytes), to: asked.peer, token: token)
-      case .redirect(let token, let member):
+      case .refuse(let token, let refusal):
         guard let asked = asked.removeValue(forKey: token) else { continue }
-        context.send(.elsewhere(asked.call, member), to: asked.peer)
-      case .busy(let token):
-        guard let asked = asked.removeValue(forKey: token) else { continue }
-        context.send(.busy(asked.call), to: asked.peer)
+        context.send(.refused(asked.call, asked.key, refusal), to: asked.peer, channel: 1)
       }
     }
   }
@@ -227,48 +220,28 @@ public struct ExchangeNode: SimulatedNode {
     let member = Self.id(of: sender)
     switch message {
     case .locate(let call, let request):
-      let token = token(Asked(peer: sender, call: call))
-      var bits: UInt32 = 0
-      for (offset, index) in request.chunk.indices.enumerated()
-      where index < request.file.blockCount
-        && held[block(BlockKey(version: request.chunk.version, index: index))]
-      { bits |= 1 << UInt32(offset) }
+      let token = tokens(for: [request.key], call, of: sender)
+      let isHeld = held[block(request.key)]
       carryOut(
-        exchange?.locateRequested(
-          token, by: member, request, held: bits, now: now, random: &context.random), &context)
-    case .located(let call, let reply): located(call, reply, &context)
-    case .take(let call, let request):
-      let block = block(request.key)
-      let token = token(Asked(peer: sender, call: call, key: request.key))
-      let bytes = held[block] ? files.storedBytes(of: block) : nil
-      if bytes != nil { cache?.read(request.key) }
+        exchange?.locateRequested(token, by: member, request, isHeld: isHeld, now: now), &context)
+    case .located(let call, let reply): carryOut(exchange?.located(call, reply, now: now), &context)
+    case .fetch(let call, let request):
+      let token = tokens(for: request.keys, call, of: sender)
+      let cached = request.keys.filter { held[block($0)] }
       carryOut(
-        exchange?.fetchRequested(
-          token, by: member, request, bytes: bytes, now: now, random: &context.random), &context)
+        exchange?.fetchRequested(token, by: member, request, now: now, isHeld: cached.contains),
+        &context)
     case .block(let call, let key, let storedBytes):
       arrived(key, storedBytes, from: sender, &context)
-      if sender == mds {
-        originReplied(call, .arrived, &context)
-      } else {
-        carryOut(exchange?.taken(call, .arrived, now: now, random: &context.random), &context)
-      }
+      fetched(call, key, from: sender, .arrived(bytes: storedBytes), &context)
       advance(&context)
-    case .refused(let call, let refusal):
-      carryOut(
-        exchange?.taken(call, .refused(refusal), now: now, random: &context.random), &context)
-    case .elsewhere(let call, let other): originReplied(call, .elsewhere(other), &context)
-    case .busy(let call): originReplied(call, .busy, &context)
+    case .refused(let call, let key, let refusal):
+      fetched(call, key, from: sender, .refused(refusal), &context)
     case .cancel(let key): carryOut(exchange?.cancelRequested(by: member, key), &context)
-    case .prioritize(let key):
-      carryOut(exchange?.prioritizeRequested(by: member, key, now: now), &context)
-    case .deadlockProbe(let key, let initiator):
-      carryOut(exchange?.receivedDeadlockProbe(key, initiator, now: now), &context)
-    case .status(let call):
-      context.send(.progress(call, exchange?.status(now: now) ?? 0), to: sender, channel: 1)
-    case .progress(let call, let progress):
-      carryOut(
-        exchange?.statusReplied(call, progress: progress, now: now, random: &context.random),
-        &context)
+    case .status:
+      context.send(.queued(exchange?.isQueued(for: member) == true), to: sender, channel: 1)
+    case .queued(let isQueued):
+      carryOut(exchange?.statusReplied(by: member, isQueued: isQueued, now: now), &context)
     case .load(let load):
       if load.slowDownloader == Self.id(of: node) {
         (isReportedSlow, reportedReceived) = (true, -1)
@@ -277,35 +250,33 @@ public struct ExchangeNode: SimulatedNode {
     case .nfsReply:
       peer?.reader.forwardedCallEnded(hasReply: true)
       advance(&context)
-    case .readOrigin, .nfsCall, .gossip, .sync, .synced: return
+    case .nfsCall, .gossip, .sync, .synced: return
     }
   }
 
-  private mutating func located(
-    _ call: ExchangeCall, _ reply: LocateReply?, _ context: inout Context
+  private mutating func fetched(
+    _ call: ExchangeCall, _ key: BlockKey, from sender: Int, _ outcome: FetchOutcome,
+    _ context: inout Context
   ) {
-    pendingCalls[call] = nil
-    carryOut(exchange?.located(call, reply, now: context.now, random: &context.random), &context)
+    if originCalls[block(key)] == call { originCalls[block(key)] = nil }
+    let source = sender == mds ? FetchSource.origin : .peer(Self.id(of: sender))
+    carryOut(exchange?.fetched(call, key.index, from: source, outcome, now: context.now), &context)
   }
 
-  private mutating func originReplied(
-    _ call: ExchangeCall, _ outcome: OriginOutcome, _ context: inout Context
-  ) {
-    pendingCalls[call] = nil
-    carryOut(
-      exchange?.originReplied(call, outcome, now: context.now, random: &context.random), &context)
+  private func node(of source: FetchSource) -> Int {
+    if case .peer(let member) = source { Self.node(of: member) } else { mds }
   }
 
   /// Samples the node's throughput and returns its load.
   mutating func load(_ context: inout Context) -> MemberLoad {
     guard let steady = exchange?.steadySending else {
       carryOut(origin?.tick(now: context.now) ?? [], &context)
-      return MemberLoad(slowDownloader: origin?.slowDownloader(now: context.now))
+      return MemberLoad(slowDownloader: origin?.slowDownloader)
     }
     let (egress, capacity, received) = rates.sample(
       sentBytes: peer?.uploadedBytes ?? 0, receivedBytes: peer?.receivedBytes ?? 0, steady: steady,
       now: context.now)
-    exchange?.setLoad(
+    setLoad(
       MemberLoad(
         capacityBytesPerSecond: UInt64(capacity), receivedBytesPerSecond: UInt64(received)),
       of: Self.id(of: node))
@@ -313,7 +284,7 @@ public struct ExchangeNode: SimulatedNode {
       egressBytesPerSecond: UInt64(egress), capacityBytesPerSecond: UInt64(capacity),
       receivedBytesPerSecond: UInt64(received),
       queueMilliseconds: UInt32(clamping: Int(1000 * (exchange?.queueSeconds(at: capacity) ?? 0))),
-      slowDownloader: exchange?.slowDownloader(now: context.now))
+      slowDownloader: exchange?.slowDownloader)
   }
 
   /// Sends this node's load to the others if it has changed. Used only without gossip.
@@ -381,48 +352,33 @@ public struct ExchangeNode: SimulatedNode {
 
   /// Replies to a FETCH with its block.
   private mutating func send(_ token: ExchangeToken, _ context: inout Context) {
-    guard let asked = asked.removeValue(forKey: token), let key = asked.key else {
-      return carryOut(exchange?.sent(token, bytes: 0, now: context.now), &context)
+    guard let asked = asked.removeValue(forKey: token) else {
+      return left(token, bytes: 0, &context)
     }
-    let bytes = files.storedBytes(of: block(key))
-    peer?.uploadedBytes += bytes
+    let bytes = files.storedBytes(of: block(asked.key))
+    if node == mds { egressBytes += bytes } else { peer?.uploadedBytes += bytes }
     leaving[token] = (asked.peer, bytes)
-    context.send(.block(asked.call, key, storedBytes: bytes), to: asked.peer, token: token)
+    origin?.sending(token, bytes: bytes, now: context.now)
+    exchange?.sending(token, bytes: bytes, now: context.now)
+    context.send(.block(asked.call, asked.key, storedBytes: bytes), to: asked.peer, token: token)
   }
 
   mutating func carryOut(_ directives: [ExchangeDirective]?, _ context: inout Context) {
     for directive in directives ?? [] {
       switch directive {
       case .locate(let call, let trackerID, let request):
-        pendingCalls[call] = Self.node(of: trackerID)
         context.send(.locate(call, request), to: Self.node(of: trackerID), channel: 1)
-      case .take(let call, let member, let request):
-        context.send(.take(call, request), to: Self.node(of: member), channel: 1)
-      case .readOrigin(let call, let request):
-        pendingCalls[call] = mds
-        context.send(.readOrigin(call, request), to: mds)
-      case .cancel(let key, let member):
-        context.send(.cancel(key), to: Self.node(of: member), channel: 1)
-      case .prioritize(let key, let member):
-        context.send(.prioritize(key), to: Self.node(of: member), channel: 1)
-      case .deadlockProbe(let key, let initiator, let member):
-        context.send(.deadlockProbe(key, initiator), to: Self.node(of: member), channel: 1)
-      case .prioritizeAtOrigin(let key): context.send(.prioritize(key), to: mds)
-      case .cancelAtOrigin(let key): context.send(.cancel(key), to: mds)
-      case .askStatus(let call, let member):
-        context.send(.status(call), to: Self.node(of: member), channel: 1)
+      case .fetch(let call, let source, let request):
+        if source == .origin { for key in request.keys { originCalls[block(key)] = call } }
+        context.send(.fetch(call, request), to: node(of: source), channel: 1)
+      case .cancel(let file, let index, let source):
+        let key = BlockKey(version: file.version, index: index)
+        context.send(.cancel(key), to: node(of: source), channel: 1)
+      case .askStatus(let member): context.send(.status, to: Self.node(of: member), channel: 1)
       case .replyToLocate(let token, let reply):
         guard let asked = asked.removeValue(forKey: token) else { continue }
         context.send(.located(asked.call, reply), to: asked.peer, channel: 1)
-      case .send(let token, let key, _):
-        if recent?.send(key) == false {
-          context.readDisk(bytes: files.storedBytes(of: block(key)), token: token)
-        } else {
-          send(token, &context)
-        }
-      case .refuse(let token, let refusal):
-        guard let asked = asked.removeValue(forKey: token) else { continue }
-        context.send(.refused(asked.call, refusal), to: asked.peer, channel: 1)
+      case .upload(let upload): carryOut([upload], &context)
       case .fail(let key, _):
         let block = block(key)
         peer?.reader.failed(block)
@@ -430,15 +386,16 @@ public struct ExchangeNode: SimulatedNode {
       case .reportCorrupt: continue
       }
     }
-    if !isTicking, exchange?.nextDeadline(now: context.now) != nil {
-      isTicking = true
-      context.setTimer(.tick, after: .milliseconds(50))
+    // The deadline is rounded up, so that it has passed when the timer fires.
+    if let due = exchange?.nextDeadline(now: context.now)?.wholeNanoseconds, due + 1 < tickAt {
+      tickAt = due + 1
+      context.setTimer(.tick, atNanoseconds: tickAt)
     }
   }
 
   public func listenedTo(at timer: Timer) -> [Int] {
     guard case .tick = timer else { return [] }
-    return exchange?.membersListenedTo.map(Self.node(of:)) ?? []
+    return exchange?.awaitedMembers.sorted().map(Self.node(of:)) ?? []
   }
 
   public mutating func timer(_ timer: Timer, _ context: inout Context) {
@@ -449,13 +406,15 @@ public struct ExchangeNode: SimulatedNode {
     case .swim: tickSwim(&context)
     case .news: announce(&context)
     case .tick:
-      isTicking = false
+      guard context.nowNanoseconds >= tickAt else { return }
+      tickAt = .max
+      if let broken = exchange?.brokenInvariant { preconditionFailure("node \(node): \(broken)") }
       for heard in context.heard {
         exchange?.heard(
           from: Self.id(of: heard.node), at: heard.at, byteCount: UInt64(heard.byteCount))
       }
       if gossip == nil { sendLoad(&context) }
-      carryOut(exchange?.tick(now: context.now, random: &context.random), &context)
+      carryOut(exchange?.tick(now: context.now), &context)
     }
   }
 
@@ -469,7 +428,7 @@ public struct ExchangeNode: SimulatedNode {
     guard origin != nil else {
       return carryOut(exchange?.sent(token, bytes: bytes, now: context.now), &context)
     }
-    carryOut(origin?.sent(token, now: context.now) ?? [], &context)
+    carryOut(origin?.sent(token, bytes: bytes, now: context.now) ?? [], &context)
     if gossip == nil { reportSlowDownloader(&context) }
   }
 
@@ -477,19 +436,15 @@ public struct ExchangeNode: SimulatedNode {
     abandonPull(from: sender, now: context.now)
     let tokens = asked.filter { $0.value.peer == sender }.map(\.key).sorted()
     for token in tokens { asked[token] = nil }
-    carryOut(exchange?.abandoned(tokens, now: context.now), &context)
+    exchange?.drop(Set(tokens), of: Self.id(of: sender))
     for token in leaving.filter({ $0.value.peer == sender }).keys.sorted() {
       leaving[token] = nil
       left(token, bytes: 0, &context)
     }
-    for call in pendingCalls.filter({ $0.value == sender }).keys.sorted() {
-      if sender == mds {
-        originReplied(call, .failed, &context)
-      } else {
-        located(call, nil, &context)
-      }
-    }
     guard sender != mds else {
+      for (block, call) in originCalls.sorted(by: { $0.key < $1.key }) {
+        fetched(call, key(block), from: mds, .failed, &context)
+      }
       if peer?.reader.isAwaitingMDS == true {
         peer?.reader.forwardedCallEnded(hasReply: false)
         context.setTimer(.reader, after: .milliseconds(100))
@@ -497,7 +452,7 @@ public struct ExchangeNode: SimulatedNode {
       return
     }
     carryOut(
-      exchange?.disconnected(from: Self.id(of: sender), now: context.now, random: &context.random),
+      exchange?.disconnected(from: Self.id(of: sender), now: context.now),
       &context)
   }
 
@@ -506,37 +461,50 @@ public struct ExchangeNode: SimulatedNode {
     return exchange.account(of: key(other)) + (held[other] ? "; HELD" : "")
   }
 
-  private mutating func token(_ asked: Asked) -> ExchangeToken {
-    defer { nextToken += 1 }
-    self.asked[nextToken] = asked
+  /// Records a request, and returns the first of its consecutive tokens.
+  private mutating func tokens(for keys: [BlockKey], _ call: ExchangeCall, of peer: Int)
+    -> ExchangeToken
+  {
+    for (token, key) in zip(nextToken..., keys) {
+      asked[token] = Asked(peer: peer, call: call, key: key)
+    }
+    defer { nextToken += UInt64(keys.count) }
     return nextToken
   }
 
-  private mutating func advance(_ context: inout Context) {
-    guard let needs = peer?.reader.advance(nowNanoseconds: context.nowNanoseconds) else { return }
-    if needs.forwardsCall { context.send(.nfsCall, to: mds, channel: 1) }
-    for (position, block) in (needs.demanded + needs.blocks).enumerated() {
+  /// Reads cached blocks and fetches the others, with one call for each run within a file.
+  private mutating func want(_ blocks: [Int], isDemand: Bool, _ context: inout Context) {
+    var missing: ArraySlice<BlockKey> = []
+    for block in blocks {
       let key = key(block)
-      if held[block] {
-        cache?.read(key)
-        peer?.reader.arrived(block, from: .cache)
-        context.setTimer(.reader, after: .zero)
+      guard held[block] else {
+        missing.append(key)
         continue
       }
-      let file = exchanged(key)
-      carryOut(
-        exchange?.want(
-          CollectionOfOne(key.index), of: file,
-          isDemand: position < needs.demanded.count, now: context.now, random: &context.random),
-        &context)
+      cache?.read(key)
+      peer?.reader.arrived(block, from: .cache)
+      context.setTimer(.reader, after: .zero)
     }
+    while let first = missing.first {
+      let indices = missing.prefix { $0.version == first.version }.map(\.index)
+      missing = missing.dropFirst(indices.count)
+      let file = exchanged(first)
+      carryOut(exchange?.want(indices, of: file, isDemand: isDemand, now: context.now), &context)
+    }
+  }
+
+  private mutating func advance(_ context: inout Context) {
+    if let window = exchange?.windowBytes { peer?.reader.windowBytes = window }
+    guard let needs = peer?.reader.advance(nowNanoseconds: context.nowNanoseconds) else { return }
+    if needs.forwardsCall { context.send(.nfsCall, to: mds, channel: 1) }
+    want(needs.demanded, isDemand: true, &context)
+    want(needs.blocks, isDemand: false, &context)
     if let block = peer?.reader.neededBlock {
       let key = key(block)
       let file = exchanged(key)
       carryOut(
         exchange?.want(
-          CollectionOfOne(key.index), of: file, isDemand: true, now: context.now,
-          random: &context.random), &context)
+          CollectionOfOne(key.index), of: file, isDemand: true, now: context.now), &context)
     }
     if let moment = needs.againAtNanoseconds, moment < againAt {
       againAt = moment

@@ -1,4 +1,5 @@
 import Membership
+import Support
 import Swarm
 
 extension Workload {
@@ -19,6 +20,7 @@ extension Workload {
       ExchangeNode(node, self, settings: settings, originSettings: originSettings, pool: pool)
     }
     _ = cluster.run(until: scenario.limit, every: interval) { cluster in
+      cluster.checkForWaitCycles()
       watch(cluster)
       part(progress(of: cluster))
       return isOver(cluster) { $0.peer?.reader }
@@ -27,5 +29,30 @@ extension Workload {
     }
     let egress = cluster.nodes[scenario.mds].egressBytes
     return (cluster, StormCounters(self, cluster, mdsEgressBytes: egress) { $0.peer })
+  }
+}
+
+extension Cluster<ExchangeNode> {
+  /// Stops the program if running peers wait for each other in a cycle. This check does not rely on
+  /// ranks; each node checks those at every tick.
+  fileprivate func checkForWaitCycles() {
+    let waits = nodes.indices.map {
+      status(of: $0) == .down ? [:] : nodes[$0].exchange?.waits ?? [:]
+    }
+    // For each chunk and node, the first node whose walk towards the MDS passed through it.
+    var walks: [Chunk: [Int: Int]] = [:]
+    for start in waits.indices {
+      for chunk in waits[start].keys {
+        var node = start
+        while walks[chunk]?[node] == nil,
+          let parent = waits[node][chunk].map({ ExchangeNode.node(of: $0.parent) }),
+          waits[parent][chunk]?.waiters.contains(ExchangeNode.id(of: node)) == true
+        {
+          walks[chunk, default: [:]][node] = start
+          node = parent
+        }
+        precondition(walks[chunk]?[node] != start, "node \(node) is in a wait cycle at \(now)")
+      }
+    }
   }
 }

@@ -10,8 +10,9 @@ public struct ReaderSettings: Hashable, Sendable {
 
   /// The file order, `same` by default.
   public var order = Order.same
-  /// The maximum read-ahead in uncompressed bytes; 0 means one block at a time. As on a peer, the
-  /// window starts at 4 blocks in each file and quadruples with each block consumed.
+  /// The maximum read-ahead in uncompressed bytes; 0 means one block at a time. The window starts
+  /// at 4 blocks in each file and quadruples with each block consumed, which approximates a peer's
+  /// window in a client's first file.
   public var readAheadBytes = 1 << 20
   /// Whether read-ahead continues into the next file. On a stock client it does not.
   public var acrossFiles = false
@@ -58,6 +59,8 @@ public struct SimulatedReader: Sendable {
   private var ahead = 0
   /// The uncompressed bytes from ``position`` up to ``ahead``.
   private var aheadBytes = 0
+  /// The exchange's current limit on `aheadBytes`.
+  var windowBytes = Int.max
   /// The first step in the file of ``position``.
   private var fileStart = 0
   private var inFlightCount = 0
@@ -234,7 +237,7 @@ public struct SimulatedReader: Sendable {
       let step = plan.steps[ahead]
       if ahead > position {
         let isInFile = set.file(of: Int(step.block)) == file(ofStep: position)
-        guard aheadBytes + Int(step.bytes) <= settings.readAheadBytes,
+        guard aheadBytes + Int(step.bytes) <= min(settings.readAheadBytes, windowBytes),
           isInFile && ahead - position <= 4 << min(20, 2 * (position - fileStart))
             || settings.acrossFiles
         else { return }

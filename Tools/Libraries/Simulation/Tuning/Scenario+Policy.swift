@@ -22,17 +22,20 @@ extension Workload {
   /// node is up has finished or the scenario's time limit is reached.
   /// - Parameters:
   ///   - chunkBlocks: the number of blocks per chunk, 1 to 32.
+  ///   - disabled: the heuristics to switch off.
   ///   - interval: how often `watch` is called, in simulated time.
   ///   - part: called periodically with the fraction of reads completed. It does not affect the
   ///     run.
   public func run(
-    _ policy: Policy, chunkBlocks: UInt32 = Chunk.blockCount, text: TraceText? = nil,
-    every interval: Duration = .milliseconds(500),
+    _ policy: Policy, chunkBlocks: UInt32 = Chunk.blockCount, without disabled: Set<Heuristic> = [],
+    text: TraceText? = nil, every interval: Duration = .milliseconds(500),
     watch: (Cluster<ExchangeNode>) -> Void = { _ in }, part: (Double) -> Void = { _ in }
   ) -> (cluster: Cluster<ExchangeNode>, counters: StormCounters) {
     var (peer, origin) = (Exchange.Settings(), OriginExchange.Settings())
     policy.apply(to: &peer)
-    peer.chunkBlocks = chunkBlocks
+    (peer.tracker.chunkBlocks, origin.tracker.chunkBlocks) = (chunkBlocks, chunkBlocks)
+    (peer.tracker.disabled, peer.uploads.disabled) = (disabled, disabled)
+    origin.uploads.disabled.formUnion(disabled)
     policy.apply(to: &origin)
     return runWithExchange(
       settings: peer, originSettings: origin, text: text, every: interval, watch: watch,

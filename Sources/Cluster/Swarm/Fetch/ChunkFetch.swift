@@ -1,0 +1,135 @@
+import Support
+
+/// The blocks of one chunk that a peer is fetching, and the requests of other peers that wait for
+/// them. All blocks of a chunk come from one source at a time.
+struct ChunkFetch: Sendable {
+  enum State: Hashable, Sendable {
+    case locating(TierTracker)
+    case fetching(parent: MemberID, Rank)
+    case fetchingFromOrigin
+    case backingOff(until: Duration)
+  }
+
+  /// Another peer's request for a block that has not arrived yet.
+  struct Waiter: Sendable {
+    var upload: UploadScheduler.Upload
+    var rank: Rank
+  }
+
+  /// The number of attempts after which the MDS must send the data itself.
+  private static let peerAttempts = 6
+  /// The number of attempts after which the blocks fail as unavailable.
+  static let attemptLimit = 12
+
+  let chunk: Chunk
+  let file: ExchangedFile
+  /// See `LocateRequest.turn`.
+  let turn: UInt32
+  /// The missing blocks, and those among them that a reader is waiting for. Bit i is block i.
+  var wanted: UInt32 = 0
+  private var demanded: UInt32 = 0
+  /// When a reader began to wait or last got a block.
+  private var demandedAt = Duration.zero
+  /// The number of sources that were tried and dropped.
+  var attempts = 0
+  var excluded: [MemberID] = []
+  /// The widest tier whose tracker has made this peer its seeder.
+  var seederWithin: Distance?
+  /// When the state was entered.
+  private(set) var since = Duration.zero
+  private(set) var state = State.backingOff(until: .zero)
+  private(set) var call: ExchangeCall?
+  private(set) var waiters: [Waiter] = []
+
+  init(_ chunk: Chunk, of file: ExchangedFile, turn: UInt32) {
+    (self.chunk, self.file, self.turn) = (chunk, file, turn)
+  }
+
+  /// Where the blocks were requested, if they were.
+  var source: FetchSource? {
+    switch state {
+    case .fetching(let parent, _): .peer(parent)
+    case .fetchingFromOrigin: .origin
+    case .locating, .backingOff: nil
+    }
+  }
+
+  /// The peer whose reply is outstanding.
+  var awaited: MemberID? {
+    switch state {
+    case .locating(let tier): tier.trackerID
+    case .fetching(let parent, _): parent
+    case .fetchingFromOrigin, .backingOff: nil
+    }
+  }
+
+  /// The current rank. A fetch without a parent waits for no other peer's blocks.
+  var rank: Rank { if case .fetching(_, let rank) = state { rank } else { .lowest } }
+
+  /// The highest rank that the next attempt may have.
+  var rankLimit: Rank {
+    guard attempts < Self.peerAttempts else { return .lowest }
+    return waiters.lazy.map { $0.rank + -1 }.min() ?? .highest
+  }
+
+  /// Starts an attempt. A rank is lowered to `rankLimit`, whatever the tracker assigned.
+  mutating func enter(_ next: State, as call: ExchangeCall, now: Duration) {
+    (state, self.call, since) = (next, call, now)
+    if case .fetching(let parent, let rank) = next {
+      state = .fetching(parent: parent, min(rank, rankLimit))
+    }
+  }
+
+  /// Whether the fetch may still be moved for the sake of speed.
+  var isMovable: Bool { attempts < Self.peerAttempts / 2 }
+
+  /// Returns whether the back-off has ended, or a reader has waited too long for the parent.
+  func isDue(_ now: Duration) -> Bool {
+    switch state {
+    case .backingOff(let until): now >= until
+    case .fetching, .locating: demanded != 0 && now - max(since, demandedAt) >= Timing.waitLimit
+    case .fetchingFromOrigin: false
+    }
+  }
+
+  var brokenInvariant: String? {
+    if wanted == 0 || call == nil { return "a fetch is idle: \(self)" }
+    if waiters.contains(where: { $0.rank <= rank }) { return "a wait does not descend: \(self)" }
+    let isStranded = waiters.contains { wanted & chunk.bit(of: $0.upload.key.index) == 0 }
+    return isStranded ? "a request waits for a block that is not wanted: \(self)" : nil
+  }
+
+  /// Records that a reader is waiting for blocks.
+  mutating func demand(_ bits: UInt32, now: Duration) {
+    if demanded == 0 { demandedAt = now }
+    demanded |= bits
+  }
+
+  /// Removes blocks that have arrived or failed.
+  mutating func remove(_ bits: UInt32, now: Duration?) {
+    (wanted, demanded, demandedAt) = (wanted & ~bits, demanded & ~bits, now ?? demandedAt)
+  }
+
+  mutating func admit(_ waiter: Waiter) {
+    precondition(rank < waiter.rank, "the wait could close a cycle")
+    waiters.append(waiter)
+  }
+
+  /// Removes and returns the matching waiters.
+  mutating func release(where matches: (UploadScheduler.Upload) -> Bool) -> [UploadScheduler.Upload]
+  {
+    defer { waiters.removeAll { matches($0.upload) } }
+    return waiters.map(\.upload).filter(matches)
+  }
+
+  /// Returns the FETCH calls for some blocks, one for each consecutive run.
+  func requests(for bits: UInt32, excluding excluded: [MemberID]) -> [ExchangeDirective] {
+    guard let source, let call else { return [] }
+    return chunk.runs(in: bits).map { run in
+      var request = FetchRequest(
+        file: file, indices: run, isDemand: demanded & bits != 0, rank: rank)
+      if source == .origin { (request.rank, request.excluded) = (rankLimit, excluded) }
+      return .fetch(call, from: source, request)
+    }
+  }
+}

@@ -1,0 +1,28 @@
+/// Sizes a sequential reader's window of outstanding blocks by the bandwidth-delay product.
+struct FetchWindow: Sendable {
+  /// The window that keeps a chain busy while its members take turns feeding other racks. It does
+  /// not depend on the link speed, because those delays are multiples of a block's transfer time.
+  private static let chainBytes = Double(16 << 20)
+  private static let limits = Double(4 << 20)...Double(256 << 20)
+
+  /// The shortest time from a request to its first block, in this period and in the last one.
+  private var latency: (current: Duration, last: Duration, since: Duration)?
+
+  /// Records the time from a request to one of its blocks.
+  mutating func record(latency sample: Duration, now: Duration) {
+    let known = latency ?? (sample, sample, now)
+    latency =
+      now - known.since < Timing.memory
+      ? (min(sample, known.current), known.last, known.since) : (sample, known.current, now)
+  }
+
+  /// Returns the window for a download rate, which is 0 if unknown.
+  func bytes(at bytesPerSecond: Double) -> Int {
+    guard let latency else { return Int(Self.limits.lowerBound) }
+    // A chunk takes two round trips, LOCATE and FETCH. Twice their product lets the rate grow.
+    let product = 4 * bytesPerSecond * min(latency.current, latency.last).inSeconds
+    // On a slow link, a longer window would commit other members to this one for too long.
+    let bytes = min(max(Self.chainBytes, product), bytesPerSecond * Timing.recentRate.inSeconds)
+    return Int(min(max(bytes, Self.limits.lowerBound), Self.limits.upperBound))
+  }
+}

@@ -1,0 +1,30 @@
+/// A lower bound on the capacity of a link in one direction: the best recent rate of transfers.
+struct Pace: Sendable {
+  /// The bytes that socket buffers can absorb or release at once. They are not counted, and neither
+  /// is a larger first block, whose transfer began before the measurement.
+  private static let bufferedBytes = 512 << 10
+  /// A measurement needs at least the lower bound. With the upper one, it is long enough however
+  /// little time it took.
+  private static let sampleBytes = (2 << 20)...(8 << 20)
+
+  /// The rate, or 0 while it is unknown.
+  private(set) var bytesPerSecond = 0.0
+  private var measuredAt = Duration.zero
+  private var sample = (since: Duration.zero, last: Duration.zero, bytes: 0)
+
+  /// Records a completed transfer.
+  mutating func count(_ bytes: Int, now: Duration) {
+    if now - sample.last > Timing.recentRate || sample.bytes == 0 { sample = (now, now, 0) }
+    sample = (sample.since, now, sample.bytes + bytes)
+    let elapsed = now - sample.since
+    let isLarge = sample.bytes >= Self.sampleBytes.upperBound && elapsed > .zero
+    let isComplete =
+      isLarge || sample.bytes >= Self.sampleBytes.lowerBound && elapsed >= Timing.ratePeriod
+    let time = isLarge ? elapsed : max(elapsed, Timing.ratePeriod / 2)
+    let rate = Double(sample.bytes - max(bytes, Self.bufferedBytes)) / time.inSeconds
+    if rate >= bytesPerSecond || isComplete && now - measuredAt >= Timing.memory {
+      (bytesPerSecond, measuredAt) = (rate, now)
+    }
+    if isComplete { sample.bytes = 0 }
+  }
+}

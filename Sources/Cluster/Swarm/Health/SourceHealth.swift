@@ -1,0 +1,88 @@
+import Support
+
+/// What a peer has observed of another peer that it sends requests to. All timeouts for that peer
+/// derive from its measured reply time, as TCP's retransmission timer does (RFC 6298).
+///
+///     no data for a third of the timeout ─▶ STATUS ─▶ nothing until the timeout: unresponsive
+///                                             │ "you are not waiting in my queues"
+///                                             ▼
+///                                  no data for three timeouts: stalled
+///
+/// A source that is waiting itself says so, and watches its own source. Only the direct child of a
+/// failed member therefore looks for another parent.
+struct SourceHealth: Sendable {
+  /// What to do about a source whose replies are outstanding.
+  enum Verdict {
+    case wait, probe, unresponsive, stalled
+  }
+
+  /// Why a source is skipped, in order of severity.
+  enum Fault: Comparable, Sendable {
+    /// It is used again as soon as it replies.
+    case unresponsive
+    case failed
+    /// It kept a reader waiting for `Timing.waitLimit`.
+    case overdue
+    case corrupt
+
+    /// How long the source is skipped.
+    var backoff: Duration {
+      switch self {
+      case .unresponsive, .failed: Timing.failureBackoff
+      case .overdue: Timing.memory
+      case .corrupt: Timing.quarantine
+      }
+    }
+  }
+
+  /// At least this many new bytes count as part of a block rather than as a control reply.
+  private static let partialBlockBytes: UInt64 = 2048
+
+  /// When anything last arrived, and the total bytes received by then.
+  private var heardAt = Duration.zero
+  private var byteCount: UInt64 = 0
+  /// When the source last delivered something, or confirmed that requests are in its queues.
+  private var progressAt = Duration.zero
+  /// When the outstanding STATUS was sent.
+  private var probedAt: Duration?
+  /// Whether the last reply to STATUS, with no progress since, was negative.
+  private var isIdle = false
+  /// The decaying maximum of the reply times to STATUS, which include queueing on the link.
+  private var replyTime = Duration.zero
+
+  mutating func heard(at time: Duration, byteCount total: UInt64) {
+    heardAt = max(heardAt, time)
+    if total &- byteCount >= Self.partialBlockBytes { progressed(at: time) }
+    byteCount = total
+  }
+
+  mutating func progressed(at time: Duration) {
+    (heardAt, progressAt, isIdle) = (max(heardAt, time), max(progressAt, time), false)
+  }
+
+  /// Records the end of a STATUS call. `isQueued` is nil if there was no reply.
+  /// - Returns: whether anything has arrived from the source since the call was sent.
+  mutating func probeEnded(isQueued: Bool?, now: Duration) -> Bool {
+    guard let sentAt = probedAt.take() else { return true }
+    guard let isQueued else { return heardAt > sentAt }
+    replyTime = min(Timing.replyLimit, max(now - sentAt, replyTime - replyTime / 8))
+    (heardAt, isIdle) = (now, true)
+    if isQueued { progressed(at: now) }
+    return true
+  }
+
+  /// - Parameters:
+  ///   - since: when the oldest outstanding request was sent.
+  ///   - least: the lower bound of the timeout.
+  mutating func check(since: Duration, least: Duration, now: Duration) -> Verdict {
+    let timeout = max(least, min(Timing.replyLimit, replyTime * 3))
+    if let probedAt {
+      return now - max(since, probedAt, heardAt) > timeout * 2 / 3 ? .unresponsive : .wait
+    }
+    let waited = now - max(since, progressAt)
+    if isIdle, waited >= timeout * 3 { return .stalled }
+    guard waited >= timeout / 3 else { return .wait }
+    probedAt = now
+    return .probe
+  }
+}

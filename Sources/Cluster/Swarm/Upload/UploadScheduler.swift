@@ -1,0 +1,271 @@
+import DequeModule
+import Placement
+import Support
+
+/// Schedules the uploads of a peer or the MDS. Members take turns. For one member, nearby blocks of
+/// a file go in file order; otherwise demand reads go before prefetches.
+///
+/// Concurrency is limited in total and more tightly per member, so that a slow downloader does not
+/// delay others. Each limit grows by the number of blocks that the link sends while one block is
+/// being read, so that a fast link does not wait for the disk or the processor. A stalled upload
+/// uses no bandwidth and occupies no slot; otherwise crashed machines would block all others.
+public struct UploadScheduler: Sendable {
+  public struct Settings: Hashable, Sendable {
+    /// The maximum number of blocks on the link. More keep the link busy; fewer reduce the latency
+    /// of demand reads.
+    public var slots = Policy.Default.uploadSlots
+    /// The maximum number of those that go to one member.
+    public var slotsPerMember = Policy.Default.uploadSlotsPerMember
+    /// The maximum number of those that go to other racks.
+    public var slotsFar = Policy.Default.uploadSlotsFar
+    /// The maximum number of queued uploads. Further requests are refused as busy.
+    public var limit = 16_384
+    /// The upload rate limit; nil for none.
+    public var bytesPerSecond: Double?
+    public var disabled: Set<Heuristic> = []
+
+    public init() {}
+  }
+
+  /// One requested block.
+  struct Upload: Hashable, Sendable {
+    /// Tokens increase, so they also give the request order.
+    var token: ExchangeToken
+    var key: BlockKey
+    var member: MemberID
+    var isDemand: Bool
+    /// The estimated size on the wire.
+    var bytes: Int
+    /// Whether the member is in another rack. Such uploads do not measure the link of either
+    /// member, because the link between the racks may be the bottleneck.
+    var isFar = false
+    /// How many later requests have gone before this one.
+    var overtaken = 0
+
+    /// Returns whether this upload goes before one that is queued for the same member. Trackers
+    /// reply out of order, so nearby blocks of a file go by index instead of by request.
+    func precedes(_ other: Upload) -> Bool {
+      let distance = Int(other.key.index) - Int(key.index)
+      if key.version == other.key.version, abs(distance) < overtakeLimit { return distance > 0 }
+      return isDemand == other.isDemand ? token < other.token : isDemand
+    }
+  }
+
+  private struct Active: Sendable {
+    var upload: Upload
+    var since: Duration
+    /// When the upload counts as stalled; nil while the block is being read.
+    var deadline: Duration?
+  }
+
+  private struct Queue: Sendable {
+    var uploads: Deque<Upload> = []
+    /// The value of `startedCount` at the member's last turn, or when the queue was created.
+    var turn: Int
+
+    mutating func insert(_ upload: Upload) {
+      var index = uploads.endIndex
+      while index > 0, uploads[index - 1].overtaken < overtakeLimit,
+        upload.precedes(uploads[index - 1])
+      {
+        index -= 1
+        uploads[index].overtaken += 1
+      }
+      uploads.insert(upload, at: index)
+    }
+  }
+
+  /// The limit on all uploads, including stalled ones, as a multiple of the number of slots.
+  private static let stalledFactor = 4
+  /// The most slots that are added for blocks being read. It bounds their memory.
+  private static let extraLimit = 16.0
+  /// How often a request can be overtaken. Without a limit, demand reads could starve a prefetch
+  /// that another reader has caught up with.
+  private static let overtakeLimit = 64
+
+  var settings: Settings
+  var speeds = DownloaderSpeeds()
+  /// The number and total size of the uploads that are queued or in progress.
+  private(set) var count = 0
+  private(set) var bytes = 0
+  /// The totals of back-to-back uploads within this rack.
+  private(set) var steady = SteadySending()
+  private var steadySince: Duration?
+  private var queues: [MemberID: Queue] = [:]
+  private var active: [ExchangeToken: Active] = [:]
+  private var startedCount = 0
+  private var rackFirst = RackFirst()
+  /// The moving averages of the time to read a block and of its size.
+  private var reading = (seconds: 0.0, bytes: 1.0)
+  /// How long the last successful upload took, within the rack and to another rack.
+  private var sendTime = (near: Duration.zero, far: Duration.zero)
+  /// When the rate limit permits the next upload.
+  private var allowedAt = Duration.zero
+
+  init(settings: Settings) { self.settings = settings }
+
+  /// When the next upload may start, if the rate limit is what delays it.
+  func nextAllowed(now: Duration) -> Duration? {
+    !queues.isEmpty && allowedAt > now ? allowedAt : nil
+  }
+
+  func isQueued(for member: MemberID) -> Bool { queues[member] != nil }
+
+  func isActive(for member: MemberID) -> Bool {
+    active.values.contains { $0.upload.member == member }
+  }
+
+  /// Queues uploads, refuses those beyond the limit, and starts as many as possible.
+  mutating func add(_ uploads: [Upload], now: Duration) -> [UploadDirective] {
+    let space = max(0, settings.limit - count)
+    for upload in uploads.prefix(space) {
+      (count, bytes) = (count + 1, bytes + upload.bytes)
+      queues[upload.member, default: Queue(turn: startedCount)].insert(upload)
+    }
+    return uploads.dropFirst(space).map { .refuse($0.token, .busy) } + start(now: now)
+  }
+
+  /// Removes and returns the matching uploads to a member that have not started.
+  mutating func remove(of member: MemberID, where matches: (Upload) -> Bool) -> [Upload] {
+    let removed = queues[member].map { Array($0.uploads).filter(matches) } ?? []
+    queues[member]?.uploads.removeAll(where: matches)
+    if queues[member]?.uploads.isEmpty == true { queues[member] = nil }
+    for upload in removed { (count, bytes) = (count - 1, bytes - upload.bytes) }
+    return removed
+  }
+
+  /// Records that a block of `bytes` has been read and is about to be sent.
+  mutating func sending(_ token: ExchangeToken, bytes: Int, now: Duration) {
+    guard let read = active[token], read.deadline == nil else { return }
+    if let limit = settings.bytesPerSecond {
+      // The estimate came from the file size that the requester claimed.
+      allowedAt += .seconds(Double(max(0, bytes - read.upload.bytes)) / limit)
+    }
+    reading.seconds += ((now - read.since).inSeconds - reading.seconds) / 8
+    reading.bytes += (Double(max(1, bytes)) - reading.bytes) / 8
+    let usual = read.upload.isFar ? sendTime.far : sendTime.near
+    active[token] = Active(
+      upload: read.upload, since: now, deadline: now + max(Policy.Default.hedgeAfter, usual * 2))
+    if !read.upload.isFar { speeds.began(bytes, to: read.upload.member, now: now) }
+  }
+
+  /// Ends an upload and starts the next. `sentBytes` is 0 if it failed.
+  mutating func sent(_ token: ExchangeToken, bytes sentBytes: Int, now: Duration)
+    -> [UploadDirective]
+  {
+    guard let ended = active.removeValue(forKey: token) else { return [] }
+    let upload = ended.upload
+    (count, bytes) = (count - 1, bytes - upload.bytes)
+    if ended.deadline != nil, !upload.isFar { speeds.ended(sentBytes, to: upload.member) }
+    if sentBytes > 0 {
+      speeds.outgoing.count(sentBytes, now: now)
+      let time = min(now - ended.since, Timing.recentRate)
+      if upload.isFar { sendTime.far = time } else { sendTime.near = time }
+    }
+    if measuresLink(upload) {
+      if let steadySince {
+        steady.bytes += sentBytes
+        steady.seconds += (now - steadySince).inSeconds
+      }
+      steadySince = now
+    }
+    if !active.values.contains(where: { measuresLink($0.upload) }) { steadySince = nil }
+    return start(now: now)
+  }
+
+  /// Looks for slow downloaders, and starts uploads in place of stalled ones.
+  mutating func tick(now: Duration) -> [UploadDirective] {
+    if !settings.disabled.contains(.slowDownloaders) {
+      speeds.check(among: Set(progressing(now).map(\.member)).count, now: now)
+    }
+    return start(now: now)
+  }
+
+  mutating func expire(now: Duration) {
+    speeds.expire(now: now)
+    rackFirst.expire(now: now)
+  }
+
+  /// Whether the counters agree with the queues.
+  var isConsistent: Bool {
+    count == queues.values.reduce(active.count) { $0 + $1.uploads.count }
+      && (count > 0 || bytes == 0)
+  }
+
+  private func measuresLink(_ upload: Upload) -> Bool {
+    !upload.isFar && speeds.slow[upload.member] == nil
+  }
+
+  private func progressing(_ now: Duration) -> [Upload] {
+    active.values.filter { now <= $0.deadline ?? now && speeds.slow[$0.upload.member] == nil }
+      .map(\.upload)
+  }
+
+  private mutating func start(now: Duration) -> [UploadDirective] {
+    var directives: [UploadDirective] = []
+    while allowedAt <= now, let member = nextMember(now),
+      let upload = queues[member]?.uploads.popFirst()
+    {
+      startedCount += 1
+      queues[member]?.turn = startedCount
+      if queues[member]?.uploads.isEmpty == true { queues[member] = nil }
+      active[upload.token] = Active(upload: upload, since: now)
+      rackFirst.begin(upload)
+      if let limit = settings.bytesPerSecond {
+        // Idle time earns a burst of at most one period.
+        allowedAt = max(allowedAt, now - Timing.ratePeriod) + .seconds(Double(upload.bytes) / limit)
+      }
+      directives.append(.send(upload.token, upload.key))
+    }
+    return directives
+  }
+
+  private func nextMember(_ now: Duration) -> MemberID? {
+    guard !queues.isEmpty else { return nil }
+    let extra = Int(
+      min(Self.extraLimit, speeds.outgoing.bytesPerSecond * reading.seconds / reading.bytes))
+    let (moving, limit) = (progressing(now), Self.stalledFactor * settings.slots + 2 * extra)
+    guard moving.count < settings.slots + extra, active.count < limit else { return nil }
+    let yields =
+      !settings.disabled.contains(.ownRackFirst)
+      && moving.contains { !$0.isFar }
+    // If the link between racks fails, all its uploads stall. Some slots remain for this rack.
+    let hasFarSlot =
+      moving.count(where: \.isFar) < settings.slotsFar + extra
+      && active.values.count(where: \.upload.isFar) < limit - settings.slots
+    var best: (member: MemberID, order: (Int, ExchangeToken))?
+    for (member, queue) in queues {
+      guard let first = queue.uploads.first,
+        !first.isFar || hasFarSlot && !(yields && rackFirst.holdsBack(first.key))
+      else { continue }
+      let order = (queue.turn, first.token)
+      let slots = min(settings.slotsPerMember, first.isFar ? settings.slotsFar : .max) + extra
+      if best.map({ order < $0.order }) ?? true,
+        active.values.count(where: { $0.upload.member == member }) < slots
+      {
+        best = (member, order)
+      }
+    }
+    return best?.member
+  }
+
+  var tableSizes: [TableSize] {
+    [
+      TableSize("uploads", count), TableSize("slow_downloaders", speeds.slow.count),
+      TableSize("stream_regions", rackFirst.regions.count),
+    ]
+  }
+}
+
+extension FetchRequest {
+  /// Returns one upload per block, with consecutive tokens.
+  func uploads(from token: ExchangeToken, to member: MemberID, isFar: Bool)
+    -> [UploadScheduler.Upload]
+  {
+    zip(token..., keys).map { token, key in
+      UploadScheduler.Upload(
+        token: token, key: key, member: member, isDemand: isDemand,
+        bytes: file.plainBytes(of: key.index), isFar: isFar)
+    }
+  }
+}
