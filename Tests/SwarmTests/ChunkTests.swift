@@ -1,32 +1,23 @@
 import Support
-import Swarm
 import Testing
 
-@Suite struct ChunkTests {
-  @Test("every block belongs to the chunk that lists it")
-  func blocks() {
-    for index: UInt32 in 0..<40 {
-      let chunk = Chunk(of: BlockKey(version: version(1), index: index))
-      #expect(chunk.indices.contains(index) && chunk.firstIndex == chunk.indices.first)
-      #expect(chunk.indices.count == Int(Chunk.blockCount))
-      #expect(chunk.allBits == 0b1111)
-    }
-  }
+@testable import Swarm
 
+@Suite struct ChunkTests {
   @Test("a chunk of any size has one mask bit per block", arguments: [1, 4, 32] as [UInt32])
   func anySize(blockCount: UInt32) {
-    for index: UInt32 in [0, 31, 32, 77] {
-      let chunk = Chunk(of: BlockKey(version: version(1), index: index), blockCount: blockCount)
-      #expect(chunk.indices.contains(index) && chunk.indices.count == Int(blockCount))
-      #expect(chunk.allBits.nonzeroBitCount == Int(blockCount) && chunk.allBits & 1 == 1)
+    for index: UInt32 in [0, 31, 32, 77, 0xffff_fffe] {
+      let key = BlockKey(version: version(1), index: index)
+      let chunk = Chunk(of: key, blockCount: blockCount)
+      #expect(chunk.contains(key))
+      #expect(Array(chunk.runs(in: chunk.bit(of: index)).joined()) == [index])
     }
   }
 
-  @Test("an out-of-range chunk number does not trap")
-  func absurdNumber() {
-    #expect(Chunk(version: version(1), number: .max).indices.count == Int(Chunk.blockCount))
-    let last = Chunk(of: BlockKey(version: version(1), index: .max))
-    #expect(last.indices.last == .max)
+  @Test("a mask splits into runs of consecutive blocks")
+  func runs() {
+    #expect(chunk(1, 2).runs(in: 0b1101) == [8..<9, 10..<12])
+    #expect(Chunk(version: version(1), number: 1, blockCount: 32).runs(in: .max) == [32..<64])
   }
 
   @Test(

@@ -65,7 +65,17 @@ extension ContentsView {
   }
 }
 
-extension UploadQueue {
-  /// Calls `finished` for tests in which bytes and time do not matter.
-  mutating func finished(_ token: ExchangeToken) { finished(token, sentBytes: 0, now: .zero) }
+extension [TableSize] {
+  subscript(name: String) -> Int? { first { $0.name == name }?.entries }
+}
+
+extension [UploadDirective] {
+  var sends: [ExchangeToken] {
+    compactMap { if case .send(let token, _) = $0 { token } else { nil } }
+  }
+  var refusals: [ExchangeToken: FetchRefusal] {
+    var all: [ExchangeToken: FetchRefusal] = [:]
+    for case .refuse(let token, let refusal) in self { all[token] = refusal }
+    return all
+  }
 }

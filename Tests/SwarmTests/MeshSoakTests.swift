@@ -18,7 +18,7 @@ import Support
   func faults(seed: UInt64) {
     var random = SplitMix64(seed: seed)
     let file = exchanged(seed, blocks: 24)
-    var mesh = Mesh(members, seed: seed)
+    let mesh = Mesh(members)
     for one in mesh.peers.keys.sorted() {
       mesh.want(one, file, 0..<24, isDemand: Bool.random(using: &random))
       mesh.run(atMost: .milliseconds(Int.random(in: 0...6, using: &random)))
@@ -48,7 +48,7 @@ import Support
   @Test("a peer that announces blocks it lacks costs only one failed request")
   func boaster() throws {
     let file = exchanged(7, blocks: 24)
-    var mesh = Mesh(members)
+    let mesh = Mesh(members)
     try mesh.claim(member(3), holds: (0..<24).map(file.key))
     mesh.faults[member(3)] = .refusing(.missing)
     for one in mesh.peers.keys.sorted() { mesh.want(one, file, 0..<24) }
@@ -60,7 +60,7 @@ import Support
   @Test("a peer that restarts with an empty cache gets every block and stalls no other")
   func flaps() {
     let file = exchanged(7, blocks: 40)
-    var mesh = Mesh(members)
+    let mesh = Mesh(members)
     for one in mesh.peers.keys.sorted() { mesh.want(one, file, 0..<40) }
     for _ in 0..<10 {
       mesh.run(atMost: .milliseconds(12))
@@ -78,7 +78,7 @@ import Support
   func givesUp() {
     let file = exchanged(7, blocks: 40)
     for number: UInt64 in 1...8 {
-      var mesh = Mesh(members, seed: number)
+      let mesh = Mesh(members)
       for one in mesh.peers.keys.sorted() { mesh.want(one, file, 0..<40) }
       mesh.run(atMost: .milliseconds(20))
       mesh.forget(file.version, by: member(number))
@@ -94,7 +94,7 @@ import Support
     let file = exchanged(7, blocks: 8)
     var settings = Exchange.Settings()
     settings.uploads.bytesPerSecond = Double(blockBytes) * 20
-    var mesh = Mesh(members, settings: settings)
+    let mesh = Mesh(members, settings: settings)
     for one in mesh.peers.keys.sorted() { mesh.want(one, file, 0..<8) }
     mesh.run(atMost: .seconds(20), until: isDone(file, []))
     #expect(isDone(file, [])(mesh) && mesh.failures.isEmpty)
@@ -107,7 +107,7 @@ import Support
     arguments: [(capacity: 1e18, queueSeconds: 0.0), (1, 1e9), (.infinity, -1), (0, .nan)])
   func loadLiar(capacity: Double, queueSeconds: Double) {
     let file = exchanged(7, blocks: 40)
-    var mesh = Mesh(members)
+    let mesh = Mesh(members)
     for one in mesh.peers.keys.sorted() {
       for other in members {
         mesh.peers[one]?.neighborhood.setLoad(other.id, capacity: 1e8, queueSeconds: 0)
@@ -120,5 +120,25 @@ import Support
     mesh.run(atMost: .seconds(10), until: isDone(file, []))
     #expect(isDone(file, [])(mesh) && mesh.failures.isEmpty)
     #expect(mesh.originSends.values.allSatisfy { $0 == 1 })
+  }
+
+  @Test(
+    "no wait cycle forms even if trackers assign arbitrary parents and ranks",
+    arguments: UInt64(1)...24)
+  func arbitraryTrackers(seed: UInt64) {
+    var random = SplitMix64(seed: seed)
+    let ranks: [UInt32] = seed % 3 == 0 ? [7] : [0, 1, 2, 3, 4, 5, 6, 0x100_0001, .max]
+    let file = exchanged(seed, blocks: 12)
+    let mesh = Mesh(members)
+    mesh.forgedReply = {
+      let parent = member(UInt64.random(in: 1...8, using: &random))
+      return LocateReply.parent(parent, Rank(ranks.randomElement(using: &random) ?? 0))
+    }
+    // Prefetches have no time limit, so a cycle would last forever.
+    for one in mesh.peers.keys.sorted() { mesh.want(one, file, 0..<12, isDemand: false) }
+    mesh.run(atMost: .seconds(1))
+    #expect(isDone(file, [])(mesh) && mesh.failures.isEmpty)
+    #expect(mesh.unansweredCount == 0)
+    #expect(mesh.peers.values.allSatisfy { $0.counts.abandonedSources == 0 })
   }
 }

@@ -18,20 +18,18 @@ import Support
     return view.trackers(of: chunk, avoiding: []).last?.trackerID
   }
 
-  @Test("a lone peer has no tracker to ask")
+  @Test("a lone peer is its own tracker")
   func alone() {
     var view = Neighborhood(own: neighbor(1))
-    #expect(view.trackers(of: chunk(1), avoiding: []).isEmpty)
+    #expect(view.trackers(of: chunk(1)).map(\.trackerID) == [member(1)])
   }
 
-  @Test("likely parents are a member's 16 ring predecessors, also after membership changes")
+  @Test("likely parents are 16 serving members, also after membership changes")
   func likelyParents() throws {
     var view = Neighborhood(own: 1, of: (1...40).map { neighbor($0, isServing: $0 != 2) })
     let likely = view.likelyParents()
     #expect(likely.count == 16 && !likely.contains(member(1)) && !likely.contains(member(2)))
-    let (nearest, furthest) = (try #require(likely.first), try #require(likely.last))
-    #expect(view.predecessor(inRingFrom: furthest, where: \.isServing) == nearest)
-    view.remove(nearest)
+    view.remove(try #require(likely.first))
     let others = view.likelyParents()
     #expect(others.count == 16 && others.starts(with: likely.dropFirst()))
   }
@@ -43,16 +41,14 @@ import Support
     #expect(Set(likely.prefix(2)) == [member(4), member(6)] && likely.count == 11)
   }
 
-  @Test("all members find the same tracker, and the tracker itself asks no other")
+  @Test("all members find the same tracker")
   func agreement() throws {
     for chunk in chunks {
       let trackerID = try #require(self.trackerID(chunk, flat))
       for one in flat {
         var view = Neighborhood(own: one.id.rawValue, of: flat.reversed())
         let found = view.trackers(of: chunk, avoiding: [])
-        let isTracker = view.isTracker(of: chunk)
-        #expect(found.map(\.trackerID) == (one.id == trackerID ? [] : [trackerID]))
-        #expect(isTracker == (one.id == trackerID))
+        #expect(found.map(\.trackerID) == [trackerID])
       }
     }
   }
@@ -67,7 +63,8 @@ import Support
         let path = view.trackers(of: chunk, avoiding: [])
         #expect(path.map(\.reach) == path.map(\.reach).sorted())
         #expect(Set(path.map(\.trackerID)).count == path.count)
-        #expect(!path.contains { $0.trackerID == one.id })
+        #expect(!path.dropFirst().contains { $0.trackerID == one.id })
+        #expect(path.last?.reach == .elsewhere)
         for tier in path { #expect(view.distance(to: tier.trackerID) <= tier.reach) }
         if path.first?.reach == .sameZone, one.locality.zone == "east" {
           zoneHomes[chunk, default: []].insert(try #require(path.first?.trackerID))
@@ -76,20 +73,6 @@ import Support
     }
     #expect(!zoneHomes.isEmpty)
     #expect(zoneHomes.values.allSatisfy { $0.count == 1 }, "a zone agrees on its tracker")
-  }
-
-  @Test("a zone tracker asks the cluster tracker, which asks the MDS")
-  func upwards() {
-    for one in places {
-      var view = Neighborhood(own: one.id.rawValue, of: places)
-      view.setOrigin(mds, locality: Locality(zone: "south"))
-      for chunk in chunks {
-        let path = view.trackers(of: chunk, avoiding: [])
-        let isTracker = view.isTracker(of: chunk)
-        if path.isEmpty { #expect(isTracker) }
-        if isTracker { #expect(path.first?.reach != .sameZone) }
-      }
-    }
   }
 
   @Test("in the MDS's tier, the tracker is one of the members nearest to the MDS")
@@ -145,11 +128,13 @@ import Support
     }
   }
 
-  @Test("no tracker is returned if all are skipped")
+  @Test("a peer is its own tracker if all others are skipped")
   func allAvoided() {
     var view = Neighborhood(own: 1, of: flat)
     let others = Set(flat.map(\.id)).subtracting([member(1)])
-    for chunk in chunks { #expect(view.trackers(of: chunk, avoiding: others).isEmpty) }
+    for chunk in chunks {
+      #expect(view.trackers(of: chunk, avoiding: others).map(\.trackerID) == [member(1)])
+    }
   }
 
   @Test("a member that does not serve is never a tracker")
@@ -191,6 +176,7 @@ import Support
   func absurdLoad(value: Double) {
     var view = Neighborhood(own: 99, of: flat + [neighbor(99, isServing: false)])
     for one in flat { view.setLoad(one.id, capacity: value, queueSeconds: value) }
+    #expect(view.time(toSend: blockBytes) > Duration.zero)
     for one in view.members.values {
       #expect(one.capacityBytesPerSecond >= 0)
       #expect(one.queueSeconds >= 0 && one.queueSeconds <= 60)

@@ -4,58 +4,55 @@ import Placement
 @testable import Swarm
 
 @Suite struct SlowDownloadersTests {
-  /// Returns the state after `count` uploads of 20 ms each.
-  private func speeds(after count: Int) -> DownloaderSpeeds {
+  /// Returns the state after 300 ms in which members have each received `count` blocks.
+  /// - Parameter incoming: the number of blocks that the uploader has just received at once.
+  private func observe(_ members: [UInt64], count: Int = 0, incoming: Int = 20, among: Int = 1)
+    -> DownloaderSpeeds
+  {
     var speeds = DownloaderSpeeds()
-    for one in 0..<count { speeds.sent(to: member(UInt64(one % 4 + 1)), in: 0.02) }
+    for _ in 0..<incoming { speeds.incoming.count(blockBytes, now: .zero) }
+    for one in members {
+      for _ in 0...count { speeds.began(blockBytes, to: member(one), now: .zero) }
+      for _ in 0..<count { speeds.ended(blockBytes, to: member(one)) }
+    }
+    speeds.check(among: among, now: .milliseconds(300))
     return speeds
   }
 
-  @Test("a downloader is slow if its block stalls while others complete")
+  @Test("a downloader is slow if it gets far less than its share of a measured link")
   func slow() {
-    var speeds = speeds(after: 10)
-    speeds.sending(to: member(7), for: 0.29, now: .seconds(1))
-    #expect(speeds.slow(now: .seconds(1)).isEmpty)
-    speeds.sending(to: member(7), for: 0.3, now: .seconds(1))
-    #expect(speeds.slow(now: .seconds(1)) == [member(7)])
-    #expect(speeds.last(now: .seconds(1)) == member(7))
+    #expect(observe([7]).slowest == member(7))
+    #expect(observe([7], count: 2).slowest == member(7))
+    #expect(observe([7], count: 15).slowest == nil)
+    #expect(observe([7], count: 2, among: 4).slowest == nil)
+    #expect(observe([7], incoming: 2).slowest == nil, "socket buffers measure nothing")
   }
 
-  @Test("a member that has sent little, or is slow to all, reports no slow downloader")
-  func ownLink() {
-    var few = speeds(after: 7)
-    few.sending(to: member(7), for: 9, now: .seconds(9))
-    #expect(few.slow(now: .seconds(9)).isEmpty)
-    var own = DownloaderSpeeds()
-    for one in 0..<20 { own.sent(to: member(UInt64(one % 4 + 1)), in: 0.8) }
-    own.sending(to: member(7), for: 3, now: .seconds(9))
-    #expect(own.slow(now: .seconds(9)).isEmpty)
+  @Test("if several downloaders seem slow, the incoming rate is not taken for the capacity")
+  func asymmetric() {
+    #expect(observe([7]).bytesPerSecond > 0)
+    #expect(observe([7, 8]).bytesPerSecond == 0)
   }
 
-  @Test("on a slow local link, buffered blocks do not make other downloaders look slow")
-  func buffered() {
-    var speeds = DownloaderSpeeds()
-    for tenth in 0..<20 {
-      speeds.sent(
-        to: member(UInt64(tenth % 4 + 1)), in: tenth < 4 ? 0.001 : 0.4, among: 4,
-        now: .milliseconds(100 * tenth))
-    }
-    speeds.sending(to: member(7), for: 0.6, among: 4, now: .seconds(2))
-    #expect(speeds.slow(now: .seconds(2)).isEmpty)
-    speeds.sending(to: member(7), for: 2, among: 4, now: .seconds(3))
-    #expect(speeds.slow(now: .seconds(3)) == [member(7)])
-  }
-
-  @Test("slowness expires after a minute, or after a block at normal speed")
+  @Test("slowness expires after a minute, or after a period at normal speed")
   func forgotten() {
-    var speeds = speeds(after: 10)
-    speeds.sending(to: member(7), for: 2, now: .zero)
-    #expect(speeds.slow(now: .seconds(59)) == [member(7)])
-    #expect(speeds.last(now: .seconds(59)) == member(7) && speeds.last(now: .seconds(60)) == nil)
-    #expect(speeds.slow(now: .seconds(60)).isEmpty)
-    speeds.sending(to: member(7), for: 2, now: .zero)
-    speeds.sent(to: member(7), in: 0.02)
-    #expect(speeds.slow(now: .zero).isEmpty)
+    var (idle, fast) = (observe([7]), observe([7]))
+    idle.expire(now: .seconds(60))
+    #expect(idle.slowest == member(7))
+    idle.expire(now: .milliseconds(60_300))
+    fast.began(blockBytes, to: member(7), now: .milliseconds(300))
+    fast.ended(20 * blockBytes, to: member(7))
+    fast.check(among: 1, now: .milliseconds(600))
+    #expect(idle.slowest == nil && fast.slowest == nil)
+  }
+
+  @Test("a report by an unknown member is not kept")
+  func stranger() {
+    var view = Neighborhood(own: 1, of: [neighbor(2)])
+    view.setLoad(member(77), capacity: 0, queueSeconds: 0, slowDownloader: member(2))
+    view.noteOwnSlowness(of: member(78))
+    view.insert(neighbor(78))
+    #expect(!view.isSlow(member(2)) && !view.isSlow(member(78)))
   }
 
   @Test("a reported downloader counts as slow until no member reports it")

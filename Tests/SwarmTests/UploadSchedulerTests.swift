@@ -1,0 +1,235 @@
+import Contents
+import Placement
+import Support
+import Testing
+
+@testable import Swarm
+
+@Suite final class UploadSchedulerTests {
+  private var scheduler = UploadScheduler(settings: UploadScheduler.Settings())
+  private var now = Duration.zero
+  /// The uploads in progress, oldest first.
+  private var active: [ExchangeToken] = []
+
+  /// Queues uploads. Without a `block`, each is of another file.
+  private func add(
+    _ tokens: ClosedRange<ExchangeToken>, to one: UInt64 = 1, block: UInt32? = nil,
+    isDemand: Bool = false, bytes: Int = 100, isFar: Bool = false
+  ) {
+    for token in tokens {
+      let key = BlockKey(version: version(block == nil ? token : 0), index: block ?? 0)
+      let upload = UploadScheduler.Upload(
+        token: token, key: key, member: member(one), isDemand: isDemand, bytes: bytes, isFar: isFar)
+      active += scheduler.add([upload], now: now).sends
+    }
+  }
+
+  private func finish(_ token: ExchangeToken, bytes: Int = 100) {
+    scheduler.sending(token, bytes: bytes, now: now)
+    active.removeAll { $0 == token }
+    active += scheduler.sent(token, bytes: bytes, now: now).sends
+  }
+
+  /// Puts the uploads in progress on the link and lets time pass. Returns how many more start.
+  @discardableResult
+  private func advance(_ milliseconds: Int) -> Int {
+    for token in active { scheduler.sending(token, bytes: 100, now: now) }
+    now += .milliseconds(milliseconds)
+    let started = scheduler.tick(now: now).sends
+    active += started
+    return started.count
+  }
+
+  /// Finishes uploads until none is in progress, and returns their tokens.
+  private func drain() -> [ExchangeToken] {
+    var tokens: [ExchangeToken] = []
+    while let token = active.first {
+      tokens.append(token)
+      finish(token)
+    }
+    return tokens
+  }
+
+  @Test("a member's demand reads go first, and otherwise its uploads go in request order")
+  func order() {
+    for token: UInt64 in [1, 2, 7, 3, 8, 4, 6] { add(token...token, isDemand: token % 4 == 0) }
+    #expect(drain() == [1, 2, 4, 8, 3, 6, 7])
+  }
+
+  @Test("nearby blocks of a file go in block order")
+  func blockOrder() {
+    for token: UInt64 in 1...6 { add(token...token, block: UInt32(9 - token)) }
+    #expect(drain() == [1, 2, 6, 5, 4, 3])
+  }
+
+  @Test("demand reads starve neither a prefetch nor another member")
+  func starvation() {
+    scheduler.settings.slots = 1
+    add(1...2)
+    add(3...200, isDemand: true)
+    add(201...202, to: 2)
+    let tokens = drain()
+    let (prefetch, other) = (tokens.firstIndex(of: 2) ?? 999, tokens.firstIndex(of: 202) ?? 999)
+    #expect(prefetch < 70)
+    #expect(other < 6)
+  }
+
+  @Test("a slow downloader does not delay other members")
+  func slowMember() {
+    add(1...10, isDemand: true)
+    active = []
+    add(11...20, to: 2)
+    #expect(drain() == Array(UInt64(11)...20))
+  }
+
+  @Test("stalled uploads occupy no slot, up to four times the number of slots")
+  func stalled() {
+    for token: UInt64 in 1...50 { add(token...token, to: token) }
+    #expect(active.count == 4)
+    #expect([200, 200, 400, 400, 400].map(advance) == [0, 4, 4, 4, 0])
+  }
+
+  @Test("other racks share one slot, and their stalled uploads leave slots for the local rack")
+  func farMembers() {
+    for token: UInt64 in 1...20 { add(token...token, to: token, isFar: true) }
+    #expect(active == [1])
+    #expect([300, 1].map(advance) == [0, 1])
+    for _ in 0..<20 { advance(400) }
+    #expect(active.count == 12)
+    add(21...21, to: 21)
+    #expect(active.last == 21)
+  }
+
+  @Test("an upload to another rack may take twice as long as the previous one")
+  func thinLink() {
+    for token: UInt64 in 1...3 { add(token...token, to: token, isFar: true) }
+    advance(0)
+    now = .seconds(1)
+    finish(1)
+    #expect([2000, 1].map(advance) == [0, 1])
+  }
+
+  @Test("slots grow with the product of rate and read time, up to a limit")
+  func growth() {
+    let cases: [(rate: Double, readSeconds: Double, slots: ClosedRange<Int>)] = [
+      (1.25e6, 0.001, 2...2), (1.25e9, 0, 2...2), (1.25e9, 0.001, 5...7), (1.25e10, 0.01, 18...18),
+    ]
+    for (rate, readSeconds, slots) in cases {
+      scheduler = UploadScheduler(settings: UploadScheduler.Settings())
+      active = []
+      for _ in 0..<64 {
+        now += .seconds(Double(blockBytes) / rate)
+        scheduler.speeds.outgoing.count(blockBytes, now: now)
+      }
+      for token: UInt64 in 1...8 {
+        add(token...token)
+        now += .seconds(readSeconds)
+        finish(token, bytes: blockBytes)
+      }
+      add(100...140)
+      #expect(slots.contains(active.count), "\(rate), \(readSeconds)")
+    }
+  }
+
+  @Test("only back-to-back uploads within the rack are timed, excluding the wait for the first")
+  func steady() {
+    for token: UInt64 in 1...4 { add(token...token, to: token, isFar: token == 4) }
+    for token: UInt64 in 1...5 {
+      if token == 5 { add(5...5) }
+      now += .seconds(1)
+      finish(token)
+    }
+    #expect(scheduler.steady.bytes == 200)
+    #expect(scheduler.steady.seconds == 2)
+  }
+
+  @Test("only a downloader in the same rack is judged as slow", arguments: [false, true])
+  func judged(isFar: Bool) {
+    for _ in 0..<20 { scheduler.speeds.incoming.count(blockBytes, now: now) }
+    add(1...1, isFar: isFar)
+    advance(400)
+    #expect((scheduler.speeds.slowest == nil) == isFar)
+  }
+
+  @Test(
+    "another rack gets about a quarter of the uploads until the local rack is ahead",
+    arguments: [0, 20, 35, 36] as [UInt32])
+  func rackFirst(near: UInt32) {
+    add(1...50, block: near)
+    add(101...150, to: 2, block: 20, isFar: true)
+    var count = 0
+    for number in 0..<40 {
+      // Connections share the link equally.
+      let isFar = number % 2 == 1
+      let token: UInt64 = active.first { ($0 > 100) == isFar } ?? active[0]
+      finish(token)
+      if token > 100 { count += 1 }
+    }
+    let expected: ClosedRange<Int> = near < 36 ? 8...12 : 20...20
+    #expect(expected.contains(count))
+  }
+
+  @Test("another rack does not wait for stalled local uploads")
+  func stalledRack() {
+    add(1...9, block: 0)
+    add(10...10, to: 2, block: 20, isFar: true)
+    advance(400)
+    #expect(active.last == 10)
+  }
+
+  @Test("the rate limit holds, whatever size the requester claims", arguments: [100, 0])
+  func rate(claimed: Int) {
+    scheduler.settings.bytesPerSecond = 1000
+    add(1...300, bytes: claimed)
+    var count = 0
+    for _ in 0..<1000 {
+      advance(10)
+      count += drain().count
+    }
+    #expect((100...106).contains(count))
+  }
+
+  @Test("idle time earns half a second's worth, and nextAllowed is when the next upload starts")
+  func nextAllowed() {
+    scheduler.settings.bytesPerSecond = 1000
+    now = .seconds(3600)
+    #expect(scheduler.nextAllowed(now: now) == nil)
+    add(1...3, bytes: 2000)
+    finish(1, bytes: 2000)
+    #expect(scheduler.nextAllowed(now: now) == Duration.milliseconds(3_601_500))
+    #expect([1499, 1].map(advance) == [0, 1])
+  }
+
+  @Test(
+    "after any operations, limits hold, no slot is idle and the counters are right",
+    arguments: UInt64(1)...10)
+  func histories(seed: UInt64) {
+    var random = SplitMix64(seed: seed)
+    var owners: [ExchangeToken: UInt64] = [:]
+    scheduler.settings.limit = 12
+    for token: UInt64 in 1...400 {
+      let one = UInt64.random(in: 1...4, using: &random)
+      switch Int.random(in: 0..<10, using: &random) {
+      case 0..<5:
+        add(token...token, to: one, isDemand: Bool.random(using: &random))
+        if owners.count < 12 { owners[token] = one }
+      case 5..<9:
+        let ended = active.randomElement(using: &random) ?? 0
+        for _ in 0..<2 { finish(ended) }
+        owners[ended] = nil
+      default:
+        let removed = scheduler.remove(of: member(one)) { $0.isDemand }
+        for upload in removed { owners[upload.token] = nil }
+      }
+      var usable = 0
+      for owner: UInt64 in 1...4 {
+        let sending: Int = active.count { owners[$0] == owner }
+        #expect(sending <= 2)
+        usable += min(2, owners.values.count { $0 == owner })
+      }
+      #expect(active.count == min(4, usable))
+      #expect(scheduler.isConsistent && scheduler.bytes == 100 * owners.count)
+    }
+    #expect(Set(drain()) == Set(owners.keys))
+  }
+}
