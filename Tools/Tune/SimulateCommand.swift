@@ -3,6 +3,7 @@ import Commands
 import Foundation
 import Settings
 import Simulation
+import Swarm
 import Terminal
 
 /// Simulates a boot storm with a virtual clock.
@@ -35,6 +36,11 @@ struct SimulateCommand: AsyncParsableCommand {
 
   @Option(help: "Run only this seed. (default: the seeds that the scenario lists)")
   var seed: UInt64?
+
+  @Option(
+    help: ArgumentHelp(
+      "Switch off a heuristic to measure what it gains. May be repeated.", valueName: "HEURISTIC"))
+  var without: [Heuristic] = []
 
   @Flag(help: "Print the results as a JSON array with one object per run.")
   var json = false
@@ -69,14 +75,14 @@ struct SimulateCommand: AsyncParsableCommand {
         // Run sequentially, because all runs write to one trace file.
         for (policy, seed) in items {
           results.append(
-            SimulatedRun(scenario, file, policy, seed, text: text) { part in
+            SimulatedRun(scenario, file, policy, seed, without: without, text: text) { part in
               runs.progress.show("\(file), seed \(seed): \(Int(100 * part)) % done")
             })
         }
         try text.flush()
       } else {
-        results += await runs(items, title: file) { item, part in
-          SimulatedRun(scenario, file, item.0, item.1, text: nil, part)
+        results += await runs(items, title: file) { [without] item, part in
+          SimulatedRun(scenario, file, item.0, item.1, without: without, text: nil, part)
         }
       }
       runs.progress.clear()
@@ -102,6 +108,8 @@ struct SimulateCommand: AsyncParsableCommand {
     print(PolicyTable(columns).text + "\n")
   }
 }
+
+extension Heuristic: ExpressibleByArgument {}
 
 /// A policy with its display name.
 struct TriedPolicy: Sendable {
@@ -161,12 +169,13 @@ struct SimulatedRun: Encodable {
   var wallSeconds: Double
 
   init(
-    _ scenario: Scenario, _ file: String, _ tried: TriedPolicy, _ seed: UInt64, text: TraceText?,
-    _ part: (Double) -> Void
+    _ scenario: Scenario, _ file: String, _ tried: TriedPolicy, _ seed: UInt64,
+    without disabled: [Heuristic] = [], text: TraceText?, _ part: (Double) -> Void
   ) {
     let started = ContinuousClock.now
     let workload = Workload(scenario.with(tried.settings), seed: seed)
-    let (cluster, counters) = workload.run(tried.settings.policy, text: text, part: part)
+    let (cluster, counters) = workload.run(
+      tried.settings.policy, without: Set(disabled), text: text, part: part)
     self.scenario = file
     title = scenario.title
     self.seed = seed
