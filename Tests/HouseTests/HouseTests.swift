@@ -120,11 +120,10 @@ enum Repository {
     #expect(violations.isEmpty, "\(violations.joined(separator: "\n"))")
   }
 
-  /// NFS operations have one file each and do not count. The block exchange's state machine and its
-  /// shell are the only exceptions.
+  /// The block exchange's I/O shell is the only exception. NFS operations are not counted.
   @Test("no type is much longer than 800 lines, extensions included")
   func typeLength() throws {
-    let exceptions: Set = ["Swarm.Exchange", "PeerServer.BlockExchange"]
+    let exceptions: Set = ["PeerServer.BlockExchange"]
     var lengths: [String: Int] = [:]
     for (library, folder) in try Repository.libraries() {
       for file in try Repository.files(folder) where !file.path.contains("/Operations/") {

@@ -30,9 +30,7 @@ import Testing
 
   private static let serving = "SwarmTests/ExchangeServing"
   private static let fetching = "SwarmTests/ExchangeFetching"
-  private static let watching = "SwarmTests/ExchangeStallDetection"
   private static let liars = "SwarmTests/ExchangeHostilePeer"
-  private static let chasing = "SwarmTests/ExchangeDeadlock"
   private static let exchange = "PeerServerTests/Exchange/BlockExchange"
   private static let origin = "MetadataServerTests/BlockOrigin"
   private static let callee = "PeerServerTests/ClusterRPC/BlockCalls"
@@ -64,37 +62,30 @@ import Testing
       Claim("the callee closes the connection", links, "broken"),
     ],
     "LOCATE (3)": [
-      Claim("the tracker knows no suitable", serving, "nobody"),
-      Claim("the tracker knows no suitable", fetching, "nobody"),
-      Claim("`wanted` has none of the", liars, "absurdBits"),
+      Claim("the tracker knows no suitable", "SwarmTests/Tracker", "noParent"),
+      Claim("`index` is beyond", liars, "behindTheEnd"),
       Claim("invalid block size", exchange, "undecodable"),
       Claim("sent to the MDS", origin, "notAPeer"),
-      Claim("no data for 400 ms", fetching, "silentHome"),
-      Claim("the parent is the requester", liars, "namesAsker"),
-      Claim("the parent is unknown or", liars, "namesUnusable"),
-      Claim("two members each consider the", serving, "twoHomes"),
+      Claim("the tracker is unresponsive", fetching, "silentTracker"),
+      Claim("the parent is the requester", liars, "unusable"),
     ],
     "FETCH (4)": [
-      Claim("it neither has nor is", serving, "missing"),
-      Claim("it neither has nor is", fetching, "disproved"),
+      Claim("it is stopping", serving, "draining"),
+      Claim("it is stopping", fetching, "refused"),
       Claim("it has lost the block", exchange, "lost"),
       Claim("16,384 uploads are queued", serving, "limits"),
-      Claim("16,384 uploads are queued", fetching, "refusals"),
-      Claim("its own fetch of the", fetching, "versionGone"),
-      Claim("caller and callee wait for", serving, "twoCircle"),
-      Claim("it is unresponsive", watching, "silent"),
+      Claim("16,384 uploads are queued", fetching, "refused"),
+      Claim("its own fetch of the", fetching, "gone"),
+      Claim("it lacks the block", serving, "ranks"),
+      Claim("it is unresponsive", fetching, "timeouts"),
       Claim("wrong index, encoding", exchange, "wrongBlock"),
-      Claim("wrong index, encoding", fetching, "wrong"),
+      Claim("wrong index, encoding", fetching, "skipped"),
       Claim("wrong index, encoding", "ClusterNodeTests/BlockVerifier", "misplaced"),
-      Claim("six attempts have failed", fetching, "sixAttempts"),
-      Claim("six attempts have failed", fetching, "allRefuse"),
-      Claim("a member has the block", "SwarmTests/OriginExchange", "onceEach"),
-      Claim("a member has the block", fetching, "elsewhere"),
-      Claim("FETCH1_HEDGE, and another hedged request", "SwarmTests/OriginExchange", "crowd"),
-      Claim(
-        "FETCH1_HEDGE, and another hedged request", "SwarmTests/ExchangeStallDetection",
-        "lastResortElsewhere"),
-      Claim("32,768 requests are queued", "SwarmTests/OriginExchange", "busy"),
+      Claim("six attempts have failed", fetching, "redirects"),
+      Claim("six attempts have failed", fetching, "busyOrigin"),
+      Claim("a member with a rank", "SwarmTests/OriginExchange", "once"),
+      Claim("a member with a rank", fetching, "redirects"),
+      Claim("32,768 requests are queued", "SwarmTests/OriginExchange", "limit"),
       Claim("32,768 requests are queued", fetching, "busyOrigin"),
       Claim("the file cannot be read", origin, "busy"),
       Claim("the file was removed", origin, "refusals"),
@@ -104,9 +95,9 @@ import Testing
       Claim("not a regular file", peer, "refusedBlock"),
       Claim("the block fails verification", peer, "wrongBytes"),
     ],
-    "CANCEL (5) and PRIORITIZE (9)": [
+    "CANCEL (5)": [
       Claim("CANCEL of a block that", serving, "cancel"),
-      Claim("CANCEL of a block that", fetching, "lateAnswer"),
+      Claim("CANCEL of a block that", fetching, "late"),
       Claim("CANCEL of a queued request", serving, "cancel"),
       Claim("no such request", exchange, "stray"),
       Claim("no such request", origin, "notAPeer"),
@@ -114,9 +105,9 @@ import Testing
       Claim("no reply", links, "timeout"),
     ],
     "STATUS (6)": [
-      Claim("no data for 250 ms", watching, "silent"),
-      Claim("no progress for 900 ms", watching, "frozen"),
-      Claim("progress increases, but no block", watching, "promises"),
+      Claim("no data for two thirds", fetching, "timeouts"),
+      Claim("no progress for three", fetching, "timeouts"),
+      Claim("a reader has waited", fetching, "timeouts"),
     ],
     "SYNC (7)": [
       Claim("malformed request", exchange, "undecodable"),
@@ -128,14 +119,7 @@ import Testing
     ],
     "REPORT_CORRUPT (8)": [
       Claim("sent to a peer", exchange, "undecodable"),
-      Claim("no reply", fetching, "wrong"),
-    ],
-    "DEADLOCK_PROBE (10)": [
-      Claim("the callee is not waiting", chasing, "notWanted"),
-      Claim("the callee is not waiting", exchange, "stray"),
-      Claim("the initiator's ID is higher", chasing, "passedOn"),
-      Claim("the same initiator's probe arrived", chasing, "passedOn"),
-      Claim("the callee is the initiator", chasing, "circle"),
+      Claim("no reply", fetching, "skipped"),
     ],
     "REPORT (11)": [
       Claim("sent to a peer", exchange, "undecodable"),

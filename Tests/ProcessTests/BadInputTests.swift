@@ -250,13 +250,12 @@ extension ProcessTests {
           (.FETCH, RawClient.take(handle, change: change).xdr),
           (
             .LOCATE,
-            LOCATE1args(file: file, chunk: 0, wanted: 15, isDemand: true, excluded: [1, 2]).xdr
+            LOCATE1args(file: file, index: 0, excluded: [1, 2]).xdr
           ),
           (.CANCEL, CANCEL1args(file: file, index: 1).xdr),
-          (.PRIORITIZE, CANCEL1args(file: file, index: 1).xdr),
-          (.DEADLOCK_PROBE, DEADLOCK_PROBE1args(file: file, index: 1, initiator: 1).xdr),
           (.STATUS, ByteBuffer()),
           (.TRUST, TRUST1args().xdr),
+          (.FETCH_RANGE, FETCH_RANGE1args(file: file, index: 2, range: 1..<100).xdr),
           (.RENEW, JOIN1args(request: try NodeKey().signingRequest()).xdr),
           (.SYNC, SYNC1(message: ByteBuffer(repeating: 1, count: 40)).xdr),
           (.REPORT_CORRUPT, REPORT_CORRUPT1args(member: 5).xdr),
@@ -357,7 +356,7 @@ extension ProcessTests {
         try expect(.progMismatch(low: 4, high: 4)) { $0.vers = .max }
         try expect(.procUnavail) { $0.proc = 2 }
         if target == .mds {
-          try expect(.progMismatch(low: 3, high: 3)) {
+          try expect(.progMismatch(low: 4, high: 4)) {
             $0.prog = BlockProtocol.program
             $0.vers = 1
           }

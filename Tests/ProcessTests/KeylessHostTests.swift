@@ -150,7 +150,11 @@ extension ProcessTests {
         )
       }
       let bytes = try await cluster.stranger.inside {
-        try PeerReader(cluster, owner: "reader").read()
+        let reader = try PeerReader(cluster, owner: "reader")
+        // The first READ transfers a range, and the second the whole block.
+        let start = try reader.read()
+        _ = try reader.read(count: 256 << 10)
+        return start
       }
       for capture in captures { #expect(try await capture.stop().dropped == 0) }
       let traffic = try captures.map { try Data(contentsOf: URL(filePath: $0.path)) }

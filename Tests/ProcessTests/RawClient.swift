@@ -238,7 +238,7 @@ final class RawClient {
   static func take(_ handle: NfsFh4, change: Changeid4) -> FETCH1args {
     FETCH1args(
       file: BlockFile1(fh: handle, change: change, size: 1 << 20, blockBytes: 262_144), index: 1,
-      flags: [.DEMAND, .NO_REDIRECT], excluded: [5])
+      isDemand: true, rank: 0, excluded: [5])
   }
 
   /// Fetches the second block of a file.

@@ -23,25 +23,25 @@ extension Fixture {
   func arguments() {
     expectWire(
       FETCH1args(
-        file: Fixture.blockFile, index: 7, flags: [.DEMAND, .ASSIGNED], waiting: 3,
-        excluded: [0x5_0000_0006]),
-      Fixture.blockFileWords + [7, 5, 3, 1, 5, 6, 1, 0],
+        file: Fixture.blockFile, index: 7, isDemand: true, rank: 3, excluded: [0x5_0000_0006]),
+      Fixture.blockFileWords + [7, 1, 1, 3, 1, 5, 6, 0],
       [
         Corruption(0, 0x81, .tooLong(claimed: 0x81, limit: 128)),
-        Corruption(11, 0x11, .tooLong(claimed: 0x11, limit: 16)),
-        Corruption(11, 0xffff_ffff, .tooLong(claimed: 0xffff_ffff, limit: 16)),
+        Corruption(12, 0x11, .tooLong(claimed: 0x11, limit: 16)),
+        Corruption(12, 0xffff_ffff, .tooLong(claimed: 0xffff_ffff, limit: 16)),
       ])
   }
 
   @Test("a request can name several blocks and the digests of cached copies")
   func held() {
-    var arguments = FETCH1args(file: Fixture.blockFile, index: 7, flags: .DEMAND)
+    var arguments = FETCH1args(file: Fixture.blockFile, index: 7, isDemand: false, rank: 0)
     (arguments.count, arguments.held) = (3, Self.manifest.digests)
-    let words: [UInt32] = [7, 1, 0, 0, 3, 2]
+    let words: [UInt32] = [7, 3, 0, 0, 0, 2]
     expectWire(
       arguments, Fixture.blockFileWords + words + Self.signatureWords,
       [
-        Corruption(12, 0, .badValue("a request for no blocks")),
+        Corruption(9, 0, .badValue("an invalid block count")),
+        Corruption(9, 0xffff_fff9, .badValue("an invalid block count")),
         Corruption(13, 9, .tooLong(claimed: 9, limit: 8)),
       ])
   }
@@ -49,7 +49,7 @@ extension Fixture {
   @Test("a block matches the protocol's XDR definition")
   func block() {
     let words: [[UInt32]] = [
-      [0, 1, 7, 1, 5, 6, 2], Self.signatureWords, Self.signatureWords,
+      [0, 7, 1, 5, 6, 2], Self.signatureWords, Self.signatureWords,
       [5, 0x0102_0304, 0x0500_0000],
     ]
     expectWire(
@@ -60,16 +60,15 @@ extension Fixture {
       Array(words.joined()),
       [
         Corruption(0, 7, .badEnumeration(type: "fetch1_status", value: 7)),
-        Corruption(1, 0, .badValue("a block count other than 1")),
-        Corruption(4, 0x0010_0001, .tooLong(claimed: 0x0010_0001, limit: 1_048_576)),
-        Corruption(6, 9, .tooLong(claimed: 9, limit: 8)),
-        Corruption(39, 0x0011_0001, .tooLong(claimed: 0x0011_0001, limit: 1_114_112)),
+        Corruption(3, 0x0010_0001, .tooLong(claimed: 0x0010_0001, limit: 1_048_576)),
+        Corruption(5, 9, .tooLong(claimed: 9, limit: 8)),
+        Corruption(38, 0x0011_0001, .tooLong(claimed: 0x0011_0001, limit: 1_114_112)),
       ])
   }
 
-  @Test("other results contain only a status, and a redirect adds a member ID")
+  @Test("other results contain only a status, and a redirect adds a parent and a rank")
   func otherAnswers() {
-    expectWire(FETCH1res.elsewhere(member: 0x1_0000_0002), [1, 1, 2])
+    expectWire(FETCH1res.elsewhere(member: 0x1_0000_0002, rank: 9), [1, 1, 2, 9])
     expectWire(FETCH1res.missing, [2])
     expectWire(FETCH1res.busy, [3])
     expectWire(FETCH1res.gone, [4])

@@ -3,24 +3,16 @@ import NIOCore
 import Testing
 
 @Suite struct MemberCallTests {
-  @Test("the arguments of CANCEL and PRIORITIZE match the protocol's XDR definition")
+  @Test("the arguments of CANCEL match the protocol's XDR definition")
   func cancel() {
     expectWire(
       CANCEL1args(file: Fixture.blockFile, index: 7), Fixture.blockFileWords + [7],
       [Corruption(0, 0x81, .tooLong(claimed: 0x81, limit: 128))])
   }
 
-  @Test("the arguments of DEADLOCK_PROBE match the protocol's XDR definition")
-  func deadlockProbe() {
-    expectWire(
-      DEADLOCK_PROBE1args(file: Fixture.blockFile, index: 7, initiator: 0x1_0000_0002),
-      Fixture.blockFileWords + [7, 1, 2],
-      [Corruption(0, 0x81, .tooLong(claimed: 0x81, limit: 128))])
-  }
-
-  @Test("a STATUS result contains the progress counter")
+  @Test("a STATUS result says whether the caller's requests are queued")
   func status() {
-    expectWire(STATUS1res(progress: 0x1_0000_0002), [1, 2])
+    expectWire(STATUS1res(isQueued: true), [1], [Corruption(0, 2, .badBoolean(2))])
   }
 
   @Test("SYNC carries a message of at most 64 KiB")

@@ -37,7 +37,7 @@ import Testing
   func unknown() async throws {
     try await withCallee { port in
       let connection = try await TestMember.connect(port)
-      await expect(.progMismatch(low: 3, high: 3)) {
+      await expect(.progMismatch(low: 4, high: 4)) {
         try await connection.callBlocks(0, version: 2)
       }
       await expect(.procUnavail) { try await connection.callBlocks(99) }
@@ -55,7 +55,7 @@ import Testing
       ]
       for (credentials, use) in callers {
         let connection = try await TestMember.connect(port, as: credentials, use: use)
-        for procedure: UInt32 in 3...15 {
+        for procedure: UInt32 in 3...15 where procedure != 9 && procedure != 10 {
           await expect(.authError(.AUTH_TOOWEAK)) { try await connection.callBlocks(procedure) }
         }
         connection.close()

@@ -1,12 +1,16 @@
 import BlockCache
 import ClusterNode
+import ClusterRPC
 import ClusterWire
 import NFSServer
 import NFSState
 import NIOCore
+import NIOPosix
+import NodeIdentity
 import RPC
 import Support
 import Swarm
+import TestPKI
 import Testing
 
 @testable import PeerServer
@@ -70,7 +74,7 @@ import Testing
       }
       #expect(running.exchange.state.withLock { $0.verifier?.signatureCount } == 1)
       let member = try await TestMember(port: running.port)
-      let take = FETCH1args(file: named(running.file), index: 1, flags: [])
+      let take = FETCH1args(file: named(running.file), index: 1, isDemand: false)
       #expect(try await FETCH1res(xdr: member.call(.FETCH, take.xdr)) == .block(blocks[1]))
       member.connection.close()
     }
@@ -120,7 +124,7 @@ import Testing
       let key = running.key(0)
       running.exchange.state.withLock { _ = $0.holdings.insert(key) }
       let member = try await TestMember(port: running.port)
-      let take = FETCH1args(file: named(running.file), index: 0, flags: .DEMAND)
+      let take = FETCH1args(file: named(running.file), index: 0, isDemand: true)
       #expect(try await FETCH1res(xdr: member.call(.FETCH, take.xdr)) == .missing)
       #expect(running.exchange.state.withLock { !$0.holdings.contains(key) })
       member.connection.close()
@@ -135,16 +139,14 @@ import Testing
       let nonsense = ByteBuffer(integer: UInt32.max)
       let calls: [(BlockProtocol.Procedure, ByteBuffer)] = [
         (.LOCATE, nonsense), (.FETCH, nonsense), (.CANCEL, nonsense), (.STATUS, nonsense),
-        (.SYNC, nonsense), (.PRIORITIZE, nonsense), (.DEADLOCK_PROBE, nonsense),
+        (.SYNC, nonsense),
         (.SYNC, SYNC1(message: ByteBuffer(string: "nonsense")).xdr),
         (
           .LOCATE,
-          LOCATE1args(file: absurd, chunk: 0, wanted: 1, isDemand: true, excluded: []).xdr
+          LOCATE1args(file: absurd, index: 0).xdr
         ),
-        (.FETCH, FETCH1args(file: absurd, index: 0, flags: []).xdr),
+        (.FETCH, FETCH1args(file: named(running.file), index: 3, count: 2, isDemand: false).xdr),
         (.CANCEL, CANCEL1args(file: absurd, index: 0).xdr),
-        (.PRIORITIZE, CANCEL1args(file: absurd, index: 0).xdr),
-        (.DEADLOCK_PROBE, DEADLOCK_PROBE1args(file: absurd, index: 0, initiator: 1).xdr),
         (.REPORT_CORRUPT, REPORT_CORRUPT1args(member: 5).xdr),
         (.REPORT, REPORT1(json: ByteBuffer()).xdr),
         (.KEEP, KEEP1args(rules: 0, files: []).xdr),
@@ -154,21 +156,19 @@ import Testing
           try await member.call(procedure, body)
         }
       }
+      let fetch = FETCH1args(file: absurd, index: 0, isDemand: false)
+      #expect(try await FETCH1res(xdr: member.call(.FETCH, fetch.xdr)) == .refused)
       member.connection.close()
     }
   }
 
-  @Test(
-    "CANCEL, PRIORITIZE and DEADLOCK_PROBE for an unknown block succeed without effect")
+  @Test("CANCEL for an unknown block succeeds without effect")
   func stray() async throws {
     try await RunningExchange.with(Self.script()) { running in
       let member = try await TestMember(port: running.port)
       let wish = CANCEL1args(file: named(running.file), index: 0)
-      let deadlockProbe = DEADLOCK_PROBE1args(file: wish.file, index: 0, initiator: 77)
       #expect(try await member.call(.CANCEL, wish.xdr).readableBytes == 0)
-      #expect(try await member.call(.PRIORITIZE, wish.xdr).readableBytes == 0)
-      #expect(try await member.call(.DEADLOCK_PROBE, deadlockProbe.xdr).readableBytes == 0)
-      #expect(try await STATUS1res(xdr: member.call(.STATUS)).progress == 0)
+      #expect(try await STATUS1res(xdr: member.call(.STATUS)).isQueued == false)
       #expect(running.exchange.state.withLock { $0.exchange.wantedCount } == 0)
       member.connection.close()
     }
@@ -183,7 +183,7 @@ import Testing
       let member = try await TestMember(port: running.port)
       var file = named(running.file)
       file.size = 10
-      _ = try await member.call(.FETCH, FETCH1args(file: file, index: 0, flags: .ASSIGNED).xdr)
+      _ = try await member.call(.FETCH, FETCH1args(file: file, index: 0, isDemand: false).xdr)
       #expect(running.exchange.counters.corruptionReports.load(ordering: .relaxed) == 0)
       #expect(try await running.fetch(0).bytes.readableBytes == 65_536)
       member.connection.close()
@@ -198,11 +198,9 @@ import Testing
       let member = try await TestMember(port: running.port)
       let file = named(running.file)
       let calls: [(BlockProtocol.Procedure, ByteBuffer)] = [
-        (.LOCATE, LOCATE1args(file: file, chunk: 0, wanted: 3, isDemand: true, excluded: [2]).xdr),
-        (.FETCH, FETCH1args(file: file, index: 1, flags: [.ASSIGNED, .DEMAND], excluded: [2]).xdr),
+        (.LOCATE, LOCATE1args(file: file, index: 0, excluded: [2]).xdr),
+        (.FETCH, FETCH1args(file: file, index: 1, isDemand: true, excluded: [2]).xdr),
         (.CANCEL, CANCEL1args(file: file, index: 1).xdr),
-        (.PRIORITIZE, CANCEL1args(file: file, index: 1).xdr),
-        (.DEADLOCK_PROBE, DEADLOCK_PROBE1args(file: file, index: 1, initiator: 1).xdr),
       ]
       for (procedure, body) in calls {
         for place in stride(from: body.readerIndex, to: body.writerIndex, by: 4) {
@@ -224,23 +222,31 @@ import Testing
     }
   }
 
-  @Test("a fetch in flight can still be cancelled after 70,000 other files, which are released")
-  func wantedFileSurvives() async throws {
-    try await RunningExchange.with(Self.script()) { running in
-      let exchange = running.exchange
-      let wanted = ExchangedFile(running.file, blockBytes: RunningExchange.blockBytes)
-      exchange.state.withLock { state in
-        // The directives are not carried out, so the block stays in flight.
-        state.files.insert(wanted)
-        _ = state.exchange.want([0], of: wanted, isDemand: true, now: .zero, random: &state.random)
-        for number: UInt64 in 1...70_000 {
-          state.files.insert(
-            ExchangedFile(version: key(number).version, handle: [], size: 1, blockBytes: 65_536))
-        }
+  @Test("a parent fetches a chunk with one call and forwards each block")
+  func several() async throws {
+    var script = Self.script()
+    script.content = (0..<250_000).map { UInt8(truncatingIfNeeded: $0 / 100) }
+    try await RunningExchange.with(script) { running in
+      let links = BlockLinks(
+        own: 5, security: TestPKI.shared.credentials(id: 5),
+        group: MultiThreadedEventLoopGroup.singleton, logger: quiet)
+      defer { links.close() }
+      links.setAddress(1, ("127.0.0.1", running.port))
+      let arguments = FETCH1args(file: named(running.file), index: 0, count: 4, isDemand: false)
+      let (replies, sink) = AsyncStream.makeStream(of: (Int, ByteBuffer?).self)
+      links.call(1, .FETCH, arguments, replyCount: 4, timeout: .seconds(30)) { offset, result in
+        _ = sink.yield((offset, try? result.get()))
       }
-      for second in 1...3 { exchange.expire(now: .seconds(second)) }
-      #expect(exchange.state.withLock { $0.files[wanted.version]?.handle } == wanted.handle)
-      #expect(exchange.state.withLock { $0.files.count } == 1)
+      let verifier = try #require(running.exchange.state.withLock { $0.verifier })
+      var parts = [[UInt8]](repeating: [], count: 4)
+      for await (offset, body) in replies.prefix(4) {
+        guard case .block(let block) = try FETCH1res(xdr: body ?? ByteBuffer()),
+          let (_, plain) = verifier.open(block, as: running.key(UInt32(offset)))
+        else { continue }
+        parts[offset] = Array(plain.readableBytesView)
+      }
+      #expect(Array(parts.joined()) == script.content)
+      #expect(running.server.seen.withLock { $0.fetchCount } == 1)
     }
   }
 }

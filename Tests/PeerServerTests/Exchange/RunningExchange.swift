@@ -1,3 +1,4 @@
+import ClusterWire
 import Contents
 import NFSServer
 import NFSState
@@ -44,7 +45,8 @@ struct RunningExchange {
       egressBytesPerSecond: nil, policy: Policy(), store: store,
       memory: MemoryShards(limitBytes: 1 << 20), threads: threads, loop: group.any(),
       counters: PeerCounters(), logger: quiet, onVersionGone: { _ in })
-    exchange.state.withLock { $0.exchange.change(patient) }
+    // A busy test machine must not cause failovers.
+    exchange.state.withLock { $0.exchange.settings.hedgeAfter = .seconds(60) }
     exchange.setSigningKey(server.signingKey)
     let export = FileID(hashing: ScriptedMetadataServer.handle.bytes).export
     exchange.cacheableExports.withLock { $0 = [export] }
@@ -61,17 +63,6 @@ struct RunningExchange {
     try await group.shutdownGracefully()
   }
 
-  /// Settings with long timeouts, so that a busy test machine does not cause failovers.
-  private static var patient: Exchange.Settings {
-    var settings = Exchange.Settings()
-    let limits: [WritableKeyPath<Exchange.Settings, Duration>] = [
-      \.statusAfter, \.stallAfter, \.timeoutLimit, \.hedgeAfter, \.noProgressTimeout, \.locateAfter,
-      \.locateLimit, \.originFallbackDelay, \.originFallbackLimit,
-    ]
-    for limit in limits { settings[keyPath: limit] = .seconds(60) }
-    return settings
-  }
-
   /// The only file of the scripted MDS.
   var file: BlockFile {
     let script = server.script.withLock { $0 }
@@ -85,12 +76,14 @@ struct RunningExchange {
   /// Fetches a block on demand.
   func fetch(_ index: UInt32) async throws -> LoadedBlock {
     try await withCheckedContinuation { done in
-      exchange.fetch(index, of: file, isDemand: true) { done.resume(returning: $0) }
+      exchange.fetch([index], of: file, isDemand: true) { done.resume(returning: $1) }
     }.get()
   }
 
   /// Adds another member that advertises the block `key`.
   func meet(_ member: ScriptedMetadataServer, as id: MemberID, holding key: BlockKey) async throws {
+    // A tracker that holds the block assigns itself.
+    member.script.withLock { $0.locateReply = .parent(member: id, rank: 1) }
     // The listener runs until the event loop group shuts down.
     _ = try await member.listen(on: group, as: TestPKI.shared.credentials(id: id))
     exchange.links.setAddress(id, ("127.0.0.1", member.port))

@@ -30,6 +30,8 @@ final class ScriptedMetadataServer: RPCService {
     var content: [UInt8] = []
     var change: UInt64 = 1
     var leaseSeconds: UInt32 = 30
+    /// The reply to FETCH_RANGE, or nil for the requested bytes.
+    var rangeReply: FETCH_RANGE1res?
     /// The status of PROXY_OPEN.
     var proxyOpenStatus = Nfsstat4.NFS4_OK
     /// While true, replies to PROXY_OPEN are held back.
@@ -44,6 +46,7 @@ final class ScriptedMetadataServer: RPCService {
     var isStockServer = false
     /// The reply to FETCH, if it is not to be the block.
     var takeAnswer: FETCH1res?
+    var locateReply = LOCATE1res.nobody
     /// The high halves of the IDs of files that peers may not cache.
     var forbidden: Set<UInt64> = []
     /// The number of initial KEEP calls to reject.
@@ -65,6 +68,8 @@ final class ScriptedMetadataServer: RPCService {
     var unregistrations = 0
     var proxyOpens: [PROXY_OPEN4args] = []
     var blocks: [UInt32] = []
+    /// The number of FETCH calls.
+    var fetchCount = 0
     var delegReturns: [Stateid4] = []
     var connections: [ConnectionID: RPCConnection] = [:]
     var peer: Clientid4?
@@ -338,19 +343,30 @@ extension ScriptedMetadataServer: MemberCallHandler {
   func received(_ call: MemberCall) {
     switch call.procedure {
     case .FETCH:
-      guard let arguments = try? FETCH1args(xdr: call.body) else { return call.refuse() }
-      let answer = taken(arguments)
-      guard case .block(let block) = answer else { return call.reply(answer) }
-      call.reply(FETCH1res.block(call.needed(of: block)))
-    case .LOCATE: call.reply(LOCATE1res.nobody)
-    case .STATUS: call.reply(STATUS1res(progress: 0))
+      guard var arguments = try? FETCH1args(xdr: call.body) else { return call.refuse() }
+      seen.withLock { $0.fetchCount += 1 }
+      for part in call.split(Int(arguments.count)) {
+        switch taken(arguments) {
+        case .block(let block): part.reply(FETCH1res.block(part.needed(of: block)))
+        case let refusal: part.reply(refusal)
+        }
+        arguments.index += 1
+      }
+    case .LOCATE: call.reply(script.withLock { $0.locateReply })
+    case .STATUS: call.reply(STATUS1res(isQueued: false))
     case .REPORT_CORRUPT:
       if let arguments = try? REPORT_CORRUPT1args(xdr: call.body) {
         seen.withLock { $0.reportedCorrupt.append(arguments.member) }
       }
       call.reply([])
-    case .CANCEL, .PRIORITIZE, .DEADLOCK_PROBE: call.reply([])
+    case .CANCEL: call.reply([])
     case .KEEP: kept(call)
+    case .FETCH_RANGE:
+      guard let arguments = try? FETCH_RANGE1args(xdr: call.body) else { return call.refuse() }
+      let (content, reply) = script.withLock { ($0.content, $0.rangeReply) }
+      let start = Int(arguments.index * arguments.file.blockBytes) + arguments.range.lowerBound
+      let bytes = ByteBuffer(bytes: content.dropFirst(start).prefix(arguments.range.count))
+      call.reply(reply ?? FETCH_RANGE1res.data(bytes))
     case .TRUST:
       // Nothing changes, so a call that waits for the next version gets no reply.
       guard (try? TRUST1args(xdr: call.body))?.version == 0 else { return }
