@@ -44,6 +44,7 @@ cache:
   # cache. Default 256KiB.
   block_bytes: 256KiB
   # The size of the memory cache for decompressed blocks, in bytes. It serves small random reads.
+  # While the disk is behind, blocks that wait to be written take up to half of it.
   # The process also needs 64 MiB for blocks in transit, and memory for the indexes of its disk
   # cache and of other peers' contents. Default 256MiB.
   memory_bytes: 256MiB
@@ -83,16 +84,16 @@ placement:
   # rack (1 to 256). Lower values reach the last rack sooner but reduce throughput. With 16, a
   # rack of 40 feeds three racks. Use 256 if uplinks are no faster than a node's link. Default 16.
   turn_length: 16
-  # The number of blocks that a peer uploads concurrently, not counting stalled uploads: 1 to 64.
+  # The number of blocks on a peer's link at one time, not counting stalled uploads: 1 to 64.
   # Too few leave the link idle; too many delay blocks that readers are waiting for. Default 4.
   upload_slots: 4
   # How many of these slots one peer may use, so that a slow one cannot block the rest. Default 2.
   upload_slots_per_member: 2
   # How many of these slots all peers in other racks may use together. Default 1.
   upload_slots_far: 1
-  # How long a source may be unresponsive before a block that a reader is waiting for is also
-  # requested from a second source: 10ms to 60s. Lower values cause more duplicate transfers.
-  # Default 300ms.
+  # The least time for which a source may be unresponsive before its blocks are requested
+  # elsewhere: 10ms to 60s. The timeout grows with the source's reply time. Lower values cause more
+  # duplicate transfers. Default 300ms.
   hedge_after: 300ms
   # A source is abandoned if its link is this many times slower than most others: 2 to 64. Lower
   # values limit the harm of a slow peer; higher values cause fewer repeated requests. Default 4.
@@ -101,7 +102,7 @@ placement:
   # it (0ms to 60s). This affects only clients that have no peer on their own node. Lower values
   # relieve busy peers sooner; higher values cache fewer blocks twice. Default 100ms.
   client_hysteresis: 100ms
-  # The number of blocks that the metadata server uploads concurrently, not counting stalled
+  # The number of blocks on the metadata server's link at one time, not counting stalled
   # uploads (1 to 256). Default 6.
   origin_slots: 6
   # How many of these slots one peer may use. Default 3.

@@ -69,9 +69,7 @@ extension Observation {
     for decision in decisions.prefix(8) {
       let others = decision.candidates.map { "\($0.name) \(Quantity.ratio($0.seconds))" }
         .joined(separator: ", ")
-      let reason =
-        decision.rule == "ring"
-        ? "previous reader of the file, with no downloader yet" : "lowest cost"
+      let reason = decision.rule == "chain" ? "previous reader in the chain" : "lowest cost"
       let blocks = "\(decision.file ?? "a file"), from block \(decision.block)"
       lines.append(
         TextTable.printable(
