@@ -88,6 +88,9 @@ struct StormOptions: ParsableArguments {
       "A setting for the peers, such as cache.block_bytes=128KiB.", valueName: "key=value"))
   var configPeer: [ConfigurationLine] = []
 
+  @Option(help: "The p2pnfsd of another build, to run instead of this build's.")
+  var daemon: String?
+
   @Option(help: "Fail if no reader makes progress for this many seconds.")
   var stallTimeout = 60
 

@@ -1,4 +1,3 @@
-import AdminAPI
 import Benchmarks
 import Foundation
 import Lab
@@ -17,6 +16,9 @@ final class StormPeer: Sendable {
     /// The daemon's CPU time at the last sample. It cannot be read after the daemon is killed.
     var cpuSeconds = 0.0
     var counters: [String: Int] = [:]
+    var memoryTierBytes: Int?
+    var idleBytes: Int?
+    var peakBytes = 0
   }
 
   /// The peer number, starting at 1.
@@ -54,12 +56,19 @@ final class StormPeer: Sendable {
   var startSeconds: Double { state.withLock { $0.startSeconds } }
 
   /// Starts the peer.
-  func join(_ configuration: StormConfiguration) async throws {
+  /// - Parameter program: the `p2pnfsd` of another build, or nil for this build's.
+  func join(_ configuration: StormConfiguration, program: String?) async throws {
     try FileManager.default.createDirectory(
       atPath: configuration.cachePath(peerConfiguration), withIntermediateDirectories: true)
+    let tree = configuration.peer(peerConfiguration)
     let daemon = try await Daemon.start(
-      name, on: node, configuration: configuration.peer(peerConfiguration).yaml, prefix: prefix)
-    state.withLock { $0.daemon = daemon }
+      name, on: node, configuration: tree.yaml, program: program, prefix: prefix)
+    let idleBytes = ServerProcess(pid: daemon.pid).residentBytes
+    state.withLock { state in
+      state.daemon = daemon
+      state.idleBytes = idleBytes
+      state.memoryTierBytes = tree.text("cache.memory_bytes").flatMap { Text.byteCount($0) }
+    }
   }
 
   /// Starts the reader, which mounts and waits.
@@ -124,6 +133,8 @@ final class StormPeer: Sendable {
     guard let daemon else { return }
     let cpuSeconds = Self.cpuSeconds(of: daemon)
     if cpuSeconds > 0 { state.withLock { $0.cpuSeconds = cpuSeconds } }
+    let peakBytes = ServerProcess(pid: daemon.pid).peakBytes
+    state.withLock { $0.peakBytes = max($0.peakBytes, peakBytes) }
     guard daemon.isRunning, fate != .stopped else { return }
     let counters = await Self.counters(of: daemon)
     state.withLock { $0.counters = counters }
@@ -132,19 +143,24 @@ final class StormPeer: Sendable {
   func measurement(interface: InterfaceTable.Counters) -> StormMeasurement.Peer {
     let result = result
     return state.withLock { state in
-      StormMeasurement.Peer(
+      var peer = StormMeasurement.Peer(
         name: name, rack: rack, linkRate: rate.bitsPerSecond, fate: fate,
         startSeconds: state.startSeconds, reader: result, interface: interface,
         counters: Self.difference(state.counters, state.baseline),
         cpuSeconds: max(0, state.cpuSeconds - state.baselineCPUSeconds))
+      peer.idleBytes = state.idleBytes
+      if let tierBytes = state.memoryTierBytes, state.peakBytes > 0 {
+        peer.overheadBytes = max(0, state.peakBytes - tierBytes)
+      }
+      return peer
     }
   }
 
+  /// The part of the status document that all builds share.
+  private struct Status: Decodable { var counters: [String: Int] }
+
   static func counters(of daemon: Daemon) async -> [String: Int] {
-    guard let json = try? await daemon.get("/v1/status"),
-      let document = try? StatusDocument(json: json)
-    else { return [:] }
-    return document.counters
+    (try? await daemon.status(as: Status.self))?.counters ?? [:]
   }
 
   static func difference(_ later: [String: Int], _ earlier: [String: Int]) -> [String: Int] {

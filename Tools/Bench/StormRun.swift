@@ -76,7 +76,7 @@ struct StormRun {
       mdsLines: options.configMds,
       peerLines: options.configPeer)
     progress.note("Starting the metadata server")
-    let mds = try await startMDS(configuration, on: mdsNode)
+    let mds = try await startMDS(configuration, on: mdsNode, program: options.daemon)
     let run = StormRun(
       options: options, setup: setup(options, manifest, blockBytes: blockBytes),
       topology: topology, mdsNode: mdsNode, mds: mds, peers: peers, configuration: configuration,
@@ -120,8 +120,8 @@ struct StormRun {
       seed: options.seed, faults: options.faults)
   }
 
-  private static func startMDS(
-    _ configuration: StormConfiguration, on node: Node
+  static func startMDS(
+    _ configuration: StormConfiguration, on node: Node, program: String?
   ) async throws -> Daemon {
     try FileManager.default.createDirectory(
       atPath: configuration.mdsStatePath, withIntermediateDirectories: true)
@@ -132,14 +132,15 @@ struct StormRun {
         atPath: configuration.keyPath, contents: Data((key.base64EncodedString() + "\n").utf8),
         attributes: [.posixPermissions: 0o600])
     else { throw LabError("\(configuration.keyPath) cannot be written") }
-    return try await Daemon.start("mds", on: node, configuration: configuration.mds.yaml)
+    return try await Daemon.start(
+      "mds", on: node, configuration: configuration.mds.yaml, program: program)
   }
 
   // MARK: Joining
 
   /// Starts peers, a few at a time, and waits until they have registered with the MDS.
   private func join(_ joining: [StormPeer]) async throws {
-    try await Self.forEach(joining) { try await $0.join(configuration) }
+    try await Self.forEach(joining) { try await $0.join(configuration, program: options.daemon) }
     let names = Set(joining.map { "\($0.node.address):2049" })
     let end = ContinuousClock.now + .seconds(60)
     while try await !names.isSubset(of: registered()) {

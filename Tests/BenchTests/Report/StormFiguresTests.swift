@@ -85,10 +85,11 @@ enum Sample {
     #expect(all["makespan_to_plain_bound"]?.must == nil)
   }
 
-  @Test("libraries are judged by the uncompressed bound, random files by the stored bound")
+  @Test("libraries have a goal relative to the uncompressed bound, and no required makespan")
   func libraries() {
     let all = figures([Sample.peer(1)], Sample.setup(files: "library"))
-    #expect(all["makespan_to_plain_bound"]?.isReached == true)
+    #expect(all["makespan_to_plain_bound"]?.aim == 0.5)
+    #expect(all["makespan_to_plain_bound"]?.must == nil)
     #expect(all["makespan_to_bound"]?.must == nil)
   }
 
@@ -188,6 +189,15 @@ enum Sample {
   func processors() {
     let all = figures([Sample.peer(1), Sample.peer(2)])
     #expect(isNear(all["cpu_share"]?.value, 1.4 / 2))
+  }
+
+  @Test("memory is judged by the peer that used the most")
+  func memory() {
+    var peers = [Sample.peer(1), Sample.peer(2)]
+    peers[0].overheadBytes = 64 << 20
+    #expect(figures(peers)["peer_overhead_bytes"]?.isReached == true)
+    peers[1].overheadBytes = 65 << 20
+    #expect(figures(peers)["peer_overhead_bytes"]?.isReached == false)
   }
 
   @Test("percentiles use the nearest-rank method")

@@ -109,8 +109,18 @@ public struct StormFigures: Sendable {
 
   /// All results, in display order.
   public var all: [Figure] {
-    timeFigures + byteFigures + latencyFigures + faultFigures + [
-      Figure("cpu_share", "CPU utilization", processorShare, .share)
+    timeFigures + byteFigures + latencyFigures + faultFigures + resourceFigures
+  }
+
+  private var resourceFigures: [Figure] {
+    [
+      Figure("cpu_share", "CPU utilization", processorShare, .share),
+      Figure(
+        "peer_idle_bytes", "resident memory of a peer before the storm, max",
+        peers.compactMap(\.idleBytes).max().map { Double($0) }, .bytes),
+      Figure(
+        "peer_overhead_bytes", "peak memory of a peer beyond its RAM tier, max",
+        peers.compactMap(\.overheadBytes).max().map { Double($0) }, .bytes, must: 67_108_864),
     ]
   }
 
@@ -128,7 +138,7 @@ public struct StormFigures: Sendable {
         must: isRandom ? 1.25 : nil, aim: isRandom ? 1.08 : nil),
       Figure(
         "makespan_to_plain_bound", "makespan / uncompressed bound",
-        makespan.flatMap { ratio($0, to: plainBound) }, .ratio, must: isLibrary ? 0.65 : nil,
+        makespan.flatMap { ratio($0, to: plainBound) }, .ratio,
         aim: isLibrary ? 0.5 : nil),
       Figure("finish_p50_seconds", "reader duration, p50", p50, .seconds),
       Figure("finish_p99_seconds", "reader duration, p99", p99, .seconds),

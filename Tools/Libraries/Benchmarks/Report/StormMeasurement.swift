@@ -29,9 +29,15 @@ public struct StormMeasurement: Codable, Equatable, Sendable {
     public var counters: [String: Int]
     /// The daemon's CPU time.
     public var cpuSeconds: Double
+    /// The daemon's resident memory when it became ready, including the program's code.
+    public var idleBytes: Int?
+    /// The daemon's peak resident memory minus `cache.memory_bytes`, and at least 0.
+    public var overheadBytes: Int?
 
     enum CodingKeys: String, CodingKey {
       case name, rack, fate, reader, interface, counters
+      case idleBytes = "idle_bytes"
+      case overheadBytes = "overhead_bytes"
       case linkRate = "link_rate"
       case startSeconds = "start_seconds"
       case cpuSeconds = "cpu_seconds"
