@@ -13,10 +13,14 @@ struct CompareCommand: AsyncParsableCommand {
     abstract: "Compare p2pnfs with nfs-ganesha and a C reference server under the same loads.",
     discussion: """
       Starts a metadata server, a peer, a minimal C server that only serves READs from memory, \
-      and nfs-ganesha if it is installed. All run on one network node and serve the same files. \
+      and nfs-ganesha. All run on one network node and serve the same files. \
       Each result is the median of several rounds in which the servers take turns. If a result is \
       worse than in --baseline by more than the noise of both reports, the regression is printed \
       and the exit status is 1.
+
+      The key "paths" selects a file that is read once straight from the MDS, through cold peers \
+      and from a peer's disk, next to a C chain that does the same work per byte. The key \
+      "storm-floor" selects such a chain of four peers.
       """)
 
   @Option(help: "Run only benchmarks whose key has this prefix. May be repeated.")
@@ -30,6 +34,12 @@ struct CompareCommand: AsyncParsableCommand {
 
   @Option(help: "Size of the file that is read, in MiB.")
   var megabytes = 64
+
+  @Option(help: "Size of the file for paths and storm-floor, in MiB.")
+  var pathMegabytes = 1024
+
+  @Option(help: "The p2pnfsd of another build, whose paths are measured in turn with this one's.")
+  var otherDaemon: String?
 
   @Option(help: "The size of the peer's memory cache of decompressed blocks.")
   var memory = "256MiB"
@@ -50,6 +60,7 @@ struct CompareCommand: AsyncParsableCommand {
         "--seconds: invalid value \(seconds), expected more than 0, at most 3600")
     }
     try check("megabytes", megabytes, 2...65536)
+    try check("path-megabytes", pathMegabytes, 2...65536)
   }
 
   func run() async throws {
@@ -129,12 +140,25 @@ struct CompareCommand: AsyncParsableCommand {
   private func measure(_ progress: ProgressLine) async throws -> ComparisonReport {
     await Network.removeLeftovers()
     let verifier = UInt64.random(in: 1...(.max))
-    let (figures, costs) = try await Network.temporary { network in
-      try await measure(on: network, verifier, progress)
+    var report = ComparisonReport(
+      coreCount: ProcessInfo.processInfo.activeProcessorCount, figures: [])
+    // These benchmarks start their own servers.
+    if only.isEmpty || !Set(only).isSubset(of: ["cold", "paths", "storm-floor"]) {
+      (report.figures, report.costs) = try await Network.temporary { network in
+        try await measure(on: network, verifier, progress)
+      }
     }
-    return ComparisonReport(
-      coreCount: ProcessInfo.processInfo.activeProcessorCount, figures: figures,
-      costs: costs + (try await coldCosts(verifier: verifier, progress)))
+    report.costs += try await coldCosts(verifier: verifier, progress)
+    guard isWanted("paths") || isWanted("storm-floor") else { return report }
+    try await Network.temporary { network in
+      let paths = try ComparePaths(
+        root: network.directory, megabytes: pathMegabytes, rounds: rounds, progress)
+      if isWanted("paths") {
+        try await paths.measure(other: otherDaemon, memory: memory, into: &report)
+      }
+      if isWanted("storm-floor") { report.details += try await paths.stormFloor() }
+    }
+    return report
   }
 
   private func measure(
@@ -143,7 +167,7 @@ struct CompareCommand: AsyncParsableCommand {
     var site = try await CompareSite.prepare(
       on: network, megabytes: megabytes, fileCount: 1024, memory: memory, progress)
     if site.ganesha == nil {
-      progress.note("nfs-ganesha is not installed; skipping its benchmarks")
+      progress.note("nfs-ganesha is not available; skipping it. Tools/bench downloads it")
     }
     // Computed, because some benchmarks restart the peer.
     var suite: CompareSuite { CompareSuite(site: site, seconds: seconds) }

@@ -13,7 +13,7 @@ struct CompareSite {
   let mds: Daemon
   private(set) var peer: Daemon
   let reference: Daemon
-  /// Nil if nfs-ganesha is not installed.
+  /// Nil if nfs-ganesha is not available.
   let ganesha: Daemon?
 
   private static let settlingSeconds = 4
@@ -133,16 +133,17 @@ struct CompareSite {
   }
 
   private static func startGanesha(_ node: Node) async throws -> Daemon? {
-    let programs = ["/usr/bin/ganesha.nfsd", "/usr/sbin/ganesha.nfsd"]
-    let program = programs.first { FileManager.default.isExecutableFile(atPath: $0) }
-    guard let program else { return nil }
+    guard let package = ProcessInfo.processInfo.environment["P2PNFS_GANESHA"] else { return nil }
+    let program = package + "/usr/bin/ganesha.nfsd"
     let folder = node.network.directory + "/ganesha"
     try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
     let configuration = """
       NFS_CORE_PARAM { Protocols = 4; NFS_Port = 2051; Bind_addr = \(node.address);
-        Enable_NLM = false; Enable_RQUOTA = false; }
+        Enable_NLM = false; Enable_RQUOTA = false; Plugins_Dir = "\(package)/plugins";
+        Allow_Set_Io_Flusher_Fail = true; }
       NFSV4 { Graceless = true; Minor_Versions = 1, 2; Delegations = false;
-        RecoveryBackend = fs; RecoveryRoot = "\(folder)"; }
+        RecoveryBackend = fs; RecoveryRoot = "\(folder)"; Only_Numeric_Owners = true; }
+      DIRECTORY_SERVICES { Idmapping_Active = false; }
       EXPORT { Export_Id = 1; Path = "\(root(node))"; Pseudo = "/\(exportPath)";
         Access_Type = RW; Squash = None; SecType = sys; FSAL { Name = VFS; } }
       LOG { Default_Log_Level = WARN; }
@@ -155,7 +156,7 @@ struct CompareSite {
       "ganesha", on: node,
       command: [
         "sh", "-c",
-        "echo ready role=ganesha nfs=\(node.address):2051; exec \(program) -F"
+        "echo ready role=ganesha nfs=\(node.address):2051; exec '\(program)' -F"
           + " -L \(folder)/log -f \(folder)/ganesha.conf -p \(folder)/pid",
       ])
     for _ in 0..<100 {
@@ -175,10 +176,11 @@ struct CompareSite {
 
   private func untilRegistered() async throws { try await Self.untilRegistered(peer, at: mds) }
 
-  static func untilRegistered(_ peer: Daemon, at mds: Daemon) async throws {
+  /// - Parameter count: the number of running peers, including `peer`.
+  static func untilRegistered(_ peer: Daemon, at mds: Daemon, count: Int = 1) async throws {
     for _ in 0..<300 {
       let status = try await mds.status(as: Registration.self)
-      if status.peers?.contains(where: { $0.state == "registered" }) == true { return }
+      if (status.peers ?? []).count(where: { $0.state == "registered" }) >= count { return }
       try await Task.sleep(for: .milliseconds(100))
     }
     throw LabError("the peer has not registered", logTail: peer.logTail)

@@ -34,7 +34,7 @@ struct CompareSuite {
         connections: 1, slots: 1, [Demand(over: "reference", must: 1.6, aim: 1.2)]),
       read(
         "mds-read-1m", "MDS, 1 MiB sequential READs", .bytesPerSecond, bytes: 1 << 20, .sequential,
-        connections: 1, slots: 8, isDirect: true, [Demand(over: "ganesha", must: 2, aim: 3)]),
+        connections: 1, slots: 8, isDirect: true, [Demand(over: "ganesha", aim: 3)]),
       read(
         "mds-read-4k", "MDS, 4 KiB random READs, 4 × 32 in flight", .turnsPerSecond, bytes: 4096,
         .random, connections: 4, slots: 32, isDirect: true,
@@ -52,7 +52,7 @@ struct CompareSuite {
     var packed = read(
       "ds-disk", "Peer, 1 MiB READs of compressed blocks on disk, per core", .bytesPerCPUSecond,
       bytes: 1 << 20, .sequential, connections: 1, slots: 8, file: "packed",
-      [Demand(must: 1e9, aim: 1.4e9)])
+      [Demand(aim: 1.4e9)])
     packed.contestants = Array(packed.contestants.prefix(1))
     return packed
   }

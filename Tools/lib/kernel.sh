@@ -1,4 +1,5 @@
-# Selects the User-Mode Linux kernel that guests boot. Needs common.sh.
+# Selects the User-Mode Linux kernel that guests boot, and extracts programs from other Debian
+# suites. Needs common.sh.
 
 # use_kernel VERSION: points LAB_KERNEL at Linux 6.1, 6.12, or the newest that Debian has.
 #
@@ -6,7 +7,7 @@
 # .build-kernels/VERSION, using this machine's Debian mirror. Nothing is installed.
 # Remove that folder to update "newest".
 use_kernel() {
-  local suite
+  local suite packages=(user-mode-linux)
   case $1 in
     6.1) suite=bookworm ;;
     6.12) suite=trixie ;;
@@ -15,22 +16,23 @@ use_kernel() {
   esac
   if [[ $(linux.uml --version) == "$1".* ]]; then unset LAB_KERNEL; return; fi
   export LAB_KERNEL=$repository/.build-kernels/$1
-  # The kernel contains the absolute path of its loader, so it stops working if the folder is moved.
-  [ -e "$LAB_KERNEL/extracted" ] && "$LAB_KERNEL/usr/bin/linux.uml" --version &>/dev/null ||
-    fetch_kernel "$suite" "$LAB_KERNEL"
-}
-
-# fetch_kernel SUITE ROOT: extracts user-mode-linux and its dependencies from a Debian suite.
-fetch_kernel() {
-  local suite=$1 root=$2 mirror package packages=(user-mode-linux)
   # Linux 6.1 has no RPC-with-TLS.
   [ "$suite" = bookworm ] || packages+=(ktls-utils)
+  # The kernel contains the absolute path of its loader, so it stops working if the folder is moved.
+  [ -e "$LAB_KERNEL/extracted" ] && "$LAB_KERNEL/usr/bin/linux.uml" --version &>/dev/null ||
+    fetch_program "$suite" "$LAB_KERNEL" usr/bin/linux.uml "${packages[@]}"
+}
+
+# fetch_program SUITE ROOT PROGRAM PACKAGE...: extracts packages and their libraries from a Debian
+# suite into ROOT, and makes ROOT/PROGRAM use those libraries.
+fetch_program() {
+  local suite=$1 root=$2 program=$3 mirror prefix package packages=("${@:4}")
   need_packages debian-archive-keyring patchelf
   # shellcheck disable=SC2016 # apt expands these.
   mirror=${DEBIAN_MIRROR:-$(
     apt-get indextargets --no-release-info --format '$(REPO_URI)' | grep -m 1 '/debian/$')} ||
     die "No Debian mirror is configured: set DEBIAN_MIRROR to the URL of one."
-  say "Downloading the kernel of Debian $suite"
+  say "Downloading ${packages[0]} of Debian $suite"
   rm -rf "$root"
   mkdir -p "$root"/apt/{lists,archives}/partial
   echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" \
@@ -42,16 +44,17 @@ fetch_kernel() {
     -o Dir::Etc::SourceList="$root/apt/sources.list" -o Dir::Etc::SourceParts=-)
   "${apt[@]}" update --error-on=any >&2 &&
     "${apt[@]}" install --download-only --no-install-recommends "${packages[@]}" >&2 ||
-    die "The kernel of Debian $suite cannot be downloaded from $mirror."
-  for package in "$root"/apt/archives/{user-mode-linux_,ktls-utils_,lib,zlib}*.deb; do
-    [ ! -e "$package" ] || dpkg-deb --extract "$package" "$root"
+    die "${packages[0]} of Debian $suite cannot be downloaded from $mirror."
+  for prefix in "${packages[@]/%/_}" lib zlib; do
+    for package in "$root/apt/archives/$prefix"*.deb; do
+      [ ! -e "$package" ] || dpkg-deb --extract "$package" "$root"
+    done
   done
   rm -rf "$root/apt"
-  # The kernel needs its own suite's C library. It executes itself again while booting, so the
-  # loader has to be named in the file and not on the command line.
+  # The program needs its own suite's C library. The kernel executes itself again while booting, so
+  # the loader has to be named in the file and not on the command line.
   local loader
   loader=$(find "$root" -type f -name 'ld-linux*.so*' -print -quit)
-  patchelf --set-interpreter "$loader" --force-rpath --set-rpath "${loader%/*}" \
-    "$root/usr/bin/linux.uml"
+  patchelf --set-interpreter "$loader" --force-rpath --set-rpath "${loader%/*}" "$root/$program"
   touch "$root/extracted"
 }

@@ -85,6 +85,20 @@ import Testing
     #expect(ComparisonReport(coreCount: 2, figures: [figure]).text.contains("missed"))
   }
 
+  @Test("a goal without a requirement is shown but cannot be missed")
+  func goalOnly() {
+    var report = Self.report(ours: [100], other: [100])
+    report.figures[0].demands = [.init(over: "other", aim: 7)]
+    #expect(report.text.contains("7.00") && !report.text.contains("missed"))
+  }
+
+  @Test("a single transfer has the same units as a load")
+  func transfer() {
+    let run = ComparedRun(byteCount: 2_000_000_000, seconds: 4, serverCPUSeconds: 6)
+    #expect(run.bytesPerSecond == 5e8)
+    #expect((2.999...3.001).contains(run.serverCPUSeconds))
+  }
+
   @Test("a report round-trips through JSON")
   func json() throws {
     let report = Self.report(ours: [1, 2], other: [3, 4])

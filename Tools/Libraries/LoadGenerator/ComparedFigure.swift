@@ -25,6 +25,15 @@ public struct ComparedRun: Codable, Hashable, Sendable {
     self.serverCPUSeconds = work > 0 ? serverCPUSeconds / work : 0
     self.peakBytes = peakBytes
   }
+
+  /// Creates the result of a single transfer. Latencies and memory are not measured and are 0.
+  /// - Parameter serverCPUSeconds: the total CPU time of all servers that took part.
+  public init(byteCount: Int, seconds: Double, serverCPUSeconds: Double) {
+    turnsPerSecond = 1 / seconds
+    bytesPerSecond = Double(byteCount) / seconds
+    (p50, p99, p999, peakBytes) = (0, 0, 0, 0)
+    self.serverCPUSeconds = serverCPUSeconds / Double(byteCount) * 1e9
+  }
 }
 
 /// The results of running the same load against several servers.
@@ -52,10 +61,13 @@ public struct ComparedFigure: Codable, Hashable, Sendable {
     public var other: String?
     /// The quantity to compare, or nil for the benchmark's own.
     public var measure: Measure?
-    public var must: Double
+    /// The required value, or nil if there is only a goal.
+    public var must: Double?
     public var aim: Double
 
-    public init(_ measure: Measure? = nil, over other: String? = nil, must: Double, aim: Double) {
+    public init(
+      _ measure: Measure? = nil, over other: String? = nil, must: Double? = nil, aim: Double
+    ) {
       self.measure = measure
       self.other = other
       self.must = must

@@ -30,6 +30,12 @@ public struct ServerProcess: Sendable {
   /// The current resident memory.
   public var residentBytes: Int { Self.bytes("VmRSS:", in: text("status")) ?? 0 }
 
+  /// The bytes that the process has read from and written to block devices.
+  public var diskBytes: (read: Int, written: Int) {
+    let io = text("io")
+    return (Self.number("read_bytes:", in: io) ?? 0, Self.number("write_bytes:", in: io) ?? 0)
+  }
+
   /// Resets the peak resident memory to the current value.
   public func resetPeak() {
     guard let file = fopen("/proc/\(pid)/clear_refs", "w") else { return }
@@ -38,9 +44,13 @@ public struct ServerProcess: Sendable {
   }
 
   static func bytes(_ key: String, in status: String) -> Int? {
-    for line in status.split(separator: "\n") where line.hasPrefix(key) {
+    number(key, in: status).map { $0 << 10 }
+  }
+
+  private static func number(_ key: String, in text: String) -> Int? {
+    for line in text.split(separator: "\n") where line.hasPrefix(key) {
       let words = line.split(whereSeparator: \.isWhitespace)
-      return words.count > 1 ? Int(words[1]).map { $0 << 10 } : nil
+      return words.count > 1 ? Int(words[1]) : nil
     }
     return nil
   }

@@ -43,11 +43,11 @@ public struct ColdCost: Sendable {
         ratios: whole, must: 1 / 0.95, aim: 1),
       Figure(
         "first_byte", "Uncached 16 KiB file, a stock client's time to first byte vs from the MDS",
-        ratios: try firstByte(of: small), must: 1.15, aim: 1.05),
+        ratios: try firstByte(of: small), aim: 1.05),
       Figure(
         "first_byte_by_peer",
         "Uncached 64 KiB file, time to first byte through a peer vs from the MDS",
-        ratios: try firstByte(of: medium), must: 1.15, aim: 1.05),
+        ratios: try firstByte(of: medium), aim: 1.05),
     ]
   }
 

@@ -10,6 +10,8 @@ public struct ComparisonReport: Codable, Hashable, Sendable {
   public var figures: [ComparedFigure]
   /// The results for memory use, idle clients and scaling.
   public var costs: [Figure]
+  /// Values that explain the results. They are not compared with a baseline.
+  public var details: [Figure] = []
 
   public init(coreCount: Int, figures: [ComparedFigure], costs: [Figure] = []) {
     self.coreCount = coreCount
@@ -37,7 +39,8 @@ public struct ComparisonReport: Codable, Hashable, Sendable {
         rows.append([index == 0 ? figure.title : "", server.name] + Self.cells(figure, server))
       }
     }
-    let costs = self.costs.isEmpty ? [] : [""] + Figure.table(self.costs)
+    let others = self.costs + details
+    let costs = others.isEmpty ? [] : [""] + Figure.table(others)
     return (TextTable.lines(rows) + [""] + TextTable.lines(demandRows) + costs).joined(
       separator: "\n")
   }
@@ -46,14 +49,14 @@ public struct ComparisonReport: Codable, Hashable, Sendable {
     _ figure: ComparedFigure, _ server: ComparedFigure.Server
   ) -> [String] {
     let latency = { (value: (ComparedRun) -> Double) in
-      Spread(server.runs.map(value)).map { Text.microseconds($0.median) } ?? ""
+      Spread(server.runs.map(value).filter { $0 > 0 }).map { Text.microseconds($0.median) } ?? ""
     }
     let cost =
       Spread(server.runs.map(\.serverCPUSeconds)).map { Text.fixed($0.median, digits: 2) } ?? ""
     let peak = server.runs.map(\.peakBytes).max() ?? 0
     return [
       Spread(figure.values(server)).map { figure.measure.text($0.median) } ?? "",
-      latency(\.p50), latency(\.p99), latency(\.p999), cost, Quantity.bytes(peak),
+      latency(\.p50), latency(\.p99), latency(\.p999), cost, peak > 0 ? Quantity.bytes(peak) : "",
     ]
   }
 
@@ -66,12 +69,13 @@ public struct ComparisonReport: Codable, Hashable, Sendable {
           demand.other == nil
             ? figure.measure.text(value) : Text.fixed(value, digits: 2)
         }
-        let isReached =
-          figure.isCost(demand) ? spread.median <= demand.must : spread.median >= demand.must
+        let verdict = demand.must.map { (must: Double) -> String in
+          (figure.isCost(demand) ? spread.median <= must : spread.median >= must) ? "ok" : "missed"
+        }
         rows.append([
           figure.title(of: demand), text(spread.median),
-          "\(Text.fixed(spread.noise * 100, digits: 0))%", text(demand.must), text(demand.aim),
-          isReached ? "ok" : "missed",
+          "\(Text.fixed(spread.noise * 100, digits: 0))%", demand.must.map(text) ?? "",
+          text(demand.aim), verdict ?? "",
         ])
       }
     }

@@ -1,0 +1,230 @@
+import Benchmarks
+import Foundation
+import Lab
+import LoadGenerator
+import Terminal
+
+/// A way in which a file reaches a client. Each fills the cache that the next one reads.
+enum DataPath: String, CaseIterable {
+  case direct, origin, peer, disk
+
+  var title: String {
+    switch self {
+    case .direct: "Straight from the MDS"
+    case .origin: "Cold peer, from the MDS"
+    case .peer: "Cold peer, from another peer"
+    case .disk: "Peer, from its own disk"
+    }
+  }
+
+  /// The goals relative to the C chain, and to commit 38b50a4 as the other build.
+  var demands: [ComparedFigure.Demand] {
+    let isCold = self == .origin || self == .peer
+    let speedup: Double = isCold ? 1.8 : self == .disk ? 1.5 : 1
+    return [
+      .init(over: "other build", aim: speedup),
+      .init(.cpuSeconds, over: "other build", aim: isCold ? 0.75 : 1),
+      .init(over: "C chain", aim: 1 / 1.3), .init(.cpuSeconds, over: "C chain", aim: 1.3),
+    ]
+  }
+}
+
+/// Reads one file once along each ``DataPath``, with this build, another build and the C chain.
+struct ComparePaths {
+  /// The result of one path in one round.
+  struct Pass {
+    var seconds: Double
+    var cpuSeconds: Double
+    /// The fraction of the file that did not come from the path's source.
+    var strayShare: Double?
+    /// The fraction of the file that a cold peer did not write to its disk.
+    var unwrittenShare: Double?
+  }
+
+  let root: String
+  let byteCount: Int
+  private let rounds: Int
+  /// When the file is old enough for the MDS to grant layouts.
+  let settled: ContinuousClock.Instant
+  private let chain = ProcessInfo.processInfo.environment["P2PNFS_CHAIN"]
+  private let progress: ProgressLine
+
+  var file: String { root + "/d0/f0" }
+
+  /// Creates the file in `root`.
+  init(root: String, megabytes: Int, rounds: Int, _ progress: ProgressLine) throws {
+    self.root = root
+    self.rounds = rounds
+    self.progress = progress
+    byteCount = megabytes << 20
+    try RandomFiles.make([byteCount], seed: 3, in: root)
+    settled = .now + .seconds(4)
+    // Otherwise the file would be written back during a measurement.
+    try FileHandle(forWritingTo: URL(filePath: file)).synchronize()
+    if chain == nil { progress.note("Skipping the C chain, which Tools/bench compiles") }
+  }
+
+  /// - Parameters:
+  ///   - other: the `p2pnfsd` of another build.
+  ///   - memory: the value of the peers' `cache.memory_bytes`.
+  func measure(other: String?, memory: String, into report: inout ComparisonReport) async throws {
+    var names = ["p2pnfs"]
+    if other != nil { names.append("other build") }
+    if chain != nil { names.append("C chain") }
+    var results: [String: [[Pass]]] = [:]
+    for round in 1...rounds {
+      for name in round % 2 == 1 ? names : names.reversed() {
+        progress.note("Data paths, round \(round) of \(rounds): \(name)")
+        let passes: [Pass]
+        if name == "C chain" {
+          passes = try await runChain("paths", expecting: DataPath.allCases.map(\.rawValue))
+        } else {
+          let program = name == "p2pnfs" ? nil : other
+          passes = try await Network.temporary {
+            try await PathSite(self, on: $0, program: program, memory: memory).measure()
+          }
+        }
+        results[name, default: []].append(passes)
+      }
+    }
+    for (index, path) in DataPath.allCases.enumerated() {
+      var figure = ComparedFigure(
+        "paths-\(path)", path.title, .bytesPerSecond, servers: [], demands: path.demands)
+      for name in names {
+        let passes = results[name, default: []].map { $0[index] }
+        let runs = passes.map {
+          ComparedRun(byteCount: byteCount, seconds: $0.seconds, serverCPUSeconds: $0.cpuSeconds)
+        }
+        figure.servers.append(ComparedFigure.Server(name: name, runs: runs))
+        report.details += Figure.medians(passes.map { details($0, path, name) })
+      }
+      report.figures.append(figure)
+    }
+  }
+
+  private func details(_ pass: Pass, _ path: DataPath, _ name: String) -> [Figure] {
+    let key = "\(path)_\(name.lowercased().replacing(" ", with: "_"))"
+    let title = "\(path.title), \(name)"
+    let gibibytes = Double(byteCount) / 1_073_741_824
+    return [
+      Figure("\(key)_cpu", "\(title): CPU seconds per GiB", pass.cpuSeconds / gibibytes, .ratio),
+      Figure("\(key)_stray", "\(title): from other sources", pass.strayShare, .share),
+      Figure("\(key)_unwritten", "\(title): not written to disk", pass.unwrittenShare, .share),
+    ].filter { $0.value != nil }
+  }
+
+  /// Measures the floor for a storm of four peers on links that are not the limit.
+  func stormFloor() async throws -> [Figure] {
+    let title = "C chain of four peers, makespan for \(Quantity.bytes(byteCount))"
+    var runs: [[Figure]] = []
+    for _ in 0..<rounds {
+      let passes = try await runChain("storm", expecting: ["storm"])
+      runs.append(passes.map { Figure("storm_floor", title, $0.seconds, .seconds) })
+    }
+    return Figure.medians(runs)
+  }
+
+  private func runChain(_ mode: String, expecting names: [String]) async throws -> [Pass] {
+    guard let chain else { return [] }
+    let output = try await Network.temporary {
+      try await $0.node("chain").run([chain, file, $0.directory, mode], within: .seconds(3600))
+    }
+    let lines = output.split(separator: "\n").map { $0.split(separator: " ").map(String.init) }
+    return try names.map { name in
+      guard let words = lines.first(where: { $0.first == name }), words.count == 3,
+        let seconds = Double(words[1]), let cpuSeconds = Double(words[2])
+      else { throw LabError("the C chain printed no result for \(name)", logTail: output) }
+      return Pass(seconds: seconds, cpuSeconds: cpuSeconds)
+    }
+  }
+}
+
+/// A new MDS and two empty peers, each on its own node, without rate limits.
+///
+/// The origin of the data is checked with the kernel's counters, which every build shares.
+private struct PathSite {
+  private let paths: ComparePaths
+  private let configuration: StormConfiguration
+  private let mds: Daemon
+  private var peers: [Daemon] = []
+
+  init(_ paths: ComparePaths, on network: Network, program: String?, memory: String) async throws {
+    self.paths = paths
+    let origin = try await network.node("mds")
+    let nodes = [try await network.node("peer1"), try await network.node("peer2")]
+    configuration = StormConfiguration(
+      mdsAddress: origin.address, directory: network.directory, root: paths.root,
+      plainBytes: paths.byteCount,
+      peers: nodes.map { StormConfiguration.Peer(name: $0.name, address: $0.address, rack: nil) })
+    mds = try await StormRun.startMDS(configuration, on: origin, program: program)
+    for (node, peer) in zip(nodes, configuration.peers) {
+      var tree = configuration.peer(peer)
+      tree.set("cache.memory_bytes", memory)
+      let daemon = try await Daemon.start(
+        peer.name, on: node, configuration: tree.yaml, program: program)
+      peers.append(daemon)
+      try await CompareSite.untilRegistered(daemon, at: mds, count: peers.count)
+    }
+    // The peers learn of each other by gossip.
+    try await Task.sleep(until: max(paths.settled, .now + .seconds(1)))
+  }
+
+  /// Returns one result for each ``DataPath``.
+  func measure() async throws -> [ComparePaths.Pass] {
+    var passes = [try await read(at: peers[0], .direct)]
+    for (index, source) in [mds, peers[0]].enumerated() {
+      let peer = peers[index]
+      let before = try await source.node.counters().sentBytes
+      var pass = try await read(at: peer, .layout)
+      pass.strayShare = shortfall(Int(try await source.node.counters().sentBytes - before))
+      let unwritten = { shortfall(ServerProcess(pid: peer.pid).diskBytes.written) }
+      pass.unwrittenShare = unwritten()
+      passes.append(pass)
+      // A peer skips cache writes when its disk falls behind, but the next path needs them.
+      for _ in 0..<3 where unwritten() > 0.01 { _ = try await read(at: peer, .layout) }
+      try evictFromPageCache(configuration.cachePath(configuration.peers[index]))
+    }
+    let process = ServerProcess(pid: peers[1].pid)
+    let before = process.diskBytes.read
+    var pass = try await read(at: peers[1], .layout)
+    pass.strayShare = shortfall(process.diskBytes.read - before)
+    return passes + [pass]
+  }
+
+  private func shortfall(_ byteCount: Int) -> Double {
+    max(0, 1 - Double(byteCount) / Double(paths.byteCount))
+  }
+
+  /// Reads the file once, with a new client on a peer's node.
+  private func read(at peer: Daemon, _ route: ReadLoad.Route) async throws -> ComparePaths.Pass {
+    let (file, server) = (paths.file, ServerAddress(host: mds.node.address))
+    let cpuSeconds = { try (peers + [mds]).map { try $0.cpuSeconds() }.reduce(0, +) }
+    let before = try cpuSeconds()
+    let seconds: Double = try await peer.node.inside {
+      let load = try ReadLoad(
+        path: StormConfiguration.exportPath + "/d0/f0", route: route, readBytes: 1 << 20,
+        access: .sequential, connectionCount: 1, slotCount: 8, seconds: 86_400
+      ).prepare(
+        server, as: ClientIdentity(name: UUID().uuidString, verifier: 1), copy: FileCopy(path: file)
+      )
+      guard route == .direct || load.dataServer?.host == peer.node.address else {
+        throw LabError("the layout does not name \(peer.name)", logTail: peer.logTail)
+      }
+      load.plan.turnLimit = load.plan.fileBytes >> 20
+      return try ContinuousClock().measure { _ = try load.run() } / Duration.seconds(1)
+    }
+    // The CPU time includes the cache writes that follow the last reply.
+    try await Task.sleep(for: .milliseconds(500))
+    return ComparePaths.Pass(seconds: seconds, cpuSeconds: try cpuSeconds() - before)
+  }
+
+  private func evictFromPageCache(_ directory: String) throws {
+    for name in try FileManager.default.subpathsOfDirectory(atPath: directory) {
+      let descriptor = open(directory + "/" + name, O_RDONLY | O_CLOEXEC)
+      guard descriptor >= 0 else { continue }
+      fdatasync(descriptor)
+      posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED)
+      close(descriptor)
+    }
+  }
+}
