@@ -13,6 +13,7 @@ extension ProcessTests {
         var filesRead: Int
         var sentBytes: Int
         var peerRequests: Int?
+        var peer: [String: Double]?
       }
 
       var runs: [Run]
@@ -49,6 +50,9 @@ extension ProcessTests {
       #expect(live[0].operations["OPEN"] == 5 && live[0].peerRequests == 0)
       #expect(live[1].operations.keys.contains { $0.hasPrefix("member ") })
       #expect(live[1].peerRequests ?? 0 > 0)
+      // These files compress well, so this also shows that uncompressed bytes are counted.
+      #expect(live[1].peer?["askedBytes"] == 500_000)
+      #expect(live[1].peer?["fetchedBytes"] == 500_000)
 
       let replayed = try runs(
         ["--replay", folder + "/trace", "--clients", "2", "--modes", "plain"], in: folder)

@@ -88,7 +88,9 @@ struct ImportCommand: AsyncParsableCommand {
     plan.stages = plan.stages.filter(stages.contains)
     plan.mountOptions = mountOptions
     plan.roundTrip = .milliseconds(roundTrip)
-    if let replay { return try await plan.replay(replay, clientCount: clients, progress) }
+    if let replay {
+      return try await plan.replay(ImportTrace(path: replay), clientCount: clients, progress)
+    }
     if let command, let directory {
       plan.workloads = [ImportWorkload(name: "command", root: directory, command: command)]
     } else {

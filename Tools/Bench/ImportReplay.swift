@@ -105,12 +105,14 @@ extension ImportTrace {
 
 extension ImportPlan {
   /// Replays a trace on one node, and then on `clientCount` other nodes concurrently.
-  func replay(_ path: String, clientCount: Int, _ progress: ProgressLine) async throws
+  func replay(_ trace: ImportTrace, clientCount: Int, _ progress: ProgressLine) async throws
     -> ImportReport
   {
     try await Network.temporary { network in
       let root = network.directory + "/export"
-      try ImportTrace(path: path).makeTree(at: root)
+      let path = network.directory + "/trace.json"
+      try trace.makeTree(at: root)
+      try JSONEncoder().encode(trace).write(to: URL(filePath: path))
       let cluster = try await ImportCluster(on: network, nodeCount: 1 + clientCount)
       let program = try Daemon.program("p2pnfs-bench")
       var report = ImportReport(client: "\(clientCount) replaying at once", roundTrip: roundTrip)

@@ -26,16 +26,19 @@ public struct ImportCluster: Sendable {
   public let origin: Node
   public let nodes: [Node]
   private let originLog = RPCLog()
-  private let originLink: Wiretap
+  private let originLink: Wiretap?
 
   /// Creates the machines. `nodeCount` must be at least 2.
-  public init(on network: Network, nodeCount: Int) async throws {
+  /// - Parameter hasRelay: whether the MDS's link has a relay. The relay limits throughput, but
+  ///   without it the clients' RPCs are not counted and no latency is added.
+  public init(on network: Network, nodeCount: Int, hasRelay: Bool = true) async throws {
     try network.makeKey()
     origin = try await network.node("mds")
     var nodes: [Node] = []
     for number in 1...nodeCount { nodes.append(try await network.node("node\(number)")) }
     self.nodes = nodes
-    originLink = try await Wiretap(on: origin) { [originLog] in originLog.observe($0) }
+    originLink =
+      hasRelay ? try await Wiretap(on: origin) { [originLog] in originLog.observe($0) } : nil
   }
 
   /// Starts an MDS and empty peers, measures the stages in order, and stops the daemons.
@@ -59,10 +62,10 @@ public struct ImportCluster: Sendable {
       }
       try await waitUntilReady(mds, peerCount: daemons.count - 1, root: root)
       for stage in stages {
-        originLink.setRoundTrip(stage == .distant ? roundTrip : .zero)
-        defer { originLink.setRoundTrip(.zero) }
+        originLink?.setRoundTrip(stage == .distant ? roundTrip : .zero)
+        defer { originLink?.setRoundTrip(.zero) }
         var run = ImportRun(workload: workload, mode: mode, stage: stage)
-        let calls = try await measure(&run, at: mds, lastPeer: daemons.dropFirst().last, client)
+        let calls = try await measure(&run, at: mds, peers: daemons.dropFirst(), client)
         try await report(run, calls)
       }
     } catch {
@@ -73,12 +76,14 @@ public struct ImportCluster: Sendable {
   }
 
   private func measure(
-    _ run: inout ImportRun, at mds: Daemon, lastPeer: Daemon?,
+    _ run: inout ImportRun, at mds: Daemon, peers: ArraySlice<Daemon>,
     _ client: @escaping @Sendable (Int) async throws -> Duration
   ) async throws -> [ObservedCall] {
     let indices = run.stage == .first || run.stage == .again ? 0..<1 : 1..<nodes.count
     let memberCalls = try await Self.memberCalls(of: mds)
-    let peerRequests = try await Self.requestCount(of: lastPeer)
+    let peer = indices.lowerBound == 0 ? peers.first : peers.last
+    let peerRequests = try await Self.requestCount(of: peer)
+    let peerTraffic = try await PeerTraffic(of: peer)
     try originLog.take()
     let (counters, cpuSeconds) = (try await origin.counters(), try mds.cpuSeconds())
     run.seconds = try await withThrowingTaskGroup(of: Duration.self) { group in
@@ -111,8 +116,9 @@ public struct ImportCluster: Sendable {
     run.operations = run.operations.mapValues { $0 * share }
     run.rpcs = run.operations.values.reduce(0, +)
     run.filesRead = files.count
+    run.peer = try await PeerTraffic(of: peer, since: peerTraffic)
     if indices.lowerBound > 0 {
-      run.peerRequests = try await Self.requestCount(of: lastPeer) - peerRequests
+      run.peerRequests = try await Self.requestCount(of: peer) - peerRequests
     }
     return traffic.calls
   }

@@ -46,6 +46,8 @@ public struct ImportRun: Codable, Sendable {
   public var filesRead = 0
   /// The RPCs that an additional node's peer sent to other members, including the MDS.
   public var peerRequests: Int?
+  /// What the node's peer served and fetched. If several nodes run, this is the last one's.
+  public var peer: PeerTraffic?
 
   /// One line of progress.
   public var summary: String {
@@ -134,13 +136,17 @@ public struct ImportReport: Encodable, Sendable {
       func ratio(_ value: KeyPath<ImportRun, Double>) -> String {
         baseline(of: run).map { Quantity.ratio(run[keyPath: value] / $0[keyPath: value]) } ?? ""
       }
+      let amplification = run.peer?.amplification.map { Text.fixed($0, digits: 2) } ?? ""
       return [
         "\(run.mode), \(run.stage)", "\(Int(run.rpcs.rounded()))", ratio(\.rpcs),
         Quantity.latency(run.cpuSeconds), ratio(\.cpuSeconds), Quantity.bytes(run.sentBytes),
         Quantity.latency(run.seconds), ratio(\.seconds), run.peerRequests.map { "\($0)" } ?? "",
+        amplification,
       ]
     }
-    let header = ["", "MDS RPCs", "", "MDS CPU", "", "MDS sent", "time", "", "peer's requests"]
+    let header = [
+      "", "MDS RPCs", "", "MDS CPU", "", "MDS sent", "time", "", "peer's requests", "fetched/asked",
+    ]
     return TextTable.lines([header] + rows)
   }
 

@@ -3,6 +3,10 @@ import Lab
 
 /// A directory to export, and a shell command that runs in it.
 public struct ImportWorkload: Sendable {
+  /// The directory in which Tools/lib/workloads.sh builds the workloads.
+  public static let folder =
+    ProcessInfo.processInfo.environment["P2PNFS_WORKLOADS"] ?? ".build-import"
+
   public var name: String
   /// The absolute path of the directory.
   public var root: String
@@ -17,7 +21,7 @@ public struct ImportWorkload: Sendable {
 
   /// Loads a workload that Tools/lib/workloads.sh has built.
   public init(named name: String) throws {
-    let folder = (ProcessInfo.processInfo.environment["P2PNFS_WORKLOADS"] ?? ".build-import")
+    let folder = Self.folder
     guard let command = try? String(contentsOfFile: "\(folder)/\(name)/command", encoding: .utf8)
     else { throw LabError("there is no workload \(name) in \(folder)") }
     self.init(name: name, root: "\(folder)/\(name)/tree", command: command)

@@ -1,0 +1,29 @@
+import Lab
+
+/// The file data that a peer served to its clients and fetched from other members.
+public struct PeerTraffic: Codable, Sendable {
+  /// The number of READs that returned data.
+  public var readCount = 0.0
+  /// The bytes that those READs returned. They include the client's own read-ahead.
+  public var askedBytes = 0.0
+  /// The uncompressed bytes that the peer received, or nil if the daemon does not count them.
+  public var fetchedBytes: Double?
+
+  /// The fetched bytes divided by the bytes asked for, or nil if the peer served nothing.
+  public var amplification: Double? { askedBytes > 0 ? fetchedBytes.map { $0 / askedBytes } : nil }
+
+  /// Reads a peer's counters and subtracts an earlier reading. Returns nil if there is no peer.
+  init?(of peer: Daemon?, since earlier: PeerTraffic? = nil) async throws {
+    guard let peer else { return nil }
+    let lines = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
+      .split(separator: "\n")
+    func growth(_ name: String, from start: Double?) -> Double? {
+      let values: [Double] = lines.filter { $0.hasPrefix(name) }
+        .compactMap { Double($0.split(separator: " ").last ?? "") }
+      return values.isEmpty ? nil : values.reduce(-(start ?? 0), +)
+    }
+    readCount = growth("p2pnfs_reads_total", from: earlier?.readCount) ?? 0
+    askedBytes = growth("p2pnfs_read_bytes_total", from: earlier?.askedBytes) ?? 0
+    fetchedBytes = growth("p2pnfs_fetched_data_bytes_total", from: earlier?.fetchedBytes)
+  }
+}
