@@ -13,5 +13,6 @@ struct BenchProgram: AsyncParsableCommand {
       CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
       GossipCommand.self, IdleCommand.self, FaultsCommand.self, SoakCommand.self, StateCommand.self,
       ImportCommand.self, TreeCommand.self, TLSCommand.self, ReaderCommand.self, ReplayCommand.self,
+      ModelCommand.self, SparseCommand.self,
     ])
 }

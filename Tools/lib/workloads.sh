@@ -74,3 +74,26 @@ workload_compiler() {
   echo "gcc -nostdinc -isystem $(gcc -print-file-name=include) -isystem include/$(
     gcc -print-multiarch) -isystem include -S -o - main.c | cksum"
 }
+
+# need_models NAME...: prepares `Tools/bench model`. It installs the loader and its packages, and
+# downloads the models that are missing into a Hugging Face cache.
+need_models() {
+  local folder=$P2PNFS_WORKLOADS/models name
+  need_packages python3 python3-venv
+  if [ ! -e "$folder/loader/load-model.py" ]; then
+    say "Installing safetensors"
+    local install=("$folder/tools/bin/pip" install --quiet --only-binary :all:)
+    /usr/bin/python3 -m venv "$folder/tools"
+    "${install[@]}" huggingface_hub==2.8.0 >&2
+    "${install[@]}" --upgrade --target "$folder/loader" safetensors==0.8.0 numpy==2.2.6 \
+      ml_dtypes==0.7.0 >&2
+  fi
+  cp "$repository/Tools/lib/load-model.py" "$folder/loader/"
+  for name in "$@"; do
+    ! compgen -G "$folder/hub/models--${name/\//--}/snapshots/*/model.safetensors" >/dev/null ||
+      continue
+    say "Downloading $name"
+    (umask 022; "$folder/tools/bin/hf" download "$name" model.safetensors \
+      --cache-dir "$folder/hub" >&2) || die "Cannot download $name."
+  done
+}
