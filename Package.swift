@@ -180,10 +180,11 @@ let package = Package(
       ["RPC", "Support", "Telemetry", asn1, crypto, logging, nioCore, nioSSL, x509]),
     library(.cluster, "GossipCipher", ["Support", crypto]),
     library(.cluster, "Membership", ["GossipCipher", "Support", deque]),
-    library(.cluster, "BlockCache", ["CLZ4", "Support", deque, nioCore]),
+    .target(name: "CByteGrouping", path: "Sources/Cluster/CByteGrouping"),
+    library(.cluster, "BlockCache", ["CByteGrouping", "CLZ4", "ONCRPC", "Support", deque, nioCore]),
     library(
       .cluster, "BlockStore",
-      ["BlockCache", "CLinux", "RPC", "Support", logging, nioCore]),
+      ["BlockCache", "CLinux", "ONCRPC", "RPC", "Support", logging, nioCore]),
     library(.cluster, "Contents", ["CXXHash", "Support"]),
     library(.cluster, "Placement", ["Support"]),
     library(
@@ -197,7 +198,8 @@ let package = Package(
     library(
       .cluster, "ClusterNode",
       [
-        "BlockCache", "ClusterRPC", "ClusterWire", "Contents", "GossipCipher", "Membership",
+        "BlockCache", "ClusterRPC", "ClusterWire", "Contents", "GossipCipher",
+        "Membership",
         "NFSv4", "RPC", "Support", "Swarm", "Telemetry", crypto, logging, nioCore, nioPosix,
       ]),
 
@@ -286,7 +288,7 @@ let package = Package(
       "p2pnfs-tune",
       [
         "AdminAPI", "Benchmarks", "Commands", "LoadGenerator", "Membership", "Placement", "Reports",
-        "Settings", "Simulation", "Support", "Terminal", arguments,
+        "Settings", "Simulation", "Support", "Swarm", "Terminal", arguments,
       ], path: "Tools/Tune", linked: staticRuntime),
     program(
       "p2pnfs-bench",
@@ -294,7 +296,7 @@ let package = Package(
         "AdminAPI", "Benchmarks", "BlockStore", "Commands", "ImportBenchmark", "Lab",
         "LoadGenerator", "NFSv4", "NodeIdentity", "Support", "Terminal", arguments, logging,
         nioCore, nioPosix,
-      ], path: "Tools/Bench", exclude: ["Reference"]),
+      ], path: "Tools/Bench", exclude: ["Chain", "Reference"]),
     .executableTarget(name: "p2pnfs-reference", path: "Tools/Bench/Reference"),
     program("p2pnfs-demo", ["ImportBenchmark", "Lab", "Terminal", arguments], path: "Tools/Demo"),
     program("p2pnfs-exercise", ["CLinux", arguments], path: "Tools/Exercise"),
@@ -393,6 +395,9 @@ let package = Package(
 // dependencies would only distract the fuzzer.
 if Context.environment["P2PNFS_FUZZ"] != nil {
   let sanitize = "-sanitize=fuzzer,address"
+  for target in package.targets where target.name == "CByteGrouping" {
+    target.cSettings = [.unsafeFlags(["-fsanitize=fuzzer-no-link,address"])]
+  }
   for target in package.targets where target.swiftSettings != nil {
     target.swiftSettings = unoptimized + [.unsafeFlags([sanitize]), .define("FUZZING")]
     // The gold linker of binutils 2.40 cannot link the instrumented program.

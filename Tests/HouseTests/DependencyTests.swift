@@ -31,14 +31,15 @@ import Testing
     "NodeIdentity": ["RPC"],
     "GossipCipher": [],
     "Membership": ["GossipCipher"],
-    "BlockCache": [],
+    "BlockCache": ["CByteGrouping"],
     "BlockStore": ["BlockCache", "RPC"],
     "Contents": [],
     "Placement": [],
     "Swarm": ["Contents", "GossipCipher", "Membership", "Placement"],
     "ClusterRPC": ["ClusterWire", "GossipCipher", "NodeIdentity", "RPC"],
     "ClusterNode": [
-      "BlockCache", "ClusterRPC", "ClusterWire", "Contents", "GossipCipher", "Membership", "RPC",
+      "BlockCache", "ClusterRPC", "ClusterWire", "Contents", "GossipCipher",
+      "Membership", "RPC",
       "Swarm",
     ],
     // Daemon

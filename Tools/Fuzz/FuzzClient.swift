@@ -72,6 +72,7 @@ final class FuzzClient {
     // Also decode the input as replies, which a compromised member could send to a requester.
     _ = (try? FETCH1res(xdr: arguments), try? LOCATE1res(xdr: arguments))
     _ = try? STATUS1res(xdr: arguments)
+    _ = try? FETCH_RANGE1res(xdr: arguments)
     do {
       let reply = try connection.call(
         program: BlockProtocol.program, version: BlockProtocol.version, procedure: procedure,
