@@ -12,9 +12,9 @@ import Testing
   func unwritten() {
     var recent = RecentArrivals()
     for index: UInt32 in 0..<70 {
-      #expect(recent.insert(key(index), storedBytes: 1 << 20) == (index == 63 ? [key(0)] : []))
+      #expect(recent.insert(key(index), storedBytes: 1 << 20) == (index == 23 ? [key(0)] : []))
       if index > 0 { recent.written(key(index)) }
-      #expect(recent.send(key(0)) == (index < 63))
+      #expect(recent.send(key(0)) == (index < 23))
     }
   }
 

@@ -28,7 +28,7 @@ topology:
   # The percentage of datagrams that each link loses. Default 0.
   loss_percent: 0
   # A peer's disk: rates, latency per operation and capacity. Uploads are read from the disk, except
-  # for the last 64 MiB received; local reads take no time. Default: instantaneous and unlimited.
+  # for the last 24 MiB received; local reads take no time. Default: instantaneous and unlimited.
   disk: {read: 400MB/s, write: 200MB/s, latency: 100us, capacity: 10GiB}
   # A peer's cores, and the time of one core for each GiB and each message that the peer sends or
   # receives. All connections share the cores. Default: messages cost no CPU time.
