@@ -181,7 +181,8 @@ let package = Package(
     library(.cluster, "GossipCipher", ["Support", crypto]),
     library(.cluster, "Membership", ["GossipCipher", "Support", deque]),
     .target(name: "CByteGrouping", path: "Sources/Cluster/CByteGrouping"),
-    library(.cluster, "BlockCache", ["CByteGrouping", "CLZ4", "ONCRPC", "Support", deque, nioCore]),
+    library(
+      .cluster, "BlockCache", ["CByteGrouping", "CLZ4", "ONCRPC", "Support", deque, nioCore]),
     library(
       .cluster, "BlockStore",
       ["BlockCache", "CLinux", "ONCRPC", "RPC", "Support", logging, nioCore]),

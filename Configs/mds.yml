@@ -120,8 +120,8 @@ placement:
   # metadata server uses this key. Default any.
   max_distance: any
   # The penalty per existing downloader when choosing a source, in block transfer times: 0 to 10000.
-  # High values form chains, in which all peers upload equally. Low values form trees, which reach
-  # the last peer sooner but load some peers more. Default 20.
+  # It applies to a reader with no chain to join, such as a late one. High values prefer idle
+  # holders, and low values near ones. Default 20.
   fanout_cost: 20
   # The penalty for a source outside the rack, and again outside the zone, in block transfer times:
   # 0 to 10000. Lower values reduce waiting and increase uplink traffic. Default 40.

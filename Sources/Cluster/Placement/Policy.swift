@@ -11,8 +11,8 @@ public struct Policy: Hashable, Sendable {
     case originSlots, originSlotsPerMember
   }
 
-  /// The penalty per existing downloader when choosing a parent, in block transfer times. A high
-  /// value produces chains instead of trees.
+  /// The penalty per existing downloader when a parent is chosen by cost, in block transfer times.
+  /// It does not affect requesters that join a chain.
   public var fanoutCost: Double?
   /// The penalty for a parent in another rack, in block transfer times. It is doubled for another
   /// zone.

@@ -8,7 +8,7 @@ import Support
 public struct Rank: Hashable, Comparable, Sendable {
   /// The rank of a fetch that may wait only for the MDS.
   public static let lowest = Rank(0)
-  /// The limit for a fetch that no request is waiting for.
+  /// The highest rank. It is the rank limit of a fetch for which no other peer is waiting.
   public static let highest = Rank(.max)
 
   public var rawValue: UInt32

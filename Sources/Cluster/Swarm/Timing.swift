@@ -1,8 +1,8 @@
 /// The fixed durations of the block exchange. The only others are the settings `hedge_after` and
 /// `client_hysteresis`.
 ///
-/// They describe how quickly machines and people notice things, and do not depend on the speed of
-/// a link. Whatever does is derived from measured reply times (`SourceHealth`) and rates (`Pace`).
+/// These durations do not depend on link speed. Those that do are derived from measured reply times
+/// (`SourceHealth`) and rates (`Pace`).
 enum Timing {
   /// How often timeouts are checked while work is pending.
   static let tick = Duration.milliseconds(50)
@@ -45,6 +45,6 @@ public enum Heuristic: String, CaseIterable, Hashable, Sendable {
   case rackTree = "rack-tree"
   /// The first reader of a rack waits until the chain that feeds the rack has formed.
   case chainWait = "chain-wait"
-  /// An uploader lets its own rack catch up with another rack that it also feeds.
+  /// A peer delays its uploads to another rack while the readers in its own rack are behind.
   case ownRackFirst = "own-rack-first"
 }

@@ -12,7 +12,8 @@ typedef struct {
   uint8_t width;
   /// The number of bytes before the first whole value, less than `width`.
   uint8_t skip;
-  /// The lowest of the eight magnitudes of the high byte that have a short code, at most 120.
+  /// Eight consecutive magnitudes of a value's high byte (its low seven bits) get a short code.
+  /// This is the lowest of them, at most 120.
   uint8_t base;
 } cgrouping_layout;
 

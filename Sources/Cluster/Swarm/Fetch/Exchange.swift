@@ -14,7 +14,7 @@ import Support
 ///                  ▼
 ///               LOCATE at the next tier's tracker … ─▶ FETCH from the MDS
 ///
-/// Every failure has the same remedy: exclude the source and start again. ``Rank`` rules out wait
+/// After any failure, the peer excludes the source and starts again. ``Rank`` rules out wait
 /// cycles, so every chain of waits ends at a cached block or at the MDS.
 public struct Exchange: Sendable {
   public struct Settings: Hashable, Sendable {

@@ -19,7 +19,8 @@ struct FetchWindow: Sendable {
   /// Returns the window for a download rate, which is 0 if unknown.
   func bytes(at bytesPerSecond: Double) -> Int {
     guard let latency else { return Int(Self.limits.lowerBound) }
-    // A chunk takes two round trips, LOCATE and FETCH. Twice their product lets the rate grow.
+    // A chunk takes two round trips, LOCATE and FETCH. The bandwidth-delay product is then doubled
+    // so that the rate can grow.
     let product = 4 * bytesPerSecond * min(latency.current, latency.last).inSeconds
     // On a slow link, a longer window would commit other members to this one for too long.
     let bytes = min(max(Self.chainBytes, product), bytesPerSecond * Timing.recentRate.inSeconds)

@@ -6,7 +6,7 @@ import Support
 /// uploader can: data for that member is always waiting, and leaves far more slowly than other
 /// transfers have. The other members learn of it by gossip; see `SlowDownloaders`.
 struct DownloaderSpeeds: Sendable {
-  /// How many times slower than its share of the link a slow downloader is.
+  /// A downloader counts as slow if its rate is below its share of the link divided by this factor.
   private static let factor = 4.0
 
   /// A period in which data for one member was always waiting to be sent.

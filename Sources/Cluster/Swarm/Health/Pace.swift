@@ -3,8 +3,8 @@ struct Pace: Sendable {
   /// The bytes that socket buffers can absorb or release at once. They are not counted, and neither
   /// is a larger first block, whose transfer began before the measurement.
   private static let bufferedBytes = 512 << 10
-  /// A measurement needs at least the lower bound. With the upper one, it is long enough however
-  /// little time it took.
+  /// The size of one measurement. It is complete at the lower bound if `Timing.ratePeriod` has
+  /// passed, and at the upper bound regardless of the time.
   private static let sampleBytes = (2 << 20)...(8 << 20)
 
   /// The rate, or 0 while it is unknown.

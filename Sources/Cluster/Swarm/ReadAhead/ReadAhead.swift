@@ -21,12 +21,15 @@ public struct ReadAhead: Sendable {
 
   /// Files up to this size are loaded whole at their first READ.
   static let smallFileBytes = 1 << 20
-  /// The window over the length of a run that began at the start of the file. A larger value fills
-  /// a chain of peers sooner, and wastes more on a client that reads only the heads of files.
+  /// For a run that began at the start of the file, the window is the run's length times this
+  /// factor. A larger value fills a chain of peers sooner, but wastes more on a client that reads
+  /// only the beginning of each file.
   static let headGain = 16
-  /// The length of any other run over its window, which bounds the share that is loaded in vain.
+  /// For any other run, the window is the run's length divided by this value. That limits how much
+  /// is prefetched and never read.
   static let seekDivisor = 4
-  /// The length of a run over its smallest window, however much of the file has gone unused.
+  /// The minimum window is the run's length divided by this value, even if earlier prefetches were
+  /// not read.
   static let floorDivisor = 16
   /// The maximum number of sparsely read blocks that are remembered per reader.
   static let skippedLimit = 32
@@ -209,8 +212,8 @@ public struct ReadAhead: Sendable {
         chosen.append(UInt32(index))
       }
       run.prefetchEnd = max(run.prefetchEnd, min(size, end * blockBytes))
-      // The reader is dense after all. Ranges are not cached, so load the blocks that it skipped,
-      // or the next node would have to ask the MDS for them.
+      // The client now reads most of what is loaded. Partial blocks are not cached, so load them in
+      // full, or the next node would have to ask the MDS for them.
       if 2 * (reader.unusedBytes + blockBytes) <= reader.askedBytes,
         let index = reader.skipped.popLast(), load(Int(index))
       {

@@ -26,8 +26,8 @@ struct ParentPolicy {
   let members: ChunkMembers
   let neighborhood: Neighborhood
   let settings: Tracker.Settings
-  /// The highest rank that the requester may get. Only members below it qualify, which excludes
-  /// the requester's descendants.
+  /// The highest rank that the requester may get. Its parent must have a lower rank, which rules
+  /// out members that receive the chunk through the requester.
   let rankLimit: Rank
   let now: Duration
 
@@ -72,7 +72,8 @@ struct ParentPolicy {
     }
   }
 
-  /// Returns a wait if a chain has fewer than `count` members and is still growing.
+  /// Returns a decision to defer the reply if a chain has fewer than `count` members and is still
+  /// growing.
   private func wait(for section: Section, toReach count: Int) -> Choice? {
     guard query.mayWait, let chain = members.chains[section], chain.members.count < count else {
       return nil

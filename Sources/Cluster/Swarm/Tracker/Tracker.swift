@@ -197,7 +197,8 @@ public struct Tracker: Sendable {
     return [(query, parent.map { .parent($0, rank) } ?? .nobody)]
   }
 
-  /// Applies the policy and computes the requester's rank. Returns nil for a forgotten chunk.
+  /// Chooses the requester's parent and rank. Returns nil if the tracker no longer has a record of
+  /// the chunk.
   private mutating func decide(
     _ query: Query, _ chunk: Chunk, in neighborhood: Neighborhood, now: Duration
   ) -> (ParentPolicy.Choice, Rank)? {

@@ -14,9 +14,9 @@ public struct UploadScheduler: Sendable {
     /// The maximum number of blocks on the link. More keep the link busy; fewer reduce the latency
     /// of demand reads.
     public var slots = Policy.Default.uploadSlots
-    /// The maximum number of those that go to one member.
+    /// The maximum number of blocks being sent to one member.
     public var slotsPerMember = Policy.Default.uploadSlotsPerMember
-    /// The maximum number of those that go to other racks.
+    /// The maximum number of blocks being sent to other racks.
     public var slotsFar = Policy.Default.uploadSlotsFar
     /// The maximum number of queued uploads. Further requests are refused as busy.
     public var limit = 16_384
@@ -77,7 +77,8 @@ public struct UploadScheduler: Sendable {
 
   /// The limit on all uploads, including stalled ones, as a multiple of the number of slots.
   private static let stalledFactor = 4
-  /// The most slots that are added for blocks being read. It bounds their memory.
+  /// The maximum number of extra upload slots for blocks that are still being read. It limits the
+  /// memory that those blocks use.
   private static let extraLimit = 16.0
   /// How often a request can be overtaken. Without a limit, demand reads could starve a prefetch
   /// that another reader has caught up with.
