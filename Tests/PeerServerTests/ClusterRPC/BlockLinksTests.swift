@@ -199,14 +199,15 @@ final class ScriptedCallee: RPCService {
     return all
   }
 
-  @Test("each block of a split call arrives at its offset, in a buffer without spare capacity")
+  @Test("each block of a split call arrives at its offset, in a buffer of about its size")
   func severalReplies() async throws {
     let all = try await parts(32, split: 32)
     #expect(all.map(\.offset) == Array((0..<32).reversed()))
     for (offset, result) in all {
       let block = try result.get()
       #expect(block == Splitter.block(offset))
-      #expect(block.storageCapacity - block.readableBytes < 64)
+      // The pool rounds up to whole pages, and may reuse a buffer that is an eighth larger.
+      #expect(block.storageCapacity - block.readableBytes < block.readableBytes / 4)
     }
   }
 
