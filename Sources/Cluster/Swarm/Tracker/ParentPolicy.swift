@@ -3,9 +3,9 @@ import Support
 /// Chooses the parent for one request. The choice is a pure function of these properties.
 ///
 /// The readers of a section form a chain in request order, so each link carries one stream. The
-/// order is stable across chunks and trackers, because a member that receives one chunk later also
-/// requests the next one later. A requester with no chain to join gets the member with the lowest
-/// cost, in block transfer times:
+/// order tends to persist, because a member that receives one chunk later also requests the next
+/// one later. It is not enforced, and when it changes, some links briefly carry two streams. A
+/// requester with no chain to join gets the member with the lowest cost, in block transfer times:
 ///
 ///     its slowness × (1 + fanoutCost × its children) + its queueing delay + tierCost × distance
 struct ParentPolicy {
