@@ -29,6 +29,13 @@ import Testing
     #expect(ask([9, 5, 3]) == [3, 0, 5])
   }
 
+  @Test("a reader that requests the next chunk first keeps its place, within a region")
+  func stableOrder() {
+    ask([5, 3, 9, 2], chunk: 14)
+    #expect(ask([9, 2, 3, 5], chunk: 15) == [3, 9, 5, 0])
+    #expect(ask([9, 2, 3, 5], chunk: 16) == [0, 9, 2, 3])
+  }
+
   @Test("a tracker fetches from the seeder, or seeds if it is the first reader")
   func ownReader() {
     let (peer, file) = (Peer(), exchanged(at: 1, among: [1, 2, 3, 4], blocks: 8))

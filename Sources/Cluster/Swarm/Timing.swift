@@ -47,4 +47,6 @@ public enum Heuristic: String, CaseIterable, Hashable, Sendable {
   case chainWait = "chain-wait"
   /// A peer delays its uploads to another rack while the readers in its own rack are behind.
   case ownRackFirst = "own-rack-first"
+  /// The members of a chain keep their order from one chunk to the next.
+  case stableOrder = "stable-order"
 }

@@ -94,7 +94,7 @@ struct ChunkFetch: Sendable {
 
   var brokenInvariant: String? {
     if wanted == 0 || call == nil { return "a fetch is idle: \(self)" }
-    if waiters.contains(where: { $0.rank <= rank }) { return "a wait does not descend: \(self)" }
+    if waiters.contains(where: { $0.rank <= rank }) { return "a waiter ranks too low: \(self)" }
     let isStranded = waiters.contains { wanted & chunk.bit(of: $0.upload.key.index) == 0 }
     return isStranded ? "a request waits for a block that is not wanted: \(self)" : nil
   }

@@ -4,8 +4,8 @@ import Support
 ///
 /// The readers of a section form a chain in request order, so each link carries one stream. The
 /// order tends to persist, because a member that receives one chunk later also requests the next
-/// one later. It is not enforced, and when it changes, some links briefly carry two streams. A
-/// requester with no chain to join gets the member with the lowest cost, in block transfer times:
+/// one later, and the tracker preserves it within a region. A requester with no chain to join gets
+/// the member with the lowest cost, in block transfer times:
 ///
 ///     its slowness × (1 + fanoutCost × its children) + its queueing delay + tierCost × distance
 struct ParentPolicy {

@@ -82,9 +82,51 @@ public struct Tracker: Sendable {
   mutating func locate(
     _ query: Query, in neighborhood: inout Neighborhood, holders: () -> [MemberID]
   ) -> [Reply] {
-    let (chunk, requester) = (chunk(of: query.request.key), query.requester)
-    let isOrigin = neighborhood.origin == neighborhood.own
+    let chunk = chunk(of: query.request.key)
     neighborhood.findTiers()
+    var query = query
+    query.mayWait = !settings.disabled.contains(.chainWait) && deferred.count < Self.deferredLimit
+    for member in overtaken(by: query, chunk, in: neighborhood).reversed() {
+      var implied = query
+      implied.requester = member
+      record(implied, chunk, in: &neighborhood, holders: holders)
+      _ = assign(implied, chunk, in: neighborhood, now: query.since)
+    }
+    record(query, chunk, in: &neighborhood, holders: holders)
+    let section = neighborhood.sections[query.requester]
+    return resolve(query, in: neighborhood, now: query.since)
+      + resume(in: neighborhood, now: query.since) { $0.chunk == chunk && $0.section == section }
+  }
+
+  /// Returns the members that have just requested the previous chunk ahead of the requester, but
+  /// not yet this one, nearest first. They keep their places, because some links carry two streams
+  /// while a chain's order changes. A member that has stopped reading may therefore relay the rest
+  /// of the region.
+  private func overtaken(by query: Query, _ chunk: Chunk, in neighborhood: Neighborhood)
+    -> [MemberID]
+  {
+    guard chunk.number % Chunk.regionChunks > 0, query.request.excluded.isEmpty,
+      query.request.rank == .highest, chunks[chunk]?[query.requester] == nil,
+      neighborhood.origin != neighborhood.own, !settings.disabled.contains(.stableOrder),
+      let section = neighborhood.sections[query.requester]
+    else { return [] }
+    var previous = chunk
+    previous.number -= 1
+    guard let members = chunks[previous], let chain = members.chains[section]?.members,
+      let place = chain.firstIndex(of: query.requester)
+    else { return [] }
+    return chain[..<place].reversed().prefix { chunks[chunk]?[$0] == nil }.filter {
+      members[$0]?.askedAt.map { query.since - $0 < Timing.ratePeriod } == true
+        && members[$0]?.strikes == 0 && neighborhood.canFeed($0)
+    }
+  }
+
+  /// Adds the requester to the chunk's members, after its holders or a seeder.
+  private mutating func record(
+    _ query: Query, _ chunk: Chunk, in neighborhood: inout Neighborhood, holders: () -> [MemberID]
+  ) {
+    let requester = query.requester
+    let isOrigin = neighborhood.origin == neighborhood.own
     let wider = isOrigin ? [] : neighborhood.trackers(of: chunk).dropFirst()
     // The record is removed so that it is modified in place. It may hold thousands of members.
     let empty = ChunkMembers(tier: isOrigin ? 0 : 1 + wider.count)
@@ -111,12 +153,6 @@ public struct Tracker: Sendable {
     }
     join(requester, &members, in: neighborhood, now: query.since)
     chunks[chunk] = members
-    _ = consume members
-    var query = query
-    query.mayWait = !settings.disabled.contains(.chainWait) && deferred.count < Self.deferredLimit
-    let section = neighborhood.sections[requester]
-    return resolve(query, in: neighborhood, now: query.since)
-      + resume(in: neighborhood, now: query.since) { $0.chunk == chunk && $0.section == section }
   }
 
   /// Returns the deferred replies that are due.
@@ -185,16 +221,22 @@ public struct Tracker: Sendable {
     -> [Reply]
   {
     let chunk = chunk(of: query.request.key)
-    guard let (choice, rank) = decide(query, chunk, in: neighborhood, now: now) else {
-      return [(query, .nobody)]
-    }
-    let parent: MemberID? = if case .parent(let parent, _) = choice { parent } else { nil }
-    chunks.update(chunk) { $0.assign(parent, rank: rank, to: query.requester) }
-    if case .wait(let section, let until) = choice {
+    switch assign(query, chunk, in: neighborhood, now: now) {
+    case (.parent(let parent, _), let rank): return [(query, .parent(parent, rank))]
+    case (.none, _): return [(query, .nobody)]
+    case (.wait(let section, let until), _):
       deferred.append(Deferred(query: query, chunk: chunk, section: section, until: until))
       return []
     }
-    return [(query, parent.map { .parent($0, rank) } ?? .nobody)]
+  }
+
+  private mutating func assign(
+    _ query: Query, _ chunk: Chunk, in neighborhood: Neighborhood, now: Duration
+  ) -> (ParentPolicy.Choice, Rank) {
+    let (choice, rank) = decide(query, chunk, in: neighborhood, now: now) ?? (.none, .lowest)
+    let parent: MemberID? = if case .parent(let parent, _) = choice { parent } else { nil }
+    chunks.update(chunk) { $0.assign(parent, rank: rank, to: query.requester) }
+    return (choice, rank)
   }
 
   /// Chooses the requester's parent and rank. Returns nil if the tracker no longer has a record of
