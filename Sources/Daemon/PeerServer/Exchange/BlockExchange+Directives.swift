@@ -87,29 +87,6 @@ extension BlockExchange {
 
   // MARK: Arrivals
 
-  private enum Sender {
-    case peer(MemberID)
-    case origin
-    /// No data was transferred, because the block is unchanged from a cached version.
-    case nobody
-
-    var source: BlockSource {
-      switch self {
-      case .nobody: .disk
-      case .peer: .peer
-      case .origin: .mds
-      }
-    }
-
-    var logged: ReadLog.Source {
-      switch self {
-      case .nobody: .here
-      case .peer(let member): .peer(member)
-      case .origin: .mds
-      }
-    }
-  }
-
   /// Converts a FETCH reply to an outcome. A block is verified and cached.
   private func outcome(
     _ fetched: Fetched, _ file: ExchangedFile, _ index: UInt32, from source: FetchSource
@@ -124,8 +101,7 @@ extension BlockExchange {
         counters.fetchErrors.wrappingAdd(1, ordering: .relaxed)
         return .corrupt
       }
-      let sender: Sender = if case .peer(let member) = source { .peer(member) } else { .origin }
-      keep(block, plain, key, of: file, from: fetched.isUnchanged ? .nobody : sender)
+      keep(block, plain, key, of: file, from: fetched.isUnchanged ? nil : source)
       return .arrived(bytes: fetched.isUnchanged ? 0 : wire.bytes.readableBytes)
     case .elsewhere(let member, let rank): return .refused(.elsewhere(member, Rank(rank)))
     case .gone: return .refused(.gone)
@@ -135,13 +111,14 @@ extension BlockExchange {
     }
   }
 
+  /// - Parameter sender: nil if the block is unchanged from a cached version, so no data was sent.
   private func keep(
     _ block: StoredBlock, _ plain: ByteBuffer, _ key: BlockKey, of file: ExchangedFile,
-    from sender: Sender
+    from sender: FetchSource?
   ) {
     var byteCount = block.bytes.readableBytes
     switch sender {
-    case .nobody: byteCount = 0
+    case nil: byteCount = 0
     case .peer(let member):
       let (isFar, locality) = state.withLock { state in
         (
@@ -171,13 +148,13 @@ extension BlockExchange {
       let now = MonotonicClock.now()
       reads.add(
         ReadLog.Arrival(
-          key: key, handle: file.handle, size: file.size, source: sender.logged,
+          key: key, handle: file.handle, size: file.size, source: sender?.logged ?? .here,
           use: waiter.map { $0.isDemand ? .waited : .ahead } ?? .others,
           wantedAt: waiter?.since ?? now), now: now)
     }
     guard let waiter else { return }
     memory.insert(plain, for: key)
-    waiter.completion(.success(LoadedBlock(bytes: plain, source: sender.source)))
+    waiter.completion(.success(LoadedBlock(bytes: plain, source: sender?.blockSource ?? .disk)))
   }
 
   private func fail(_ key: BlockKey, _ failure: ExchangeFailure) {
@@ -199,5 +176,11 @@ extension BlockExchange {
 extension FetchSource {
   fileprivate var link: MemberID {
     if case .peer(let member) = self { member } else { BlockLinks.originLink }
+  }
+
+  fileprivate var blockSource: BlockSource { self == .origin ? .mds : .peer }
+
+  fileprivate var logged: ReadLog.Source {
+    if case .peer(let member) = self { .peer(member) } else { .mds }
   }
 }
