@@ -19,15 +19,6 @@ extension PeerRate: ExpressibleByArgument {
   public init?(argument: String) { self.init(argument) }
 }
 
-extension FileSource: ExpressibleByArgument {
-  public init?(argument: String) { self.init(argument) }
-  public var defaultValueDescription: String { description }
-}
-
-extension FileSizes: ExpressibleByArgument {
-  public init?(argument: String) { self.init(argument) }
-}
-
 extension ConfigurationLine: ExpressibleByArgument {
   public init?(argument: String) { self.init(argument) }
 }

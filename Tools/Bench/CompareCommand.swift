@@ -64,6 +64,7 @@ struct CompareCommand: AsyncParsableCommand {
   }
 
   func run() async throws {
+    try OutputFile.check(json, html)
     let progress = ProgressLine()
     let former = try baseline.map {
       try ComparisonReport(json: Array(Data(contentsOf: URL(filePath: $0))))

@@ -67,6 +67,7 @@ struct ImportCommand: AsyncParsableCommand {
   }
 
   func run() async throws {
+    try OutputFile.check(json, record)
     let progress = ProgressLine()
     let work = Task { [self] in try await measure(progress) }
     let interrupt = Interrupt { work.cancel() }

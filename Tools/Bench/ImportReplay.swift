@@ -105,9 +105,10 @@ extension ImportTrace {
 
 extension ImportPlan {
   /// Replays a trace on one node, and then on `clientCount` other nodes concurrently.
-  func replay(_ trace: ImportTrace, clientCount: Int, _ progress: ProgressLine) async throws
-    -> ImportReport
-  {
+  /// - Parameter name: the workload's name in progress messages and in the report.
+  func replay(
+    _ trace: ImportTrace, named name: String = "replay", clientCount: Int, _ progress: ProgressLine
+  ) async throws -> ImportReport {
     try await Network.temporary { network in
       let root = network.directory + "/export"
       let path = network.directory + "/trace.json"
@@ -120,7 +121,7 @@ extension ImportPlan {
         let command = [program, "replay", path, root, cluster.origin.address, mode.rawValue]
         do {
           try await cluster.measure(
-            stages.filter { $0.applies(to: mode) }, of: "replay", mode, root: root,
+            stages.filter { $0.applies(to: mode) }, of: name, mode, root: root,
             roundTrip: roundTrip
           ) { index in
             let node = cluster.nodes[index]

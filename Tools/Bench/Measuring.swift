@@ -11,6 +11,7 @@ extension AsyncParsableCommand {
     _ name: String, json: String?, _ progress: ProgressLine,
     _ measure: @escaping @Sendable () async throws -> [Figure]
   ) async throws {
+    try OutputFile.check(json)
     let work = Task(operation: measure)
     let interrupt = Interrupt { work.cancel() }
     let result = await work.result

@@ -77,6 +77,7 @@ struct ModelCommand: AsyncParsableCommand {
   }
 
   func run() async throws {
+    try OutputFile.check(json)
     let work = Task { [self] in try await Network.temporary { try await measure(on: $0) } }
     let interrupt = Interrupt { work.cancel() }
     let result = await work.result

@@ -37,6 +37,7 @@ struct StormCommand: AsyncParsableCommand {
   }
 
   func run() async throws {
+    try OutputFile.check(json == "-" ? nil : json, svg)
     let progress = ProgressLine()
     let work = Task { try await measure(progress) }
     let interrupt = Interrupt { work.cancel() }

@@ -25,14 +25,31 @@ struct StormOptions: ParsableArguments {
       valueName: "name"))
   var congestionControl = "reno"
 
-  @Option(help: "The files to read: random, library, or a directory, which is not modified.")
-  var files = FileSource.random
+  @Option(
+    help: ArgumentHelp(
+      "The files to read: random, library, or a directory, which is not modified. "
+        + "(default: random)"),
+    transform: { (text: String) throws -> FileSource in
+      guard let source = FileSource(text) else {
+        throw ValidationError("expected random, library or a path with a slash, such as ./\(text)")
+      }
+      return source
+    })
+  var files: FileSource = .random
 
   @Option(help: "The maximum total size of the files, in MiB.")
   var megabytes = 256
 
   @Option(
-    help: "File sizes for --files random, such as 4x16MiB,100x64KiB. (default: 16 MiB each)")
+    help: "File sizes for --files random, such as 4x16MiB,100x64KiB. (default: 16 MiB each)",
+    transform: { (text: String) throws -> FileSizes in
+      guard let sizes = FileSizes(text) else {
+        throw ValidationError(
+          "expected counts and sizes above zero, such as 4x16MiB,100x64KiB, for at most "
+            + "\(FileSizes.countLimit) files")
+      }
+      return sizes
+    })
   var sizes: FileSizes?
 
   @Option(

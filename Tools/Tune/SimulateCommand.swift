@@ -104,7 +104,8 @@ struct SimulateCommand: AsyncParsableCommand {
       PolicyTable.Column(
         name: policy.name, reports: results.filter { $0.policy == policy.name }.map(\.report))
     }
-    print("\(scenario.title.isEmpty ? file : scenario.title)")
+    let suffix = results.first?.titleSuffix ?? ""
+    print("\(scenario.title.isEmpty ? file : scenario.title)\(suffix)")
     print(PolicyTable(columns).text + "\n")
   }
 }
@@ -161,6 +162,8 @@ struct SimulatedRun: Encodable {
   var seed: UInt64
   /// `defaults`, or the name of the policy file.
   var policy: String
+  /// The names of the heuristics that were switched off.
+  var without: [String]
   var report: StormReport
   /// The number of events in the run. Identical runs have the same count and digest.
   var eventCount: Int
@@ -180,16 +183,20 @@ struct SimulatedRun: Encodable {
     title = scenario.title
     self.seed = seed
     policy = tried.name
+    without = Set(disabled).map(\.rawValue).sorted()
     report = StormReport(counters)
     eventCount = cluster.trace.eventCount
     traceDigest = String(cluster.trace.digest, radix: 16)
     wallSeconds = (ContinuousClock.now - started) / .seconds(1)
   }
 
+  var titleSuffix: String { without.isEmpty ? "" : ", without " + without.joined(separator: ", ") }
+
   var table: String {
     let run =
       "\(eventCount) events, trace \(traceDigest), "
       + String(format: "%.1f s of wall-clock time", wallSeconds)
-    return "\(title.isEmpty ? scenario : title), seed \(seed)\n\(report.table)\n\(run)"
+    let heading = "\(title.isEmpty ? scenario : title), seed \(seed)\(titleSuffix)"
+    return "\(heading)\n\(report.table)\n\(run)"
   }
 }

@@ -1,9 +1,10 @@
-import Commands
 import Foundation
 
 /// A file that a command writes when its work is done.
-struct OutputFile {
-  var path: String
+package struct OutputFile {
+  package var path: String
+
+  package init(path: String) { self.path = path }
 
   /// Whether the path is a regular file or does not exist yet. A pipe or `/dev/stdout` must not be
   /// replaced by a rename.
@@ -13,7 +14,7 @@ struct OutputFile {
   }
 
   /// Exits if the file is not writable. Call this before starting a long run.
-  func check() throws {
+  package func check() throws {
     let files = FileManager.default
     var isFolder: ObjCBool = false
     let isThere = files.fileExists(atPath: path, isDirectory: &isFolder)
@@ -25,8 +26,13 @@ struct OutputFile {
     }
   }
 
+  /// Exits unless every path that is not nil is writable.
+  package static func check(_ paths: String?...) throws {
+    for case let path? in paths { try OutputFile(path: path).check() }
+  }
+
   /// Writes the file atomically. Prints the error and exits on failure.
-  func write(_ bytes: some Sequence<UInt8>) throws {
+  package func write(_ bytes: some Sequence<UInt8>) throws {
     do {
       try Data(bytes).write(to: URL(fileURLWithPath: path), options: isPlain ? .atomic : [])
     } catch {
