@@ -71,7 +71,8 @@ import Testing
     for one: UInt64 in 1...40 {
       peer.exchange.neighborhood.setLoad(member(one), capacity: 1e8, queueSeconds: 0)
     }
-    #expect(ask([2, 3], chunk: 3) == [0, 2])
+    // Chunk 3 would keep the order of chunk 2.
+    #expect(ask([2, 3], chunk: 4) == [0, 2])
   }
 
   @Test("a member that reports itself as slow moves to the end and gets no children")
