@@ -19,7 +19,7 @@ import VFS
 /// private file also needs `serve.private`, and a grant to a client of that member or a `warm` job.
 final class BlockAccess: Sendable {
   private struct State {
-    var isWarming: @Sendable (MemberID, NfsFh4) -> Bool = { _, _ in false }
+    var isWarming: @Sendable (MemberID, NfsFh4) -> Bool? = { _, _ in false }
     /// The `private_exports` that each member was last sent.
     var announced = BoundedCache<MemberID, [UInt32]>(capacity: 65_536)
   }
@@ -37,8 +37,9 @@ final class BlockAccess: Sendable {
     self.logger = logger
   }
 
-  /// Sets the callback that reports whether a member has a running `warm` job for a file.
-  func onWarmQuery(_ body: @escaping @Sendable (MemberID, NfsFh4) -> Bool) {
+  /// Sets the callback that reports whether a member has a running `warm` job for a file. It
+  /// returns nil while the jobs are being loaded.
+  func onWarmQuery(_ body: @escaping @Sendable (MemberID, NfsFh4) -> Bool?) {
     state.withLock { $0.isWarming = body }
   }
 
@@ -79,7 +80,10 @@ final class BlockAccess: Sendable {
     } else if !distributed.isHolder(member, of: wanted) {
       let isGranted = server(member).map { operations.hasGranted(handle, through: $0.clientid) }
       let (isWarming, announced) = state.withLock { ($0.isWarming, $0.announced[member]) }
-      guard isGranted == true || isWarming(member, handle) else { throw .NFS4ERR_ACCESS }
+      if isGranted != true {
+        guard let hasJob = isWarming(member, handle) else { throw .NFS4ERR_DELAY }
+        guard hasJob else { throw .NFS4ERR_ACCESS }
+      }
       // A peer that has not heard of `serve.private` yet would pass the blocks on without PERMIT.
       guard announced?.contains(wanted.file.export) == true else { throw .NFS4ERR_DELAY }
       try tree.serveRules.noteDistributed(wanted, of: [object], to: member)
@@ -144,11 +148,10 @@ final class BlockAccess: Sendable {
     reply.forbidden = arguments.files.filter {
       excluded.contains($0) || !distributed.mayKeep($0, member)
     }
-    // A stopped peer can hold private files long after `serve.private` was switched off.
-    let former = distributed.privateExports
     for id in reply.exports {
       let definition = tree.registry.export(id: id)?.definition
-      if definition?.servesPrivateFiles != false || former.contains(id) {
+      // A stopped peer can hold private files long after `serve.private` was switched off.
+      if definition?.servesPrivateFiles != false || distributed.mayIncludePrivateFiles(of: id) {
         reply.privateExports.append(id)
       }
       guard let definition, definition.isPeerAllowed != nil else { continue }

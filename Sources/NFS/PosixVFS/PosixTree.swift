@@ -30,6 +30,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     var forcesIndex = false
     var forcesChecking = false
     var bootID = MountProbe.bootID
+    var hostName = Linux.hostName
     /// The maximum number of cached objects. Each holds a descriptor.
     public var cachedObjectLimit = 4096
     /// The maximum number of unfinished directory listings that stay open.
@@ -49,7 +50,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     public init() {}
   }
 
-  /// The secret in the state directory. The server derives its other persistent keys from it.
+  /// The secret in the state store. The server derives its other persistent keys from it.
   public let key: SymmetricKey
   /// The exports in service.
   public let registry: ExportRegistry
@@ -92,12 +93,14 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   ///
   /// - Parameters:
   ///   - exports: may be empty, in which case the root is an empty directory.
-  ///   - stateDirectory: holds the filehandle key and index; created with mode 0700 if missing.
+  ///   - stateDirectory: holds the filehandle index; created with mode 0700 if missing.
+  ///   - store: holds the filehandle key and the other documents; by default the state directory.
   ///   - logger: receives messages for the operator, which never contain file names.
-  /// - Throws: for unusable paths, colliding export IDs and an unreadable key.
+  /// - Throws: for unusable paths, colliding export IDs and an unreadable key. With a shared store,
+  ///   also for exports whose filehandles are not portable between the servers.
   public init(
-    exports definitions: [ExportDefinition], stateDirectory: String, logger: Logger,
-    options: Options = Options()
+    exports definitions: [ExportDefinition], stateDirectory: String,
+    store: (any StateStore)? = nil, logger: Logger, options: Options = Options()
   ) throws(PosixTreeError) {
     self.options = options
     let problems = options.problems ?? ProblemTracker(logger: logger)
@@ -113,23 +116,27 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     } catch {
       throw Self.stateDirectoryError(stateDirectory, error)
     }
-    let isFirstRun = Glibc.access(stateDirectory + "/" + FilehandleKey.fileName, F_OK) != 0
-    key = try FilehandleKey.load(stateDirectory: stateDirectory)
+    let store: any StateStore = store ?? DirectoryStateStore(directory: stateDirectory)
+    let handleKey = try FilehandleKey(store: store, stateDirectory: stateDirectory)
+    key = handleKey.secret
     let procFD: Descriptor
-    let birth: Nfstime4
     do throws(Errno) {
       procFD = try Linux.open(
         path: "/proc/self/fd", flags: O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-      let keyFile = try Linux.open(
-        path: stateDirectory + "/" + FilehandleKey.fileName, flags: Linux.pathFlags)
-      let time = try Linux.status(of: keyFile).mtime
-      birth = Nfstime4(seconds: time.seconds, nseconds: time.nanoseconds)
     } catch {
       throw PosixTreeError("/proc/self/fd: \(error.text); /proc must be mounted")
     }
-    let generations = ExportGenerations(path: stateDirectory + "/exports.json", logger: logger)
-    let fileSystemGenerations = FileSystemGenerations(
-      path: stateDirectory + "/generations.json", bootID: options.bootID, isFirstRun: isFirstRun,
+    let portability = ExportPortability(store: store, options: options)
+    let published = try portability.published()
+    let inherited = try portability.verify(definitions, against: published)
+    for pseudo in Set(published.keys).subtracting(definitions.map(\.pseudo)) {
+      logger.warning(
+        "an export of the previous leader is not configured here, so its filehandles are stale",
+        metadata: ["export": "\(pseudo)"])
+    }
+    let generations = try ExportGenerations(store: store, logger: logger)
+    let fileSystemGenerations = try FileSystemGenerations(
+      store: store, bootID: options.bootID, isFirstRun: handleKey.isNew, inherited: inherited,
       logger: logger)
     let table = try ExportTable(definitions) { definition throws(PosixTreeError) in
       let export = try Export(
@@ -138,12 +145,17 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       export.generation.store(generations.generation(of: export), ordering: .relaxed)
       return export
     }
+    try portability.publish(table.exports)
     generations.note(table.exports)
+    // This host's cached attributes of an NFS mount may predate changes made by the former leader.
+    for export in table.exports where store.isShared && export.rootMount.type == .nfs {
+      Linux.bypassAttributeCache(forSeconds: export.rootMount.info?.attributeCacheSeconds ?? 0)
+    }
     // `isBeingWritten` briefly takes a lease, and the kernel sends SIGIO if that lease is broken.
     signal(SIGIO, SIG_IGN)
     let index = PathIndex(path: stateDirectory + "/filehandles.sqlite", logger: logger)
     self.index = index
-    let fileSystems = KnownFileSystems(path: stateDirectory + "/filesystems.json", logger: logger)
+    let fileSystems = try KnownFileSystems(store: store, logger: logger)
     for export in table.exports { fileSystems.note(export.rootMount.rootIdentity, of: export) }
     let callers = options.forcesChecking ? .checking : CallerMode.probe()
 
@@ -157,16 +169,17 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     let storage = StableStorage(host: host)
     serveRules = ServeRules(
       host: host,
-      distributed: DistributedFiles(path: stateDirectory + "/distributed", problems: problems))
+      distributed: DistributedFiles(store: store, problems: problems))
     let codec = FilehandleCodec(key: key, stateDirectory: stateInode, host: host)
     mountTracker = MountTracker(
       procFD: procFD, cache: cache, removedFiles: removedFiles, fileSystems: fileSystems,
-      fileSystemGenerations: fileSystemGenerations, options: options, logger: logger)
+      fileSystemGenerations: fileSystemGenerations, options: options, hasFailover: store.isShared,
+      problems: problems, logger: logger)
     registry = ExportRegistry(
       table: table, procFD: procFD, callers: callers, cache: cache, removedFiles: removedFiles,
       codec: codec, mountTracker: mountTracker, serveRules: serveRules, fileSystems: fileSystems,
-      fileSystemGenerations: fileSystemGenerations, generations: generations, options: options,
-      logger: logger)
+      fileSystemGenerations: fileSystemGenerations, generations: generations,
+      portability: portability, options: options, logger: logger)
     monitor = ExportMonitor(
       mountTracker: mountTracker, registry: registry, fileSystemGenerations: fileSystemGenerations,
       problems: problems)
@@ -186,7 +199,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       permissions: permissions)
     attributeReader = AttributeReader(
       host: host, removedFiles: removedFiles, codec: codec, mountTracker: mountTracker,
-      registry: registry, changes: changes, birth: birth)
+      registry: registry, changes: changes, birth: handleKey.birth)
     directoryReader = DirectoryReader(
       host: host, cache: cache, index: index, registry: registry, resolver: resolver,
       permissions: permissions, changes: changes, attributeReader: attributeReader)
@@ -202,8 +215,33 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       writer: writer)
     xattrs = ExtendedAttributeStore(
       host: host, permissions: permissions, changes: changes, storage: storage)
-    locker = RangeLocker(host: host, opener: opener)
+    locker = RangeLocker(host: host, opener: opener, hasFailover: store.isShared)
     registry.start()
+  }
+
+  /// Checks that this machine could take over the exports from the leader. Blocks on the store and
+  /// the file systems, and changes neither. If the store cannot be read, the exports are checked
+  /// without comparing them with the leader's.
+  /// - Throws: an error that names the export, the reason and the remedy.
+  public static func checkPortability(
+    of definitions: [ExportDefinition], store: any StateStore, options: Options = Options()
+  ) throws(PosixTreeError) {
+    let portability = ExportPortability(store: store, options: options)
+    try portability.verify(definitions, against: (try? portability.published()) ?? [:])
+  }
+
+  /// Returns, by name, the documents that a tree has left in a state directory. A tree on another
+  /// store that contains them accepts the same filehandles.
+  public static func documents(
+    inStateDirectory directory: String
+  ) throws(StateStoreError) -> [String: [UInt8]] {
+    let names = [
+      FilehandleKey.document, ExportGenerations.document, FileSystemGenerations.document,
+      KnownFileSystems.document, DistributedFiles.document,
+    ]
+    var documents: [String: [UInt8]] = [:]
+    for name in names { documents[name] = try DirectoryStateStore(directory: directory).read(name) }
+    return documents
   }
 
   /// Returns an error that explains why the state directory is unusable and how to fix it.
@@ -263,6 +301,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       serveRules.excludedNames.withLock { $0.tableSizes }, index.tableSizes,
       changes.inFlight.tableSizes, removedFiles.tableSizes, localWriters.tableSizes,
       groups.tableSizes, serveRules.visibility.tableSizes, serveRules.distributed.tableSizes,
+      locker.proxies.tableSizes,
     ]
     return Array(parts.joined())
   }

@@ -1,5 +1,4 @@
 import Dispatch
-import FoundationEssentials
 import Glibc
 import NFSv4
 import NIOCore
@@ -12,43 +11,84 @@ import XDR
 /// is withdrawn from all caches, including those of stopped peers, by removing its entry.
 ///
 /// A cache knows only the hash of a filehandle. This list leads back to the file, which spares the
-/// MDS from walking whole exports. It is kept in a journal in the state directory. A lost record
+/// MDS from walking whole exports. It is kept in a journal in the ``StateStore``. A lost record
 /// only makes peers fetch the file again, so appends are neither awaited nor flushed.
+///
+/// A long journal in a shared store is loaded in the background, so that it does not delay a
+/// takeover. Until then, peers keep their blocks and ask the MDS before they upload any.
 public final class DistributedFiles: Sendable {
   private struct Journal {
-    /// The number of records in the file; nil if it must be rewritten.
+    /// The number of records in the document; nil if it must be rewritten.
     var count: Int?
     var retryAt: Int64 = 0
   }
 
+  static let document = "distributed"
   private static let formatVersion: UInt32 = 1
   let table: TableLock<DistributionTable>
   let queue = DispatchQueue(label: "p2pnfs.DistributedFiles")
   /// The records that await writing; nil if there were too many.
   private let unwritten = Mutex<[Distributed]?>([])
-  private let journal: Mutex<Journal>
-  private let path: String
+  private let journal = Mutex(Journal())
+  private let isLoaded = Atomic<Bool>(false)
+  private let store: any StateStore
   private let problems: ProblemTracker
 
-  init(path: String, problems: ProblemTracker, limit: Int = 1 << 20) {
-    var loaded = DistributionTable(limit: limit, position: .random(in: 0...(.max)))
-    var decoder = XDRDecoder(
-      ByteBuffer(bytes: FileManager.default.contents(atPath: path) ?? Data()))
-    if (try? decoder.uint32()) == Self.formatVersion {
-      while let record = try? Distributed(from: &decoder) { loaded.apply(record) }
-    }
-    table = TableLock(loaded)
-    // The first write replaces the file, whose last record a crash may have left incomplete.
-    journal = Mutex(Journal())
-    self.path = path
+  init(store: any StateStore, problems: ProblemTracker, limit: Int = 1 << 20) {
+    table = TableLock(DistributionTable(limit: limit, position: .random(in: 0...(.max))))
+    self.store = store
     self.problems = problems
+    guard store.isShared else {
+      load(limit: limit, attempts: 1)
+      return
+    }
+    let done = DispatchSemaphore(value: 0)
+    queue.async {
+      self.load(limit: limit, attempts: 10)
+      done.signal()
+    }
+    _ = done.wait(timeout: .now() + .milliseconds(200))
+  }
+
+  private func load(limit: Int, attempts: Int) {
+    var bytes = ByteBuffer()
+    for attempt in 1...attempts {
+      do throws(StateStoreError) {
+        bytes = ByteBuffer(bytes: try store.read(Self.document) ?? [])
+        break
+      } catch {
+        if attempt == attempts { report(error.description) } else { sleep(1) }
+      }
+    }
+    // The new position makes peers check all their files again.
+    var loaded = DistributionTable(limit: limit, position: .random(in: 0...(.max)))
+    var decoder = XDRDecoder(bytes)
+    if (try? decoder.uint32()) == Self.formatVersion {
+      var (count, unread) = (0, decoder.remainingBytes)
+      while let record = try? Distributed(from: &decoder) {
+        loaded.apply(record)
+        (count, unread) = (count + 1, decoder.remainingBytes)
+      }
+      // If a crash left the last record incomplete, the first write replaces the document.
+      if unread == 0 { journal.withLock { [count] in $0.count = count } }
+    }
+    table.withLock { table in
+      for record in table.records { loaded.apply(record) }
+      table = loaded
+      isLoaded.store(true, ordering: .releasing)
+    }
   }
 
   /// A number that changes whenever peers must evict something.
   public var position: UInt64 { table.withLock { $0.position } }
 
   /// The exports of which peers have ever held private files.
-  public var privateExports: Set<UInt32> { table.withLock { $0.privateExports } }
+  var privateExports: Set<UInt32> { table.withLock { $0.privateExports } }
+
+  /// Whether a peer may still hold private files of the export with this ID.
+  public func mayIncludePrivateFiles(of export: UInt32) -> Bool {
+    !isLoaded.load(ordering: .acquiring) || privateExports.contains(export)
+  }
 
   /// Returns the upper halves of the IDs withdrawn after a `position`; nil if they are not known.
   public func withdrawn(since: UInt64) -> [UInt64]? {
@@ -57,7 +97,8 @@ public final class DistributedFiles: Sendable {
 
   /// Whether a member may keep the blocks whose `FileID` has this upper half.
   public func mayKeep(_ id: UInt64, _ member: MemberID) -> Bool {
-    entry(id).map { $0.privateChange == nil || $0.holders.contains(member) } ?? false
+    guard isLoaded.load(ordering: .acquiring) else { return true }
+    return entry(id).map { $0.privateChange == nil || $0.holders.contains(member) } ?? false
   }
 
   /// Whether a file is listed as public.
@@ -84,7 +125,13 @@ public final class DistributedFiles: Sendable {
       }
       return (table.apply(record), isFirst)
     }
-    if isFirst { queue.async { self.journal.withLock { self.save(&$0) } } }
+    if isFirst {
+      queue.async {
+        self.journal.withLock { self.save(&$0) }
+        // A longer pause collects larger batches for etcd, and loses more records in a failover.
+        if self.store.isShared { usleep(100_000) }
+      }
+    }
     if evicted > 0 { report("the list is full") }
   }
 
@@ -98,7 +145,8 @@ public final class DistributedFiles: Sendable {
     if let added, let count = journal.count, count < 2 * live + 4096 {
       for record in added { record.encode(to: &encoder) }
       journal.count = count + added.count
-      if append(Array(encoder.finishContiguous().readableBytesView)) { return }
+      let bytes = Array(encoder.finishContiguous().readableBytesView)
+      if (try? store.append(bytes, to: Self.document)) != nil { return }
     }
     journal.count = nil
     guard HostClock.uptime >= journal.retryAt else { return }
@@ -106,20 +154,13 @@ public final class DistributedFiles: Sendable {
     encoder = XDREncoder()
     encoder.uint32(Self.formatVersion)
     for record in records { record.encode(to: &encoder) }
-    do throws(Errno) {
-      try StateFile.replace(path, with: Array(encoder.finishContiguous().readableBytesView))
+    do throws(StateStoreError) {
+      try store.replace(Self.document, with: Array(encoder.finishContiguous().readableBytesView))
       journal.count = records.count
     } catch {
       journal.retryAt = HostClock.uptime + 10
-      report("\(path): \(error.text)")
+      report(error.description)
     }
-  }
-
-  private func append(_ bytes: [UInt8]) -> Bool {
-    guard let file = try? Linux.open(path: path, flags: O_WRONLY | O_APPEND | O_CLOEXEC) else {
-      return false
-    }
-    return withExtendedLifetime(file) { write(file.number, bytes, bytes.count) == bytes.count }
   }
 
   private func report(_ detail: String) {
@@ -133,5 +174,5 @@ extension Problem.Kind {
   static let distributedFilesLost = Problem.Kind(
     "distributed_files_lost",
     summary: "the MDS cannot record all files that peers cache, so peers will fetch some again",
-    remedy: "check the disk of state_dir; if the list is full, narrow the exports' 'serve' rules")
+    remedy: "check state_dir or etcd; if the list is full, narrow the exports' 'serve' rules")
 }

@@ -1,4 +1,3 @@
-import Foundation
 import Logging
 import NFSv4
 import Synchronization
@@ -10,7 +9,7 @@ import Synchronization
 /// handles from the previous directory fail with NFS4ERR_STALE. The generation does not change if
 /// the directory is renamed, or is replaced by another one under the same path.
 ///
-/// The generations are stored in a file in the state directory, which is rewritten on each change.
+/// The generations are in a document of the ``StateStore``, which is rewritten on each change.
 final class ExportGenerations: Sendable {
   private struct Entry: Codable, Hashable {
     var export: UInt32
@@ -34,17 +33,16 @@ final class ExportGenerations: Sendable {
     }
   }
 
-  private let path: String
+  static let document = "exports.json"
+  private let store: any StateStore
   private let logger: Logger
-  /// The entries by export ID. The lock is held while the file is written, which is rare.
+  /// The entries by export ID. The lock is held while the document is written, which is rare.
   private let entries: Mutex<[UInt32: Entry]>
 
-  /// - Parameter path: the path of the file. If it cannot be read, the table starts empty.
-  init(path: String, logger: Logger) {
-    self.path = path
+  init(store: any StateStore, logger: Logger) throws(PosixTreeError) {
+    let known = try store.readJSON([Entry].self, from: Self.document)
+    self.store = store
     self.logger = logger
-    let known = FileManager.default.contents(atPath: path)
-      .flatMap { try? JSONDecoder().decode([Entry].self, from: $0) }
     entries = Mutex(Dictionary((known ?? []).map { ($0.export, $0) }) { _, last in last })
   }
 
@@ -75,11 +73,11 @@ final class ExportGenerations: Sendable {
 
   private func write(_ entries: [Entry]) {
     do {
-      try StateFile.replace(path, with: Array(try JSONEncoder().encode(entries)))
+      try store.writeJSON(entries, to: Self.document)
     } catch {
       logger.warning(
-        "cannot write the export generations to state_dir; check free space and permissions",
-        metadata: ["path": "\(path)", "error": "\(error)"])
+        "cannot write the export generations; check free space and permissions",
+        metadata: ["store": "\(store.location)", "error": "\(error)"])
     }
   }
 }

@@ -17,6 +17,7 @@ public final class ExportRegistry: Sendable {
   private let fileSystems: KnownFileSystems
   private let fileSystemGenerations: FileSystemGenerations
   private let generations: ExportGenerations
+  private let portability: ExportPortability
   private let options: PosixTree.Options
   private let logger: Logger
   private let served: Mutex<ExportTable>
@@ -28,7 +29,7 @@ public final class ExportRegistry: Sendable {
     removedFiles: RemovedFiles, codec: FilehandleCodec, mountTracker: MountTracker,
     serveRules: ServeRules, fileSystems: KnownFileSystems,
     fileSystemGenerations: FileSystemGenerations, generations: ExportGenerations,
-    options: PosixTree.Options, logger: Logger
+    portability: ExportPortability, options: PosixTree.Options, logger: Logger
   ) {
     self.procFD = procFD
     self.callers = callers
@@ -40,6 +41,7 @@ public final class ExportRegistry: Sendable {
     self.fileSystems = fileSystems
     self.fileSystemGenerations = fileSystemGenerations
     self.generations = generations
+    self.portability = portability
     self.options = options
     self.logger = logger
     served = Mutex(table)
@@ -113,6 +115,7 @@ public final class ExportRegistry: Sendable {
   public func reload(
     _ definitions: [ExportDefinition]
   ) throws(PosixTreeError) -> (added: Int, withdrawn: Int) {
+    try portability.verify(definitions, against: [:])
     let former = table
     let time = options.now()
     var now = clinux_time()
@@ -129,6 +132,7 @@ public final class ExportRegistry: Sendable {
       added.append(export)
       return export
     }
+    try portability.publish(next.exports)
     generations.note(added)
     if definitions.contains(where: \.isWritable) { Self.prepareForWriting() }
     for (export, definition) in zip(next.exports, definitions) { export.adopt(definition) }

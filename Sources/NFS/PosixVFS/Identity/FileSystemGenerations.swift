@@ -60,10 +60,10 @@ final class FileSystemGeneration: Sendable {
   }
 }
 
-/// Assigns generations to file systems and keeps them in a file of the state directory.
+/// Assigns generations to file systems and keeps them in the ``StateStore``.
 ///
-/// A generation continues only if ``MountEvidence`` proves that it may. Losing the file, or
-/// restoring an old copy of it, therefore makes caches cold but never wrong.
+/// A generation continues only if ``MountEvidence`` or `ExportPortability` proves that it may.
+/// Losing the document, or restoring an old copy of it, makes caches cold but never wrong.
 final class FileSystemGenerations: Sendable {
   /// The maximum number of recorded file systems, and of mount points for each. The oldest is
   /// dropped.
@@ -94,29 +94,38 @@ final class FileSystemGenerations: Sendable {
     var stored: Stored
     /// By device number, which cannot be reused while the server holds the file system open.
     var mounted: [String: Mounted] = [:]
+    /// By export ID, the generations of the previous leader, until the export is first opened.
+    var inherited: [UInt32: UInt64]
   }
 
-  private let path: String
+  static let document = "generations.json"
+  private let store: any StateStore
   private let bootID: String?
   private let logger: Logger
   private let started = FileSystemGenerations.now
-  /// Held while the file is written, which is rare and never happens on an event loop.
+  /// Held while the document is written, which is rare and never happens on an event loop.
   private let state: Mutex<State>
 
-  /// - Parameter isFirstRun: whether no client can hold anything from this state directory yet.
-  init(path: String, bootID: String?, isFirstRun: Bool, logger: Logger) {
-    self.path = path
+  /// - Parameters:
+  ///   - isFirstRun: whether no client can hold anything from this store yet.
+  ///   - inherited: the result of `ExportPortability.verify`.
+  init(
+    store: any StateStore, bootID: String?, isFirstRun: Bool, inherited: [UInt32: UInt64],
+    logger: Logger
+  ) throws(PosixTreeError) {
+    let found = try store.readJSON(Stored.self, from: Self.document)
+    let stored = found?.version == 1 ? found : nil
+    self.store = store
     self.bootID = bootID
     self.logger = logger
-    let stored = FileManager.default.contents(atPath: path)
-      .flatMap { try? JSONDecoder().decode(Stored.self, from: $0) }
-      .flatMap { $0.version == 1 ? $0 : nil }
     if stored == nil, !isFirstRun {
       logger.warning(
         "cannot read the file system generations; peers will validate their caches again",
-        metadata: ["path": "\(path)"])
+        metadata: ["store": "\(store.location)"])
     }
-    state = Mutex(State(stored: stored ?? Stored(completeSince: isFirstRun ? 0 : Self.now)))
+    state = Mutex(
+      State(
+        stored: stored ?? Stored(completeSince: isFirstRun ? 0 : Self.now), inherited: inherited))
   }
 
   /// Returns the generation of a file system that is about to be served. Blocks on the disk.
@@ -133,12 +142,13 @@ final class FileSystemGenerations: Sendable {
     let notBefore = probe.type == .fuse ? started : 0
     return state.withLock { state in
       let before = state.stored
+      let inherited = state.inherited.removeValue(forKey: export.exportID)
       state.mounted = state.mounted.filter { $0.value.generation != nil }
       let generation: FileSystemGeneration
       if let shared = state.mounted[device]?.generation {
         generation = shared
       } else {
-        let record = Self.record(for: evidence, in: state.stored)
+        let record = Self.record(for: evidence, inherited: inherited, in: state.stored)
         generation = FileSystemGeneration(
           number: record.number, offset: max(record.number, notBefore),
           fixedEpoch: fixedEpoch, record.evidence, image: image,
@@ -167,13 +177,18 @@ final class FileSystemGenerations: Sendable {
     }
   }
 
-  /// The record that the evidence continues, or else a new one.
-  private static func record(for evidence: MountEvidence, in stored: Stored) -> Record {
+  /// Returns the record of the inherited generation, or a stored record that `evidence` proves to
+  /// be still valid, or else a new record.
+  private static func record(for evidence: MountEvidence, inherited: UInt64?, in stored: Stored)
+    -> Record
+  {
     var evidence = evidence
     if stored.records.contains(where: { evidence.imageChangedWhileAttached(since: $0.evidence) }) {
       evidence.isImageConclusive = false
     }
-    let continued = stored.records.last { evidence.continues($0.evidence) }
+    let continued =
+      stored.records.last { $0.number == inherited }
+      ?? stored.records.last { evidence.continues($0.evidence) }
     let latest = stored.records.map(\.number).max() ?? 0
     let isOverwritten = stored.records.contains {
       evidence.isStillMounted(since: $0.evidence)
@@ -224,11 +239,11 @@ final class FileSystemGenerations: Sendable {
 
   private func write(_ stored: Stored) {
     do {
-      try StateFile.replace(path, with: Array(try JSONEncoder().encode(stored)))
+      try store.writeJSON(stored, to: Self.document)
     } catch {
       logger.warning(
         "cannot write the file system generations; caches will be cold after a restart",
-        metadata: ["path": "\(path)", "error": "\(error)"])
+        metadata: ["store": "\(store.location)", "error": "\(error)"])
     }
   }
 }

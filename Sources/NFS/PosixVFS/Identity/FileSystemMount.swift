@@ -121,7 +121,7 @@ final class FileSystemMount: Sendable {
 
   /// Tests kernel handles by creating one for the root and opening it. This needs file system
   /// support and CAP_DAC_READ_SEARCH in the initial user namespace.
-  private static func probeHandles(_ root: Descriptor) -> Descriptor? {
+  static func probeHandles(_ root: Descriptor) -> Descriptor? {
     guard
       let mount = try? Linux.open(
         path: "/proc/self/fd/\(root.number)", flags: O_RDONLY | O_NONBLOCK | O_CLOEXEC),

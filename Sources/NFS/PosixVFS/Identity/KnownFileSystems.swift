@@ -1,4 +1,3 @@
-import Foundation
 import Logging
 import NFSv4
 import Synchronization
@@ -7,7 +6,7 @@ import Synchronization
 /// not mounted, a file that a walk does not find may still exist.
 ///
 /// There is one entry per mount point, at or below an export's root. The entries are stored in a
-/// file in the state directory, which is rewritten on each change.
+/// document of the ``StateStore``, which is rewritten on each change.
 final class KnownFileSystems: Sendable {
   /// How long a file system may be missing before it is considered permanently gone.
   static let timeoutSeconds: Int64 = 24 * 3600
@@ -39,17 +38,16 @@ final class KnownFileSystems: Sendable {
     }
   }
 
-  private let path: String
+  static let document = "filesystems.json"
+  private let store: any StateStore
   private let logger: Logger
-  /// Held while the file is written, which is rare and never happens on an event loop.
+  /// Held while the document is written, which is rare and never happens on an event loop.
   private let entries: Mutex<[Entry]>
 
-  /// - Parameter path: the path of the file. If it cannot be read, the table starts empty.
-  init(path: String, logger: Logger) {
-    self.path = path
+  init(store: any StateStore, logger: Logger) throws(PosixTreeError) {
+    let known = try store.readJSON([Entry].self, from: Self.document)
+    self.store = store
     self.logger = logger
-    let known = FileManager.default.contents(atPath: path)
-      .flatMap { try? JSONDecoder().decode([Entry].self, from: $0) }
     entries = Mutex(known ?? [])
   }
 
@@ -108,11 +106,11 @@ final class KnownFileSystems: Sendable {
 
   private func write(_ entries: [Entry]) {
     do {
-      try JSONEncoder().encode(entries).write(to: URL(fileURLWithPath: path), options: .atomic)
+      try store.writeJSON(entries, to: Self.document)
     } catch {
       logger.warning(
-        "cannot write the known file systems to state_dir; check free space and permissions",
-        metadata: ["path": "\(path)", "error": "\(error)"])
+        "cannot write the known file systems; check free space and permissions",
+        metadata: ["store": "\(store.location)", "error": "\(error)"])
     }
   }
 }

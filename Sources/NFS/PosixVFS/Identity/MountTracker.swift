@@ -2,6 +2,7 @@ import Glibc
 import Logging
 import NFSv4
 import Synchronization
+import Telemetry
 
 /// Finds the file systems that are mounted below exports, and releases them when they are idle or
 /// have been replaced.
@@ -12,6 +13,10 @@ public final class MountTracker: Sendable {
   private let fileSystems: KnownFileSystems
   private let fileSystemGenerations: FileSystemGenerations
   private let options: PosixTree.Options
+  /// Whether another MDS may take over. Nested mounts are not served then: they come and go on
+  /// each machine separately, so a standby cannot verify them in advance.
+  private let hasFailover: Bool
+  private let problems: ProblemTracker
   private let logger: Logger
   /// Set when a mount is retired, until the state that clients hold on it has been ended.
   private let hasRetiredMounts = Atomic<Bool>(false)
@@ -19,7 +24,7 @@ public final class MountTracker: Sendable {
   init(
     procFD: Descriptor, cache: DescriptorCache, removedFiles: RemovedFiles,
     fileSystems: KnownFileSystems, fileSystemGenerations: FileSystemGenerations,
-    options: PosixTree.Options, logger: Logger
+    options: PosixTree.Options, hasFailover: Bool, problems: ProblemTracker, logger: Logger
   ) {
     self.procFD = procFD
     self.cache = cache
@@ -27,6 +32,8 @@ public final class MountTracker: Sendable {
     self.fileSystems = fileSystems
     self.fileSystemGenerations = fileSystemGenerations
     self.options = options
+    self.hasFailover = hasFailover
+    self.problems = problems
     self.logger = logger
   }
 
@@ -66,6 +73,10 @@ public final class MountTracker: Sendable {
   private func mount(
     _ export: Export, where isWanted: (MountInfo) -> Bool
   ) throws(Nfsstat4) -> FileSystemMount {
+    if hasFailover, let info = MountInfo.all().last(where: isWanted) {
+      let point = String(decoding: info.point, as: UTF8.self)
+      problems.report(Problem(.nestedMountRefused, subject: point))
+    }
     let (mount, replaced) = export.add(
       try find(export, isWritable: export.isWritable, where: isWanted))
     if let replaced { retire(replaced) }
@@ -87,6 +98,7 @@ public final class MountTracker: Sendable {
       let path = relativePath(of: info, export), !path.isEmpty,
       let id = mountID(of: info, export)
     else { throw .NFS4ERR_STALE }
+    guard !hasFailover else { throw .NFS4ERR_ACCESS }
     let root: Descriptor
     let status: FileStatus
     do throws(Errno) {
@@ -182,6 +194,20 @@ public final class MountTracker: Sendable {
       "export": "\(export.definition.pseudo)", "mount": "\(mount.mountPoint ?? "?")",
       "type": "\(mount.info?.type ?? mount.type.rawValue)",
     ]
+    if hasFailover, mount.info?.isSharedBetweenHosts == true {
+      logger.notice(
+        "with failover, clients' locks do not apply to other users of the shared file system",
+        metadata: metadata)
+    } else if hasFailover {
+      logger.notice(
+        "the export is on a local file system, so only an MDS on this machine can take over",
+        metadata: metadata)
+    }
+    if hasFailover, MountInfo.all().contains(where: { mountID(of: $0, export) != nil }) {
+      logger.warning(
+        "with failover, a file system mounted below an export is served only as its own export",
+        metadata: metadata)
+    }
     if mount.type == .fuse || mount.info?.type == "fuse.squashfuse",
       mount.info?.type != "fuseblk"
     {
@@ -213,4 +239,11 @@ public final class MountTracker: Sendable {
         """, metadata: metadata)
     }
   }
+}
+
+extension Problem.Kind {
+  static let nestedMountRefused = Problem.Kind(
+    "nested_mount_refused",
+    summary: "a file system mounted below an export is not served, because it cannot fail over",
+    remedy: "mount it on every MDS and list it under exports, or unmount it")
 }

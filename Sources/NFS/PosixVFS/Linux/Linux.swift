@@ -68,8 +68,30 @@ enum Linux {
     | UInt32(CLINUX_STATX_MNT_ID)
   static let mountMask = UInt32(CLINUX_STATX_MNT_ID)
   private static let emptyPath = Int32(CLINUX_AT_EMPTY_PATH)
-  private static let statusFlags =
-    Int32(CLINUX_AT_SYMLINK_NOFOLLOW) | Int32(CLINUX_AT_NO_AUTOMOUNT)
+  private static var statusFlags: Int32 {
+    Int32(CLINUX_AT_SYMLINK_NOFOLLOW) | Int32(CLINUX_AT_NO_AUTOMOUNT) | syncFlag
+  }
+  /// The last second of `HostClock.uptime` in which cached attributes are bypassed; 0 if none.
+  private static let bypassEnd = Atomic<Int64>(0)
+  /// `AT_STATX_FORCE_SYNC` while cached attributes are bypassed.
+  private static var syncFlag: Int32 {
+    let end = bypassEnd.load(ordering: .relaxed)
+    return end != 0 && HostClock.uptime <= end ? 0x2000 : 0
+  }
+
+  /// Makes all status calls of this process contact the server of a network file system for a
+  /// while. If an object has changed, the kernel then also drops its cached pages and names.
+  static func bypassAttributeCache(forSeconds seconds: Int64) {
+    bypassEnd.max(HostClock.uptime + seconds + 1, ordering: .relaxed)
+  }
+
+  /// The name of this host.
+  static var hostName: String {
+    var name = [CChar](repeating: 0, count: 256)
+    _ = gethostname(&name, 255)
+    let bytes: [UInt8] = name.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }
+    return String(decoding: bytes, as: UTF8.self)
+  }
 
   /// Opens a single name, or a path, below a directory. Never creates.
   static func open(
@@ -108,7 +130,7 @@ enum Linux {
     of descriptor: borrowing Descriptor, asLastSeen: Bool = false
   ) throws(Errno) -> FileStatus {
     var status = FileStatus()
-    let flags = emptyPath | (asLastSeen ? Int32(CLINUX_AT_STATX_DONT_SYNC) : 0)
+    let flags = emptyPath | (asLastSeen ? Int32(CLINUX_AT_STATX_DONT_SYNC) : syncFlag)
     _ = try check(clinux_statx(descriptor.number, "", flags, statusMask, &status))
     return status
   }

@@ -23,6 +23,18 @@ struct MountInfo: Hashable {
     superblockOptions.last { $0.hasPrefix(name + "=") }.map { String($0.dropFirst(name.count + 1)) }
   }
 
+  /// Whether several machines can mount the file system at once and get the same kernel handles.
+  var isSharedBetweenHosts: Bool {
+    ["nfs", "nfs4", "ceph", "lustre", "gpfs", "gfs2", "ocfs2"].contains(type)
+  }
+
+  /// For an NFS mount, the longest time for which the kernel trusts cached attributes. mountinfo
+  /// omits the options while they have their default.
+  var attributeCacheSeconds: Int64 {
+    func seconds(_ name: String) -> Int64 { superblockOption(name).flatMap { Int64($0) } ?? 60 }
+    return max(seconds("acregmax"), seconds("acdirmax"))
+  }
+
   /// Returns all mounts that this process sees, in the order in which they were mounted.
   /// - Parameter detailed: the ID of the one mount whose type and options are needed.
   static func all(detailed: UInt64? = nil) -> [MountInfo] {

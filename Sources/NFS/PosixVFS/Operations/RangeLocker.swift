@@ -12,11 +12,28 @@ import VFS
 struct RangeLocker: ByteRangeLocking {
   let host: HostFiles
   let opener: FileOpener
+  /// Whether another MDS may take over.
+  let hasFailover: Bool
+  let proxies = LockProxies()
 
   typealias Object = PosixObject
   typealias OpenFile = PosixFile
 
+  /// Returns what is locked instead of a file; nil if the file itself is locked.
+  private func lockProxy(for file: PosixFile) throws(Nfsstat4) -> LockProxies.Reference? {
+    guard hasFailover, file.backing.mount.info?.isSharedBetweenHosts == true else { return nil }
+    do throws(Errno) {
+      return try proxies.reference(to: file.backing)
+    } catch {
+      throw Nfsstat4(error)
+    }
+  }
+
   func makeLockHolder(on file: PosixFile) throws(Nfsstat4) -> any RangeLockHolder {
+    if let proxy = try lockProxy(for: file) {
+      let opened = try host.reopen(proxy.descriptor, flags: O_RDWR | O_CLOEXEC, as: nil)
+      return PosixRangeLocks(opened, writing: nil, proxy: proxy)
+    }
     let descriptor = file.backing.descriptor
     let flags = O_NONBLOCK | O_NOCTTY | O_CLOEXEC
     // The server usually has more permissions than the opener, except on an NFS mount with
@@ -51,7 +68,8 @@ struct RangeLocker: ByteRangeLocking {
     with range: LockRange, isExclusive: Bool, on file: PosixFile
   ) throws(Nfsstat4) -> RangeConflict? {
     let wanted = try PosixRangeLocks.lock(range, isExclusive ? F_WRLCK : F_RDLCK)
-    return try PosixRangeLocks.conflict(wanted, file.descriptor)
+    let proxy = try lockProxy(for: file)
+    return try PosixRangeLocks.conflict(wanted, proxy?.descriptor ?? file.descriptor)
   }
 }
 
@@ -60,8 +78,10 @@ final class PosixRangeLocks: RangeLockHolder {
   let descriptor: Descriptor
   /// Marks a writable descriptor as the server's own, so that it is not taken for a local writer.
   private let writing: PosixFile?
+  private let proxy: LockProxies.Reference?
 
-  init(_ descriptor: Descriptor, writing: PosixFile?) {
+  init(_ descriptor: Descriptor, writing: PosixFile?, proxy: LockProxies.Reference? = nil) {
+    self.proxy = proxy
     self.descriptor = descriptor
     self.writing = writing
   }

@@ -1,0 +1,64 @@
+import Glibc
+
+/// Ensures that all servers of a failover cluster export the same directories.
+///
+/// The leader publishes a `PortableRoot` for each export, and every other MDS compares its own
+/// mounts with those before it serves. Only a reload at the leader can replace a directory. Nothing
+/// is checked unless the store is shared.
+struct ExportPortability: Sendable {
+  private static let document = "export-roots.json"
+
+  let store: any StateStore
+  let options: PosixTree.Options
+
+  /// Returns the roots that the current or last leader published, by pseudo path.
+  func published() throws(PosixTreeError) -> [String: PortableRoot] {
+    guard store.isShared else { return [:] }
+    return try store.readJSON([String: PortableRoot].self, from: Self.document) ?? [:]
+  }
+
+  /// Checks that this machine can serve the exports under the filehandles that clients hold.
+  /// - Returns: the file system generations inherited from a leader on another host, by export ID.
+  @discardableResult
+  func verify(
+    _ definitions: [ExportDefinition], against published: [String: PortableRoot]
+  ) throws(PosixTreeError) -> [UInt32: UInt64] {
+    guard store.isShared else { return [:] }
+    var inherited: [UInt32: UInt64] = [:]
+    for export in definitions {
+      let root: Descriptor
+      do throws(Errno) {
+        root = try Linux.open(path: export.path, flags: Linux.pathFlag | O_DIRECTORY | O_CLOEXEC)
+      } catch {
+        throw PortableRoot.refusal(export, "it cannot be opened: \(error.text)")
+      }
+      let own = try PortableRoot(root, of: export, options: options)
+      guard let served = published[export.pseudo] else { continue }
+      if let difference = own.difference(from: served) {
+        throw PortableRoot.refusal(
+          export, difference + "; mount the same shared directory on every MDS")
+      }
+      // On the same machine, `MountEvidence` decides, so that a remount starts a new generation.
+      if own.isShared, own.bootID != served.bootID || own.hostName != served.hostName {
+        inherited[export.exportID] = served.generation
+      }
+    }
+    return inherited
+  }
+
+  /// Replaces the published roots with those of the exports that are about to be served.
+  func publish(_ exports: [Export]) throws(PosixTreeError) {
+    guard store.isShared else { return }
+    var roots: [String: PortableRoot] = [:]
+    for export in exports {
+      var root = try PortableRoot(export.root, of: export.definition, options: options)
+      root.generation = export.rootMount.generation.number
+      roots[export.definition.pseudo] = root
+    }
+    do {
+      try store.writeJSON(roots, to: Self.document)
+    } catch {
+      throw PosixTreeError("\(error)")
+    }
+  }
+}
