@@ -1,0 +1,248 @@
+import Foundation
+import Lab
+import Testing
+
+extension WaitingClients {
+  /// Failover between two machines, each with its own kernel and its own mount of the files.
+  @Suite("Filer failover", .serialized, .timeLimit(.minutes(6)))
+  struct FilerFailoverTests {
+    /// A guest that runs an MDS.
+    private struct Server {
+      let guest: Guest
+      let service: String
+
+      /// Boots the guest and installs `/tmp/p2pnfsd`.
+      init(_ name: String, on node: Node, service: String, modules: [String] = []) async throws {
+        guest = try await Guest.boot(
+          name, on: node, userland: .whole, memoryMiB: 384, modules: modules)
+        self.service = service
+        let program = try guest.put(copyOf: try Daemon.program("p2pnfsd"), as: "daemon")
+        try await guest.check("ln -s \(program) /tmp/p2pnfsd")
+      }
+
+      func configure(export: String, state: String, etcd: EtcdCluster? = nil) async throws {
+        var failover = ""
+        if let etcd {
+          failover = etcd.failoverSection()
+          for (index, file) in [etcd.caFile, etcd.certFile, etcd.keyFile].enumerated() {
+            failover = failover.replacing(file, with: try guest.put(copyOf: file, as: "\(index)"))
+          }
+        }
+        let text = """
+          role: mds
+          state_dir: \(state)
+          lease_seconds: 20
+          exports:
+          - {path: \(export), pseudo: /, access: rw, squash: none, clients: 0.0.0.0/0}
+          - {path: \(export), pseudo: /again, access: rw, squash: none, clients: 0.0.0.0/0}
+          \(failover)
+          """
+        try await guest.check("cp \(try guest.put(Array(text.utf8), as: "mds")) /tmp/mds.yml")
+      }
+
+      func start() throws -> Guest.Job {
+        try guest.start("echo $$ >/tmp/pid; exec /tmp/p2pnfsd --config /tmp/mds.yml >/tmp/log 2>&1")
+      }
+
+      func wait(forRole role: String) async throws {
+        try await guest.check(
+          """
+          for try in $(seq 200); do grep -qs 'ready role=\(role)' /tmp/log && exit; sleep 0.3; done
+          cat /tmp/log >&2; exit 1
+          """, within: .seconds(180))
+      }
+
+      /// Waits until the MDS serves, and then takes the service address.
+      func lead() async throws {
+        try await wait(forRole: "mds")
+        try await guest.check("busybox ip addr add \(service)/32 dev vec0")
+        _ = try guest.start("busybox arping -q -U -c 3 -I vec0 -s \(service) \(service)")
+      }
+    }
+
+    /// Exports a tmpfs with the kernel's server, without delegations. Filling the kernel's export
+    /// tables directly replaces rpc.mountd. 9216 stands for `fsid` and `no_subtree_check`.
+    private func startFiler(_ filer: Guest, for servers: [Server]) async throws {
+      let addresses = servers.map(\.guest.address).joined(separator: " ")
+      try await filer.check(
+        """
+        set -e
+        echo 0 > /proc/sys/fs/leases-enable
+        mkdir /mnt/data; cd /mnt/data; \(Self.populate); cp -a /mnt/data /mnt/copy
+        mount -t nfsd none /proc/fs/nfsd; cd /proc/fs/nfsd
+        echo 10 > nfsv4gracetime; echo -3 > versions; echo tcp 2049 > portlist; echo 4 > threads
+        cd /proc/net/rpc; end=$(($(date +%s) + 86400))
+        for host in \(addresses); do echo nfsd $host $end lab > auth.unix.ip/channel; done
+        echo lab /mnt $end 9216 65534 65534 0 > nfsd.export/channel
+        printf '%s\\n' 'lab 1 \\x00000000 '$end' /mnt' > nfsd.fh/channel
+        """)
+    }
+
+    private static let populate = """
+      mkdir -p a/b many; echo kept > a/b/kept; echo old > changed; echo gone > removed; \
+      touch locked deleted; (cd many; seq 1000 1299 | xargs touch)
+      """
+
+    /// Holds open files, a lock and a position in a directory, and uses them for each line that it
+    /// receives. Linux fails the write if it has lost the lock.
+    private static let holder = """
+      import ctypes, fcntl, os, traceback
+      os.chdir("/mnt/nfs")
+      kept, removed, many = (os.open(name, os.O_RDONLY) for name in ("a/b/kept", "removed", "many"))
+      locked = os.open("locked", os.O_RDWR | os.O_SYNC)
+      fcntl.lockf(locked, fcntl.LOCK_EX)
+      os.chdir("a/b")
+      libc, buffer = ctypes.CDLL(None), ctypes.create_string_buffer(4096)
+      def page():
+          count = libc.getdents64(many, buffer, 4096)
+          assert count > 0
+          return [buffer[start + 19:start + 23] for start in range(0, count, 24)]
+      page()
+      cookie = os.lseek(many, 0, os.SEEK_CUR)
+      rest, inode = page(), os.fstat(kept).st_ino
+      def use():
+          os.write(locked, b"x")
+          assert os.stat("kept").st_ino == os.fstat(kept).st_ino == inode
+          for file in (removed, many): os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)
+          assert os.pread(removed, 9, 0) == b"gone\\n"
+          os.lseek(many, cookie, os.SEEK_SET)
+          assert page() == rest
+          return str(os.fstat(locked).st_size)
+      while True:
+          with open("/tmp/request") as request: request.read()
+          try: result = use()
+          except Exception: result = traceback.format_exc()
+          with open("/tmp/reply", "w") as reply: reply.write(result)
+      """
+
+    private func startHolder(on client: Guest, other: Guest, service: String) async throws {
+      try await client.mount(service, options: "vers=4.2,actimeo=0")
+      try await client.check("mkfifo /tmp/request /tmp/reply")
+      let script = try client.put(Array(Self.holder.utf8), as: "holder")
+      _ = try client.start("python3 \(script) 2>/dev/console")
+      try await useHeldFiles(client, count: 1)
+      try await other.mount(service, at: "/tmp/other")
+      try await other.check("rm /tmp/other/removed && busybox umount /tmp/other")
+    }
+
+    /// Checks that the holder can use all its files for the `count`th time.
+    private func useHeldFiles(_ client: Guest, count: Int) async throws {
+      let reply = try await client.check(
+        "echo > /tmp/request; cat /tmp/reply", within: .seconds(120))
+      #expect(reply == "\(count)")
+    }
+
+    /// Checks that another client cannot take the holder's lock through either export.
+    private func expectLocked(for other: Guest, service: String) async throws {
+      try await other.mount(service, at: "/tmp/other")
+      for (name, status) in [("locked", 1), ("again/locked", 1), ("changed", 0)] {
+        let result = try await other.run("flock --nonblock 3 3<>/tmp/other/\(name)")
+        #expect(Int(result.status) == status, "\(name): \(result.error)")
+      }
+    }
+
+    /// Reads the unchanged file, and returns whether its change attribute kept the cache valid.
+    private func readsFromCache(_ client: Guest) async throws -> Bool {
+      let before = try await client.operationCounts()
+      #expect(try await client.check("cat /mnt/nfs/a/b/kept") == "kept\n")
+      let after = try await client.operationCounts()
+      return ["READ", "READ_PLUS"].allSatisfy { before[$0] == after[$0] }
+    }
+
+    @Test(
+      "a client keeps its files, lock and cache when leadership moves between mounts of a filer")
+    func filer() async throws {
+      try await Network.temporary { network in try await failOverFiler(network) }
+    }
+
+    private func failOverFiler(_ network: Network) async throws {
+      let (node, service) = (try await network.node("site"), try network.reserveAddress())
+      let etcd = try await EtcdCluster.start(on: [node])
+      defer { etcd.stop() }
+      async let filerBoot = Guest.boot("filer", on: node, modules: ["nfsd"])
+      async let clientBoot = Guest.boot("client", on: node, userland: .whole)
+      async let aBoot = Server("a", on: node, service: service)
+      let b = try await Server("b", on: node, service: service)
+      let a = try await aBoot
+      let (filer, client) = try await (filerBoot, clientBoot)
+      defer { for guest in [filer, client, a.guest, b.guest] { guest.kill() } }
+      try await startFiler(filer, for: [a, b])
+      // An extra mount gives the export another device number and mount ID on this machine.
+      try await b.guest.check("busybox mount -t tmpfs none /mnt")
+      for server in [a, b] {
+        try await server.guest.mount(filer.address, options: "vers=4.2,actimeo=600")
+        try await server.configure(export: "/mnt/nfs/data", state: "/tmp/state", etcd: etcd)
+      }
+      let first = try a.start()
+      try await a.lead()
+
+      let copy = try await b.guest.run(
+        "sed s,nfs/data,nfs/copy, /tmp/mds.yml >/tmp/copy.yml; /tmp/p2pnfsd --config /tmp/copy.yml")
+      #expect(copy.status != 0)
+      #expect(copy.error.contains("is not the directory that the leader on a served"))
+
+      _ = try b.start()
+      try await startHolder(on: client, other: b.guest, service: service)
+      let look = "cd /mnt/nfs; stat -c '%n %s' changed created deleted; ls -d [cd]*; cat changed"
+      #expect(try await client.check(look) == "changed 4\ndeleted 0\nchanged\ndeleted\nold\n")
+      #expect(try await readsFromCache(client) == false)
+      try await b.wait(forRole: "standby")
+
+      try await a.guest.check("busybox ip addr del \(service)/32 dev vec0; kill $(cat /tmp/pid)")
+      _ = try await first.output()
+      try await b.lead()
+      try await a.guest.check("rm /tmp/log")
+      _ = try a.start()
+      try await useHeldFiles(client, count: 2)
+      #expect(try await readsFromCache(client))
+      try await a.wait(forRole: "standby")
+      // Fill the standby's kernel caches with what is about to become stale.
+      try await a.guest.check(look.replacing("/mnt/nfs", with: "/mnt/nfs/data"))
+      try await client.check("cd /mnt/nfs && echo newer > changed && touch created && rm deleted")
+
+      // The filer keeps the state of this machine for the rest of the test.
+      b.guest.kill()
+      try await a.lead()
+      try await useHeldFiles(client, count: 3)
+      #expect(try await readsFromCache(client))
+      try await client.dropCaches()
+      #expect(try await client.check(look) == "changed 6\ncreated 0\nchanged\ncreated\nnewer\n")
+      try await expectLocked(for: a.guest, service: service)
+    }
+
+    @Test("a client keeps its files and lock when a volume with state_dir moves to another machine")
+    func volume() async throws {
+      try await Network.temporary { network in try await moveVolume(network) }
+    }
+
+    private func moveVolume(_ network: Network) async throws {
+      let (node, service) = (try await network.node("site"), try network.reserveAddress())
+      async let clientBoot = Guest.boot("client", on: node, userland: .whole)
+      async let aBoot = Server("a", on: node, service: service, modules: ["loop"])
+      let b = try await Server("b", on: node, service: service, modules: ["loop"])
+      let a = try await aBoot
+      let client = try await clientBoot
+      defer { for guest in [client, a.guest, b.guest] { guest.kill() } }
+      func attach(as device: String) -> String {
+        "busybox losetup \(device) /run/lab/file-volume && busybox mount -t ext4 \(device) /mnt"
+      }
+      let image = network.directory + "/guest-a/jobs/file-volume"
+      try await node.run(["mkfs.ext4", "-q", "-I", "256", image, "16M"])
+      try await a.guest.check(attach(as: "/dev/loop0"))
+      try await a.guest.check("set -e; mkdir /mnt/data; cd /mnt/data; \(Self.populate); sync")
+      for server in [a, b] { try await server.configure(export: "/mnt/data", state: "/mnt/state") }
+      _ = try a.start()
+      try await a.lead()
+      try await startHolder(on: client, other: b.guest, service: service)
+
+      a.guest.kill()
+      try await eventually("the first machine is off") { !a.guest.isRunning }
+      _ = try b.guest.put(copyOf: image, as: "volume")
+      try await b.guest.check(attach(as: "/dev/loop3"))
+      _ = try b.start()
+      try await b.lead()
+      try await useHeldFiles(client, count: 2)
+      try await expectLocked(for: b.guest, service: service)
+    }
+  }
+}
