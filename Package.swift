@@ -207,6 +207,7 @@ let package = Package(
     library(
       .daemon, "Settings", ["Placement", "Support", yams],
       resources: [.embedInCode("Guide/mds.yml"), .embedInCode("Guide/peer.yml")]),
+    library(.daemon, "Etcd", [nioCore, nioHTTP1, nioPosix, nioSSL]),
     library(
       .daemon, "AdminAPI", ["Placement", "Telemetry", nioCore, nioHTTP1, nioPosix, nioSSL]),
     library(
@@ -220,7 +221,7 @@ let package = Package(
       .daemon, "MetadataServer",
       [
         "AdminAPI", "AdminServer", "BlockCache", "CLinux", "ClusterNode", "ClusterRPC",
-        "ClusterWire", "Contents", "GossipCipher", "Membership", "NFSServer", "NFSSessions",
+        "ClusterWire", "Contents", "Etcd", "GossipCipher", "Membership", "NFSServer", "NFSSessions",
         "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "Placement", "PosixVFS", "RPC", "Settings",
         "Support", "Swarm", "Telemetry", "VFS", crypto, deque, grdb, lifecycle, logging, nioCore,
         nioPosix,
@@ -256,7 +257,7 @@ let package = Package(
     library(
       .tools, "Doctor",
       [
-        "CLinux", "ClusterRPC", "ClusterWire", "NodeIdentity", "RPC", "Settings", "Support",
+        "CLinux", "ClusterRPC", "ClusterWire", "Etcd", "NodeIdentity", "RPC", "Settings", "Support",
         "Telemetry", logging, nioCore, nioPosix,
       ]),
     library(
@@ -369,9 +370,11 @@ let package = Package(
     tests(
       "ProcessTests",
       [
-        "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire", "GossipCipher", "Lab",
-        "NFSClient", "NFSServer", "NFSv4", "NodeIdentity", "ONCRPC", "Placement", "RPC", "RawNFS",
-        "Simulation", "Support", "TestPKI", "XDR", logging, nioCore, nioPosix, nioSSL,
+        "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire", "Etcd", "GossipCipher", "Lab",
+        "MetadataServer", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4",
+        "NodeIdentity", "ONCRPC",
+        "Placement", "PosixVFS", "RPC", "RawNFS", "Simulation", "Support", "TestPKI", "XDR",
+        logging, nioCore, nioPosix, nioSSL,
       ]),
     tests(
       "RPCTests",

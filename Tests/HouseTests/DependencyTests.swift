@@ -44,6 +44,7 @@ import Testing
     ],
     // Daemon
     "Settings": ["Placement"],
+    "Etcd": [],
     "AdminAPI": ["Placement"],
     "AdminServer": ["AdminAPI", "Placement", "Settings", "Swarm"],
     "p2pnfsd": [
