@@ -11,15 +11,16 @@ final class TimedRecoveryStore: RecoveryStore {
 
   init(_ store: any RecoveryStore, logger: Logger) {
     self.store = store
+    let location = store is EtcdRecoveryStore ? "etcd" : "the disk of state_dir"
     calls = TimedBlockingCalls(timeLimit: .seconds(2)) { isSilent in
       if isSilent {
         logger.warning(
           """
-          the disk of state_dir is not responding; writes by new clients are delayed, and all \
+          \(location) is not responding; writes by new clients are delayed, and all \
           writes once a client has been dropped
           """)
       } else {
-        logger.notice("the disk of state_dir is responding again")
+        logger.notice("\(location) is responding again")
       }
     }
   }

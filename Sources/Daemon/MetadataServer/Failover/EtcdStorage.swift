@@ -1,0 +1,121 @@
+import Etcd
+import Glibc
+import Logging
+import NFSState
+import PosixVFS
+import Synchronization
+
+/// The stores of an elected leader. The first leader of a cluster fills them from its state
+/// directory, if a single MDS has used that.
+struct EtcdStorage: Sendable {
+  /// The document that holds the format's version. It is empty while an import is incomplete.
+  static let formatName = "format"
+  private static let format = Array("1".utf8)
+  /// The file that names the cluster to which a state directory belongs. The directory's other
+  /// contents are out of date, and an empty etcd means that the cluster's state was lost.
+  private static let markerName = "state-is-in-etcd"
+  /// Orders the writes of the marker, because a standby's check may overlap its election.
+  private static let markerLock = Mutex(0)
+
+  let store: EtcdStateStore
+  let reclaims: EtcdRecoveryStore
+
+  /// Opens the stores. It blocks, and must be called only once after each election.
+  /// - Parameters:
+  ///   - leaderRevision: the revision at which this process created `leaderKey`.
+  ///   - leaseSeconds: the NFS lease period.
+  init(
+    client: EtcdClient, prefix: String, leaderKey: String, leaderRevision: Int64,
+    stateDirectory: String, leaseSeconds: UInt32, logger: Logger
+  ) throws {
+    let writer = try EtcdWriter(
+      client: client, prefix: prefix, leaderKey: leaderKey, leaderRevision: leaderRevision)
+    let store = EtcdStateStore(client: client, prefix: prefix, writer: writer)
+    let format = try store.read(Self.formatName)
+    if let format, !format.isEmpty {
+      guard format == Self.format else {
+        throw StateStoreError("a newer version of p2pnfs wrote the state in etcd; upgrade this MDS")
+      }
+      try Self.join(prefix, stateDirectory: stateDirectory)
+    } else {
+      try Self.create(
+        store, from: stateDirectory, isResuming: format != nil, leaseSeconds: leaseSeconds, logger)
+    }
+    self.store = store
+    reclaims = try EtcdRecoveryStore(store: store, leaseSeconds: leaseSeconds, logger: logger)
+  }
+
+  /// Keeps a single MDS from using revocations and recovery records that are out of date.
+  static func requireCurrent(stateDirectory: String) throws(StateStoreError) {
+    guard access(stateDirectory + "/" + markerName, F_OK) == 0 else { return }
+    throw StateStoreError(
+      "state_dir \(stateDirectory) belongs to an MDS whose state is in etcd; restore the failover "
+        + "section, or use an empty state_dir to start a new cluster")
+  }
+
+  /// Ties a standby's state directory to the cluster, once that exists. It blocks.
+  /// - Throws: if the directory belongs elsewhere, but not if etcd is unreachable.
+  static func checkStandby(_ store: EtcdStateStore, stateDirectory: String) throws {
+    let isMarked = access(stateDirectory + "/" + markerName, F_OK) == 0
+    guard isMarked || (try? store.read(formatName))?.isEmpty == false else { return }
+    try join(store.prefix, stateDirectory: stateDirectory)
+  }
+
+  /// Marks a state directory as part of an existing cluster, unless it holds another one's state.
+  private static func join(_ prefix: String, stateDirectory: String) throws {
+    let local = DirectoryStateStore(directory: stateDirectory)
+    if let marker = try local.read(markerName) {
+      let former = String(decoding: marker.dropLast(), as: UTF8.self)
+      guard former != prefix else { return }
+      throw StateStoreError(
+        "state_dir \(stateDirectory) belongs to the cluster under \(former), not \(prefix); "
+          + "check failover.cluster, or empty the directory to change clusters")
+    }
+    guard try local.read(LeaseFile.fileName) == nil else {
+      throw StateStoreError(
+        "state_dir \(stateDirectory) holds the state of a single MDS, but etcd already has a "
+          + "cluster under \(prefix); use an empty state_dir to join it, or see 'Convert a "
+          + "single MDS' in docs/failover.md")
+    }
+    try mark(local, prefix)
+  }
+
+  private static func mark(_ directory: DirectoryStateStore, _ prefix: String) throws {
+    try markerLock.withLock { _ in
+      try directory.replace(markerName, with: Array("\(prefix)\n".utf8))
+    }
+  }
+
+  private static func create(
+    _ store: EtcdStateStore, from directory: String, isResuming: Bool, leaseSeconds: UInt32,
+    _ logger: Logger
+  ) throws {
+    let local = DirectoryStateStore(directory: directory)
+    guard try local.read(markerName) == nil else {
+      throw StateStoreError(
+        "etcd has no state under \(store.prefix), although this MDS was in a cluster; check "
+          + "failover.cluster, restore etcd, or empty \(directory) to start a new cluster")
+    }
+    var documents = try PosixTree.documents(inStateDirectory: directory)
+    let isImport = !documents.isEmpty
+    guard isImport || !isResuming else {
+      throw StateStoreError(
+        "another MDS did not finish importing its state_dir into etcd; start that one first")
+    }
+    var history = ReclaimHistory()
+    if isImport {
+      let records = SQLiteRecoveryStore(
+        stateDirectory: directory, leaseSeconds: leaseSeconds, reservedBytes: 0, logger: logger)
+      history = records.history
+      documents.merge(try ClusterDocuments.all(in: local)) { $1 }
+    }
+    documents.merge(EtcdRecoveryStore.documents(for: history)) { $1 }
+    if isImport { try store.replace(formatName, with: []) }
+    for (name, bytes) in documents { try store.replace(name, with: bytes) }
+    try store.replace(formatName, with: format)
+    try mark(local, store.prefix)
+    logger.notice(
+      isImport ? "imported state_dir into etcd" : "created a new cluster in etcd",
+      metadata: ["prefix": "\(store.prefix)"])
+  }
+}
