@@ -46,7 +46,8 @@ struct TLS: ParsableCommand {
   private static func authority(of settings: MetadataServerSettings) throws -> CertificateAuthority
   {
     guard try PrivateFile.read(settings.stateDirectory + "/ca.pem") != nil else {
-      throw CertificateError("\(settings.stateDirectory) has no CA yet; start the MDS first")
+      let remedy = settings.failover == nil ? "start the MDS first" : "run this on the leader"
+      throw CertificateError("\(settings.stateDirectory) has no CA yet; \(remedy)")
     }
     return try CertificateAuthority(directory: settings.stateDirectory)
   }

@@ -37,16 +37,25 @@ public struct CertificateAuthority: Sendable {
     let path = directory + "/ca.pem"
     guard let text = try PrivateFile.read(path) else {
       let new = try CertificateAuthority()
-      try PrivateFile.write(new.certificate.pem + new.key.pem, to: path)
+      try PrivateFile.write(new.pem, to: path)
       self = new
       return
     }
+    self = try CertificateAuthority(pem: text, source: path)
+  }
+
+  /// The certificate followed by the private key, as PEM.
+  public var pem: String { certificate.pem + key.pem }
+
+  /// Parses the text of ``pem``.
+  /// - Parameter source: where the text is stored, for the error message.
+  public init(pem text: String, source: String) throws {
     guard let key = try? NodeKey(pem: text),
       let certificate = try? NodeCertificate.list(pem: text).first,
       certificate.keyDigest == key.digest, certificate.isIssued(by: certificate)
     else {
       throw CertificateError(
-        "\(path) is corrupt; restore it from a backup, or remove it to create a new CA")
+        "\(source) is corrupt; restore it from a backup, or remove it to create a new CA")
     }
     self = CertificateAuthority(key: key, certificate: certificate)
   }

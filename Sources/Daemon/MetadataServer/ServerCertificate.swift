@@ -2,6 +2,7 @@ import Glibc
 import Logging
 import NIOCore
 import NodeIdentity
+import PosixVFS
 import RPC
 import Settings
 import Support
@@ -11,6 +12,7 @@ import Telemetry
 /// Keeps the MDS's own certificate current. Unless the site supplies one, the MDS issues it to
 /// itself for the names and addresses under which clients can mount it.
 final class ServerCertificate: Sendable {
+  static let documentName = "ca.pem"
   /// The maximum number of interface addresses in the certificate, which every handshake carries.
   private static let interfaceLimit = 128
   /// How often the interfaces are listed. Clients refuse a new address for at most this long.
@@ -37,29 +39,58 @@ final class ServerCertificate: Sendable {
   /// - Parameter memberID: the server's ID, unless a site certificate names another.
   /// - Throws: `CertificateError` if the CA or the site's files are unusable.
   init(
-    settings: MetadataServerSettings, live: LiveSettings, memberID: MemberID,
+    settings: MetadataServerSettings, live: LiveSettings, memberID: MemberID, store: any StateStore,
     problems: ProblemTracker, logger: Logger
   ) throws {
     let credentials = NodeCredentials(problems: problems, logger: logger)
     try credentials.load(settings.tls.files, role: .mds)
     live.onReload(of: ["tls"]) { next, _ in try credentials.load(next.tls.files, role: .mds) }
     self.credentials = credentials
-    let directory = settings.stateDirectory
-    if !settings.tls.hasSiteCertificate, try PrivateFile.read(directory + "/ca.pem") == nil,
-      try PrivateFile.read(directory + "/identities.json") != nil
-    {
-      throw CertificateError(
-        "\(directory)/ca.pem is missing, and the nodes that have joined accept no other CA;"
-          + " restore it, or remove identities.json too to start with a new CA")
+    let authority = try settings.tls.hasSiteCertificate ? nil : Self.loadAuthority(from: store)
+    if let authority, store.isShared {
+      Self.copy(authority, to: settings.stateDirectory, logger: logger)
     }
-    authority =
-      try settings.tls.hasSiteCertificate
-      ? nil : CertificateAuthority(directory: directory)
+    self.authority = authority
     self.memberID = credentials.own?.id ?? memberID
     started = settings
     self.live = live
     self.logger = logger
     try renewIfNeeded()
+  }
+
+  /// Loads the cluster's CA, or creates it on the first start.
+  private static func loadAuthority(from store: any StateStore) throws -> CertificateAuthority {
+    let source = "\(documentName) in \(store.location)"
+    if let bytes = try store.read(documentName) {
+      return try CertificateAuthority(pem: String(decoding: bytes, as: UTF8.self), source: source)
+    }
+    guard try store.read(NodeAuthority.documentName) == nil else {
+      throw CertificateError(
+        "\(source) is missing, and the nodes that have joined accept no other CA;"
+          + " restore it, or remove identities.json too to start with a new CA")
+    }
+    let authority = try CertificateAuthority()
+    try store.replace(documentName, with: Array(authority.pem.utf8))
+    return authority
+  }
+
+  /// Copies a shared CA to this host, where `p2pnfs tls` and `p2pnfs doctor` read it. Another CA
+  /// in that place is set aside, because the file may be the only copy of its key.
+  private static func copy(_ ca: CertificateAuthority, to directory: String, logger: Logger) {
+    let path = directory + "/" + documentName
+    do {
+      let former = try PrivateFile.read(path)
+      guard former != ca.pem else { return }
+      if let former {
+        try PrivateFile.write(former, to: path + ".old")
+        logger.warning("state_dir held another CA than etcd; it was moved to ca.pem.old")
+      }
+      try PrivateFile.write(ca.pem, to: path)
+    } catch {
+      logger.error(
+        "cannot copy the CA to state_dir, where 'p2pnfs tls' reads it; check the disk",
+        metadata: ["error": "\(error)"])
+    }
   }
 
   /// Renews the certificate if necessary. Call it once a second.
@@ -113,7 +144,7 @@ final class ServerCertificate: Sendable {
     return Array(addresses.prefix(Self.interfaceLimit))
   }
 
-  private static var hostName: String {
+  static var hostName: String {
     var bytes = [CChar](repeating: 0, count: 256)
     guard gethostname(&bytes, 255) == 0 else { return "" }
     return String(

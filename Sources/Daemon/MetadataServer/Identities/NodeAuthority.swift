@@ -8,6 +8,7 @@ import Logging
 import NIOCore
 import NodeIdentity
 import ONCRPC
+import PosixVFS
 import RPC
 import Settings
 import Support
@@ -19,9 +20,12 @@ extension Problem.Kind {
   static let joinsSuspended = Self(
     "joins_suspended", summary: "new nodes cannot join: a revoked node knows the cluster key",
     remedy: "rotate the cluster key with p2pnfs key rotate")
+  static let clusterKeysDiffer = Self(
+    "cluster_keys_differ", summary: "this leader's cluster keys are not those of its predecessor",
+    remedy: "copy the current key file to this host, and then reload the daemon")
   static let identitiesNotSaved = Self(
     "identities_not_saved", summary: "joins and revocations cannot be recorded",
-    remedy: "check the free space and I/O errors of the disk that holds state_dir")
+    remedy: "check the disk that holds state_dir or, with failover, the health and quota of etcd")
 }
 
 /// The parts of the MDS that inform a `NodeAuthority` and carry out its decisions.
@@ -31,10 +35,10 @@ protocol NodeAuthorityDelegate: AnyObject, Sendable {
   func trustChanged(gossipKeys: [[UInt8]], excluded: Set<MemberID>)
 }
 
-/// Serves CLUSTER_INFO, JOIN, RENEW and TRUST, and keeps the `IdentityTable` in `state_dir`.
+/// Serves CLUSTER_INFO, JOIN, RENEW and TRUST, and keeps the `IdentityTable` in the `StateStore`.
 ///
 /// Changes are published and written on one queue. The MDS sends a certificate only after its
-/// record is on disk. Changes that arrive during one write are saved together in the next.
+/// record is stored. Changes that arrive during one write are saved together in the next.
 final class NodeAuthority: IdentitySource {
   private struct Saved: Codable, Sendable {
     var table = IdentityTable()
@@ -73,6 +77,7 @@ final class NodeAuthority: IdentitySource {
     }
   }
 
+  static let documentName = "identities.json"
   /// The maximum number of pending JOIN and RENEW calls per address. The limit keeps a host from
   /// delaying its own revocation by filling the queue.
   private static let pendingPerAddress = 64
@@ -81,15 +86,24 @@ final class NodeAuthority: IdentitySource {
   private let state: Mutex<State>
   private let queue = DispatchQueue(label: "p2pnfs.NodeAuthority")
   private let isTicking = Atomic<Bool>(false)
-  private let path: String
+  private let store: any StateStore
   private let ca: CertificateAuthority?
   private let credentials: NodeCredentials
   private let ring: KeyRing
   private let live: LiveSettings
+  private let epoch: UInt64
   private let problems: ProblemTracker
   private let logger: Logger
 
-  private var keys: JoinKeys { JoinKeys(ring.keys) }
+  /// The identifiers of the previous leader's cluster keys, while this host's differ. A standby may
+  /// have missed a rotation, so only a reload may exclude or readmit nodes, and no election does.
+  private let inheritedKeys = Mutex<Set<[UInt8]>?>(nil)
+
+  private var keys: JoinKeys {
+    guard let inherited = inheritedKeys.withLock({ $0 }) else { return JoinKeys(ring.keys) }
+    return JoinKeys(
+      ring.keys.filter { inherited.isSuperset(of: JoinKeys([$0]).codes(.identifier).values) })
+  }
   private var now: Int64 { Int64(time(nil)) }
   private var delegate: (any NodeAuthorityDelegate)? { state.withLock { $0.delegate } }
 
@@ -97,30 +111,37 @@ final class NodeAuthority: IdentitySource {
   /// - Parameter ca: nil with a site's CA.
   /// - Throws: if the file is unreadable or corrupt. Starting without it would undo revocations.
   init(
-    stateDirectory: String, ca: CertificateAuthority?, credentials: NodeCredentials,
-    keys: KeyRing, live: LiveSettings, problems: ProblemTracker, logger: Logger
+    store: any StateStore, ca: CertificateAuthority?, credentials: NodeCredentials,
+    keys: KeyRing, live: LiveSettings, epoch: UInt64 = 0, problems: ProblemTracker, logger: Logger
   ) throws {
-    let path = stateDirectory + "/identities.json"
     var saved = Saved()
-    if let text = try PrivateFile.read(path) {
-      guard let read = try? JSONText.decoded(Saved.self, from: Array(text.utf8)) else {
+    if let bytes = try store.read(Self.documentName) {
+      guard let read = try? JSONText.decoded(Saved.self, from: bytes) else {
         throw StartError(
-          "\(path) is corrupt; restore it from a backup, or remove it. Then revoke the IDs that"
-            + " the audit log lists as revoked, and rotate the cluster key")
+          "\(Self.documentName) in \(store.location) is corrupt; restore it from a backup, or"
+            + " remove it. Then revoke the IDs that the audit log lists as revoked, and rotate the"
+            + " cluster key")
       }
       saved = read
     }
     state = Mutex(
       State(saved: saved, rotation: .settled(saved.gossipKey), excluded: saved.table.excluded))
-    self.path = path
+    self.store = store
     self.ca = ca
     self.credentials = credentials
     ring = keys
     self.live = live
+    self.epoch = epoch
     self.problems = problems
     self.logger = logger
+    let (former, own) = (Set(saved.clusterKeys), Set(self.keys.codes(.identifier).values))
+    let isInherited = store.isShared && ca != nil && !former.isEmpty && former != own
+    if isInherited {
+      inheritedKeys.withLock { $0 = former }
+      live.onReload(of: []) { [self] _, _ in enqueue { self.applyKeys() } }
+    }
     queue.sync {
-      self.applyKeys()
+      if !isInherited { self.applyKeys() }
       self.publish()
     }
     keys.onChange { [self] _ in enqueue { self.applyKeys() } }
@@ -300,6 +321,11 @@ final class NodeAuthority: IdentitySource {
     guard var reply = result else { return waiter.connection.close() }
     if arguments.version == 0 {
       reply.addresses = addresses(of: id, on: waiter.connection).map(\.bytes)
+      reply.epoch = epoch
+      if epoch != 0, case .mds(let settings) = live.settings, let service = settings.advertise {
+        reply.serviceHost = service.address.host.bytes
+        reply.servicePort = UInt16(clamping: service.port ?? settings.listen.port)
+      }
     }
     due?.reply(reply.xdr)
   }
@@ -347,7 +373,8 @@ final class NodeAuthority: IdentitySource {
     }
     guard isSaved else {
       return .failure(
-        .conflict("cannot write to state_dir; the change applies only until the MDS restarts"))
+        .conflict(
+          "cannot write to \(store.location); the change applies only until the MDS restarts"))
     }
     return .success(ended)
   }
@@ -389,6 +416,8 @@ final class NodeAuthority: IdentitySource {
   }
 
   private func applyKeys() {
+    inheritedKeys.withLock { $0 = nil }
+    problems.resolve(.clusterKeysDiffer, subject: "gossip.key_file")
     let keys = self.keys
     let identifiers = keys.codes(.identifier).values
     let former = state.withLock { $0.saved.clusterKeys }
@@ -430,6 +459,9 @@ final class NodeAuthority: IdentitySource {
       return (Array(due.values), state.version)
     }
     for waiter in due { waiter.reply(TRUST1res(version: version).xdr) }
+    if inheritedKeys.withLock({ $0 != nil }) {
+      problems.report(Problem(.clusterKeysDiffer, subject: "gossip.key_file"))
+    }
     if ca != nil, state.withLock({ $0.saved.table.areExposed(identifiers) }) {
       problems.report(Problem(.joinsSuspended, subject: "gossip.key_file"))
     } else {
@@ -477,10 +509,10 @@ final class NodeAuthority: IdentitySource {
       if let completion { state.awaitingWrite?.append(completion) }
       return isFirst
     }
-    if isFirst { enqueue { self.writeFile() } }
+    if isFirst { enqueue { self.writeDocument() } }
   }
 
-  private func writeFile() {
+  private func writeDocument() {
     enforce()
     let (saved, completions) = state.withLock { state in
       let completions = state.awaitingWrite ?? []
@@ -489,11 +521,11 @@ final class NodeAuthority: IdentitySource {
     }
     var isSaved = true
     do {
-      try PrivateFile.write(String(decoding: JSONText.encoded(saved), as: UTF8.self), to: path)
-      problems.resolve(.identitiesNotSaved, subject: "state_dir")
+      try store.replace(Self.documentName, with: JSONText.encoded(saved))
+      problems.resolve(.identitiesNotSaved, subject: store.location)
     } catch {
       isSaved = false
-      problems.report(Problem(.identitiesNotSaved, subject: "state_dir", detail: "\(error)"))
+      problems.report(Problem(.identitiesNotSaved, subject: store.location, detail: "\(error)"))
     }
     state.withLock { [isSaved] in $0.hasWriteFailed = !isSaved }
     for completion in completions { completion(isSaved) }
