@@ -24,9 +24,9 @@ struct ApplyCommand: AsyncParsableCommand {
       the metric gets worse or you press Ctrl-C. If this command dies, the metadata server rolls \
       it back.
 
-      A policy that is kept lasts until the metadata server restarts. To make it permanent, add \
-      it to the configuration files. --reset returns all nodes to their configuration files and \
-      ends any running trial.
+      A policy that is kept lasts until the metadata server restarts, unless failover is \
+      configured. To make it permanent, add it to the configuration files. --reset returns all \
+      nodes to their configuration files and ends any running trial.
 
       Exit status: 0 all nodes run the policy; 1 it was rolled back or refused; 2 the metadata \
       server is unreachable; 64 usage error; 78 invalid policy file or token file.

@@ -61,7 +61,7 @@ struct PolicyTrial {
       progress.clear()
       try await rollBack(error, trial: number)
     }
-    print("kept: all nodes run the policy until the metadata server restarts")
+    print("kept: all nodes run the policy until it is reset or an MDS without failover restarts")
     let silent = (try? await live.policy())?.nodes.filter(\.isUnresponsive) ?? []
     if !silent.isEmpty {
       print("unresponsive, will be updated when they report: \(Self.names(silent))")

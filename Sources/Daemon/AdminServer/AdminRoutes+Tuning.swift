@@ -8,7 +8,7 @@ import Telemetry
 extension AdminRoutes {
   func addTuning(to router: Router<AdminContext>) {
     router.get("v1/counts") { _, _ in
-      guard let cluster = source.cluster else { return Self.noCluster }
+      guard let cluster = source.cluster else { return noCluster }
       return AdminResponses.json { try cluster.counts().json() }
     }
     router.get("v1/reads") { request, context in
@@ -33,19 +33,19 @@ extension AdminRoutes {
 
   private func addPolicy(to router: Router<AdminContext>) {
     router.get("v1/policy") { _, _ in
-      guard let cluster = source.cluster else { return Self.noCluster }
+      guard let cluster = source.cluster else { return noCluster }
       return AdminResponses.json { try cluster.policy().json() }
     }
     router.post("v1/policy") { request, _ in
       await change(request) { cluster throws(AdminRefusal) in
         let policyRequest = try await Self.policy(in: request)
-        let document = try cluster.run(policyRequest)
+        let document = try await cluster.run(policyRequest)
         return policy(document, after: "run", .accepted)
       }
     }
     router.delete("v1/policy") { request, _ in
       await change(request) { cluster throws(AdminRefusal) in
-        policy(cluster.resetPolicy(), after: "reset")
+        policy(try await cluster.resetPolicy(), after: "reset")
       }
     }
     router.delete("v1/policy/trial") { request, _ in

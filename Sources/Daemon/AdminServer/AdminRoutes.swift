@@ -106,7 +106,7 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
 
   private func addClusterReads(to router: Router<AdminContext>) {
     router.get("v1/cluster") { _, _ in
-      guard let cluster = source.cluster else { return Self.noCluster }
+      guard let cluster = source.cluster else { return noCluster }
       let document = await cluster.cluster()
       return AdminResponses.json { try document.json() }
     }
@@ -130,14 +130,14 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
     }
     router.get("v1/jobs") { request, context in
       await respond(request, context) { cluster, _ throws(AdminRefusal) in
-        let jobs = cluster.jobs()
+        let jobs = try await cluster.jobs()
         return { try JSONText.encoded(jobs, isPretty: true) }
       }
     }
     router.get("v1/jobs/{id}") { request, context in
       let id = context.parameters.get("id")
       return await respond(request, context) { cluster, _ throws(AdminRefusal) in
-        guard let job = cluster.jobs().first(where: { $0.id == id }) else {
+        guard let job = try await cluster.jobs().first(where: { $0.id == id }) else {
           throw .absent("job not found; it may have expired from the job history")
         }
         return { try job.json() }
@@ -161,7 +161,7 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
     }
     router.delete("v1/jobs/{id}") { request, context in
       await change(request) { cluster throws(AdminRefusal) in
-        let job = try cluster.cancel(context.parameters.get("id") ?? "")
+        let job = try await cluster.cancel(context.parameters.get("id") ?? "")
         return AdminResponses.json { try job.json() }
       }
     }
@@ -210,8 +210,13 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
     return Array(body.readableBytesView)
   }
 
-  static var noCluster: Response {
-    AdminResponses.line(
+  var noCluster: Response {
+    if let failover = source.status().failover {
+      let leader = failover.leader ?? "none at present"
+      return AdminResponses.line(
+        .notFound, "this MDS is a standby; send cluster requests to the leader (\(leader))")
+    }
+    return AdminResponses.line(
       .notFound, "this node is a peer; send cluster requests to the metadata server")
   }
 
@@ -220,7 +225,7 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
     _ request: Request,
     _ body: (any ClusterSource) async throws(AdminRefusal) -> Response
   ) async -> Response {
-    guard let cluster = source.cluster else { return Self.noCluster }
+    guard let cluster = source.cluster else { return noCluster }
     do throws(AdminRefusal) {
       return try await body(cluster)
     } catch {
@@ -236,7 +241,7 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
     _ request: Request, _ context: AdminContext,
     _ body: (any ClusterSource, Query) async throws(AdminRefusal) -> () throws -> [UInt8]
   ) async -> Response {
-    guard let cluster = source.cluster else { return Self.noCluster }
+    guard let cluster = source.cluster else { return noCluster }
     let parameters = request.uri.queryParameters
     let query: Query = { name throws(AdminRefusal) in
       guard let value = parameters[Substring(name)].map(String.init), !value.isEmpty else {

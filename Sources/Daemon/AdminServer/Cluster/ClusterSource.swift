@@ -42,7 +42,7 @@ public protocol ClusterSource: TuningSource {
   /// Handles `POST /v1/jobs`: starts a job.
   func issue(_ request: JobRequest) async throws(AdminRefusal) -> JobDocument
   /// Handles `GET /v1/jobs`: returns all jobs, newest first.
-  func jobs() -> [JobDocument]
+  func jobs() async throws(AdminRefusal) -> [JobDocument]
   /// Handles `DELETE /v1/jobs/ID`: cancels a job.
-  func cancel(_ id: String) throws(AdminRefusal) -> JobDocument
+  func cancel(_ id: String) async throws(AdminRefusal) -> JobDocument
 }

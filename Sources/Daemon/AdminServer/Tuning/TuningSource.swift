@@ -12,9 +12,9 @@ public protocol TuningSource: Sendable {
   /// Handles `GET /v1/policy`.
   func policy() -> PolicyDocument
   /// Handles `POST /v1/policy`.
-  func run(_ request: PolicyRequest) throws(AdminRefusal) -> PolicyDocument
+  func run(_ request: PolicyRequest) async throws(AdminRefusal) -> PolicyDocument
   /// Handles `DELETE /v1/policy/trial`.
   func endTrial() throws(AdminRefusal) -> PolicyDocument
   /// Handles `DELETE /v1/policy`: reverts all nodes to their configuration files.
-  func resetPolicy() -> PolicyDocument
+  func resetPolicy() async throws(AdminRefusal) -> PolicyDocument
 }

@@ -29,11 +29,13 @@ struct JobTable: Sendable {
     case nobody
   }
 
-  private struct Job: Sendable {
+  struct Job: Sendable {
     var id: String
     var action: JobAction
     var paths: [String]
+    /// Empty if the job ended before the MDS started.
     var files: [JobFile]
+    var fileCount: Int
     /// The filehandles of `files` if the action is `warm`.
     var warmed: Set<String>
     var totalBytes: Int
@@ -44,12 +46,15 @@ struct JobTable: Sendable {
     var peers: [MemberID: JobProgress?]
     /// The target peers as they were when the job was issued.
     var known: [MemberID: Known]
+    /// Counts the changes that must be stored. A running peer's counters are not among them,
+    /// because the peer reports them again.
+    var revision = 0
 
     /// Whether the job has ended on every peer.
     var hasEnded: Bool { peers.values.allSatisfy { $0?.hasEnded ?? false } }
   }
 
-  private var jobs: [Job] = []
+  private(set) var jobs: [Job] = []
 
   /// Creates an empty table.
   init() {}
@@ -76,7 +81,7 @@ struct JobTable: Sendable {
     }
     jobs.append(
       Job(
-        id: id, action: action, paths: paths, files: files,
+        id: id, action: action, paths: paths, files: files, fileCount: files.count,
         warmed: action == .warm ? Set(files.map(\.handle)) : [],
         totalBytes: files.reduce(0) { $0.addingReportingOverflow(Int(clamping: $1.size)).0 },
         bytesPerSecond: bytesPerSecond, issued: now,
@@ -100,6 +105,7 @@ struct JobTable: Sendable {
           continue
         }
         jobs[index].peers.removeValue(forKey: former)
+        jobs[index].revision += 1
         guard jobs[index].known[peer] == nil else { continue }
         jobs[index].peers.updateValue(nil, forKey: peer)
         jobs[index].known[peer] = known
@@ -122,6 +128,7 @@ struct JobTable: Sendable {
       return false
     }
     jobs[index].isCancelled = true
+    jobs[index].revision += 1
     // Peers that have not received the job yet never will.
     for (peer, progress) in jobs[index].peers where progress == nil {
       var ended = JobProgress(id: id)
@@ -136,7 +143,7 @@ struct JobTable: Sendable {
   mutating func reported(
     _ progress: [JobProgress], by peer: MemberID
   ) -> [JobPart] {
-    // Cancel jobs issued before the MDS restarted, because the operator cannot see or cancel them.
+    // Cancel jobs that are not in the table, because the operator cannot see or cancel them.
     let known = Set(jobs.map(\.id))
     var parts = progress.filter { !$0.hasEnded && !known.contains($0.id) }.map { unknown in
       JobPart(
@@ -151,6 +158,7 @@ struct JobTable: Sendable {
       let job = jobs[index]
       let said = progress.first { $0.id == job.id }
       if let said { jobs[index].peers[peer] = .some(said) }
+      if let said, said.state != known?.state { jobs[index].revision += 1 }
       // A peer stops reporting a job some time after it has ended.
       if (said ?? known)?.hasEnded ?? false { continue }
       if job.action.takesFiles {
@@ -170,7 +178,7 @@ struct JobTable: Sendable {
       parts.append(
         JobPart(
           id: job.id, action: job.action, firstFile: first, files: Array(files),
-          fileCount: job.files.count, totalBytes: job.totalBytes,
+          fileCount: job.fileCount, totalBytes: job.totalBytes,
           bytesPerSecond: job.bytesPerSecond, isCancelled: job.isCancelled))
     }
     return parts
@@ -194,7 +202,7 @@ struct JobTable: Sendable {
       }
       peers.sort { ($0.name, $0.address) < ($1.name, $1.address) }
       return JobDocument(
-        id: job.id, action: job.action, paths: job.paths, fileCount: job.files.count,
+        id: job.id, action: job.action, paths: job.paths, fileCount: job.fileCount,
         totalBytes: job.totalBytes, ageSeconds: Int((now - job.issued) / .seconds(1)),
         peers: peers)
     }
@@ -202,6 +210,60 @@ struct JobTable: Sendable {
 }
 
 extension JobTable {
+  /// A job as it is stored, without its files.
+  struct Record: Codable, Sendable {
+    struct Peer: Codable, Sendable {
+      var id: MemberID
+      var name: String
+      var address: String
+      var wasUnresponsive: Bool
+      var progress: JobProgress?
+    }
+
+    var id: String
+    var action: JobAction
+    var paths: [String]
+    var fileCount: Int
+    var totalBytes: Int
+    var bytesPerSecond: Int?
+    /// Seconds since 1970.
+    var issuedAt: UInt32
+    var isCancelled: Bool
+    var peers: [Peer]
+
+    /// - Parameter clockStart: the time since 1970 at which the table's clock was zero.
+    init(_ job: Job, clockStart: Duration) {
+      (id, action, paths) = (job.id, job.action, job.paths)
+      (fileCount, totalBytes) = (job.fileCount, job.totalBytes)
+      (bytesPerSecond, isCancelled) = (job.bytesPerSecond, job.isCancelled)
+      issuedAt = UInt32(clamping: (clockStart + job.issued).components.seconds)
+      peers = job.peers.map { member, progress in
+        let known: Known = job.known[member] ?? ("?", "?", true)
+        return Peer(
+          id: member, name: known.name, address: known.address,
+          wasUnresponsive: known.isUnresponsive, progress: progress)
+      }
+    }
+  }
+
+  /// Adds a job of an earlier run.
+  /// - Returns: false if the job still needs its files and some are missing.
+  mutating func restore(_ record: Record, files: [JobFile], clockStart: Duration) -> Bool {
+    var job = Job(
+      id: record.id, action: record.action, paths: record.paths, files: files,
+      fileCount: record.fileCount, warmed: record.action == .warm ? Set(files.map(\.handle)) : [],
+      totalBytes: record.totalBytes, bytesPerSecond: record.bytesPerSecond,
+      issued: min(.zero, Duration.seconds(record.issuedAt) - clockStart),
+      isCancelled: record.isCancelled, peers: [:], known: [:])
+    for peer in record.peers {
+      job.peers.updateValue(peer.progress, forKey: peer.id)
+      job.known[peer.id] = (peer.name, peer.address, peer.wasUnresponsive)
+    }
+    guard job.hasEnded || job.isCancelled || files.count == job.fileCount else { return false }
+    jobs.append(job)
+    return true
+  }
+
   /// The table sizes, for the gauges described in docs/state.md.
   var tableSizes: [TableSize] {
     [TableSize("jobs", jobs.count)]

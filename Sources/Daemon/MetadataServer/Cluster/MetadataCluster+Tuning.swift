@@ -65,7 +65,7 @@ extension MetadataCluster {
     return state.withLock { PolicyDocument($0.policies, $0.board, now: now) }
   }
 
-  func run(_ request: PolicyRequest) throws(AdminRefusal) -> PolicyDocument {
+  func run(_ request: PolicyRequest) async throws(AdminRefusal) -> PolicyDocument {
     let now = now
     guard request.peers != [] else { throw .emptyPeerList }
     let names = request.peers ?? []
@@ -74,6 +74,7 @@ extension MetadataCluster {
         throw .invalid("peers requires trial_seconds: a permanent policy applies to all peers")
       }
       try change(request) { $0.policies.keep(request.policy, trial: request.trial) }
+      try await documents.savePolicy(self)
       return policy()
     }
     guard (1...PolicyRequest.trialLimitSeconds).contains(seconds) else {
@@ -100,14 +101,15 @@ extension MetadataCluster {
     return policy()
   }
 
-  func resetPolicy() -> PolicyDocument {
+  func resetPolicy() async throws(AdminRefusal) -> PolicyDocument {
     state.withLock { $0.policies.reset() }
     runOwnPolicy()
+    try await documents.savePolicy(self)
     return policy()
   }
 
   private func change(
-    _ request: PolicyRequest, _ body: (inout State) -> Bool
+    _ request: PolicyRequest, _ body: (inout ClusterTables) -> Bool
   ) throws(AdminRefusal) {
     guard state.withLock({ body(&$0) }) else {
       guard request.trial == nil else {

@@ -20,59 +20,36 @@ import Telemetry
 ///     peer ── REPORT ─▶ PeerReportTable, EventLog         GET /v1/cluster, /v1/events
 ///          ◀── jobs ─── JobTable ◀────────────────── POST /v1/jobs
 final class MetadataCluster: ClusterSource {
-  struct State: Sendable {
-    var board: PeerReportTable
-    var jobs = JobTable()
-    var policies = PolicyRollout()
-    var reads = ReadTable()
-    var decisions = DecisionTable()
-
-    /// Records a peer's progress and returns the jobs and the policy that it must be sent.
-    /// - Parameter isKnown: whether the peer is in `board`.
-    mutating func reply(
-      to report: PeerReport, by member: MemberID, isKnown: Bool, now: Duration
-    ) -> ReportReply {
-      let isRecording = reads.isWanted(now: now)
-      let parts = isKnown ? jobs.reported(report.jobs, by: member) : []
-      let interval = board.intervalSeconds / (isRecording ? 2 : 1)
-      return ReportReply(
-        intervalSeconds: parts.isEmpty ? interval : min(interval, board.jobIntervalSeconds),
-        jobs: parts, policy: policies.update(for: member, running: report.policy),
-        wantsReads: isRecording ? true : nil)
-    }
-
-    /// Reassigns the jobs of departed peers to the peers that replaced them.
-    mutating func handOverJobs(now: Duration) {
-      board.forgetUnresponsive(now: now)
-      let board = board
-      jobs.handOver(
-        isGone: { board.name(of: $0, now: now) == nil }, reporting: board.reporting(now: now))
-    }
-  }
-
   let service: MetadataService
-  let state: Mutex<State>
+  let state: Mutex<ClusterTables>
   /// The block exchange settings from the configuration file.
   let fileSettings: OriginExchange.Settings
   private let pool: NIOThreadPool
   let events: EventLog
+  let documents: ClusterDocuments
 
   /// - Parameters:
   ///   - events: the log that receives the peers' events.
   ///   - nfs: the address on which NFS is served.
-  init(service: MetadataService, pool: NIOThreadPool, events: EventLog, nfs: String) {
+  init(
+    service: MetadataService, documents: ClusterDocuments, pool: NIOThreadPool, events: EventLog,
+    nfs: String
+  ) {
+    self.documents = documents
     self.service = service
     self.pool = pool
     self.events = events
     fileSettings = service.origin.withExchange { $0.settings }
     state = Mutex(
-      State(board: PeerReportTable(address: nfs, now: service.operations.currentTime)))
+      ClusterTables(
+        board: PeerReportTable(address: nfs, now: service.operations.currentTime),
+        policies: PolicyRollout(kept: documents.initialPolicy)))
     service.origin.onReport { [weak self] member, address, json in
       self?.reported(json, by: member, at: address)
     }
     service.origin.access?.onWarmQuery { [weak self] member, file in
       let handle = Data(file.bytes.readableBytesView).base64EncodedString()
-      return self?.state.withLock { $0.jobs.isWarming(handle, at: member) } ?? false
+      return self?.state.withLock { $0.isWarming(handle, at: member) }
     }
     service.origin.onUnchangedReport { [weak self] member in
       self?.reportedUnchanged(by: member) ?? false
@@ -83,6 +60,7 @@ final class MetadataCluster: ClusterSource {
       self.state.withLock { $0.board.left(member, now: now) }
     }
     runOwnPolicy()
+    documents.tick(self)
   }
 
   var now: Duration { service.operations.currentTime }
@@ -107,6 +85,7 @@ final class MetadataCluster: ClusterSource {
       state.policies.forgetPeers { board.name(of: $0, now: now) == nil }
     }
     tickTuning(now)
+    documents.tick(self)
   }
 
   private func reported(
@@ -243,6 +222,7 @@ final class MetadataCluster: ClusterSource {
 
   func issue(_ request: JobRequest) async throws(AdminRefusal) -> JobDocument {
     guard request.peers != [] else { throw .emptyPeerList }
+    try await documents.load(self)
     if request.peers == nil, now < Self.returnTime {
       try? await Task.sleep(for: Self.returnTime - now)
     }
@@ -283,24 +263,32 @@ final class MetadataCluster: ClusterSource {
       case .nobody: throw .conflict("no peers are reporting to this MDS")
       }
     }
-    guard let document = jobs().first(where: { $0.id == id }) else {
+    return try await saved(job: id)
+  }
+
+  /// Returns a job once its latest change is stored.
+  private func saved(job id: String) async throws(AdminRefusal) -> JobDocument {
+    try await documents.save(self)
+    guard let document = try await jobs().first(where: { $0.id == id }) else {
       throw .conflict("the job has already been removed")
     }
     return document
   }
 
-  func jobs() -> [JobDocument] {
+  func jobs() async throws(AdminRefusal) -> [JobDocument] {
+    try await documents.load(self)
     let now = now
     return state.withLock { state in
       state.jobs.documents(now: now) { state.board.name(of: $0, now: now) }
     }
   }
 
-  func cancel(_ id: String) throws(AdminRefusal) -> JobDocument {
-    guard state.withLock({ $0.jobs.cancel(id) }),
-      let document = jobs().first(where: { $0.id == id })
-    else { throw .absent("no running job has this ID") }
-    return document
+  func cancel(_ id: String) async throws(AdminRefusal) -> JobDocument {
+    try await documents.load(self)
+    guard state.withLock({ $0.jobs.cancel(id) }) else {
+      throw .absent("no running job has this ID")
+    }
+    return try await saved(job: id)
   }
 
   static let tooManyFiles = AdminRefusal.conflict(

@@ -8,8 +8,8 @@ import Support
 ///                              └── end or expiry ──▶ previous policy
 ///
 /// A trial expires unless it is kept, so a lost operator connection leaves no change behind. A peer
-/// that restarts is sent its policy again. The state is not persistent: when the MDS restarts, all
-/// nodes revert to their configuration files.
+/// that restarts is sent its policy again. Only the kept policy survives a failover. When a single
+/// MDS restarts, all nodes revert to their configuration files.
 struct PolicyRollout: Sendable {
   /// A policy trial in progress.
   struct Trial: Hashable, Sendable {
@@ -29,8 +29,8 @@ struct PolicyRollout: Sendable {
   /// The last update sent to each peer that has not yet confirmed its intended policy.
   private var pendingUpdates: [MemberID: PolicyUpdate] = [:]
 
-  /// Creates a rollout in which all nodes use their configuration files.
-  init() {}
+  /// Creates a rollout in which all nodes run `kept`, or else use their configuration files.
+  init(kept: Policy? = nil) { self.kept = kept }
 
   /// Whether a request matches the current trial. A request without a trial number only requires
   /// that no other policy is on trial.

@@ -22,6 +22,8 @@ struct JobWorker: Sendable {
   static let waitingBytes = 16 << 20
   /// The maximum number of attempts to fetch a block.
   static let attempts = 4
+  /// How long an MDS that has just started may defer fetches, until it has the peer's first report.
+  static let startupTime = Duration.seconds(5)
 
   let reader: BlockReader
   let exchange: BlockExchange
@@ -32,6 +34,8 @@ struct JobWorker: Sendable {
   var warmDirectory: @Sendable (NfsFh4) async -> Void = { _ in }
   /// Removes the bundles of a directory, and returns how many bytes they had on disk.
   var evictBundles: @Sendable (NfsFh4) async -> Int = { _ in 0 }
+  /// How long ago the peer registered, or nil if it is not connected to the MDS.
+  var registrationAge: @Sendable () -> Duration? = { JobWorker.startupTime }
 
   /// Returns the part of the window that a file occupies. Only `warm` processes files concurrently.
   /// Other actions take the whole window, so that their disk I/O does not delay client reads.
@@ -49,6 +53,7 @@ struct JobWorker: Sendable {
   ) async -> Outcome {
     switch action {
     case .warm where file.size == 0:
+      await waitForMDS()
       await warmDirectory(file.handle)
       return Outcome()
     case .warm: return await warm(file, pace: pace, done: done)
@@ -154,7 +159,8 @@ struct JobWorker: Sendable {
 
   /// Loads a block, retrying with exponential backoff. Returns whether it succeeded.
   private func get(_ index: UInt32, of file: BlockFile) async -> Bool {
-    for attempt in 0..<Self.attempts {
+    var attempt = 0
+    while attempt < Self.attempts {
       let result = await withCheckedContinuation { continuation in
         reader.load([index], of: file, isDemand: false) { continuation.resume(returning: $1) }
       }
@@ -163,9 +169,19 @@ struct JobWorker: Sendable {
       case .failure(.versionGone): return false
       case .failure(.unavailable): break
       }
+      // A job outlasts a restart or failover of the MDS, so attempts during one do not count.
+      if (registrationAge() ?? .zero) < Self.startupTime { attempt = 0 }
+      await waitForMDS()
       do { try await Task.sleep(for: .milliseconds(200 << attempt)) } catch { return false }
+      attempt += 1
     }
     return false
+  }
+
+  private func waitForMDS() async {
+    while registrationAge() == nil, !Task.isCancelled {
+      try? await Task.sleep(for: .milliseconds(200))
+    }
   }
 
   /// Returns the number of bytes of a file that are in the disk cache.
