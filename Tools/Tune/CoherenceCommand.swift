@@ -11,8 +11,9 @@ struct CoherenceCommand: AsyncParsableCommand {
     discussion: """
       In each history, three clients read and write two files through a metadata server and two \
       peers. Meanwhile processes are killed or paused, links fail in one or both directions, \
-      clocks jump, disks fail, and files are modified directly on the server. The simulation runs \
-      the daemons' real state machines. Each failing seed is printed and reproduces its history.
+      clocks jump, disks fail, the server fails over, and files are modified directly on the \
+      server. The simulation runs the daemons' real state machines. Each failing seed is printed \
+      and reproduces its history.
 
       With --directories, two clients rename, link, remove, create and rewrite files while two \
       peers reply from directory objects, under similar faults.
@@ -62,6 +63,8 @@ struct CoherenceCommand: AsyncParsableCommand {
     } record: { outcome in
       sum.readCount += outcome.readCount
       sum.servedCount += outcome.servedCount
+      sum.retainedCount += outcome.retainedCount
+      sum.failoverCount += outcome.failoverCount
       sum.signedGrants.merge(outcome.signedGrants, uniquingKeysWith: +)
       sum.worstLocalSeconds = max(sum.worstLocalSeconds, outcome.worstLocalSeconds)
       return outcome.failure
@@ -69,6 +72,7 @@ struct CoherenceCommand: AsyncParsableCommand {
     print(
       """
       reads      \(sum.readCount), of which peers served \(sum.servedCount)
+      failovers  \(sum.failoverCount), with \(sum.retainedCount) reads under retained grants
       signed     \(Self.list(sum.signedGrants))
       local      changes made directly on the server went undetected for at most \
       \(String(format: "%.1f", sum.worstLocalSeconds)) s

@@ -19,6 +19,8 @@ import Testing
             #expect(outcome.failure == nil, "seed \(seed)")
             sum.readCount += outcome.readCount
             sum.servedCount += outcome.servedCount
+            sum.retainedCount += outcome.retainedCount
+            sum.failoverCount += outcome.failoverCount
             sum.signedGrants.merge(outcome.signedGrants, uniquingKeysWith: +)
             if outcome.failure != nil { break }
           }
@@ -28,18 +30,21 @@ import Testing
       for await sum in tasks {
         all.readCount += sum.readCount
         all.servedCount += sum.servedCount
+        all.retainedCount += sum.retainedCount
+        all.failoverCount += sum.failoverCount
         all.signedGrants.merge(sum.signedGrants, uniquingKeysWith: +)
       }
     }
     // The test proves nothing unless peers served many of the reads.
     #expect(all.servedCount > 30_000 && all.readCount > all.servedCount)
     #expect(all.signedGrants[.accepted, default: 0] > 3000)
+    #expect(all.failoverCount > 1000 && all.retainedCount > 50)
     for fate in SignedGrantFate.allCases {
       #expect(all.signedGrants[fate, default: 0] > 50, "\(fate)")
     }
   }
 
-  @Test("the checker detects a bug in the peers", arguments: CoherenceFlaw.allCases)
+  @Test("the checker detects a bug", arguments: CoherenceFlaw.allCases)
   func flaws(flaw: CoherenceFlaw) {
     let found = (0..<2000 as Range<UInt64>).first { seed in
       CoherenceHistory.run(seed: seed, flaw: flaw).failure != nil

@@ -1,7 +1,7 @@
 /// One simulated history of an MDS, peers and clients, determined by a seed. Clients read, write
 /// and truncate a few files, partly through peers. Meanwhile processes are killed, paused or
 /// partitioned, connections break, the wall clock jumps, files are modified directly on the server,
-/// and disks fail. Then the faults end, and every client must make progress again.
+/// disks fail, and the MDS fails over. Then the faults end, and every client must make progress.
 ///
 /// The history runs the daemons' real code: the MDS's operations, sessions, state tables and
 /// recovery, and the data server's grants, lease and memory cache.
@@ -18,6 +18,10 @@ public struct CoherenceHistory {
     public var stepCount = 0
     /// The number of blocks that data servers served.
     public var servedCount = 0
+    /// The number of those served under a former leader's grant by a peer that knew the new leader.
+    public var retainedCount = 0
+    /// The number of failovers.
+    public var failoverCount = 0
     /// The number of signed grants that clients presented to peers, by outcome.
     public var signedGrants: [SignedGrantFate: Int] = [:]
     /// The longest time for which stale data was read after a direct change on the server.
@@ -44,6 +48,10 @@ public struct CoherenceHistory {
     var server: CoherenceServer?
     var peers: [CoherencePeer] = []
     var clients: [CoherenceClient] = []
+    var flaw: CoherenceFlaw?
+    var failoverCount = 0
+    var peerFailure: String?
+    var peersCheckedAt = Duration.zero
 
     init(seed: UInt64, log: ((String) -> Void)?) {
       world = CoherenceWorld(seed: seed, log: log)
@@ -56,7 +64,14 @@ public struct CoherenceHistory {
       world.start(serverHost)
       server = CoherenceServer(
         world, tree, disk, host: serverHost, leaseSeconds: CoherenceHistory.leaseSeconds)
-      for session in sessions { session.reconnect() }
+    }
+
+    var failover: CoherenceFailover {
+      CoherenceFailover(
+        world: world, disk: disk, host: serverHost, sessions: sessions,
+        skipsLeaseHolders: flaw == .leaderSkipsLeaseHolders, server: { self.server },
+        stop: { self.server = nil }, start: { self.startServer() },
+        count: { _ in self.failoverCount += 1 })
     }
 
     var sessions: [CoherenceSession] { peers.map(\.session) + clients.map(\.session) }
@@ -64,12 +79,13 @@ public struct CoherenceHistory {
 
   /// Runs a history.
   /// - Parameters:
-  ///   - flaw: a bug to inject into all peers.
+  ///   - flaw: a bug to inject.
   ///   - log: called with a line of text for each significant event.
   public static func run(
     seed: UInt64, flaw: CoherenceFlaw? = nil, log: ((String) -> Void)? = nil
   ) -> Outcome {
     let cast = Cast(seed: seed, log: log)
+    cast.flaw = flaw
     let world = cast.world
     defer {
       // Break the reference cycles.
@@ -98,12 +114,19 @@ public struct CoherenceHistory {
     outcome.operationCount = cast.clients.reduce(0) { $0 + $1.doneCount }
     outcome.servedCount = cast.peers.reduce(0) { $0 + $1.servedCount }
     for peer in cast.peers { outcome.signedGrants.merge(peer.signedGrants, uniquingKeysWith: +) }
+    outcome.retainedCount = cast.peers.reduce(0) { $0 + $1.retainedCount }
+    outcome.failoverCount = cast.failoverCount
     outcome.stepCount = world.stepCount
     return outcome
   }
 
   private static func failure(_ cast: Cast) -> String? {
-    cast.clients.lazy.compactMap(\.failure).first
+    if cast.peerFailure == nil, cast.world.now - cast.peersCheckedAt >= .milliseconds(200) {
+      cast.peersCheckedAt = cast.world.now
+      let oracle = cast.tree.withOracle { $0 }
+      cast.peerFailure = cast.peers.compactMap { $0.checkRepeatedReads(with: oracle) }.first
+    }
+    return cast.clients.lazy.compactMap(\.failure).first ?? cast.peerFailure
   }
 
   // MARK: Faults
@@ -121,7 +144,7 @@ public struct CoherenceHistory {
     let world = cast.world
     let hosts = cast.peers.map(\.host) + cast.clients.map(\.host) + [cast.serverHost]
     let until = world.now + world.duration(100...9000)
-    switch Int.random(in: 0..<14, using: &world.random) {
+    switch Int.random(in: 0..<16, using: &world.random) {
     case 0, 1: killServer(cast)
     case 2:
       guard let peer = world.pick(cast.peers) else { return }
@@ -153,6 +176,7 @@ public struct CoherenceHistory {
     case 12:
       world.note("the server is short of descriptors until \(until.inSeconds - 1000)")
       cast.tree.makeDescriptorsScarce(until: until)
+    case 13, 14: cast.failover.begin()
     default: changeLocally(cast)
     }
   }
@@ -165,6 +189,7 @@ public struct CoherenceHistory {
     cast.server = nil
     world.post(after: world.duration(10...4000), on: nil, isFault: true) { [weak cast] in
       cast?.startServer()
+      for session in cast?.sessions ?? [] { session.reconnect() }
     }
   }
 

@@ -7,7 +7,7 @@ import ONCRPC
 import Support
 import VFS
 
-/// A bug that is injected into simulated peers to test that the checker detects it.
+/// A bug that is injected into a `CoherenceHistory` to test that the checker detects it.
 public enum CoherenceFlaw: CaseIterable, Sendable {
   /// The peer acknowledges revocations but keeps serving.
   case ignoresRevocations
@@ -17,6 +17,8 @@ public enum CoherenceFlaw: CaseIterable, Sendable {
   case ignoresItsLease
   /// The peer accepts a signed grant that was revoked before it first saw it.
   case takesRevokedSignedGrants
+  /// After a failover, the new leader does not wait for the peers that held leases.
+  case leaderSkipsLeaseHolders
 }
 
 /// What a peer did with a signed grant that was not in its table.
@@ -57,9 +59,13 @@ final class CoherencePeer: CoherenceParty {
   private(set) var registration: UInt64?
   /// The number of blocks that the peer served.
   private(set) var servedCount = 0
+  /// The number of those that it served under a former leader's grant, knowing the new leader.
+  private(set) var retainedCount = 0
   private(set) var signedGrants: [SignedGrantFate: Int] = [:]
   /// The filehandles of the signed grants that the peer has accepted.
   private var accepted: Set<NfsFh4> = []
+  /// The latest READ reply that the peer sent for each block.
+  private var replies: [BlockKey: (key: GrantKey, grant: Grant, plain: ByteBuffer)] = [:]
   private let world: CoherenceWorld
   private let flaw: CoherenceFlaw?
   private let grants: GrantStore
@@ -108,15 +114,32 @@ final class CoherencePeer: CoherenceParty {
   func sessionReplaced() {
     grants.end()
     registration = nil
-    register()
+    register(completesReclaim: true)
   }
 
-  private func register() {
+  func leaderChanged() -> Bool {
+    guard grants.retainGrants(now: world.now) else { return false }
+    world.note("\(host.name) retains its grants")
+    registration = nil
+    register(completesReclaim: false)
+    let clientid = session.clientid
+    world.post(after: world.duration(0...4000), on: host) { [weak self] in
+      guard let self, self.session.clientid == clientid else { return }
+      self.grants.dropRetainedGrants {}
+      self.session.call(
+        { $0.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) }, { _ in })
+    }
+    return true
+  }
+
+  private func register(completesReclaim: Bool) {
     let uaddr = Uaddr(host: address, port: 2049)?.netaddr
     let netaddr = uaddr ?? Netaddr4(netid: Netaddr4.tcp, addr: [])
     session.call(
       { builder in
-        builder.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false))
+        if completesReclaim {
+          builder.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false))
+        }
         builder.append(
           REGISTER_DS.self,
           REGISTER_DS4args(
@@ -126,7 +149,8 @@ final class CoherencePeer: CoherenceParty {
             node: [], member: UInt64(self.address[3]), gossip: netaddr))
       },
       { [weak self] results in
-        guard let self, var results, (try? results.next(RECLAIM_COMPLETE.self)) != nil,
+        guard let self, var results,
+          !completesReclaim || (try? results.next(RECLAIM_COMPLETE.self)) != nil,
           let resok = try? results.next(REGISTER_DS.self)
         else { return }
         self.grants.begin(cookie: resok.cookie, registration: resok.stateid.other)
@@ -178,6 +202,23 @@ final class CoherencePeer: CoherenceParty {
       return load(read, key, grant)
     }
     ask(read, key)
+  }
+
+  /// Checks the replies that the peer would repeat if clients sent their READs again now. Clients
+  /// rarely do that in the short time in which a grant outlives its version.
+  /// - Returns: a description of a violation, or nil if there is none.
+  func checkRepeatedReads(with oracle: CoherenceOracle) -> String? {
+    guard host.isUp else { return nil }
+    var oracle = oracle
+    let moment = world.tick()
+    let violations = replies.compactMap { block, reply -> String? in
+      guard grants.holds(reply.grant, for: reply.key, now: world.now) else { return nil }
+      let handle = reply.grant.file.handle.bytes
+      let file: UInt64 = handle.getInteger(at: handle.readerIndex) ?? 0
+      let stamp: UInt64? = reply.plain.getInteger(at: reply.plain.readerIndex)
+      return oracle.read(file, block.index, stamp, began: (moment, world.now), now: moment)
+    }
+    return violations.min().map { "\(host.name) at \(world.now.inSeconds - 1000): \($0)" }
   }
 
   private func refuse(_ read: CoherenceRead, _ fate: SignedGrantFate) {
@@ -309,6 +350,8 @@ final class CoherencePeer: CoherenceParty {
   ) {
     guard grants.holds(grant, for: key, now: world.now) else { return read.completion(nil) }
     servedCount += 1
+    replies[BlockKey(version: grant.file.version, index: read.index)] = (key, grant, plain)
+    if grants.takeRetainedUse() { retainedCount += 1 }
     world.note("\(host.name) serves block \(read.index) of change \(grant.file.version.change)")
     read.completion(plain)
   }

@@ -16,6 +16,8 @@ struct CoherenceDisk {
   var failsUntil = Duration.zero
   /// The number of times the server has started.
   var startCount: UInt32 = 0
+  /// The number of failovers. A restart keeps the epoch, like that of an MDS without failover.
+  var epoch: UInt64 = 0
 }
 
 /// One incarnation of the MDS: the real operations, sessions and recovery on a simulated file tree
@@ -27,6 +29,9 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
   let world: CoherenceWorld
   let tree: CoherenceTree
   let host: CoherenceHost
+  let epoch: UInt64
+  /// The source of this server's directory objects, if it has any.
+  weak var origin: DirectoryOrigin?
   let sessions: SessionService
   let operations: MetadataOperations<CoherenceTree>
   private let watch: ChangeWatch<CoherenceTree>
@@ -45,6 +50,7 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
     self.host = host
     self.disk = disk
     lease = .seconds(Int64(leaseSeconds))
+    epoch = disk.value.epoch
     disk.value.startCount += 1
     store = CoherenceRecoveryStore(world, disk)
     store.setLease(leaseSeconds)

@@ -15,6 +15,13 @@ protocol CoherenceParty: AnyObject {
   func stateRevoked()
   /// Handles a callback.
   func callback(_ directive: MetadataDirective) -> Nfsstat4
+  /// Called before `sessionReplaced` if the server is a new leader.
+  /// - Returns: true if the party keeps its lease and has handled the new session itself.
+  func leaderChanged() -> Bool
+}
+
+extension CoherenceParty {
+  func leaderChanged() -> Bool { false }
 }
 
 /// A client's session with the simulated MDS. A request without a reply is retransmitted with the
@@ -36,6 +43,15 @@ final class CoherenceSession {
     }
   }
 
+  /// Where the connection leads.
+  enum Route {
+    case current
+    /// To a leader that has ended without resetting its connections.
+    case silent
+    /// To a leader that has been replaced but is still running.
+    case deposed(CoherenceServer)
+  }
+
   private typealias Machine = ClientStateMachine<Request>
 
   let world: CoherenceWorld
@@ -44,6 +60,10 @@ final class CoherenceSession {
   let lease: LeaseClock
   private(set) var connection: ConnectionID
   private(set) var isConnected = false
+  var route = Route.current
+  /// The earliest time at which the server's messages on this connection arrive.
+  var heldUntil = Duration.zero
+  var epoch = LeaderEpoch()
   weak var party: (any CoherenceParty)?
   private let server: () -> CoherenceServer?
   private var machine: Machine
@@ -81,7 +101,13 @@ final class CoherenceSession {
 
   /// Delivers `body` to the server, unless the connection breaks first.
   func send(_ connection: ConnectionID, _ body: @escaping (CoherenceServer) -> Void) {
-    guard let server = server() else { return }
+    let target: CoherenceServer? =
+      switch route {
+      case .current: self.server()
+      case .silent: nil
+      case .deposed(let deposed): deposed
+      }
+    guard let server = target else { return }
     let delay = max(world.latency, host.sendingCutUntil - world.now)
     world.post(after: delay, on: server.host) { [weak self] in
       if self?.connection == connection { body(server) }
@@ -90,28 +116,31 @@ final class CoherenceSession {
 
   /// Delivers `body` to this host, unless the connection breaks first.
   func receive(_ connection: ConnectionID, _ body: @escaping () -> Void) {
-    let delay = max(world.latency, host.receivingCutUntil - world.now)
+    let delay = max(world.latency, host.receivingCutUntil - world.now, heldUntil - world.now)
     world.post(after: delay, on: host) { [weak self] in
       if self?.connection == connection { body() }
     }
   }
 
   /// Replaces the connection and retransmits all outstanding requests.
-  func reconnect() {
+  func reconnect(to route: Route = .current) {
+    (self.route, heldUntil) = (route, .zero)
     let former = connection
     connection = world.newConnection()
     isConnected = false
     let attempt = connection
     send(attempt) { [weak self] server in
       guard let self, let made = server.connect(self, former: former, attempt) else { return }
-      self.receive(attempt) { self.connected(made) }
+      self.receive(attempt) { self.connected(made, epoch: server.epoch) }
     }
     world.post(after: world.duration(1000...4000), on: host) { [weak self] in
       if let self, self.connection == attempt, !self.isConnected { self.reconnect() }
     }
   }
 
-  private func connected(_ binding: CoherenceServer.Binding) {
+  private func connected(_ binding: CoherenceServer.Binding, epoch: UInt64) {
+    let verdict = self.epoch.admit(epoch)
+    guard verdict != .outdated else { return reconnect() }
     isConnected = true
     guard case .created(let session) = binding else {
       for call in machine.outstanding { transmit(call) }
@@ -122,21 +151,27 @@ final class CoherenceSession {
     machine.startSession(
       session.sessionid, clientid: session.sessionid.high,
       slotCount: session.foreChanAttrs.maxrequests)
-    lease.end()
-    party?.sessionReplaced()
+    if verdict != .newer || party?.leaderChanged() != true {
+      lease.end()
+      party?.sessionReplaced()
+    }
     for request in lost { request.completion(nil) }
   }
 
   /// Simulates a process restart, which discards the session and changes the verifier.
   func restart() {
     machine.parameters.owner.verifier += 1
+    epoch = LeaderEpoch()
     end()
     lease.end()
     reconnect()
   }
 
   /// Releases all pending completions.
-  func end() { _ = machine.endSession() }
+  func end() {
+    _ = machine.endSession()
+    route = .current
+  }
 
   // MARK: Requests
 

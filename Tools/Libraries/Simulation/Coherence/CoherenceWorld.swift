@@ -45,7 +45,7 @@ final class CoherenceWorld: @unchecked Sendable {
   private var depth = 0
   private var nextConnection: UInt64 = 1
   /// Whether occasional long message delays are disabled.
-  private var isCalm = false
+  private(set) var isCalm = false
   private let log: ((String) -> Void)?
 
   init(seed: UInt64, log: ((String) -> Void)?) {

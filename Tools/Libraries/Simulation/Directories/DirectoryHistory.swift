@@ -1,3 +1,5 @@
+import NFSState
+
 /// A bug that is injected into a `DirectoryHistory` to test that the checker detects it.
 public enum DirectoryFlaw: CaseIterable, Sendable {
   /// The peer acknowledges the log while calls that use older objects are still running.
@@ -10,12 +12,16 @@ public enum DirectoryFlaw: CaseIterable, Sendable {
   case forgetsLeaseHolders
   /// The MDS sends an object although a change overlapped its build.
   case sendsSpoiledObjects
+  /// After a failover, the new leader does not wait for the peers that held leases.
+  case leaderSkipsLeaseHolders
+  /// The peer accepts a leader with a lower epoch than it has seen.
+  case ignoresEpoch
 }
 
 /// One simulated history of metadata on peers, determined by a seed. Clients rename, link, remove,
 /// create and rewrite files at the MDS while peers reply from directory objects. Meanwhile
 /// processes are killed, paused or partitioned, connections break, clocks run at different rates,
-/// the log overflows, objects are evicted and the MDS's disk fails.
+/// the log overflows, objects are evicted, the MDS's disk fails and the MDS fails over.
 ///
 /// It checks that no peer replies from an object that a change has outdated, that an object's name
 /// never has two contents, and that every change is acknowledged once the faults have ended.
@@ -36,6 +42,10 @@ public struct DirectoryHistory {
     /// The MDS discarded an object because a change overlapped its build.
     case spoiledBuild
     case logOverflow, eviction, serverRestart, peerRestart
+    /// The leader was replaced after or during its grace period.
+    case failover, failoverInGrace
+    /// A peer reached a leader that had been replaced.
+    case deposedLeader
   }
 
   /// The result of a history.
@@ -78,6 +88,18 @@ public struct DirectoryHistory {
       let server = CoherenceServer(
         world, tree, disk, host: serverHost, leaseSeconds: CoherenceHistory.leaseSeconds)
       origin = DirectoryOrigin(server, oracle, flaw: flaw)
+    }
+
+    var failover: CoherenceFailover {
+      CoherenceFailover(
+        world: world, disk: disk, host: serverHost, sessions: sessions,
+        skipsLeaseHolders: flaw == .leaderSkipsLeaseHolders, server: { self.origin?.server },
+        stop: { self.origin = nil }, start: { self.startServer(servesMetadata: true) },
+        count: { self.oracle.count($0 ? .failoverInGrace : .failover) })
+    }
+
+    func restartServer() {
+      startServer(servesMetadata: world.chance(3, in: 4))
       // Reconnect at random times, so that writers can make changes before peers notice the
       // restart.
       for session in sessions {
@@ -127,12 +149,12 @@ public struct DirectoryHistory {
   private static func injectRandomFault(_ cast: Cast) {
     let world = cast.world
     let until = world.now + world.duration(100...9000)
-    switch Int.random(in: 0..<12, using: &world.random) {
+    switch Int.random(in: 0..<16, using: &world.random) {
     case 0, 1:
       guard cast.serverHost.isUp else { return }
       cast.origin = nil
       cast.oracle.count(.serverRestart)
-      world.restart(cast.serverHost) { cast.startServer(servesMetadata: world.chance(3, in: 4)) }
+      world.restart(cast.serverHost) { cast.restartServer() }
     case 2:
       guard let peer = world.pick(cast.peers), peer.host.isUp else { return }
       cast.oracle.count(.peerRestart)
@@ -148,10 +170,30 @@ public struct DirectoryHistory {
     case 10:
       world.note("the server's disk fails until \(until.inSeconds - 1000)")
       cast.disk.value.failsUntil = until
+    case 11, 12: cast.failover.begin()
+    case 13, 14: wakeDeposedLeader(cast)
     default:
       world.note("the server reloads its configuration")
       cast.origin?.reload()
     }
+  }
+
+  /// Lets a peer reach a former leader whose whole host was frozen, so that nothing fenced it. That
+  /// server offers leases, but knows nothing of the changes that its successor makes.
+  private static func wakeDeposedLeader(_ cast: Cast) {
+    let world = cast.world
+    let informed = cast.peers.map(\.session).filter { $0.host.isUp && $0.epoch.highest > 0 }
+    guard let session = world.pick(informed) else { return }
+    world.note("\(session.host.name) reaches a deposed leader")
+    cast.oracle.count(.deposedLeader)
+    let (disk, host) = (CoherenceDiskBox(), CoherenceHost("deposed leader"))
+    disk.value.epoch = session.epoch.highest - 1
+    let server = CoherenceServer(
+      world, cast.tree, disk, host: host, leaseSeconds: CoherenceHistory.leaseSeconds)
+    let origin = DirectoryOrigin(server, cast.oracle, flaw: nil)
+    if cast.flaw == .ignoresEpoch { session.epoch = LeaderEpoch() }
+    session.reconnect(to: .deposed(server))
+    world.post(after: .seconds(10), on: nil, isFault: true) { world.kill(origin.server.host) }
   }
 
   /// Ends all faults, and checks that the changes that have begun are acknowledged.

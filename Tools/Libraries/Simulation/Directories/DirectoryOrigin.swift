@@ -25,6 +25,7 @@ final class DirectoryOrigin {
       keyLimit: world.chance(1, in: 3) ? 2 : PROXY_SYNC.logLimit)
     epoch = log.epoch
     server.operations.directories.withLog { $0 = log }
+    server.origin = self
   }
 
   /// Starts a new epoch, as a reload of the configuration does.

@@ -12,7 +12,6 @@ final class DirectoryPeer: CoherenceParty {
   private let world: CoherenceWorld
   private let oracle: DirectoryOracle
   private let flaw: DirectoryFlaw?
-  private let origin: () -> DirectoryOrigin?
   private let others: () -> [DirectoryPeer]
   /// The speed of this host's clock relative to the MDS's, within `LeaseClock.margin`.
   private let clockRate: Double
@@ -32,7 +31,7 @@ final class DirectoryPeer: CoherenceParty {
     others: @escaping () -> [DirectoryPeer], origin: @escaping () -> DirectoryOrigin?
   ) {
     (self.world, self.oracle, self.flaw) = (world, oracle, flaw)
-    (self.others, self.origin) = (others, origin)
+    self.others = others
     clockRate = flaw == .slowClock ? 0.5 : .random(in: 0.996...1.004, using: &world.random)
     host = CoherenceHost("peer \(number)")
     session = CoherenceSession(
@@ -186,8 +185,8 @@ final class DirectoryPeer: CoherenceParty {
       completion(object)
     }
     let connection = session.connection
-    session.send(connection) { [self] _ in
-      origin()?.object(name, of: id) { object in
+    session.send(connection) { [self] server in
+      server.origin?.object(name, of: id) { object in
         self.session.receive(connection) { finish(object) }
       }
     }

@@ -12,6 +12,8 @@ final class DirectoryWriter: CoherenceParty {
   private(set) var isChanging = false
   /// Whether the client has stopped starting new changes.
   var isResting = false
+  /// The file that is open for writing. It is reclaimed after a restart or failover.
+  private var opened: (file: NfsFh4, stateid: Stateid4)?
   private let world: CoherenceWorld
   private let tree: CoherenceTree
   private let oracle: DirectoryOracle
@@ -32,6 +34,28 @@ final class DirectoryWriter: CoherenceParty {
   }
 
   func sessionReplaced() {
+    guard let file = opened?.file else { return completeReclaim() }
+    let arguments = OPEN4args(
+      seqid: 0, shareAccess: OPEN4.SHARE_ACCESS_WRITE, shareDeny: 0,
+      owner: StateOwner4(clientid: 0, owner: [1]), openhow: .nocreate,
+      claim: .previous(.OPEN_DELEGATE_NONE))
+    session.call(
+      { builder in
+        builder.append(PUTFH.self, PUTFH4args(object: file))
+        builder.append(OPEN.self, arguments)
+      },
+      { [self] results in
+        guard var results else { return }
+        if (try? results.next(PUTFH.self)) != nil, let open = try? results.next(OPEN.self),
+          opened?.file == file
+        {
+          opened = (file, open.stateid)
+        }
+        completeReclaim()
+      })
+  }
+
+  private func completeReclaim() {
     session.call(
       { $0.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) }, { _ in })
   }
@@ -42,6 +66,7 @@ final class DirectoryWriter: CoherenceParty {
 
   private func scheduleNext() {
     isChanging = false
+    opened = nil
     world.post(after: world.duration(0...4000), on: session.host) { [weak self] in self?.begin() }
   }
 
@@ -98,9 +123,11 @@ final class DirectoryWriter: CoherenceParty {
         let stateid = try? results.next(OPEN.self).stateid,
         let file = try? results.next(GETFH.self).object
       else { return scheduleNext() }
+      opened = (file, stateid)
+      let current = { self.opened?.stateid ?? stateid }
       world.post(after: world.duration(0...3000), on: session.host) { [self] in
-        send(.rewrite, to: file, { $0.append(WRITE.self, Self.writing(stateid)) }) { [self] _ in
-          let close = CLOSE4args(seqid: 0, openStateid: stateid)
+        send(.rewrite, to: file, { $0.append(WRITE.self, Self.writing(current())) }) { [self] _ in
+          let close = CLOSE4args(seqid: 0, openStateid: current())
           send(nil, to: file, { $0.append(CLOSE.self, close) }) { [self] _ in scheduleNext() }
         }
       }
