@@ -143,6 +143,15 @@ import Testing
     #expect(store(&ledger) == [.put(ReclaimRecord(key: one, excludesReaders: true))])
   }
 
+  @Test("cutting off a client that has not finished reclaiming does not end the grace period")
+  func cutOffInGrace() {
+    var ledger = ledger([ReclaimRecord(key: one)])
+    ledger.gone(one, knows: .seconds(95))
+    #expect(!ledger.grace.isOver)
+    ledger.advance(now: .seconds(90))
+    #expect(ledger.grace.isOver)
+  }
+
   @Test("a client that was cut off stays on record until its lease ends, across a restart")
   func cutOff() throws {
     var ledger = ledger()
