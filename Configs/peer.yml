@@ -13,7 +13,7 @@
 role: peer
 
 # The metadata server: HOST or HOST:PORT. Required, so replace this placeholder. The port is 2049 by
-# default.
+# default. With failover, list the address of each server's own host, up to 8: [mds-a, mds-b].
 mds: mds.example.org:2049
 
 # The NFS address: ADDRESS:PORT. "[::]:2049" accepts IPv6 and IPv4. Port 0 selects a free port,

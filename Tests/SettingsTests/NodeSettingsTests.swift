@@ -7,6 +7,13 @@ import Testing
 @Suite struct NodeSettingsTests {
   // MARK: - Valid configurations
 
+  @Test("a peer accepts a list of metadata servers, but not an empty one")
+  func serverList() throws {
+    let settings = try peer(Minimal.peer.replacing("mds.example", with: "[a, '[::1]:7']"))
+    #expect(settings?.mdsText == "a:2049, [::1]:7")
+    #expect(problems(Minimal.peer.replacing("mds.example", with: "[]")).count == 1)
+  }
+
   @Test("every file in Configs loads", arguments: Configs.all)
   func shippedFilesLoad(_ file: String) throws {
     do {
@@ -54,7 +61,7 @@ import Testing
   @Test("a minimal peer has every default")
   func peerDefaults() throws {
     let settings = try #require(try peer(Minimal.peer))
-    #expect(settings.mds == Endpoint(host: "mds.example", port: 2049))
+    #expect(settings.mds == [Endpoint(host: "mds.example", port: 2049)])
     #expect(settings.listen == Endpoint(host: "0.0.0.0", port: 2049))
     #expect(settings.advertise.isEmpty)
     #expect(settings.serve)
@@ -285,7 +292,8 @@ import Testing
         "colour: red",
         "colour: unknown key, expected one of 'role', 'listen', 'advertise', 'exports', "
           + "'state_dir', 'lease_seconds', 'layouts', 'placement', 'locality', 'localities', "
-          + "'peer_addresses', 'gossip', 'tls', 'admin', 'limits', 'log_level', 'log_format'"
+          + "'peer_addresses', 'failover', 'gossip', 'tls', 'admin', 'limits', 'log_level', "
+          + "'log_format'"
       ),
       (
         "state_dir: /other",

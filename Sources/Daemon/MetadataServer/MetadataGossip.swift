@@ -117,9 +117,11 @@ final class MetadataGossip: Sendable {
     let listen = try? SocketAddress(
       ipAddress: settings.gossip.listen.host, port: settings.gossip.listen.port)
     let fixed = listen?.hostAddress ?? .unknown
-    let advertised = settings.advertise?.address.host
+    // With failover, `advertise` is the service address, which may still be on another host.
+    let advertise = settings.failover == nil ? settings.advertise : nil
+    let advertised = advertise?.address.host
     let gossipHost = advertised ?? (fixed.isUnspecified ? own : fixed)
-    let servicePort = settings.advertise?.port ?? listening?.port ?? settings.listen.port
+    let servicePort = advertise?.port ?? listening?.port ?? settings.listen.port
     guard
       let endpoint = GossipEndpoint(
         address: gossipHost, port: UInt16(clamping: settings.gossip.listen.port)),

@@ -31,6 +31,14 @@ extension MetadataServerSettings {
     values["tls.join"] = "\(tls.allowsJoining)"
     values["tls.certificate_lifetime"] = "\(tls.lifetime.components.seconds)s"
     values["tls.names"] = list(tls.names)
+    if let failover {
+      values["failover.cluster"] = failover.cluster
+      values["failover.endpoints"] = list(failover.endpoints)
+      values["failover.ca_file"] = failover.caFile
+      values["failover.cert_file"] = failover.certificateFile
+      values["failover.key_file"] = failover.keyFile
+      values["failover.lease_seconds"] = "\(failover.leaseSeconds)"
+    }
     for (index, export) in exports.enumerated() {
       let key = "exports[\(index)]"
       values["\(key).path"] = export.path
@@ -64,7 +72,7 @@ extension MetadataServerSettings {
 extension PeerSettings {
   fileprivate var values: [String: String] {
     var values: [String: String?] = [
-      "role": "peer", "mds": "\(mds)", "listen": "\(listen)", "advertise": list(advertise),
+      "role": "peer", "mds": mdsText, "listen": "\(listen)", "advertise": list(advertise),
       "serve": "\(serve)", "cache.path": cache.path,
       "cache.bytes": "\(ByteSize(bytes: cache.bytes))",
       "cache.block_bytes": "\(ByteSize(bytes: cache.blockBytes))",

@@ -76,6 +76,12 @@ public enum NodeSettings: Hashable, Sendable {
     }
   }
 
+  /// The failover settings of an MDS that has them.
+  public var failover: FailoverSettings? {
+    guard case .mds(let settings) = self else { return nil }
+    return settings.failover
+  }
+
   /// The admin API settings.
   public var admin: AdminSettings {
     switch self {
@@ -102,7 +108,7 @@ public enum NodeSettings: Hashable, Sendable {
       return "role mds, serves \(paths) on \(settings.listen)"
     case .peer(let settings):
       let size = ByteSize(bytes: settings.cache.bytes)
-      return "role peer, MDS \(settings.mds), serves on \(settings.listen), cache size \(size)"
+      return "role peer, MDS \(settings.mdsText), serves on \(settings.listen), cache size \(size)"
     }
   }
 

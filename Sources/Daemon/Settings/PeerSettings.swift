@@ -27,8 +27,11 @@ public struct PeerSettings: Hashable, Sendable {
     public var connections: Int
   }
 
-  /// The address of the MDS. The port is 2049 by default.
-  public var mds: Endpoint
+  /// The address of the MDS, or with failover those of all its hosts: 1 to 8 entries. The port is
+  /// 2049 by default.
+  public var mds: [Endpoint]
+  /// `mds` for display: each entry as `HOST:PORT`, separated by ", ".
+  public var mdsText: String { mds.map(\.description).joined(separator: ", ") }
   /// The NFS listen address, 0.0.0.0:2049 by default. Port 0 selects a free port.
   public var listen: Endpoint
   /// Whether `listen` was omitted. The peer then uses port 2050 if port 2049 is taken.
@@ -65,9 +68,13 @@ public struct PeerSettings: Hashable, Sendable {
   ]
 
   init(_ root: Section) {
-    mds =
-      root.required("mds", .remote("the metadata server", defaultPort: 2049))
-      ?? Endpoint(host: "", port: 2049)
+    let server = Kind<Endpoint>.remote("the metadata server", defaultPort: 2049)
+    if root.has("mds") {
+      mds = root.list("mds", server, orOne: true, limit: 8) ?? []
+    } else {
+      mds = []
+      root.missing("mds", server.expected)
+    }
     let configured = root.optional("listen", .listener("0.0.0.0:2049"))
     listen = configured ?? Endpoint(host: "0.0.0.0", port: 2049)
     hasDefaultListen = configured == nil

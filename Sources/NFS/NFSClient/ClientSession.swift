@@ -74,6 +74,7 @@ public final class ClientSession: Sendable {
     var connection: RPCConnection?
     /// Set by `shutDown`. No session is started afterwards.
     var finalError: ClientError?
+    var statusFlags: Seq4Status = []
     weak var delegate: (any SessionDelegate)?
   }
 
@@ -105,6 +106,8 @@ public final class ClientSession: Sendable {
   public var connection: RPCConnection? { state.withLock { $0.connection } }
   /// The number of requests that wait for a connection or a slot.
   public var waitingCount: Int { state.withLock { $0.machine.waiting.count } }
+  /// The flags of the latest successful SEQUENCE (RFC 8881 §18.46.3).
+  public var statusFlags: Seq4Status { state.withLock { $0.statusFlags } }
   /// Whether `shutDown` was called.
   public var isShutDown: Bool { state.withLock { $0.finalError != nil } }
 
@@ -267,6 +270,7 @@ public final class ClientSession: Sendable {
     switch directive {
     case .ignore: break
     case .complete(let request, let flags):
+      state.withLock { $0.statusFlags = flags }
       if !flags.isDisjoint(with: [.CB_PATH_DOWN, .CB_PATH_DOWN_SESSION]) {
         delegate?.bindingLost(on: connection)
       }

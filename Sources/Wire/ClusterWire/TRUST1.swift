@@ -35,6 +35,9 @@ public struct TRUST1args: XDRCodable, Hashable, Sendable {
 ///         uint64_t   excluded<65536>;  /* member IDs */
 ///         key_codes1 gossip_keys;      /* the first is for sending */
 ///         address1   addresses<64>;    /* for version 0: those that RENEW would certify */
+///         uint64_t   epoch;            /* this and the following: for version 0 */
+///         address1   service_host;
+///         uint32_t   service_port;
 ///     };
 public struct TRUST1res: XDRCodable, Hashable, Sendable {
   public static let excludedLimit = 65_536
@@ -44,6 +47,11 @@ public struct TRUST1res: XDRCodable, Hashable, Sendable {
   public var excluded: [UInt64]
   public var gossipKeys: [[UInt8]]
   public var addresses: [[UInt8]] = []
+  /// The leader's epoch, which is higher than that of every earlier leader; 0 without failover.
+  public var epoch: UInt64 = 0
+  /// The IP address that clients mount and that moves with the leader; empty if there is none.
+  public var serviceHost: [UInt8] = []
+  public var servicePort: UInt16 = 0
 
   public init(version: UInt64, excluded: [UInt64] = [], gossipKeys: [[UInt8]] = []) {
     self.version = version
@@ -60,6 +68,10 @@ public struct TRUST1res: XDRCodable, Hashable, Sendable {
     addresses = try decoder.array(limit: Self.addressLimit, elementBytes: 4) { d throws(XDRError) in
       try d.bytes(limit: 16)
     }
+    epoch = try decoder.uint64()
+    serviceHost = try decoder.bytes(limit: 16)
+    guard let port = UInt16(exactly: try decoder.uint32()) else { throw .badValue("service_port") }
+    servicePort = port
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -67,5 +79,8 @@ public struct TRUST1res: XDRCodable, Hashable, Sendable {
     encoder.array(excluded) { $1.uint64($0) }
     KeyCodes1(gossipKeys).encode(to: &encoder)
     encoder.array(addresses) { $1.opaque($0) }
+    encoder.uint64(epoch)
+    encoder.opaque(serviceHost)
+    encoder.uint32(UInt32(servicePort))
   }
 }

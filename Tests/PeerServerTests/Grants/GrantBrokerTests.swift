@@ -7,6 +7,7 @@ import NIOPosix
 import NodeIdentity
 import ONCRPC
 import Synchronization
+import Settings
 import Testing
 
 @testable import NFSClient
@@ -36,7 +37,8 @@ import Testing
     init(keyLimit: Int) {
       client = MetadataClient(
         configuration: MetadataClient.Configuration(
-          host: "127.0.0.1", port: 1, owner: ClientOwner4(verifier: 1, ownerid: [1]),
+          addresses: [Endpoint(host: "127.0.0.1", port: 1)],
+          owner: ClientOwner4(verifier: 1, ownerid: [1]),
           credential: .none, security: NodeCredentials(), registration: nil),
         grants: grants, group: MultiThreadedEventLoopGroup.singleton, logger: quiet,
         onRegistered: { _, _ in })

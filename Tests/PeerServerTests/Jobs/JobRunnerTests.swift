@@ -9,6 +9,7 @@ import NIOCore
 import NIOPosix
 import NodeIdentity
 import Support
+import Settings
 import Testing
 
 @testable import BlockStore
@@ -36,7 +37,8 @@ import Testing
   private func desk(_ running: RunningExchange) -> JobRunner {
     let client = MetadataClient(
       configuration: MetadataClient.Configuration(
-        host: "127.0.0.1", port: 1, owner: ClientOwner4(verifier: 1, ownerid: [1]),
+        addresses: [Endpoint(host: "127.0.0.1", port: 1)],
+        owner: ClientOwner4(verifier: 1, ownerid: [1]),
         credential: .none, security: NodeCredentials(), registration: nil),
       grants: GrantStore(loops: [], lease: LeaseClock()),
       group: MultiThreadedEventLoopGroup.singleton, logger: quiet, onRegistered: { _, _ in })

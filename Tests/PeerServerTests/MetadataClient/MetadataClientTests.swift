@@ -7,6 +7,7 @@ import ONCRPC
 import RPC
 import Synchronization
 import TestPKI
+import Settings
 import Testing
 
 @testable import PeerServer
@@ -24,7 +25,8 @@ import Testing
     let own = pki.credentials()
     let client = MetadataClient(
       configuration: MetadataClient.Configuration(
-        host: "127.0.0.1", port: server.port, owner: ClientOwner4(verifier: 1, ownerid: [1]),
+        addresses: [Endpoint(host: "127.0.0.1", port: server.port)],
+        owner: ClientOwner4(verifier: 1, ownerid: [1]),
         credential: .none, security: own, registration: nil),
       grants: GrantStore(loops: [], lease: LeaseClock()), group: group,
       logger: Logger(label: "test") { _ in CountingLogHandler(counts: counts) },

@@ -17,9 +17,10 @@ struct RunningPeer {
   private let services: ServiceGroup
 
   /// Runs a peer in a directory of its own until `body` is done.
+  /// - Parameter standby: a second server for the peer's `mds` list.
   static func with(
     _ script: ScriptedMetadataServer.Script, memoryBytes: Int = 64 << 20, logger: Logger = quiet,
-    _ body: (RunningPeer) async throws -> Void
+    standby: ScriptedMetadataServer? = nil, _ body: (RunningPeer) async throws -> Void
   ) async throws {
     let directory = FileManager.default.temporaryDirectory.appending(
       path: "p2pnfs-peer-\(UUID().uuidString)", directoryHint: .isDirectory)
@@ -29,9 +30,11 @@ struct RunningPeer {
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     let server = ScriptedMetadataServer(script: script)
     let listener = try await server.listen(on: group)
+    let standbyListener = try await standby?.listen(on: group)
+    let addresses = [standby?.port, server.port].compactMap { $0 }.map { "127.0.0.1:\($0)" }
     let text = """
       role: peer
-      mds: 127.0.0.1:\(server.port)
+      mds: \(addresses)
       listen: 127.0.0.1:0
       cache:
         path: \(directory.path)/cache
@@ -67,6 +70,7 @@ struct RunningPeer {
       while let _ = try? await tasks.next() {}
     }
     await listener.close()
+    await standbyListener?.close()
     try await group.shutdownGracefully()
   }
 

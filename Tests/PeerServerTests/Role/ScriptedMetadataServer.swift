@@ -30,6 +30,12 @@ final class ScriptedMetadataServer: RPCService {
     var content: [UInt8] = []
     var change: UInt64 = 1
     var leaseSeconds: UInt32 = 30
+    var epoch: UInt64 = 0
+    var cookie = ScriptedMetadataServer.cookie
+    /// Whether calls get no reply.
+    var isFrozen = false
+    /// While true, replies to REGISTER_DS are held back.
+    var holdsRegistration = false
     /// The reply to FETCH_RANGE, or nil for the requested bytes.
     var rangeReply: FETCH_RANGE1res?
     /// The status of PROXY_OPEN.
@@ -66,6 +72,8 @@ final class ScriptedMetadataServer: RPCService {
   struct Seen: Sendable {
     var registrations = 0
     var unregistrations = 0
+    var trustCount = 0
+    var hasCompletedReclaim = false
     var proxyOpens: [PROXY_OPEN4args] = []
     var blocks: [UInt32] = []
     /// The number of FETCH calls.
@@ -145,6 +153,7 @@ final class ScriptedMetadataServer: RPCService {
   }
 
   func received(_ call: RPCCall, on connection: RPCConnection) {
+    if script.withLock({ $0.isFrozen }) { return }
     if call.prog == BlockProtocol.program {
       if script.withLock({ $0.isStockServer }) {
         return connection.reply(xid: call.xid, .progUnavail)
@@ -172,8 +181,11 @@ final class ScriptedMetadataServer: RPCService {
         connection.reply(xid: call.xid, .success, results: self.sessions.close(&run))
       }
       var peek = run.decoder
-      let isProxyOpen = (try? peek.uint32()) == NfsOpnum4.OP_PROXY_OPEN.rawValue
-      if isProxyOpen, script.withLock({ $0.holdsProxyOpen }) {
+      let first = (try? peek.uint32()).flatMap(NfsOpnum4.init(rawValue:))
+      if first == .OP_RECLAIM_COMPLETE { seen.withLock { $0.hasCompletedReclaim = true } }
+      if first == .OP_REGISTER_DS, script.withLock({ $0.holdsRegistration }) {
+        held.withLock { $0.append(finish) }
+      } else if first == .OP_PROXY_OPEN, script.withLock({ $0.holdsProxyOpen }) {
         // Counted as it arrives, so that a test can wait for it.
         if let arguments = try? PROXY_OPEN4args(from: &peek) {
           seen.withLock { $0.proxyOpens.append(arguments) }
@@ -185,9 +197,11 @@ final class ScriptedMetadataServer: RPCService {
     }
   }
 
+  var heldCount: Int { held.withLock { $0.count } }
+
   /// Sends the replies that were held back.
   func release() {
-    script.withLock { $0.holdsProxyOpen = false }
+    script.withLock { ($0.holdsProxyOpen, $0.holdsRegistration) = (false, false) }
     let finish = held.withLock { held in
       defer { held = [] }
       return held
@@ -214,7 +228,7 @@ final class ScriptedMetadataServer: RPCService {
               seen.peer = clientid
             }
             return REGISTER_DS4resok(
-              stateid: .anonymous, cookie: Self.cookie, leaseTime: script.leaseSeconds,
+              stateid: .anonymous, cookie: script.cookie, leaseTime: script.leaseSeconds,
               deviceid: Sessionid4(high: 0, low: 0), signingKey: signer.publicKey, member: 1,
               seeds: [])
           }
@@ -370,7 +384,10 @@ extension ScriptedMetadataServer: MemberCallHandler {
     case .TRUST:
       // Nothing changes, so a call that waits for the next version gets no reply.
       guard (try? TRUST1args(xdr: call.body))?.version == 0 else { return }
-      call.reply(TRUST1res(version: 1, gossipKeys: [[UInt8](repeating: 7, count: 32)]))
+      var reply = TRUST1res(version: 1, gossipKeys: [[UInt8](repeating: 7, count: 32)])
+      reply.epoch = script.withLock { $0.epoch }
+      seen.withLock { $0.trustCount += 1 }
+      call.reply(reply)
     default: call.refuse()
     }
   }

@@ -16,8 +16,8 @@ public struct ClusterCheck: Sendable {
   private static let serverIsDown = Finding(
     .advice, "this server cannot be queried, so the network is not tested")
 
-  /// Nil on the metadata server.
-  private let mds: HostPort?
+  /// The addresses in `mds`; empty on the metadata server.
+  private let servers: [HostPort]
   private let serves: Bool
   private let listen: Endpoint
   private let gossipListen: Endpoint
@@ -33,9 +33,10 @@ public struct ClusterCheck: Sendable {
       let gossipListen = values["gossip.listen"].flatMap({ Endpoint($0) })
     else { return nil }
     (self.values, self.listen, self.gossipListen) = (values, listen, gossipListen)
-    mds = values["mds"].flatMap { Endpoint($0) }.map { HostPort(host: $0.host, port: $0.port) }
+    servers = (values["mds"] ?? "").split { $0 == "," || $0 == " " }
+      .compactMap { Endpoint(String($0)) }.map { HostPort(host: $0.host, port: $0.port) }
     serves = values["serve"] != "false"
-    let list = mds == nil ? "" : values["advertise"] ?? ""
+    let list = servers.isEmpty ? "" : values["advertise"] ?? ""
     advertised = list.dropFirst().dropLast().split { $0 == "," || $0 == " " }
       .compactMap { AdvertisedAddress(String($0)) }
       .map { HostPort(host: "\($0.address)", port: $0.port ?? listen.port) }
@@ -43,6 +44,33 @@ public struct ClusterCheck: Sendable {
 
   /// Runs the tests, which takes a few seconds where packets are dropped.
   public func findings() async -> [Finding] {
+    guard servers.count > 1 else { return await examine(mds: servers.first) }
+    var leader: HostPort?
+    var others: [Finding] = []
+    for server in servers {
+      do throws(ConnectionFault) {
+        try await Prober(group: MultiThreadedEventLoopGroup.singleton).ping(server)
+        leader = leader ?? server
+      } catch {
+        others.append(
+          error == .refused
+            ? Finding(.good, "the metadata server \(server) has its port closed, as a standby does")
+            : Finding(
+              .advice, "this peer could not follow a failover to \(server): \(error.text)",
+              remedy: "check that the host is up and that firewalls allow TCP"))
+      }
+    }
+    guard let leader else {
+      let finding = Finding(
+        .bad, "none of the metadata servers in 'mds' serves",
+        remedy: "run p2pnfs status on them, and check that etcd has a quorum")
+      return others + [finding]
+    }
+    return await others + examine(mds: leader)
+  }
+
+  /// - Parameter mds: the metadata server that serves; nil if this node is one itself.
+  private func examine(mds: HostPort?) async -> [Finding] {
     let identity: IdentityCheck
     do {
       identity = try IdentityCheck(values: values)
@@ -50,7 +78,7 @@ public struct ClusterCheck: Sendable {
       let finding = Finding(
         .advice, "the cluster's network is not tested: \(error)", remedy: "run this command as root"
       )
-      let server = values["mds"].flatMap { Endpoint($0) }
+      let server = mds.map { Endpoint(host: $0.host, port: $0.port) }
       return [finding] + (server.map { [Sockets.reach($0, "the metadata server (mds)")] } ?? [])
     }
     let loopback = listen.host.contains(":") ? "::1" : "127.0.0.1"

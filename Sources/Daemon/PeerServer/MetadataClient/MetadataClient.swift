@@ -7,7 +7,9 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import RPC
+import Settings
 import Synchronization
+import Telemetry
 
 /// The peer's NFS client for the MDS. It maintains one NFSv4.2 session with a backchannel,
 /// reconnects after failures, and registers the peer as a data server within that session.
@@ -16,14 +18,16 @@ import Synchronization
 ///             → RECLAIM_COMPLETE → REGISTER_DS → serving, renewed by SEQUENCE
 ///     serving → connection lost → reconnect immediately, same session, same registration
 ///             → session lost (BADSESSION …) → all grants end → connect and start over
+///             → a new leader (higher epoch) → start a new session, and defer RECLAIM_COMPLETE
+///               until the former leader's grants are dropped
 ///
 /// Requests may be submitted from any thread and complete on the connection's event loop. They are
 /// queued in order while there is no connection or free slot, and fail if `waitingLimit` requests
 /// are already queued.
 final class MetadataClient: Sendable {
   struct Configuration: Sendable {
-    var host: String
-    var port: Int
+    /// At least one address. At most one server among them serves at a time.
+    var addresses: [Endpoint]
     var owner: ClientOwner4
     /// The credential of all requests.
     var credential: OpaqueAuth
@@ -32,6 +36,9 @@ final class MetadataClient: Sendable {
     var registration: (@Sendable (RPCConnection) async throws -> REGISTER_DS4args)?
     /// Obtains a certificate before connecting, and receives revocations over the connection.
     var enrollment: Enrollment?
+    var problems: ProblemTracker?
+    /// Called with the address of a new leader, before the peer registers there.
+    var onLeaderChanged: @Sendable (Endpoint) -> Void = { _ in }
   }
 
   static let waitingLimit = 4096
@@ -56,6 +63,17 @@ final class MetadataClient: Sendable {
     var isStopping = false
     /// Whether nothing has happened on this peer between its last two reports.
     var isIdle = false
+    /// Whether RECLAIM_COMPLETE has yet to be sent in this session.
+    var isReclaiming = false
+    var epoch = LeaderEpoch()
+    /// The latest MDS that the peer has reached. Its connection may be closed.
+    var leader: LeaderContact?
+    /// The MDS that replied while `leader` was unresponsive. The peer uses it next.
+    var successor: LeaderContact?
+    var lockConnection: RPCConnection?
+    /// When the grants of a former leader were retained, and when a client last used one.
+    var retainedAt = Duration.zero
+    var retainedUsedAt = Duration.zero
   }
 
   let state = Mutex(State())
@@ -96,6 +114,11 @@ final class MetadataClient: Sendable {
     state.withLock { $0.registration != nil } && grants.lease.isValid(now: MonotonicClock.now())
   }
   var isDraining: Bool { state.withLock { $0.isDraining } }
+  /// Whether the peer is going to register, but has not done so in this session.
+  var isRegistering: Bool {
+    configuration.registration != nil
+      && state.withLock { $0.registration == nil && !$0.isLeaving && !$0.isDraining }
+  }
 
   /// Maintains the session and the registration until `stop` is called.
   /// - Throws: `MetadataClientError` for failures that a retry cannot fix.
@@ -118,7 +141,7 @@ final class MetadataClient: Sendable {
       } catch {
         // Log an untrusted MDS certificate even if the outage has already been logged.
         let isDistrusted = (error as? HandshakeFailure)?.cause == .foreign
-        complain(of: error, isNews: !isOut || (isDistrusted && !wasDistrusted))
+        complain(of: error, at: address, isNews: !isOut || (isDistrusted && !wasDistrusted))
         (isOut, wasDistrusted) = (true, isDistrusted)
       }
       guard !state.withLock({ $0.isStopping }) else { break }
@@ -130,7 +153,7 @@ final class MetadataClient: Sendable {
 
   /// Logs why a connection attempt failed. Attempts repeat every few seconds, so only the first
   /// failure of an outage is a warning.
-  private func complain(of error: any Error, isNews: Bool) {
+  func complain(of error: any Error, at address: Endpoint, isNews: Bool) {
     let text: Logger.Message =
       switch error {
       case is JoinRefusal1: "cannot join the cluster, trying again"
@@ -148,6 +171,8 @@ final class MetadataClient: Sendable {
         cannot open the gossip socket, trying again; check that gossip.listen is a local address \
         and that its port is free
         """
+      case ConnectionFailure.outdatedEpoch:
+        "rejected an MDS that another one has replaced, trying again"
       case ConnectionFailure.registrationRefused:
         "the MDS rejected this peer's registration, trying again"
       case RPCCallError.refused(.progMismatch):
@@ -162,30 +187,30 @@ final class MetadataClient: Sendable {
     if case ConnectionFailure.noGossip(let text) = error { reason = text }
     logger.log(
       level: isNews ? .warning : .info, text,
-      metadata: [
-        "mds": "\(configuration.host):\(configuration.port)", "error": "\(reason)",
-      ])
+      metadata: ["mds": "\(address)", "error": "\(reason)"])
   }
 
   // MARK: One connection
 
   /// Opens a connection to a member that has the certificate of the MDS.
-  func connect(service: any RPCService) async throws -> RPCConnection {
+  func connect(to address: Endpoint, service: any RPCService) async throws -> RPCConnection {
+    // Give up early on one host of several, because the pauses between SYN packets double.
+    let timeout: TimeAmount = configuration.addresses.count > 1 ? .milliseconds(1500) : .seconds(5)
     do {
       return try await RPCConnector.connect(
-        to: .mds, host: configuration.host, port: configuration.port,
-        security: configuration.security, group: group, service: service, timeout: .seconds(5),
+        to: .mds, host: address.host, port: address.port,
+        security: configuration.security, group: group, service: service, timeout: timeout,
         logger: logger)
     } catch let failure as HandshakeFailure where failure.cause == .protocolError {
-      try await checkProgram()
+      try await checkProgram(at: address)
       throw failure
     }
   }
 
   /// Throws a clearer error than a failed handshake if the server is another product or version.
-  private func checkProgram() async throws {
+  private func checkProgram(at address: Endpoint) async throws {
     let connection = try await RPCConnector.connect(
-      host: configuration.host, port: configuration.port, group: group, service: NoCalls(),
+      host: address.host, port: address.port, group: group, service: NoCalls(),
       limits: RPCConnectionLimits(), timeout: .seconds(5), logger: logger)
     defer { connection.close() }
     do {
@@ -202,29 +227,37 @@ final class MetadataClient: Sendable {
   }
 
   private func serveOneConnection(established: () -> Void) async throws {
-    try await configuration.enrollment?.joinIfNeeded()
-    let connection = try await connect(service: CallbackService(client: self))
+    let leader = try await connectToLeader()
+    let connection = leader.connection
     defer { connection.close() }
-    let version = try await configuration.enrollment?.attach(connection) ?? 0
-    // Leaving this scope cancels the task and waits for it.
-    async let _: Void? = configuration.enrollment?.run(from: version, on: connection)
+    // Leaving this scope cancels the tasks and waits for them.
+    async let _: Void = watchForSuccessor(of: leader)
+    await configuration.enrollment?.attach(connection, trust: leader.trust)
+    async let _: Void? = configuration.enrollment?.run(from: leader.trust.version, on: connection)
     let wakeUp = wakeUp
     connection.channel.closeFuture.whenComplete { _ in wakeUp.yield() }
     let isNew = try await ensureSession(on: connection)
     guard session.id != nil else { throw ConnectionFailure.sessionLost }
     session.attach(connection)
     defer { session.detach(connection) }
-    if isNew {
-      // RECLAIM_COMPLETE lets other clients modify files that were served in the old session, so
-      // wait until those replies have been delivered.
-      await repliesArrived()
-      // Report open files first: after its grace period, the MDS deletes unreported removed files.
-      await directories.announceOpenFiles(in: session)
-      try await session.reclaimComplete()
-    }
+    if isNew { state.withLock { $0.isReclaiming = true } }
+    if !grants.hasRetainedGrants { try await completeReclaim() }
     directories.requestSync()
     try await compareAddresses(connection)
     try await keepAlive(connection, established: established)
+  }
+
+  /// Sends RECLAIM_COMPLETE once per session. It lets other clients modify the files that were
+  /// served in the old session, so those replies must have been delivered first.
+  private func completeReclaim() async throws {
+    guard state.withLock({ $0.isReclaiming }) else { return }
+    await withCheckedContinuation { continuation in
+      grants.dropRetainedGrants { continuation.resume() }
+    }
+    // Report open files first: after its grace period, the MDS deletes unreported removed files.
+    await directories.announceOpenFiles(in: session)
+    try await session.reclaimComplete()
+    state.withLock { $0.isReclaiming = false }
   }
 
   /// Registers, renews the lease and rebinds the backchannel until the connection or session ends.
@@ -260,6 +293,7 @@ final class MetadataClient: Sendable {
       {
         established()
       }
+      if !mayKeepRetainedGrants(now: now) { try await completeReclaim() }
       if let drained { try await unregister(drained) }
       if !directories.syncIfOlder(than: renewalInterval, now: now),
         now - (grants.lease.lastRenewal ?? .zero) >= renewalInterval
@@ -273,7 +307,7 @@ final class MetadataClient: Sendable {
   /// The lease renewal interval: a twentieth of the lease, clamped to 0.5...1 s. Frequent renewal
   /// maximizes how long clients can keep reading during an MDS outage. An idle peer has no readers,
   /// and renews after an eighth of the lease, clamped to 0.5...4 s.
-  private var renewalInterval: Duration {
+  var renewalInterval: Duration {
     let (lease, isIdle) = state.withLock { (Int64($0.leaseSeconds), $0.isIdle) }
     return .milliseconds(max(500, isIdle ? min(4000, 125 * lease) : min(1000, 50 * lease)))
   }
@@ -385,11 +419,14 @@ final class MetadataClient: Sendable {
   }
 
   /// Ends a lost session, and discards the registration, lease and grants that depend on it.
-  /// - Parameter sessionid: the session that was lost, or nil for the current one.
-  func sessionLost(_ sessionid: Sessionid4?) {
+  /// - Parameters:
+  ///   - sessionid: the session that was lost, or nil for the current one.
+  ///   - isFailover: whether a new leader has taken over, so that the grants may be retained.
+  func sessionLost(_ sessionid: Sessionid4?, isFailover: Bool = false) {
     session.end(sessionid) {
       state.withLock { $0.registration = nil }
       directories.end()
+      if isFailover, retainGrants() { return }
       grants.lease.end()
       grants.end()
     }

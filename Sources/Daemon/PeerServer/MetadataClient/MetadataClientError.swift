@@ -26,6 +26,8 @@ enum ConnectionFailure: Error, Sendable {
   /// The MDS refused REGISTER_DS for a reason that the operator can correct.
   case registrationRefused(Nfsstat4)
   case sessionLost
+  /// The MDS has a lower epoch than one that the peer has seen.
+  case outdatedEpoch
   case noReply(String)
   /// The gossip socket could not be bound. The value is its address and the error.
   case noGossip(String)

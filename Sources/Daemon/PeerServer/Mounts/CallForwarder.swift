@@ -12,14 +12,16 @@ import VFS
 /// Its methods block. While the MDS is unreachable they throw NFS4ERR_DELAY, so that the client
 /// waits as it would on a hard mount of the MDS.
 final class CallForwarder: Sendable {
+  private let client: MetadataClient
   private let session: ClientSession
   private let lease: DirectoryLease
   private let counters: MountCounters
   /// The addresses of this host from which clients have connected.
   private let ownAddresses = TableLock(BoundedCache<HostAddress, Bool>(capacity: 64))
 
-  init(session: ClientSession, lease: DirectoryLease, counters: MountCounters) {
-    (self.session, self.lease, self.counters) = (session, lease, counters)
+  init(client: MetadataClient, counters: MountCounters) {
+    (self.client, self.counters) = (client, counters)
+    (session, lease) = (client.session, client.directories)
   }
 
   /// Records that an address belongs to this host.
@@ -30,8 +32,10 @@ final class CallForwarder: Sendable {
     address.scope == .host || ownAddresses.withLock { $0[address] != nil }
   }
 
-  /// The address of the MDS; nil while there is no connection.
-  var serverAddress: SocketAddress? { session.connection?.remoteAddress }
+  var isConnected: Bool { session.connection != nil }
+
+  /// See `MetadataClient.serviceAddress`.
+  var serviceAddress: SocketAddress? { client.serviceAddress }
 
   /// Returns the PROXY_AS arguments that make the MDS run a COMPOUND on behalf of `caller`.
   func proxyArguments(for caller: Caller) -> PROXY_AS4args {
@@ -43,7 +47,7 @@ final class CallForwarder: Sendable {
   /// Asks the MDS whether an address is on this node. Unlike the other methods, it does not block.
   /// - Parameter completion: receives nil if the MDS is unreachable or the request fails.
   func isOnNode(_ address: HostAddress, completion: @escaping @Sendable (Bool?) -> Void) {
-    guard session.connection != nil, !lease.isStalled else { return completion(nil) }
+    guard isConnected, !lease.isStalled, !client.isRegistering else { return completion(nil) }
     counters.forwarded.add(1, ordering: .relaxed)
     let arguments = PROXY_AS4args(address: address, isPrivileged: false)
     let request = ClientSession.Request(isRepeatable: true) { builder in
@@ -79,6 +83,8 @@ final class CallForwarder: Sendable {
   ) throws(Nfsstat4) -> Value {
     try requireWorkerThread()
     let proxy = proxyArguments(for: caller)
+    // The MDS may need the registration to know that another address is on this node.
+    guard proxy.address == .unknown || !client.isRegistering else { throw .NFS4ERR_DELAY }
     return try send(as: caller.principal.credential) { builder in
       builder.append(PROXY_AS.self, proxy)
       if let handle {
@@ -111,7 +117,7 @@ final class CallForwarder: Sendable {
   ) throws(Nfsstat4) -> Value {
     try requireWorkerThread()
     // Fail fast while the MDS is unreachable, to keep worker threads free for cached files.
-    guard session.connection != nil, !lease.isStalled else { throw .NFS4ERR_DELAY }
+    guard isConnected, !lease.isStalled else { throw .NFS4ERR_DELAY }
     counters.forwarded.add(1, ordering: .relaxed)
     let result: Result<Value, Nfsstat4> = try waitFor { completion in
       session.submit(

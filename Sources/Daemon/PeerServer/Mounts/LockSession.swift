@@ -96,7 +96,7 @@ struct LockSession {
   }
 
   private mutating func serveOneConnection() async throws {
-    let connection = try await context.client.connect(service: link)
+    let connection = try await context.client.connectForLocks(service: link)
     defer {
       session.detach(connection)
       connection.close()

@@ -55,7 +55,10 @@ final class MountMigration: Sendable {
   }
 
   /// The obstacles that waiting does not remove.
-  static let permanentObstacles = [exportObstacle, tlsObstacle]
+  static let permanentObstacles = [exportObstacle, tlsObstacle, addressObstacle]
+  /// A mount of the current leader's own address would hang after the next failover.
+  private static let addressObstacle =
+    "the service address is unknown; set 'advertise' on the metadata servers"
   /// Linux does not pass a mount's TLS settings on to the new connection (`nfs4_update_server`).
   private static let tlsObstacle =
     "Linux cannot migrate a mount that uses TLS; unmount and mount again instead"
@@ -130,8 +133,9 @@ final class MountMigration: Sendable {
   private func prepare(_ root: NfsFh4, of caller: Caller, holdsLocks: Bool) -> String? {
     guard caller.transport ?? .plain == .plain else { return Self.tlsObstacle }
     guard !holdsLocks || mode == .forced else { return "locks are held" }
-    guard let server = forwarder.serverAddress, let host = server.hostAddress else {
-      return "the MDS is unreachable"
+    guard forwarder.isConnected else { return "the MDS is unreachable" }
+    guard let server = forwarder.serviceAddress, let host = server.hostAddress else {
+      return Self.addressObstacle
     }
     guard server.port == MountPort.number else {
       return "the MDS is not on port 2049, the only port to which Linux migrates"

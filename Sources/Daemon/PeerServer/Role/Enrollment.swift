@@ -31,9 +31,9 @@ final class Enrollment: Sendable {
   private let group: any EventLoopGroup
   private let problems: ProblemTracker
   private let logger: Logger
-  /// Whether the MDS closed the last connection without a reply, which is all that a caller with a
-  /// refused certificate sees in TLS 1.3.
-  private let wasRefused = Atomic<Bool>(false)
+  /// The addresses in `mds` that closed the last connection without a reply, which is all that a
+  /// caller with a refused certificate sees in TLS 1.3.
+  private let refusing = Mutex(Set<Endpoint>())
   private let current = Mutex<RPCConnection?>(nil)
 
   init(
@@ -57,14 +57,13 @@ final class Enrollment: Sendable {
 
   /// Joins unless the peer has a usable certificate. A CA that has been pinned is never replaced,
   /// or else every holder of the cluster key could pose as the MDS.
-  func joinIfNeeded() async throws {
-    let isDoubted = wasRefused.exchange(false, ordering: .relaxed)
+  func joinIfNeeded(at address: Endpoint) async throws {
+    let isDoubted = refusing.withLock { $0.remove(address) != nil }
     let file = identity.file
     guard !settings.tls.hasSiteCertificate, isDoubted || file.issued?.certificate.isExpired != false
     else { return }
     let client = JoinClient(
-      host: settings.mds.host, port: settings.mds.port, keys: ring.keys, group: group,
-      logger: logger)
+      host: address.host, port: address.port, keys: ring.keys, group: group, logger: logger)
     do {
       let ca: NodeCertificate
       if let pinned = file.issued?.ca { ca = pinned } else { ca = try await client.discoverCA() }
@@ -79,20 +78,22 @@ final class Enrollment: Sendable {
     }
   }
 
-  /// Fetches and applies the MDS's revocations and gossip keys, and returns their version.
-  func attach(_ connection: RPCConnection) async throws -> UInt64 {
-    current.withLock { $0 = connection }
-    let first: TRUST1res
+  /// Fetches the MDS's epoch, revocations and gossip keys on a new connection.
+  func fetchTrust(from address: Endpoint, on connection: RPCConnection) async throws -> TRUST1res {
     do {
-      first = try await trust(version: 0, on: connection)
+      return try await trust(version: 0, on: connection)
     } catch RPCCallError.closed {
-      wasRefused.store(true, ordering: .relaxed)
+      refusing.withLock { _ = $0.insert(address) }
       throw HandshakeFailure(.protocolError, "the MDS closed the connection; its log says why")
     }
+  }
+
+  /// Applies the result of `fetchTrust`, once the peer has accepted the MDS's epoch.
+  func attach(_ connection: RPCConnection, trust first: TRUST1res) async {
+    current.withLock { $0 = connection }
     problems.resolve(.joinRefused, subject: identity.name)
     apply(first)
     await renewIfNeeded(addresses: first.addresses, on: connection)
-    return first.version
   }
 
   /// Applies TRUST updates from the MDS and renews the certificate until the task is cancelled.

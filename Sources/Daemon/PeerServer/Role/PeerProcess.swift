@@ -81,7 +81,7 @@ struct PeerProcess {
     let listening = Mutex<SocketAddress?>(nil)
     let listeningAddress = { @Sendable in listening.withLock { $0 } }
     let links = BlockLinks(own: member, security: credentials, group: group, logger: logger)
-    links.setAddress(BlockExchange.originLink, (settings.mds.host, settings.mds.port))
+    links.setAddress(BlockExchange.originLink, (settings.mds[0].host, settings.mds[0].port))
     let exchange = makeExchange(links)
     let gossip = ClusterGossip(
       view: exchange, links: links, host: settings.gossip.listen.host,
@@ -141,7 +141,11 @@ struct PeerProcess {
         worker: JobWorker(
           reader: reader, exchange: exchange, store: store, threads: threads,
           quotaBytes: settings.cache.bytes, warmDirectory: { await server.mounts.warm($0) },
-          evictBundles: { await server.mounts.evictBundles(of: $0) }),
+          evictBundles: { await server.mounts.evictBundles(of: $0) },
+          registrationAge: {
+            guard client.session.connection != nil else { return nil }
+            return MonotonicClock.now() - client.state.withLock { $0.registeredAt }
+          }),
         service: service, blockBytes: settings.cache.blockBytes, logger: logger),
       registration: registration, mdsCheck: MDSAddressCheck(client: client, problems: problems),
       boot: boot, logger: logger)
@@ -182,7 +186,7 @@ struct PeerProcess {
         leaseSeconds: Self.clientLeaseSeconds),
       fileSystem: ReplicaFileSystem(
         lease: lease,
-        forwarder: CallForwarder(session: client.session, lease: lease, counters: mountCounters),
+        forwarder: CallForwarder(client: client, counters: mountCounters),
         contents: ReplicaContents(
           reader: reader, exchange: exchange, counters: counters, mountCounters: mountCounters)),
       lease: lease, counters: mountCounters, grants: grants, threads: threads, problems: problems,
@@ -301,9 +305,13 @@ struct PeerProcess {
   private func makeClient(_ cluster: ClusterRegistration) -> MetadataClient {
     let machine = Array(identity.name.utf8.prefix(AuthsysParms.machinenameLimitBytes))
     var configuration = MetadataClient.Configuration(
-      host: settings.mds.host, port: settings.mds.port, owner: identity.owner(verifier: verifier),
+      addresses: settings.mds, owner: identity.owner(verifier: verifier),
       credential: AuthsysParms(machinename: machine, uid: 0, gid: 0).credential,
-      security: credentials)
+      security: credentials, problems: problems)
+    configuration.onLeaderChanged = { [links = cluster.exchange.links] leader in
+      links.setAddress(BlockExchange.originLink, (leader.host, leader.port))
+      links.drop(BlockExchange.originLink)
+    }
     configuration.enrollment = Enrollment(
       settings: settings, identity: identity, credentials: credentials, keys: ring,
       gossip: cluster.gossip, group: group, problems: problems, logger: logger)

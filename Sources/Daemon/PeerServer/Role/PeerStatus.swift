@@ -80,7 +80,8 @@ struct PeerStatus: AdminSource {
       detail: [
         "name": .string(name), "registered": .bool(client.isRegistered),
         "draining": .bool(client.isDraining), "service": .string(service.reported.rawValue),
-        "mds": .string(settings.mds.description), "process": ["pid": .int(Int(getpid()))],
+        "mds": .string(client.address.description), "mds_epoch": .int(Int(clamping: client.epoch)),
+        "process": ["pid": .int(Int(getpid()))],
         "reads": [
           "count": .int(load(counters.readCount)), "bytes": .int(load(counters.readBytes)),
         ],
@@ -146,7 +147,7 @@ struct PeerStatus: AdminSource {
     case .draining: .unhealthy(reason: "draining: clients are directed to other nodes")
     case .off: .unhealthy(reason: "not serving: switched off or configured with 'serve: false'")
     case .unregistered:
-      .unhealthy(reason: "not registered with the metadata server \(settings.mds)")
+      .unhealthy(reason: "not registered with the metadata server \(settings.mdsText)")
     }
   }
 
@@ -156,7 +157,7 @@ struct PeerStatus: AdminSource {
       problems.append(Problem(.cacheDiskFailing, subject: settings.cache.path))
     }
     if service.reported == .unregistered {
-      problems.append(Problem(.notRegistered, subject: settings.mds.description))
+      problems.append(Problem(.notRegistered, subject: settings.mdsText))
     }
     for index in problems.indices { problems[index].node = name }
     return problems

@@ -30,6 +30,8 @@ extension MetadataOperations {
   /// - Returns: nil if the peer may not have a lease now.
   private func leaseHolder(_ context: Context) throws(Nfsstat4) -> DirectoryLog.Peer? {
     do throws(Nfsstat4) {
+      // The lease waits until all writers have reclaimed. An object built earlier would describe
+      // their files as stable, and after another restart their writes would not wait for this peer.
       try admission.admitDataServer(context.clientid, context)
     } catch {
       if error == .wouldBlock { throw error }

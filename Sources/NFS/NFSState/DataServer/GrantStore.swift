@@ -21,6 +21,16 @@ package final class GrantStore: Sendable {
   private let changes = Atomic<UInt64>(0)
   private let callbacks = Atomic<Int>(0)
   private let hooks = Mutex(Hooks())
+  private let retained = Mutex(Retained())
+
+  /// The registrations with former leaders whose grants are still served.
+  private struct Retained {
+    /// The maximum number of retained registrations. A failover beyond this limit drops all grants.
+    static let limit = 4
+
+    var cookies: [UInt64] = []
+    var wasUsed = false
+  }
 
   /// Calls the closure once all replies that the current event loop has sent on these topics (nil:
   /// on any topic) have reached their clients or never will. Calls it immediately if there is
@@ -58,9 +68,9 @@ package final class GrantStore: Sendable {
   /// valid for as long as this value is unchanged.
   package var generation: UInt64 { changes.load(ordering: .acquiring) }
 
-  /// Starts a new registration, which invalidates all grants of the previous one.
+  /// Starts a new registration, which invalidates the previous one's grants unless retained.
   package func begin(cookie: UInt64, registration: StateidOther? = nil) {
-    end()
+    if self.cookie != nil || !hasRetainedGrants { end() }
     if let registration { table.withLock { $0.begin(registration: registration) } }
     currentCookie.store(cookie, ordering: .releasing)
   }
@@ -70,7 +80,43 @@ package final class GrantStore: Sendable {
   package func end() {
     currentCookie.store(0, ordering: .releasing)
     revoke([.all])
-    afterReplies(on: nil) {}
+    dropRetainedGrants {}
+  }
+
+  /// Ends the registration because a new leader has taken over, but keeps serving its grants, no
+  /// longer than the former leader's lease. That is safe until the peer sends RECLAIM_COMPLETE,
+  /// because the new leader treats it like a peer that has not noticed the failover.
+  /// - Returns: false if nothing is retained. The caller must then end the lease and call `end`.
+  package func retainGrants(now: Duration) -> Bool {
+    guard lease.isValid(now: now), count > 0 else { return false }
+    return retained.withLock { retained in
+      if let cookie { retained.cookies.append(cookie) }
+      currentCookie.store(0, ordering: .releasing)
+      lease.setCapped(true)
+      return (1...Retained.limit).contains(retained.cookies.count)
+    }
+  }
+
+  package var hasRetainedGrants: Bool { retained.withLock { !$0.cookies.isEmpty } }
+
+  /// Returns whether a client has presented a former leader's layout since the last call.
+  package func takeRetainedUse() -> Bool {
+    // Invalidate cached lookups, which would hide the next use.
+    defer { changes.wrappingAdd(1, ordering: .releasing) }
+    return retained.withLock { exchange(&$0.wasUsed, with: false) }
+  }
+
+  /// Drops the grants of former leaders, if there are any.
+  /// - Parameter body: called once all replies have been delivered or never will be.
+  package func dropRetainedGrants(_ body: @escaping @Sendable () -> Void) {
+    for cookie in retained.withLock({ exchange(&$0.cookies, with: []) }) {
+      table.withLock { table in table.drop(handles: { Self.isRouted($0, by: cookie) }) }
+    }
+    changes.wrappingAdd(1, ordering: .releasing)
+    afterReplies(on: nil) {
+      self.retained.withLock { if $0.cookies.isEmpty { self.lease.setCapped(false) } }
+      body()
+    }
   }
 
   /// Returns the grant for a key if it is valid now.
@@ -100,9 +146,19 @@ package final class GrantStore: Sendable {
     }
   }
 
-  /// Whether a filehandle starts with the cookie of the current registration.
+  /// Whether a filehandle starts with the cookie of the current or a retained registration.
   package func isRoutedHere(_ handle: NfsFh4) -> Bool {
-    guard let cookie else { return false }
+    if let cookie, Self.isRouted(handle, by: cookie) { return true }
+    return retained.withLock { retained in
+      guard retained.cookies.contains(where: { Self.isRouted(handle, by: $0) }) else {
+        return false
+      }
+      retained.wasUsed = true
+      return true
+    }
+  }
+
+  private static func isRouted(_ handle: NfsFh4, by cookie: UInt64) -> Bool {
     let prefix = handle.bytes.getInteger(at: handle.bytes.readerIndex, as: UInt64.self)
     return prefix == cookie || prefix == SignedGrant.marked(cookie)
   }

@@ -204,6 +204,11 @@ package struct GrantTable: Sendable {
   /// Removes the grants of a client that this data server has dropped.
   package mutating func drop(ownClient client: Clientid4) { removeAll(byOwnClient[client]) }
 
+  /// Removes the grants whose layout filehandles match.
+  mutating func drop(handles isMeant: (NfsFh4) -> Bool) {
+    for id in entries.filter({ isMeant($0.value.key.handle) }).keys.sorted() { remove(id) }
+  }
+
   /// Removes grants, and keeps a client from presenting them again as signed grants.
   private mutating func revokeAll(_ ids: Set<UInt64>?) {
     for id in (ids ?? []).sorted() {

@@ -7,6 +7,8 @@ package final class LeaseClock: Sendable {
   private struct State {
     var lastSent: Duration?
     var lease: Duration?
+    /// The upper bound of `validUntil`.
+    var limit = Int64.max
   }
 
   /// The fraction by which the lease is shortened here. Clocks steered by NTP can drift apart by
@@ -53,6 +55,14 @@ package final class LeaseClock: Sendable {
     }
   }
 
+  /// Sets or removes a cap that prevents renewals from extending the lease beyond its current end.
+  func setCapped(_ isCapped: Bool) {
+    state.withLock { state in
+      state.limit = isCapped ? validUntil.load(ordering: .acquiring) : .max
+      publish(state)
+    }
+  }
+
   /// When the last successful renewal was sent.
   package var lastRenewal: Duration? { state.withLock { $0.lastSent } }
 
@@ -61,7 +71,7 @@ package final class LeaseClock: Sendable {
       return validUntil.store(0, ordering: .releasing)
     }
     validUntil.store(
-      Self.nanoseconds(sent + lease * (1 - Self.margin)), ordering: .releasing)
+      min(state.limit, Self.nanoseconds(sent + lease * (1 - Self.margin))), ordering: .releasing)
   }
 
   /// Converts to whole nanoseconds, saturating on overflow.

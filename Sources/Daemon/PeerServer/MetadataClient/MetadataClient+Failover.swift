@@ -1,0 +1,154 @@
+import ClusterWire
+import Logging
+import NFSClient
+import NFSState
+import NFSv4
+import NIOCore
+import RPC
+import Settings
+import Synchronization
+import Telemetry
+
+/// Follows the leader among several metadata servers.
+extension MetadataClient {
+  /// How long after a failover the peer serves layouts of the former leader, while clients use
+  /// them. A client whose layout is refused must wait until it has reconnected to the MDS, and
+  /// Linux repeats an unanswered SYN after 1, 3, 7 and 15 s. A longer time prolongs the grace
+  /// period, because a client that only reads from peers notices the failover later.
+  private static let retentionLimit = Duration.seconds(10)
+  /// How long retained grants must be unused to be dropped before `retentionLimit`.
+  private static let retentionIdleLimit = Duration.seconds(1)
+
+  /// The address of the latest MDS that the peer has reached, or else the first configured one.
+  var address: Endpoint { state.withLock { $0.leader?.address } ?? configuration.addresses[0] }
+
+  /// The highest leader epoch that the peer has seen; 0 without failover.
+  var epoch: UInt64 { state.withLock { $0.epoch.highest } }
+
+  /// The address at which clients can keep a mount of the MDS; nil if the peer knows only the
+  /// address of the current leader's host.
+  var serviceAddress: SocketAddress? {
+    guard let leader = state.withLock({ $0.leader }) else { return nil }
+    guard !leader.trust.serviceHost.isEmpty else {
+      return configuration.addresses.count == 1 ? leader.connection.remoteAddress : nil
+    }
+    return try? SocketAddress(
+      packedIPAddress: ByteBuffer(bytes: leader.trust.serviceHost),
+      port: Int(leader.trust.servicePort))
+  }
+
+  /// Connects to the MDS that serves, and ends the session if that is a new leader.
+  func connectToLeader() async throws -> LeaderContact {
+    var found = state.withLock { $0.successor.take() }
+    if configuration.addresses.count == 1 {
+      found = try await contact(address)
+    } else if found == nil {
+      found = await search(configuration.addresses).run()
+    }
+    guard let leader = found else { throw CancellationError() }
+    let (former, verdict) = (address, state.withLock { $0.epoch.admit(leader.trust.epoch) })
+    guard verdict != .outdated else { throw reject(leader) }
+    state.withLock { $0.leader = leader }
+    guard verdict == .newer || leader.address != former else { return leader }
+    logger.notice(
+      "found the leading MDS",
+      metadata: ["mds": "\(leader.address)", "epoch": "\(leader.trust.epoch)"])
+    // The former leader's host may never close its connections.
+    state.withLock { $0.lockConnection.take() }?.close()
+    configuration.onLeaderChanged(leader.address)
+    if verdict == .newer { sessionLost(nil, isFailover: true) }
+    return leader
+  }
+
+  /// Tries the other addresses whenever the leader is unresponsive, and closes its connection if
+  /// one of them serves. It runs until then, or until the task is cancelled.
+  func watchForSuccessor(of leader: LeaderContact) async {
+    let others = configuration.addresses.filter { $0 != leader.address }
+    let isNeeded: @Sendable () -> Bool = { self.isUnresponsive(leader.connection) }
+    while !others.isEmpty, (try? await Task.sleep(for: LeaderSearch.interval)) != nil {
+      guard isNeeded(), let successor = await search(others).run(while: isNeeded) else { continue }
+      state.withLock { $0.successor = successor }
+      return leader.connection.close()
+    }
+  }
+
+  /// Opens the connection on which locks are forwarded. It is closed when the leader changes.
+  func connectForLocks(service: any RPCService) async throws -> RPCConnection {
+    // Fail immediately if the leader is unresponsive. It may have been replaced, and a connection
+    // attempt would waste the new leader's grace period, in which locks must be reclaimed.
+    let isUsable = session.connection.map { !isUnresponsive($0) } ?? false
+    guard isUsable || configuration.addresses.count == 1 else { throw ClientError.closed }
+    let connection = try await connect(to: address, service: service)
+    state.withLock { $0.lockConnection = connection }
+    return connection
+  }
+
+  /// Whether the reply to a lease renewal is overdue.
+  private func isUnresponsive(_ connection: RPCConnection) -> Bool {
+    guard let heard = connection.lastHeard?.at else { return false }
+    return NIODeadline.now() - heard > TimeAmount(renewalInterval + .milliseconds(500))
+  }
+
+  private func search(_ addresses: [Endpoint]) -> LeaderSearch {
+    LeaderSearch(
+      addresses: addresses, contact: { try await self.contact($0) },
+      complain: { self.complain(of: $0, at: $1, isNews: $2) })
+  }
+
+  private func contact(_ address: Endpoint) async throws -> LeaderContact {
+    try await configuration.enrollment?.joinIfNeeded(at: address)
+    let connection = try await connect(to: address, service: CallbackService(client: self))
+    do {
+      let trust = try await configuration.enrollment?.fetchTrust(from: address, on: connection)
+      let found = LeaderContact(
+        address: address, connection: connection, trust: trust ?? TRUST1res(version: 0))
+      guard found.trust.epoch >= epoch else { throw reject(found) }
+      configuration.problems?.resolve(.mdsEpochOutdated, subject: "\(address)")
+      return found
+    } catch {
+      connection.close()
+      throw error
+    }
+  }
+
+  private func reject(_ outdated: LeaderContact) -> ConnectionFailure {
+    outdated.connection.close()
+    configuration.problems?.report(
+      Problem(
+        .mdsEpochOutdated, subject: "\(outdated.address)",
+        detail: "its epoch is \(outdated.trust.epoch), but this peer has seen \(epoch)"),
+      for: .seconds(60))
+    return .outdatedEpoch
+  }
+
+  // MARK: Grants of the former leader
+
+  /// Keeps serving the grants of the session that has ended, if enough of its lease is left.
+  func retainGrants() -> Bool {
+    let now = MonotonicClock.now()
+    let left = grants.lease.timeLeft(now: now)
+    guard left > .seconds(2), grants.retainGrants(now: now) else { return false }
+    state.withLock { ($0.retainedAt, $0.retainedUsedAt) = (now, now) }
+    // Retained grants keep the lease from being extended. Drop them before it expires, even if the
+    // new leader has failed too.
+    group.any().scheduleTask(in: TimeAmount(left - .seconds(1))) { [grants] in
+      guard grants.lease.timeLeft(now: MonotonicClock.now()) <= .seconds(2) else { return }
+      grants.dropRetainedGrants {}
+    }
+    return true
+  }
+
+  /// Whether clients still use retained grants, and the new leader still waits for this peer. A
+  /// leader that has lost its recovery records does not wait.
+  func mayKeepRetainedGrants(now: Duration) -> Bool {
+    guard grants.hasRetainedGrants, session.statusFlags.contains(.RESTART_RECLAIM_NEEDED) else {
+      return false
+    }
+    let wasUsed = grants.takeRetainedUse()
+    return state.withLock { state in
+      if wasUsed { state.retainedUsedAt = now }
+      return now - state.retainedAt < Self.retentionLimit
+        && now - state.retainedUsedAt < Self.retentionIdleLimit
+    }
+  }
+}
