@@ -16,6 +16,8 @@ listen: 0.0.0.0:2049
 
 # The ADDRESS or ADDRESS:PORT at which peers reach this server, if it is behind NAT or has several
 # networks. It is announced in gossip. Forward the port of gossip.listen under the same number.
+# With "failover", set it to the service address that clients mount instead. A draining peer moves
+# its mounts there, and gossip uses the default.
 # Default: the local address of the first peer's connection, and the port of listen.
 # advertise: 192.0.2.10
 
@@ -94,8 +96,27 @@ state_dir: /var/lib/p2pnfs
 
 # How long an unresponsive client or peer keeps its state, in seconds: 5 to 3600. A short lease
 # detects dead nodes sooner and shortens the grace period after a restart. A long lease reduces idle
-# traffic and lets peers serve for longer while this server is down. Default 90.
-lease_seconds: 90
+# traffic and lets peers serve for longer while this server is down. Default 90, or 20 with
+# failover, because clients' reconnection timers follow it.
+# lease_seconds: 90
+
+# Lets several metadata servers with this configuration elect a leader in etcd, which then also
+# stores their state. The others wait as standbys. See docs/failover.md. Default: a single server.
+failover:
+  # The name that these servers share. Their keys in etcd are under /p2pnfs/NAME/. Required.
+  # cluster: images
+  # The client URLs of all etcd members, 1 to 16. etcd stores the cluster's secrets, so http:// is
+  # accepted only for loopback addresses. Required.
+  # endpoints: [https://10.0.0.5:2379, https://10.0.0.6:2379, https://10.0.0.7:2379]
+  # A PEM file with the CAs that issued etcd's certificates. Required for https://.
+  # ca_file: /etc/p2pnfs/etcd-ca.crt
+  # A PEM file with the client certificate that this server presents to etcd. Default: none.
+  # cert_file: /etc/p2pnfs/etcd.crt
+  # A PEM file with that certificate's unencrypted key. Default: none.
+  # key_file: /etc/p2pnfs/etcd.key
+  # How long after the leader's last renewal a standby takes over, in seconds: 3 to 60. With a
+  # shorter lease, a brief stall of etcd or of the leader causes a needless failover. Default 5.
+  # lease_seconds: 5
 
 # "files" directs reads to peers with pNFS file layouts, and requires gossip.key_file. With "none",
 # clients read everything from this server and peers cannot register. Default files; without a key

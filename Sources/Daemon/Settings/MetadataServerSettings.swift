@@ -34,7 +34,9 @@ public struct MetadataServerSettings: Hashable, Sendable {
   public var exports: [ExportSettings]
   /// The directory for state that must survive a restart.
   public var stateDirectory: String
-  /// The lease of every client and peer in seconds, 90 by default, 5 to 3600.
+  /// The etcd cluster that this server shares with its standbys; nil for a single MDS.
+  public var failover: FailoverSettings?
+  /// The lease of every client and peer in seconds, 5 to 3600: by default 90, or 20 with failover.
   public var leaseSeconds: Int
   /// The layout type offered to clients, `files` by default.
   public var layouts: Layouts
@@ -61,7 +63,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
 
   static let keys = [
     "role", "listen", "advertise", "exports", "state_dir", "lease_seconds", "layouts", "placement",
-    "locality", "localities", "peer_addresses",
+    "locality", "localities", "peer_addresses", "failover",
     "gossip", "tls", "admin", "limits", "log_level", "log_format",
   ]
 
@@ -76,7 +78,10 @@ public struct MetadataServerSettings: Hashable, Sendable {
       root.required(
         "state_dir", .absolutePath("the absolute path of a directory, such as /var/lib/p2pnfs"))
       ?? "/"
-    leaseSeconds = root.optional("lease_seconds", .seconds(5...3600)) ?? 90
+    let hasFailover = root.has("failover")
+    failover =
+      hasFailover ? FailoverSettings(root.section("failover", keys: FailoverSettings.keys)) : nil
+    leaseSeconds = root.optional("lease_seconds", .seconds(5...3600)) ?? (hasFailover ? 20 : 90)
     let words = Kind<Layouts>.word(
       reserved: ["flexfiles": "'files' or 'none' (flexfiles is not supported yet)"])
     let givenLayouts = root.optional("layouts", words)
@@ -124,7 +129,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
       ("advertise", advertise != other.advertise),
       ("state_dir", stateDirectory != other.stateDirectory),
       ("lease_seconds", leaseSeconds != other.leaseSeconds),
-      ("layouts", layouts != other.layouts),
+      ("failover", failover != other.failover), ("layouts", layouts != other.layouts),
       ("placement", placement.values != other.placement.values),
       ("locality", locality != other.locality), ("localities", localities != other.localities),
       ("peer_addresses", peerAddresses != other.peerAddresses),
