@@ -95,6 +95,9 @@ final class MetadataMaintenance: Sendable {
     queue.async { self.recovery.stop() }
   }
 
+  /// Stores the recovery data that is otherwise written lazily. It blocks.
+  func flush() { queue.sync { recovery.stop() } }
+
   /// Handles expired leases, overdue recalls and lost data servers. Call it about once a second.
   func tick() {
     let now = clock.now

@@ -4,6 +4,7 @@ import Glibc
 import Logging
 import NFSServer
 import NFSSessions
+import NFSState
 import NFSv4
 import NIOCore
 import NIOPosix
@@ -27,6 +28,8 @@ public struct MetadataRole: Service {
   private let logger: Logger
   private let onBeat: @Sendable () -> Void
   private let onReady: @Sendable (String) -> Void
+  /// Set if this server was elected among several.
+  var leadership: Leadership?
 
   /// - Parameters:
   ///   - live: the reloadable settings. Changes to `exports` and `localities` are applied while
@@ -55,7 +58,11 @@ public struct MetadataRole: Service {
   /// Serves until graceful shutdown.
   /// - Throws: `StartError` if an address cannot be bound or an export cannot be served.
   public func run() async throws {
-    let problems = ProblemTracker(logger: logger)
+    let problems = leadership?.problems ?? ProblemTracker(logger: logger)
+    let store: any StateStore =
+      leadership?.store ?? DirectoryStateStore(directory: settings.stateDirectory)
+    if !store.isShared { try EtcdStorage.requireCurrent(stateDirectory: settings.stateDirectory) }
+    let epoch = leadership?.epoch ?? 0
     var options = PosixTree.Options()
     options.problems = problems
     let descriptors = DescriptorBudget(limit: DescriptorLimit.raise())
@@ -66,18 +73,20 @@ public struct MetadataRole: Service {
     do throws(PosixTreeError) {
       tree = try PosixTree(
         exports: settings.exports.map(ExportDefinition.init),
-        stateDirectory: settings.stateDirectory, logger: logger, options: options)
+        stateDirectory: settings.stateDirectory, store: store, logger: logger, options: options)
     } catch {
       throw StartError(error.description)
     }
-    let lock = try StateDirectoryLock(settings.stateDirectory)
+    let lock = try leadership?.lock ?? StateDirectoryLock(settings.stateDirectory)
     defer { withExtendedLifetime(lock) {} }
     let certificate = try ServerCertificate(
-      settings: settings, live: live, memberID: tree.memberID, problems: problems, logger: logger)
+      settings: settings, live: live, memberID: tree.memberID, store: store, problems: problems,
+      logger: logger)
     let (credentials, memberID) = (certificate.credentials, certificate.memberID)
+    let documents = try ClusterDocuments(store: store, logger: logger)
     let authority = try NodeAuthority(
-      stateDirectory: settings.stateDirectory, ca: certificate.authority, credentials: credentials,
-      keys: keys, live: live, problems: problems, logger: logger)
+      store: store, ca: certificate.authority, credentials: credentials,
+      keys: keys, live: live, epoch: epoch, problems: problems, logger: logger)
     let group = MultiThreadedEventLoopGroup(numberOfThreads: MachineProcessors.count)
     let pool = NIOThreadPool(numberOfThreads: 4)
     pool.start()
@@ -86,9 +95,11 @@ public struct MetadataRole: Service {
     let threads = ExportThreads(threadCount: threadCount) { clock.now }
     let copying = ExportThreads(threadCount: Self.copyingThreadCount) { clock.now }
     let metrics = MetricRegistry()
-    let reclaims = SQLiteRecoveryStore(
-      stateDirectory: settings.stateDirectory, leaseSeconds: UInt32(settings.leaseSeconds),
-      logger: logger)
+    let reclaims: any RecoveryStore =
+      leadership?.reclaims
+      ?? SQLiteRecoveryStore(
+        stateDirectory: settings.stateDirectory, leaseSeconds: UInt32(settings.leaseSeconds),
+        logger: logger)
     let localities = TableLock(settings.localities)
     let service = MetadataService(
       tree: tree, policy: policy(localities), identity: identity(tree), reclaims: reclaims,
@@ -104,6 +115,10 @@ public struct MetadataRole: Service {
         security: credentials, logger: logger)
     } catch {
       throw StartError.listen(settings.listen, error)
+    }
+    if store.isShared {
+      try await listener.sharePort()
+      service.clientConnections.start(with: store)
     }
     let gossip = MetadataGossip(
       settings: settings, member: memberID, locality: ownLocality,
@@ -132,7 +147,8 @@ public struct MetadataRole: Service {
     }
     let port = listener.localAddress?.port ?? settings.listen.port
     let nfs = Endpoint(host: settings.listen.host, port: port).description
-    let cluster = MetadataCluster(service: service, pool: pool, events: events, nfs: nfs)
+    let cluster = MetadataCluster(
+      service: service, documents: documents, pool: pool, events: events, nfs: nfs)
     let status = MetadataStatus(
       service: service, metrics: metrics, events: events, cluster: cluster, live: live,
       credentials: credentials, nfs: nfs)
@@ -145,6 +161,12 @@ public struct MetadataRole: Service {
       authority.tick()
       if status.health() == .healthy { onBeat() }
     }
+    // Stores what the next leader would otherwise lack. It runs before a planned handover.
+    let flush: @Sendable () -> Void = {
+      service.maintenance.flush()
+      service.clientConnections.flush()
+      documents.flush(cluster)
+    }
     let admin = AdminServer(
       settings: settings.admin, source: status, access: adminAccess, logger: logger
     ) { [logger, onReady] host, port in
@@ -152,13 +174,18 @@ public struct MetadataRole: Service {
       logger.notice("serving", metadata: ["nfs": "\(nfs)", "admin": "\(address)"])
       onReady("ready role=mds nfs=\(nfs) admin=\(address)")
     }
-    try await admin.run()
+    if let leadership {
+      try await leadership.serve(status, Array(group.makeIterator()), flush)
+    } else {
+      try await admin.run()
+    }
     logger.notice("stopping")
     service.maintenance.stop()
     authority.stop()
     await gossip.stop()
     await listener.close()
     ticks.cancel()
+    documents.flush(cluster)
     // Stop the worker threads first, because they send their replies on the event loops.
     await copying.stop()
     await threads.stop()

@@ -14,7 +14,8 @@ extension Problem.Kind {
     remedy: "check its disk or the server it is mounted from; do not restart the MDS")
   static let recoveryStoreFailing = Self(
     "recovery_store_failing", summary: "clients' recovery state cannot be recorded",
-    remedy: "check the free space and I/O errors of the disk that holds state_dir")
+    remedy: "check the free space and I/O errors of the disk that holds state_dir, or with "
+      + "failover the health and alarms of etcd")
   static let gracePeriod = Self(
     "grace_period", summary: "the MDS is in the grace period after a restart",
     remedy: "wait: it ends when all clients have reclaimed their state")
@@ -35,7 +36,7 @@ struct MetadataStatus: AdminSource {
   private let peerProblems: @Sendable () -> [Problem]
   let tableSizes: @Sendable () -> [TableSize]
   private let live: LiveSettings
-  private let nfs: String
+  let nfs: String
   private let start = ContinuousClock.now
 
   init(
@@ -154,6 +155,11 @@ struct MetadataStatus: AdminSource {
       problems.append(Problem(.gracePeriod, subject: nfs, detail: "\(seconds) seconds left"))
     }
     return problems + service.problems.active + peerProblems()
+  }
+
+  func perform(_ action: AdminAction) async -> AdminOutcome {
+    action == .failover
+      ? .refused("this MDS has no failover section; see docs/failover.md") : .unknown
   }
 
   func configuration() -> [String: String] { live.valuesInUse }

@@ -14,6 +14,13 @@ extension RPCConnection {
 
   /// Closes this connection if the remote host stops responding.
   func closeWhenHostIsUnresponsive() {
+    probeHost(failureLimit: Self.silenceSeconds - 1)
+    resetUnlessConfirmed(within: .seconds(Self.confirmationSeconds))
+  }
+
+  /// Sends a TCP keepalive probe every second while the connection is idle.
+  /// - Parameter failureLimit: the number of unacknowledged probes after which it is closed.
+  func probeHost(failureLimit: CInt) {
     func set(_ level: NIOBSDSocket.OptionLevel, _ name: CInt, _ value: CInt) {
       let option = ChannelOptions.Types.SocketOption(
         level: level, name: NIOBSDSocket.Option(rawValue: name))
@@ -21,8 +28,7 @@ extension RPCConnection {
     }
     set(.tcp, TCP_KEEPIDLE, 1)
     set(.tcp, TCP_KEEPINTVL, 1)
-    set(.tcp, TCP_KEEPCNT, Self.silenceSeconds - 1)
+    set(.tcp, TCP_KEEPCNT, failureLimit)
     set(.socket, SO_KEEPALIVE, 1)
-    resetUnlessConfirmed(within: .seconds(Self.confirmationSeconds))
   }
 }

@@ -27,6 +27,10 @@ struct P2pnfsd: AsyncParsableCommand {
       A peer runs as a child process under a watchdog. If the peer hangs, the watchdog kills and \
       restarts it, so that its clients fail over instead of waiting.
 
+      An MDS with a failover section also runs as a child process. It prints `ready role=standby \
+      admin=HOST:PORT`, and the usual line when it is elected. When its leadership ends, the child \
+      is replaced by a new standby.
+
       SIGTERM drains the node and exits with status 0. SIGHUP reloads the configuration and the \
       cluster keys, and logs any changes that require a restart. If the configuration is invalid, \
       the daemon prints one line per problem and exits with status 78. Any other failure exits \
@@ -46,6 +50,10 @@ struct P2pnfsd: AsyncParsableCommand {
   var noWatchdog = false
 
   private static let exConfig: Int32 = 78
+  /// The environment variable in which the supervisor of an MDS passes its ID to each child.
+  private static let serverVariable = "P2PNFSD_SERVER"
+  /// The variable in which it passes the `failover.cluster` that it started with.
+  private static let clusterVariable = "P2PNFSD_CLUSTER"
 
   func run() async throws {
     let isSupervised = Heartbeat.inherited != nil
@@ -60,6 +68,7 @@ struct P2pnfsd: AsyncParsableCommand {
           try KeyFile.load(file: file).keys
         } ?? []
       try adminAccess.load(settings.admin)
+      if let failover = settings.failover, !isSupervised { try FailoverRole.validate(failover) }
     } catch {
       Self.say("\(error)")
       throw ExitCode(Self.exConfig)
@@ -76,9 +85,18 @@ struct P2pnfsd: AsyncParsableCommand {
         EventLogHandler(events: events),
       ])
     }
+    // A process that left its cluster's election would serve at the same time as the new leader.
+    let cluster = getenv(Self.clusterVariable).map { String(cString: $0) }
+    if isSupervised, cluster != settings.failover?.cluster {
+      Self.say("\(config): changing or removing failover.cluster requires a restart of the daemon")
+      throw ExitCode(Self.exConfig)
+    }
     do {
       if case .peer = settings, !noWatchdog, !isSupervised {
         throw ExitCode(try supervise(settings))
+      }
+      if let failover = settings.failover, !isSupervised {
+        throw ExitCode(try supervise(failover, logger: Self.logger(settings)))
       }
       try await serve(settings, keys: KeyRing(keys), adminAccess: adminAccess, events: events)
     } catch let status as ExitCode {
@@ -114,14 +132,23 @@ struct P2pnfsd: AsyncParsableCommand {
     let onReady: @Sendable (String) -> Void = { line in
       print(line)
       fflush(nil)
-      ServiceManager.notify("READY=1\nSTATUS=Serving")
+      let state = line.hasPrefix("ready role=standby") ? "Standby" : "Serving"
+      ServiceManager.notify("READY=1\nSTATUS=\(state)")
     }
     let role: any Service =
       switch settings {
       case .mds(let settings):
-        MetadataRole(
-          settings: settings, live: live, keys: keys, adminAccess: adminAccess, events: events,
-          logger: logger, onBeat: { ServiceManager.beat() }, onReady: onReady)
+        if let failover = settings.failover {
+          try FailoverRole(
+            settings: settings, failover: failover,
+            server: getenv(Self.serverVariable).map { String(cString: $0) } ?? Self.newServerID(),
+            live: live, keys: keys, adminAccess: adminAccess, events: events, logger: logger,
+            onBeat: { Heartbeat.inherited?.beat() }, onReady: onReady)
+        } else {
+          MetadataRole(
+            settings: settings, live: live, keys: keys, adminAccess: adminAccess, events: events,
+            logger: logger, onBeat: { ServiceManager.beat() }, onReady: onReady)
+        }
       case .peer(let settings):
         PeerRole(
           settings: settings, live: live, keys: keys, adminAccess: adminAccess, events: events,
@@ -161,6 +188,25 @@ struct P2pnfsd: AsyncParsableCommand {
       keptSocket: ServiceManager.storedSocket(), onKeep: { ServiceManager.store($0) },
       onCheck: { ServiceManager.beat() }
     ).run()
+  }
+
+  /// Runs one MDS process after another, and withdraws from the election after each.
+  /// - Returns: the exit status.
+  private func supervise(_ failover: FailoverSettings, logger: Logger) throws -> Int32 {
+    let server = Self.newServerID()
+    setenv(Self.serverVariable, server, 1)
+    setenv(Self.clusterVariable, failover.cluster, 1)
+    signal(SIGPIPE, SIG_IGN)
+    let resignation = try Resignation(failover)
+    return try Supervisor(
+      arguments: CommandLine.arguments, logger: logger, onCheck: { ServiceManager.beat() }
+    ).run(role: "MDS", restartStatus: FailoverRole.restartStatus) {
+      resignation.submit(server: server, logger: logger)
+    }
+  }
+
+  private static func newServerID() -> String {
+    String(UInt64.random(in: 0...UInt64.max), radix: 16)
   }
 
   private static func say(_ text: String) {

@@ -25,6 +25,18 @@ import Testing
         == [.restarting(.signal(SIGKILL), afterChecks: 0), .start])
   }
 
+  @Test("with a restart status, a child that asks for it or is killed is replaced without backoff")
+  func replaced() {
+    var supervision = Supervision(restartStatus: 75)
+    let endings: [Supervision.Ending] = [.code(75), .signal(SIGKILL), .signal(SIGKILL), .code(75)]
+    for ending in endings {
+      #expect(supervision.handle(.ended(ending)) == [.restarting(ending, afterChecks: 0), .start])
+    }
+    #expect(supervision.handle(.ended(.code(1))) == [.finish(1)])
+    _ = supervision.handle(.signal(SIGTERM))
+    #expect(supervision.handle(.ended(.code(75))) == [.finish(0)])
+  }
+
   @Test("each heartbeat resets the timeout")
   func beating() {
     var supervision = Supervision()

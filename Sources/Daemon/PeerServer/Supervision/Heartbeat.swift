@@ -34,7 +34,7 @@ public final class Heartbeat: Sendable {
 
   /// Sends a heartbeat. Exits if the supervisor is gone, because the parent death signal works only
   /// as long as the thread that requested it is alive.
-  func beat() {
+  public func beat() {
     if getppid() != supervisor { _exit(EXIT_FAILURE) }
     descriptor.withLock { descriptor in
       guard descriptor >= 0 else { return }

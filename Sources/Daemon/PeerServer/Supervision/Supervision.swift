@@ -60,6 +60,11 @@ struct Supervision {
   private var isStopping = false
   private var nextDelay = 0
   private var keepsSocket = false
+  private let restartStatus: Int32?
+
+  /// - Parameter restartStatus: the exit status with which a child asks to be replaced. If it is
+  ///   set, a child that dies is also always replaced, within one check.
+  init(restartStatus: Int32? = nil) { self.restartStatus = restartStatus }
 
   /// Handles an event. The first child must already be running when the first event arrives.
   /// - Returns: the directives to execute, in order.
@@ -103,20 +108,29 @@ struct Supervision {
 
   private mutating func ended(_ ending: Ending) -> [Directive] {
     switch ending {
+    case .code(let code) where code == restartStatus:
+      return isStopping ? [.finish(0)] : restart(after: ending, delay: 0)
     case .code(let code): return [.finish(code)]
+    case .signal(let signal) where restartStatus != nil:
+      guard !isStopping else { return [.finish(signal == SIGTERM ? 0 : 128 + signal)] }
+      return restart(after: ending, delay: signal == SIGKILL || beats > 2 ? 0 : 1)
     case .signal(let signal):
       // A child that died before its first heartbeat would fail again, so it is not restarted.
       guard !isStopping, beats > 0 else { return [.finish(128 + signal)] }
       // A child that ran for some seconds is not in a tight crash loop.
       let delay = keepsSocket ? min(beats > 2 ? 0 : 1, nextDelay) : nextDelay
       nextDelay = min(max(1, 2 * nextDelay), Self.longestDelay)
-      guard delay > 0 else {
-        begin()
-        return [.restarting(ending, afterChecks: 0), .start]
-      }
-      phase = .waiting(checks: delay)
-      return [.restarting(ending, afterChecks: delay)]
+      return restart(after: ending, delay: delay)
     }
+  }
+
+  private mutating func restart(after ending: Ending, delay: Int) -> [Directive] {
+    guard delay > 0 else {
+      begin()
+      return [.restarting(ending, afterChecks: 0), .start]
+    }
+    phase = .waiting(checks: delay)
+    return [.restarting(ending, afterChecks: delay)]
   }
 
   private mutating func begin() {

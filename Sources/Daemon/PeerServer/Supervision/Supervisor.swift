@@ -54,12 +54,19 @@ public struct Supervisor {
 
   /// Runs the program until it exits or this process is asked to terminate. It blocks the calling
   /// thread, because the child dies when that thread ends.
+  /// - Parameters:
+  ///   - role: what the log calls the child.
+  ///   - restartStatus: the exit status with which the child asks to be replaced. If it is set, a
+  ///     child that dies is also replaced without backoff.
+  ///   - onReaped: called after each child has ended, before the next one starts.
   /// - Returns: the child's exit status, or 128 plus the number of the signal that killed it.
   /// - Throws: `SupervisorError` if a pipe cannot be created or the program cannot be started.
-  public func run() throws -> Int32 {
+  public func run(
+    role: String = "peer", restartStatus: Int32? = nil, onReaped: () -> Void = {}
+  ) throws -> Int32 {
     let signals = try SignalPipe()
     defer { signals.end() }
-    var supervision = Supervision()
+    var supervision = Supervision(restartStatus: restartStatus)
     let sockets = try Sockets(kept: keptSocket ?? -1)
     _ = supervision.handle(.keepsSocket(keptSocket != nil))
     var child = try start(sockets)
@@ -67,19 +74,21 @@ public struct Supervisor {
     while true {
       onCheck()
       for event in wait(for: child, signals, sockets) {
+        if case .ended = event { onReaped() }
         for directive in supervision.handle(event) {
           switch directive {
           case .start: child = try start(sockets)
           case .forward(let signal): kill(child.pid, signal)
           case .kill:
             logger.error(
-              "the peer process stopped sending heartbeats; killing it",
+              "the \(role) process stopped sending heartbeats; killing it",
               metadata: ["pid": "\(child.pid)", "timeout_seconds": "\(Supervision.checkLimit)"])
             kill(child.pid, SIGKILL)
+          case .restarting(.code, _): child.heartbeat.close()
           case .restarting(let ending, let checks):
             child.heartbeat.close()
             logger.error(
-              "the peer process died; restarting it",
+              "the \(role) process died; restarting it",
               metadata: [
                 "pid": "\(child.pid)", "ending": "\(ending)", "delay_seconds": "\(checks)",
               ])
