@@ -6,19 +6,44 @@ groups:
     rules:
       # The excluded kinds are expected after a restart, or have a rule of their own below.
       - alert: P2pnfsProblem
-        expr: max by (kind, node, subject, summary, remedy) (p2pnfs_problem{kind!~"grace_period|export_unresponsive|recovery_store_failing|cache_disk_failing|not_registered"})
+        expr: max by (kind, node, subject, summary, remedy) (p2pnfs_problem{kind!~"grace_period|export_unresponsive|recovery_store_failing|cache_disk_failing|not_registered|no_leader|no_standby|etcd_unreachable"})
         labels: {severity: warning}
         annotations:
           summary: "On {{ $labels.node }}: {{ $labels.summary }} ({{ $labels.subject }})."
           action: "{{ $labels.remedy }}"
 
       - alert: P2pnfsMetadataServerDown
-        expr: up{job="p2pnfs-mds"} == 0
+        # While another MDS leads, the loss of one raises P2pnfsNoStandby instead.
+        expr: up{job="p2pnfs-mds"} == 0 unless on (job) p2pnfs_failover_leader == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: The metadata server {{ $labels.instance }} is not responding.
           action: "On that machine, run systemctl status p2pnfs-mds and journalctl -u p2pnfs-mds. Clients cannot open files, and can read cached ones for one lease period."
+
+      - alert: P2pnfsNoLeader
+        expr: max by (job) (p2pnfs_failover_leader) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: No metadata server is the leader, so clients cannot open files.
+          action: "Run p2pnfs status on each MDS. If they report etcd_unreachable, restore etcd's quorum; a leader is then elected automatically."
+
+      - alert: P2pnfsNoStandby
+        expr: p2pnfs_failover_standbys == 0 and p2pnfs_failover_leader == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: No standby can take over from the metadata server {{ $labels.instance }}.
+          action: "On the other MDS hosts, run systemctl status p2pnfs-mds and p2pnfs status."
+
+      - alert: P2pnfsEtcdUnreachable
+        expr: p2pnfs_failover_etcd_reachable == 0
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: The metadata server {{ $labels.instance }} cannot use etcd, so it cannot lead.
+          action: "Run p2pnfs doctor on that host, which tests each etcd member, and etcdctl endpoint health --cluster."
 
       - alert: P2pnfsMetadataServerStuck
         expr: histogram_quantile(0.9, sum by (instance, le) (rate(p2pnfs_compound_duration_seconds_bucket[5m]))) > 2.5
@@ -62,7 +87,7 @@ groups:
 
       - alert: P2pnfsPeerNotRegistered
         # The MDS cannot list a peer that never reached it. An MDS that is down has its own alert.
-        expr: max by (node) (p2pnfs_problem{kind="not_registered"}) unless on () up{job="p2pnfs-mds"} == 0
+        expr: max by (node) (p2pnfs_problem{kind="not_registered"}) unless on () (max(up{job="p2pnfs-mds"}) == 0 or max(p2pnfs_failover_leader) == 0)
         for: 10s
         labels: {severity: warning}
         annotations:

@@ -5,6 +5,7 @@ scrape_configs:
     # The MDS lists the problems of all peers, so this interval decides how soon an alert fires.
     scrape_interval: 5s
     static_configs:
+      # With failover, list each MDS host's address, not the service address.
       - targets: [mds.example.org:9700]
   - job_name: p2pnfs-peer
     # Only a peer itself can report that it never reached the MDS.

@@ -30,7 +30,7 @@ private struct Source: AdminSource {
     switch action {
     case .drain: .done(["draining": true])
     case .undrain: .refused("not today")
-    case .forceDrain, .serveOn, .serveOff: .unknown
+    case .forceDrain, .serveOn, .serveOff, .failover: .unknown
     }
   }
 }

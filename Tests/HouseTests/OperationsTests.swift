@@ -73,6 +73,8 @@ import Yams
       "export_unresponsive": "P2pnfsExportSilent",
       "recovery_store_failing": "P2pnfsRecoveryNotRecorded",
       "cache_disk_failing": "P2pnfsCachePassThrough", "not_registered": "P2pnfsPeerNotRegistered",
+      "no_leader": "P2pnfsNoLeader", "no_standby": "P2pnfsNoStandby",
+      "etcd_unreachable": "P2pnfsEtcdUnreachable",
     ]
     let excluded = try #require(rules.firstMatch(of: #/kind!~"([a-z_|]+)"/#)).output.1
     for kind in excluded.split(separator: "|") where kind != "grace_period" {

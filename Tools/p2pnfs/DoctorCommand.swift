@@ -65,7 +65,8 @@ struct DoctorCommand: AsyncParsableCommand {
       if case .refused(let reason) = error { refusal = reason }
     }
     // Another daemon on this machine may have the admin port.
-    if let role = values?["role"], status?.role != role { status = nil }
+    let running = status?.role == "standby" ? "mds" : status?.role
+    if let role = values?["role"], running != role { status = nil }
     if values == nil, status != nil, let reply = try? await client.get("/v1/settings") {
       values = try? JSONValue.texts(json: reply.body)
     }
@@ -77,7 +78,13 @@ struct DoctorCommand: AsyncParsableCommand {
         settings, writesToDisk: config != nil && !noDisk,
         daemonIsRunning: status != nil || refusal != nil)
     }
-    findings += await values.flatMap { ClusterCheck(values: $0) }?.findings() ?? []
+    if case .mds(let server)? = settings {
+      findings += await FailoverCheck.findings(server)
+    }
+    // A standby's NFS port is closed.
+    if status?.role != "standby" {
+      findings += await values.flatMap { ClusterCheck(values: $0) }?.findings() ?? []
+    }
     if let refusal {
       return findings + [Finding(.advice, "the daemon's problems are not listed", remedy: refusal)]
     }

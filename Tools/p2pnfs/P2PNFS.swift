@@ -41,7 +41,8 @@ struct P2PNFS: AsyncParsableCommand {
         subcommands: [
           Warm.self, Check.self, Evict.self, Pin.self, Unpin.self, Jobs.self,
         ]),
-      CommandGroup(name: "Node", subcommands: [Drain.self, Undrain.self, Serve.self]),
+      CommandGroup(
+        name: "Node", subcommands: [Drain.self, Undrain.self, Serve.self, FailoverCommand.self]),
       CommandGroup(name: "Configuration", subcommands: [Config.self, Key.self, TLS.self]),
     ])
 }

@@ -13,6 +13,8 @@ public enum AdminAction: String, CaseIterable, Hashable, Sendable {
   case serveOff = "serve-off"
   /// Reverses `serveOff`.
   case serveOn = "serve-on"
+  /// Asks the leading MDS to hand over to a standby. Any MDS of the cluster accepts it.
+  case failover
 }
 
 /// The result of an action.

@@ -40,7 +40,42 @@ public struct StatusDocument: Codable, Hashable, Sendable {
     }
   }
 
-  /// The node's role: `mds` or `peer`.
+  /// The election, as one MDS sees it.
+  public struct Failover: Codable, Hashable, Sendable {
+    /// The value of `failover.cluster`.
+    public var cluster: String
+    /// The name of this MDS: `locality.node`, or else its host name.
+    public var name: String
+    /// `leader` while this MDS serves, otherwise `standby`.
+    public var role: String
+    /// The leader's name; nil if there is none or etcd is unreachable.
+    public var leader: String?
+    /// Identifies the leader's daemon until it is restarted. Unlike the name, it is unique.
+    public var leaderId: String?
+    /// Whether the leader has loaded its state and serves clients.
+    public var isServing: Bool
+    /// The number of the latest term, which rises with each election; 0 if unknown.
+    public var epoch: UInt64
+    /// The names of the standbys that can take over.
+    public var standbys: [String]
+
+    /// Creates the failover part of a status.
+    public init(
+      cluster: String, name: String, role: String, leader: String?, leaderId: String?,
+      isServing: Bool, epoch: UInt64, standbys: [String]
+    ) {
+      self.cluster = cluster
+      self.name = name
+      self.role = role
+      self.leader = leader
+      self.leaderId = leaderId
+      self.isServing = isServing
+      self.epoch = epoch
+      self.standbys = standbys
+    }
+  }
+
+  /// The node's role: `mds`, `standby` or `peer`.
   public var role: String
   /// The program's version.
   public var version: String
@@ -61,6 +96,8 @@ public struct StatusDocument: Codable, Hashable, Sendable {
   public var detail: JSONValue
   /// The current problems. The MDS also lists those that its peers reported.
   public var problems: [Problem] = []
+  /// The state of the election; nil unless the node is an MDS with a `failover` section.
+  public var failover: Failover?
 
   /// Creates a status document.
   public init(

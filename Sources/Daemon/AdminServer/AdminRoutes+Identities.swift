@@ -16,12 +16,12 @@ public protocol IdentitySource: Sendable {
 extension AdminRoutes {
   func addIdentities(to router: Router<AdminContext>) {
     router.get("v1/identities") { _, _ -> Response in
-      guard let identities = source.identities else { return Self.noCluster }
+      guard let identities = source.identities else { return noCluster }
       return AdminResponses.json { try JSONText.encoded(identities.list(), isPretty: true) }
     }
     for action in IdentityAction.allCases {
       router.post("v1/identities/{node}/\(action.rawValue)") { _, context -> Response in
-        guard let identities = source.identities else { return Self.noCluster }
+        guard let identities = source.identities else { return noCluster }
         let node = context.parameters.get("node") ?? ""
         switch await identities.perform(action, on: node, by: context.caller) {
         case .success(let ended):

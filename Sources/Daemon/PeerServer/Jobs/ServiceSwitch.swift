@@ -54,6 +54,7 @@ final class ServiceSwitch: Sendable {
     guard mayServe else { return .refused("this peer is configured with 'serve: false'") }
     let refusal = state.withLock { state -> String? in
       switch action {
+      case .failover: return "this node is a peer; run the command on a metadata server"
       case .drain: state.isDraining = true
       case .forceDrain: (state.isDraining, state.isForced) = (true, true)
       case .undrain:

@@ -16,6 +16,13 @@ public struct StatusReport: Sendable {
       "\(document.role) \(document.nfs), up \(Quantity.duration(document.uptimeSeconds)), "
         + "version \(document.version)"
     ]
+    if let failover = document.failover {
+      let standbys = failover.standbys.isEmpty ? "none" : failover.standbys.joined(separator: ", ")
+      lines += [
+        "failover: \(failover.name) is \(failover.role) in cluster \(failover.cluster)",
+        "leader: \(failover.leader ?? "unknown"), epoch \(failover.epoch); standbys: \(standbys)",
+      ]
+    }
     if case .object(let policy)? = document.detail["policy"] {
       let values = policy.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value.plainText)" }
       lines.append("placement policy override: " + values.joined(separator: ", "))
@@ -58,6 +65,9 @@ public struct StatusReport: Sendable {
 
   /// A table with one row per peer.
   public var peers: String {
+    if document.role == "standby" {
+      return "This MDS is a standby. Query the leader, which p2pnfs status names."
+    }
     guard !document.peers.isEmpty else {
       return document.role == "mds"
         ? "No peer is registered. Start one with: p2pnfsd --config peer.yml"
