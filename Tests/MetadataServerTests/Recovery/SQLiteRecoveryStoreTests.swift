@@ -73,7 +73,7 @@ import Testing
     let key = ReclaimKey(ownerid: Array("Linux NFSv4.2 client\(number)".utf8), uid: uid)
     return ReclaimRecord(
       key: key, excludesReaders: number % 2 == 0, isRevoked: number % 5 == 0,
-      isPrivileged: number % 3 == 0)
+      isPrivileged: number % 3 == 0, admitsOpens: number % 4 == 2)
   }
 
   /// Writes all records and checkpoints them into the main database file.

@@ -9,8 +9,13 @@ import Testing
 @Suite struct GraceAfterReleaseTests {
   /// State that readers must wait for while it can be reclaimed.
   enum Exclusion: CaseIterable {
-    case writeOpen, upgradedOpen, denial, lock, writeDelegation
+    case writeOpen, upgradedOpen, denial, lock, writeDelegation, anyDelegation
+
+    var deniesOpens: Bool { [.denial, .writeDelegation, .anyDelegation].contains(self) }
   }
+
+  /// What a new client's open for reading gets.
+  enum Outcome { case delegation, openOnly, grace }
 
   private let disk = TestDisk()
   private let reclaim = OpenClaim4.previous(.OPEN_DELEGATE_NONE)
@@ -53,19 +58,26 @@ import Testing
       let open = try client.open(file, access: noDelegation | 1).stateid
       let lock = try client.lock(file, under: open, .READ_LT)
       return { _ = try client.unlock(file, lock) }
-    case .writeDelegation:
-      let opened = try client.open(file, access: OPEN4.SHARE_ACCESS_WANT_WRITE_DELEG | 3)
+    case .writeDelegation, .anyDelegation:
+      let want =
+        exclusion == .anyDelegation
+        ? OPEN4.SHARE_ACCESS_WANT_ANY_DELEG : OPEN4.SHARE_ACCESS_WANT_WRITE_DELEG
+      let opened = try client.open(file, access: want | 3)
       guard case .write(let held) = opened.delegation else { throw Nfsstat4.NFS4ERR_SERVERFAULT }
       _ = try client.close(file, opened.stateid)
       return { try client.giveBack(file, held.stateid) }
     }
   }
 
-  /// The status of a new client's open for reading after a restart.
-  private func readAfterRestart() throws -> Nfsstat4 {
+  private func readAfterRestart() throws -> Outcome {
     let (server, file) = start()
     let reader = try TestClient(server, "reader")
-    return status { try reader.open(file) }
+    do {
+      return try reader.open(file).delegationStateid == nil ? .openOnly : .delegation
+    } catch {
+      #expect(status { try reader.open(file) } == .NFS4ERR_GRACE)
+      return .grace
+    }
   }
 
   @Test("an absent client blocks readers only if it held the state", arguments: Exclusion.allCases)
@@ -79,11 +91,41 @@ import Testing
       maintain(server)
       if isReleased { try release() }
       maintain(server)
-      #expect(try test.readAfterRestart() == (isReleased ? .NFS4_OK : .NFS4ERR_GRACE))
+      let held: Outcome = exclusion.deniesOpens ? .grace : .openOnly
+      #expect(try test.readAfterRestart() == (isReleased ? .delegation : held))
     }
   }
 
-  @Test("a client that writes again blocks readers again, from the moment of its open")
+  @Test("a deny mode blocks opens, whether it precedes or follows an open for writing")
+  func denialAndWrite() throws {
+    for denials: [UInt32] in [[0, 1], [1, 0]] {
+      let test = Self()
+      let (server, _) = test.start()
+      let client = try TestClient(server)
+      for deny in denials {
+        try client.open(server.tree.add("file\(deny)", mode: 0o666), access: 3, deny: deny)
+      }
+      #expect(try test.readAfterRestart() == .grace)
+    }
+  }
+
+  @Test("a writer reclaims its open beside a new reader, but cannot add a denial, in two restarts")
+  func writerAfterReader() throws {
+    let (before, file) = start()
+    try TestClient(before).open(file, access: 3)
+    for _ in 0..<2 {
+      let (server, same) = start()
+      let reader = try TestClient(server, "reader")
+      try reader.open(same)
+      let writer = try TestClient(server)
+      let delegated = OpenClaim4.previous(.OPEN_DELEGATE_WRITE)
+      #expect(status { try writer.open(same, deny: 1, claim: reclaim) } == .NFS4ERR_RECLAIM_BAD)
+      #expect(status { try writer.open(same, access: 3, claim: delegated) } == .NFS4ERR_RECLAIM_BAD)
+      #expect(status { try writer.open(same, access: 3, claim: reclaim) } == .NFS4_OK)
+    }
+  }
+
+  @Test("a client that writes again blocks delegations again, from the moment of its open")
   func again() throws {
     let (server, file) = start()
     let client = try TestClient(server)
@@ -92,7 +134,7 @@ import Testing
     maintain(server)
     #expect(disk.records.map(\.excludesReaders) == [false])
     try client.open(server.tree.add("third", mode: 0o666), access: 3)
-    #expect(try readAfterRestart() == .NFS4ERR_GRACE)
+    #expect(try readAfterRestart() == .openOnly)
   }
 
   @Test("only a running request that is older than the previous pass keeps a client's flag")

@@ -238,16 +238,22 @@ final class SQLiteRecoveryStore: RecoveryStore {
 
   private static func record(_ row: Row) throws -> ReclaimRecord {
     guard let owner = Data.fromDatabaseValue(row[0]), let uid = Int64.fromDatabaseValue(row[1]),
-      let excludesReaders = Bool.fromDatabaseValue(row[2]),
+      let exclusion = Int64.fromDatabaseValue(row[2]),
       let isRevoked = Bool.fromDatabaseValue(row[3]),
       let isPrivileged = Bool.fromDatabaseValue(row[5]),
       let stated = Data.fromDatabaseValue(row[4]), owner.count <= NFS4.OPAQUE_LIMIT
     else { throw Corruption.digest }
     let record = ReclaimRecord(
       key: ReclaimKey(ownerid: Array(owner), uid: uid < 0 ? nil : UInt32(exactly: uid)),
-      excludesReaders: excludesReaders, isRevoked: isRevoked, isPrivileged: isPrivileged)
+      excludesReaders: exclusion != 0, isRevoked: isRevoked, isPrivileged: isPrivileged,
+      admitsOpens: exclusion == 2)
     guard digest(record) == stated else { throw Corruption.digest }
     return record
+  }
+
+  /// The column `excludesReaders`: 0 or 1, or 2 if `admitsOpens` is set as well.
+  private static func exclusion(_ record: ReclaimRecord) -> UInt8 {
+    record.excludesReaders ? (record.admitsOpens ? 2 : 1) : 0
   }
 
   private static func digest(_ record: ReclaimRecord) -> Data {
@@ -255,7 +261,7 @@ final class SQLiteRecoveryStore: RecoveryStore {
     hash.update(data: Data("p2pnfs reclaim record, 1".utf8))
     hash.update(data: record.key.ownerid)
     var rest = Int64(record.key.uid.map(Int64.init) ?? -1).littleEndianBytes
-    rest.append(record.excludesReaders ? 1 : 0)
+    rest.append(exclusion(record))
     rest.append(record.isRevoked ? 1 : 0)
     // Rows of schema version 1 count as privileged, and keep their digests.
     if !record.isPrivileged { rest.append(0) }
@@ -292,7 +298,7 @@ final class SQLiteRecoveryStore: RecoveryStore {
           case .put(let record):
             try put.execute(
               arguments: [
-                Data(record.key.ownerid), Self.column(record.key.uid), record.excludesReaders,
+                Data(record.key.ownerid), Self.column(record.key.uid), Self.exclusion(record),
                 record.isRevoked, Self.digest(record), record.isPrivileged,
               ])
           case .remove(let key):

@@ -33,9 +33,9 @@ struct MountReclaims: ReclaimRule {
 
   func admit(_ request: GracePeriod.Request, by client: ReclaimKey) throws(Nfsstat4) {
     switch request {
-    case .reclaim, .share: return
+    case .reclaim, .read, .share: return
     case .exclude: record.add(client.ownerid)
-    case .reclaimExclusion:
+    case .reclaimExclusion, .reclaimDenial:
       if record.admitReclaim(client.ownerid) { return }
       counters.lostLocks.add(1, ordering: .relaxed)
       report(client.ownerid, "the MDS may have released the lock before it was reclaimed")

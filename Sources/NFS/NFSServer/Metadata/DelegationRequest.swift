@@ -72,7 +72,8 @@ struct DelegationRequest {
     return refusal(isContended || wantsWriting, isExplained)
   }
 
-  private var wantsWriting: Bool {
+  /// Whether `granted` may return a write delegation.
+  var wantsWriting: Bool {
     switch want {
     case OPEN4.SHARE_ACCESS_WANT_WRITE_DELEG, OPEN4.SHARE_ACCESS_WANT_ANY_DELEG: isWriter
     case OPEN4.SHARE_ACCESS_WANT_NO_PREFERENCE: isWriter && isUnaskedWriter

@@ -84,18 +84,28 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     var changes = excludesReaders
     if case .create = arguments.openhow { changes = true }
     let excludes = excludesReaders || isReclaimingWrites
+    let denies = arguments.shareDeny != 0 || isReclaimingWrites
+    var mayDelegate = true
     switch arguments.claim {
+    case .previous where denies: try recovery.admit(.reclaimDenial, by: key)
     case .previous: try recovery.admit(excludes ? .reclaimExclusion : .reclaim, by: key)
     case .delegatePrev, .delegPrevFh: throw .NFS4ERR_NO_GRACE
     case .delegateCur(let claim):
       try admitOpen(arguments, under: claim.delegateStateid, context, by: key)
     case .delegCurFh(let stateid):
       try admitOpen(arguments, under: stateid, context, by: key)
-    case .null, .fh: try admitNew(changes ? .exclude : .share, by: client)
+    case .null, .fh:
+      if changes {
+        try admitNew(.exclude, by: client)
+      } else if (try? admitNew(.share, by: client)) == nil {
+        // A writer or lock holder that has yet to reclaim prevents the delegation, not the open.
+        try admitNew(.read, by: client)
+        mayDelegate = false
+      }
     }
-    let isStored = try hold(client, excludesReaders: excludes, context)
+    let isStored = try hold(client, excludesReaders: excludes, admitsOpens: !denies, context)
     guard isStored || !excludes else { throw .NFS4ERR_DELAY }
-    return isStored
+    return isStored && mayDelegate
   }
 
   /// Checks an open under a delegation that the client held before the grace period or reclaimed in
@@ -142,7 +152,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     let (client, isWriting) = (
       try requestingClient(context.clientid), claimed == .OPEN_DELEGATE_WRITE
     )
-    try recovery.admit(isWriting ? .reclaimExclusion : .reclaim, by: client.key)
+    try recovery.admit(isWriting ? .reclaimDenial : .reclaim, by: client.key)
     guard object.type == .NF4REG else { throw .NFS4ERR_RECLAIM_BAD }
     guard hold(client, excludesReaders: isWriting) else { throw .NFS4ERR_DELAY }
     let version = try fileSystem.version(of: try serverState.anyOpenFile(of: object, context))
@@ -202,7 +212,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
 
   /// Checks that a READ with a special stateid, which no open protects, may be served.
   /// - Throws: NFS4ERR_GRACE while a client may reclaim conflicting state (RFC 8881 §8.4.2.1).
-  func admitUnopenedRead() throws(Nfsstat4) { try recovery.admit(.share, by: nil) }
+  func admitUnopenedRead() throws(Nfsstat4) { try recovery.admit(.read, by: nil) }
 
   /// Checks that a data server may serve readers, and writes its recovery record.
   /// - Throws: NFS4ERR_GRACE; NFS4ERR_PNFS_NO_LAYOUT if the record cannot be stored. Without it,
@@ -217,20 +227,25 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   /// Records that a client holds state. Waits for storage only if the context may block.
   /// - Returns: false if the record cannot be stored.
   private func hold(
-    _ client: RequestingClient, excludesReaders: Bool, _ context: Context
+    _ client: RequestingClient, excludesReaders: Bool, admitsOpens: Bool = false, _ context: Context
   ) throws(Nfsstat4) -> Bool {
     if recovery.isHeld(
-      client.key, excludesReaders: excludesReaders, isPrivileged: client.isPrivileged)
+      client.key, excludesReaders: excludesReaders, admitsOpens: admitsOpens,
+      isPrivileged: client.isPrivileged)
     {
       return true
     }
     guard context.mayBlock else { throw .wouldBlock }
-    return hold(client, excludesReaders: excludesReaders)
+    return hold(client, excludesReaders: excludesReaders, admitsOpens: admitsOpens)
   }
 
   /// See `Recovery.hold`.
-  private func hold(_ client: RequestingClient, excludesReaders: Bool) -> Bool {
-    recovery.hold(client.key, excludesReaders: excludesReaders, isPrivileged: client.isPrivileged)
+  private func hold(
+    _ client: RequestingClient, excludesReaders: Bool, admitsOpens: Bool = false
+  ) -> Bool {
+    recovery.hold(
+      client.key, excludesReaders: excludesReaders, admitsOpens: admitsOpens,
+      isPrivileged: client.isPrivileged)
   }
 
   /// Checks that a byte-range lock may be granted or reclaimed, and writes the client's recovery
@@ -244,15 +259,14 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     } else {
       try admitNew(.exclude, by: client)
     }
-    guard hold(client, excludesReaders: true) else { throw .NFS4ERR_DELAY }
+    guard hold(client, excludesReaders: true, admitsOpens: true) else { throw .NFS4ERR_DELAY }
   }
 
   /// Checks that LOCKT can give a reliable result.
   /// - Throws: NFS4ERR_GRACE while locks may be reclaimed.
   func admitLockTest() throws(Nfsstat4) { try recovery.admit(.exclude, by: nil) }
 
-  /// Checks that a delegation may be granted without an OPEN, and writes the client's recovery
-  /// record.
+  /// Checks that a delegation may be granted, and writes the client's recovery record.
   /// - Returns: false if the record cannot be stored.
   /// - Throws: NFS4ERR_GRACE.
   func admitDelegation(isWriting: Bool, _ context: Context) throws(Nfsstat4) -> Bool {

@@ -390,8 +390,16 @@ extension MetadataOperations {
     let file = found.object.handle.detached()
     let clientid = context.clientid
     let isWriter = request.access & OPEN4.SHARE_ACCESS_WRITE != 0
-    let isUnaskedWriter = isWriter && exportPolicy.delegatesWriting(found.object)
-    return try withState { state throws(Nfsstat4) -> OpenGrant in
+    var preference = DelegationRequest(arguments.shareAccess, isRequired: false)
+    // No write delegation for a file with aliases: their users would not see the cached writes.
+    preference.isWriter = isWriter && others.isEmpty
+    preference.isUnaskedWriter = isWriter && exportPolicy.delegatesWriting(found.object)
+    preference.mayHave = mayDelegate
+    // After a restart, readers must wait for the holder of a write delegation.
+    if mayDelegate, preference.wantsWriting {
+      preference.mayHave = try admission.admitDelegation(isWriting: true, context)
+    }
+    return try withState { [preference] state throws(Nfsstat4) -> OpenGrant in
       state.index.clients.add(clientid, from: context.caller.address)
       // A write without an open was admitted earlier and is in progress, so a deny mode must wait.
       if request.deny != 0,
@@ -409,11 +417,8 @@ extension MetadataOperations {
           file, owner: owner, access: request.access, deny: request.deny, openFile: opened.file,
           covers: opened.covers, opener: context.caller.principal, capacity: request.capacity)
       }
-      var wanted = DelegationRequest(arguments.shareAccess, isRequired: false)
-      wanted.mayHave = mayDelegate && !others.contains(where: state.index.files.isClosedToReaders)
-      // No write delegation for a file with aliases: their users would not see the cached writes.
-      wanted.isWriter = isWriter && others.isEmpty
-      wanted.isUnaskedWriter = isUnaskedWriter
+      var wanted = preference
+      if others.contains(where: state.index.files.isClosedToReaders) { wanted.mayHave = false }
       let stateid: Stateid4
       let delegation: OpenDelegation4
       var isOpen = true

@@ -16,7 +16,11 @@ public struct GracePeriod: Sendable {
     case reclaim
     /// A reclaim of state that excludes readers: a byte-range lock or an open for writing.
     case reclaimExclusion
-    /// New shared state: an open for reading without a deny mode, or a read delegation.
+    /// A reclaim of state that conflicts even with `read`: a deny mode or a write delegation.
+    case reclaimDenial
+    /// A new open for reading without a deny mode, or a READ without an open.
+    case read
+    /// New state that promises that a file has no writer: a read delegation, a layout or a grant.
     case share
     /// A new request that excludes readers or changes data: an open for writing or with a deny
     /// mode, a lock, or a modification.
@@ -42,6 +46,8 @@ public struct GracePeriod: Sendable {
   private(set) var privilegedNames: Set<[UInt8]>
   /// The number of pending clients that may hold state that excludes readers.
   private var excluders = 0
+  /// The number of pending clients that may hold a deny mode or a write delegation.
+  private var deniers = 0
   /// Whether the grace period runs its full length even if all known clients finish.
   private let isWhole: Bool
   /// The number of clients that have finished reclaiming.
@@ -56,6 +62,7 @@ public struct GracePeriod: Sendable {
     names = Set(pending.keys.lazy.filter { $0 != .cutOff }.map(\.ownerid))
     privilegedNames = names.intersection(records.filter(\.isPrivileged).map(\.key.ownerid))
     excluders = pending.values.count(where: \.mayExclude)
+    deniers = pending.values.count(where: \.mayDeny)
     isWhole = isLost
     isOver = pending.isEmpty && !isLost
     end = now + length
@@ -91,9 +98,12 @@ public struct GracePeriod: Sendable {
     switch request {
     case .reclaim:
       guard let key, pending[key]?.isRevoked == false else { throw .NFS4ERR_NO_GRACE }
-    case .reclaimExclusion:
+    case .reclaimExclusion, .reclaimDenial:
       guard let key, let record = pending[key], !record.isRevoked else { throw .NFS4ERR_NO_GRACE }
-      guard record.excludesReaders else { throw .NFS4ERR_RECLAIM_BAD }
+      let isRecorded = request == .reclaimDenial ? record.deniesOpens : record.excludesReaders
+      guard isRecorded else { throw .NFS4ERR_RECLAIM_BAD }
+    case .read:
+      guard isOver || deniers == 0 else { throw .NFS4ERR_GRACE }
     case .share:
       guard isOver || excluders == 0 else { throw .NFS4ERR_GRACE }
     case .exclude:
@@ -125,6 +135,10 @@ public struct GracePeriod: Sendable {
     if remove(key) != nil { endIfAllCame() }
   }
 
+  /// Makes the grace period run its full length, because a pending client was dropped without its
+  /// knowledge and may still rely on a lease from before the restart.
+  mutating func awaitCutOff() { pending[.cutOff] = ReclaimRecord(key: .cutOff, isRevoked: true) }
+
   /// Ends the grace period if its time is up.
   /// - Returns: the clients that did not finish. They may not reclaim after a later restart either,
   ///   because others can now acquire their state (RFC 8881 §8.4.3, second edge condition).
@@ -135,6 +149,7 @@ public struct GracePeriod: Sendable {
       names = []
       privilegedNames = []
       excluders = 0
+      deniers = 0
       isOver = true
     }
     return Array(pending.keys)
@@ -145,6 +160,7 @@ public struct GracePeriod: Sendable {
     names.remove(key.ownerid)
     if record.isPrivileged { privilegedNames.remove(key.ownerid) }
     if record.mayExclude { excluders -= 1 }
+    if record.mayDeny { deniers -= 1 }
     return record
   }
 
@@ -156,4 +172,6 @@ public struct GracePeriod: Sendable {
 extension ReclaimRecord {
   /// Whether the client may reclaim state that excludes readers.
   fileprivate var mayExclude: Bool { excludesReaders && !isRevoked }
+  /// Whether the client may reclaim a deny mode or a write delegation.
+  fileprivate var mayDeny: Bool { deniesOpens && !isRevoked }
 }

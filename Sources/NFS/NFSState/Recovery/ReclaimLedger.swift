@@ -85,23 +85,29 @@ public struct ReclaimLedger: Sendable {
   ) throws(Nfsstat4) {
     advance(now: now)
     try grace.admit(request, by: key)
-    if request == .reclaim || request == .reclaimExclusion { grace.noteReclaim(now: now) }
+    if request == .reclaim || request == .reclaimExclusion || request == .reclaimDenial {
+      grace.noteReclaim(now: now)
+    }
   }
 
   /// Records that the client is about to be granted state.
   /// - Returns: the number of the change that must be stored first, along with all earlier ones.
   public mutating func hold(
-    _ key: ReclaimKey, excludesReaders: Bool, isPrivileged: Bool = true
+    _ key: ReclaimKey, excludesReaders: Bool, admitsOpens: Bool = false, isPrivileged: Bool = true
   ) -> UInt64 {
     let index = records.index(forKey: key)
     if let index, records.values[index].record.excludesReaders || !excludesReaders,
+      records.values[index].record.deniesOpens || !excludesReaders || admitsOpens,
       records.values[index].record.isPrivileged == isPrivileged
     {
       records.values[index].isAsking = true
       if excludesReaders { records.values[index].isAskingToExclude = true }
     } else {
       var record = index.map { records.values[$0].record } ?? ReclaimRecord(key: key)
-      if excludesReaders { record.excludesReaders = true }
+      if excludesReaders {
+        record.admitsOpens = admitsOpens && !record.deniesOpens
+        record.excludesReaders = true
+      }
       record.isPrivileged = isPrivileged
       put(record)
     }
@@ -118,6 +124,7 @@ public struct ReclaimLedger: Sendable {
   /// - Parameter until: the time by which the client is certain to know; nil if it already does.
   public mutating func gone(_ key: ReclaimKey, knows until: Duration? = nil) {
     if let until { cutOff(until: until) }
+    if until != nil, grace.isWaiting(for: key) { grace.awaitCutOff() }
     grace.withdraw(key)
     returning.remove(key)
     remove(key)
@@ -207,6 +214,7 @@ public struct ReclaimLedger: Sendable {
     for key in keys where isQuietExcluder(key) {
       guard var record = records[key]?.record else { continue }
       record.excludesReaders = false
+      record.admitsOpens = false
       records[key]?.record = record
       // The stored record already permits everything that the new one does, so the client need not
       // wait for the write.

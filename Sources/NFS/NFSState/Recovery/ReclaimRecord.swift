@@ -18,16 +18,23 @@ public struct ReclaimRecord: Hashable, Sendable {
   public var isRevoked: Bool
   /// A privileged caller created the client ID: see `SessionTable.isProtected`.
   public var isPrivileged: Bool
+  /// Narrows `excludesReaders`: the client has no deny mode and no write delegation, so others may
+  /// open its files for reading, although they may not cache them under a delegation or layout.
+  public var admitsOpens: Bool
 
   public init(
     key: ReclaimKey, excludesReaders: Bool = false, isRevoked: Bool = false,
-    isPrivileged: Bool = true
+    isPrivileged: Bool = true, admitsOpens: Bool = false
   ) {
     self.key = key
     self.excludesReaders = excludesReaders
     self.isRevoked = isRevoked
     self.isPrivileged = isPrivileged
+    self.admitsOpens = admitsOpens
   }
+
+  /// Whether the client may hold a deny mode or a write delegation.
+  var deniesOpens: Bool { excludesReaders && !admitsOpens }
 }
 
 /// The recovery data that the previous run of the server left.

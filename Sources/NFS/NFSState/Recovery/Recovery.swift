@@ -121,18 +121,26 @@ public final class Recovery: Sendable {
   /// storage, along with the removal of clients whose state it may take over.
   /// - Returns: false if storing failed. After a restart the client could then not reclaim, and
   ///   others could reclaim conflicting state.
-  public func hold(_ client: ReclaimKey, excludesReaders: Bool, isPrivileged: Bool) -> Bool {
+  public func hold(
+    _ client: ReclaimKey, excludesReaders: Bool, admitsOpens: Bool = false, isPrivileged: Bool
+  ) -> Bool {
     let change = ledger.withLock {
-      $0.hold(client, excludesReaders: excludesReaders, isPrivileged: isPrivileged)
+      $0.hold(
+        client, excludesReaders: excludesReaders, admitsOpens: admitsOpens,
+        isPrivileged: isPrivileged)
     }
     return makeStored(change)
   }
 
   /// Like `hold`, but does not wait for storage.
   /// - Returns: false if the record is not stored yet. Call `hold` then.
-  public func isHeld(_ client: ReclaimKey, excludesReaders: Bool, isPrivileged: Bool) -> Bool {
+  public func isHeld(
+    _ client: ReclaimKey, excludesReaders: Bool, admitsOpens: Bool = false, isPrivileged: Bool
+  ) -> Bool {
     ledger.withLock { ledger in
-      let change = ledger.hold(client, excludesReaders: excludesReaders, isPrivileged: isPrivileged)
+      let change = ledger.hold(
+        client, excludesReaders: excludesReaders, admitsOpens: admitsOpens,
+        isPrivileged: isPrivileged)
       return ledger.isStored(change)
     }
   }
