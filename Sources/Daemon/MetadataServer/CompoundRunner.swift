@@ -7,6 +7,7 @@ import ONCRPC
 import PosixVFS
 import RPC
 import Support
+import Synchronization
 import VFS
 
 /// Decides on which thread each part of a COMPOUND runs, and sends the reply.
@@ -18,6 +19,9 @@ final class CompoundRunner: Sendable {
   let counters = CompoundCounters()
   let peerSessions = PeerSessionRetries()
   private let waiting = DelayedRequests<Job>()
+  /// The number of clients' COMPOUNDs that have left their event loop and have no reply yet.
+  private let jobCount = Atomic<Int>(0)
+  private let isDraining = Atomic<Bool>(false)
   private let sessions: SessionService
   private let operations: MetadataOperations<PosixTree>
   private let threads: ExportThreads
@@ -51,6 +55,20 @@ final class CompoundRunner: Sendable {
   /// The number of COMPOUNDs that wait for a recall.
   var waitingCount: Int { waiting.count }
 
+  /// Delays clients' new requests that may block, which includes all changes, and waits up to
+  /// a second for the running ones. The next leader has no reply cache, so it would repeat a RENAME
+  /// or REMOVE whose reply was lost.
+  func drain() async {
+    isDraining.store(true, ordering: .sequentiallyConsistent)
+    let deadline = clock.now + .seconds(1)
+    while jobCount.load(ordering: .sequentiallyConsistent) > 0, clock.now < deadline {
+      try? await Task.sleep(for: .milliseconds(2))
+    }
+    // The last replies are still queued on their event loops.
+    let loops = Dictionary(grouping: connections.all.map(\.eventLoop)) { ObjectIdentifier($0) }
+    for loop in loops.values.compactMap(\.first) { _ = try? await loop.submit { true }.get() }
+  }
+
   /// Runs a COMPOUND and sends its reply. Call it on the event loop of the connection.
   func start(_ call: RPCCall, _ caller: Caller, on connection: RPCConnection) {
     guard SessionService.isOutsideSession(call.arguments) else {
@@ -81,10 +99,14 @@ final class CompoundRunner: Sendable {
       if operations.advanceInline(&work, readsLarge: connection.isWithinTurn) {
         return finish(&work, call.xid, connection)
       }
-      submit(
-        Job(
-          work: work, xid: call.xid, connection: connection,
-          deadline: NIODeadline.now() + DelayedRequests<Job>.timeout))
+      var job = Job(
+        work: work, xid: call.xid, connection: connection,
+        deadline: NIODeadline.now() + DelayedRequests<Job>.timeout)
+      guard connection.identity.member == nil else { return submit(job) }
+      jobCount.add(1, ordering: .sequentiallyConsistent)
+      guard isDraining.load(ordering: .sequentiallyConsistent) else { return submit(job) }
+      operations.delay(&job.work)
+      finish(&job)
     }
   }
 
@@ -112,7 +134,7 @@ final class CompoundRunner: Sendable {
       // Reply with NFS4ERR_DELAY, even during shutdown. That frees the client's slot for other
       // exports and tells it that the COMPOUND is incomplete.
       operations.delay(&job.work)
-      return finish(&job.work, job.xid, job.connection)
+      return finish(&job)
     }
     let mayWait = NIODeadline.now() < job.deadline
     let file = operations.advance(&job.work, mayWait: mayWait, on: queue)
@@ -123,7 +145,7 @@ final class CompoundRunner: Sendable {
       if ticket == nil { _ = operations.advance(&job.work, mayWait: false, on: queue) }
     }
     guard let file, let ticket else {
-      return job.work.isDone ? finish(&job.work, job.xid, job.connection) : submit(job)
+      return job.work.isDone ? finish(&job) : submit(job)
     }
     loop.scheduleTask(deadline: job.deadline) {
       if let job = self.waiting.leave(ticket) { self.submit(job) }
@@ -132,6 +154,12 @@ final class CompoundRunner: Sendable {
     if operations.isClear(file, for: job.work.clientid), let job = waiting.leave(ticket) {
       submit(job)
     }
+  }
+
+  private func finish(_ job: inout Job) {
+    finish(&job.work, job.xid, job.connection)
+    guard job.connection.identity.member == nil else { return }
+    jobCount.subtract(1, ordering: .sequentiallyConsistent)
   }
 
   private func finish(

@@ -78,6 +78,12 @@ public final class RPCListener: Sendable {
     return RPCListener(channel: channel)
   }
 
+  /// Lets other sockets of this user bind the listening port, if they set SO_REUSEPORT.
+  public func sharePort() async throws {
+    let option = NIOBSDSocket.Option(rawValue: SO_REUSEPORT)
+    try await channel.setOption(.socketOption(option), value: 1).get()
+  }
+
   /// Stops listening. Existing connections stay open.
   public func close() async { try? await channel.close() }
 
