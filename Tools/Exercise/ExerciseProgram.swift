@@ -15,7 +15,8 @@ struct ExerciseProgram: ParsableCommand {
 
       'list' prints the contents of a directory, so that you can compare what several machines see.
       """,
-    subcommands: [Run.self, List.self, Versions.self, Pulse.self], defaultSubcommand: Run.self)
+    subcommands: [Run.self, List.self, Versions.self, Pulse.self, Workload.self],
+    defaultSubcommand: Run.self)
 
   struct Run: ParsableCommand {
     static let configuration = CommandConfiguration(

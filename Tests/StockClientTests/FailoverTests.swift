@@ -1,0 +1,22 @@
+import Lab
+import Testing
+
+/// Three etcd members, two MDS hosts with keepalived, two peers and three stock clients.
+/// `Tools/bench faults` repeats the same faults at random moments and measures the waits.
+@Suite("MDS failover under load", .timeLimit(.minutes(10)))
+struct FailoverTests {
+  @Test("no fault loses a write or a lock, serves stale data or fails an application")
+  func everyFault() async throws {
+    try await Network.temporary { network in
+      let site = try await FailoverSite(on: network)
+      for fault in FailoverFault.allCases {
+        // The variant lets the active clients reclaim before the second failure.
+        let round = try await site.inject(fault, variant: 0.3)
+        let violations = site.history.violations().prefix(10)
+        try #require(violations.isEmpty, "\(round)")
+      }
+      let violations = try await site.finish().prefix(10)
+      #expect(violations.isEmpty)
+    }
+  }
+}

@@ -1,0 +1,267 @@
+import Foundation
+import Glibc
+
+/// A cluster with MDS failover under load, into which faults are injected one at a time.
+///
+/// ```
+///  etcd1  etcd2  etcd3     mds1         mds2        node1     node2     node3
+///    │      │      │    keepalived   keepalived     peer      peer      idle client
+///    │      │      │        │            │          client    client    recorder
+///    └──────┴──────┴────────┴────────────┴────────────┴─────────┴─────────┘
+/// ```
+///
+/// Every operation of the clients' applications goes into a ``FailoverHistory``. Both MDS hosts
+/// export the same local directory, so a failed host does not lose its page cache.
+public final class FailoverSite {
+  private typealias Leader = FailoverServers.Leader
+
+  private static let peerCount = 2
+  /// How long any step may take before the site counts as stuck. It is not a latency target.
+  private static let timeoutSeconds = 90.0
+
+  private let directory: String
+  private let etcdNodes: [Node]
+  private let etcd: EtcdCluster
+  private let etcdLeaseSeconds: Int
+  private let recorder: HistoryRecorder
+  private let servers: FailoverServers
+  private var clients: FailoverClients
+  private var peers: [Daemon] = []
+
+  /// Starts all machines, and returns when the applications are running.
+  /// - Parameters:
+  ///   - network: an empty network. Closing it stops the site.
+  ///   - leaseSeconds: the NFS lease.
+  ///   - etcdLeaseSeconds: the leader's lease in etcd.
+  /// - Throws: ``LabError`` if a machine does not start.
+  public init(on network: Network, leaseSeconds: Int = 20, etcdLeaseSeconds: Int = 5) async throws {
+    directory = network.directory
+    self.etcdLeaseSeconds = etcdLeaseSeconds
+    let root = network.directory + "/export"
+    try FailoverClients.makeFiles(in: root)
+    // The MDS grants no layouts for a file that has just changed.
+    let settled = ContinuousClock.now + .seconds(3)
+    let hosts = try await Self.nodes("mds", 2, on: network)
+    let service = try network.reserveAddress()
+    let nodes = try await Self.nodes("node", FailoverClients.count, on: network)
+    let addresses = try nodes.map { _ in try network.reserveAddress() }
+    async let booted = FailoverClients(on: nodes, at: addresses)
+    etcdNodes = try await Self.nodes("etcd", 3, on: network)
+    etcd = try await EtcdCluster.start(on: etcdNodes)
+    let failover = etcd.failoverSection(leaseSeconds: etcdLeaseSeconds)
+    let key = try network.makeKey()
+    let localities = zip(nodes, addresses).flatMap { node, address in
+      [node.address, address].map { "{cidr: \($0)/32, zone: one, node: \(node.name)}" }
+    }
+    let export = "path: \(root), clients: [0.0.0.0/0], squash: none"
+    let configuration = """
+      role: mds
+      advertise: \(service)
+      exports:
+        - {\(export), pseudo: /export, access: rw}
+        - {\(export), pseudo: /env, serve: {metadata: true}}
+      lease_seconds: \(leaseSeconds)
+      localities: [\(localities.joined(separator: ", "))]
+      gossip: {key_file: \(key)}
+      \(failover)
+      """
+    recorder = try await HistoryRecorder(on: nodes[2])
+    servers = try await FailoverServers(
+      on: hosts, serviceAddress: service, configuration: configuration, recorder: recorder)
+    clients = try await booted
+    for node in nodes.prefix(Self.peerCount) {
+      let peer = try await Self.startPeer(on: node, of: hosts, key: key)
+      peers.append(peer)
+    }
+    try await settle()
+    try await Task.sleep(until: settled)
+    let count = try await clients.start(server: service, recorder: recorder, at: nodes[2].address)
+    try await wait("all applications are running") { _ in
+      Set(recorder.history.operations.filter { $0.kind != .lead }.map(\.worker)).count == count
+    }
+    try await waitForProgress()
+  }
+
+  deinit {
+    try? recorder.save(to: directory + "/history.txt")
+    recorder.stop()
+    etcd.stop()
+  }
+
+  private static func nodes(_ name: String, _ count: Int, on network: Network) async throws
+    -> [Node]
+  {
+    var nodes: [Node] = []
+    for number in 1...count { nodes.append(try await network.node("\(name)\(number)")) }
+    return nodes
+  }
+
+  private static func startPeer(on node: Node, of hosts: [Node], key: String) async throws -> Daemon
+  {
+    let cache = "\(node.network.directory)/cache-\(node.name)"
+    try FileManager.default.createDirectory(atPath: cache, withIntermediateDirectories: true)
+    return try await Daemon.start(
+      "peer-\(node.name)", on: node,
+      configuration: """
+        role: peer
+        mds: ["\(hosts[0].address):2049", "\(hosts[1].address):2049"]
+        listen: \(node.address):2049
+        cache: {path: \(cache), bytes: 1GiB, memory_bytes: 64MiB, free_space_floor: 64MiB}
+        gossip: {listen: "\(node.address):7946", key_file: \(key)}
+        """)
+  }
+
+  /// The operations so far.
+  public var history: FailoverHistory { recorder.history }
+
+  /// Stops the applications, and checks the history and the exported files.
+  /// - Returns: a description of each violation.
+  /// - Throws: ``LabError`` if an application does not stop.
+  public func finish() async throws -> [String] {
+    try await clients.stop()
+    let pages = try FailoverClients.pages(in: directory + "/export")
+    return history.violations() + history.lostWrites(in: pages)
+  }
+
+  // MARK: Faults
+
+  /// Makes the idle client renew its lease. A failover that follows is the worst case: the client
+  /// sends nothing for two thirds of a lease, and the grace period waits for it.
+  public func renewIdleLease() async throws {
+    try await clients.idle.check("busybox stat -f /mnt/nfs")
+  }
+
+  /// Injects a fault, waits until every application has made progress, and repairs the site.
+  /// - Parameters:
+  ///   - fault: what fails.
+  ///   - variant: from 0 to 1. It selects the etcd members that fail, where 0 includes etcd's
+  ///     leader, and the moment of a second failure.
+  /// - Throws: ``LabError`` with the servers' logs if the site does not recover.
+  public func inject(_ fault: FailoverFault, variant: Double = 0) async throws -> FailoverRound {
+    var old = try await settle()
+    let host = servers.nodes[old.host]
+    var members: [Node] = []
+    if fault == .etcdMember || fault == .etcdQuorum {
+      let first = try await etcd.leader() + Int(variant * 3)
+      members = (0..<(fault == .etcdMember ? 1 : 2)).map { etcdNodes[(first + $0) % 3] }
+    }
+    let began = recorder.now
+    for member in members { try await member.cut() }
+    switch fault {
+    case .handover: try await host.run([try Daemon.program("p2pnfs"), "failover"])
+    case .kill: await servers.daemons[old.host].kill()
+    case .cut: try await host.cut()
+    case .freeze: servers.freeze(old)
+    case .etcdPartition: try await isolate(host, from: etcdNodes.map(\.address))
+    case .clientPartition:
+      try await isolate(host, from: clients.guests.flatMap { [$0.address, $0.node.address] })
+    case .secondFailure: old = try await failTwice(old, after: variant * 2)
+    case .etcdMember: try await watch(seconds: Double(etcdLeaseSeconds) + 0.5)
+    case .etcdQuorum:
+      try await wait("the leader stops without a quorum") { $0.isEmpty }
+      try await watch(seconds: variant * 2)
+      for member in members { try await member.restore() }
+    }
+    var takeover: Double?
+    if fault != .etcdMember {
+      try await successor(of: old)
+      takeover = recorder.now - began
+      // A frozen leader that still exists now goes into the history after its successor.
+      _ = await servers.leaders()
+      servers.thaw()
+    }
+    try await waitForProgress()
+    try await repair(fault, on: old.host, members: members)
+    let current = try await settle()
+    guard fault != .etcdMember || current == old else {
+      throw LabError("losing one etcd member caused a failover", logTail: servers.logTails)
+    }
+    // A host that returns must not disturb the clients either.
+    try await waitForProgress()
+    let seen = history
+    return FailoverRound(
+      fault: fault, time: began, takeover: takeover,
+      cachedRead: seen.longest(.cachedRead, since: began),
+      programStart: seen.longest(.start, since: began), open: seen.longest(.open, since: began),
+      write: seen.longest(.write, .append, since: began))
+  }
+
+  private func isolate(_ host: Node, from addresses: [String]) async throws {
+    let list = "{ \(addresses.joined(separator: ", ")) }"
+    try await host.setFirewall(input: ["ip saddr \(list) drop"], output: ["ip daddr \(list) drop"])
+  }
+
+  /// Kills the leader, and then its successor, which is returned.
+  private func failTwice(_ first: Leader, after seconds: Double) async throws -> Leader {
+    // The grace period continues until this client has reclaimed its lock.
+    clients.idle.pause()
+    defer { clients.idle.resume() }
+    kill(first.pid, SIGKILL)
+    let second = try await successor(of: first)
+    try await watch(seconds: seconds)
+    guard await servers.isInGrace(second) else {
+      throw LabError("the grace period ended without a lock holder", logTail: servers.logTails)
+    }
+    await servers.daemons[second.host].kill()
+    return second
+  }
+
+  private func repair(_ fault: FailoverFault, on host: Int, members: [Node]) async throws {
+    switch fault {
+    case .handover, .freeze: break
+    case .kill, .secondFailure: try await servers.restart(host)
+    case .cut: try await servers.nodes[host].restore()
+    case .etcdPartition, .clientPartition: try await servers.nodes[host].setFirewall()
+    case .etcdMember, .etcdQuorum:
+      for member in members { try await member.restore() }
+      try await etcd.waitUntilHealthy()
+    }
+  }
+
+  // MARK: Waiting
+
+  /// Polls the servers until a condition holds for the current leaders, and returns those.
+  @discardableResult
+  private func wait(_ what: @autoclosure () -> String, until isMet: ([Leader]) async throws -> Bool)
+    async throws -> [Leader]
+  {
+    let deadline = recorder.now + Self.timeoutSeconds
+    while recorder.now < deadline {
+      try await clients.checkRunning()
+      let leaders = await servers.leaders()
+      if try await isMet(leaders) { return leaders }
+      try await Task.sleep(for: .milliseconds(100))
+    }
+    let (violations, guests) = (Array(history.violations().prefix(10)), await clients.diagnostics())
+    throw LabError(
+      (["timed out: \(what())"] + violations).joined(separator: "\n"),
+      logTail: servers.logTails + guests)
+  }
+
+  private func watch(seconds: Double) async throws {
+    let end = recorder.now + seconds
+    try await wait("\(seconds) s pass") { _ in recorder.now >= end }
+  }
+
+  @discardableResult
+  private func successor(of old: Leader) async throws -> Leader {
+    let leaders = try await wait("a new leader serves") { $0.contains { $0 != old } }
+    return leaders.filter { $0 != old }[0]
+  }
+
+  @discardableResult
+  private func settle() async throws -> Leader {
+    let leaders = try await wait("one leader has the address, a standby and all peers") { leaders in
+      guard leaders.count == 1 else { return false }
+      return try await servers.isComplete(under: leaders[0], peerCount: Self.peerCount)
+    }
+    return leaders[0]
+  }
+
+  private func waitForProgress() async throws {
+    let since = recorder.now
+    try await wait("progress of \(history.stalled(since: since).joined(separator: ", "))") { _ in
+      history.stalled(since: since).isEmpty
+    }
+  }
+}
