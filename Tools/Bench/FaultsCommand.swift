@@ -14,39 +14,68 @@ struct FaultsCommand: AsyncParsableCommand {
       Boots sixteen stock Linux clients behind eight peers, then kills, pauses and disconnects \
       machines while the clients read. The lease time is ten seconds. With a longer lease, \
       recovery that waits for lease expiry takes longer.
+
+      The failover part runs three etcd members, two metadata servers with keepalived, two peers \
+      and three clients, with a lease of 20 seconds. It injects faults at random moments while the \
+      clients read, write and lock, and reports their longest waits. It stops with exit status 1 \
+      if a write is lost, a lock is held twice, a read is stale, an application gets an error or \
+      two servers lead at once. Ctrl-C ends it after the current round, with the results so far.
       """)
 
-  enum Part: String, CaseIterable, ExpressibleByArgument { case clients, cache }
+  enum Part: String, CaseIterable, ExpressibleByArgument { case clients, cache, failover }
 
-  @Option(help: "Run only the client stall benchmarks, or only the restart with a full cache.")
+  @Option(help: "Run only one part: client stalls, the restart with a full cache, or failover.")
   var only: Part?
 
   @Option(help: "The number of blocks in the cache of the restarted peer.")
   var blocks = 1_000_000
+
+  @Option(help: "The number of failover rounds, each with one fault.")
+  var rounds = 100
+
+  @Option(
+    name: .customLong("fault"), parsing: .upToNextOption,
+    help: "The faults of the failover rounds. By default, all are used.")
+  var faults: [FailoverFault] = []
+
+  @Option(help: "The seed for the order and moments of those faults. By default, it is random.")
+  var seed: UInt64?
 
   @Option(help: "Write the results as JSON to this file.")
   var json: String?
 
   func validate() throws {
     try check("blocks", blocks, 1024...10_000_000)
+    try check("rounds", rounds, 1...1000)
   }
 
   func run() async throws {
     let progress = ProgressLine()
-    let (only, blocks) = (only, blocks)
-    try await report("faults", json: json, progress) {
+    let (only, blocks, rounds) = (only, blocks, rounds)
+    let faults = self.faults.isEmpty ? FailoverFault.allCases : self.faults
+    let seed = self.seed ?? UInt64.random(in: 0..<1_000_000)
+    let results = try await report("faults", json: json, progress) {
       var figures: [Figure] = []
-      if only != .cache {
+      if only == nil || only == .clients {
         figures += try await Network.temporary { network in
           try await FaultsSite.start(on: network, progress).measure()
         }
       }
-      if only != .clients {
+      if only == nil || only == .cache {
         figures += try await Network.temporary { network in
           [try await FullCache.restart(on: network, blockCount: blocks, progress)]
         }
       }
+      if only == nil || only == .failover {
+        let result = try await FailoverRounds.run(rounds, of: faults, seed: seed, progress)
+        for failure in result.failures.prefix(20) { progress.note(failure) }
+        figures += result.figures
+      }
       return figures
+    }
+    if results.contains(where: { $0.key == FailoverRounds.violationsKey && $0.isReached == false })
+    {
+      throw ExitCode(1)
     }
   }
 }

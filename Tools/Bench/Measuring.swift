@@ -7,19 +7,22 @@ import Terminal
 extension AsyncParsableCommand {
   /// Runs a benchmark and prints its results or its error. Ctrl-C cancels it.
   /// - Parameter json: a file to which the results are also written.
+  /// - Returns: the results, which a benchmark may also deliver after it was cancelled.
+  @discardableResult
   func report(
     _ name: String, json: String?, _ progress: ProgressLine,
     _ measure: @escaping @Sendable () async throws -> [Figure]
-  ) async throws {
+  ) async throws -> [Figure] {
     try OutputFile.check(json)
     let work = Task(operation: measure)
     let interrupt = Interrupt { work.cancel() }
     let result = await work.result
-    if interrupt.hasFired { throw ExitCode(130) }
+    if interrupt.hasFired, case .failure = result { throw ExitCode(130) }
     do {
       let figures = try result.get()
       print(Figure.table(figures).joined(separator: "\n"))
       if let json { try JSONEncoder().encode(figures).write(to: URL(filePath: json)) }
+      return figures
     } catch {
       progress.note("\(name): \(error)")
       throw ExitCode(1)
