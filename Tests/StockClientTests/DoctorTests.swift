@@ -1,7 +1,7 @@
 import Lab
 import Testing
 
-extension StockClients {
+extension WaitingClients {
   /// `p2pnfs doctor` on a client that has neither a configuration nor the key.
   @Suite(
     "Doctor", .serialized, .timeLimit(.minutes(4)), .cluster(fileCount: 20, byteCount: 1_000_000))

@@ -3,7 +3,7 @@ import Glibc
 import Lab
 import Testing
 
-extension StockClients {
+extension WaitingClients {
   /// A client's mount of its node's peer outlives that peer.
   @Suite(
     "Restarts of a mounted peer", .serialized, .timeLimit(.minutes(4)),

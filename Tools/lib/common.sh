@@ -12,6 +12,7 @@ work_packages=(attr btrfs-progs e2fsprogs erofs-utils fio gcc genisoimage git li
   sqlite3 squashfs-tools squashfuse xfsprogs)
 script_packages=(curl openssl perl python3 python3-pip systemd)
 capture_packages=(tshark)
+failover_packages=(etcd-client etcd-server keepalived)
 browser_packages=(chromium)
 
 if [ -t 2 ]; then bold=$'\e[1m' red=$'\e[31m' green=$'\e[32m' plain=$'\e[0m'
