@@ -39,11 +39,12 @@ final class MetadataService: RPCService {
   let prober: DataServerProber
   let diagnostics: ClientDiagnostics
   let authority: NodeAuthority
+  let clientConnections: ClientConnections
   private let members: BlockCalls
   private let peers: PeerDirectory
   private let callbacks: CallbackSender
   private let threads: ExportThreads
-  private let connections: Connections
+  let connections: Connections
   private let clock: MonotonicClock
   private let hooks = Mutex(Hooks())
   let problems: ProblemTracker
@@ -124,6 +125,7 @@ final class MetadataService: RPCService {
       diagnostics: diagnostics, clock: clock, problems: problems, logger: logger)
     self.authority = authority
     self.connections = connections
+    clientConnections = ClientConnections(connections, metrics: metrics, logger: logger)
     self.threads = threads
     self.clock = clock
     self.problems = problems
@@ -315,6 +317,7 @@ extension MetadataService {
   var tableSizes: [TableSize] {
     let own: [TableSize] = [
       TableSize("connections", connections.count),
+      TableSize("inherited_connections", clientConnections.inheritedCount),
       TableSize("waiting_requests", runner.waitingCount),
       TableSize("peer_sessions", runner.peerSessions.count),
       TableSize("probed_addresses", prober.addressCount),
