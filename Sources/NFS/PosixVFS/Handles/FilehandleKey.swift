@@ -25,26 +25,30 @@ struct FilehandleKey {
     let bytes: [UInt8]
     var created = HostClock.realtimeNanoseconds
     do throws(StateStoreError) {
-      if store.isShared, try store.read(Self.document) == nil,
-        try store.read(Self.birthDocument) != nil
-      {
+      let stored = try store.read(Self.document)
+      let storedBirth = store.isShared ? try store.read(Self.birthDocument) : nil
+      if stored == nil, storedBirth != nil {
         throw StateStoreError(
           "\(Self.document) was deleted from \(store.location); restore it from a snapshot")
       }
-      let random: [UInt8] = SymmetricKey(size: .bits256).withUnsafeBytes { Array($0) }
-      bytes = try Self.read(Self.document, from: store, orStore: random)
-      isNew = bytes == random
+      bytes = stored ?? SymmetricKey(size: .bits256).withUnsafeBytes { Array($0) }
+      isNew = stored == nil
+      if isNew { try store.replace(Self.document, with: bytes) }
       // With a shared store, the file exists if the key was imported from this directory.
       file = try? Linux.status(of: Linux.open(path: path, flags: Linux.pathFlags))
       if let time = file?.mtime {
         created = time.seconds &* 1_000_000_000 &+ Int64(time.nanoseconds)
       }
-      if store.isShared {
-        let text = try Self.read(Self.birthDocument, from: store, orStore: Array("\(created)".utf8))
-        created = Int64(String(decoding: text, as: UTF8.self)) ?? 0
+      if let storedBirth {
+        created = Int64(String(decoding: storedBirth, as: UTF8.self)) ?? 0
+      } else if store.isShared {
+        try store.replace(Self.birthDocument, with: Array("\(created)".utf8))
       }
     } catch {
       throw PosixTreeError(error.description)
+    }
+    guard store.isShared || file != nil else {
+      throw PosixTreeError("\(path): its permissions cannot be read")
     }
     if !store.isShared, let file, file.mode & 0o077 != 0 {
       throw PosixTreeError("\(path): must not be accessible by group or others (chmod 600)")
@@ -56,13 +60,5 @@ struct FilehandleKey {
     secret = SymmetricKey(data: bytes)
     birth = Nfstime4(
       seconds: created / 1_000_000_000, nseconds: UInt32(clamping: created % 1_000_000_000))
-  }
-
-  private static func read(
-    _ name: String, from store: any StateStore, orStore initial: [UInt8]
-  ) throws(StateStoreError) -> [UInt8] {
-    if let stored = try store.read(name) { return stored }
-    try store.replace(name, with: initial)
-    return initial
   }
 }
