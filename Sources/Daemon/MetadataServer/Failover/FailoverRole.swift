@@ -146,13 +146,10 @@ public struct FailoverRole: Service {
 
   private func checkExports() async throws {
     try await NIOThreadPool.singleton.runIfActive {
-      try EtcdStorage.checkStandby(
-        EtcdStateStore(client: node.client, prefix: node.settings.keyPrefix),
-        stateDirectory: settings.stateDirectory)
+      let store = EtcdStateStore(client: node.client, prefix: node.settings.keyPrefix)
+      try EtcdStorage.checkStandby(store, stateDirectory: settings.stateDirectory)
       try PosixTree.checkPortability(
-        of: reloadedSettings.exports.map(ExportDefinition.init),
-        store: EtcdStateStore(client: node.client, prefix: node.settings.keyPrefix),
-        options: PosixTree.Options())
+        of: reloadedSettings.exports.map(ExportDefinition.init), store: store)
     }
     // The result expires, because the next check never returns if a mount hangs.
     node.state.withLock { $0.eligibleUntil = KillTimer.now + Self.checkInterval * 3 }
