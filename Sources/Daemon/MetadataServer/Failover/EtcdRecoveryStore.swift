@@ -103,7 +103,7 @@ final class EtcdRecoveryStore: RecoveryStore {
 
   // MARK: Format
 
-  /// The first byte of a change. The UID, the length of the owner ID and the owner ID follow.
+  /// The first byte of a journal entry. The UID and the length-prefixed `co_ownerid` follow.
   private struct Flags: OptionSet {
     let rawValue: UInt8
 
