@@ -1,3 +1,4 @@
+import NFSClient
 import NFSv4
 import NIOCore
 
@@ -133,6 +134,7 @@ extension PnfsClient {
   /// Closes a file, and returns its layout if the server requested return-on-close. Delegations and
   /// other layouts are kept.
   public func close(_ file: OpenFile) async throws {
+    let recalls = state.withLock { $0.layouts.recalledCount }
     let layout = state.withLock { state -> LayoutTable.Return? in
       guard state.delegations[file.handle] == nil,
         let layout = state.layouts.closed(file.handle)
@@ -140,6 +142,18 @@ extension PnfsClient {
       state.counters.layoutsReturned += 1
       return layout
     }
+    do {
+      try await close(file, returning: layout)
+    } catch ClientError.status(.NFS4ERR_BAD_STATEID, operation: "\(NfsOpnum4.OP_LAYOUTRETURN)")
+      where state.withLock({ $0.layouts.recalledCount != recalls })
+    {
+      // A recall crossed the return. This client answered that it had no such layout, so the server
+      // had dropped the layout, and the COMPOUND ended before CLOSE.
+      try await close(file, returning: nil)
+    }
+  }
+
+  private func close(_ file: OpenFile, returning layout: LayoutTable.Return?) async throws {
     try await mds.session.call(as: identity.user) { builder in
       builder.append(PUTFH.self, PUTFH4args(object: file.handle))
       if let layout { builder.append(LAYOUTRETURN.self, Self.layoutreturn(layout)) }
