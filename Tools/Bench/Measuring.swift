@@ -7,7 +7,7 @@ import Terminal
 extension AsyncParsableCommand {
   /// Runs a benchmark and prints its results or its error. Ctrl-C cancels it.
   /// - Parameter json: a file to which the results are also written.
-  /// - Returns: the results, which a benchmark may also deliver after it was cancelled.
+  /// - Throws: exit status 130 after Ctrl-C, even if the benchmark has delivered partial results.
   @discardableResult
   func report(
     _ name: String, json: String?, _ progress: ProgressLine,
@@ -18,14 +18,16 @@ extension AsyncParsableCommand {
     let interrupt = Interrupt { work.cancel() }
     let result = await work.result
     if interrupt.hasFired, case .failure = result { throw ExitCode(130) }
+    let figures: [Figure]
     do {
-      let figures = try result.get()
+      figures = try result.get()
       print(Figure.table(figures).joined(separator: "\n"))
       if let json { try JSONEncoder().encode(figures).write(to: URL(filePath: json)) }
-      return figures
     } catch {
       progress.note("\(name): \(error)")
       throw ExitCode(1)
     }
+    if interrupt.hasFired { throw ExitCode(130) }
+    return figures
   }
 }
