@@ -122,7 +122,7 @@ final class ServerCertificate: Sendable {
 
   private func wantedContents() -> Contents {
     let tls = live.settings.tls
-    let host = Self.hostName
+    let host = localHostName
     let names = tls.names + [started.listen.host, host, String(host.prefix { $0 != "." })]
     var addresses = names.compactMap { IPAddress($0)?.host }
     if let advertised = started.advertise { addresses.append(advertised.address.host) }
@@ -142,12 +142,5 @@ final class ServerCertificate: Sendable {
     }
     let addresses = devices.compactMap { $0.address?.hostAddress }.filter { $0.scope != .linkIPv6 }
     return Array(addresses.prefix(Self.interfaceLimit))
-  }
-
-  static var hostName: String {
-    var bytes = [CChar](repeating: 0, count: 256)
-    guard gethostname(&bytes, 255) == 0 else { return "" }
-    return String(
-      decoding: bytes.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
   }
 }

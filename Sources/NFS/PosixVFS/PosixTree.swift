@@ -30,7 +30,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     var forcesIndex = false
     var forcesChecking = false
     var bootID = MountProbe.bootID
-    var hostName = Linux.hostName
+    var hostName = localHostName
     /// The maximum number of cached objects. Each holds a descriptor.
     public var cachedObjectLimit = 4096
     /// The maximum number of unfinished directory listings that stay open.

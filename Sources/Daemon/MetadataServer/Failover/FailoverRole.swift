@@ -8,6 +8,7 @@ import NIOPosix
 import PosixVFS
 import ServiceLifecycle
 import Settings
+import Support
 import Telemetry
 
 /// What an elected MDS uses in place of its state directory and its own admin server.
@@ -57,7 +58,7 @@ public struct FailoverRole: Service {
     onBeat: @escaping @Sendable () -> Void, onReady: @escaping @Sendable (String) -> Void
   ) throws {
     node = try FailoverNode(
-      settings: failover, name: settings.locality.node ?? ServerCertificate.hostName,
+      settings: failover, name: settings.locality.node ?? localHostName,
       server: server, live: live, events: events, logger: logger)
     self.settings = settings
     self.live = live

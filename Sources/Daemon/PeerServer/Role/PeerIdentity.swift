@@ -45,7 +45,7 @@ final class PeerIdentity: Sendable {
     }
     let file = kept ?? IdentityFile(machine: machine)
     credentials.setRevoked { [excluded = file.excluded] in excluded.contains($0.id) }
-    name = site?.name ?? node ?? Self.hostName()
+    name = site?.name ?? node ?? localHostName
     member = site?.id ?? MemberID(keyDigest: file.key.digest)
     directory = cacheDirectory
     self.logger = logger
@@ -88,18 +88,11 @@ final class PeerIdentity: Sendable {
     ClientOwner4(verifier: verifier, ownerid: Array("p2pnfs peer \(name)/\(member)".utf8))
   }
 
-  static func hostName() -> String {
-    var bytes = [CChar](repeating: 0, count: 256)
-    guard gethostname(&bytes, bytes.count - 1) == 0 else { return "unknown" }
-    let text = bytes.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
-    return String(decoding: text, as: UTF8.self)
-  }
-
   /// Returns a hash of the host name and the machine ID. At least one of them differs between any
   /// two machines on a working network.
   static func machine() -> String {
     let id = (try? String(contentsOfFile: "/etc/machine-id", encoding: .utf8)) ?? ""
-    let digest = SHA256.hash(data: Array("\(hostName())\n\(id)".utf8))
+    let digest = SHA256.hash(data: Array("\(localHostName)\n\(id)".utf8))
     return MemberID(keyDigest: Array(digest)).description
   }
 }

@@ -85,14 +85,6 @@ enum Linux {
     bypassEnd.max(HostClock.uptime + seconds + 1, ordering: .relaxed)
   }
 
-  /// The name of this host.
-  static var hostName: String {
-    var name = [CChar](repeating: 0, count: 256)
-    _ = gethostname(&name, 255)
-    let bytes: [UInt8] = name.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }
-    return String(decoding: bytes, as: UTF8.self)
-  }
-
   /// Opens a single name, or a path, below a directory. Never creates.
   static func open(
     _ name: [UInt8], in directory: borrowing Descriptor, flags: Int32
