@@ -15,25 +15,26 @@ let hotPath: [SwiftSetting] = [
     .when(configuration: .release))
 ]
 
-/// Lets tests of an optimized build use `@testable import`. The scripts in Tools set the variable,
-/// except for Tools/package, so released programs are built without it.
-let testable: [SwiftSetting] =
-  Context.environment["P2PNFS_TESTABLE"] == nil
-  ? [] : [.unsafeFlags(["-enable-testing"], .when(configuration: .release))]
+/// Lets tests of an optimized build use `@testable import`, so that the released programs are the
+/// ones that were tested.
+let testable: [SwiftSetting] = [.unsafeFlags(["-enable-testing"], .when(configuration: .release))]
 
 /// Links the Swift runtime statically, so that nodes need no Swift installation. Direct calls into
-/// the runtime also save a sixth of a LOOKUP. The libraries depend on each other cyclically.
-let staticRuntime: [LinkerSetting] = [
-  .unsafeFlags(
-    ["-static-stdlib", "-Xlinker", "--start-group"]
-      + [
-        "Foundation", "FoundationInternationalization", "FoundationEssentials", "_FoundationICU",
-        "_FoundationCShims", "_FoundationCollections", "CoreFoundation", "swift_Concurrency",
-        "swiftSynchronization", "swift_StringProcessing", "swift_RegexParser", "swiftDispatch",
-        "swiftCore", "dispatch", "BlocksRuntime",
-      ].flatMap { ["-Xlinker", "-l" + $0] } + ["-Xlinker", "--end-group"],
-    .when(configuration: .release))
-]
+/// the runtime also save a sixth of a LOOKUP. A program with these settings must depend on
+/// CStaticRuntime, which defines the wrapped functions.
+let staticRuntime: [LinkerSetting] = {
+  let libraries = [
+    "Foundation", "FoundationInternationalization", "FoundationEssentials", "_FoundationICU",
+    "_FoundationCShims", "_FoundationCollections", "CoreFoundation", "swift_Concurrency",
+    "swiftSynchronization", "swift_StringProcessing", "swift_RegexParser", "swiftDispatch",
+  ]
+  let wrapped = ["hypot", "hypotf", "_ZNSt18condition_variable4waitERSt11unique_lockISt5mutexE"]
+  var options = ["--no-export-dynamic", "--build-id", "-znow"]
+  options += libraries.map { "-l\($0)" }
+  options += wrapped.map { "--wrap=\($0)" }
+  let flags = ["-static-stdlib", "-use-ld=lld"] + options.flatMap { ["-Xlinker", $0] }
+  return [.unsafeFlags(flags, .when(configuration: .release))]
+}()
 
 /// The folder that holds a library.
 enum Layer: String {
@@ -136,6 +137,9 @@ let package = Package(
       name: "CXXHash", path: "Sources/Base/CXXHash", pkgConfig: "libxxhash",
       providers: [.apt(["libxxhash-dev"])]),
     .target(name: "CLinux", path: "Sources/Base/CLinux"),
+    .target(
+      name: "CStaticRuntime", path: "Sources/Base/CStaticRuntime",
+      linkerSettings: [.linkedLibrary("m"), .linkedLibrary("stdc++")]),
     library(.base, "Support", ["CLinux", "CXXHash", nioCore], settings: hotPath),
     library(.base, "Telemetry", ["Support", logging]),
 
@@ -159,7 +163,7 @@ let package = Package(
       ]),
     library(
       .nfs, "NFSSessions",
-      ["ClusterWire", "NFSv4", "ONCRPC", "Support", "VFS", "XDR", deque, nioCore],
+      ["ClusterWire", "NFSv4", "ONCRPC", "Support", "Telemetry", "VFS", "XDR", deque, nioCore],
       settings: hotPath + testable),
     library(
       .nfs, "NFSState",
@@ -238,9 +242,8 @@ let package = Package(
     program(
       "p2pnfsd",
       [
-        "AdminServer", "CLinux", "MetadataServer", "NodeIdentity", "PeerServer", "Settings",
-        "Support",
-        "Telemetry", arguments, lifecycle, logging,
+        "AdminServer", "CLinux", "CStaticRuntime", "MetadataServer", "NodeIdentity", "PeerServer",
+        "Settings", "Support", "Telemetry", arguments, lifecycle, logging,
       ], path: "Sources/Daemon/p2pnfsd", linked: staticRuntime),
 
     library(.tools, "Terminal", ["Support"]),
@@ -259,6 +262,12 @@ let package = Package(
       [
         "CLinux", "ClusterRPC", "ClusterWire", "Etcd", "NodeIdentity", "RPC", "Settings", "Support",
         "Telemetry", logging, nioCore, nioPosix,
+      ]),
+    library(
+      .tools, "Setup",
+      [
+        "AdminAPI", "ClusterRPC", "ClusterWire", "NodeIdentity", "Settings", "Support", nioCore,
+        nioPosix,
       ]),
     library(
       .tools, "Simulation",
@@ -282,15 +291,15 @@ let package = Package(
     program(
       "p2pnfs",
       [
-        "AdminAPI", "Commands", "Doctor", "NodeIdentity", "Reports", "Settings", "Support",
-        "Telemetry", arguments,
+        "AdminAPI", "CStaticRuntime", "Commands", "Doctor", "NodeIdentity", "Reports", "Settings",
+        "Setup", "Support", "Telemetry", arguments,
       ],
       path: "Tools/p2pnfs", linked: staticRuntime),
     program(
       "p2pnfs-tune",
       [
-        "AdminAPI", "Benchmarks", "Commands", "LoadGenerator", "Membership", "Placement", "Reports",
-        "Settings", "Simulation", "Support", "Swarm", "Terminal", arguments,
+        "AdminAPI", "Benchmarks", "CStaticRuntime", "Commands", "LoadGenerator", "Membership",
+        "Placement", "Reports", "Settings", "Simulation", "Support", "Swarm", "Terminal", arguments,
       ], path: "Tools/Tune", linked: staticRuntime),
     program(
       "p2pnfs-bench",
@@ -352,7 +361,7 @@ let package = Package(
       "NFSServerTests",
       [
         "ClusterWire", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "ONCRPC",
-        "Placement", "RawNFS", "Support", "VFS", "XDR", nioCore,
+        "Placement", "RawNFS", "Support", "Telemetry", "VFS", "XDR", nioCore,
       ],
       exclude: ["Errors/README.md"]),
     tests("NFSv4Tests", ["ClusterWire", "NFSv4", "ONCRPC", "Support", "XDR", nioCore]),
@@ -383,6 +392,7 @@ let package = Package(
         nioEmbedded, nioPosix,
       ]),
     tests("SettingsTests", ["Placement", "Settings", "Support"]),
+    tests("SetupTests", ["Settings", "Setup", "Support"]),
     tests(
       "SimulationTests", ["LoadGenerator", "Placement", "Settings", "Simulation", "Support"],
       exclude: ["Scenarios"]),

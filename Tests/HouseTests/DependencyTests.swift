@@ -48,7 +48,8 @@ import Testing
     "AdminAPI": ["Placement"],
     "AdminServer": ["AdminAPI", "Placement", "Settings", "Swarm"],
     "p2pnfsd": [
-      "AdminAPI", "AdminServer", "MetadataServer", "NodeIdentity", "PeerServer", "Settings",
+      "AdminAPI", "AdminServer", "CStaticRuntime", "MetadataServer", "NodeIdentity", "PeerServer",
+      "Settings",
     ],
   ]
 

@@ -1,4 +1,5 @@
 import ArgumentParser
+import CStaticRuntime
 import Support
 
 /// The `p2pnfs-tune` program, which tunes load balancing using the same code as the daemons.
@@ -7,7 +8,7 @@ struct TuneProgram: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "p2pnfs-tune",
     abstract: "Evaluate placement and transfer settings before deploying them.",
-    version: programVersion,
+    version: versionText(glibcMinor: p2pnfs_required_glibc_minor()),
     subcommands: [
       SimulateCommand.self, ImportCommand.self, FaultsCommand.self, GossipCommand.self,
       CoherenceCommand.self,

@@ -51,8 +51,6 @@ need_swift() {
 # The build that swift_build makes. Tools/test --target changes both.
 configuration=release
 build_directory=$repository/.build
-# The scripts share one build, so all of them build for testing. Only Tools/package does not.
-P2PNFS_TESTABLE=1
 
 # swift_build OPTION...: runs `swift build` with the same flags and environment for every caller.
 #
@@ -62,7 +60,7 @@ P2PNFS_TESTABLE=1
 swift_build() {
   local name environment=()
   for name in PATH HOME CC CXX PKG_CONFIG_PATH SWIFT_DETERMINISTIC_HASHING \
-    P2PNFS_{FUZZ,TARGETS,TESTABLE} \
+    P2PNFS_{FUZZ,TARGETS} \
     {http,https,no}_proxy {HTTP,HTTPS,NO}_PROXY SSL_CERT_{FILE,DIR} GIT_SSL_CAINFO; do
     [ -z "${!name:-}" ] || environment+=("$name=${!name}")
   done
