@@ -5,7 +5,12 @@ import Testing
 struct SwiftFile: Sendable {
   /// The path relative to the repository's root.
   let path: String
-  let lines: [Substring]
+  let text: String
+
+  var lines: [Substring] { text.split(separator: "\n", omittingEmptySubsequences: false) }
+
+  /// Compares bytes, which is much faster than `String.contains`.
+  func contains(_ word: String) -> Bool { strstr(text, word) != nil }
 }
 
 /// The repository that contains these tests.
@@ -21,9 +26,7 @@ enum Repository {
         .filter { $0.hasSuffix(".swift") }
         .map { name in
           let text = try String(contentsOf: base.appendingPathComponent(name), encoding: .utf8)
-          return SwiftFile(
-            path: folder + "/" + name,
-            lines: text.split(separator: "\n", omittingEmptySubsequences: false))
+          return SwiftFile(path: folder + "/" + name, text: text)
         }
     }
   }
@@ -66,16 +69,26 @@ enum Repository {
 
   @Test("no code uses constructs that trap", arguments: ["try!", "as!", "fatalError("])
   func traps(word: String) throws {
-    let violations = Repository.violations(in: try others()) { line in
+    let files = try others().filter { $0.contains(word) }
+    let violations = Repository.violations(in: files) { line in
       let code = line.range(of: "//").map { line[..<$0.lowerBound] } ?? line
       return code.contains(word)
     }
     #expect(violations.isEmpty, "\(violations.joined(separator: "\n"))")
   }
 
+  @Test(
+    "no program uses the ICU data that CStaticRuntime leaves out",
+    arguments: ["DateFormatter", "NumberFormatter", "Locale(", "TimeZone", ".formatted("])
+  func localeData(construct: String) throws {
+    let users = try Repository.files("Sources", "Tools").filter { $0.contains(construct) }
+    #expect(users.map(\.path) == [])
+  }
+
   @Test("no file has markers for unfinished work", arguments: ["TODO", "FIXME", "XXX:"])
   func leftForLater(word: String) throws {
-    let violations = Repository.violations(in: try others()) { $0.contains(word) }
+    let files = try others().filter { $0.contains(word) }
+    let violations = Repository.violations(in: files) { $0.contains(word) }
     #expect(violations.isEmpty, "\(violations.joined(separator: "\n"))")
   }
 
@@ -83,9 +96,7 @@ enum Repository {
   /// the converted function back. Each access therefore adds stack frames to every later call.
   @Test("a lock or box holds closures only as fields of a named type")
   func closuresInLocks() throws {
-    let code = try Repository.files("Sources", "Tools").map { file in
-      (path: file.path, text: file.lines.joined(separator: "\n"))
-    }
+    let code = try Repository.files("Sources", "Tools")
     let alias = try NSRegularExpression(
       pattern: #"typealias (\w+)(?:<.*>)? =\s+(?:@Sendable|.*->)"#)
     let aliases = Set(code.flatMap { Self.matches(of: alias, in: $0.text, group: 1) })
