@@ -1,0 +1,27 @@
+# The daemon that this host runs: mds or peer.
+p2pnfs_role: peer
+
+# A .deb or .rpm file on the control machine. It is installed if the host has another version, also
+# a newer one. Leave it empty if the hosts get p2pnfs in another way, for example in their image.
+p2pnfs_package: ""
+
+# The contents of the cluster's key file. Required, unless p2pnfs_config has tls.cert_file.
+p2pnfs_key: ""
+
+# The contents of mds.yml or peer.yml; "p2pnfs config example mds" lists the keys. An MDS needs
+# exports, and a peer needs mds and cache.bytes. The role supplies the standard paths.
+p2pnfs_config: {}
+
+# Settings that are merged over p2pnfs_config, such as the locality of a host or of a rack's group.
+p2pnfs_host_config: {}
+
+# Further files for /etc/p2pnfs that only the daemon can read, such as tokens and certificates, as
+# NAME: CONTENTS. They never appear in Ansible's output.
+p2pnfs_secrets: {}
+
+# Entries for /etc/fstab, which are also mounted. Each has src (HOST:/EXPORT), path, and optionally
+# opts, and "state: absent" to unmount and remove it. A changed entry applies at the next mount.
+p2pnfs_mounts: []
+
+# The longest wait for a peer to drain, and for a daemon to serve, in seconds.
+p2pnfs_timeout_seconds: 120

@@ -1,0 +1,25 @@
+- name: Check the variables
+  ansible.builtin.assert:
+    that:
+      - p2pnfs_role in ['mds', 'peer']
+      - p2pnfs_format in ['', 'deb', 'rpm']
+      - p2pnfs_key | length > 0 or p2pnfs_settings.tls.cert_file is defined
+      - p2pnfs_key.splitlines() | reject('match', ' *([A-Za-z0-9+/]{43}= *|#.*)?$') | list == []
+      - not ('p2pnfs_mds' in group_names and 'p2pnfs_peers' in group_names)
+    fail_msg: Correct the variable in the failed assertion; see the role's defaults/main.yml.
+    quiet: true
+
+- name: Install the package
+  ansible.builtin.include_tasks: install.yml
+  when: p2pnfs_package | length > 0
+
+- name: Write the configuration
+  ansible.builtin.import_tasks: configure.yml
+
+- name: Put the configuration into effect
+  ansible.builtin.include_tasks: apply.yml
+  when: not ansible_check_mode
+
+- name: Mount the exports
+  ansible.builtin.include_tasks: mounts.yml
+  when: p2pnfs_mounts | length > 0

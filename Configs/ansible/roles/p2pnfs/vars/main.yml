@@ -1,0 +1,32 @@
+# Values that the role derives. The variables to set are in defaults/main.yml.
+p2pnfs_unit: p2pnfs-{{ p2pnfs_role }}.service
+p2pnfs_file: /etc/p2pnfs/{{ p2pnfs_role }}.yml
+p2pnfs_user: "{{ 'root' if p2pnfs_role == 'mds' else 'p2pnfs' }}"
+
+p2pnfs_base:
+  mds: {role: mds, state_dir: /var/lib/p2pnfs}
+  peer: {role: peer, cache: {path: /var/cache/p2pnfs}}
+p2pnfs_settings: >-
+  {{ p2pnfs_base[p2pnfs_role] | combine(
+       {'gossip': {'key_file': '/etc/p2pnfs/key'}} if p2pnfs_key else {},
+       p2pnfs_config, p2pnfs_host_config, recursive=true) }}
+p2pnfs_secret_files: "{{ p2pnfs_secrets | combine({'key': p2pnfs_key} if p2pnfs_key else {}) }}"
+p2pnfs_data_directory: >-
+  {{ p2pnfs_settings.state_dir if p2pnfs_role == 'mds' else p2pnfs_settings.cache.path }}
+
+# The state of the running daemon, or {} if none replies. tasks/status.yml refreshes it.
+p2pnfs_status: "{{ p2pnfs_reply.stdout | default('{}', true) | from_json }}"
+
+# Digests of what "p2pnfs config diff" cannot see. The host records them once they are in effect,
+# so that the next run completes one that was interrupted.
+p2pnfs_digests:
+  unit: "{{ lookup('template', 'ansible.conf.j2') | hash('sha256') }}"
+  secrets: "{{ p2pnfs_secret_files | dictsort | flatten | join(' ') | hash('sha256') }}"
+
+p2pnfs_format: "{{ p2pnfs_package.split('.') | last }}"
+p2pnfs_package_copy: /var/cache/p2pnfs-package.{{ p2pnfs_format }}
+p2pnfs_version_test:
+  deb: >-
+    test "installed $(dpkg-deb --field {{ p2pnfs_package_copy }} Version)"
+    = "$(dpkg-query --show --showformat '${db:Status-Status} ${Version}' p2pnfs)"
+  rpm: test "$(rpm --query --package {{ p2pnfs_package_copy }})" = "$(rpm --query p2pnfs)"

@@ -1,0 +1,246 @@
+"""Configs/ansible, over ssh and sudo, against hosts that run systemd.
+
+The tests of a cluster run in order, and each starts from the state that the previous one left.
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+import yaml
+from guests import Guest
+from support import REPOSITORY, Container, need_packages, run, self_signed, wait_until
+
+TOOLS = REPOSITORY / ".build-deployment/ansible"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def ansible():
+    need_packages("python3-venv", "openssh-client")
+    run(f"""
+        test -x {TOOLS}/bin/pip || /usr/bin/python3 -m venv {TOOLS}
+        {TOOLS}/bin/pip install --only-binary :all: ansible-core==2.19.4 ansible-lint==25.9.2""")
+
+
+class Site:
+    """A copy of Configs/ansible whose example inventory names the hosts of a test."""
+
+    def __init__(self, network, programs, deb, servers, peers):
+        self.network, self.servers, self.peers = network, servers, peers
+        self.hosts = servers + peers
+        self.directory = Path(tempfile.mkdtemp(dir=network.directory))
+        shutil.copytree(REPOSITORY / "Configs/ansible", self.directory, dirs_exist_ok=True)
+        (self.directory / "p2pnfs.deb").symlink_to(deb)
+        self.run(f"{programs}/p2pnfs key new --output key; ssh-keygen -t ed25519 -N '' -f id")
+        for host in self.hosts:
+            host.run("useradd --create-home deploy; mkdir -p /srv/images; systemctl start ssh")
+            host.write("/etc/sudoers.d/deploy", "deploy ALL=(ALL) NOPASSWD: ALL\n", "440")
+            host.copy(self.directory / "id.pub", "/home/deploy/.ssh/authorized_keys")
+        example = (self.directory / "inventory.yml").read_text()
+        self.inventory = yaml.safe_load(example.replace("mds.example.org", servers[0].address))
+        for group, hosts in ("p2pnfs_mds", servers), ("p2pnfs_peers", peers):
+            self.inventory[group]["hosts"] = {h.name: {"ansible_host": h.address} for h in hosts}
+        self.variables = self.inventory["all"]["vars"]
+        self.mds = self.inventory["p2pnfs_mds"]["vars"]["p2pnfs_config"]
+        self.peer = self.inventory["p2pnfs_peers"]["vars"]["p2pnfs_config"]
+        # Containers cannot mount NFS.
+        self.mounts = self.inventory["p2pnfs_peers"]["vars"].pop("p2pnfs_mounts")
+
+    def run(self, command, **options):
+        environment = {
+            "PATH": f"{TOOLS}/bin:{os.environ['PATH']}", "HOME": self.directory, "LANG": "C.UTF-8",
+            "ANSIBLE_TIMEOUT": "120",
+            "ANSIBLE_PYTHON_INTERPRETER": "/usr/bin/python3",
+            "ANSIBLE_SSH_ARGS": "-F none -oControlMaster=auto -oControlPersist=60 "
+            "-oStrictHostKeyChecking=no -oUserKnownHostsFile=/dev/null",
+        }
+        return self.network.run(command, cwd=self.directory, env=environment, **options)
+
+    def play(self, options="", fails=False, **variables):
+        """Runs the playbook and returns its output, which must not contain a key."""
+        inventory = yaml.safe_dump(self.inventory, sort_keys=False)
+        (self.directory / "inventory.yml").write_text(inventory)
+        command = f"ansible-playbook -i inventory.yml site.yml -u deploy --key-file id {options}"
+        result = self.run(
+            [*command.split(), "-v", "--diff", "-e", json.dumps(variables)],
+            check=False, timeout=1800,
+        )
+        output = result.stdout + result.stderr
+        assert (result.returncode != 0) == fails, output[-6000:]
+        for key in re.findall(r"\S{43}=", (self.directory / "key").read_text()):
+            assert key not in output
+        return output
+
+    def processes(self):
+        return [h.output("systemctl show -P MainPID p2pnfs-mds p2pnfs-peer") for h in self.hosts]
+
+
+def changed(output, task=""):
+    """Returns the hosts that the tasks with this name changed, in order."""
+    tasks = [text for text in output.split("\nTASK [") if task in text.partition("\n")[0]]
+    return re.findall(r"^changed: \[(\w+)", "\n".join(tasks), re.MULTILINE)
+
+
+def status(host):
+    return json.loads(host.output("p2pnfs status --json"))
+
+
+@pytest.fixture(scope="module")
+def site(network, programs, deb):
+    mds, *peers = [Container(network, name) for name in ("mds", "node1", "node2")]
+    site = Site(network, programs, deb, [mds], peers)
+    site.peer["cache"]["path"] = "/srv/local disk/cache"
+    assert changed(site.play("--check --limit mds,node1"))
+    assert not mds.succeeds("test -e /etc/p2pnfs")
+    site.play()
+    return site
+
+
+@pytest.fixture(scope="module")
+def newer_deb(network, deb):
+    run(f"""
+        dpkg-deb --raw-extract {deb} newer
+        sed -i '/^Version:/s/$/+next/' newer/DEBIAN/control
+        dpkg-deb -Znone --build newer newer.deb""", cwd=network.directory)
+    return str(network.directory / "newer.deb")
+
+
+def test_the_role_passes_ansible_lint(tmp_path):
+    shutil.copytree(REPOSITORY / "Configs/ansible", tmp_path / "site")
+    environment = {"PATH": f"{TOOLS}/bin:/usr/bin", "HOME": tmp_path, "LANG": "C.UTF-8"}
+    run("cd site; ansible-lint --offline --strict --profile production", cwd=tmp_path,
+        env=environment)
+
+
+def test_the_example_inventory_yields_a_working_cluster(site):
+    mds = site.servers[0]
+    wait_until(lambda: mds.output("p2pnfs peers --json").count('"serving"') == 2, "the peers")
+    mds.run("head -c 1M /dev/urandom >/srv/images/a; p2pnfs warm /images --peers node1,node2")
+
+
+def test_a_second_run_changes_nothing(site):
+    before = site.processes()
+    assert changed(site.play()) == []
+    assert site.processes() == before
+
+
+def test_an_invalid_setting_replaces_nothing_and_the_next_run_reloads_the_rest(site, programs):
+    mds, before = site.servers[0], site.processes()
+    site.run(f"{programs}/p2pnfs key rotate add --file key")
+    output = site.play(fails=True, p2pnfs_host_config={"lease_seconds": 1})
+    assert "failed to validate" in output and "node1" not in changed(output)
+    mds.run("p2pnfs config diff /etc/p2pnfs/mds.yml")
+    site.play("--limit mds")
+    wait_until(lambda: mds.succeeds("journalctl -u p2pnfs-mds --grep 'cluster keys reloaded'"))
+    assert site.processes() == before
+
+
+def test_a_changed_export_restarts_the_mds_only_if_it_becomes_writable(site):
+    mds, before = site.servers[0], site.processes()
+    write = "nsenter -m -t $(systemctl show -P MainPID p2pnfs-mds) touch /srv/images/new"
+    site.mds["exports"][0]["clients"].append("192.0.2.1")
+    assert changed(site.play("--limit mds"), "Run the service") == ["mds"]
+    assert site.processes() == before and not mds.succeeds(write)
+    site.mds["exports"][0]["clients"].append({"cidr": "192.0.2.2", "access": "rw"})
+    site.play("--limit mds")
+    mds.run(write)
+
+
+def test_a_peer_that_does_not_serve_stops_the_rollout(site):
+    before = site.processes()
+    wrong = {"p2pnfs_host_config": {"mds": "127.0.0.1:1"}, "p2pnfs_timeout_seconds": 2}
+    assert "Run p2pnfs doctor on node1" in site.play("--limit p2pnfs_peers", fails=True, **wrong)
+    assert site.processes()[2] == before[2]
+    site.play("--limit node1")
+
+
+def test_a_directory_with_other_files_is_not_given_to_the_peer(site):
+    output = site.play("--limit node1", fails=True, p2pnfs_host_config={"cache": {"path": "/srv"}})
+    assert "/srv has other uses" in output
+    assert site.peers[0].output("stat --format '%U %a' /srv") == "root 755"
+
+
+def test_a_package_that_cannot_be_installed_leaves_the_peer_serving(site):
+    (site.directory / "empty.deb").touch()
+    output = site.play("--limit p2pnfs_peers", fails=True, p2pnfs_package="empty.deb")
+    assert changed(output, "Drain the peer") == ["node1"]
+    wait_until(lambda: site.peers[0].succeeds("p2pnfs status --ready"), "the peer")
+
+
+def test_an_upgrade_drains_and_restarts_one_batch_after_another(site, newer_deb):
+    before = site.processes()
+    output = site.play(p2pnfs_package=newer_deb)
+    assert changed(output, "Install the Debian package") == ["mds", "node1", "node2"]
+    assert changed(output, "Drain the peer") == ["node1", "node2"]
+    assert all(old != new for old, new in zip(before, site.processes()))
+    for peer in site.peers:
+        peer.run("p2pnfs status --ready; dpkg-query --show p2pnfs | grep +next")
+
+
+def test_a_mount_is_made_once_and_stays_on_its_peer_during_a_restart(network, programs, deb):
+    mds, node = Container(network, "server"), Guest(network, "client")
+    site = Site(network, programs, deb, [mds], [node])
+    for host in site.hosts:
+        host.install(deb)
+    site.variables["p2pnfs_package"] = ""
+    site.mds["exports"][0]["serve"] = {"metadata": True}
+    site.inventory["p2pnfs_peers"]["vars"]["p2pnfs_mounts"] = site.mounts
+    mds.write("/srv/images/a", "contents")
+    site.mounts.append({**site.mounts[0], "path": "/mnt/old images"})
+    site.play()
+    assert node.output("cat '/mnt/old images/a'") == "contents"
+
+    site.mounts[1]["state"] = "absent"
+    site.peer["log_level"] = "info"
+    output = site.play("--limit client")
+    assert changed(output, "Drain the peer") == []
+    for task in "Run the service", "Update /etc/fstab", "Mount or unmount":
+        assert changed(output, task) == ["client"]
+    assert node.output("cat /mnt/images/a") == "contents"
+    assert f",addr={mds.address}" not in node.output("findmnt -n -o OPTIONS /mnt/images")
+    assert not node.succeeds("grep /mnt/old /etc/fstab /proc/mounts")
+    node.power_off()
+
+
+def test_a_failover_pair_is_upgraded_with_one_handover(network, programs, deb, newer_deb):
+    need_packages("etcd-server")
+    certificate, key = self_signed(network.directory, network.address)
+    etcd = f"https://{network.address}:2379"
+    network.spawn(
+        f"exec etcd --listen-client-urls {etcd} --advertise-client-urls {etcd} "
+        f"--cert-file {certificate} --key-file {key}",
+        cwd=network.directory, stderr=subprocess.DEVNULL,
+    )
+    (network.directory / "shared").mkdir()
+    shared = f"--bind={network.directory}/shared:/srv/images"
+    pair = first, second = [Container(network, name, shared) for name in ("first", "second")]
+    for host in pair:
+        # Servers can share a local file system only if they see the kernel's own boot ID.
+        host.run("umount /proc/sys/kernel/random/boot_id")
+    site = Site(network, programs, deb, pair, [])
+    site.variables["p2pnfs_secrets"] = {"etcd.crt": certificate.read_text()}
+    site.mds["failover"] = {
+        "cluster": "a", "endpoints": [etcd], "ca_file": "/etc/p2pnfs/etcd.crt", "lease_seconds": 30,
+    }
+    site.play()
+    for host in pair:
+        host.run("""
+            cd /usr/share/p2pnfs/keepalived
+            install -m 0755 p2pnfs-readyz /usr/local/sbin/
+            install -m 0644 p2pnfs-readyz.service /etc/systemd/system/
+            systemctl enable --now p2pnfs-readyz""")
+
+    def ready():
+        return [host for host in pair if host.succeeds("grep -x 0 /run/p2pnfs-not-ready")]
+
+    wait_until(lambda: ready() == [first], "p2pnfs-readyz")
+    output = site.play(p2pnfs_package=newer_deb)
+    assert changed(output, "Install the Debian package") == ["second", "first"]
+    assert changed(output, "Hand over") == ["first"]
+    wait_until(lambda: ready() == [second], "p2pnfs-readyz")
+    wait_until(lambda: status(second)["failover"]["standbys"] == ["first"], "the standby")
