@@ -18,7 +18,8 @@ final class ConnectionPool: @unchecked Sendable {
     var authority: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 
     init(_ url: String) throws(EtcdError) {
-      guard let parts = URLComponents(string: url), let host = parts.host, !host.isEmpty,
+      // `parts.host` is always nil, because it decodes IDNA and the programs have no ICU data.
+      guard let parts = URLComponents(string: url), let host = parts.encodedHost, !host.isEmpty,
         parts.scheme == "https" || parts.scheme == "http", (1...65535).contains(parts.port ?? 2379)
       else { throw EtcdError(.configuration, "the etcd endpoint \(url) is not https://HOST:PORT") }
       self.url = url
