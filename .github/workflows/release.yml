@@ -1,0 +1,89 @@
+# Builds and tests the artefacts. For a tag, it also drafts a release. See docs/releasing.md.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  build:
+    name: Build for ${{ matrix.architecture }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - architecture: amd64
+            runner: ubuntu-24.04
+            tests: Tests/Deployment
+          # The other tests need User-Mode Linux or tools that are pinned for amd64.
+          - architecture: arm64
+            runner: ubuntu-24.04-arm
+            tests: Tests/Deployment/test_package.py
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 180
+    container:
+      # A newer distribution would raise the glibc version that the programs need.
+      image: swift:6.3.1-bookworm
+      # The tests create namespaces, keep overlays in /tmp, and keep guests' memory in /dev/shm.
+      options: --privileged --init --volume /tmp --tmpfs /dev/shm:exec
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Check that the tag matches programVersion
+        if: github.ref_type == 'tag'
+        run: |
+          grep -F "programVersion = \"${GITHUB_REF_NAME#v}\"" \
+            Sources/Base/Support/ProgramVersion.swift
+      - name: Build
+        env:
+          P2PNFS_MAINTAINER: ${{ vars.P2PNFS_MAINTAINER }}
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          Tools/package
+      - name: Test
+        env:
+          TESTS: ${{ matrix.tests }}
+        run: |
+          P2PNFS_DIST=dist P2PNFS_DEB=$(echo dist/*.deb) \
+            Tools/test-deployment --binaries .build/release "$TESTS"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.architecture }}
+          path: dist
+          compression-level: 0
+          if-no-files-found: error
+
+  release:
+    name: Draft the release
+    if: github.ref_type == 'tag'
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+      - name: Merge and verify the checksums
+        run: |
+          mkdir dist
+          cp amd64/* dist
+          cp arm64/* dist
+          sort --unique {amd64,arm64}/SHA256SUMS >dist/SHA256SUMS
+          cd dist
+          sha256sum --check SHA256SUMS
+      - name: Upload
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          gh release create "$GITHUB_REF_NAME" dist/* --draft --verify-tag \
+            --title "p2pnfs ${GITHUB_REF_NAME#v}" \
+            --notes "See docs/install.md and docs/CHANGELOG.md."
