@@ -16,7 +16,6 @@ import VFS
 /// no disk. It continues on the threads of the export that the next operation uses. While it waits
 /// for a recall it occupies no thread. COMPOUNDs without SEQUENCE run on the `clients` queue.
 final class CompoundRunner: Sendable {
-  let counters = CompoundCounters()
   let peerSessions = PeerSessionRetries()
   private let waiting = DelayedRequests<Job>()
   /// The number of clients' COMPOUNDs that have left their event loop and have no reply yet.
@@ -165,7 +164,6 @@ final class CompoundRunner: Sendable {
   private func finish(
     _ work: inout MetadataOperations<PosixTree>.Work, _ xid: UInt32, _ connection: RPCConnection
   ) {
-    counters.finished(work.run.status, after: clock.now - work.began)
     operations.dropIfGone(work)
     var results = operations.close(&work)
     guard let server = work.registeredServer else {

@@ -326,7 +326,7 @@ extension MetadataService {
     let parts: [[TableSize]] = [
       sessions.withTable { $0.tableSizes }, operations.tableSizes, operations.fileSystem.tableSizes,
       origin.tableSizes, authority.tableSizes, callbacks.tableSizes, threads.tableSizes,
-      peers.gossip?.tableSizes ?? [],
+      peers.gossip?.tableSizes ?? [], sessions.traffic.tableSizes,
     ]
     return own + parts.joined()
   }

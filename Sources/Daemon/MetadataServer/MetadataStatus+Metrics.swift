@@ -1,17 +1,30 @@
 import ClusterRPC
 import PosixVFS
 import NFSServer
+import NFSSessions
 import NFSState
+import Settings
 import Support
 import Telemetry
 
 /// The Prometheus metrics of the MDS.
 extension MetadataStatus {
   func metrics() -> [MetricFamily] {
-    trafficMetrics + service.runner.counters.metrics + stateMetrics + recoveryMetrics
-      + MetricFamily.memberCalls
-      + registry.families() + service.gossipMetrics + [MetricFamily(countsOf: service.problems)]
-      + credentials.metrics
+    let parts: [[MetricFamily]] = [
+      service.sessions.metrics(role: "mds", paths: exportPaths), trafficMetrics, stateMetrics,
+      recoveryMetrics, MetricFamily.memberCalls, registry.families(), service.gossipMetrics,
+      [MetricFamily(countsOf: service.problems)], credentials.metrics,
+    ]
+    return Array(parts.joined())
+  }
+
+  func traffic() -> TrafficDocument {
+    service.sessions.traffic.document(paths: exportPaths) { IPAddress(bytes: $0)?.description }
+  }
+
+  var exportPaths: [UInt32: String] {
+    let exports = service.operations.fileSystem.registry.exports
+    return Dictionary(exports.map { ($0.id, $0.definition.pseudo) }) { first, _ in first }
   }
 
   private var trafficMetrics: [MetricFamily] {
@@ -26,10 +39,10 @@ extension MetadataStatus {
           ("clients", counters.readByteCount),
           ("peers", service.blocks.storedBytes.value),
         ]),
-      .single("reads_total", "Client READs served by the MDS.", .counter, counters.readCount),
-      .single("writes_total", "WRITE operations served.", .counter, counters.writeCount),
       .single(
-        "written_bytes_total", "Bytes of file data written by clients.", .counter,
+        "writes_total", "WRITEs and steps of server-side copies.", .counter, counters.writeCount),
+      .single(
+        "written_bytes_total", "Bytes of file data stored by WRITE and COPY.", .counter,
         counters.writtenByteCount),
       .single("file_opens_total", "Successful OPEN operations.", .counter, counters.openCount),
       .single(
@@ -45,7 +58,6 @@ extension MetadataStatus {
   }
 
   private var stateMetrics: [MetricFamily] {
-    let (clients, sessions) = service.sessions.withTable { ($0.clientCount, $0.sessionCount) }
     let state = service.operations.withState { state in
       (
         servers: Array(state.devices.servers.values), opens: state.opens.count,
@@ -57,8 +69,6 @@ extension MetadataStatus {
     }
     let away = state.servers.count { !$0.isSelectable }
     return [
-      .single("clients", "Clients with a lease, including peers.", .gauge, clients),
-      .single("sessions", "Active NFS sessions.", .gauge, sessions),
       .tables(tableSizes() + AuditLog.shared.tableSizes + credentials.tableSizes),
       .single("connections", "Open TCP connections.", .gauge, service.connectionCount),
       .single(
@@ -80,7 +90,8 @@ extension MetadataStatus {
       .single(
         "directory_waits_total", "Times that a change waited for peers that serve metadata.",
         .counter, service.operations.directories.waitCount),
-      .single("grants", "Grants held by peers.", .gauge, state.grants),
+      .single(
+        "grants_outstanding", "Grants that all peers hold from the MDS.", .gauge, state.grants),
       .single("layouts_granted_total", "Layouts granted.", .counter, state.granted),
       .single("layouts_recalled_total", "Layouts recalled.", .counter, state.recalled),
       .single(
@@ -94,9 +105,6 @@ extension MetadataStatus {
       .single(
         "descriptor_limit", "The maximum number of file descriptors.", .gauge,
         service.operations.fileSystem.cache.budget.limit),
-      .family(
-        "build_info", "Always 1, labelled with the program's version.", .gauge, "version",
-        [(programVersion, 1)]),
     ]
   }
 

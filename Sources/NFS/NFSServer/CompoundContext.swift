@@ -37,6 +37,10 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   /// Set while the current filehandle is the root of an export with `serve.metadata` that LOOKUP
   /// has found.
   var referral: Referral?
+  /// The bytes of file data that the COMPOUND has returned.
+  var readBytes = 0
+  /// The bytes of file data that the COMPOUND has stored.
+  var writtenBytes = 0
 
   /// Whether the current filehandle is in a file system that the client must use at a peer.
   var isAbsent: Bool { referral?.peer != nil }

@@ -125,6 +125,12 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     public var isDone: Bool { run.remainingOperations == 0 }
     /// When the COMPOUND arrived.
     public var began: Duration { context.began }
+
+    fileprivate mutating func updateMeter() {
+      run.meter.exportID = context.current?.exportID ?? 0
+      run.meter.readBytes = context.readBytes
+      run.meter.writtenBytes = context.writtenBytes
+    }
   }
 
   /// Prepares to run the operations that follow SEQUENCE.
@@ -139,7 +145,10 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   }
 
   /// Ends a COMPOUND: see `SessionService.close`.
-  public func close(_ work: inout Work) -> [ByteBuffer] { sessions.close(&work.run) }
+  public func close(_ work: inout Work) -> [ByteBuffer] {
+    work.updateMeter()
+    return sessions.close(&work.run)
+  }
 
   /// Runs operations for as long as they find everything in memory. Safe on event loops. Each
   /// operation has the same effects and checks as on the blocking path.
@@ -203,6 +212,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   public func run(_ run: inout CompoundRun) {
     guard var work = begin(run) else { return }
     if !advanceInline(&work) { _ = advance(&work, mayWait: false) }
+    work.updateMeter()
     run = work.run
   }
 

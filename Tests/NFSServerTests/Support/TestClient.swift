@@ -25,7 +25,7 @@ final class TestClient {
     _ server: TestServer, _ name: String = "client", verifier: Verifier4 = 1, uid: UInt32 = 1000,
     address: HostAddress = [10, 0, 0, 1], back: Bool = true, maxResponseBytes: UInt32 = 1 << 20,
     maxCachedResponseBytes: UInt32 = 4096, isThrough: Bool = true, isPrivileged: Bool = true,
-    flags: Exchgid4Flags = [], member: MemberID? = nil
+    flags: Exchgid4Flags = [], member: MemberID? = nil, maxOperations: UInt32 = 8
   ) throws {
     self.server = server
     owner = ClientOwner4(verifier: verifier, ownerid: Array(name.utf8))
@@ -35,6 +35,7 @@ final class TestClient {
     var parameters = SessionParameters.test(owner)
     parameters.exchangeFlags = flags
     if !back { parameters.sessionFlags = [] }
+    parameters.foreChannel.maxoperations = maxOperations
     parameters.foreChannel.maxresponsesize = maxResponseBytes
     parameters.foreChannel.maxresponsesizeCached = maxCachedResponseBytes
     raw = try RawSession(parameters) {

@@ -210,7 +210,9 @@ final class FailoverNode: Sendable {
 extension FailoverNode: AdminSource {
   var cluster: (any ClusterSource)? { serving?.cluster }
   var identities: (any IdentitySource)? { serving?.identities }
+  var exportPaths: [UInt32: String] { serving?.exportPaths ?? [:] }
 
+  func traffic() -> TrafficDocument { serving?.traffic() ?? TrafficDocument() }
   func health() -> Health { serving?.health() ?? .healthy }
   func problems() -> [Problem] { serving?.problems() ?? tracker.active }
   func configuration() -> [String: String] { live.valuesInUse }
@@ -230,7 +232,7 @@ extension FailoverNode: AdminSource {
     var document =
       leading
       ?? StatusDocument(
-        role: "standby", version: programVersion, nfs: configuration()["listen"] ?? "",
+        role: "standby", name: name, version: programVersion, nfs: configuration()["listen"] ?? "",
         uptimeSeconds: uptime)
     let snapshot = state.withLock { $0.snapshot }
     let standbys = snapshot.standbys.map { String(decoding: $0.value, as: UTF8.self) }
@@ -257,10 +259,7 @@ extension FailoverNode: AdminSource {
         "failover_etcd_reachable", "1 while etcd requests succeed.", .gauge, reachesEtcd ? 1 : 0),
     ]
     if let leading { return leading + own }
-    let build = MetricFamily.family(
-      "build_info", "Always 1, labelled with the program's version.", .gauge, "version",
-      [(programVersion, 1)])
-    return own + [build, MetricFamily(countsOf: tracker)]
+    return own + [MetricFamily(countsOf: tracker)]
   }
 
   func perform(_ action: AdminAction) async -> AdminOutcome {

@@ -20,13 +20,20 @@ extension DataServer {
     var byteCount = 0
   }
 
+  /// Consecutive READs of one export, which are usually a whole batch.
+  private struct ExportReads {
+    var export: UInt32 = 0
+    var readCount = 0
+    var byteCount = 0
+  }
+
   func replyInline(
     _ records: inout WholeRecords, on connection: RPCConnection, into replies: inout ByteBuffer,
     fullBytes: Int
   ) {
     // Read the clock once per batch. The lease is checked again before any reply is sent.
     let began = MonotonicClock.now()
-    var (run, totalCount) = (Run?.none, 0)
+    var (run, reads) = (Run?.none, ExportReads())
     while replies.readableBytes <= fullBytes, let record = records.first,
       let frame = ReadFrame(record), frame.read.count <= Self.inlineLimitBytes
     {
@@ -41,12 +48,25 @@ extension DataServer {
       records.removeFirst()
       run?.readCount += 1
       run?.byteCount += readBytes
-      totalCount += 1
+      if reads.export != known.grant.file.id.export {
+        count(reads, since: began, on: connection)
+        reads = ExportReads(export: known.grant.file.id.export)
+      }
+      reads.readCount += 1
+      reads.byteCount += readBytes
     }
     end(run, on: connection, unsentBytes: replies.readableBytes)
-    guard totalCount > 0 else { return }
+    count(reads, since: began, on: connection)
+  }
+
+  private func count(_ reads: ExportReads, since began: Duration, on connection: RPCConnection) {
+    guard reads.readCount > 0 else { return }
     // The replies are flushed together, so each READ has the latency of the whole batch.
-    counters.took(MonotonicClock.now() - began, from: .memory, readCount: totalCount)
+    let latency = MonotonicClock.now() - began
+    counters.took(latency, from: .memory, readCount: reads.readCount)
+    sessions.traffic.recordReads(
+      reads.readCount, bytes: reads.byteCount, latency: latency, export: reads.export,
+      from: connection.remoteHost, on: connection.id)
   }
 
   private func end(_ run: Run?, on connection: RPCConnection, unsentBytes: Int) {

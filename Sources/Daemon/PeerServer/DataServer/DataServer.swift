@@ -259,7 +259,7 @@ final class DataServer: RPCService {
     began: Duration
   ) {
     var run = run
-    var nextPlan = 0
+    var (nextPlan, readBytes) = (0, 0)
     var currentHandle: NfsFh4?
     while run.remainingOperations > 0 {
       run.step { opnum, run, encoder throws(OperationFailure) in
@@ -278,7 +278,7 @@ final class DataServer: RPCService {
               throw .NFS4ERR_PNFS_NO_LAYOUT
             }
             defer { nextPlan += 1 }
-            return try result(of: plans[nextPlan])
+            return try result(of: plans[nextPlan], addingTo: &readBytes)
           }
         case .OP_WRITE, .OP_COMMIT:
           // This status makes the Linux client send the operation to the MDS instead.
@@ -290,13 +290,18 @@ final class DataServer: RPCService {
         }
       }
     }
+    // Only a grant proves that the export in a client's filehandle exists.
+    run.meter.exportID = plans.last?.grant?.file.id.export ?? 0
+    run.meter.readBytes = readBytes
     let results = sessions.close(&run)
     connection.reply(
       xid: xid, .success, results: results, on: plans.compactMap { $0.grant?.topic })
     if !plans.isEmpty { counters.took(MonotonicClock.now() - began, plans) }
   }
 
-  private func result(of plan: ReadPlan) throws(Nfsstat4) -> READ4resok {
+  private func result(of plan: ReadPlan, addingTo readBytes: inout Int) throws(Nfsstat4)
+    -> READ4resok
+  {
     switch plan.outcome(blockBytes: reader.blockBytes, limitBytes: limits.readBytes) {
     case .refused(let status):
       counters.refused(status)
@@ -309,6 +314,7 @@ final class DataServer: RPCService {
         reader.noteRead(slice.readableBytes, of: plan.firstBlock + UInt32(index), in: file)
         total += slice.readableBytes
       }
+      readBytes += total
       counters.read(total, of: file.handle)
       return READ4resok(eof: eof, data: slices)
     }
@@ -323,7 +329,7 @@ extension DataServer {
     ]
     let parts: [[TableSize]] = [
       sessions.withTable { $0.tableSizes }, broker.tableSizes, reader.tableSizes,
-      mounts.tableSizes,
+      mounts.tableSizes, sessions.traffic.tableSizes,
     ]
     return own + parts.joined()
   }

@@ -1,4 +1,6 @@
 import ClusterRPC
+import NFSSessions
+import Settings
 import Support
 import Synchronization
 import Telemetry
@@ -6,9 +8,16 @@ import Telemetry
 /// The peer's Prometheus metrics.
 extension PeerStatus {
   func metrics() -> [MetricFamily] {
-    clientMetrics + mountMetrics + blockMetrics + stateMetrics + cacheMetrics + gossip.metrics
-      + gossip.connectionMetrics + credentials.metrics + MetricFamily.memberCalls
-      + readAheadMetrics + [MetricFamily(countsOf: problemTracker)]
+    let parts: [[MetricFamily]] = [
+      sessions.metrics(role: "peer"), clientMetrics, mountMetrics, blockMetrics, stateMetrics,
+      cacheMetrics, gossip.metrics, gossip.connectionMetrics, credentials.metrics,
+      MetricFamily.memberCalls, readAheadMetrics, [MetricFamily(countsOf: problemTracker)],
+    ]
+    return Array(parts.joined())
+  }
+
+  func traffic() -> TrafficDocument {
+    sessions.traffic.document { IPAddress(bytes: $0)?.description }
   }
 
   /// Metrics about client READs.
@@ -21,7 +30,6 @@ extension PeerStatus {
         name: "p2pnfs_read_duration_seconds",
         help: "READ latency, by the most distant source that the READ needed.", label: "source",
         counters.latencies),
-      .single("reads_total", "READs that returned data.", .counter, load(counters.readCount)),
       .family(
         "read_errors_total", "READs that failed or were redirected to the MDS, by status.",
         .counter, "status",
@@ -34,8 +42,6 @@ extension PeerStatus {
       .single(
         "read_timeouts_total", "READs that timed out waiting for a grant or for blocks.", .counter,
         load(counters.timedOut)),
-      .single(
-        "clients", "Clients with a session.", .gauge, sessions.withTable { $0.clientCount }),
     ]
   }
 
@@ -130,15 +136,12 @@ extension PeerStatus {
         "signed_grants_total", "Grants taken from layouts, without PROXY_OPEN.", .counter,
         load(counters.signedGrants)),
       .tables(tableSizes + AuditLog.shared.tableSizes),
-      .single("grants", "Grants held.", .gauge, grants.count),
+      .single("grants", "Grants that this peer holds.", .gauge, grants.count),
       .single(
         "registered", "1 while registered as a data server.", .gauge, client.isRegistered ? 1 : 0),
       .single(
         "draining", "1 while the peer is drained or switched off by an operator.", .gauge,
         client.isDraining ? 1 : 0),
-      .family(
-        "build_info", "Always 1, labelled with the program's version.", .gauge, "version",
-        [(programVersion, 1)]),
     ]
   }
 

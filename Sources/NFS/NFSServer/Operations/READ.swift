@@ -67,6 +67,7 @@ extension MetadataOperations {
     let end = read < wanted ? try fileSystem.version(of: file).size : size
     let isAtEnd = arguments.offset + UInt64(read) >= end
     encoder.setUInt32(isAtEnd ? 1 : 0, at: eofIndex)
+    context.readBytes += read
     layoutMonitor.noteRead(UInt64(read), of: object.handle, size: size, by: context.clientid)
   }
 

@@ -36,6 +36,7 @@ extension MetadataOperations {
     while try appendSegment(of: file, size: size, &segments, &encoder) {}
     encoder.setUInt32(segments.position >= size ? 1 : 0, at: eofIndex)
     encoder.setUInt32(segments.count, at: countIndex)
+    context.readBytes += Int(segments.dataBytes)
     layoutMonitor.noteRead(segments.dataBytes, of: object.handle, size: size, by: context.clientid)
   }
 

@@ -36,6 +36,7 @@ extension MetadataOperations {
       try capabilities.writing().write(file, at: arguments.offset, bytes, stability: stability)
     }
     if !isSpecial { try barrier.confirmExclusive(with: object, &context) }
+    context.writtenBytes += written.count
     counters.wrote(written.count)
     return WRITE4resok(
       count: UInt32(truncatingIfNeeded: written.count), committed: written.committed,

@@ -26,6 +26,8 @@ public struct CompoundRun: Sendable {
   public internal(set) var status = Nfsstat4.NFS4_OK
   /// Flags that `finish` adds to the result of SEQUENCE.
   public var addedStatusFlags: Seq4Status = []
+  /// The statistics of this COMPOUND. The server adds the export and the bytes of file data.
+  public var meter = CompoundMeter()
 
   /// The number of operations that have not run yet; 0 after a failure.
   public var remainingOperations: Int {
@@ -96,7 +98,10 @@ public struct CompoundRun: Sendable {
     _ perform: (NfsOpnum4, inout CompoundRun, inout XDREncoder) throws(OperationFailure) -> Void
   ) {
     guard var results = encoder.take() else { preconditionFailure("operations cannot be nested") }
+    let number: UInt32? = decoder.nextUInt32
     step(perform, &results)
+    let operation = OperationIndex(number: status == .NFS4ERR_OP_ILLEGAL ? 0 : number ?? 0)
+    meter.ended(operation, at: resultCount - 1, isLast: remainingOperations == 0)
     encoder = consume results
   }
 

@@ -22,6 +22,8 @@ public final class SessionService: Sendable {
   private let onUnprivileged: @Sendable (Caller) -> Void
   public let limits: SessionLimits
   public let identity: ServerIdentity
+  /// The statistics of the COMPOUNDs that have ended.
+  public let traffic = TrafficCounters()
 
   /// How the caller should proceed with a request.
   public enum Opening: Sendable {
@@ -78,6 +80,7 @@ public final class SessionService: Sendable {
   /// Drops clients whose lease has expired. Call it about once a second.
   public func expire() {
     let now = now()
+    traffic.expire(now: now)
     let dropped = table.withLock { table in
       table.expire(now: now)
       return table.takeDropped()
@@ -129,13 +132,13 @@ public final class SessionService: Sendable {
       maxResponseBytes: Int(limits.maxResponseBytes))
     guard isKnown else {
       run.status = .NFS4ERR_MINOR_VERS_MISMATCH
-      return .reply(run.finish())
+      return .reply(close(&run))
     }
-    guard header.operationCount > 0 else { return .reply(run.finish()) }
+    guard header.operationCount > 0 else { return .reply(close(&run)) }
     run.step { opnum, run, encoder throws(OperationFailure) in
       try self.performOutsideSession(opnum, &run, &encoder)
     }
-    return .reply(run.finish())
+    return .reply(close(&run))
   }
 
   private func openInSession(
@@ -178,23 +181,26 @@ public final class SessionService: Sendable {
     }
     switch verdict {
     case .replay(let reply): return .reply(reply)
-    case .uncached where header.operationCount == 1: return .reply(run.finish())
+    case .uncached where header.operationCount == 1: return .reply(close(&run))
     case .uncached:
       run.step { _, _, _ throws(OperationFailure) in
         throw OperationFailure(.NFS4ERR_RETRY_UNCACHED_REP)
       }
-      return .reply(run.finish())
+      return .reply(close(&run))
     case .run(let ticket, _):
       run.enter(ticket)
       run.caller.isMigrated = isMigrated
       return .run(run)
     case nil:
-      return .reply(run.finish())
+      return .reply(close(&run))
     }
   }
 
-  /// Finishes a COMPOUND: frees its slot and caches the reply if the client asked for that.
+  /// Finishes a COMPOUND: counts it, frees its slot, and caches the reply if the client asked to.
   public func close(_ run: inout CompoundRun) -> [ByteBuffer] {
+    traffic.record(
+      run.meter, operationCount: run.resultCount, status: run.status, from: run.caller.address,
+      on: run.connection)
     let reply = run.finish()
     if let ticket = run.ticket {
       let kept = ticket.cachethis ? reply : []
