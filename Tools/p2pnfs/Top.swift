@@ -3,17 +3,30 @@ import ArgumentParser
 import Commands
 import Glibc
 import Reports
+import Telemetry
 
 /// `p2pnfs top`
 struct Top: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Show live throughput, cache hit rates and hot files.",
+    abstract: "Show live throughput and latency by cluster, client, operation or export.",
     discussion: """
-      Shows origin egress with and without peers, read throughput and latency by source, the most \
-      read files, and the peers (those with problems first, then the busiest). Press Ctrl-C to \
-      quit. If the output is not a terminal, the command prints one snapshot. With --json, it \
-      keeps printing until its output is closed.
+      The cluster view shows origin egress with and without peers, read throughput and latency by \
+      source, the most read files, and the peers (those with problems first, then the busiest).
+
+      The other views show the NFS requests that one node serves, as nfsstat and nfsiostat do. \
+      Reads through a peer appear on that peer, not on the MDS. The first snapshot follows after \
+      one interval.
+
+      Press Ctrl-C to quit. If the output is not a terminal, the command prints one snapshot. With \
+      --json, it keeps printing until its output is closed.
       """)
+
+  enum View: String, CaseIterable, ExpressibleByArgument {
+    case cluster, clients, operations, exports
+  }
+
+  @Argument(help: "What to show. The default is cluster on an MDS and operations on a peer.")
+  var view: View?
 
   @OptionGroup var node: NodeOption
 
@@ -33,29 +46,54 @@ struct Top: AsyncParsableCommand {
   }
 
   func run() async throws {
-    let isTerminal = isatty(STDOUT_FILENO) == 1
+    var chosen = view ?? .cluster
+    if view == nil, try await node.status().role == "peer" { chosen = .operations }
+    guard let rows = TrafficReport.View(rawValue: chosen.rawValue) else {
+      return try await watchCluster()
+    }
+    let path = rows == .clients ? "/v1/traffic" : "/v1/traffic?clients=0"
+    var earlier: TrafficDocument?
     while true {
-      let bytes = try await node.get("/v1/cluster")
-      if json {
-        print(String(decoding: bytes, as: UTF8.self))
-      } else {
-        let report = ClusterReport(try node.decoded(bytes) { try ClusterDocument(json: $0) })
-        if isTerminal, !once {
-          // Move the cursor to the top left corner and clear the screen.
-          let size = Self.terminalSize
-          let lines = report.top(lineCount: size.lines).split(
-            separator: "\n", omittingEmptySubsequences: false)
-          // Truncate long lines, because wrapping would scroll the first lines off the screen.
-          let shown = lines.prefix(size.lines).map { $0.prefix(size.columns) }
-          print("\u{1b}[H\u{1b}[J" + shown.joined(separator: "\n"), terminator: "")
-        } else {
-          print(report.top())
-        }
+      let now = try await node.get(path) { try JSONText.decoded(TrafficDocument.self, from: $0) }
+      if let earlier {
+        let report = TrafficReport(rows, from: earlier, to: now)
+        guard try show(JSONText.encoded(report), { _ in report.text }) else { return }
       }
-      // fflush fails once the reader has closed the pipe.
-      guard fflush(nil) == 0, !once, isTerminal || json else { return }
+      earlier = now
       try await Task.sleep(for: .seconds(interval))
     }
+  }
+
+  private func watchCluster() async throws {
+    while true {
+      let bytes = try await node.get("/v1/cluster")
+      let continues = try show(bytes) { lineCount in
+        let report = ClusterReport(try node.decoded(bytes) { try ClusterDocument(json: $0) })
+        return lineCount.map { report.top(lineCount: $0) } ?? report.top()
+      }
+      guard continues else { return }
+      try await Task.sleep(for: .seconds(interval))
+    }
+  }
+
+  /// Prints one snapshot, and returns whether another should follow.
+  /// - Parameter text: receives the height of the screen if the snapshot must fit on it.
+  private func show(_ document: [UInt8], _ text: (Int?) throws -> String) throws -> Bool {
+    let isTerminal = isatty(STDOUT_FILENO) == 1
+    if json {
+      print(String(decoding: document, as: UTF8.self))
+    } else if isTerminal, !once {
+      let size = Self.terminalSize
+      let lines = try text(size.lines).split(separator: "\n", omittingEmptySubsequences: false)
+      // Truncate long lines, because wrapping would scroll the first lines off the screen.
+      let shown = lines.prefix(size.lines).map { $0.prefix(size.columns) }
+      // Move the cursor to the top left corner and clear the screen.
+      print("\u{1b}[H\u{1b}[J" + shown.joined(separator: "\n"), terminator: "")
+    } else {
+      print(try text(nil))
+    }
+    // fflush fails once the reader has closed the pipe.
+    return fflush(nil) == 0 && !once && (isTerminal || json)
   }
 
   private static var terminalSize: (lines: Int, columns: Int) {

@@ -57,11 +57,26 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
     }
   }
 
+  /// Whether the request has `peers=false`, which keeps the response small in a large cluster.
+  private static func omitsPeers(_ request: Request) -> Bool {
+    request.uri.queryParameters["peers"] == "false"
+  }
+
   private func addReads(to router: Router<AdminContext>) {
-    router.get("v1/status") { _, _ in
+    router.get("v1/status") { request, _ in
       var status = source.status()
+      if Self.omitsPeers(request) { status.peers = [] }
       status.problems = source.problems()
       return AdminResponses.json { try status.json() }
+    }
+    router.get("v1/traffic") { request, _ in
+      let limit: Int? = request.uri.queryParameters["clients"].map { Int($0) } ?? Int.max
+      guard let limit, limit >= 0 else {
+        return AdminResponses.line(.badRequest, "'clients' must be the number of clients to list")
+      }
+      var traffic = source.traffic()
+      traffic.clients = Array(traffic.clients.prefix(limit))
+      return AdminResponses.json { try JSONText.encoded(traffic) }
     }
     router.get("v1/settings") { _, _ in
       let values = source.configuration().mapValues(JSONValue.string)
@@ -78,7 +93,8 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
 
   private func addMonitoring(to router: Router<AdminContext>) {
     router.get("metrics") { _, context in
-      var families = source.metrics() + AuditLog.shared.metrics
+      var families = source.metrics() + AuditLog.shared.metrics + MetricFamily.process
+      if let exports = exportInfo(for: context) { families.append(exports) }
       if let problems = MetricFamily(problems(for: context)) { families.append(problems) }
       return AdminResponses.response(
         .ok, "text/plain; version=0.0.4; charset=utf-8",
@@ -86,6 +102,22 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
     }
     router.get("healthz") { _, context in check(source.health(), for: context) }
     router.get("readyz") { _, context in check(source.readiness(), for: context) }
+  }
+
+  /// Names the exports in other metrics. Anonymous callers do not learn paths, and get the ID in
+  /// their place so that the same queries work.
+  private func exportInfo(for context: AdminContext) -> MetricFamily? {
+    let isRedacted = context.rights == .anonymous
+    let samples = source.exportPaths.sorted { $0.key < $1.key }.map { id, path in
+      MetricFamily.Sample(
+        labels: [.init("export_id", "\(id)"), .init("export", isRedacted ? "\(id)" : path)],
+        value: 1)
+    }
+    guard !samples.isEmpty else { return nil }
+    return MetricFamily(
+      name: "p2pnfs_export_info",
+      help: "Always 1, labelled with an export's path, or with its ID for an anonymous scrape.",
+      kind: .gauge, samples: samples)
   }
 
   private func problems(for context: AdminContext) -> [Problem] {
@@ -124,7 +156,8 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
     }
     router.get("v1/clients") { request, context in
       await respond(request, context) { cluster, _ throws(AdminRefusal) in
-        let clients = cluster.clients()
+        let omitsPeers = Self.omitsPeers(request)
+        let clients = cluster.clients().filter { !(omitsPeers && $0.isPeer) }
         return { try JSONText.encoded(clients, isPretty: true) }
       }
     }

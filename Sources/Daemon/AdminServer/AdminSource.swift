@@ -17,6 +17,10 @@ public protocol AdminSource: Sendable {
   /// Returns the metrics for `GET /metrics`, in output order. They are public, so their labels must
   /// not name paths or clients.
   func metrics() -> [MetricFamily]
+  /// Returns the response to `GET /v1/traffic`.
+  func traffic() -> TrafficDocument
+  /// The paths that clients mount, by export ID. Only an MDS knows them.
+  var exportPaths: [UInt32: String] { get }
   /// Returns the liveness for `GET /healthz`. An unavailable dependency does not make the process
   /// unhealthy, because a restart would not fix it.
   func health() -> Health
@@ -37,6 +41,10 @@ public protocol AdminSource: Sendable {
 }
 
 extension AdminSource {
+  /// By default, the node serves no NFS requests.
+  public func traffic() -> TrafficDocument { TrafficDocument() }
+  /// By default, the node knows no exports.
+  public var exportPaths: [UInt32: String] { [:] }
   /// By default, readiness equals health.
   public func readiness() -> Health { health() }
   /// By default, there are no problems.
