@@ -1,5 +1,5 @@
 # Prometheus alert rules (rule_files). They expect the scrape jobs p2pnfs-mds and p2pnfs-peer from
-# scrape.yml. docs/operators-guide.md explains each alert.
+# scrape.yml. docs/problems.md explains each alert.
 groups:
   - name: p2pnfs
     interval: 5s
@@ -46,7 +46,7 @@ groups:
           action: "Run p2pnfs doctor on that host, which tests each etcd member, and etcdctl endpoint health --cluster."
 
       - alert: P2pnfsMetadataServerStuck
-        expr: histogram_quantile(0.9, sum by (instance, le) (rate(p2pnfs_compound_duration_seconds_bucket[5m]))) > 2.5
+        expr: histogram_quantile(0.9, sum by (instance, le) (rate(p2pnfs_compound_duration_seconds_bucket{role="mds"}[5m]))) > 2.5
         for: 10m
         labels: {severity: critical}
         annotations:
