@@ -176,6 +176,8 @@ public struct ReportReply: Codable, Hashable, Sendable {
   public var assignment: PeerAssignment?
   /// The NFS address that the MDS announces in gossip, as `ADDRESS:PORT`.
   public var mdsAddress: String?
+  /// Why the MDS cannot connect to each of the peer's addresses; nil unless all of them fail.
+  public var probeFailures: [String]?
 
   /// Creates a reply.
   public init(

@@ -169,6 +169,9 @@ final class MetadataCluster: ClusterSource {
         addressIndex: server.usableAddressIndex)
     }
     reply.mdsAddress = service.announcedAddress
+    if let server, case .unreachable(let failures) = Self.standing(of: server) {
+      reply.probeFailures = failures
+    }
     return reply
   }
 

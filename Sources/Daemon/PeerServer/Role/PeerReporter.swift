@@ -9,6 +9,7 @@ import Placement
 import Settings
 import Support
 import Synchronization
+import Telemetry
 
 /// Sends a status report to the MDS every few seconds, and applies the jobs and policy updates in
 /// the reply. While the status does not change, the reports are empty and less frequent.
@@ -62,6 +63,7 @@ struct PeerReporter: Sendable {
       interval = min(60, max(0.5, reply.intervalSeconds))
       status.exchange.reads.turn(on: reply.wantsReads == true)
       if let update = reply.policy, update.policy != status.exchange.policy { run(update.policy) }
+      list(probeFailures: reply.probeFailures)
       mdsCheck.setAnnounced(reply.mdsAddress)
       if let assignment = reply.assignment,
         let connection = status.client.session.connection
@@ -70,6 +72,14 @@ struct PeerReporter: Sendable {
       }
       await jobs.take(reply.jobs)
     }
+  }
+
+  private func list(probeFailures: [String]?) {
+    let subject = "advertised address"
+    guard let detail = probeFailures?.joined(separator: "; ") else {
+      return status.problemTracker.resolve(.notReachable, subject: subject)
+    }
+    status.problemTracker.report(Problem(.notReachable, subject: subject, detail: detail))
   }
 
   private func run(_ policy: Policy?) {
@@ -112,6 +122,12 @@ struct PeerReporter: Sendable {
   }
 }
 
+extension Problem.Kind {
+  static let notReachable = Self(
+    "not_reachable", summary: "the MDS cannot connect to this peer, so it sends no clients to it",
+    remedy: "allow this TCP port in the firewall, or correct 'advertise'; p2pnfs doctor tests both")
+}
+
 extension PeerStatus {
   /// The address that clients use to reach this peer. The listen address may be a wildcard.
   private var reachableAddress: String {
@@ -134,7 +150,8 @@ extension PeerStatus {
     (report.zone, report.rack, report.node) = (locality.zone, locality.rack, locality.node)
     report.uptimeSeconds = Int(MonotonicClock.now() / .seconds(1))
     report.state = service.reported
-    report.problems = problems()
+    // The MDS already lists this one as `peer_unreachable`.
+    report.problems = problems().filter { $0.kind != Problem.Kind.notReachable.name }
     report.clients = sessions.withTable { $0.clientCount }
     report.grants = grants.count
     if server.mounts.migration.mode != .off {
