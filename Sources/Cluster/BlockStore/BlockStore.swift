@@ -63,6 +63,8 @@ public final class BlockStore: Sendable {
     var writingSince: ContinuousClock.Instant?
     /// Whether the current disk operation has timed out, with no other failure since.
     var isStuck = false
+    /// Whether the periodic check has found the disk full, with no successful write since.
+    var isDiskFull = false
   }
 
   /// How often the directory was set up again after it was lost.
@@ -306,7 +308,8 @@ public final class BlockStore: Sendable {
       statistics.waitingBytes = state.queue.bytes
       statistics.evicted = state.index.evictedCount
       statistics.moved = state.index.movedCount
-      statistics.passThrough = state.retryAt != nil || state.isDetached || isSilent
+      statistics.passThrough =
+        state.retryAt != nil || state.isDetached || state.isDiskFull || isSilent
       statistics.wasFull = state.fullAt.map { ContinuousClock.now - $0 < .seconds(60) } ?? false
       return statistics
     }

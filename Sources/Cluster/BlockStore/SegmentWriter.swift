@@ -96,20 +96,32 @@ final class SegmentWriter: Sendable {
     if wasStuck { endPassThrough() }
   }
 
-  /// Treats a hung write as a disk failure, and probes a failed disk for recovery even if there is
+  /// Treats a hung write as a disk failure, and notices a full or recovered disk even if there is
   /// nothing to store. Call it periodically.
   func checkProgress() {
-    let (isStuck, isDue) = state.withLock { state in
+    let (isStuck, isDue, isIdle) = state.withLock { state in
       let now = ContinuousClock.now
       let isStuck = state.writingSince.map { now - $0 > options.timeLimit * 5 } ?? false
       let isDue = state.retryAt.map { $0 <= now } ?? false
-      return (isStuck, isDue && state.writingSince == nil && !state.isClosed && !state.isDetached)
+      return (isStuck, isDue, state.writingSince == nil && !state.isClosed && !state.isDetached)
     }
     if isStuck {
       passThrough(after: BlockFileError(operation: "write", errno: ETIME))
       state.withLock { $0.isStuck = $0.writingSince != nil }
-    } else if isDue {
-      dispatchQueue.async { self.withWatchdog(self.probeDisk) }
+    } else if isIdle {
+      dispatchQueue.async {
+        self.withWatchdog { if isDue { self.probeDisk() } else { self.measureFreeSpace() } }
+      }
+    }
+  }
+
+  /// The disk counts as full once evicting a segment would not make space for a write. Writes are
+  /// not suspended for that, because they are what makes the cache give space back.
+  private func measureFreeSpace() {
+    guard let freeBytes = try? options.io.freeBytes(of: directory.descriptor) else { return }
+    state.withLock { state in
+      let limits = state.index.limits
+      state.isDiskFull = freeBytes < limits.freeSpaceFloorBytes - limits.segmentBytes
     }
   }
 
@@ -421,7 +433,7 @@ final class SegmentWriter: Sendable {
 
   private func endPassThrough() {
     let isTransition = state.withLock { state in
-      defer { state.retryAt = nil }
+      defer { (state.retryAt, state.isDiskFull) = (nil, false) }
       return state.retryAt != nil
     }
     guard isTransition else { return }
