@@ -67,17 +67,39 @@ import Testing
   func summary() {
     #expect(
       StatusReport(StatusDocumentTests.full).summary == """
-        mds [::1]:2049, up 1d 1h, version 1
+        HEALTHY: mds [::1]:2049 lists no problems
+
+        listening on [::1]:2049, up 1d 1h, version 1
+        peers: 1 registered (p2pnfs peers lists them)
 
         file data served, by source
           disk  3.0 MiB  100.0%
           mds       1 B    0.0%
-
-        counters
-          reads  7
-
-        1 peers (p2pnfs peers lists them)
         """)
+    #expect(StatusReport(StatusDocumentTests.full).counters == "counters\n  reads  7")
+  }
+
+  @Test("problems follow the health line, with a bounded list and one remedy for each kind")
+  func problems() {
+    var document = StatusDocumentTests.full
+    let kind = Problem.Kind("disk", summary: "full", remedy: "free space")
+    document.problems = (1...7).map { Problem(kind, subject: "/\($0)") }
+    let text = StatusReport(document).summary
+    #expect(text.hasPrefix("DEGRADED: mds [::1]:2049 lists 7 problems\n\ndisk\n  full (/1)\n"))
+    #expect(text.contains("(/5)\n  and 2 more, which --json lists\n    remedy: free space\n"))
+  }
+
+  @Test("a node that does not serve is not ready, unless it is a standby")
+  func readiness() throws {
+    var document = StatusDocumentTests.full
+    let report = StatusReport(document, notReadyReason: "draining")
+    #expect(report.summary.hasPrefix("NOT READY: mds [::1]:2049: draining\n"))
+    let json = try report.json()
+    let health = JSONText.value(json)?["health"]
+    #expect(health == JSONValue.string("not_ready"))
+    #expect(try StatusDocument(json: json) == document)
+    document.role = "standby"
+    #expect(StatusReport(document, notReadyReason: "a standby").health == .healthy)
   }
 
   @Test("the peer table shows a dash for unknown values")

@@ -20,7 +20,7 @@ struct PeerList: AsyncParsableCommand {
       ADDRESS is the address that clients connect to. TO CLIENTS is the current read throughput. \
       TO PEERS and FROM PEERS are block transfers between peers, and FROM MDS is the rate of \
       fetches from the metadata server. P99 is the 99th percentile of READ latency. If a peer is \
-      missing from the list, check its log.
+      missing from the list, run "p2pnfs doctor" on it.
       """)
 
   @OptionGroup var node: NodeOption
@@ -45,5 +45,7 @@ struct PeerList: AsyncParsableCommand {
     let missing = status.peers.count { !shown.contains($0.address) }
     if missing == 1 { print("1 more peer is registered but has not reported yet") }
     if missing > 1 { print("\(missing) more peers are registered but have not reported yet") }
+    // A node that could not join is not in the table, but its attempts are listed as a problem.
+    if !status.problems.isEmpty { print("\nThe cluster has problems; p2pnfs status lists them.") }
   }
 }

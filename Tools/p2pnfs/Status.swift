@@ -1,3 +1,4 @@
+import AdminAPI
 import ArgumentParser
 import Commands
 import Reports
@@ -5,20 +6,33 @@ import Reports
 /// `p2pnfs status`
 struct Status: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Show a node's state, problems and statistics since it started.",
+    abstract: "Show a node's health, its problems and a summary.",
     discussion: """
-      Prints the role, address, uptime, counters, and the bytes served by source (memory, disk, \
-      other peers, metadata server). The admin address also serves a dashboard with live rates at \
-      http://HOST:PORT/ and Prometheus metrics at http://HOST:PORT/metrics.
+      The first line starts with HEALTHY, DEGRADED (the node lists problems) or NOT READY (it does \
+      not serve clients). A standby without problems is healthy. The metadata server also lists \
+      the problems of its peers. For live rates, use "p2pnfs top".
+
+      The exit status does not depend on the health unless you pass --ready or --healthy. It is 2 \
+      if the daemon does not reply.
       """)
 
   @OptionGroup var node: NodeOption
 
-  @Flag(help: "Print the full status as JSON.")
+  @Flag(help: "Also print the raw counters.")
+  var counters = false
+
+  @Flag(help: "Print the full status as JSON; 'health' is healthy, degraded or not_ready.")
   var json = false
 
   @Flag(help: "Only check readiness; exit with status 1 if the node is not serving clients.")
   var ready = false
+
+  @Flag(help: "Exit with status 1 unless the node is healthy.")
+  var healthy = false
+
+  func validate() throws {
+    if ready, healthy { throw ValidationError("use either --ready or --healthy") }
+  }
 
   func run() async throws {
     if ready {
@@ -26,10 +40,12 @@ struct Status: AsyncParsableCommand {
       return
     }
     let document = try await node.status()
+    let report = StatusReport(document, notReadyReason: try await node.notReadyReason())
     if json {
-      print(String(decoding: try document.json(), as: UTF8.self))
+      print(String(decoding: try report.json(), as: UTF8.self))
     } else {
-      print(StatusReport(document).summary)
+      print(counters ? report.summary + "\n\n" + report.counters : report.summary)
     }
+    if healthy, report.health != .healthy { throw Exit.failed }
   }
 }

@@ -60,6 +60,21 @@ package struct NodeOption: ParsableArguments {
 
   package init() {}
 
+  /// The address that --admin gives, or else the one in `settings`.
+  package func address(of settings: NodeSettings?) -> Endpoint {
+    var address = admin ?? settings?.admin.listen ?? node
+    if address.isEverywhere { address.host = "127.0.0.1" }
+    return address
+  }
+
+  /// The options that pass the same credentials to another `p2pnfs` command.
+  package var credentialArguments: [String] {
+    var arguments: [String] = []
+    if let tokenFile { arguments += ["--token-file", tokenFile] }
+    if let caFile { arguments += ["--admin-ca", caFile] }
+    return arguments
+  }
+
   package var client: AdminClient { client(of: node) }
 
   /// Returns a client with the credentials. If their files are invalid, prints the error and exits.
@@ -81,6 +96,16 @@ package struct NodeOption: ParsableArguments {
   /// Fetches the node's status. On failure, prints the error and exits.
   package func status() async throws -> StatusDocument {
     try await attempt { () throws(AdminClient.Failure) in try await client.status() }
+  }
+
+  /// Returns why the node does not serve clients, or nil if it does. On failure, prints the error
+  /// and exits.
+  package func notReadyReason() async throws -> String? {
+    let reply = try await attempt { () throws(AdminClient.Failure) in
+      try await client.get("/readyz")
+    }
+    let line = reply.body.prefix(500).prefix { $0 >= 0x20 }
+    return reply.status == 200 ? nil : String(decoding: line, as: UTF8.self)
   }
 
   /// Asks the node to perform an action. On failure, prints the error and exits.
@@ -145,8 +170,11 @@ package struct NodeOption: ParsableArguments {
     case .unreachable:
       printError(
         """
-        Check that p2pnfsd is running and that this is its admin.listen address, which it prints \
-        in its 'ready' line. Use --admin HOST:PORT to select another address, and --admin-ca FILE \
+        Check that p2pnfsd is running on that machine:
+          systemctl status p2pnfs-mds p2pnfs-peer
+          journalctl -e -u p2pnfs-mds -u p2pnfs-peer
+          p2pnfs doctor
+        If it is, pass its admin.listen address with --admin HOST:PORT, and use --admin-ca FILE \
         if it has admin.tls.
         """)
       return Exit.unreachable

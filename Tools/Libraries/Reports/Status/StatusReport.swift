@@ -1,21 +1,75 @@
 import AdminAPI
+import Telemetry
 import Terminal
 
 /// Formats the output of `p2pnfs status`.
 public struct StatusReport: Sendable {
-  private let document: StatusDocument
-
-  /// Creates a report for `document`.
-  public init(_ document: StatusDocument) {
-    self.document = document
+  /// A node's condition in one word. The raw value appears in the JSON.
+  public enum Condition: String, Sendable {
+    /// The node serves clients or is a standby, and lists no problems.
+    case healthy
+    /// The node serves clients or is a standby, and lists problems.
+    case degraded
+    /// The node does not serve clients.
+    case notReady = "not_ready"
   }
 
-  /// The role, address, uptime, problems, bytes by source and counters.
+  /// The maximum number of problems of one kind that the summary shows.
+  private static let problemLimit = 5
+
+  private let document: StatusDocument
+  private let notReadyReason: String?
+
+  /// Creates a report for `document`.
+  /// - Parameter notReadyReason: why `/readyz` fails; nil if it succeeds.
+  public init(_ document: StatusDocument, notReadyReason: String? = nil) {
+    self.document = document
+    self.notReadyReason = document.role == "standby" ? nil : notReadyReason
+  }
+
+  /// The node's condition.
+  public var health: Condition {
+    notReadyReason != nil ? .notReady : document.problems.isEmpty ? .healthy : .degraded
+  }
+
+  /// The status document with the additional key `health`.
+  public func json() throws -> [UInt8] {
+    let bytes = try document.json()
+    guard case .object(var members)? = JSONText.value(bytes) else { return bytes }
+    members["health"] = .string(health.rawValue)
+    return try JSONText.encoded(members, isPretty: true)
+  }
+
+  private var healthLine: String {
+    let node = "\(document.role) \(document.name ?? document.nfs)"
+    if let notReadyReason { return "NOT READY: \(node): \(notReadyReason)" }
+    let count = document.problems.count
+    return count == 0
+      ? "HEALTHY: \(node) lists no problems"
+      : "DEGRADED: \(node) lists \(count) \(count == 1 ? "problem" : "problems")"
+  }
+
+  /// The problems, grouped by kind so that each remedy appears once.
+  private var problemLines: [String] {
+    var lines: [String] = []
+    var kinds = Dictionary(grouping: document.problems, by: \.kind)
+    for problem in document.problems {
+      guard let group = kinds.removeValue(forKey: problem.kind) else { continue }
+      lines += ["", problem.kind]
+      lines += group.prefix(Self.problemLimit).map { "  \($0.headline)" }
+      if group.count > Self.problemLimit {
+        lines.append("  and \(group.count - Self.problemLimit) more, which --json lists")
+      }
+      lines.append("    remedy: \(problem.remedy)")
+    }
+    return lines
+  }
+
+  /// The health line, the problems with their remedies, and the node's main figures.
   public var summary: String {
-    var lines = [
-      "\(document.role) \(document.nfs), up \(Quantity.duration(document.uptimeSeconds)), "
-        + "version \(document.version)"
-    ]
+    var lines = [healthLine] + problemLines
+    let uptime = Quantity.duration(document.uptimeSeconds)
+    lines += ["", "listening on \(document.nfs), up \(uptime), version \(document.version)"]
     if let failover = document.failover {
       let standbys = failover.standbys.isEmpty ? "none" : failover.standbys.joined(separator: ", ")
       lines += [
@@ -27,16 +81,23 @@ public struct StatusReport: Sendable {
       let values = policy.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value.plainText)" }
       lines.append("placement policy override: " + values.joined(separator: ", "))
     }
-    if !document.problems.isEmpty { lines += ["", "problems"] }
-    for problem in document.problems {
-      lines += ["  \(problem.headline)", "    remedy: \(problem.remedy)"]
+    if case .string(let mds)? = document.detail["mds"] { lines.append("metadata server: \(mds)") }
+    if let cache = document.detail["cache"], case .int(let used)? = cache["bytes"],
+      case .int(let quota)? = cache["quota_bytes"]
+    {
+      lines.append("cache: \(Quantity.bytes(used)) of \(Quantity.bytes(quota)) used")
+    }
+    if document.role == "mds" {
+      let states = Dictionary(grouping: document.peers, by: \.state).sorted { $0.key < $1.key }
+        .map { "\($0.value.count) \($0.key)" }.joined(separator: ", ")
+      lines.append(states.isEmpty ? "peers: none" : "peers: \(states) (p2pnfs peers lists them)")
     }
     let known = ["ram", "disk", "peer", "mds"]
     let sources = document.bytesBySource.sorted { left, right in
       let (a, b) = (known.firstIndex(of: left.key) ?? 4, known.firstIndex(of: right.key) ?? 4)
       return (a, left.key) < (b, right.key)
     }
-    if !sources.isEmpty {
+    if sources.contains(where: { $0.value > 0 }) {
       let total = sources.reduce(0.0) { $0 + Double($1.value) }
       lines += ["", "file data served, by source"]
       lines += TextTable.lines(
@@ -45,22 +106,13 @@ public struct StatusReport: Sendable {
           return ["  \(name)", Quantity.bytes(bytes), "\(share / 10).\(share % 10)%"]
         }, alignedRight: [1, 2])
     }
-    if !document.counters.isEmpty {
-      lines += ["", "counters"]
-      lines += TextTable.lines(
-        document.counters.sorted { $0.key < $1.key }.map { ["  \($0.key)", "\($0.value)"] },
-        alignedRight: [1])
-    }
-    if !document.peers.isEmpty {
-      lines += ["", "\(document.peers.count) peers (p2pnfs peers lists them)"]
-      let unreachable = document.peers.filter { $0.state == "unreachable" }.map(\.address)
-      if !unreachable.isEmpty {
-        lines.append(
-          "\(unreachable.count) unreachable: " + unreachable.prefix(8).joined(separator: ", ")
-            + (unreachable.count > 8 ? ", …" : ""))
-      }
-    }
-    return lines.joined(separator: "\n")
+    return lines.map(TextTable.printable).joined(separator: "\n")
+  }
+
+  /// A table of the raw counters.
+  public var counters: String {
+    let rows = document.counters.sorted { $0.key < $1.key }.map { ["  \($0.key)", "\($0.value)"] }
+    return (["counters"] + TextTable.lines(rows, alignedRight: [1])).joined(separator: "\n")
   }
 
   /// A table with one row per peer.
