@@ -45,6 +45,7 @@ import Testing
     let stock = [
       "/proc/sys/kernel/osrelease": "6.1\n",
       "/lib/modules/6.1/modules.dep": "a/nfsv4.ko:\na/nfs_layout_nfsv41_files.ko:\n",
+      "/lib/modules/6.1/a/nfsv4.ko": "", "/lib/modules/6.1/a/nfs_layout_nfsv41_files.ko": "",
     ]
     let findings = KernelCheck.findings(machine(stock.merging(files) { $1 }))
     #expect(findings.map(\.level) == [.good, .good, .bad])

@@ -18,9 +18,28 @@ import Testing
 
   @Test("a standard kernel with its modules passes")
   func stock() {
+    let folder = "/lib/modules/6.1.0-9-amd64/"
+    let findings = KernelCheck.findings(
+      machine([
+        "\(folder)modules.dep": Self.modules, "\(folder)kernel/fs/nfs/nfsv4.ko.xz": "",
+        "\(folder)kernel/fs/nfs/filelayout/nfs_layout_nfsv41_files.ko.xz": "",
+      ]))
+    #expect(findings.map(\.level) == [.good, .good, .good])
+  }
+
+  @Test("a module that modules.dep lists is missing if its file was removed")
+  func removedModule() {
     let findings = KernelCheck.findings(
       machine(["/lib/modules/6.1.0-9-amd64/modules.dep": Self.modules]))
-    #expect(findings.map(\.level) == [.good, .good, .good])
+    #expect(findings.map(\.level) == [.good, .bad, .bad])
+  }
+
+  @Test("the report ends with the faults and prints a shared remedy once")
+  func report() {
+    let text = Finding.report([
+      Finding(.bad, "a", remedy: "fix"), Finding(.good, "b"), Finding(.bad, "c", remedy: "fix"),
+    ])
+    #expect(text.hasPrefix("ok     b\n\nBAD    a\nBAD    c\n       → fix\n\nFaults found."))
   }
 
   @Test("a missing layout driver is reported with an install command")

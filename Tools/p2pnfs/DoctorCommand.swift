@@ -21,7 +21,7 @@ struct DoctorCommand: AsyncParsableCommand {
       server, tests TCP and UDP to other members, and has them connect back to this node's \
       advertised addresses. If the daemon is running, its current problems are listed too.
 
-      The exit status is 1 if any finding is BAD.
+      Faults are marked BAD and printed last. The exit status is 1 if there is one.
       """)
 
   @Option(
@@ -53,9 +53,8 @@ struct DoctorCommand: AsyncParsableCommand {
   /// Tests one node and its network, and lists the problems of its daemon.
   /// - Parameter settings: nil to use those of the daemon, if one is running.
   private func examineNode(_ settings: NodeSettings?) async -> [Finding] {
-    var admin = node.isGiven ? node.node : settings?.admin.listen ?? node.node
-    if admin.isEverywhere { admin.host = "127.0.0.1" }
-    let client = node.client(of: admin, timeout: .seconds(3))
+    let admin = node.address(of: settings)
+    let client = node.client(of: admin, timeout: .seconds(10))
     var values = settings?.values
     var status: StatusDocument?
     var refusal: String?
@@ -90,10 +89,13 @@ struct DoctorCommand: AsyncParsableCommand {
     }
     guard let status else {
       guard settings != nil || node.isGiven else { return findings }
+      // With --config, the node is often checked before its first start.
+      let unit = "p2pnfs-" + (settings?.values["role"] ?? "peer")
       return findings + [
         Finding(
-          .advice, "no daemon replies at \(admin), so its problems are not listed",
-          remedy: "start p2pnfsd, or give its admin address with --admin")
+          config == nil ? .bad : .advice, "no daemon replies at \(admin)",
+          remedy: "systemctl start \(unit); if it fails, see journalctl -e -u \(unit); if the "
+            + "daemon has another admin address, pass it with --admin")
       ]
     }
     let name = "the daemon at \(admin)"
@@ -119,15 +121,7 @@ struct DoctorCommand: AsyncParsableCommand {
       encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
       print(String(decoding: try encoder.encode(findings), as: UTF8.self))
     } else {
-      for finding in findings {
-        let mark =
-          switch finding.level {
-          case .good: "ok     "
-          case .advice: "advice "
-          case .bad: "BAD    "
-          }
-        print(mark + finding.text + (finding.remedy.map { "\n       → \($0)" } ?? ""))
-      }
+      print(Finding.report(findings))
     }
     if findings.contains(where: { $0.level == .bad }) { throw Exit.failed }
   }

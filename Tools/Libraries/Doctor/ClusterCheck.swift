@@ -81,6 +81,7 @@ public struct ClusterCheck: Sendable {
       let server = mds.map { Endpoint(host: $0.host, port: $0.port) }
       return [finding] + (server.map { [Sockets.reach($0, "the metadata server (mds)")] } ?? [])
     }
+    if let expired = identity.expiredCertificate { return [expired] }
     let loopback = listen.host.contains(":") ? "::1" : "127.0.0.1"
     let own = HostPort(host: listen.isEverywhere ? loopback : listen.host, port: listen.port)
     do throws(ConnectionFault) {
@@ -140,7 +141,7 @@ public struct ClusterCheck: Sendable {
     }
     async let serverFindings = testServer(server.reply.own, reachedAt: server.remote, prober)
     let (peerFindings, reached) = await testPeers(others, prober)
-    findings += await serverFindings + peerFindings
+    findings += await serverFindings
 
     // Ports that no daemon has opened yet are opened here, so that firewalls can be tested early.
     var stopListening: (@Sendable () async -> Void)?
@@ -161,14 +162,15 @@ public struct ClusterCheck: Sendable {
       from: [("the metadata server", mds)] + Self.witnesses(reached), prober)
     await stopListening?()
     try? await responder?.close()
-    return findings
+    return findings + peerFindings
   }
 
   private static func finding(_ fault: ConnectionFault, ofServer mds: HostPort) -> Finding {
     Finding(
       .bad, "the metadata server \(mds) cannot be used: \(fault.text)",
       remedy: fault.remedy
-        ?? "check that it is running, that 'mds' is its address, and that firewalls allow TCP")
+        ?? "check that it is running, that 'mds' is its address, and that firewalls allow TCP "
+        + "to port \(mds.port)")
   }
 
   // MARK: From this node to others
@@ -270,9 +272,9 @@ public struct ClusterCheck: Sendable {
           Finding(
             index == 0 ? .bad : .advice,
             "\(name) cannot reach this node at its advertised address \(address): \(reason)",
-            remedy: outcome.remedy
-              ?? "allow incoming TCP to port \(address.port), or set 'advertise' to an address "
-              + "that leads to this node"))
+            remedy: outcome.remedy ?? Self.foreignAddressRemedy(address.host)
+              ?? "allow incoming TCP to port \(address.port) in this node's firewall and on the "
+              + "network; if others have no route to \(address.host), set 'advertise'"))
       }
       guard let gossip = request.udp else { continue }
       findings.append(
@@ -280,9 +282,16 @@ public struct ClusterCheck: Sendable {
           ? Finding(.good, "\(name) reaches this node at UDP \(gossip)")
           : Finding(
             .bad, "UDP gossip from \(name) to this node at \(gossip) gets no reply",
-            remedy: Self.udpRemedy))
+            remedy: Self.foreignAddressRemedy(gossip.host) ?? Self.udpRemedy))
     }
     return findings
+  }
+
+  /// The remedy for an unreachable advertised address that this machine does not have.
+  private static func foreignAddressRemedy(_ host: String) -> String? {
+    guard !Sockets.isLocal(host) else { return nil }
+    return "\(host) is not an address of this machine: correct or remove 'advertise' and restart "
+      + "the daemon; behind NAT, forward the TCP and UDP ports to this node"
   }
 
   /// Why a probe did not reach the expected member; nil if it did.

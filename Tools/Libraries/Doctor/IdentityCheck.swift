@@ -1,5 +1,6 @@
 import ClusterRPC
 import ClusterWire
+import FoundationEssentials
 import Logging
 import NIOPosix
 import NodeIdentity
@@ -16,6 +17,7 @@ struct IdentityCheck {
   }
 
   private let credentials = NodeCredentials()
+  private let certificateFile: String?
   private let keyFile: String?
   private let keys: [[UInt8]]
   private let group = MultiThreadedEventLoopGroup.singleton
@@ -23,6 +25,7 @@ struct IdentityCheck {
   /// Reads the node's keys and its certificate, if it has one.
   /// - Throws: `ConfigurationError`, `CertificateError`.
   init(values: [String: String]) throws {
+    certificateFile = values["tls.cert_file"]
     if let ca = values["tls.ca_file"], let certificate = values["tls.cert_file"],
       let key = values["tls.key_file"]
     {
@@ -44,6 +47,18 @@ struct IdentityCheck {
         lifetime: .seconds(300))
       try credentials.install(key: key, chain: [certificate], roots: [authority.certificate])
     }
+  }
+
+  /// A finding if the site's certificate for this node has expired. The daemon itself replaces a
+  /// certificate of the cluster's own CA.
+  var expiredCertificate: Finding? {
+    guard let certificateFile, let certificate = credentials.certificate, certificate.isExpired
+    else { return nil }
+    let date = Date(timeIntervalSince1970: Double(certificate.expiresAt))
+    return Finding(
+      .bad, "this node's certificate \(certificateFile) expired on \(date)",
+      remedy: "replace that file (tls.cert_file) and reload the daemon; if that date has not "
+        + "passed yet, correct this machine's clock")
   }
 
   /// Checks the key and the certificate at the MDS, and fetches the gossip keys. A node without a
@@ -72,8 +87,8 @@ struct IdentityCheck {
     } catch JoinRefusal1.wrongKey {
       let finding = Finding(
         .bad, "\(server) does not accept the key in \(keyFile ?? "")",
-        remedy: "copy the file that gossip.key_file names on the metadata server to this node, "
-          + "or reload the server if its file has changed")
+        remedy: "copy the file that gossip.key_file names on the metadata server to this node "
+          + "and reload the peer, or reload the server if its file has changed")
       return ([finding], nil)
     } catch let refusal as JoinRefusal1 {
       return (findings + [Finding(.bad, "this node cannot join \(server): \(refusal)")], nil)
@@ -85,6 +100,13 @@ struct IdentityCheck {
     } catch {
       let fault = ConnectionFault(error)
       guard [.untrusted, .notMember, .wrongKey].contains(fault) else { throw fault }
+      if let failure = error as? HandshakeFailure, failure.cause == .expired {
+        let finding = Finding(
+          .bad, "TLS with \(server) fails: \(failure.description)",
+          remedy: "compare the clocks of both machines; if they are right, replace that "
+            + "certificate and reload the daemon that uses it")
+        return (findings + [finding], nil)
+      }
       let reason = (error as? HandshakeFailure)?.description ?? "this node's certificate is refused"
       let finding = Finding(
         .bad, "TLS with \(server) fails: \(reason)",

@@ -43,12 +43,18 @@ public enum KernelCheck {
         .bad, "\(name), \(meaning), is disabled by \(source)",
         remedy: "remove that entry, then unmount and mount again")
     }
-    if (machine.read(folder + "/modules.dep") ?? "").contains(file) {
+    // modules.dep still lists a module whose file was removed.
+    let paths = (machine.read(folder + "/modules.dep") ?? "").split(separator: "\n")
+      .map { line in String(line.prefix(while: { $0 != ":" })) }
+    if let path = paths.first(where: { $0.contains(file) }),
+      machine.read(path.hasPrefix("/") ? path : folder + "/" + path) != nil
+    {
       return Finding(.good, "\(name), \(meaning), is loaded on demand")
     }
     return Finding(
       .bad, "\(name), \(meaning), is not installed for kernel \(release)",
-      remedy: "install the modules of this kernel, such as: apt install linux-image-$(uname -r)")
+      remedy: "install the modules of this kernel, such as: apt install --reinstall "
+        + "linux-image-$(uname -r); in a container, check the host instead")
   }
 
   private static func mounts(_ text: String) -> [Finding] {

@@ -58,6 +58,10 @@ public enum NodeCheck {
     guard let entry = getpwnam(user), stat(file, &status) == 0,
       status.st_uid != entry.pointee.pw_uid
     else { return nil }
+    // Root may share the file with the user's group instead, as Kubernetes does.
+    if status.st_uid == 0, status.st_gid == entry.pointee.pw_gid, status.st_mode & 0o040 != 0 {
+      return nil
+    }
     return Finding(
       .advice, "\(file): not owned by \(user), the user that the packaged peer service runs as",
       remedy: "chown \(user) \(file)")
@@ -94,11 +98,13 @@ public enum NodeCheck {
     }
     let free = Int(clamping: UInt64(status.f_bavail) &* UInt64(status.f_frsize))
     let availableBytes = free + heldBytes(cache.path)
-    let text = "cache.path \(cache.path): \(free >> 30) GiB free"
-    if free < cache.freeSpaceFloorBytes {
+    let amount = free < 10 << 30 ? "\(free >> 20) MiB" : "\(free >> 30) GiB"
+    let text = "cache.path \(cache.path): \(amount) free"
+    if free < cache.freeSpaceFloorBytes || free == 0 {
+      let floor = "cache.free_space_floor is \(cache.freeSpaceFloorBytes >> 20) MiB"
       return Finding(
-        .bad, "\(text), less than cache.free_space_floor, so nothing would be cached",
-        remedy: "free up space, or put the cache on another disk")
+        .bad, "the cache disk is full, so nothing more is cached (\(text); \(floor))",
+        remedy: "free up space, lower cache.free_space_floor, or put the cache on another disk")
     }
     if availableBytes - cache.freeSpaceFloorBytes < cache.bytes {
       return Finding(

@@ -43,6 +43,12 @@ enum Sockets {
     }
   }
 
+  /// Whether `host` is an address of this machine.
+  static func isLocal(_ host: String) -> Bool {
+    let outcome = withAddress(Endpoint(host: host, port: 0), .datagram) { bind($0, $1, $2) }
+    return outcome == 0
+  }
+
   /// Checks that a TCP connection to `endpoint` succeeds within two seconds.
   static func reach(_ endpoint: Endpoint, _ name: String) -> Finding {
     let outcome = withAddress(endpoint, .stream) { descriptor, address, length -> Int32 in
