@@ -22,7 +22,9 @@ struct Map: AsyncParsableCommand {
   @Flag(help: "Print the result as JSON.")
   var json = false
 
-  func run() async throws {
+  func run() async throws { try await Self.show(path, at: node, asJSON: json) }
+
+  static func show(_ path: String, at node: NodeOption, asJSON json: Bool) async throws {
     let bytes = try await node.get(
       "/v1/map?path=\(queryValue(path))")
     if json {

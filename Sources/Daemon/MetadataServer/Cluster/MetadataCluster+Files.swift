@@ -33,7 +33,8 @@ extension MetadataCluster {
     do throws(Nfsstat4) {
       return try service.operations.fileSystem.paths.object(atPath: path)
     } catch {
-      throw .absent("\(path): \(error == .NFS4ERR_NOENT ? "no such file" : "\(error)")")
+      let absent = "no such file; start the path with the export's name, as in 'mount SERVER:/NAME'"
+      throw .absent("\(path): \(error == .NFS4ERR_NOENT ? absent : "\(error)")")
     }
   }
 
@@ -368,7 +369,8 @@ extension MetadataOperations where FileSystem == PosixTree {
     if !tree.serveRules.isSelected(object) { return "the export's 'serve' rules exclude it" }
     if !tree.mayBeServedByPeers(object) {
       return "it is private (its mode, its ACL or a parent directory keeps some user from reading"
-        + " it), and the export does not set 'serve.private'"
+        + " it), and the export does not set 'serve.private'; set that, or make the file readable"
+        + " and its directories searchable for all users (chmod a+rX)"
     }
     if version.size < policy.minFileBytes {
       return "it is smaller than placement.min_file_bytes"
