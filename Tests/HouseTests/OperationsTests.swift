@@ -55,13 +55,13 @@ import Yams
     }
   }
 
-  @Test("every alert has an action and a section in the operator's guide")
+  @Test("every alert has an action and a section in problems.md")
   func alerts() throws {
     let rules = try text("Configs/grafana/alerts.yml")
     let names = rules.matches(of: /- alert: (\w+)/).map(\.output.1)
     #expect(names.count == rules.matches(of: #/\n +action: /#).count)
     #expect(Set(names).count == names.count)
-    let explained = try text("docs/operators-guide.md").matches(of: /### (P2pnfs\w+)/)
+    let explained = try text("docs/problems.md").matches(of: /### (P2pnfs\w+)/)
       .map(\.output.1)
     #expect(names == explained)
   }
@@ -82,14 +82,14 @@ import Yams
     }
   }
 
-  @Test("the guide lists exactly the kinds of problem that the daemons can report")
+  @Test("problems.md lists exactly the kinds of problem that the daemons can report")
   func problems() throws {
     let folder = Self.root.appendingPathComponent("Sources")
     let declared = try FileManager.default.subpathsOfDirectory(atPath: folder.path)
       .filter { $0.hasSuffix(".swift") }
       .flatMap { try text("Sources/" + $0).matches(of: #/\(\s*"([a-z_]+)",\s+summary:/#) }
     let section = try #require(
-      try text("docs/operators-guide.md").firstMatch(of: #/(?s)\n## Problems\n(.*?)\n## /#))
+      try text("docs/problems.md").firstMatch(of: #/(?s)\n## Problems\n(.*?)\n## /#))
     let listed = section.output.1.matches(of: #/\n\| `([a-z_]+)` /#)
     #expect(declared.map(\.output.1).sorted() == listed.map(\.output.1).sorted())
   }
