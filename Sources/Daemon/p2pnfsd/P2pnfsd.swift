@@ -1,6 +1,7 @@
 import AdminServer
 import ArgumentParser
 import CLinux
+import CStaticRuntime
 import Glibc
 import Logging
 import MetadataServer
@@ -21,8 +22,8 @@ struct P2pnfsd: AsyncParsableCommand {
       The configuration file selects the role and contains all settings. Configs/ has a \
       documented example for each role. The daemon runs in the foreground. When it is ready, it \
       prints `ready role=ROLE nfs=HOST:PORT admin=HOST:PORT` and notifies the service manager \
-      through $NOTIFY_SOCKET. A peer notifies the service manager as soon as it is listening, \
-      because the MDS may be unavailable for a long time.
+      through $NOTIFY_SOCKET. A peer that cannot register notifies the service manager after 10 \
+      seconds, because the MDS may be unavailable for a long time.
 
       A peer runs as a child process under a watchdog. If the peer hangs, the watchdog kills and \
       restarts it, so that its clients fail over instead of waiting.
@@ -36,7 +37,7 @@ struct P2pnfsd: AsyncParsableCommand {
       the daemon prints one line per problem and exits with status 78. Any other failure exits \
       with status 1.
       """,
-    version: programVersion)
+    version: versionText(glibcMinor: p2pnfs_required_glibc_minor()))
 
   @Option(
     name: .long, help: ArgumentHelp("The configuration file (YAML).", valueName: "file"),
@@ -45,6 +46,9 @@ struct P2pnfsd: AsyncParsableCommand {
 
   @Flag(name: .long, help: "Validate the configuration and exit.")
   var check = false
+
+  @Flag(name: .long, help: "Reload when the configuration, a key, token or certificate changes.")
+  var autoReload = false
 
   @Flag(name: .long, help: "Run a peer in this process, without the watchdog.")
   var noWatchdog = false
@@ -57,6 +61,8 @@ struct P2pnfsd: AsyncParsableCommand {
 
   func run() async throws {
     let isSupervised = Heartbeat.inherited != nil
+    if isSupervised { Self.restoreProcessName() }
+    let watch = autoReload ? ConfigurationWatch(file: config) : nil
     let settings: NodeSettings
     let keys: [[UInt8]]
     let adminAccess = AdminAccess()
@@ -98,7 +104,8 @@ struct P2pnfsd: AsyncParsableCommand {
       if let failover = settings.failover, !isSupervised {
         throw ExitCode(try supervise(failover, logger: Self.logger(settings)))
       }
-      try await serve(settings, keys: KeyRing(keys), adminAccess: adminAccess, events: events)
+      try await serve(
+        settings, keys: KeyRing(keys), adminAccess: adminAccess, events: events, watch: watch)
     } catch let status as ExitCode {
       throw status
     } catch {
@@ -108,7 +115,8 @@ struct P2pnfsd: AsyncParsableCommand {
   }
 
   private func serve(
-    _ settings: NodeSettings, keys: KeyRing, adminAccess: AdminAccess, events: EventLog
+    _ settings: NodeSettings, keys: KeyRing, adminAccess: AdminAccess, events: EventLog,
+    watch: ConfigurationWatch?
   ) async throws {
     signal(SIGPIPE, SIG_IGN)
     // Blocks and RPC records are below these thresholds and are allocated and freed constantly.
@@ -120,6 +128,14 @@ struct P2pnfsd: AsyncParsableCommand {
     )
     let hangUps = reload.onHangUp()
     defer { hangUps.cancel() }
+    // A role that is still starting would miss a reload.
+    let (starts, started) = AsyncStream.makeStream(
+      of: Bool.self, bufferingPolicy: .bufferingNewest(1))
+    let watching = Task {
+      guard let watch, await starts.contains(true) else { return }
+      await Reload.onChange(of: watch)
+    }
+    defer { watching.cancel() }
     let auditIntervals = Task {
       while (try? await Task.sleep(for: AuditLog.interval)) != nil {
         AuditLog.shared.endInterval(logger: logger)
@@ -130,6 +146,7 @@ struct P2pnfsd: AsyncParsableCommand {
       AuditLog.shared.endInterval(logger: logger)
     }
     let onReady: @Sendable (String) -> Void = { line in
+      started.yield(true)
       print(line)
       fflush(nil)
       let state = line.hasPrefix("ready role=standby") ? "Standby" : "Serving"
@@ -153,10 +170,9 @@ struct P2pnfsd: AsyncParsableCommand {
         PeerRole(
           settings: settings, live: live, keys: keys, adminAccess: adminAccess, events: events,
           logger: logger,
-          // Report readiness early, or the service manager would time out a healthy peer while the
-          // MDS is down.
           onListening: {
-            ServiceManager.notify("READY=1\nSTATUS=Waiting to register with the metadata server")
+            started.yield(true)
+            ServiceManager.waitForRegistration()
           },
           onReady: onReady)
       }
@@ -202,6 +218,15 @@ struct P2pnfsd: AsyncParsableCommand {
       arguments: CommandLine.arguments, logger: logger, onCheck: { ServiceManager.beat() }
     ).run(role: "MDS", restartStatus: FailoverRole.restartStatus) {
       resignation.submit(server: server, logger: logger)
+    }
+  }
+
+  /// The supervisor starts its child as /proc/self/exe, which ps and top would show as "exe".
+  private static func restoreProcessName() {
+    for path in ["/proc/self/comm", "/proc/thread-self/comm"] {
+      guard let file = fopen(path, "we") else { continue }
+      fputs("p2pnfsd", file)
+      fclose(file)
     }
   }
 
