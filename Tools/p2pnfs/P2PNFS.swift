@@ -1,4 +1,5 @@
 import ArgumentParser
+import CStaticRuntime
 import Support
 
 /// The administration command-line tool.
@@ -16,11 +17,10 @@ struct P2PNFS: AsyncParsableCommand {
       check, evict, pin, jobs. Run them as root on the node, or pass a token with --token-file.
 
       Getting started:
-        p2pnfs key new --output /etc/p2pnfs/key     # copy the key to every node
-        p2pnfs config check /etc/p2pnfs/mds.yml     # validate the configuration
-        p2pnfsd --config /etc/p2pnfs/mds.yml        # then start a peer on each node
+        p2pnfs init                                 # on the server
+        p2pnfs join HOST --key KEY                  # on each node, as init prints it
         p2pnfs peers                                # list the peers that joined
-        p2pnfs status                               # show any node's statistics
+        p2pnfs status                               # show any node's health
         p2pnfs drain --wait                         # before maintenance on a peer
 
       Exit status: 0 success; 1 failure, or a job did not complete on every peer; 2 node \
@@ -28,13 +28,14 @@ struct P2PNFS: AsyncParsableCommand {
 
       Shell completion: p2pnfs --generate-completion-script bash
       """,
-    version: programVersion,
+    version: versionText(glibcMinor: p2pnfs_required_glibc_minor()),
     groupedSubcommands: [
+      CommandGroup(name: "Setup", subcommands: [InitCommand.self, JoinCommand.self]),
       CommandGroup(
         name: "Monitoring",
         subcommands: [
           Status.self, Peers.self, Clients.self, Top.self, Map.self, Why.self, DoctorCommand.self,
-          BenchCommand.self,
+          SupportBundleCommand.self, BenchCommand.self,
         ]),
       CommandGroup(
         name: "Cache",

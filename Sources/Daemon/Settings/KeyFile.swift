@@ -21,13 +21,13 @@ public struct KeyFile: Hashable, Sendable, CustomStringConvertible {
   public var description: String { "KeyFile(\(keys.count) keys)" }
 
   /// Reads a key file.
-  /// - Throws: all problems found: the file is missing, is accessible to group or others, contains
-  ///   no key, or has a malformed line. Messages never contain key material.
+  /// - Throws: if the file is missing, is accessible to other users, contains no key, or has a
+  ///   malformed line. The error lists every problem and never contains key material.
   public static func load(file: String) throws(ConfigurationError) -> KeyFile {
     let log = ProblemLog(file: file)
     do {
       let contents = try FileContents.read(file, limit: 64 << 10)
-      if contents.permissions & 0o077 != 0 {
+      if !contents.isPrivate() {
         let mode = String(contents.permissions & 0o777, radix: 8)
         log.add(
           .other(
@@ -42,6 +42,15 @@ public struct KeyFile: Hashable, Sendable, CustomStringConvertible {
       log.add(.other(error.isNotFound ? hint : error.message))
     }
     throw ConfigurationError(problems: log.problems)
+  }
+
+  /// Parses the contents of a key file. `file` is the name used in error messages.
+  /// - Throws: if there is no key or a line is malformed.
+  public static func read(_ bytes: [UInt8], file: String) throws(ConfigurationError) -> KeyFile {
+    let log = ProblemLog(file: file)
+    let keys = read(bytes, log)
+    guard log.problems.isEmpty else { throw ConfigurationError(problems: log.problems) }
+    return KeyFile(keys: keys)
   }
 
   /// Whether the path exists and is visible to the current user.

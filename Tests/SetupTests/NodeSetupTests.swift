@@ -1,0 +1,84 @@
+import Foundation
+import Settings
+import Testing
+
+@testable import Setup
+
+@Suite final class NodeSetupTests {
+  private let folder = NSTemporaryDirectory() + "/p2pnfs-setup-\(UUID())"
+  private var file: String { folder + "/node.yml" }
+
+  deinit { try? FileManager.default.removeItem(atPath: folder) }
+
+  private func configuration(_ clients: String) throws -> ServerConfiguration {
+    try ServerConfiguration(
+      directory: "/srv/50% off/", clients: [clients], isWritable: true, servesMetadata: false,
+      port: 2049)
+  }
+
+  private func server(_ clients: String) throws -> MetadataServerSettings {
+    guard case .mds(let server) = try configuration(clients).settings() else {
+      throw SetupError("not a metadata server")
+    }
+    return server
+  }
+
+  @Test("a configuration is replaced only if it differs, with force, and after a backup")
+  func replacement() throws {
+    let (first, second) = (try configuration("10.0.0.0/8"), try configuration("10.0.0.0/9"))
+    let written = try [false, false, true].map { try first.write(to: file, force: $0) }
+    #expect(written == [true, false, false])
+    let path = file
+    #expect(throws: SetupError.self) { _ = try second.write(to: path, force: false) }
+    _ = try second.write(to: file, force: true)
+    let texts = try [file + ".bak", file].map { try String(contentsOfFile: $0, encoding: .utf8) }
+    #expect(texts == [first.text, second.text])
+  }
+
+  @Test("the join command names the address that is nearest to the clients")
+  func address() throws {
+    let addresses = ["172.17.0.1", "10.1.0.1", "fd00::1"].compactMap { IPAddress($0) }
+    let hosts = try ["10.1.0.0/24", "10.2.0.5,10.2.0.6", "fd00::/64"].map {
+      ServerSetup.joinHost(try server($0), addresses: addresses)
+    }
+    #expect(hosts == ["10.1.0.1", "10.1.0.1", "fd00::1"])
+  }
+
+  @Test("paths and addresses are quoted for the shell and for systemd")
+  func quoting() throws {
+    let settings = try server("fd00::/64")
+    #expect(
+      ServerSetup.joinCommand(settings, host: "fd00::1", key: "a+/=")
+        == "p2pnfs join '[fd00::1]:2049' --key a+/= --export '/srv/50% off' --mount '/mnt/50% off'")
+    #expect(ServerSetup.dropIn(settings).hasSuffix("ReadWritePaths=\"/srv/50%% off\"\n"))
+  }
+
+  @Test("joining again keeps the cache size and the operator's edits")
+  func rejoin() throws {
+    var setup = try PeerSetup(server: Endpoint(host: "mds", port: 2049), keys: KeyFile.newKey())
+    setup.cacheBytes = 17 << 20
+    let text = try setup.configuration(in: file, force: false).text ?? ""
+    try LocalHost.write(text + "log_level: debug\n", to: file)
+    setup.cacheBytes = nil
+    let again = try setup.configuration(in: file, force: false)
+    #expect(again.text == nil)
+    #expect(again.peer.cache.bytes == 17 << 20)
+  }
+
+  @Test("the default cache takes half of the free space, within limits")
+  func cacheSize() {
+    let mebibytes = [0, 1001, 9000, 900_000].map { PeerSetup.cacheBytes(free: $0 << 20) >> 20 }
+    #expect(mebibytes == [16, 500, 4096, 102_400])
+  }
+
+  @Test("fstab gets one entry per mount point")
+  func fstab() throws {
+    let entry = MountEntry(
+      server: Endpoint(host: "mds", port: 2049), export: "/a", directory: "/m n")
+    let table = "# old:/a /m\\040n nfs4 ro"
+    let line = try entry.addition(to: table) ?? ""
+    #expect(MountEntry.parse(table + line) == [entry])
+    #expect(try entry.addition(to: table + line) == nil)
+    #expect(throws: SetupError.self) { _ = try entry.addition(to: "old:/a /m\\040n/ nfs4 ro") }
+  }
+}

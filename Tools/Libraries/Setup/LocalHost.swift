@@ -1,0 +1,146 @@
+import FoundationEssentials
+import Glibc
+import NIOCore
+import NodeIdentity
+import Settings
+
+/// The files, addresses and programs of the machine that is being set up.
+enum LocalHost {
+  static let keyFile = "/etc/p2pnfs/key"
+
+  /// Prints a line immediately, so that it precedes errors and the output of other programs.
+  static func report(_ line: String) {
+    print(line)
+    fflush(nil)
+  }
+
+  static func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }
+
+  static func status(of path: String) -> stat? {
+    var result = stat()
+    return stat(path, &result) == 0 ? result : nil
+  }
+
+  /// The absolute path without symbolic links, or `path` itself if it does not exist.
+  static func canonical(_ path: String) -> String {
+    guard let resolved = realpath(path, nil) else { return path }
+    defer { free(resolved) }
+    return String(cString: resolved)
+  }
+
+  /// The sorted names in a directory; empty if there is no such directory.
+  static func names(in directory: String) throws -> [String] {
+    guard exists(directory) else { return [] }
+    guard let names = try? FileManager.default.contentsOfDirectory(atPath: directory) else {
+      throw SetupError("cannot list \(directory); check that it is a readable directory")
+    }
+    return names.sorted()
+  }
+
+  /// Creates a directory and its parents, regardless of the umask.
+  static func makeDirectory(_ path: String, mode: mode_t = 0o755) throws {
+    guard path != "/", !exists(path) else { return }
+    try makeDirectory(path.parentPath)
+    guard mkdir(path, mode) == 0, chmod(path, mode) == 0 else {
+      throw SetupError.system("create", path)
+    }
+  }
+
+  /// Atomically writes a file, unless it already has these contents.
+  /// - Parameter keepsBackup: whether the previous contents are saved as `PATH.bak`.
+  /// - Returns: whether the file was written.
+  @discardableResult
+  static func write(
+    _ text: String, to path: String, mode: mode_t = 0o644, keepsBackup: Bool = true
+  ) throws -> Bool {
+    let previous = try PrivateFile.read(path)
+    guard previous != text else { return false }
+    if path.hasPrefix("/") { try makeDirectory(path.parentPath) }
+    var line = "Wrote \(path)"
+    if let previous, keepsBackup {
+      try PrivateFile.write(previous, to: path + ".bak")
+      line += " (the previous version is in \(path).bak)"
+    }
+    try PrivateFile.write(text, to: path)
+    guard chmod(path, mode) == 0 else { throw SetupError.system("set the mode of", path) }
+    report(line)
+    return true
+  }
+
+  /// Whether a configuration file has to be written in order to have these settings.
+  /// - Throws: if the file has other settings and `force` is false.
+  static func needsWriting(_ path: String, for settings: NodeSettings, force: Bool) throws -> Bool {
+    guard exists(path) else { return true }
+    let current = try? NodeSettings.load(file: path)
+    if current == settings { return false }
+    if force { return true }
+    var lines = ["\(path) already exists " + (current == nil ? "and is invalid." : "and differs:")]
+    if let before = current?.values {
+      let after = settings.values
+      for key in Set(before.keys).union(after.keys).sorted() where before[key] != after[key] {
+        lines.append("  \(key): \(before[key] ?? "unset") -> \(after[key] ?? "unset")")
+      }
+    }
+    lines.append("Nothing was changed. Edit the file, or add --force to replace it.")
+    throw SetupError(lines.joined(separator: "\n"))
+  }
+
+  /// Runs a program with this process's standard streams, and returns whether it succeeded.
+  static func run(_ words: [String]) throws -> Bool {
+    let arguments: [UnsafeMutablePointer<CChar>?] = words.map { strdup($0) } + [nil]
+    let variables = ProcessInfo.processInfo.environment.map { "\($0.key)=\($0.value)" }
+    let environment: [UnsafeMutablePointer<CChar>?] = variables.map { strdup($0) } + [nil]
+    defer { for pointer in arguments + environment { free(pointer) } }
+    // The threads of the concurrency runtime block signals, and a child would inherit that.
+    var attributes = posix_spawnattr_t()
+    posix_spawnattr_init(&attributes)
+    defer { posix_spawnattr_destroy(&attributes) }
+    var unblocked = sigset_t()
+    posix_spawnattr_setsigmask(&attributes, &unblocked)
+    posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
+    var pid: pid_t = 0
+    let code = posix_spawnp(&pid, words[0], nil, &attributes, arguments, environment)
+    guard code == 0 else { throw SetupError.system("run", words[0], code: code) }
+    var result: Int32 = 0
+    while waitpid(pid, &result, 0) < 0 {
+      guard errno == EINTR else { throw SetupError.system("wait for", words[0]) }
+    }
+    return result == 0
+  }
+
+  static func mountPoints() throws -> [String] {
+    MountEntry.parse(try PrivateFile.read("/proc/self/mounts") ?? "").map(\.directory)
+  }
+
+  /// The addresses that other machines can use, with their networks. IPv4 comes first.
+  static func addresses() -> [(address: IPAddress, network: CIDR)] {
+    let local = ["127.0.0.0/8", "169.254.0.0/16", "::1", "fe80::/10"].compactMap { CIDR($0) }
+    var found: [(address: IPAddress, network: CIDR)] = []
+    for device in (try? System.enumerateDevices()) ?? [] {
+      guard let text = device.address?.ipAddress, let address = IPAddress(text),
+        let mask = device.netmask?.ipAddress, let network = CIDR(masking: "\(text)/\(mask)"),
+        !local.contains(where: { $0.contains(address) })
+      else { continue }
+      found.append((address, network))
+    }
+    return found.filter { $0.address.isIPv4 } + found.filter { !$0.address.isIPv4 }
+  }
+
+  /// All addresses of a host name; empty if it does not resolve.
+  static func resolve(_ name: String) -> [IPAddress] {
+    var list: UnsafeMutablePointer<addrinfo>?
+    var hints = addrinfo()
+    guard getaddrinfo(name, nil, &hints, &list) == 0, let first = list else { return [] }
+    defer { freeaddrinfo(first) }
+    var found = Set<IPAddress>()
+    for entry in sequence(first: first, next: { $0.pointee.ai_next }) {
+      var host = [CChar](repeating: 0, count: 64)
+      let info = entry.pointee
+      guard getnameinfo(info.ai_addr, info.ai_addrlen, &host, 64, nil, 0, NI_NUMERICHOST) == 0
+      else { continue }
+      let bytes = host.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
+      if let address = IPAddress(String(decoding: bytes, as: UTF8.self)) { found.insert(address) }
+    }
+    return found.sorted { $0.number < $1.number }
+  }
+}

@@ -1,0 +1,95 @@
+import Glibc
+import NodeIdentity
+import Settings
+
+/// A line of fstab(5).
+struct MountEntry: Equatable {
+  var source: String
+  var directory: String
+  var options: String
+
+  static func parse(_ table: String) -> [MountEntry] {
+    table.split(separator: "\n").compactMap { line in
+      let fields = line.split(whereSeparator: \.isWhitespace).map { String($0).octalUnescaped }
+      guard fields.count >= 3, !fields[0].hasPrefix("#") else { return nil }
+      return MountEntry(
+        source: fields[0], directory: fields[1].normalizedPath,
+        options: fields.count > 3 ? fields[3] : "defaults")
+    }
+  }
+}
+
+extension MountEntry {
+  private static let table = "/etc/fstab"
+
+  /// The entry that docs/mounting.md recommends.
+  init(server: Endpoint, export: String, directory: String) {
+    let host = server.host.contains(":") ? "[\(server.host)]" : server.host
+    self.init(
+      source: "\(host):\(export.normalizedPath)", directory: directory.normalizedPath,
+      options: "noatime,x-systemd.after=p2pnfs-peer.service"
+        + (server.port == 2049 ? "" : ",port=\(server.port)"))
+  }
+
+  private var port: Substring {
+    options.split(separator: ",").last { $0.hasPrefix("port=") } ?? "port=2049"
+  }
+
+  /// The text to append to a table; nil if it has this mount, possibly with other options.
+  /// - Throws: if the table mounts something else on the directory.
+  func addition(to text: String) throws -> String? {
+    guard let existing = Self.parse(text).first(where: { $0.directory == directory }) else {
+      let separator = text.isEmpty || text.hasSuffix("\n") ? "" : "\n"
+      return "\(separator)\(source.fstabField) \(directory.fstabField) nfs4 \(options) 0 0\n"
+    }
+    guard existing.source == source, existing.port == port else {
+      throw SetupError(
+        "\(Self.table) already mounts \(existing.source) on \(directory); unmount it and remove "
+          + "that line, or choose another --mount")
+    }
+    return nil
+  }
+
+  /// Checks that the mount is possible and would hide nothing.
+  func check() throws {
+    guard ["/sbin", "/usr/sbin"].contains(where: { LocalHost.exists($0 + "/mount.nfs4") }) else {
+      throw SetupError("--mount needs mount.nfs4; install nfs-common (Debian) or nfs-utils (RHEL)")
+    }
+    guard try addition(to: PrivateFile.read(Self.table) ?? "") != nil else { return }
+    guard try !isMounted(), try LocalHost.names(in: directory).isEmpty else {
+      throw SetupError("\(directory) is a mount point or is not empty; choose another --mount")
+    }
+  }
+
+  private func isMounted() throws -> Bool {
+    let points = try LocalHost.mountPoints()
+    return points.contains(directory) || points.contains(LocalHost.canonical(directory))
+  }
+
+  /// Mounts the export and then adds it to the table, so that a failed mount leaves no entry.
+  func install(mountsNow: Bool) throws {
+    let text = try addition(to: PrivateFile.read(Self.table) ?? "")
+    if try !isMounted() {
+      try LocalHost.makeDirectory(directory)
+      let words = text == nil ? [directory] : ["-t", "nfs4", "-o", options, source, directory]
+      if !mountsNow {
+        LocalHost.report("When the peer is running: mount \(directory.shellWord)")
+      } else if try LocalHost.run(["mount"] + words) {
+        LocalHost.report("Mounted \(source) on \(directory)")
+      } else {
+        throw SetupError(
+          "the peer is running, but \(source) cannot be mounted. Check --export against the output "
+            + "of 'p2pnfs init' on the server, and run 'p2pnfs doctor' to check the NFS client.")
+      }
+    }
+    guard let text else { return }
+    // Appending preserves the file's owner, mode and security label.
+    guard let file = fopen(Self.table, "ae") else { throw SetupError.system("open", Self.table) }
+    defer { fclose(file) }
+    guard fputs(text, file) >= 0, fflush(file) == 0, fsync(fileno(file)) == 0 else {
+      throw SetupError.system("write", Self.table)
+    }
+    LocalHost.report("Added \(directory) to \(Self.table)")
+    if ServiceUnit.peer.isAvailable { try ServiceUnit.systemctl("daemon-reload") }
+  }
+}

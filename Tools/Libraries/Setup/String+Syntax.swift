@@ -1,0 +1,55 @@
+extension String {
+  private var needsNoQuotes: Bool {
+    !isEmpty && allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber) || "/._-+=".contains($0) }
+  }
+
+  private var doubleQuoted: String {
+    "\"" + replacing("\\", with: "\\\\").replacing("\"", with: "\\\"").replacing("\n", with: "\\n")
+      + "\""
+  }
+
+  /// A path or an address as a YAML scalar.
+  var yamlScalar: String { needsNoQuotes ? self : doubleQuoted }
+
+  /// A path as a word in a unit file (systemd.syntax(7)).
+  var unitWord: String { needsNoQuotes ? self : doubleQuoted.replacing("%", with: "%%") }
+
+  /// The text as one word of a POSIX shell command.
+  var shellWord: String {
+    replacing(":", with: "").needsNoQuotes ? self : "'" + replacing("'", with: "'\\''") + "'"
+  }
+
+  /// The text as a field of fstab(5).
+  var fstabField: String {
+    replacing("\\", with: "\\134").replacing(" ", with: "\\040").replacing("\t", with: "\\011")
+      .replacing("\n", with: "\\012")
+  }
+
+  /// The text with each `\ooo` replaced by that byte, as in fstab(5) and exports(5).
+  var octalUnescaped: String {
+    var rest = ArraySlice(utf8)
+    var bytes: [UInt8] = []
+    while let byte = rest.popFirst() {
+      if byte == UInt8(ascii: "\\"), rest.count >= 3,
+        let code = UInt8(String(decoding: rest.prefix(3), as: UTF8.self), radix: 8)
+      {
+        bytes.append(code)
+        rest = rest.dropFirst(3)
+      } else {
+        bytes.append(byte)
+      }
+    }
+    return String(decoding: bytes, as: UTF8.self)
+  }
+
+  /// An absolute path without repeated or trailing slashes.
+  var normalizedPath: String { "/" + split(separator: "/").joined(separator: "/") }
+
+  /// The directory that contains an absolute path.
+  var parentPath: String { "/" + split(separator: "/").dropLast().joined(separator: "/") }
+
+  /// Whether this absolute path is `directory` or is below it.
+  func isWithin(_ directory: String) -> Bool {
+    split(separator: "/").starts(with: directory.split(separator: "/"))
+  }
+}
