@@ -9,8 +9,8 @@ import Telemetry
 /// `p2pnfs config`
 struct Config: ParsableCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Validate, explain and compare configuration files.",
-    subcommands: [Check.self, Explain.self, Diff.self, Example.self])
+    abstract: "Validate, explain, compare and import configuration files.",
+    subcommands: [Check.self, Explain.self, Diff.self, Example.self, Import.self])
 
   /// Loads a configuration file. If it is invalid, prints every problem and exits.
   private static func load(_ file: String) throws -> NodeSettings {

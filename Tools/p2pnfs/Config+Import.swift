@@ -1,0 +1,75 @@
+import ArgumentParser
+import Commands
+import FoundationEssentials
+import Setup
+
+extension Config {
+  /// `p2pnfs config import`
+  struct Import: ParsableCommand {
+    static let configuration = CommandConfiguration(
+      abstract: "Convert a kernel NFS server's exports into a configuration.",
+      discussion: """
+        Reads FILE and FILE.d/*.exports, and prints a configuration for the metadata server. No \
+        client gets more access than it had: an entry that cannot be expressed is omitted or \
+        restricted, and is listed on standard error. Run it on the NFS server, because it looks \
+        up host names and mounted file systems.
+
+          p2pnfs config import /etc/exports --output /etc/p2pnfs/mds.yml
+          p2pnfs init
+
+        The exit status is 1 if a file has a syntax error or no export could be converted.
+        """)
+
+    private struct Document: Encodable {
+      var configuration: String?
+      var notes: [ExportsImport.Note]
+    }
+
+    @Argument(
+      help: ArgumentHelp("A file in the format of exports(5).", valueName: "FILE"),
+      completion: .file())
+    var file = "/etc/exports"
+
+    @Option(
+      name: .shortAndLong,
+      help: ArgumentHelp("Write the configuration to a file.", valueName: "FILE"),
+      completion: .file())
+    var output: String?
+
+    @Option(help: "The TCP port for NFS. Choose another to run beside the kernel's server.")
+    var port: UInt16 = 2049
+
+    @Flag(help: "Replace an output file that differs, and save it with the suffix .bak.")
+    var force = false
+
+    @Flag(help: "Print the configuration and the list of differences as JSON.")
+    var json = false
+
+    func validate() throws {
+      if json, output != nil { throw ValidationError("give either --json or --output") }
+      if port == 0 { throw ValidationError("--port must be between 1 and 65535") }
+    }
+
+    func run() throws {
+      let result = try ExportsImport(file: file, port: Int(port))
+      _ = try result.configuration?.settings()
+      if json {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
+        let document = Document(configuration: result.configuration?.text, notes: result.notes)
+        print(String(decoding: try encoder.encode(document), as: UTF8.self))
+      } else {
+        for note in result.notes { printError(note.description) }
+      }
+      guard let converted = result.configuration else {
+        printError("p2pnfs: \(file) has no export that can be converted")
+        throw Exit.failed
+      }
+      if let output {
+        if try !converted.write(to: output, force: force) { print("\(output) is up to date.") }
+      } else if !json {
+        print(converted.text, terminator: "")
+      }
+    }
+  }
+}
