@@ -1,0 +1,132 @@
+"""Follows docs/quick-start.md on three machines that have only the package.
+
+The tests share the cluster and run in order.
+"""
+
+import re
+
+import pytest
+from guests import Guest
+from support import REPOSITORY, wait_until
+
+STATE = """find /etc/p2pnfs /etc/fstab /etc/systemd/system -printf '%p %i %C@\\n' | sort
+    systemctl show -p InvocationID p2pnfs-mds p2pnfs-peer; grep nfs4 /proc/mounts || true"""
+
+
+def commands(heading, page="quick-start.md"):
+    """The first block of commands below a heading, with the test network's addresses."""
+    section = (REPOSITORY / "docs" / page).read_text().split(f"\n## {heading}")[1]
+    return section.split("```sh\n")[1].split("```")[0].replace("10.0.0.", "10.42.0.").strip()
+
+
+def join_command(output):
+    return re.search(r"p2pnfs join .*", output)[0]
+
+
+@pytest.fixture(scope="module")
+def hosts(network, deb):
+    server, *nodes = hosts = [Guest(network, name) for name in ("server", "node1", "node2")]
+    for host in hosts:
+        host.copy(deb, "p2pnfs_test.deb")
+        host.run(commands("1."))
+    join = join_command(server.output(commands("2.")))
+    assert re.sub(r"--key \S+", "--key KEY", join) == commands("3.")
+    for node in nodes:
+        print(node.output(join))
+    return hosts
+
+
+def test_the_second_node_reads_from_the_first(hosts):
+    server, *nodes = hosts
+    expected = server.output("cksum </srv/data/sample")
+    sent = "cat /sys/class/net/vec0/statistics/tx_bytes"
+    before = int(server.output(sent))
+    for node in nodes:
+        assert node.output(commands("4.")).startswith(expected)
+    assert 32 << 20 < int(server.output(sent)) - before < 48 << 20
+    report = server.output(commands("5."))
+    print(report)
+    assert report.startswith("HEALTHY")
+    assert all(node.address in report for node in nodes)
+
+
+def test_a_second_run_changes_nothing(hosts):
+    server, node, _ = hosts
+    before = server.output(STATE), node.output(STATE)
+    server.run(commands("2.").splitlines()[-1])
+    node.run(join_command(server.output("p2pnfs init")))
+    assert (server.output(STATE), node.output(STATE)) == before
+
+
+def test_a_failed_mount_leaves_no_entry_in_fstab(hosts):
+    server, node, _ = hosts
+    before = node.output(STATE)
+    result = node.run(f"p2pnfs join {server.address} --export /typo --mount /mnt/x", check=False)
+    assert "Check --export" in result.stderr
+    assert node.output(STATE) == before
+
+
+def test_the_peer_and_the_mount_return_after_a_reboot(hosts):
+    server, _, node = hosts
+    node.reboot()
+    assert node.output(commands("4.")).startswith(server.output("cksum </srv/data/sample"))
+    wait_until(lambda: node.succeeds("p2pnfs status --ready"), "the peer")
+
+
+def test_removal_leaves_only_the_exported_files(hosts):
+    server, *nodes = hosts
+    for node in nodes:
+        node.run(commands("Remove it"))
+    server.run("apt purge -y p2pnfs; test -s /srv/data/sample")
+    for host in hosts:
+        assert host.output("find /etc /var/cache /var/lib -maxdepth 4 -name 'p2pnfs*'") == ""
+        assert not host.succeeds("grep /mnt/data /etc/fstab || pgrep p2pnfsd")
+
+
+def test_a_kernel_server_is_replaced_as_the_migration_page_says(network, deb):
+    # The machine is also its own client, under two addresses.
+    server = Guest(network, "filer")
+    exports = f"""
+        "/srv/50% off" -sync 10.42.0.0/255.255.255.0 127.0.0.1 {server.address}(rw,no_root_squash)
+        /srv/first 10.42.0.0/16(ro) 10.42.0.0/24(rw) *(rw)
+        /srv/outer *(ro)
+        /srv/outer/inner {server.address}(rw,no_root_squash,fsid=7)
+    """
+    server.write("/etc/exports", exports)
+    server.install(deb)
+    server.run("""mkdir -m 777 '/srv/50% off' /srv/first /srv/outer /srv/outer/inner
+        mount -t tmpfs tmpfs /srv/outer/inner; find /srv -type d -exec touch {}/marker \\;
+        systemctl enable --now nfs-server""")
+
+    def access(port=2049):
+        script = f"""for path in '50% off' first outer outer/inner; do
+            mount -t nfs4 -o port={port} "$address:/srv/$path" /mnt || {{ echo none; continue; }}
+            # The kernel shows an excluded client the directory underneath the mount.
+            if [ ! -e /mnt/marker ]; then echo none
+            elif mkdir /mnt/new; then rmdir /mnt/new; echo rw
+            else echo ro; fi
+            umount /mnt
+        done"""
+        addresses = server.address, "127.0.0.1"
+        return [server.output(f"address={a}; {script}").split() for a in addresses]
+
+    expected = [["rw", "ro", "ro", "rw"], ["ro", "rw", "ro", "none"]]
+    assert access() == expected
+    convert = commands("1.", "migrating.md")
+    server.run(convert)
+    assert "kernel's NFS server" in server.run("p2pnfs init", check=False).stderr
+    server.run(f"{convert} --port 2051 --force; p2pnfs init")
+    assert access(2051) == expected
+    server.run(f"{convert} --force")
+    server.run(commands("2.", "migrating.md"))
+    assert access() == expected
+
+    # These operations need the capabilities and system calls that the unit allows.
+    server.run(f"""mount -t nfs4 {server.address}:/srv/outer/inner /mnt; cd /mnt
+        setpriv --reuid 7 --regid 8 --clear-groups sh -ec 'umask 022; echo text >a; flock a cp a b'
+        chown 9 b; chmod 4755 b; ln b c; mv c d; ln -s a e; mknod f c 1 3; fallocate -l 1M g
+        touch -d 2020-01-01 b; rm d; cd; umount /mnt""")
+    written = server.output("cd /srv/outer/inner; stat -c %u:%g:%a a b; cat b")
+    assert written.split() == ["7:8:644", "9:8:4755", "text"]
+    server.run(commands("Switch back", "migrating.md"))
+    assert access() == expected
