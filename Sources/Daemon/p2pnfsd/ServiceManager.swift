@@ -9,6 +9,19 @@ enum ServiceManager {
     if getenv("WATCHDOG_USEC") != nil { notify("WATCHDOG=1") }
   }
 
+  /// Reports that the peer listens, and ten seconds later that it is ready even if it has not
+  /// registered.
+  ///
+  /// Mounts that are ordered after the peer have to wait for its registration, or the MDS does not
+  /// refer them to it. The limit keeps an unreachable MDS from failing the start of a healthy peer.
+  static func waitForRegistration() {
+    notify("STATUS=Waiting to register with the metadata server")
+    Task {
+      try? await Task.sleep(for: .seconds(10))
+      notify("READY=1")
+    }
+  }
+
   /// Returns the socket that `store` was given before the service was restarted.
   static func storedSocket() -> Int32? {
     func value(_ name: String) -> String? { getenv(name).map { String(cString: $0) } }
