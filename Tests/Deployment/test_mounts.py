@@ -1,0 +1,215 @@
+"""The files in Configs/mounts, on a node with the package, systemd and the kernel's NFS client."""
+
+import hashlib
+import os
+import re
+import socket
+import subprocess
+
+import pytest
+from guests import Guest
+from support import run
+
+EXAMPLES = "/usr/share/p2pnfs/mounts"
+FILE_BYTES = 2 << 20
+# The mount points of the examples. /data is a plain export, and /env has metadata on peers.
+PLAIN = ["/mnt/data", "/mnt/on-demand", "/nfs/data"]
+REFERRED = ["/mnt/env", "/opt/env", "/nfs/env", "/srv/env"]
+
+
+class Server:
+    """An MDS on the network's own address, with files that are each read only once."""
+
+    def __init__(self, network, programs):
+        self.directory = directory = network.directory / "mds"
+        self.unread = {"data": [], "env": []}
+        for export, files in self.unread.items():
+            (directory / export).mkdir(parents=True)
+            for number in range(12):
+                content = os.urandom(FILE_BYTES)
+                (directory / export / str(number)).write_bytes(content)
+                files.append((number, hashlib.md5(content).hexdigest()))
+        run(["chmod", "-R", "a+rX", directory])
+        run([programs / "p2pnfs", "key", "new", "--output", directory / "key"])
+        (directory / "mds.yml").write_text(f"""
+            role: mds
+            state_dir: {directory}/state
+            gossip: {{key_file: {directory}/key}}
+            exports:
+              - {{path: {directory}/data, pseudo: /data, clients: [{network.cidr}]}}
+              - {{path: {directory}/env, pseudo: /env, clients: [{network.cidr}],
+                  serve: {{metadata: true}}}}
+            """)
+        command = [programs / "p2pnfsd", "--config", directory / "mds.yml"]
+        assert network.spawn(command, stdout=subprocess.PIPE).stdout.readline().startswith(b"ready")
+
+    def assert_readable(self, client, directory, export):
+        name, digest = self.unread[export].pop()
+        assert client.output(f"md5sum {directory}/{name}").split()[0] == digest
+
+
+@pytest.fixture(scope="module")
+def server(network, programs):
+    return Server(network, programs)
+
+
+@pytest.fixture(scope="module")
+def node(network, server, deb):
+    """A node that has booted with all examples installed."""
+    node = Guest(network, "node")
+    node.install(deb)
+    node.copy(server.directory / "key", "/etc/p2pnfs/key", mode="600")
+    node.write("/etc/p2pnfs/peer.yml", """
+        role: peer
+        mds: mds.example:2049
+        cache: {path: /var/cache/p2pnfs, bytes: 1GiB}
+        gossip: {key_file: /etc/p2pnfs/key}
+        admin: {metrics_listen: "127.0.0.1:9700"}
+        """)
+    node.run(f"""
+        chown p2pnfs /etc/p2pnfs/key
+        echo {network.address} mds.example >>/etc/hosts
+        cd {EXAMPLES}
+        cat fstab >>/etc/fstab
+        cp opt-env.mount opt-env.automount /etc/systemd/system/
+        cp p2pnfs.autofs /etc/auto.master.d/
+        cp auto.p2pnfs /etc/
+        cp 99-p2pnfs-read-ahead.rules /etc/udev/rules.d/
+        for name in data env; do
+          sed "s/opt/srv/g; s/env/$name/g" opt-env.mount >/etc/systemd/system/srv-$name.mount
+        done
+        install -D -m 644 -t /etc/nfs.conf.d gateway.conf
+        install -D -m 644 -t /etc/exports.d gateway.exports
+        systemctl enable --no-reload p2pnfs-peer opt-env.automount autofs nfs-server""")
+    node.reboot()
+    return node
+
+
+def mounted_address(node, directory):
+    """Uses `directory`, and returns the address of the server that the kernel sends calls to."""
+    options = node.output(f"ls {directory}/ >/dev/null; findmnt -nt nfs4 -o OPTIONS {directory}")
+    return re.search(r",addr=([\d.]+)", options)[1]
+
+
+def bytes_from_peer(node):
+    metrics = node.output("curl -fsS http://127.0.0.1:9700/metrics")
+    return sum(map(float, re.findall(r"^p2pnfs_read_bytes_total\S* (\S+)", metrics, re.M)))
+
+
+def test_the_boot_has_no_failed_unit_and_no_ordering_cycle(node):
+    assert node.output("systemctl --failed --no-legend") == ""
+    assert "ordering cycle" not in node.output("journalctl --boot")
+
+
+@pytest.mark.parametrize("directory", PLAIN + REFERRED)
+def test_a_mount_reads_through_the_peer(network, server, node, directory):
+    export, host = ("env", node) if directory in REFERRED else ("data", network)
+    assert mounted_address(node, directory) == host.address
+    before = bytes_from_peer(node)
+    server.assert_readable(node, directory, export)
+    assert bytes_from_peer(node) - before >= FILE_BYTES
+
+
+def test_the_read_ahead_rule_applies_to_every_nfs_mount(node):
+    for directory in PLAIN + REFERRED:
+        setting = f"/sys/class/bdi/$(mountpoint -d {directory})/read_ahead_kb"
+        assert node.output(f"cd {directory}; udevadm settle; cat {setting}") == "4096"
+
+
+def test_a_plain_autofs_entry_works_once_mount_wait_disables_the_probe(network, node):
+    node.write("/etc/auto.master.d/plain.autofs", "/plain /etc/auto.plain\n")
+    node.write("/etc/auto.plain", "data mds.example:/data\n")
+    node.run("systemctl restart autofs")
+    assert "No such file or directory" in node.run("ls /plain/data", check=False).stderr
+    node.run("""
+        sed -i 's/^#mount_wait =.*/mount_wait = 90/' /etc/autofs.conf
+        systemctl restart autofs""")
+    assert mounted_address(node, "/plain/data") == network.address
+
+
+def test_an_nfsv3_client_reads_through_the_gateways_peer(network, server, node):
+    client = Guest(network, "client", memory_mib=256)
+    for export in "data", "env":
+        path = f"/srv/{export}"
+        client.run(f"mkdir {path}; mount -t nfs -o vers=3,nolock {node.address}:{path} {path}")
+        before = bytes_from_peer(node)
+        server.assert_readable(client, path, export)
+        assert bytes_from_peer(node) - before >= FILE_BYTES
+    client.power_off()
+
+
+def test_an_upgrade_restarts_the_peer_without_unmounting(server, node, deb):
+    def invocations():
+        units = "p2pnfs-peer mnt-data.mount mnt-env.mount opt-env.mount autofs"
+        return node.output(f"systemctl show --value -p InvocationID {units}").split()
+
+    node.run("ls /opt/env/")
+    before = invocations()
+    node.install(deb)
+    after = invocations()
+    assert after[0] != before[0] and after[1:] == before[1:]
+    server.assert_readable(node, "/mnt/data", "data")
+    server.assert_readable(node, "/mnt/env", "env")
+    assert mounted_address(node, "/mnt/env") == node.address
+
+
+def test_a_shutdown_unmounts_everything_before_the_peer_stops(node):
+    node.run(f"""
+        mkdir /mnt/manual
+        mount -t nfs4 mds.example:/ /mnt/manual
+        for directory in {" ".join(PLAIN + REFERRED)} /mnt/manual/env; do
+          systemd-run -p Type=exec -p After='remote-fs.target autofs.service' \\
+            -p StandardInput=file:$(ls $directory/0) sleep infinity
+        done""")
+    node.write("/run/systemd/system/p2pnfs-peer.service.d/record.conf",
+               "[Service]\nExecStop=+/bin/cp /proc/1/mounts /var/cache/p2pnfs/mounts-at-stop\n")
+    node.run("systemctl daemon-reload")
+    node.reboot()
+    assert " nfs4 " not in node.output("cat /var/cache/p2pnfs/mounts-at-stop")
+    assert not re.search("timed out|not responding", node.console.read_text(errors="replace"))
+
+
+@pytest.fixture
+def change_peer(node):
+    """Stops the peer and /opt/env, and applies a sed script to peer.yml for one test."""
+    yield lambda script: node.run(f"""
+        systemctl stop opt-env.mount p2pnfs-peer
+        sed -i.good '{script}' /etc/p2pnfs/peer.yml""")
+    node.run("""
+        systemctl stop opt-env.mount
+        mv /etc/p2pnfs/peer.yml.good /etc/p2pnfs/peer.yml
+        systemctl restart p2pnfs-peer""")
+
+
+@pytest.mark.parametrize("script, state", [("s/role/rule/", "failed"), ("s/:2049/:9/", "active")])
+def test_a_broken_peer_blocks_no_mount(network, server, node, change_peer, script, state):
+    change_peer(script)
+    node.run("systemctl start p2pnfs-peer opt-env.mount", check=False)
+    assert node.output("systemctl is-active p2pnfs-peer", check=False) == state
+    assert mounted_address(node, "/opt/env") == network.address
+    server.assert_readable(node, "/opt/env", "env")
+
+
+@pytest.mark.quick
+def test_a_peer_that_only_listens_does_not_yet_tell_systemd_that_it_is_ready(network, programs):
+    directory = network.directory
+    run([programs / "p2pnfs", "key", "new", "--output", directory / "key"])
+    (directory / "peer.yml").write_text(f"""
+        role: peer
+        mds: 127.0.0.1:9
+        listen: 127.0.0.1:0
+        cache: {{path: {directory}/cache, bytes: 1GiB}}
+        gossip: {{key_file: {directory}/key, listen: "127.0.0.1:0"}}
+        admin: {{listen: "127.0.0.1:0"}}
+        """)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"{directory}/notify")
+        manager.settimeout(180)
+        network.spawn(
+            [programs / "p2pnfsd", "--config", directory / "peer.yml"],
+            env=os.environ | {"NOTIFY_SOCKET": manager.getsockname()},
+        )
+        message = b""
+        while b"STATUS=Waiting to register" not in message:
+            message = manager.recv(4096)
+            assert b"READY=1" not in message
