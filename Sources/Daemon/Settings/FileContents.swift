@@ -16,6 +16,15 @@ package enum FileContents {
     package var bytes: [UInt8]
     /// The permission bits of `st_mode`.
     var permissions: UInt32
+    var owner: UInt32
+    var group: UInt32
+
+    /// Whether the file may hold a secret. Only its owner has access, or root lets the primary
+    /// group of an unprivileged user read it, which is how Kubernetes mounts a Secret.
+    func isPrivate(toUser user: UInt32 = geteuid(), group: UInt32 = getegid()) -> Bool {
+      let forbidden: UInt32 = owner == 0 && user != 0 && self.group == group ? 0o037 : 0o077
+      return permissions & forbidden == 0
+    }
   }
 
   /// Reads a regular file (or a pipe) of at most `limit` bytes.
@@ -42,7 +51,9 @@ package enum FileContents {
       }
       bytes.append(contentsOf: chunk[..<count])
     }
-    return Contents(bytes: bytes, permissions: UInt32(status.st_mode) & 0o7777)
+    return Contents(
+      bytes: bytes, permissions: UInt32(status.st_mode) & 0o7777, owner: status.st_uid,
+      group: status.st_gid)
   }
 
   /// Reads a configuration file or another hand-written file of at most `limit` bytes.

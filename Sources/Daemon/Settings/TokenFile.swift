@@ -19,13 +19,13 @@ public struct TokenFile: Hashable, Sendable, CustomStringConvertible {
     + "create a token with `p2pnfs key new --output FILE`"
 
   /// Reads a token file.
-  /// - Throws: if the file is missing, is accessible to group or others, or does not contain a
+  /// - Throws: if the file is missing, is accessible to other users, or does not contain a
   ///   valid token. Messages never contain the token.
   public static func load(file: String) throws(ConfigurationError) -> TokenFile {
     let log = ProblemLog(file: file)
     do {
       let contents = try FileContents.read(file, limit: 64 << 10)
-      if contents.permissions & 0o077 != 0 {
+      if !contents.isPrivate() {
         let mode = String(contents.permissions & 0o777, radix: 8)
         log.add(
           .other(

@@ -25,6 +25,14 @@ struct Reload: Sendable {
     return source
   }
 
+  /// Sends SIGHUP to this process whenever `watch` reports a change, until the task is cancelled.
+  static func onChange(of watch: ConfigurationWatch) async {
+    var watch = watch
+    while (try? await Task.sleep(for: .seconds(2))) != nil {
+      if watch.poll() { kill(getpid(), SIGHUP) }
+    }
+  }
+
   private func reloadAdminAccess() {
     do {
       try admin.access.load(admin.settings)
