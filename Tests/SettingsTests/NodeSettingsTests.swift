@@ -587,7 +587,7 @@ enum Configs {
     return (files?.compactMap { $0 as? URL } ?? [])
       .filter { ["yml", "yaml"].contains($0.pathExtension) }
       .filter {
-        !$0.pathComponents.contains("kubernetes") && !$0.pathComponents.contains("grafana")
+        Set($0.pathComponents.dropFirst(root)).isDisjoint(with: ["ansible", "grafana", "helm"])
       }
       .map { $0.pathComponents.dropFirst(root).joined(separator: "/") }.sorted()
   }

@@ -1,0 +1,141 @@
+{{/* The prefix of the names of namespaced objects. */}}
+{{- define "p2pnfs.name" -}}
+{{- $name := ternary .Release.Name (print .Release.Name "-p2pnfs") (contains "p2pnfs" .Release.Name) -}}
+{{ $name | replace "." "-" | trunc 44 | trimSuffix "-" }}
+{{- end }}
+
+{{/* The prefix of the names of cluster-wide objects. */}}
+{{- define "p2pnfs.globalName" -}}
+{{ include "p2pnfs.name" . }}.{{ .Release.Namespace }}
+{{- end }}
+
+{{/* Arguments: the root context, and "key" or "tokens". */}}
+{{- define "p2pnfs.secretName" -}}
+{{ get (first .).Values.existingSecrets (last .) | default (print (include "p2pnfs.name" (first .)) "-" (last .)) }}
+{{- end }}
+
+{{/* The name that clients mount. */}}
+{{- define "p2pnfs.server" -}}
+{{ include "p2pnfs.name" . }}-mds.{{ .Release.Namespace }}.svc.{{ .Values.csi.clusterDomain }}
+{{- end }}
+
+{{- define "p2pnfs.selector" -}}
+app.kubernetes.io/name: p2pnfs
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/* The labels of one role's pods. Arguments: the root context and the role. */}}
+{{- define "p2pnfs.podLabels" -}}
+{{ include "p2pnfs.selector" (first .) }}
+app.kubernetes.io/component: {{ last . }}
+{{- end }}
+
+{{- define "p2pnfs.labels" -}}
+{{ include "p2pnfs.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | replace "+" "_" | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{/* Metadata that ends with the labels. Arguments: the root context and the name's suffix. */}}
+{{- define "p2pnfs.metadata" -}}
+metadata:
+  name: {{ include "p2pnfs.name" (first .) }}{{ last . }}
+  namespace: {{ (first .).Release.Namespace | quote }}
+  labels:
+    {{- include "p2pnfs.labels" (first .) | nindent 4 }}
+{{- end }}
+
+{{/* The same for a cluster-wide object. */}}
+{{- define "p2pnfs.globalMetadata" -}}
+metadata:
+  name: {{ include "p2pnfs.globalName" (first .) }}{{ last . }}
+  labels:
+    {{- include "p2pnfs.labels" (first .) | nindent 4 }}
+{{- end }}
+
+{{/* A container's image and privileges. Arguments: the root context, a user ID, capabilities. */}}
+{{- define "p2pnfs.container" -}}
+{{- $root := first . -}}
+image: "{{ $root.Values.image.repository }}:{{ $root.Values.image.tag | default $root.Chart.AppVersion }}"
+imagePullPolicy: {{ $root.Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  runAsUser: {{ index . 1 }}
+  runAsGroup: {{ index . 1 }}
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+    {{- with rest (rest .) }}
+    add: {{ toJson . }}
+    {{- end }}
+{{- end }}
+
+{{/* The scripts and their API token. The daemons' containers mount neither. */}}
+{{- define "p2pnfs.scriptVolumes" -}}
+- name: scripts
+  configMap: {name: {{ include "p2pnfs.name" . }}-scripts}
+- name: api
+  projected:
+    sources:
+      - serviceAccountToken: {path: token}
+      - configMap: {name: kube-root-ca.crt}
+{{- end }}
+
+{{- define "p2pnfs.scriptMounts" -}}
+- {name: scripts, mountPath: /run/scripts, readOnly: true}
+- {name: api, mountPath: /run/api, readOnly: true}
+{{- end }}
+
+{{/* Argument: the daemon's metrics port. */}}
+{{- define "p2pnfs.scriptEnvironment" -}}
+- {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+- {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+- {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+- {name: METRICS_PORT, value: {{ quote . }}}
+{{- end }}
+
+{{/* "true" if any client may write to this export, and otherwise empty. */}}
+{{- define "p2pnfs.isWritable" -}}
+{{ if contains `"access":"rw"` (toJson .options) }}true{{ end }}
+{{- end }}
+
+{{/* mds.yml without the keys of mds.config. */}}
+{{- define "p2pnfs.mdsConfig" -}}
+{{- $any := ternary "[::]" "0.0.0.0" (contains ":" (join " " .Values.clients)) -}}
+role: mds
+listen: "{{ $any }}:2049"
+state_dir: /var/lib/p2pnfs/state
+exports:
+  {{- range $name, $export := .Values.exports }}
+  {{- $entry := dict "path" (print "/exports/" $name) "pseudo" (print "/" $name) "clients" $.Values.clients }}
+  - {{ mergeOverwrite $entry ($export.options | default dict) | toJson }}
+  {{- end }}
+placement: {{ toJson .Values.placement }}
+gossip: {key_file: /run/p2pnfs/key}
+tls: {names: [{{ include "p2pnfs.server" . }}]}
+admin:
+  metrics_listen: "{{ $any }}:9700"
+  token_file: /run/p2pnfs/admin-token
+  read_token_file: /run/p2pnfs/read-token
+{{- if .Values.mds.failover.enabled }}
+{{- with .Values.mds.clusterIP }}
+advertise: {{ quote . }}
+{{- end }}
+failover:
+  cluster: {{ include "p2pnfs.globalName" . }}
+  endpoints: {{ toJson .Values.mds.failover.endpoints }}
+  ca_file: /run/etcd/ca.crt
+  cert_file: /run/etcd/tls.crt
+  key_file: /run/etcd/tls.key
+{{- end }}
+{{- end }}
+
+{{/* peer.yml without the keys of peer.config and those that files/configure.sh adds. */}}
+{{- define "p2pnfs.peerConfig" -}}
+role: peer
+cache: {path: /var/cache/p2pnfs}
+placement: {{ toJson .Values.placement }}
+gossip: {key_file: /run/p2pnfs/key, listen: "0.0.0.0:{{ .Values.peer.ports.gossip }}"}
+admin: {listen: "127.0.0.1:{{ .Values.peer.ports.admin }}"}
+{{- end }}

@@ -1,0 +1,119 @@
+{{- $name := include "p2pnfs.name" . }}
+{{- $peer := .Values.peer }}
+{{- $labels := include "p2pnfs.podLabels" (list . "peer") }}
+{{- $nodes := list (dict "key" "kubernetes.io/os" "operator" "In" "values" (list "linux")) }}
+{{- if not $peer.runOnControlPlane }}
+{{- $nodes = append $nodes (dict "key" "node-role.kubernetes.io/control-plane" "operator" "DoesNotExist") }}
+{{- end -}}
+apiVersion: apps/v1
+kind: DaemonSet
+{{ include "p2pnfs.metadata" (list . "-peer") }}
+spec:
+  selector:
+    matchLabels:
+      {{- $labels | nindent 6 }}
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: {{ toJson $peer.maxUnavailable }}}
+  template:
+    metadata:
+      labels:
+        {{- $labels | nindent 8 }}
+      annotations:
+        kubectl.kubernetes.io/default-container: peer
+        {{- with $peer.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      serviceAccountName: {{ $name }}-peer
+      automountServiceAccountToken: false
+      enableServiceLinks: true
+      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+      priorityClassName: {{ quote $peer.priorityClassName }}
+      # The MDS matches a node's kernel with its peer by their common address.
+      hostNetwork: true
+      dnsPolicy: ClusterFirstWithHostNet
+      securityContext: {fsGroup: 990, seccompProfile: {type: RuntimeDefault}}
+      nodeSelector: {{ toJson $peer.nodeSelector }}
+      tolerations:
+        - {key: {{ quote $peer.startupTaint.key }}, operator: Exists}
+        {{- range $peer.tolerations }}
+        - {{ toJson . }}
+        {{- end }}
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              {{- if .Values.mds.hostNetwork }}
+              {{- range $key, $value := .Values.mds.nodeSelector }}
+              - matchExpressions: {{ append $nodes (dict "key" $key "operator" "NotIn" "values" (list $value)) | toJson }}
+              {{- end }}
+              {{- else }}
+              - matchExpressions: {{ toJson $nodes }}
+              {{- end }}
+      initContainers:
+        - name: configure
+          {{- include "p2pnfs.container" (list . 0 "CHOWN" "FOWNER") | nindent 10 }}
+          command: [sh, /run/scripts/configure.sh]
+          env:
+            {{- include "p2pnfs.scriptEnvironment" $peer.ports.metrics | nindent 12 }}
+            # Peers do not use the cluster's DNS, whose pods may be waiting for the start-up taint.
+            - {name: MDS_IP, value: "$({{ upper $name | replace "-" "_" }}_MDS_SERVICE_HOST)"}
+            - {name: NFS_PORT, value: {{ quote $peer.ports.nfs }}}
+            - {name: ZONE_LABEL, value: {{ quote $peer.zoneLabel }}}
+            - {name: RACK_LABEL, value: {{ quote $peer.rackLabel }}}
+            - name: CONFIG
+              value: {{ mergeOverwrite (include "p2pnfs.peerConfig" . | fromYaml) $peer.config | toJson | quote }}
+          resources: {{ toJson .Values.scriptResources }}
+          volumeMounts:
+            {{- include "p2pnfs.scriptMounts" . | nindent 12 }}
+            - {name: config, mountPath: /etc/p2pnfs}
+            - {name: cache, mountPath: /var/cache/p2pnfs}
+      containers:
+        - name: peer
+          {{- include "p2pnfs.container" (list . 990) | nindent 10 }}
+          args: [--config, /etc/p2pnfs/peer.yml, --auto-reload]
+          ports:
+            - {name: nfs, containerPort: {{ $peer.ports.nfs }}}
+            - {name: gossip, containerPort: {{ $peer.ports.gossip }}, protocol: UDP}
+            - {name: metrics, containerPort: {{ $peer.ports.metrics }}}
+          # The pod is ready once it has registered, however long that takes. A readiness probe
+          # would fail on all nodes while the MDS restarts, and an update replaces all unready pods
+          # at the same time.
+          startupProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 1000000
+          livenessProbe:
+            httpGet: {path: /healthz, port: metrics}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          resources: {{ toJson $peer.resources }}
+          volumeMounts:
+            - {name: config, mountPath: /etc/p2pnfs, readOnly: true}
+            - {name: secret, mountPath: /run/p2pnfs, readOnly: true}
+            - {name: cache, mountPath: /var/cache/p2pnfs}
+            - {name: tmp, mountPath: /tmp}
+        {{- if $peer.startupTaint.enabled }}
+        - name: untaint
+          {{- include "p2pnfs.container" (list . 990) | nindent 10 }}
+          command: [sh, /run/scripts/untaint.sh]
+          env:
+            {{- include "p2pnfs.scriptEnvironment" $peer.ports.metrics | nindent 12 }}
+            - {name: TAINT, value: {{ quote $peer.startupTaint.key }}}
+          resources: {{ toJson .Values.scriptResources }}
+          volumeMounts:
+            {{- include "p2pnfs.scriptMounts" . | nindent 12 }}
+        {{- end }}
+      volumes:
+        {{- include "p2pnfs.scriptVolumes" . | nindent 8 }}
+        - {name: config, emptyDir: {}}
+        - {name: tmp, emptyDir: {}}
+        - name: secret
+          secret:
+            secretName: {{ include "p2pnfs.secretName" (list . "key") | quote }}
+            defaultMode: 288  # 0440
+            items: [{key: key, path: key}]
+        - name: cache
+          hostPath: {path: {{ quote $peer.cacheHostPath }}, type: DirectoryOrCreate}

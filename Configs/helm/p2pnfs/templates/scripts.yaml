@@ -1,0 +1,5 @@
+apiVersion: v1
+kind: ConfigMap
+{{ include "p2pnfs.metadata" (list . "-scripts") }}
+data:
+  {{- (.Files.Glob "files/*.sh").AsConfig | nindent 2 }}

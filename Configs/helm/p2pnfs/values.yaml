@@ -1,0 +1,141 @@
+# docs/kubernetes.md explains the installation. "clients" and "exports" are required.
+
+image:
+  # Where you pushed the release's image, such as registry.example.org/p2pnfs.
+  repository: localhost/p2pnfs
+  # Default: the chart's appVersion. To pin a digest, use TAG@sha256:DIGEST.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Entries have the form {name: SECRET}.
+  pullSecrets: []
+
+# The ranges from which the nodes reach the MDS, such as [10.0.0.0/16]. On an overlay network, add
+# the pod range or set mds.hostNetwork. Root at any of these addresses can claim any user ID.
+clients: []
+
+# The exported volumes, by name. Clients mount /NAME.
+exports: {}
+#  models:
+#    # Any volume source of a pod, such as {nfs: {server: filer.example.org, path: /models}}.
+#    volume: {persistentVolumeClaim: {claimName: models}}
+#    # The directory to export. Default: the whole volume.
+#    subPath: published
+#    # Keys of an export in mds.yml, except path and pseudo. Default: read-only for "clients".
+#    options: {access: rw, squash: none}
+#    # Existing namespaces that get a claim for the whole export, named like p2pnfs-models.
+#    claimNamespaces: [default]
+#    # The name of a StorageClass that gives each claim a subdirectory. It needs access: rw.
+#    storageClass: p2pnfs
+
+# The names of your own Secrets. By default the chart generates them once. Set both with Argo CD or
+# "helm template", which would generate new ones every time.
+existingSecrets:
+  # A Secret with the entry "key".
+  key: ""
+  # A Secret with the entries "admin-token" and "read-token".
+  tokens: ""
+
+# The "placement" section of both roles; see docs/tuning.md.
+placement:
+  max_distance: node
+
+mds:
+  # Further keys of mds.yml. Changing one restarts the MDS, except for localities and tls.
+  config:
+    log_format: json
+  # The claim for state_dir. It outlives the release, and an upgrade cannot change these values.
+  state:
+    size: 10Gi
+    # Default: the cluster's default class.
+    storageClass: ""
+  # A fixed address for the Service. Default: Kubernetes chooses one.
+  clusterIP: ""
+  # Whether the MDS uses its node's network, where it sees the nodes' own addresses. This requires
+  # nodeSelector. The selected nodes get no peer, because both roles use the same ports.
+  hostNetwork: false
+  # Failover needs name_to_handle_at(2), which the default profile of containerd blocked until
+  # mid-2023. With such a release, set the type to Unconfined.
+  seccompProfile: {type: RuntimeDefault}
+  failover:
+    # Whether several servers elect a leader. Every export must then be on a shared file system.
+    enabled: false
+    replicas: 2
+    # The client URLs of your etcd members. Do not use the etcd of Kubernetes itself.
+    endpoints: []
+    # A Secret with ca.crt, tls.crt and tls.key for etcd, as cert-manager writes it.
+    tlsSecret: ""
+  podDisruptionBudget:
+    enabled: true
+    # With a single MDS, 0 makes "kubectl drain" wait until you delete the pod yourself.
+    maxUnavailable: 1
+  # For tens of nodes; see "Sizing" in docs/deployment.md. A CPU limit would delay every client.
+  resources:
+    requests: {cpu: 1, memory: 2Gi}
+    limits: {memory: 4Gi}
+  nodeSelector: {}
+  tolerations: []
+  # Default: no two servers on one node.
+  affinity: {}
+  priorityClassName: ""
+  podAnnotations: {}
+
+peer:
+  # Further keys of peer.yml. Changing one restarts the peers.
+  config:
+    cache:
+      bytes: 20GiB
+      memory_bytes: 256MiB
+    log_format: json
+  # The directory on each node for the cache and the peer's identity. If it shares a disk with the
+  # kubelet, keep cache.bytes small enough not to cause disk pressure.
+  cacheHostPath: /var/cache/p2pnfs
+  # The ports on each node. MetalLB also uses 7946.
+  ports: {nfs: 2050, gossip: 7946, metrics: 9700, admin: 9701}
+  # The node labels that give a peer its locality. They are read when the pod starts.
+  zoneLabel: topology.kubernetes.io/zone
+  rackLabel: p2pnfs/rack
+  runOnControlPlane: false
+  startupTaint:
+    # Whether a peer removes this taint from its node when it is ready. The chart does not add it.
+    enabled: false
+    key: p2pnfs/peer-not-ready
+  # How many peers an upgrade restarts at a time.
+  maxUnavailable: 10%
+  # Raise the memory together with cache.memory_bytes.
+  resources:
+    requests: {cpu: 200m, memory: 768Mi}
+    limits: {memory: 2Gi}
+  nodeSelector: {}
+  # Tainted nodes, such as those with GPUs, need a peer too.
+  tolerations: [{operator: Exists}]
+  # The kubelet stops critical pods last, after the pods that read through them.
+  priorityClassName: system-node-critical
+  podAnnotations: {}
+
+# The resources of the containers that run the chart's scripts.
+scriptResources:
+  requests: {cpu: 10m, memory: 16Mi}
+  limits: {memory: 64Mi}
+
+# Settings for the volumes and classes that "exports" asks for. They need csi-driver-nfs.
+csi:
+  driver: nfs.csi.k8s.io
+  clusterDomain: cluster.local
+  mountOptions: [nfsvers=4.2, noatime]
+  # Whether deleting a claim of a StorageClass deletes its files: Delete or Retain.
+  reclaimPolicy: Retain
+
+# Limits connections to the MDS. Policies do not apply to pods on the host network, such as peers.
+networkPolicy:
+  enabled: false
+  # The sources that may use NFS and gossip besides "clients", as in a policy's "from".
+  extraFrom: []
+  # The sources that may read metrics. Default: all pods.
+  metricsFrom: [{namespaceSelector: {}}]
+
+monitoring:
+  # These two need the Prometheus Operator. Set the labels that your Prometheus selects.
+  serviceMonitor: {enabled: false, labels: {}, interval: 10s}
+  prometheusRule: {enabled: false, labels: {}}
+  # A ConfigMap for Grafana's dashboard sidecar.
+  dashboard: {enabled: false, labels: {grafana_dashboard: "1"}}
