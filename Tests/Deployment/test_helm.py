@@ -1,0 +1,185 @@
+"""The Helm chart against a real API server. test_helm_pods.py also runs its pods."""
+
+import json
+import re
+
+import pytest
+import yaml
+from kube import CHART, HELM_3, Cluster, manifest, tool
+from support import REPOSITORY, run, wait_until
+
+pytestmark = pytest.mark.quick
+
+TAINT = {"key": "p2pnfs/peer-not-ready", "effect": "NoSchedule"}
+GPU = {"key": "gpu", "effect": "NoSchedule"}
+FAILOVER = "mds.failover.enabled=true,mds.failover.endpoints={https://e},mds.failover.tlsSecret=e"
+VALUES = yaml.safe_load("""
+clients: [10.42.0.0/24, "fd00::/64"]
+exports:
+  models: {volume: {persistentVolumeClaim: {claimName: models}}, claimNamespaces: [default]}
+  home:
+    volume: {nfs: {server: filer.example.org, path: /home}}
+    options: {access: rw, squash: none, serve: {max_size: 10000000000}}
+    storageClass: home
+peer: {startupTaint: {enabled: true}}
+networkPolicy: {enabled: true}
+monitoring:
+  serviceMonitor: {enabled: true, labels: {release: prometheus}}
+  prometheusRule: {enabled: true}
+  dashboard: {enabled: true}
+""")
+
+
+def helm(*arguments, **options):
+    command = [tool(HELM_3, "helm"), *arguments, CHART, "--values", "-"]
+    return run(command, input=json.dumps(VALUES), **options)
+
+
+def render(*arguments):
+    objects = filter(None, yaml.safe_load_all(helm("template", "p2pnfs", *arguments).stdout))
+    return {(item["kind"], item["metadata"]["name"]): item for item in objects}
+
+
+def definition(kind):
+    """Lets the API server store a kind of the Prometheus Operator, without checking its fields."""
+    group, plural = "monitoring.coreos.com", kind.lower() + "s"
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    spec = {"group": group, "scope": "Namespaced", "names": {"kind": kind, "plural": plural}}
+    spec["versions"] = [{"name": "v1", "served": True, "storage": True, "schema": schema}]
+    name = f"{plural}.{group}"
+    return manifest("CustomResourceDefinition", name, "apiextensions.k8s.io/v1", spec=spec)
+
+
+@pytest.fixture(scope="module")
+def cluster(network):
+    cluster = Cluster(network)
+    linux = {"kubernetes.io/os": "linux"}
+    cluster.create(
+        manifest("Namespace", "p2pnfs"),
+        definition("ServiceMonitor"),
+        definition("PrometheusRule"),
+        manifest("Node", "control", labels={**linux, "node-role.kubernetes.io/control-plane": ""}),
+        manifest("Node", "windows", labels={"kubernetes.io/os": "windows"}),
+        manifest("Node", "gpu", labels=linux, spec={"taints": [GPU, TAINT]}),
+        manifest("Node", "storage", labels={**linux, "role": "mds"}, spec={"taints": [TAINT]}),
+    )
+    # The command fails instead of waiting while a new definition has no conditions.
+    established = "kubectl wait crd --all --for condition=Established"
+    wait_until(lambda: cluster.shell(established, check=False).returncode == 0, "the definitions")
+    assert "Warning" not in cluster.install(VALUES).stderr
+    return cluster
+
+
+def peer_nodes(cluster):
+    pods = "get pods -l app.kubernetes.io/component=peer"
+    return set(cluster.kubectl(pods + " -o jsonpath='{..matchFields[*].values[*]}'").split())
+
+
+def test_the_chart_passes_lint_and_has_the_version_of_the_programs(programs):
+    helm("lint", "--strict")
+    version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
+    assert version in run([programs / "p2pnfsd", "--version"]).stdout.split()
+
+
+@pytest.mark.parametrize("setting, message", [
+    ("clients=null", "clients is required"),
+    ("exports.home.options.acess=rw", "acess"),
+    ("peer.config.cache.bytes=10Gi", "bytes"),
+    ("exports.models.storageClass=a", "set options.access to rw"),
+    ("mds.failover.enabled=true", "failover needs etcd"),
+    ("mds.hostNetwork=true", "mds.nodeSelector"),
+])
+def test_a_wrong_value_is_named(setting, message):
+    result = helm("template", "--set", setting, check=False)
+    assert result.returncode != 0 and message in result.stderr
+
+
+def test_the_mds_has_the_capabilities_of_its_systemd_unit():
+    unit = (REPOSITORY / "Configs/systemd/p2pnfs-mds.service").read_text()
+    needed = re.search("^CapabilityBoundingSet=(.*)", unit, re.M)[1].replace("CAP_", "").split()
+    mds = render()["StatefulSet", "p2pnfs-mds"]["spec"]["template"]["spec"]["containers"][0]
+    # In a pod, the MDS listens on a port above 1023.
+    assert set(mds["securityContext"]["capabilities"]["add"]) == set(needed) - {"NET_BIND_SERVICE"}
+
+
+def test_with_existing_secrets_the_output_is_reproducible():
+    own = "--set", "existingSecrets.key=a,existingSecrets.tokens=b"
+    assert render(*own) == render(*own)
+
+
+def test_alerts_and_dashboard_are_those_of_configs_grafana():
+    objects, source = render(), REPOSITORY / "Configs/grafana"
+    alerts = (source / "alerts.yml").read_text()
+    assert objects["PrometheusRule", "p2pnfs"]["spec"] == yaml.safe_load(alerts)
+    dashboard = objects["ConfigMap", "p2pnfs-dashboard"]["data"]["p2pnfs.json"]
+    assert json.loads(dashboard) == json.loads((source / "dashboard.json").read_text())
+    label = objects["ServiceMonitor", "p2pnfs"]["spec"]["jobLabel"]
+    jobs = {item["metadata"]["labels"].get(label) for item in objects.values()}
+    assert jobs >= set(re.findall('job="(.*?)"', alerts))
+
+
+def test_the_daemon_accepts_the_installed_configuration_and_secrets(cluster, programs, tmp_path):
+    files = {**cluster.secret("p2pnfs-key"), **cluster.secret("p2pnfs-tokens")}
+    files["mds.yml"] = cluster.get("configmap p2pnfs-mds")["data"]["mds.yml"]
+    assert yaml.safe_load(files["mds.yml"])["placement"] == {"max_distance": "node"}
+    for name, text in files.items():
+        (tmp_path / name).touch(0o600)
+        (tmp_path / name).write_text(text.replace("/run/p2pnfs", str(tmp_path)))
+    run([programs / "p2pnfsd", "--check", "--config", tmp_path / "mds.yml"])
+
+
+def test_peers_are_placed_on_linux_workers_even_with_taints(cluster):
+    wait_until(lambda: peer_nodes(cluster) == {"gpu", "storage"}, "the peers' pods")
+
+
+def test_the_claim_is_bound_to_a_volume_that_names_the_service(cluster):
+    claim = "-n default pvc/p2pnfs-models"
+    cluster.kubectl(f"wait {claim} --for jsonpath={{.status.phase}}=Bound --timeout 3m")
+    volume = cluster.get("pv " + cluster.get(claim)["spec"]["volumeName"])
+    server = "p2pnfs-mds.p2pnfs.svc.cluster.local"
+    assert volume["spec"]["csi"]["volumeAttributes"] == {"server": server, "share": "/models"}
+    assert cluster.get("storageclass home")["parameters"] == {"server": server, "share": "/home"}
+
+
+def test_a_peer_can_only_remove_the_startup_taint_from_its_own_node(cluster):
+    token = cluster.kubectl(
+        "create token p2pnfs-peer --bound-object-kind Node --bound-object-name gpu").strip()
+
+    def is_allowed(node, without=(TAINT,), metadata=(), **spec):
+        taints = cluster.get(f"node {node}")["spec"]["taints"]
+        spec["taints"] = [taint for taint in taints if taint not in without]
+        command = f"""curl -sS --cacert ca.crt -X PATCH -H 'Authorization: Bearer {token}' \\
+            -H 'Content-Type: application/merge-patch+json' --data @- \\
+            https://{cluster.network.address}:6443/api/v1/nodes/{node}?dryRun=All"""
+        patch = json.dumps({"metadata": dict(metadata), "spec": spec})
+        reply = json.loads(cluster.shell(command, input=patch).stdout)
+        assert reply["kind"] == "Node" or "a peer may" in reply["message"], reply
+        return reply["kind"] == "Node"
+
+    wait_until(lambda: not is_allowed("storage"), "the admission policy")
+    # The controller manager changes other taints meanwhile.
+    wait_until(lambda: is_allowed("gpu"), "the removal of the taint")
+    assert not is_allowed("gpu", without=(TAINT, GPU))
+    assert not is_allowed("gpu", unschedulable=True)
+    assert not is_allowed("gpu", metadata={"labels": {"role": "mds"}})
+    assert not is_allowed("gpu", metadata={"labels": None})
+
+
+def test_a_single_mds_cannot_get_standbys_in_one_step(cluster):
+    result = cluster.install(VALUES, f"--set '{FAILOVER}'", check=False)
+    assert "mds.failover.replicas=1 first" in result.stderr
+
+
+def test_peers_leave_the_nodes_of_an_mds_on_the_host_network(cluster):
+    settings = "mds.hostNetwork=true,mds.nodeSelector.role=mds,networkPolicy.enabled=false"
+    cluster.install(VALUES, "--set peer.runOnControlPlane=true," + settings)
+    wait_until(lambda: peer_nodes(cluster) == {"gpu", "control"}, "the peers' pods")
+
+
+def test_secrets_survive_upgrade_rollback_and_uninstall(cluster):
+    tokens = cluster.secret("p2pnfs-tokens")
+    cluster.kubectl("""patch secret p2pnfs-key -p '{"stringData": {"key": "rotated"}}'""")
+    cluster.install(VALUES, "--set image.tag=next")
+    cluster.shell("helm rollback p2pnfs 1 && helm uninstall p2pnfs")
+    assert cluster.secret("p2pnfs-key") == {"key": "rotated"}
+    assert cluster.secret("p2pnfs-tokens") == tokens

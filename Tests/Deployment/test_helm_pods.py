@@ -1,0 +1,160 @@
+"""The chart and the image on two nodes with real kubelets. Each test continues the one before."""
+
+import json
+import os
+import re
+
+import pytest
+from kube import CHART, HELM_4, POD_RANGE, SERVER, Cluster, Node, manifest, tool
+from support import REPOSITORY, run, wait_until
+
+
+class Installation(Cluster):
+    def __init__(self, network, programs):
+        options = ["--binaries", programs, "--fast", "--format", "oci"]
+        package = [REPOSITORY / "Tools/package", *options, "--output", network.directory]
+        image = os.path.abspath(os.environ.get("P2PNFS_OCI") or run(package).stdout.strip())
+        super().__init__(network, HELM_4)
+        self.start(tool(SERVER, "kube-scheduler"), "--kubeconfig=kubeconfig --leader-elect=false")
+        self.programs, self.nodes = programs, [Node(self, number, image) for number in (1, 2)]
+        self.shell("umask 022; mkdir export state0 state1; head -c 1M /dev/urandom >export/file")
+        for name in "state0", "state1":
+            spec = {"capacity": {"storage": "10Gi"}, "accessModes": ["ReadWriteOnce"]}
+            self.create(manifest("PersistentVolume", name, spec={**spec, **self.volume(name)}))
+        self.values = {
+            "clients": [network.cidr, POD_RANGE],
+            "exports": {"models": {"volume": self.volume("export")}},
+            "peer": {"startupTaint": {"enabled": True}},
+            "mds": {"config": {"lease_seconds": 10}},
+        }
+        wait_until(lambda: self.kubectl("get nodes").count(" Ready") == 2, "the nodes", 600)
+
+    def volume(self, name):
+        return {"hostPath": {"path": f"{self.directory}/{name}"}}
+
+    def upgrade(self):
+        self.install(self.values, "--wait --timeout 9m")
+        self.kubectl("rollout status statefulset/p2pnfs-mds daemonset/p2pnfs-peer")
+
+    def leader(self):
+        return self.kubectl("get service p2pnfs-mds -o jsonpath='{.spec.selector.*}'")
+
+    def containers(self):
+        return set(self.kubectl("get pods -o jsonpath='{..containerID}'").split())
+
+    def read_through_peers(self):
+        """Reads the file with a layout on each node, from the Service's address."""
+        service = self.get("service p2pnfs-mds")["spec"]["clusterIP"]
+        read = [self.programs / "p2pnfs", "bench", "read", service, "models/file"]
+        read += "--route layout --seconds 1 --rate 20 --size 64KiB --copy export/file".split()
+        for node in self.nodes:
+            def reads():
+                result = run(node.command(read), check=False, cwd=self.directory)
+                print(node.name, result.stdout, result.stderr)
+                return result.returncode == 0 and re.match(r"[1-9]\d* per second", result.stdout)
+
+            wait_until(reads, f"a read through the peer on {node.name}")
+
+    def follow(self, heading, setup=""):
+        """Runs the first block of commands under a heading of docs/kubernetes.md."""
+        page = (REPOSITORY / "docs/kubernetes.md").read_text()
+        commands = re.search(f"# {heading}\n.*?```sh\n(.*?)```", page, re.S)[1]
+        return self.shell(f"PATH={self.programs}:$PATH\n{setup}\n{commands}").stdout
+
+
+@pytest.fixture(scope="module")
+def cluster(network, programs):
+    cluster = Installation(network, programs)
+    cluster.shell(f"helm package {CHART}")
+    (cluster.directory / "values.yaml").write_text(json.dumps(cluster.values))
+    cluster.follow("Install the chart")
+    return cluster
+
+
+def test_peers_remove_the_startup_taint(cluster):
+    wait_until(lambda: "peer-not-ready" not in cluster.kubectl("get nodes -o jsonpath={..taints}"))
+
+
+def test_nodes_read_through_their_own_peers_despite_masquerading(cluster):
+    cluster.read_through_peers()
+
+
+def test_peers_have_the_locality_of_their_nodes(cluster):
+    peers = cluster.follow("Operate the cluster")
+    assert re.search("node1 .* a/01 ", peers) and re.search("node2 .* a/02 ", peers)
+
+
+def test_a_support_bundle_can_be_collected(cluster):
+    cluster.follow("Troubleshoot")
+    assert "mds.yml" in cluster.shell("tar -tzf bundle.tar.gz").stdout
+
+
+def test_the_key_is_rotated_without_a_restart(cluster):
+    containers, former = cluster.containers(), cluster.secret("p2pnfs-key")["key"]
+    logs = "logs -l app.kubernetes.io/name=p2pnfs --tail -1"
+    for count, step in enumerate(["add", "use", "drop"], 1):
+        cluster.follow("Rotate the cluster key", f"step={step}")
+        wait_until(lambda: cluster.kubectl(logs).count("cluster keys reloaded") == 3 * count, step)
+    assert former not in cluster.secret("p2pnfs-key")["key"]
+    cluster.read_through_peers()
+    assert cluster.containers() == containers
+
+
+def test_a_replaced_token_stops_working(cluster):
+    def status(token):
+        curl = f"curl -so /dev/null -w '%{{http_code}}' -H 'Authorization: Bearer {token}'"
+        return cluster.kubectl(f"exec p2pnfs-mds-0 -- {curl} http://127.0.0.1:9701/v1/status")
+
+    former = cluster.secret("p2pnfs-tokens")["admin-token"]
+    assert status(former) == "200"
+    cluster.follow("Replace a token")
+    wait_until(lambda: status(former) == "401", "the reload")
+    assert status(cluster.secret("p2pnfs-tokens")["admin-token"]) == "200"
+
+
+def test_changed_clients_are_applied_without_a_restart(cluster):
+    containers = cluster.containers()
+    cluster.values["clients"].append("192.0.2.0/24")
+    cluster.upgrade()
+    wait_until(lambda: '"changed":"exports"' in cluster.kubectl("logs p2pnfs-mds-0"), "the reload")
+    assert cluster.containers() == containers
+
+
+def test_a_single_mds_is_converted_to_failover(cluster):
+    cluster.follow("Run the MDS with failover")
+    failover = {"enabled": True, "endpoints": [cluster.etcd], "tlsSecret": "p2pnfs-etcd"}
+    cluster.values["mds"]["config"]["failover"] = {"lease_seconds": 20}
+    # The profile of Debian 12's containerd blocks name_to_handle_at(2).
+    cluster.values["mds"]["seccompProfile"] = {"type": "Unconfined"}
+    for replicas in 1, 2:
+        cluster.values["mds"]["failover"] = {**failover, "replicas": replicas}
+        cluster.upgrade()
+        cluster.read_through_peers()
+    wait_until(lambda: cluster.get("pdb p2pnfs-mds")["status"]["disruptionsAllowed"] == 1)
+
+
+def test_the_service_follows_the_leader(cluster):
+    former = cluster.leader()
+    cluster.kubectl(f"delete pod {former}")
+    wait_until(lambda: cluster.leader() != former, "the new selector")
+    cluster.read_through_peers()
+
+
+def test_an_upgrade_replaces_all_pods_and_peers_keep_their_identities(cluster):
+    containers = cluster.containers()
+    cluster.values["placement"] = {"upload_slots": 5}
+    cluster.upgrade()
+    cluster.read_through_peers()
+    assert containers.isdisjoint(cluster.containers())
+    command = "exec service/p2pnfs-mds -- p2pnfs peers identities"
+    identities = wait_until(lambda: cluster.kubectl(command, check=False), "the leader")
+    assert sorted(re.findall(r"\bnode\d\S*", identities)) == ["node1", "node2"]
+
+
+def test_the_standby_takes_over_when_the_node_of_the_leader_fails(cluster):
+    former = cluster.leader()
+    name = cluster.get(f"pod {former}")["spec"]["nodeName"]
+    cluster.network.run(f"ip link set eth0-{name[-1]} down; ip link set overlay-{name[-1]} down")
+    cluster.nodes = [node for node in cluster.nodes if node.name != name]
+    wait_until(lambda: cluster.leader() != former, "the new selector")
+    cluster.read_through_peers()
