@@ -77,6 +77,8 @@ public struct StatusDocument: Codable, Hashable, Sendable {
 
   /// The node's role: `mds`, `standby` or `peer`.
   public var role: String
+  /// The node's name: `locality.node`, or else its host name; nil from an older daemon.
+  public var name: String?
   /// The program's version.
   public var version: String
   /// The NFS listen address, as `HOST:PORT`.
@@ -101,12 +103,13 @@ public struct StatusDocument: Codable, Hashable, Sendable {
 
   /// Creates a status document.
   public init(
-    role: String, version: String, nfs: String, uptimeSeconds: Int,
+    role: String, name: String? = nil, version: String, nfs: String, uptimeSeconds: Int,
     bytesBySource: [String: Int] = [:],
     readLatencies: [String: ClusterDocument.LatencySummary]? = nil,
     counters: [String: Int] = [:], peers: [Peer] = [], detail: JSONValue = [:]
   ) {
     self.role = role
+    self.name = name
     self.version = version
     self.nfs = nfs
     self.uptimeSeconds = uptimeSeconds

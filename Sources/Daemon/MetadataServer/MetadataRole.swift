@@ -151,7 +151,7 @@ public struct MetadataRole: Service {
       service: service, documents: documents, pool: pool, events: events, nfs: nfs)
     let status = MetadataStatus(
       service: service, metrics: metrics, events: events, cluster: cluster, live: live,
-      credentials: credentials, nfs: nfs)
+      credentials: credentials, name: settings.locality.node ?? localHostName, nfs: nfs)
     let ticks = group.next().scheduleRepeatedTask(
       initialDelay: .seconds(1), delay: .seconds(1)
     ) { [onBeat] _ in

@@ -36,12 +36,13 @@ struct MetadataStatus: AdminSource {
   private let peerProblems: @Sendable () -> [Problem]
   let tableSizes: @Sendable () -> [TableSize]
   private let live: LiveSettings
+  private let name: String
   let nfs: String
   private let start = ContinuousClock.now
 
   init(
     service: MetadataService, metrics: MetricRegistry, events: EventLog, cluster: MetadataCluster,
-    live: LiveSettings, credentials: NodeCredentials, nfs: String
+    live: LiveSettings, credentials: NodeCredentials, name: String, nfs: String
   ) {
     self.service = service
     self.registry = metrics
@@ -55,6 +56,7 @@ struct MetadataStatus: AdminSource {
     tableSizes = { service.tableSizes + cluster.tableSizes }
     self.live = live
     self.credentials = credentials
+    self.name = name
     self.nfs = nfs
   }
 
@@ -76,7 +78,7 @@ struct MetadataStatus: AdminSource {
     let blocks = service.blocks
     let recovery = operations.recovery.standing
     return StatusDocument(
-      role: "mds", version: programVersion, nfs: nfs,
+      role: "mds", name: name, version: programVersion, nfs: nfs,
       uptimeSeconds: Int((ContinuousClock.now - start).components.seconds),
       bytesBySource: [
         "reads": Int(counters.readByteCount), "blocks": Int(blocks.plainBytes.value),

@@ -49,7 +49,7 @@ struct PeerStatus: AdminSource {
     let counts = exchange.counts
     let clients = sessions.withTable { $0.clientCount }
     return StatusDocument(
-      role: "peer", version: programVersion, nfs: nfs,
+      role: "peer", name: name, version: programVersion, nfs: nfs,
       uptimeSeconds: Int(MonotonicClock.now() / .seconds(1)),
       bytesBySource: bytesBySource,
       readLatencies: Dictionary(counters.latencies) { first, _ in first }
