@@ -1,5 +1,6 @@
 import Foundation
 import Lab
+import Support
 import Testing
 
 extension ServiceTests {
@@ -154,6 +155,8 @@ extension ServiceTests {
         ], within: .seconds(60))
       #expect(page.contains("1 of 1 serving"))
       #expect(page.contains("a/r1"))
+      #expect(page.contains("Clients: 0"))
+      #expect(page.contains("<title>\(localHostName) "))
       #expect(!page.contains("CONSOLE"), "\(page.suffix(2000))")
       let bytes = try Data(contentsOf: URL(fileURLWithPath: picture))
       #expect(bytes.count > 20_000)
