@@ -29,6 +29,7 @@ extension ProcessTests {
       for key in [
         "mds_share", "mds_descriptors", "mds_table_delegations", "mds_table_layouts",
         "peer_table_grants", "mds_idle_descriptors", "mds_idle_state", "peer_idle_state",
+        "mds_table_grants",
       ] {
         let figure = try #require(figures.first { $0.key == key }, "\(key)")
         let (value, limit) = (try #require(figure.value), try #require(figure.must))

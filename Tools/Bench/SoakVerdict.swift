@@ -34,6 +34,8 @@ struct SoakSample: Sendable {
         tables[String(series.dropFirst(Self.tablePrefix.count).prefix { $0 != "\"" })] = Int(value)
       } else if let name = Self.stateGauges.first(where: { series == "p2pnfs_" + $0 }) {
         tables[name] = Int(value)
+      } else if series == "p2pnfs_grants_outstanding" {
+        tables["grants"] = Int(value)
       } else if series == "p2pnfs_revocations_total" {
         revocations = Int(value)
       } else if series == #"p2pnfs_problems_total{kind="delegations_limited"}"# {
