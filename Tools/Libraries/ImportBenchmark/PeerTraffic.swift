@@ -2,7 +2,7 @@ import Lab
 
 /// The file data that a peer served to its clients and fetched from other members.
 public struct PeerTraffic: Codable, Sendable {
-  /// The number of READs that returned data.
+  /// The number of READs that succeeded.
   public var readCount = 0.0
   /// The bytes that those READs returned. They include the client's own read-ahead.
   public var askedBytes = 0.0
