@@ -64,6 +64,13 @@ def test_a_failed_mount_leaves_no_entry_in_fstab(hosts):
     result = node.run(f"p2pnfs join {server.address} --export /typo --mount /mnt/x", check=False)
     assert "Check --export" in result.stderr
     assert node.output(STATE) == before
+    assert not node.succeeds("test -e /mnt/x")
+
+
+def test_join_succeeds_directly_after_an_attempt_with_a_wrong_key(hosts):
+    server, node, _ = hosts
+    assert not node.succeeds(f"p2pnfs key new | p2pnfs join {server.address} --key-file -")
+    assert "recently refused" in node.output(join_command(server.output("p2pnfs init")))
 
 
 def test_the_peer_and_the_mount_return_after_a_reboot(hosts):

@@ -26,7 +26,7 @@ public enum MountCheck {
     for (server, status) in zip(servers, statuses) {
       findings += mounts.filter { $0.server == server }.map { finding(for: $0, status) }
       guard let status = try? status.get() else { continue }
-      findings += status.problems.map { Finding($0, reportedBy: "the server \(server)") }
+      findings += status.problems.map { finding(for: $0, at: server) }
       offered += status.dataServers
       preferred.formUnion(status.dataServers.prefix(1))
     }
@@ -72,6 +72,17 @@ public enum MountCheck {
         .advice, "\(mount.name) does not use pNFS, because the server offers no layouts",
         remedy: "to read from peers, set 'layouts: files' and gossip.key_file on the server")
     }
+  }
+
+  /// The server lists a wrong key for some minutes after it was corrected. That is no fault here,
+  /// because `IdentityCheck` tests the current key.
+  private static func finding(for problem: Problem, at server: HostPort) -> Finding {
+    guard problem.kind == "wrong_cluster_key" else {
+      return Finding(problem, reportedBy: "the server \(server)")
+    }
+    return Finding(
+      .advice, "the server \(server) has recently refused a cluster key from this host",
+      remedy: "if the key has been corrected, this notice ends within a few minutes")
   }
 
   /// - Parameter inUse: the data servers that this client was sent to, or would be sent to first.
