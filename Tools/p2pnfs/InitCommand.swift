@@ -50,14 +50,23 @@ struct InitCommand: AsyncParsableCommand {
   @Flag(help: "Write the files, but do not start or restart the service.")
   var noStart = false
 
+  private static var missingExport: ValidationError {
+    ValidationError(
+      "give a directory and its clients, as in: p2pnfs init /srv/data --clients 10.0.0.0/24")
+  }
+
+  private var describesExport: Bool { directory != nil || !clients.isEmpty || writable || metadata }
+
   func validate() throws {
+    if describesExport, directory == nil || clients.isEmpty, isatty(STDIN_FILENO) != 1 {
+      throw Self.missingExport
+    }
     if writable, metadata { throw ValidationError("--metadata needs a read-only export") }
     if port == 0 { throw ValidationError("--port must be between 1 and 65535") }
   }
 
   func run() async throws {
     try ServerSetup.checkMachine()
-    let describesExport = directory != nil || !clients.isEmpty || writable || metadata
     var requested: ServerConfiguration?
     if describesExport || port != nil || !ServerSetup.isConfigured {
       let path = try directory ?? ask("Directory to export", suggesting: nil)
@@ -82,7 +91,6 @@ struct InitCommand: AsyncParsableCommand {
       if !reply.isEmpty { return String(reply) }
       if let suggestion { return suggestion }
     }
-    throw ValidationError(
-      "give a directory and its clients, as in: p2pnfs init /srv/data --clients 10.0.0.0/24")
+    throw Self.missingExport
   }
 }

@@ -84,8 +84,8 @@ struct JoinCommand: AsyncParsableCommand {
     if let advertise, AdvertisedAddress(advertise) == nil {
       throw ValidationError("--advertise must be an IP address, with or without a port")
     }
-    if let cacheSize, ByteSize(cacheSize) == nil {
-      throw ValidationError("--cache-size must be a whole number with a unit, such as 500GiB")
+    if let cacheSize, (ByteSize(cacheSize)?.bytes ?? 0) < 1 {
+      throw ValidationError("--cache-size must be a positive integer with a unit, such as 500GiB")
     }
   }
 

@@ -70,6 +70,7 @@ extension MountEntry {
   func install(mountsNow: Bool) throws {
     let text = try addition(to: PrivateFile.read(Self.table) ?? "")
     if try !isMounted() {
+      let isNew = !LocalHost.exists(directory)
       try LocalHost.makeDirectory(directory)
       let words = text == nil ? [directory] : ["-t", "nfs4", "-o", options, source, directory]
       if !mountsNow {
@@ -77,6 +78,7 @@ extension MountEntry {
       } else if try LocalHost.run(["mount"] + words) {
         LocalHost.report("Mounted \(source) on \(directory)")
       } else {
+        if isNew { rmdir(directory) }
         throw SetupError(
           "the peer is running, but \(source) cannot be mounted. Check --export against the output "
             + "of 'p2pnfs init' on the server, and run 'p2pnfs doctor' to check the NFS client.")

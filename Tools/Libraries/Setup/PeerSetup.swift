@@ -39,7 +39,7 @@ public struct PeerSetup: Sendable {
   /// - Throws: `ConfigurationError` if a key is malformed.
   public init(server: Endpoint, keys: String) throws {
     self.server = server
-    self.keys = try KeyFile.read(Array(keys.utf8), file: "the cluster key").keys
+    self.keys = try KeyFile.read(Array(keys.utf8), file: "--key or --key-file").keys
   }
 
   /// Verifies the server and the key, writes the files, starts the peer and mounts the export.

@@ -56,6 +56,9 @@ public enum ServerSetup {
       let clients = export.clients.map(\.description).joined(separator: ", ")
       LocalHost.report("Export \(export.pseudo) (\(export.access.rawValue)) admits \(clients)")
     }
+    if hasChanged, running != nil, server.exports.contains(where: \.serve.metadata) {
+      LocalHost.report("Mounts made before serve.metadata was set use it only after a new mount.")
+    }
     let host = address ?? joinHost(server, addresses: LocalHost.addresses().map { $0.address })
     let sudo = getenv("SUDO_USER") == nil ? "" : "sudo "
     LocalHost.report(
