@@ -26,15 +26,18 @@ class Node(Host):
 
     def __init__(self, network, programs, name):
         self.name, self.address = name, network.new_address()
-        self._network, self._programs = network, programs
+        self._network = network
         script = f"""
             mount -t tmpfs -o size=2g,mode=755 tmpfs /srv
-            mkdir -m 755 /srv/{{upper,work,data,state,cache}}
+            mkdir -m 755 /srv/{{upper,work,data,state,cache,bin}}
+            # The programs may be below the machine's /srv, which is now hidden.
+            mount --no-canonicalize --bind . /srv/bin
             mount -t overlay -o lowerdir=/etc,upperdir=/srv/upper,workdir=/srv/work overlay /etc
             mkdir -p /etc/p2pnfs; mount -t tmpfs tmpfs /etc/p2pnfs
             hostname {name}; ip link set lo up; echo; exec cat"""
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-        holder = subprocess.Popen(["unshare", "--net", "--mount", "--uts", *argv(script)], **pipes)
+        command = ["unshare", "--net", "--mount", "--uts", *argv(script)]
+        holder = subprocess.Popen(command, cwd=programs, **pipes)
         self.pid = network.enter_context(holder).pid
         assert holder.stdout.readline(), "cannot create the namespaces"
         network.run(f"""
@@ -44,7 +47,7 @@ class Node(Host):
         self.write("/etc/p2pnfs/key", KEY, mode="600")
 
     def command(self, command):
-        path = f"PATH={self._programs}:{os.environ['PATH']}"
+        path = f"PATH=/srv/bin:{os.environ['PATH']}"
         return ["nsenter", "-n", "-m", "-u", "-t", str(self.pid), "env", path, *argv(command)]
 
     def start(self, role, configuration):
