@@ -155,7 +155,7 @@ def test_a_peer_is_drained_before_power_down_and_serves_after_its_next_start(clu
     peers = wait_until(lambda: head.output("cat /tmp/off-node2", check=False), "the power-down")
     assert states(peers) == {"node1": "serving", "node2": "draining"}
     cluster.node2.run("systemctl restart p2pnfs-peer")
-    wait_until(lambda: states(head.output("p2pnfs peers --json"))["node2"] == "serving")
+    wait_until(lambda: states(head.output("p2pnfs peers --json")).get("node2") == "serving")
 
 
 def test_a_peer_that_lost_its_cache_is_found_under_its_new_name(cluster, head):
