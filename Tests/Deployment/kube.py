@@ -1,12 +1,11 @@
 """A Kubernetes cluster of real components in a private network."""
 
 import base64
-import functools
 import json
 import subprocess
 from pathlib import Path
 
-from support import REPOSITORY, need_packages, run, wait_until
+from support import REPOSITORY, conda, need_packages, run, wait_until
 
 CHART = REPOSITORY / "Configs/helm/p2pnfs"
 HELM_3, HELM_4 = "kubernetes-helm=3.19.0", "kubernetes-helm=4.2.0"
@@ -14,11 +13,9 @@ SERVER, CLIENT = "kubernetes-server=1.34.3", "kubernetes-client=1.34.3"
 POD_RANGE = "10.244.0.0/16"
 
 
-@functools.cache
 def tool(package, name):
     """Installs a package from conda-forge and returns the path of one of its programs."""
-    script = f"source common.sh; source conda.sh; need_conda {package}; command -v {name}"
-    return run(script, cwd=REPOSITORY / "Tools/lib").stdout.strip()
+    return conda(package) / "bin" / name
 
 
 class Cluster:

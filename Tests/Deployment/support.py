@@ -47,6 +47,13 @@ def need_packages(*names):
 
 
 @functools.cache
+def conda(package):
+    """Installs a package from conda-forge and returns its prefix."""
+    script = f'source common.sh; source conda.sh; need_conda {package}; echo "${{PATH%%:*}}"'
+    return Path(run(script, cwd=REPOSITORY / "Tools/lib").stdout.strip()).parent
+
+
+@functools.cache
 def debian_root():
     """The directory of the Debian root that all hosts share. Never write to it."""
     return Path(run([REPOSITORY / "Tools/lib/debian-root"], timeout=1800).stdout.strip())

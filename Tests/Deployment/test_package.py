@@ -14,19 +14,14 @@ from pathlib import Path
 
 import pytest
 import yaml
-from support import REPOSITORY, Container, Network, need_packages, run, wait_until
+from kube import HELM_3, tool
+from support import REPOSITORY, Container, Network, conda, need_packages, run, wait_until
 
 PACKAGE = REPOSITORY / "Tools/package"
 PROGRAMS = ["p2pnfs", "p2pnfsd", "p2pnfs-tune"]
 PATTERNS = {"deb": "*.deb", "rpm": "*.rpm", "tar": "*.tar.gz", "oci": "*.oci.tar", "chart": "*.tgz"}
 DIST = os.environ.get("P2PNFS_DIST")
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
-
-
-def conda(package):
-    """Installs a package from conda-forge and returns its prefix."""
-    script = f'source common.sh; source conda.sh; need_conda {package}; echo "${{PATH%%:*}}"'
-    return Path(run(script, cwd=REPOSITORY / "Tools/lib").stdout.strip()).parent
 
 
 @pytest.fixture(scope="module")
@@ -217,7 +212,7 @@ def test_packaging_is_reproducible(build, dist):
 
 def test_the_chart_has_the_version_of_the_programs_and_the_image(dist, programs):
     version = run([programs / "p2pnfs", "--version"]).stdout.split()[0]
-    helm = conda("kubernetes-helm=3.19.0") / "bin/helm"
+    helm = tool(HELM_3, "helm")
     chart = yaml.safe_load(run([helm, "show", "chart", artefact(dist, "chart")]).stdout)
     assert chart["version"] == chart["appVersion"] == version
     with tarfile.open(artefact(dist, "chart")) as archive:
