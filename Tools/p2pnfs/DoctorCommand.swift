@@ -54,7 +54,7 @@ struct DoctorCommand: AsyncParsableCommand {
   /// - Parameter settings: nil to use those of the daemon, if one is running.
   private func examineNode(_ settings: NodeSettings?) async -> [Finding] {
     let admin = node.address(of: settings)
-    let client = node.client(of: admin, timeout: .seconds(10))
+    let client = node.client(of: admin)
     var values = settings?.values
     var status: StatusDocument?
     var refusal: String?

@@ -4,6 +4,7 @@ import Commands
 import Doctor
 import FoundationEssentials
 import Settings
+import Support
 import Telemetry
 
 /// `p2pnfs support-bundle`
@@ -55,8 +56,7 @@ struct SupportBundleCommand: AsyncParsableCommand {
   }
 
   func run() async throws {
-    let hostFile = Machine.this.read("/proc/sys/kernel/hostname") ?? ""
-    let host = hostFile.prefix { $0.isLetter || $0.isNumber || $0 == "-" }
+    let host = localHostName.prefix { $0.isLetter || $0.isNumber || $0 == "-" }
     let folder = "p2pnfs-support-\(host)-\(Int(Date().timeIntervalSince1970))"
     let path = output ?? folder + ".tar.gz"
     try OutputFile.check(path)
