@@ -1,7 +1,7 @@
 import ArgumentParser
 import Commands
-import FoundationEssentials
 import Setup
+import Telemetry
 
 extension Config {
   /// `p2pnfs config import`
@@ -54,10 +54,8 @@ extension Config {
       let result = try ExportsImport(file: file, port: Int(port))
       _ = try result.configuration?.settings()
       if json {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
         let document = Document(configuration: result.configuration?.text, notes: result.notes)
-        print(String(decoding: try encoder.encode(document), as: UTF8.self))
+        print(String(decoding: try JSONText.encoded(document, isPretty: true), as: UTF8.self))
       } else {
         for note in result.notes { printError(note.description) }
       }

@@ -117,9 +117,7 @@ struct DoctorCommand: AsyncParsableCommand {
     }
     if configurations.isEmpty { findings += await examineNode(nil) }
     if json {
-      let encoder = JSONEncoder()
-      encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-      print(String(decoding: try encoder.encode(findings), as: UTF8.self))
+      print(String(decoding: try JSONText.encoded(findings, isPretty: true), as: UTF8.self))
     } else {
       print(Finding.report(findings))
     }
