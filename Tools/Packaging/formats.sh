@@ -112,7 +112,7 @@ make_oci() {
   need_packages umoci jq
   image_base base
   archive -C base . >base.tar
-  # A new volume inherits the owner of its mount point.
+  # A new volume inherits its mount point's owner.
   mkdir -p owned/var/cache/p2pnfs
   tar --append -f base.tar --mtime="@$SOURCE_DATE_EPOCH" --owner=990 --group=990 --numeric-owner \
     -C owned ./var/cache/p2pnfs

@@ -152,7 +152,7 @@ public struct PeerSetup: Sendable {
     return user
   }
 
-  /// Makes the service's user the owner of a file.
+  /// Changes a file's owner to the service's user.
   private static func assignToDaemon(_ path: String) throws {
     guard let user = newOwner(of: path) else { return }
     guard chown(path, user.pw_uid, user.pw_gid) == 0 else {
