@@ -126,6 +126,7 @@ let package = Package(
     .package(
       url: "https://github.com/hummingbird-project/hummingbird", exact: "2.28.1", traits: []),
     .package(url: "https://github.com/groue/GRDB.swift", exact: "7.10.0"),
+    .package(url: "https://github.com/swiftlang/swift-subprocess", exact: "1.0.2"),
     .package(url: "https://github.com/jpsim/Yams", exact: "6.2.2"),
     .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", exact: "0.2.0"),
   ],
@@ -404,6 +405,20 @@ let package = Package(
   ],
   swiftLanguageModes: [.v6]
 )
+
+// Tools/lib/common.sh describes the kinds of build. All of them use the release configuration.
+switch Context.environment["P2PNFS_BUILD"] {
+case "debug":
+  for target in package.targets where target.swiftSettings != nil {
+    target.swiftSettings = strict + testable
+    if target.type == .executable { target.linkerSettings = [] }
+  }
+case "checked":
+  for target in package.targets {
+    target.swiftSettings?.append(.unsafeFlags(["-assert-config", "Debug"]))
+  }
+default: break
+}
 
 // Tools/fuzz instruments this package's own code, and keeps its assertions. Coverage of the
 // dependencies would only distract the fuzzer.

@@ -48,9 +48,27 @@ need_swift() {
     die "swift is not in PATH: install Swift 6.3 from https://swift.org/install"
 }
 
-# The build that swift_build makes. Tools/test --target changes both.
-configuration=release
-build_directory=$repository/.build
+# use_build KIND: selects the build that swift_build makes, and sets $programs to its folder.
+#
+#   debug     unoptimized, with assertions: Tools/demo and Tools/test
+#   checked   optimized, with assertions: Tools/test --all
+#   release   optimized: packages and benchmarks
+#
+# Each uses SwiftPM's release configuration, which compiles a module in one process. Its debug
+# configuration starts many processes for each module and takes more than twice the CPU time.
+use_build() {
+  export P2PNFS_BUILD=$1
+  build_directory=$repository/.build-$1 build_flags=()
+  case $1 in
+    release) build_directory=$repository/.build ;;
+    debug)
+      build_flags=(-Xswiftc -Onone -Xswiftc -no-emit-module-separately-wmo -Xcc -O0
+        -Xswiftc -use-ld=lld)
+      ;;
+  esac
+  programs=$build_directory/release
+}
+use_build release
 
 # swift_build OPTION...: runs `swift build` with the same flags and environment for every caller.
 #
@@ -60,12 +78,12 @@ build_directory=$repository/.build
 swift_build() {
   local name environment=()
   for name in PATH HOME CC CXX PKG_CONFIG_PATH SWIFT_DETERMINISTIC_HASHING \
-    P2PNFS_{FUZZ,TARGETS} \
+    P2PNFS_{BUILD,FUZZ,TARGETS} \
     {http,https,no}_proxy {HTTP,HTTPS,NO}_PROXY SSL_CERT_{FILE,DIR} GIT_SSL_CAINFO; do
     [ -z "${!name:-}" ] || environment+=("$name=${!name}")
   done
-  env -i "${environment[@]}" swift build --package-path "$repository" -c "$configuration" \
-    --scratch-path "$build_directory" -debug-info-format none "$@"
+  env -i "${environment[@]}" swift build --package-path "$repository" -c release \
+    --scratch-path "$build_directory" -debug-info-format none "${build_flags[@]}" "$@"
 }
 
 # need_network: exits unless network namespaces and tap devices can be created.
