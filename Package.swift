@@ -1,6 +1,6 @@
 // swift-tools-version: 6.2
 // p2pnfs: peer-to-peer NFS. docs/source-map.md describes the targets, and
-// Tests/HouseTests/DependencyTests.swift lists the dependencies that are allowed between them.
+// Tests/System/HouseTests/DependencyTests.swift lists the dependencies that are allowed between them.
 import PackageDescription
 
 let strict: [SwiftSetting] = [.treatAllWarnings(as: .error)]
@@ -36,15 +36,28 @@ let staticRuntime: [LinkerSetting] = {
   return [.unsafeFlags(flags, .when(configuration: .release))]
 }()
 
-/// The folder that holds a library.
+/// A group of targets. Its libraries and their tests are in folders of the same name.
 enum Layer: String {
-  case base = "Sources/Base"
-  case wire = "Sources/Wire"
-  case nfs = "Sources/NFS"
-  case cluster = "Sources/Cluster"
-  case daemon = "Sources/Daemon"
-  case tools = "Tools/Libraries"
-  case testSupport = "Tests/Support"
+  case base = "Base"
+  case wire = "Wire"
+  case nfs = "NFS"
+  case cluster = "Cluster"
+  case daemon = "Daemon"
+  case tools = "Tools"
+  /// Libraries that only tests use.
+  case testSupport = "Support"
+  /// Tests of the programs and of the repository as a whole.
+  case system = "System"
+
+  var libraries: String {
+    switch self {
+    case .tools: "Tools/Libraries"
+    case .testSupport: tests
+    default: "Sources/" + rawValue
+    }
+  }
+
+  var tests: String { "Tests/" + rawValue }
 }
 
 func library(
@@ -52,7 +65,7 @@ func library(
   resources: [Resource]? = nil, settings: [SwiftSetting] = testable
 ) -> Target {
   .target(
-    name: name, dependencies: dependencies, path: "\(layer.rawValue)/\(name)",
+    name: name, dependencies: dependencies, path: "\(layer.libraries)/\(name)",
     resources: resources, swiftSettings: strict + settings)
 }
 
@@ -70,10 +83,11 @@ func program(
 let unoptimized: [SwiftSetting] = [.unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"])]
 
 func tests(
-  _ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []
+  _ layer: Layer, _ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []
 ) -> Target {
   .testTarget(
-    name: name, dependencies: dependencies, exclude: exclude, swiftSettings: strict + unoptimized)
+    name: name, dependencies: dependencies, path: "\(layer.tests)/\(name)",
+    exclude: exclude, swiftSettings: strict + unoptimized)
 }
 
 let nioCore = Target.Dependency.product(name: "NIOCore", package: "swift-nio")
@@ -323,62 +337,62 @@ let package = Package(
     library(.testSupport, "RawNFS", ["NFSClient", "NFSv4", "ONCRPC", "XDR", nioCore]),
     library(.testSupport, "TestPKI", ["NodeIdentity", "Support"]),
     tests(
-      "AdminTests",
+      .daemon, "AdminTests",
       [
         "AdminAPI", "AdminServer", "MetadataServer", "Reports", "Settings", "Telemetry", "Terminal",
         lifecycle,
         logging, nioCore, nioEmbedded, nioHTTPTypes, nioPosix,
       ]),
     tests(
-      "BenchTests",
+      .tools, "BenchTests",
       [
         "Benchmarks", "BlockCache", "LoadGenerator", "NFSClient", "NFSServer", "NFSSessions",
         "NFSv4", "ONCRPC", "RPC", "Settings", "Simulation", "Support", "Terminal", "VFS", "XDR",
         logging, nioCore, nioPosix,
       ]),
-    tests("BlockCacheTests", ["BlockCache", "Support", nioCore]),
+    tests(.cluster, "BlockCacheTests", ["BlockCache", "Support", nioCore]),
     tests(
-      "ClusterNodeTests",
+      .cluster, "ClusterNodeTests",
       [
         "BlockCache", "ClusterNode", "ClusterWire", "GossipCipher", "Membership", "Support",
         logging, nioCore, nioPosix,
       ]),
-    tests("ClusterRPCTests", ["ClusterRPC", "Support", nioCore]),
-    tests("ContentsTests", ["Contents", "Support"]),
-    tests("DoctorTests", ["ClusterRPC", "Doctor"]),
-    tests("HouseTests", ["Support", yams]),
-    tests("LabTests", ["Lab"]),
-    tests("MembershipTests", ["GossipCipher", "Membership", "Support"]),
+    tests(.cluster, "ClusterRPCTests", ["ClusterRPC", "Support", nioCore]),
+    tests(.cluster, "ContentsTests", ["Contents", "Support"]),
+    tests(.tools, "DoctorTests", ["ClusterRPC", "Doctor"]),
+    tests(.system, "HouseTests", ["Support", yams]),
+    tests(.tools, "LabTests", ["Lab"]),
+    tests(.cluster, "MembershipTests", ["GossipCipher", "Membership", "Support"]),
     tests(
-      "MetadataServerTests",
+      .daemon, "MetadataServerTests",
       [
         "AdminAPI", "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire", "Contents",
         "MetadataServer", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC",
         "Placement", "PosixVFS", "RPC", "Settings", "Support", "Swarm", "Telemetry", "TestPKI",
         "VFS", "XDR", crypto, grdb, logging, nioCore, nioPosix,
       ]),
-    tests("NFSClientTests", ["NFSClient", "NFSv4", nioCore]),
+    tests(.nfs, "NFSClientTests", ["NFSClient", "NFSv4", nioCore]),
     tests(
-      "NFSServerTests",
+      .nfs, "NFSServerTests",
       [
         "ClusterWire", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "ONCRPC",
         "Placement", "RawNFS", "Support", "Telemetry", "VFS", "XDR", nioCore,
       ],
       exclude: ["Errors/README.md"]),
-    tests("NFSv4Tests", ["ClusterWire", "NFSv4", "ONCRPC", "Support", "XDR", nioCore]),
-    tests("NodeIdentityTests", ["NodeIdentity", "RPC", "Support", "TestPKI", nioSSL]),
-    tests("ONCRPCTests", ["ONCRPC", "XDR", nioCore]),
+    tests(.wire, "NFSv4Tests", ["ClusterWire", "NFSv4", "ONCRPC", "Support", "XDR", nioCore]),
+    tests(.cluster, "NodeIdentityTests", ["NodeIdentity", "RPC", "Support", "TestPKI", nioSSL]),
+    tests(.wire, "ONCRPCTests", ["ONCRPC", "XDR", nioCore]),
     tests(
-      "PeerServerTests",
+      .daemon, "PeerServerTests",
       [
         "AdminAPI", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC", "ClusterWire",
         "Contents", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity",
         "ONCRPC", "PeerServer", "Placement", "RPC", "Settings", "Support", "Swarm", "TestPKI",
         "VFS", "XDR", crypto, lifecycle, logging, nioCore, nioPosix,
       ]),
-    tests("PlacementTests", ["Placement", "Support"]),
+    tests(.cluster, "PlacementTests", ["Placement", "Support"]),
     tests(
-      "ProcessTests",
+      .system, "ProcessTests",
       [
         "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire", "Etcd", "GossipCipher", "Lab",
         "MetadataServer", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4",
@@ -387,21 +401,24 @@ let package = Package(
         logging, nioCore, nioPosix, nioSSL,
       ]),
     tests(
-      "RPCTests",
+      .nfs, "RPCTests",
       [
         "CLinux", "NodeIdentity", "ONCRPC", "RPC", "Support", "TestPKI", logging, nioCore,
         nioEmbedded, nioPosix,
       ]),
-    tests("SettingsTests", ["Placement", "Settings", "Support"]),
-    tests("SetupTests", ["Settings", "Setup", "Support"]),
+    tests(.daemon, "SettingsTests", ["Placement", "Settings", "Support"]),
+    tests(.tools, "SetupTests", ["Settings", "Setup", "Support"]),
     tests(
-      "SimulationTests", ["LoadGenerator", "Placement", "Settings", "Simulation", "Support"],
+      .tools, "SimulationTests",
+      ["LoadGenerator", "Placement", "Settings", "Simulation", "Support"],
       exclude: ["Scenarios"]),
-    tests("StockClientTests", ["Lab", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
-    tests("SupportTests", ["Placement", "Support"]),
-    tests("SwarmTests", ["Contents", "Membership", "Placement", "Support", "Swarm"]),
-    tests("TelemetryTests", ["Telemetry", logging]),
-    tests("XDRTests", ["XDR", nioCore]),
+    tests(
+      .system, "StockClientTests",
+      ["Lab", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
+    tests(.base, "SupportTests", ["Placement", "Support"]),
+    tests(.cluster, "SwarmTests", ["Contents", "Membership", "Placement", "Support", "Swarm"]),
+    tests(.base, "TelemetryTests", ["Telemetry", logging]),
+    tests(.wire, "XDRTests", ["XDR", nioCore]),
   ],
   swiftLanguageModes: [.v6]
 )

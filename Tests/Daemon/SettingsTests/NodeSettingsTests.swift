@@ -578,7 +578,8 @@ import Testing
 enum Configs {
   static let directory =
     URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-    .deletingLastPathComponent().appending(path: "Configs/").path(percentEncoded: false)
+    .deletingLastPathComponent().deletingLastPathComponent().appending(path: "Configs/")
+    .path(percentEncoded: false)
 
   static var all: [String] {
     let files = FileManager.default.enumerator(

@@ -4,22 +4,15 @@ import Testing
 
 /// Rules for long-lived tables: see docs/state.md.
 @Suite struct TableTests {
-  private static let root = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
-    .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
-
   /// Queues of updates that are replaced by a full comparison when they overflow, so that nothing
   /// is lost.
   private static let exceptions = [
     "Cluster/Contents/Holdings.swift", "Cluster/Contents/DeltaStream.swift",
   ]
 
-  private func text(_ path: String) throws -> String {
-    try String(contentsOf: Self.root.appendingPathComponent(path), encoding: .utf8)
-  }
-
   private func sources() throws -> [(path: String, text: String)] {
-    try FileManager.default.subpathsOfDirectory(atPath: Self.root.path + "/Sources").sorted()
-      .filter { $0.hasSuffix(".swift") }.map { ($0, try text("Sources/" + $0)) }
+    try FileManager.default.subpathsOfDirectory(atPath: Repository.root.path + "/Sources").sorted()
+      .filter { $0.hasSuffix(".swift") }.map { ($0, try Repository.text("Sources/" + $0)) }
   }
 
   /// Returns the numbers of the lines that compare a size and then empty a collection in the same
@@ -62,7 +55,7 @@ import Testing
     let gauges = try sources().filter { $0.text.contains("TableSize(") }.flatMap { file in
       file.text.matches(of: /TableSize\(\s*"(\w+)"/).map { String($0.output.1) }
     }
-    let rows = try text("docs/state.md").matches(of: /\n\| `([a-z_]+)` \|/)
+    let rows = try Repository.text("docs/state.md").matches(of: /\n\| `([a-z_]+)` \|/)
       .map { String($0.output.1) }
     #expect(gauges.count > 50)
     #expect(Set(gauges).symmetricDifference(rows).sorted() == [])

@@ -41,7 +41,7 @@ extension ProcessTests {
     func storm() throws {
       let folder = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
       let scenario = try Scenario.load(
-        file: folder.path + "/SimulationTests/Scenarios/calibration.yml")
+        file: folder.path + "/../Tools/SimulationTests/Scenarios/calibration.yml")
       let simulated = scenario.seeds.map {
         StormReport(Workload(scenario, seed: $0).run(Policy()).counters)
       }

@@ -22,7 +22,7 @@ extension ProcessTests {
     /// The tables that docs/state.md lists for a role, sorted.
     private func documented(for role: String) throws -> [String] {
       let path = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-        .appendingPathComponent("../../docs/state.md").path
+        .appendingPathComponent("../../../docs/state.md").path
       return try String(contentsOfFile: path, encoding: .utf8)
         .matches(of: /\n\| `([a-z_]+)` \| (\w+) \|/)
         .filter { $0.output.2 == role || $0.output.2 == "both" }.map { String($0.output.1) }

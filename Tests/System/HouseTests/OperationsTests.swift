@@ -4,20 +4,13 @@ import Yams
 
 /// Checks that the configuration files, alerts and guides for operators match the programs.
 @Suite struct OperationsTests {
-  private static let root = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
-    .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
-
-  private func text(_ path: String) throws -> String {
-    try String(contentsOf: Self.root.appendingPathComponent(path), encoding: .utf8)
-  }
-
   /// Returns all string literals in the sources, which include the metric names.
   private func literals() throws -> Set<Substring> {
-    let folder = Self.root.appendingPathComponent("Sources")
+    let folder = Repository.root.appendingPathComponent("Sources")
     let files = try FileManager.default.subpathsOfDirectory(atPath: folder.path)
       .filter { $0.hasSuffix(".swift") }
     return try files.reduce(into: []) { literals, file in
-      let source = try text("Sources/" + file)
+      let source = try Repository.text("Sources/" + file)
       literals.formUnion(source.matches(of: /"([a-z0-9_]+)"/).map(\.output.1))
     }
   }
@@ -27,7 +20,7 @@ import Yams
     arguments: ["Configs/grafana/alerts.yml", "Configs/grafana/dashboard.json"])
   func metrics(file: String) throws {
     let known = try literals()
-    let names = Set(try text(file).matches(of: /\bp2pnfs_([a-z0-9_]+)/).map(\.output.1))
+    let names = Set(try Repository.text(file).matches(of: /\bp2pnfs_([a-z0-9_]+)/).map(\.output.1))
     #expect(names.count > 8)
     let unknown = names.filter { name in
       // The registry appends `_total` to a counter, and three suffixes to a histogram.
@@ -44,12 +37,12 @@ import Yams
 
   @Test("every YAML file in Configs parses")
   func yaml() throws {
-    let folder = Self.root.appendingPathComponent("Configs")
+    let folder = Repository.root.appendingPathComponent("Configs")
     let files = try FileManager.default.subpathsOfDirectory(atPath: folder.path)
       .filter { $0.hasSuffix(".yml") }
     #expect(files.count > 6)
     for file in files {
-      var documents = try Yams.compose_all(yaml: try text("Configs/" + file))
+      var documents = try Yams.compose_all(yaml: try Repository.text("Configs/" + file))
       while documents.next() != nil {}
       #expect(documents.error == nil, "\(file)")
     }
@@ -57,18 +50,18 @@ import Yams
 
   @Test("every alert has an action and a section in problems.md")
   func alerts() throws {
-    let rules = try text("Configs/grafana/alerts.yml")
+    let rules = try Repository.text("Configs/grafana/alerts.yml")
     let names = rules.matches(of: /- alert: (\w+)/).map(\.output.1)
     #expect(names.count == rules.matches(of: #/\n +action: /#).count)
     #expect(Set(names).count == names.count)
-    let explained = try text("docs/problems.md").matches(of: /### (P2pnfs\w+)/)
+    let explained = try Repository.text("docs/problems.md").matches(of: /### (P2pnfs\w+)/)
       .map(\.output.1)
     #expect(names == explained)
   }
 
   @Test("a kind of problem is left out of the general alert only if another alert covers it")
   func uncoveredProblems() throws {
-    let rules = try text("Configs/grafana/alerts.yml")
+    let rules = try Repository.text("Configs/grafana/alerts.yml")
     let ownAlerts: [Substring: String] = [
       "export_unresponsive": "P2pnfsExportSilent",
       "recovery_store_failing": "P2pnfsRecoveryNotRecorded",
@@ -84,12 +77,14 @@ import Yams
 
   @Test("problems.md lists exactly the kinds of problem that the daemons can report")
   func problems() throws {
-    let folder = Self.root.appendingPathComponent("Sources")
+    let folder = Repository.root.appendingPathComponent("Sources")
     let declared = try FileManager.default.subpathsOfDirectory(atPath: folder.path)
       .filter { $0.hasSuffix(".swift") }
-      .flatMap { try text("Sources/" + $0).matches(of: #/\(\s*"([a-z_]+)",\s+summary:/#) }
+      .flatMap {
+        try Repository.text("Sources/" + $0).matches(of: #/\(\s*"([a-z_]+)",\s+summary:/#)
+      }
     let section = try #require(
-      try text("docs/problems.md").firstMatch(of: #/(?s)\n## Problems\n(.*?)\n## /#))
+      try Repository.text("docs/problems.md").firstMatch(of: #/(?s)\n## Problems\n(.*?)\n## /#))
     let listed = section.output.1.matches(of: #/\n\| `([a-z_]+)` /#)
     #expect(declared.map(\.output.1).sorted() == listed.map(\.output.1).sorted())
   }
@@ -97,7 +92,9 @@ import Yams
   @Test("the example configurations built into the programs match those in Configs")
   func links() throws {
     for name in ["mds.yml", "peer.yml"] {
-      #expect(try text("Sources/Daemon/Settings/Guide/" + name) == text("Configs/" + name))
+      #expect(
+        try Repository.text("Sources/Daemon/Settings/Guide/" + name)
+          == Repository.text("Configs/" + name))
     }
   }
 }

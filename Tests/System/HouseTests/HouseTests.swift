@@ -17,6 +17,7 @@ struct SwiftFile: Sendable {
 enum Repository {
   static let root = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
     .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
+    .deletingLastPathComponent()
 
   /// Returns all Swift files under the given folders, in sorted order.
   static func files(_ folders: String...) throws -> [SwiftFile] {
@@ -61,7 +62,7 @@ enum Repository {
 /// The style rules that can be checked automatically.
 @Suite struct HouseTests {
   /// This file is exempt because it spells out the forbidden words.
-  private static let own = "Tests/HouseTests/HouseTests.swift"
+  private static let own = "Tests/System/HouseTests/HouseTests.swift"
 
   private func others() throws -> [SwiftFile] {
     try Repository.files("Sources", "Tests", "Tools").filter { $0.path != Self.own }
@@ -170,7 +171,7 @@ enum Repository {
     "every operation has a test file of the same name for its encoding and its behaviour",
     arguments: ["NFSv4", "NFSSessions", "NFSServer"])
   func operations(target: String) throws {
-    let testFolder = "Tests/\(target == "NFSv4" ? target : "NFSServer")Tests/Operations"
+    let testFolder = "Tests/\(target == "NFSv4" ? "Wire/NFSv4" : "NFS/NFSServer")Tests/Operations"
     let tests = Set(try Repository.files(testFolder).map(\.path))
     let folder = try #require(try Repository.libraries()[target])
     let missing = try Repository.files(folder + "/Operations")
