@@ -1,5 +1,5 @@
 // swift-tools-version: 6.2
-// p2pnfs: peer-to-peer NFS. docs/source-map.md describes the targets, and
+// p2pnfs: peer-to-peer NFS. docs/design/source-map.md describes the targets, and
 // Tests/System/HouseTests/DependencyTests.swift lists the dependencies that are allowed between them.
 import PackageDescription
 

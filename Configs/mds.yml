@@ -83,10 +83,10 @@ exports:
       # Whether the peer on a client's node also serves names and attributes, so that programs that
       # open many small files do not load this server. Such a mount waits while its peer is down.
       # The export must be read-only, below the root, and have no export below it. See "Metadata on
-      # peers" in docs/exports.md. Default false.
+      # peers" in docs/reference/exports.md. Default false.
       # metadata: true
       # Whether peers also serve files that not every user may read. They are then stored
-      # unencrypted on the cache disks. See "Private files" in docs/securing-a-cluster.md. Default false.
+      # unencrypted on the cache disks. See "Private files" in docs/guides/securing-a-cluster.md. Default false.
       # private: true
 
 # The directory for persistent state: the secret that authenticates filehandles and blocks, client
@@ -101,7 +101,7 @@ state_dir: /var/lib/p2pnfs
 # lease_seconds: 90
 
 # Lets several metadata servers with this configuration elect a leader in etcd, which then also
-# stores their state. The others wait as standbys. See docs/failover.md. Default: a single server.
+# stores their state. The others wait as standbys. See docs/guides/failover.md. Default: a single server.
 failover:
   # The name that these servers share. Their keys in etcd are under /p2pnfs/NAME/. Required.
   # cluster: images
@@ -125,7 +125,7 @@ layouts: files
 
 placement:
   # Use the same placement section on all nodes; each role reads the keys that apply to it. See
-  # docs/tuning.md, and "p2pnfs-tune sweep" to search for good values.
+  # docs/guides/tuning.md, and "p2pnfs-tune sweep" to search for good values.
   #
   # Clients read files smaller than this from the metadata server. For a small file, authorizing a
   # peer costs about as much as serving the file. Used by the metadata server. Bytes. Default 0.

@@ -58,7 +58,7 @@ cache:
 
 placement:
   # Use the same placement section on all nodes; each role reads the keys that apply to it. See
-  # docs/tuning.md, and "p2pnfs-tune sweep" to search for good values.
+  # docs/guides/tuning.md, and "p2pnfs-tune sweep" to search for good values.
   #
   # Clients read files smaller than this from the metadata server. For a small file, authorizing a
   # peer costs about as much as serving the file. Used by the metadata server. Bytes. Default 0.

@@ -1,4 +1,4 @@
-# Builds and tests the artefacts. For a tag, it also drafts a release. See docs/releasing.md.
+# Builds and tests the artefacts. For a tag, it also drafts a release. See docs/guides/releasing.md.
 name: Release
 
 on:
@@ -86,4 +86,4 @@ jobs:
         run: |
           gh release create "$GITHUB_REF_NAME" dist/* --draft --verify-tag \
             --title "p2pnfs ${GITHUB_REF_NAME#v}" \
-            --notes "See docs/install.md and docs/CHANGELOG.md."
+            --notes "See docs/guides/install.md and docs/CHANGELOG.md."

@@ -1,5 +1,5 @@
 # Installs, configures and upgrades a cluster: ansible-playbook -i inventory.yml site.yml
-# The first batch with a failed host ends the run. See docs/deployment.md.
+# The first batch with a failed host ends the run. See docs/guides/deployment.md.
 - name: Order the metadata servers
   hosts: p2pnfs_mds
   become: true

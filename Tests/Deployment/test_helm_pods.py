@@ -56,8 +56,8 @@ class Installation(Cluster):
             wait_until(reads, f"a read through the peer on {node.name}")
 
     def follow(self, heading, setup=""):
-        """Runs the first block of commands under a heading of docs/kubernetes.md."""
-        page = (REPOSITORY / "docs/kubernetes.md").read_text()
+        """Runs the first block of commands under a heading of docs/guides/kubernetes.md."""
+        page = (REPOSITORY / "docs/guides/kubernetes.md").read_text()
         commands = re.search(f"# {heading}\n.*?```sh\n(.*?)```", page, re.S)[1]
         return self.shell(f"PATH={self.programs}:$PATH\n{setup}\n{commands}").stdout
 

@@ -20,7 +20,7 @@ RARE_LABELS = {"p2pnfs_peer_connection_failures_total": {"peer"}}
 INTRODUCTION = """\
 # Metrics reference
 
-Use this page to look up a metric on `/metrics`. [Monitoring](monitoring.md) explains how to collect
+Use this page to look up a metric on `/metrics`. [Monitoring](../guides/monitoring.md) explains how to collect
 them and how NFS requests are counted.
 
 - A name has the same type, labels and meaning in every role that exports it.
@@ -171,7 +171,7 @@ def test_reference_is_up_to_date(families):
         # Every daemon has p2pnfs_problem, but only while it has a problem.
         section = tuple(ADMIN if name == "p2pnfs_problem" else roles)
         sections[section] += f"| `{name}` | {kind} | {listed} | {text} |\n"
-    page, expected = REPOSITORY / "docs/metrics.md", INTRODUCTION + "".join(sections.values())
+    page, expected = REPOSITORY / "docs/reference/metrics.md", INTRODUCTION + "".join(sections.values())
     if "P2PNFS_UPDATE" in os.environ:
         page.write_text(expected)
     assert page.read_text() == expected, "run this test with P2PNFS_UPDATE=1"
@@ -273,7 +273,7 @@ def test_grafana_and_documented_queries_return_data(cluster, prometheus):
                                    cwd=cluster.directory, stderr=subprocess.DEVNULL)
     panels = json.loads((REPOSITORY / "Configs/grafana/dashboard.json").read_text())["panels"]
     queries = [target["expr"] for panel in panels for target in panel["targets"]]
-    queries += re.findall(r"(?s)```promql(.*?)```", (REPOSITORY / "docs/monitoring.md").read_text())
+    queries += re.findall(r"(?s)```promql(.*?)```", (REPOSITORY / "docs/guides/monitoring.md").read_text())
     for query in queries:
         form = "query=" + query.replace("$__rate_interval", "5m")
         request = ["--data-urlencode", form, "127.0.0.1:9090/api/v1/query"]

@@ -1,4 +1,4 @@
-"""Follows docs/quick-start.md on three machines that have only the package.
+"""Follows docs/guides/quick-start.md on three machines that have only the package.
 
 The tests share the cluster and run in order.
 """
@@ -15,7 +15,7 @@ STATE = """find /etc/p2pnfs /etc/fstab /etc/systemd/system -printf '%p %i %C@\\n
 
 def commands(heading, page="quick-start.md"):
     """The first block of commands below a heading, with the test network's addresses."""
-    section = (REPOSITORY / "docs" / page).read_text().split(f"\n## {heading}")[1]
+    section = (REPOSITORY / "docs/guides" / page).read_text().split(f"\n## {heading}")[1]
     return section.split("```sh\n")[1].split("```")[0].replace("10.0.0.", "10.42.0.").strip()
 
 

@@ -17,7 +17,7 @@ struct ImportCommand: AsyncParsableCommand {
     discussion: """
       Each run mounts the export, runs a program, checks its output and unmounts. Tools/bench also \
       accepts --kernel 6.1, 6.12 or newest. 'Tools/tune import' replays a recording in the \
-      simulator. docs/benchmarks.md explains the results.
+      simulator. docs/reference/benchmarks.md explains the results.
       """)
 
   @Option(parsing: .upToNextOption, help: "The workloads to run.")

@@ -13,7 +13,7 @@ struct ModelCommand: AsyncParsableCommand {
     discussion: """
       Each combination of the options starts with a new MDS and empty peers. Every load must give \
       the same checksum as on the server. Tools/bench also accepts --kernel 6.1, 6.12 or newest. \
-      docs/models.md explains the results.
+      docs/guides/models.md explains the results.
       """)
 
   /// The methods of Tools/lib/load-model.py.

@@ -33,7 +33,7 @@ install_files() {
     systemctl daemon-reload
     for_units try-restart
   fi
-  echo "p2pnfs is installed in $prefix. Continue with $prefix/share/doc/p2pnfs/docs/quick-start.md"
+  echo "p2pnfs is installed in $prefix. Continue with $prefix/share/doc/p2pnfs/docs/guides/quick-start.md"
   echo "To remove it, run: $prefix/share/p2pnfs/install.sh --uninstall"
 }
 

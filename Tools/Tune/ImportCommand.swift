@@ -14,7 +14,7 @@ struct ImportCommand: ParsableCommand {
     discussion: """
       Each node's cold peer loads the directory objects, bundles and blocks that the recorded \
       client needs. The trace takes the place of the scenario's files and readers. The result is \
-      compared with one node alone. docs/benchmarks.md explains the model.
+      compared with one node alone. docs/reference/benchmarks.md explains the model.
       """)
 
   @Argument(help: "A file from 'Tools/bench import --record'.", completion: .file())

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains the installation. "clients" and "exports" are required.
+# docs/guides/kubernetes.md explains the installation. "clients" and "exports" are required.
 
 image:
   # Where you pushed the release's image, such as registry.example.org/p2pnfs.
@@ -35,7 +35,7 @@ existingSecrets:
   # A Secret with the entries "admin-token" and "read-token".
   tokens: ""
 
-# The "placement" section of both roles; see docs/tuning.md.
+# The "placement" section of both roles; see docs/guides/tuning.md.
 placement:
   max_distance: node
 
@@ -68,7 +68,7 @@ mds:
     enabled: true
     # With a single MDS, 0 makes "kubectl drain" wait until you delete the pod yourself.
     maxUnavailable: 1
-  # For tens of nodes; see "Sizing" in docs/deployment.md. A CPU limit would delay every client.
+  # For tens of nodes; see "Sizing" in docs/guides/deployment.md. A CPU limit would delay every client.
   resources:
     requests: {cpu: 1, memory: 2Gi}
     limits: {memory: 4Gi}

@@ -235,7 +235,7 @@ public struct ContentsView: Sendable {
 }
 
 extension ContentsView {
-  /// The table sizes (docs/state.md).
+  /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     [
       TableSize("contents_members", slots.count),

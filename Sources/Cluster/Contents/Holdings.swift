@@ -278,7 +278,7 @@ public struct Holdings: Sendable {
 }
 
 extension Holdings {
-  /// The table sizes (docs/state.md).
+  /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     [
       TableSize("held_versions", versionCount),

@@ -297,7 +297,7 @@ public struct DatagramCipher: Sendable {
 }
 
 extension DatagramCipher {
-  /// The table sizes (docs/state.md).
+  /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     [
       TableSize("gossip_senders", senders.count),

@@ -271,7 +271,7 @@ public struct Swim: Sendable {
 }
 
 extension Swim {
-  /// The table sizes (docs/state.md).
+  /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     let own: [TableSize] = [
       TableSize("gossip_suspicions", suspicions.count),

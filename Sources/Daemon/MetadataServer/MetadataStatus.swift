@@ -161,7 +161,7 @@ struct MetadataStatus: AdminSource {
 
   func perform(_ action: AdminAction) async -> AdminOutcome {
     action == .failover
-      ? .refused("this MDS has no failover section; see docs/failover.md") : .unknown
+      ? .refused("this MDS has no failover section; see docs/guides/failover.md") : .unknown
   }
 
   func configuration() -> [String: String] { live.valuesInUse }

@@ -94,7 +94,7 @@ extension MetadataOperations {
     case .OP_LISTXATTRS: try row(performListxattrs)
     case .OP_REMOVEXATTR: try row(REMOVEXATTR.self, removexattr)
 
-    // Peers (docs/peer-protocol.md)
+    // Peers (docs/reference/peer-protocol.md)
     case .OP_REGISTER_DS: try row(REGISTER_DS.self, registerDs)
     case .OP_UNREGISTER_DS: try row(UNREGISTER_DS.self, unregisterDs)
     case .OP_PROXY_AS: try row(PROXY_AS.self, proxyAs, [.inline, .allowedIfExcluded])

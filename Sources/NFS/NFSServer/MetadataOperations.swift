@@ -255,7 +255,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     selector.expireRankings(now: now)
   }
 
-  /// The table sizes (docs/state.md).
+  /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     let own: [TableSize] = [
       TableSize("listings", listings.withLock { $0.count }),

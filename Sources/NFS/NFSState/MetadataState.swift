@@ -42,7 +42,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
       && copies.count == 0 && devices.servers.isEmpty && layoutUsage.isEmpty
   }
 
-  /// The sizes of the tables (docs/state.md).
+  /// The sizes of the tables (docs/design/state.md).
   public var tableSizes: [TableSize] {
     [
       TableSize("client_states", index.clients.count),

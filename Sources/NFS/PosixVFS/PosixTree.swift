@@ -288,7 +288,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     serveRules.visibility.expire(now: now)
   }
 
-  /// The number of entries in each long-lived table. docs/state.md describes them.
+  /// The number of entries in each long-lived table. docs/design/state.md describes them.
   public var tableSizes: [TableSize] {
     let counts: [TableSize] = [
       TableSize("directory_streams", cache.streams.withLock { $0.count }),

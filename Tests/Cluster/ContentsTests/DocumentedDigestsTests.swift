@@ -3,8 +3,8 @@ import Testing
 
 @testable import Contents
 
-/// Checks the digests in `docs/gossip-protocol.md`, which other implementations use as test
-/// vectors.
+/// Checks the digests in `docs/reference/gossip-protocol.md`, which other implementations use as
+/// test vectors.
 @Suite struct DocumentedDigestsTests {
   private struct Line: Sendable {
     let blocks: [UInt32]

@@ -4,7 +4,8 @@ import Testing
 @testable import Membership
 import Support
 
-/// Checks the bytes in `docs/gossip-protocol.md`, which other implementations use as test vectors.
+/// Checks the bytes in `docs/reference/gossip-protocol.md`, which other implementations use as test
+/// vectors.
 @Suite struct DocumentedBytesTests {
   @Test("a nack's plaintext matches the documentation")
   func nack() {

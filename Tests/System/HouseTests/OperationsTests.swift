@@ -54,7 +54,7 @@ import Yams
     let names = rules.matches(of: /- alert: (\w+)/).map(\.output.1)
     #expect(names.count == rules.matches(of: #/\n +action: /#).count)
     #expect(Set(names).count == names.count)
-    let explained = try Repository.text("docs/problems.md").matches(of: /### (P2pnfs\w+)/)
+    let explained = try Repository.text("docs/reference/problems.md").matches(of: /### (P2pnfs\w+)/)
       .map(\.output.1)
     #expect(names == explained)
   }
@@ -84,7 +84,8 @@ import Yams
         try Repository.text("Sources/" + $0).matches(of: #/\(\s*"([a-z_]+)",\s+summary:/#)
       }
     let section = try #require(
-      try Repository.text("docs/problems.md").firstMatch(of: #/(?s)\n## Problems\n(.*?)\n## /#))
+      try Repository.text("docs/reference/problems.md").firstMatch(
+        of: #/(?s)\n## Problems\n(.*?)\n## /#))
     let listed = section.output.1.matches(of: #/\n\| `([a-z_]+)` /#)
     #expect(declared.map(\.output.1).sorted() == listed.map(\.output.1).sorted())
   }

@@ -2,7 +2,7 @@ import Foundation
 import Support
 import Testing
 
-/// Rules for long-lived tables: see docs/state.md.
+/// Rules for long-lived tables: see docs/design/state.md.
 @Suite struct TableTests {
   /// Queues of updates that are replaced by a full comparison when they overflow, so that nothing
   /// is lost.
@@ -50,12 +50,12 @@ import Testing
     #expect(places.isEmpty, "use BoundedCache, or release entries by an event: \(places)")
   }
 
-  @Test("docs/state.md has a row for every gauge, and a gauge for every row")
+  @Test("docs/design/state.md has a row for every gauge, and a gauge for every row")
   func documented() throws {
     let gauges = try sources().filter { $0.text.contains("TableSize(") }.flatMap { file in
       file.text.matches(of: /TableSize\(\s*"(\w+)"/).map { String($0.output.1) }
     }
-    let rows = try Repository.text("docs/state.md").matches(of: /\n\| `([a-z_]+)` \|/)
+    let rows = try Repository.text("docs/design/state.md").matches(of: /\n\| `([a-z_]+)` \|/)
       .map { String($0.output.1) }
     #expect(gauges.count > 50)
     #expect(Set(gauges).symmetricDifference(rows).sorted() == [])

@@ -37,7 +37,7 @@ import Testing
       }.filter { !$0.hasSuffix("/WritingTests.swift") }
   }
 
-  @Test("code and documents use the standard terms of docs/glossary.md")
+  @Test("code and documents use the standard terms of docs/reference/glossary.md")
   func vocabulary() throws {
     let patterns = Self.replacements.keys.sorted()
     let regex = try NSRegularExpression(

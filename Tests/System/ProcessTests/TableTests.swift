@@ -19,10 +19,10 @@ extension ProcessTests {
       try await gauges(of: daemon).first { $0.name == table }?.entries
     }
 
-    /// The tables that docs/state.md lists for a role, sorted.
+    /// The tables that docs/design/state.md lists for a role, sorted.
     private func documented(for role: String) throws -> [String] {
       let path = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-        .appendingPathComponent("../../../docs/state.md").path
+        .appendingPathComponent("../../../docs/design/state.md").path
       return try String(contentsOfFile: path, encoding: .utf8)
         .matches(of: /\n\| `([a-z_]+)` \| (\w+) \|/)
         .filter { $0.output.2 == role || $0.output.2 == "both" }.map { String($0.output.1) }

@@ -46,7 +46,7 @@ struct ExportOptions {
     "subtree_check": "filehandles cannot be forged, but stay valid if a file leaves the export",
     "no_acl": "ACLs are always visible to clients",
     "security_label": "security labels are not supported",
-    "replicas": "see docs/failover.md for standby servers",
+    "replicas": "see docs/guides/failover.md for standby servers",
   ]
 
   private var latest = ExportRights()

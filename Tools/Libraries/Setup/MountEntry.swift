@@ -22,7 +22,7 @@ struct MountEntry: Equatable {
 extension MountEntry {
   private static let table = "/etc/fstab"
 
-  /// The entry that docs/mounting.md recommends.
+  /// The entry that docs/guides/mounting.md recommends.
   init(server: Endpoint, export: String, directory: String) {
     let host = server.host.contains(":") ? "[\(server.host)]" : server.host
     self.init(

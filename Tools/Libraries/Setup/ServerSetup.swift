@@ -35,7 +35,7 @@ public enum ServerSetup {
     else {
       throw SetupError(
         "\(unit.configurationFile) must have 'role: mds' and gossip.key_file, and no failover "
-          + "section; set up other servers as described in docs/deployment.md")
+          + "section; set up other servers as described in docs/guides/deployment.md")
     }
     for export in server.exports { try check(export) }
     let admin = AdminClient(local: server.admin)

@@ -390,7 +390,7 @@ public final class ClusterGossip: Sendable {
 }
 
 extension ClusterGossip {
-  /// The table sizes (docs/state.md).
+  /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     let own: [TableSize] = [TableSize("members_to_sync", state.withLock { $0.newcomers.count })]
     guard let node = state.withLock({ $0.node }) else { return own + links.tableSizes }

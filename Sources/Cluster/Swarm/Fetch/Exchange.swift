@@ -578,7 +578,7 @@ public struct Exchange: Sendable {
   /// Returns a sample of the tracker's parent assignments since the last call.
   public mutating func takeDecisions() -> [Decision] { tracker.decisions.take() }
 
-  /// The table sizes (docs/state.md).
+  /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     let own = [
       TableSize("wanted_blocks", wantedCount), TableSize("wanted_chunks", fetches.count),

@@ -49,7 +49,7 @@ public struct OriginExchange: Sendable {
   /// a seeder.
   public var slowDownloader: MemberID? { uploads.speeds.slowest }
 
-  /// The table sizes (docs/state.md).
+  /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     tracker.tableSizes + neighborhood.tableSizes + uploads.tableSizes + contents.tableSizes
   }

@@ -264,7 +264,7 @@ extension JobTable {
     return true
   }
 
-  /// The table sizes, for the gauges described in docs/state.md.
+  /// The table sizes, for the gauges described in docs/design/state.md.
   var tableSizes: [TableSize] {
     [TableSize("jobs", jobs.count)]
   }

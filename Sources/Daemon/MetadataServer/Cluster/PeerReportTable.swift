@@ -281,7 +281,7 @@ struct PeerReportTable: Sendable {
 }
 
 extension PeerReportTable {
-  /// The table sizes (docs/state.md).
+  /// The table sizes (docs/design/state.md).
   var tableSizes: [TableSize] {
     [
       TableSize("peer_reports", entries.count),

@@ -116,7 +116,7 @@ struct PolicyRollout: Sendable {
 }
 
 extension PolicyRollout {
-  /// The table sizes (docs/state.md).
+  /// The table sizes (docs/design/state.md).
   var tableSizes: [TableSize] {
     [TableSize("policy_updates", pendingUpdates.count)]
   }

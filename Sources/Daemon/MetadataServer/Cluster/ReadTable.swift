@@ -162,7 +162,7 @@ extension ReadsDocument.Use {
 }
 
 extension ReadTable {
-  /// The table sizes, for the gauges described in docs/state.md.
+  /// The table sizes, for the gauges described in docs/design/state.md.
   var tableSizes: [TableSize] {
     [
       TableSize("recorded_reads", runs.count),

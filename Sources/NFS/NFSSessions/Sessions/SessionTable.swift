@@ -287,7 +287,7 @@ public struct SessionTable: Sendable {
 }
 
 extension SessionTable {
-  /// The table sizes (docs/state.md).
+  /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     [
       TableSize("clients", clients.count),

@@ -314,7 +314,7 @@ public struct DirectoryLog: Sendable {
     return true
   }
 
-  /// The table sizes (docs/state.md).
+  /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     [
       TableSize("directory_log", entries.count + quietUntil.count),

@@ -1,4 +1,5 @@
-/// The types of file system that the server treats differently. docs/exports.md lists how.
+/// The types of file system that the server treats differently. docs/reference/exports.md lists
+/// how.
 enum FileSystemType: String, Sendable {
   case ext4, xfs, btrfs, f2fs, zfs, tmpfs, ramfs
   case squashfs, erofs, iso9660, cramfs, romfs

@@ -228,14 +228,14 @@ public final class MountTracker: Sendable {
       logger.warning(
         """
         this file system type is not supported: filehandles may become stale, and peers rely on \
-        its ctime; see "File systems" in docs/exports.md
+        its ctime; see "File systems" in docs/reference/exports.md
         """, metadata: metadata)
     }
     if !mount.generation.evidence.survivesRestart {
       logger.warning(
         """
         the file system cannot be recognized after a restart in another mount namespace, which \
-        will make caches cold; see "Replacing a file system" in docs/exports.md
+        will make caches cold; see "Replacing a file system" in docs/reference/exports.md
         """, metadata: metadata)
     }
   }

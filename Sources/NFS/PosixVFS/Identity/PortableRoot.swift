@@ -97,6 +97,6 @@ struct PortableRoot: Codable, Hashable, Sendable {
   static func refusal(_ export: ExportDefinition, _ reason: String) -> PosixTreeError {
     PosixTreeError(
       "export \(export.path) cannot fail over: \(reason) "
-        + "(see \"Share the exported files\" in docs/failover.md)")
+        + "(see \"Share the exported files\" in docs/guides/failover.md)")
   }
 }

@@ -1,4 +1,5 @@
-/// The operations of one client, by path, in the JSON format that docs/benchmarks.md describes.
+/// The operations of one client, by path, in the JSON format that docs/reference/benchmarks.md
+/// describes.
 ///
 /// Paths are relative to the export, whose root is the empty path.
 public struct ImportTrace: Codable, Sendable {
