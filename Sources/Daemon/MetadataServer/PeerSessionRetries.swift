@@ -4,7 +4,7 @@ import NIOCore
 import Support
 
 /// Replies NFS4ERR_SEQ_FALSE_RETRY to a call in a peer's session, so that a migrating client
-/// repeats the call in its session with the MDS. See docs/design/metadata-on-peers.md.
+/// repeats the call in its session with the MDS.
 final class PeerSessionRetries: Sendable {
   /// The number of such replies per session. It must exceed the calls that a client can have
   /// pending; a higher value lets a client that never changes its session retry for longer.
