@@ -299,7 +299,7 @@ let package = Package(
         logging,
         nioCore, nioPosix,
       ]),
-    library(.tools, "Lab", ["AdminAPI", "RPC"]),
+    library(.tools, "Lab", ["AdminAPI", "RPC", "Support", yams]),
     library(
       .tools, "ImportBenchmark",
       ["ClusterWire", "Lab", "NFSv4", "ONCRPC", "Terminal", "XDR", nioCore]),

@@ -86,7 +86,7 @@ final class StormNetwork: Sendable {
   ) async throws {
     try await rack.run([
       "ip", "link", "add", port, "type", "veth", "peer", "name", interface, "netns",
-      node.namespace,
+      node.requireNamespace(),
     ])
     try await rack.run(["ip", "link", "set", "dev", port, "master", "br0", "up"])
     let bridge = isBridged ? ["master", "br0"] : []

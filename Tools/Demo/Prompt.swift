@@ -27,8 +27,8 @@ struct Prompt {
       """
 
       Everything runs on. From another terminal of the same user:
-        \(Self.entrance)ip netns exec \(cluster.mdsNode.namespace) COMMAND      on the MDS's node
-        \(Self.entrance)ip netns exec \(cluster.nodes[0].namespace) COMMAND    on a node with a peer
+        \(Self.entrance)ip netns exec \(cluster.mdsNode.namespace ?? "") COMMAND      on the MDS's node
+        \(Self.entrance)ip netns exec \(cluster.nodes[0].namespace ?? "") COMMAND    on a node with a peer
         logs, consoles, configurations: \(cluster.network.directory)
       Here, a line at a time:
       \(Self.usage)

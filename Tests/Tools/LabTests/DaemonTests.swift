@@ -86,7 +86,7 @@ extension Laboratory {
       await network.close()
       #expect(await daemon.exit(within: .seconds(10)) == .signal(9))
       #expect(!FileManager.default.fileExists(atPath: folder))
-      #expect(!FileManager.default.fileExists(atPath: "/run/netns/" + node.namespace))
+      #expect(!FileManager.default.fileExists(atPath: "/run/netns/" + (node.namespace ?? "")))
     }
 
     @Test("a chunked response is reassembled, and a partial one is rejected")

@@ -45,7 +45,7 @@ public final class Capture: Sendable {
       "filesize:\(limitMiB * 1024)",
     ]
     if let filter { arguments += ["-f", "(\(filter)) or udp port \(markerPort)"] }
-    var command = Command(arguments, in: node.namespace)
+    var command = Command(arguments, in: try node.requireNamespace())
     command.error = .descriptor(messages.writeEnd)
     let process: ChildProcess
     do {

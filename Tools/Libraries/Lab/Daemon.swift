@@ -1,3 +1,4 @@
+import AdminAPI
 import Foundation
 import Glibc
 import Synchronization
@@ -126,6 +127,7 @@ public final class Daemon: Sendable {
       defer { output.closeWriteEnd() }
       process = try ChildProcess(command)
     }
+    node.network.adopt(process)
     switch await ready.value(within: limit) {
     case .some(.some(let line)):
       return Daemon(name: name, node: node, ready: line, logPath: logPath, process: process)
@@ -253,6 +255,16 @@ public final class Daemon: Sendable {
     }
     return response.body
   }
+
+  /// Returns the response to GET /v1/status.
+  /// - Throws: ``LabError`` if there is none, or `DecodingError`.
+  public func status() async throws -> StatusDocument {
+    try StatusDocument(json: await get("/v1/status"))
+  }
+
+  /// Returns the bytes of file data that the daemon has sent in READ replies.
+  /// - Throws: as ``status()``.
+  public func readBytes() async throws -> Int { try await status().counters["read_bytes"] ?? 0 }
 
   /// Returns the decoded body of GET /v1/status.
   public func status<Status: Decodable>(as type: Status.Type) async throws -> Status {

@@ -33,20 +33,6 @@ public final class Guest: Sendable {
     }
   }
 
-  /// The exit status and output of a command.
-  public struct Output: Sendable {
-    /// The exit status, or 128 plus the signal number.
-    public var status: Int32
-    public var outputBytes: [UInt8]
-    public var errorBytes: [UInt8]
-
-    /// Standard output as text.
-    public var output: String { String(decoding: outputBytes, as: UTF8.self) }
-
-    /// Standard error as text.
-    public var error: String { String(decoding: errorBytes, as: UTF8.self) }
-  }
-
   /// The maximum number of guests that one program runs at a time.
   public static let limit = 16
 
@@ -59,6 +45,7 @@ public final class Guest: Sendable {
   public let consolePath: String
 
   private let directory: String
+  private let namespace: String
   private let interface: String
   let process: ChildProcess
   private let line: Int32
@@ -126,6 +113,7 @@ public final class Guest: Sendable {
     self.name = name
     self.node = node
     self.userland = userland
+    namespace = try node.requireNamespace()
     address = try reserved ?? node.network.reserveAddress()
     let lastByte = address.split(separator: ".").last.flatMap { UInt8($0) } ?? 0
     interface = "tap\(lastByte)"
@@ -133,11 +121,11 @@ public final class Guest: Sendable {
     consolePath = node.network.directory + "/guest-\(name).console"
     try await Guest.prepare(directory: directory, kernel: kernel, userland: userland)
     try await node.network.ip(
-      node.namespace, "tuntap add \(interface) mode tap", "link set \(interface) up")
+      namespace, "tuntap add \(interface) mode tap", "link set \(interface) up")
     if sharesNodeAddress {
       try await node.masquerade(address, on: interface)
     } else {
-      try await node.network.ip(node.namespace, "link set \(interface) master br0")
+      try await node.network.ip(namespace, "link set \(interface) master br0")
     }
 
     let (ours, theirs) = try Sockets.pair()
@@ -155,7 +143,7 @@ public final class Guest: Sendable {
     case .busybox: words += ["rootflags=\(directory)/root", "rw", "init=/init"]
     case .whole: words += ["rootflags=/", "ro", "init=\(directory)/root/init"]
     }
-    var command = Command(words, in: node.namespace)
+    var command = Command(words, in: namespace)
     command.output = .file(consolePath)
     command.error = .file(consolePath)
     command.inherited = [3: theirs]
@@ -260,13 +248,13 @@ public final class Guest: Sendable {
 
     /// Waits for the command to finish.
     /// - Throws: ``LabError`` if the guest dies, or if the command exceeds `limit`, which kills it.
-    public func output(within limit: Duration = .seconds(60)) async throws -> Output {
+    public func output(within limit: Duration = .seconds(60)) async throws -> CommandOutput {
       switch await end.value(within: limit) {
       case .done(let status):
         defer {
           for suffix in ["sh", "body", "out", "err"] { unlink("\(path).\(suffix)") }
         }
-        return Output(status: status, outputBytes: bytes("out"), errorBytes: bytes("err"))
+        return CommandOutput(status: status, outputBytes: bytes("out"), errorBytes: bytes("err"))
       case .guestDied:
         throw LabError(
           "guest \(guest.name) died while it ran: \(command)", logTail: guest.consoleTail)
@@ -328,7 +316,7 @@ public final class Guest: Sendable {
   ///   is not an error.
   public func run(
     _ command: String, as user: User? = nil, within limit: Duration = .seconds(60)
-  ) async throws -> Output {
+  ) async throws -> CommandOutput {
     try await start(command, as: user).output(within: limit)
   }
 
@@ -387,6 +375,27 @@ public final class Guest: Sendable {
       within: limit)
   }
 
+  /// Whether a directory is mounted from the server on a node.
+  /// - Throws: ``LabError`` if the guest is off.
+  public func hasMounted(_ directory: String, from node: Node) async throws -> Bool {
+    let line = try await run("grep ' \(directory) ' /proc/mounts").output
+    return line.split { $0 == "," || $0 == " " }.contains("addr=\(node.address)")
+  }
+
+  /// Mounts an export with `serve.metadata` repeatedly, until the MDS refers this guest to the peer
+  /// on its node. The peer first needs its lease.
+  /// - Throws: ``LabError`` after a minute.
+  public func mountFromPeer(
+    _ server: String, path: String, at directory: String, options: String = "vers=4.2"
+  ) async throws {
+    try await eventually("\(name) is referred to its peer", within: .seconds(60)) {
+      try await mount(server, path: path, at: directory, options: options)
+      if try await hasMounted(directory, from: node) { return true }
+      try await unmount(directory)
+      return false
+    }
+  }
+
   /// Unmounts what ``mount(_:path:at:options:port:within:)`` mounted.
   public func unmount(_ directory: String = "/mnt/nfs", within limit: Duration = .seconds(60))
     async throws
@@ -439,7 +448,7 @@ public final class Guest: Sendable {
   /// Returns the traffic counters of the guest's interface.
   public func counters() async throws -> InterfaceCounters {
     // The node's end of the link counts in the opposite direction.
-    let seen = try await InterfaceCounters.read(interface, in: node.namespace)
+    let seen = try await InterfaceCounters.read(interface, in: namespace)
     return InterfaceCounters(
       receivedBytes: seen.sentBytes, receivedPackets: seen.sentPackets,
       sentBytes: seen.receivedBytes, sentPackets: seen.receivedPackets)
@@ -463,6 +472,6 @@ public final class Guest: Sendable {
   public func kill() { process.send(SIGKILL, toGroup: true) }
 
   private func removeInterface() async {
-    _ = try? await ChildProcess.run(["ip", "-n", node.namespace, "link", "del", interface])
+    _ = try? await ChildProcess.run(["ip", "-n", namespace, "link", "del", interface])
   }
 }

@@ -17,6 +17,7 @@ public final class Keepalived: Sendable {
     -> Keepalived
   {
     let examples = try examplesDirectory()
+    try node.requireNamespace()
     let base = "\(node.network.directory)/keepalived-\(node.name)"
     try String(contentsOfFile: examples + "/keepalived.conf", encoding: .utf8)
       .replacingOccurrences(of: "=eth0", with: "=br0")

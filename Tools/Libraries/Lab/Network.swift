@@ -12,13 +12,28 @@ import Synchronization
 /// └──────────────┘      └───────────┘      └──────────────────────────────┘
 /// ```
 ///
-/// The caller must be root, possibly in a user namespace. The network is removed by ``close()``,
-/// when its last reference is released, or when the program exits for any reason.
+/// The caller must be root, possibly in a user namespace, unless the network is ``Kind/loopback``.
+/// The network is removed by ``close()``, when its last reference is released, or when the program
+/// exits for any reason.
 public final class Network: Sendable {
+  /// What the nodes are made of.
+  public enum Kind: Sendable {
+    /// Network namespaces.
+    case namespaces
+    /// Addresses in 127.0.0.0/8, which need no privileges. The nodes share the host's ports, and
+    /// have no guests, links or firewalls. A connection comes from 127.0.0.1 unless its socket is
+    /// bound to a node's address.
+    case loopback
+  }
+
+  public let kind: Kind
+
   /// A directory for configurations, logs and scratch files. It is removed with the network unless
   /// the environment variable LAB_KEEP is set.
   public let directory: String
 
+  /// The first two bytes of every address, such as `10.77`.
+  let subnet: String
   let prefix: String
   let switchNamespace: String
 
@@ -26,6 +41,8 @@ public final class Network: Sendable {
     var hostCount = 0
     var lastAddress = 0
     var namespaces: [String] = []
+    /// The daemons on loopback, where no namespace tells which processes belong to the network.
+    var processes: [ChildProcess] = []
   }
 
   private let state = Mutex(State())
@@ -35,7 +52,9 @@ public final class Network: Sendable {
   /// The maximum number of addresses in a network.
   static let addressLimit = 250
 
-  private init(directory: String, prefix: String) {
+  private init(kind: Kind, directory: String, prefix: String) {
+    self.kind = kind
+    subnet = kind == .loopback ? "127.\(Int.random(in: 1...254))" : "10.77"
     self.directory = directory
     self.prefix = prefix
     switchNamespace = prefix + "switch"
@@ -43,7 +62,7 @@ public final class Network: Sendable {
 
   /// Creates the network and its bridge.
   /// - Throws: ``LabError`` if the caller is not root or the kernel lacks a required feature.
-  public static func create() async throws -> Network {
+  public static func create(_ kind: Kind = .namespaces) async throws -> Network {
     let number = networkCount.wrappingAdd(1, ordering: .relaxed).newValue
     let base = ProcessInfo.processInfo.environment["TMPDIR"] ?? "/tmp"
     let template = strdup("\(base)/p2pnfs-lab-\(getpid())-\(number)-XXXXXX")
@@ -55,10 +74,11 @@ public final class Network: Sendable {
     // Users other than root must be able to read the scripts in this directory.
     chmod(directory, 0o755)
     let network = Network(
-      directory: directory, prefix: "\(namePrefix)\(getpid())-\(number)-")
+      kind: kind, directory: directory, prefix: "\(namePrefix)\(getpid())-\(number)-")
     if ProcessInfo.processInfo.environment["LAB_KEEP"] == nil {
       Reaper.shared.watch(.directory, directory)
     }
+    guard kind == .namespaces else { return network }
     try await network.addNamespace(network.switchNamespace)
     try await network.ip(
       network.switchNamespace, "link add br0 type bridge", "link set br0 up")
@@ -67,9 +87,10 @@ public final class Network: Sendable {
   }
 
   /// Creates a network for the duration of `body`, then removes it and everything that runs on it.
-  public static func temporary<Value>(_ body: (Network) async throws -> Value) async throws -> Value
-  {
-    let network = try await create()
+  public static func temporary<Value>(
+    _ kind: Kind = .namespaces, _ body: (Network) async throws -> Value
+  ) async throws -> Value {
+    let network = try await create(kind)
     do {
       let value = try await body(network)
       await network.close()
@@ -80,10 +101,10 @@ public final class Network: Sendable {
     }
   }
 
-  /// Writes a new cluster key to the file `key` in ``directory``, and returns the file's path.
+  /// Writes a new cluster key or token to a file in ``directory``, and returns the file's path.
   @discardableResult
-  public func makeKey() throws -> String {
-    let path = directory + "/key"
+  public func makeKey(_ name: String = "key") throws -> String {
+    let path = directory + "/" + name
     let secret = Data((0..<32).map { _ in UInt8.random(in: 0...255) }).base64EncodedString()
     guard
       FileManager.default.createFile(
@@ -100,9 +121,12 @@ public final class Network: Sendable {
       return state.hostCount
     }
     let address = try reserveAddress()
+    let port = "h\(number)"
+    guard kind == .namespaces else {
+      return Node(network: self, name: name, address: address, namespace: nil, port: port)
+    }
     let namespace = prefix + name
     try await addNamespace(namespace)
-    let port = "h\(number)"
     try await ip(
       switchNamespace,
       "link add \(port) type veth peer name eth0 netns \(namespace)",
@@ -115,9 +139,17 @@ public final class Network: Sendable {
     return Node(network: self, name: name, address: address, namespace: namespace, port: port)
   }
 
+  /// Adds `count` nodes whose names are `name` and a number, starting at 1.
+  public func nodes(_ name: String, _ count: Int) async throws -> [Node] {
+    var nodes: [Node] = []
+    for index in 0..<count { nodes.append(try await node("\(name)\(index + 1)")) }
+    return nodes
+  }
+
   /// Reserves an unused address, so that a configuration can name it before its guest is booted.
+  /// - Parameter node: the node in whose ``Node/guestRange`` the address lies, if any.
   /// - Throws: ``LabError`` after 250 addresses.
-  public func reserveAddress() throws -> String {
+  public func reserveAddress(beside node: Node? = nil) throws -> String {
     let number = state.withLock { state -> Int in
       state.lastAddress += 1
       return state.lastAddress
@@ -125,7 +157,13 @@ public final class Network: Sendable {
     guard number <= Network.addressLimit else {
       throw LabError("a network has \(Network.addressLimit) addresses at most")
     }
-    return "10.77.0.\(number)"
+    return "\(subnet).\(node?.number ?? "0").\(number)"
+  }
+
+  /// Makes ``close()`` kill a process that runs on loopback.
+  func adopt(_ process: ChildProcess) {
+    guard kind == .loopback else { return }
+    state.withLock { $0.processes = $0.processes.filter(\.isRunning) + [process] }
   }
 
   /// Disables netfilter for bridged traffic, if the kernel supports it. It is expensive and serves
@@ -181,8 +219,13 @@ public final class Network: Sendable {
       defer { state.namespaces = [] }
       return state.namespaces
     }
+    let processes = state.withLock { $0.processes }
+    for process in processes { process.send(SIGKILL, toGroup: true) }
     // Use a detached task, so that cleanup also happens if the caller was cancelled.
-    await Task.detached { for namespace in namespaces { await Network.remove(namespace) } }.value
+    await Task.detached {
+      for process in processes { _ = await process.exit(within: .seconds(10)) }
+      for namespace in namespaces { await Network.remove(namespace) }
+    }.value
     Network.removeDirectory(directory)
   }
 

@@ -7,6 +7,7 @@ extension Node {
   public func setFirewall(
     input: [String] = [], output: [String] = [], forward: [String] = []
   ) async throws {
+    try requireNamespace()
     let chains = [("input", input), ("output", output), ("forward", forward)].map { hook, rules in
       "chain \(hook) { type filter hook \(hook) priority 0; \(rules.map { $0 + "; " }.joined())}; "
     }

@@ -16,13 +16,13 @@ public final class Node: Sendable {
   /// The node's IPv4 address.
   public let address: String
 
-  /// The name of its network namespace, as listed by `ip netns`.
-  public let namespace: String
+  /// The name of its network namespace, as listed by `ip netns`; nil on loopback.
+  public let namespace: String?
 
   /// The switch's end of the node's link.
   let port: String
 
-  init(network: Network, name: String, address: String, namespace: String, port: String) {
+  init(network: Network, name: String, address: String, namespace: String?, port: String) {
     self.network = network
     self.name = name
     self.address = address
@@ -30,9 +30,23 @@ public final class Node: Sendable {
     self.port = port
   }
 
+  /// The last byte of the address.
+  var number: Substring { address.split(separator: ".")[3] }
+
+  /// The range of the addresses that ``Network/reserveAddress(beside:)`` returns for this node.
+  public var guestRange: String { "\(network.subnet).\(number).0/24" }
+
+  /// Returns the namespace, for an operation that must never affect the host's own network.
+  /// - Throws: ``LabError`` on loopback.
+  @discardableResult
+  public func requireNamespace() throws -> String {
+    guard let namespace else { throw LabError("node \(name) is on loopback and has no link") }
+    return namespace
+  }
+
   /// Returns the kernel's traffic counters for the node's link.
   public func counters() async throws -> InterfaceCounters {
-    try await InterfaceCounters.read("eth0", in: namespace)
+    try await InterfaceCounters.read("eth0", in: requireNamespace())
   }
 
   /// Takes the node's link down at the switch. No RST or FIN is sent.
@@ -48,7 +62,9 @@ public final class Node: Sendable {
   /// Limits the link's bandwidth in each direction.
   /// - Parameter megabitsPerSecond: at least 1.
   public func limit(megabitsPerSecond: Int) async throws {
-    for (namespace, interface) in [(namespace, "eth0"), (network.switchNamespace, port)] {
+    for (namespace, interface) in [
+      (try requireNamespace(), "eth0"), (network.switchNamespace, port),
+    ] {
       try await ChildProcess.check([
         "tc", "-n", namespace, "qdisc", "replace", "dev", interface, "root", "tbf",
         "rate", "\(megabitsPerSecond)mbit", "burst", "256k", "latency", "50ms",
@@ -84,12 +100,27 @@ public final class Node: Sendable {
     try await ChildProcess.check(arguments, in: namespace, within: limit)
   }
 
+  /// Runs a program that may fail on this node to its end.
+  /// - Throws: ``LabError`` if it cannot be started or runs longer than `limit`.
+  public func attempt(_ arguments: [String], within limit: Duration = .seconds(90)) async throws
+    -> CommandOutput
+  {
+    let result = try await ChildProcess.run(arguments, in: namespace, within: limit)
+    let status: Int32 =
+      switch result.exit {
+      case .code(let code): code
+      case .signal(let signal): 128 + signal
+      }
+    return CommandOutput(status: status, outputBytes: result.output, errorBytes: result.error)
+  }
+
   /// Runs `body` on a new thread in this node's namespace. Sockets that it opens belong to the
   /// node.
   public func inside<Value: Sendable>(
     _ body: @escaping @Sendable () throws -> Value
   ) async throws -> Value {
-    try await Network.inside(namespace, body)
+    guard let namespace else { return try await onThread(body) }
+    return try await Network.inside(namespace, body)
   }
 
   /// Connects from this node.

@@ -53,7 +53,7 @@ final class Reaper: Sendable {
     trap '' INT TERM HUP
     PATH=$PATH:/usr/sbin:/sbin
     processes=' ' namespaces=' ' directories=' '
-    end_process() { kill -KILL -- -$1 2>/dev/null; }
+    end_process() { kill -s KILL -- -$1 2>/dev/null; }
     end_namespace() {
       for pid in $(ip netns pids $1 2>/dev/null); do kill -KILL $pid 2>/dev/null; done
       ip netns del $1 2>/dev/null
