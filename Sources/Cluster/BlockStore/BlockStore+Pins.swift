@@ -1,4 +1,3 @@
-import Glibc
 import Logging
 import Support
 
@@ -25,11 +24,9 @@ extension BlockStore {
 
   /// Restores the pins that were in effect when the cache was closed.
   func restorePins() {
-    guard let file = fopen(pinsPath, "re") else { return }
-    defer { fclose(file) }
-    var line = [CChar](repeating: 0, count: 64)
-    while fgets(&line, Int32(line.count), file) != nil {
-      let digits = line.prefix { $0 > 32 }.map { UInt8(bitPattern: $0) }
+    let bytes = (try? WholeFile.read(pinsPath)) ?? []
+    for line in bytes.split(separator: UInt8(ascii: "\n")) {
+      let digits = Array(line.prefix { $0 > 32 })
       guard digits.count == 32,
         let high = UInt64(String(decoding: digits[..<16], as: UTF8.self), radix: 16),
         let low = UInt64(String(decoding: digits[16...], as: UTF8.self), radix: 16)
@@ -49,11 +46,7 @@ extension BlockStore {
 
   private func keep(_ files: Set<FileID>) -> Bool {
     let text = files.map { Self.digits($0.high) + Self.digits($0.low) + "\n" }.sorted().joined()
-    let new = pinsPath + ".new"
-    guard let file = fopen(new, "we") else { return false }
-    let isWritten = text.isEmpty || fputs(text, file) >= 0
-    let isStored = fflush(file) == 0 && fsync(fileno(file)) == 0
-    return fclose(file) == 0 && isWritten && isStored && rename(new, pinsPath) == 0
+    return (try? WholeFile.replace(pinsPath, with: Array(text.utf8))) != nil
   }
 
   private static func digits(_ number: UInt64) -> String {

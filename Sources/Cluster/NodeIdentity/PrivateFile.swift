@@ -1,4 +1,6 @@
 import Glibc
+import NIOCore
+import Support
 
 /// Reads and writes the small text files that hold keys and certificates. The calls block.
 public enum PrivateFile {
@@ -7,46 +9,29 @@ public enum PrivateFile {
   /// Returns the contents of a file of at most 64 MiB, or nil if the file does not exist.
   /// - Throws: ``CertificateError`` with the path.
   public static func read(_ path: String) throws -> String? {
-    guard let file = fopen(path, "re") else {
-      if errno == ENOENT { return nil }
-      throw failure("read", path)
+    do throws(IOError) {
+      return try WholeFile.read(path, limitBytes: limitBytes).map {
+        String(decoding: $0, as: UTF8.self)
+      }
+    } catch {
+      throw CertificateError("cannot read \(path): \(error.reasonText)")
     }
-    defer { fclose(file) }
-    var bytes: [UInt8] = []
-    var chunk = [UInt8](repeating: 0, count: 16 << 10)
-    while feof(file) == 0 {
-      let count = fread(&chunk, 1, 16 << 10, file)
-      guard ferror(file) == 0 else { throw failure("read", path) }
-      bytes += chunk.prefix(Int(count))
-      guard bytes.count <= limitBytes else { throw failure("read", path, code: EFBIG) }
-    }
-    return String(decoding: bytes, as: UTF8.self)
   }
 
   /// Creates or replaces a file with mode 0600. After a crash, it has the old or the new contents.
   /// Calls for the same path must not overlap.
   /// - Throws: ``CertificateError`` with the path.
   public static func write(_ text: String, to path: String) throws {
-    let temporary = path + ".new"
-    unlink(temporary)
-    let file = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-    guard file >= 0 else { throw failure("write", path) }
-    defer {
-      close(file)
-      unlink(temporary)
+    do throws(IOError) {
+      try WholeFile.replace(path, with: Array(text.utf8))
+      do {
+        try WholeFile.synchronizeDirectory(of: path)
+      } catch {
+        if error.errnoCode != EINVAL { throw error }
+      }
+    } catch {
+      throw CertificateError("cannot write \(path): \(error.reasonText)")
     }
-    var rest = ArraySlice(text.utf8)
-    while !rest.isEmpty {
-      let count = rest.withUnsafeBytes { Glibc.write(file, $0.baseAddress, $0.count) }
-      guard count >= 0 || errno == EINTR else { throw failure("write", path) }
-      rest = rest.dropFirst(max(0, count))
-    }
-    guard fsync(file) == 0, rename(temporary, path) == 0 else { throw failure("write", path) }
-    let parent = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
-    let directory = open(parent, O_RDONLY | O_CLOEXEC)
-    guard directory >= 0 else { throw failure("write", path) }
-    defer { close(directory) }
-    guard fsync(directory) == 0 || errno == EINVAL else { throw failure("write", path) }
   }
 
   /// Parses a file that the configuration names.
@@ -61,11 +46,5 @@ public enum PrivateFile {
       throw CertificateError("\(path): every user has access to this key; run chmod o= on it")
     }
     return try CertificateError.during(path) { try parse(text) }
-  }
-
-  private static func failure(
-    _ verb: String, _ path: String, code: Int32 = errno
-  ) -> CertificateError {
-    CertificateError("cannot \(verb) \(path): \(String(cString: strerror(code)))")
   }
 }

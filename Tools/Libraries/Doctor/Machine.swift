@@ -1,4 +1,5 @@
 import Glibc
+import Support
 
 /// The checks' view of the machine's file system. Tests substitute a fake one.
 public struct Machine: Sendable {
@@ -18,16 +19,8 @@ public struct Machine: Sendable {
   /// The local machine.
   public static let this = Machine(
     read: { path in
-      guard let file = fopen(path, "re") else { return nil }
-      defer { fclose(file) }
-      var bytes: [UInt8] = []
-      var chunk = [UInt8](repeating: 0, count: 64 << 10)
-      while bytes.count < 64 << 20 {
-        let count = fread(&chunk, 1, chunk.count, file)
-        guard count > 0 else { break }
-        bytes += chunk[..<count]
-      }
-      return String(decoding: bytes, as: UTF8.self)
+      let bytes = try? WholeFile.read(path, limitBytes: 64 << 20)
+      return bytes.map { String(decoding: $0, as: UTF8.self) }
     },
     list: { path in
       guard let stream = opendir(path) else { return [] }

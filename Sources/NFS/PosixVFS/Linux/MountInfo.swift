@@ -1,4 +1,4 @@
-import Glibc
+import Support
 
 /// One line of `/proc/self/mountinfo`.
 struct MountInfo: Hashable {
@@ -38,15 +38,7 @@ struct MountInfo: Hashable {
   /// Returns all mounts that this process sees, in the order in which they were mounted.
   /// - Parameter detailed: the ID of the one mount whose type and options are needed.
   static func all(detailed: UInt64? = nil) -> [MountInfo] {
-    guard let file = try? Linux.open(path: "/proc/self/mountinfo", flags: O_RDONLY | O_CLOEXEC)
-    else { return [] }
-    var text: [UInt8] = []
-    var chunk = [UInt8](repeating: 0, count: 65_536)
-    while true {
-      let count = read(file.number, &chunk, chunk.count)
-      if count <= 0 { break }
-      text += chunk.prefix(count)
-    }
+    let text = (try? WholeFile.read("/proc/self/mountinfo")) ?? []
     return text.split(separator: UInt8(ascii: "\n")).compactMap {
       MountInfo(line: $0, detailed: detailed)
     }
