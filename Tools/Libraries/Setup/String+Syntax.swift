@@ -1,3 +1,5 @@
+import Support
+
 extension String {
   private var needsNoQuotes: Bool {
     !isEmpty && allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber) || "/._-+=".contains($0) }
@@ -26,21 +28,7 @@ extension String {
   }
 
   /// The text with each `\ooo` replaced by that byte, as in fstab(5) and exports(5).
-  var octalUnescaped: String {
-    var rest = ArraySlice(utf8)
-    var bytes: [UInt8] = []
-    while let byte = rest.popFirst() {
-      if byte == UInt8(ascii: "\\"), rest.count >= 3,
-        let code = UInt8(String(decoding: rest.prefix(3), as: UTF8.self), radix: 8)
-      {
-        bytes.append(code)
-        rest = rest.dropFirst(3)
-      } else {
-        bytes.append(byte)
-      }
-    }
-    return String(decoding: bytes, as: UTF8.self)
-  }
+  var octalUnescaped: String { String(decoding: utf8.octalUnescaped, as: UTF8.self) }
 
   /// An absolute path without repeated or trailing slashes.
   var normalizedPath: String { "/" + split(separator: "/").joined(separator: "/") }

@@ -53,36 +53,19 @@ struct MountInfo: Hashable {
     kernelID = id
     parentID = UInt64(String(decoding: fields[1], as: UTF8.self))
     device = Array(fields[2])
-    root = Self.unescaped(Array(fields[3]))
-    point = Self.unescaped(Array(fields[4]))
+    root = fields[3].octalUnescaped
+    point = fields[4].octalUnescaped
     guard id == detailed, fields.count > 5 else { return }
     // `rw,noatime master:1 - ext4 /dev/root rw,errors=continue`; the source may be empty.
     let rest = Array(fields[5]).split(
       separator: UInt8(ascii: " "), omittingEmptySubsequences: false)
     guard rest.count >= 5 else { return }
     func text(_ field: ArraySlice<UInt8>) -> String {
-      String(decoding: Self.unescaped(Array(field)), as: UTF8.self)
+      String(decoding: field.octalUnescaped, as: UTF8.self)
     }
     options = rest[0].split(separator: UInt8(ascii: ",")).map(text)
     type = text(rest[rest.count - 3])
     source = text(rest[rest.count - 2])
     superblockOptions = rest[rest.count - 1].split(separator: UInt8(ascii: ",")).map(text)
-  }
-
-  private static func unescaped(_ text: [UInt8]) -> [UInt8] {
-    var result: [UInt8] = []
-    var index = 0
-    while index < text.count {
-      if text[index] == UInt8(ascii: "\\"), index + 3 < text.count,
-        let byte = UInt8(String(decoding: text[index + 1...index + 3], as: UTF8.self), radix: 8)
-      {
-        result.append(byte)
-        index += 4
-      } else {
-        result.append(text[index])
-        index += 1
-      }
-    }
-    return result
   }
 }
