@@ -50,6 +50,10 @@ public struct Endpoint: Hashable, Sendable, CustomStringConvertible {
   /// Whether the host is the wildcard address (`0.0.0.0` or `::`).
   public var isEverywhere: Bool { address?.number == 0 }
 
+  /// The endpoint through which this machine reaches its own listener: the IPv4 loopback address
+  /// in place of a wildcard.
+  public var local: Endpoint { isEverywhere ? Endpoint(host: "127.0.0.1", port: port) : self }
+
   /// `HOST:PORT`, with brackets around an IPv6 address.
   public var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 

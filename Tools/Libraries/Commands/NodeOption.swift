@@ -51,9 +51,7 @@ package struct NodeOption: ParsableArguments {
   private static let ofThisMachine: Endpoint = {
     for role in ["mds", "peer"] {
       guard let settings = try? NodeSettings.load(file: "/etc/p2pnfs/\(role).yml") else { continue }
-      let listen = settings.admin.listen
-      let isAny = ["0.0.0.0", "::"].contains(listen.host)
-      return isAny ? Endpoint(host: "127.0.0.1", port: listen.port) : listen
+      return settings.admin.listen.local
     }
     return Endpoint(host: "127.0.0.1", port: 9701)
   }()
@@ -62,9 +60,7 @@ package struct NodeOption: ParsableArguments {
 
   /// The address that --admin gives, or else the one in `settings`.
   package func address(of settings: NodeSettings?) -> Endpoint {
-    var address = admin ?? settings?.admin.listen ?? node
-    if address.isEverywhere { address.host = "127.0.0.1" }
-    return address
+    (admin ?? settings?.admin.listen ?? node).local
   }
 
   /// The options that pass the same credentials to another `p2pnfs` command.
