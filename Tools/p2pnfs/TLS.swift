@@ -45,11 +45,11 @@ struct TLS: ParsableCommand {
   /// have the wrong owner.
   private static func authority(of settings: MetadataServerSettings) throws -> CertificateAuthority
   {
-    guard try PrivateFile.read(settings.stateDirectory + "/ca.pem") != nil else {
+    guard let authority = try CertificateAuthority(directory: settings.stateDirectory) else {
       let remedy = settings.failover == nil ? "start the MDS first" : "run this on the leader"
       throw CertificateError("\(settings.stateDirectory) has no CA yet; \(remedy)")
     }
-    return try CertificateAuthority(directory: settings.stateDirectory)
+    return authority
   }
 
   /// `p2pnfs tls ca`

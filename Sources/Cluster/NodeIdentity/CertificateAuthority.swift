@@ -31,16 +31,12 @@ public struct CertificateAuthority: Sendable {
       SigningRequest(key), subject: name, extensions, Self.lifetime, issuer: name, key: key)
   }
 
-  /// Loads the CA from `ca.pem` in an existing directory, or creates that file with mode 0600. A
-  /// corrupt file is never replaced, because every node and client trusts the CA that it held.
-  public init(directory: String) throws {
+  /// Loads the CA from `ca.pem` in the state directory of an MDS. Returns nil if there is no such
+  /// file; only the MDS creates it.
+  /// - Throws: ``CertificateError`` if the file is unreadable or corrupt.
+  public init?(directory: String) throws {
     let path = directory + "/ca.pem"
-    guard let text = try PrivateFile.read(path) else {
-      let new = try CertificateAuthority()
-      try PrivateFile.write(new.pem, to: path)
-      self = new
-      return
-    }
+    guard let text = try PrivateFile.read(path) else { return nil }
     self = try CertificateAuthority(pem: text, source: path)
   }
 

@@ -114,12 +114,14 @@ import Testing
     #expect(try await verdict(other.credentials(), .acceptMember, at: local) == "foreign")
   }
 
-  @Test("the CA is kept in a private file, which is not replaced when it is corrupt")
+  @Test("the CA is loaded from a private file, and a corrupt file is an error")
   func storedAuthority() throws {
     let directory = try makeDirectory()
     defer { try? FileManager.default.removeItem(atPath: directory) }
-    let (first, path) = (try CertificateAuthority(directory: directory), directory + "/ca.pem")
-    #expect(try CertificateAuthority(directory: directory).certificate == first.certificate)
+    let (first, path) = (try CertificateAuthority(), directory + "/ca.pem")
+    #expect(try CertificateAuthority(directory: directory) == nil)
+    try PrivateFile.write(first.pem, to: path)
+    #expect(try CertificateAuthority(directory: directory)?.certificate == first.certificate)
     let mode =
       try FileManager.default.attributesOfItem(atPath: path)[.posixPermissions] as? NSNumber
     #expect(mode?.intValue == 0o600)

@@ -110,7 +110,8 @@ extension ServiceTests {
       }
       #expect(!isAccepted)
       let ca = try await run("tls", "ca", "--config", cluster.directory + "/second.yml", at: second)
-      #expect(try CertificateAuthority(directory: cluster.directory + "/first").pem.hasPrefix(ca))
+      let authority = try CertificateAuthority(directory: cluster.directory + "/first")
+      #expect(authority?.pem.hasPrefix(ca) == true)
       let verify = """
         openssl s_client -connect \(second.node.address):2049 -verify_return_error \
         -CAfile \(cluster.directory)/first/ca.pem -verify_ip \(Site.serviceAddress) </dev/null

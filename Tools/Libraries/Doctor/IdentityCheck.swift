@@ -39,9 +39,11 @@ struct IdentityCheck {
     keys = try keyFile.map { try KeyFile.load(file: $0).keys } ?? []
     if let cache = values["cache.path"] {
       try IdentityFile(cacheDirectory: cache)?.install(in: credentials)
-    } else if let state = values["state_dir"], try PrivateFile.read(state + "/ca.pem") != nil {
+    } else if let state = values["state_dir"],
+      let authority = try CertificateAuthority(directory: state)
+    {
       // The MDS keeps its own key only in memory.
-      let (authority, key) = (try CertificateAuthority(directory: state), NodeKey())
+      let key = NodeKey()
       let certificate = try authority.issue(
         SigningRequest(key), role: .mds, name: "doctor", id: MemberID(keyDigest: key.digest),
         lifetime: .seconds(300))
