@@ -91,8 +91,9 @@ private func sampleRecord(_ number: UInt32) -> ReclaimRecord {
   let uid: UInt32? = number.isMultiple(of: 11) ? nil : number
   return ReclaimRecord(
     key: ReclaimKey(ownerid: Array("Linux NFSv4.2 client\(number)".utf8), uid: uid),
-    excludesReaders: number.isMultiple(of: 2), isRevoked: number.isMultiple(of: 3),
-    isPrivileged: number.isMultiple(of: 5), admitsOpens: number.isMultiple(of: 7))
+    excludes: !number.isMultiple(of: 2) ? .nothing : number.isMultiple(of: 7) ? .caching : .opens,
+    isRevoked: number.isMultiple(of: 3),
+    isPrivileged: number.isMultiple(of: 5))
 }
 
 extension ServiceTests {

@@ -130,7 +130,7 @@ final class EtcdRecoveryStore: RecoveryStore {
         if record.excludesReaders { flags.insert(.excludesReaders) }
         if record.isRevoked { flags.insert(.revoked) }
         if record.isPrivileged { flags.insert(.privileged) }
-        if record.admitsOpens { flags.insert(.admitsOpens) }
+        if record.excludes == .caching { flags.insert(.admitsOpens) }
       }
       if key.uid != nil { flags.insert(.hasUID) }
       writer.uint8(flags.rawValue)
@@ -151,10 +151,10 @@ final class EtcdRecoveryStore: RecoveryStore {
       let length = Int(try reader.uint32())
       let key = ReclaimKey(
         ownerid: try reader.bytes(length), uid: flags.contains(.hasUID) ? uid : nil)
+      let exclusion: ReclaimRecord.Exclusion = flags.contains(.admitsOpens) ? .caching : .opens
       let record = ReclaimRecord(
-        key: key, excludesReaders: flags.contains(.excludesReaders),
-        isRevoked: flags.contains(.revoked), isPrivileged: flags.contains(.privileged),
-        admitsOpens: flags.contains(.admitsOpens))
+        key: key, excludes: flags.contains(.excludesReaders) ? exclusion : .nothing,
+        isRevoked: flags.contains(.revoked), isPrivileged: flags.contains(.privileged))
       changes.append(flags.contains(.removed) ? .remove(key) : .put(record))
     }
     return changes

@@ -245,15 +245,15 @@ final class SQLiteRecoveryStore: RecoveryStore {
     else { throw Corruption.digest }
     let record = ReclaimRecord(
       key: ReclaimKey(ownerid: Array(owner), uid: uid < 0 ? nil : UInt32(exactly: uid)),
-      excludesReaders: exclusion != 0, isRevoked: isRevoked, isPrivileged: isPrivileged,
-      admitsOpens: exclusion == 2)
+      excludes: exclusion == 0 ? .nothing : exclusion == 2 ? .caching : .opens,
+      isRevoked: isRevoked, isPrivileged: isPrivileged)
     guard digest(record) == stated else { throw Corruption.digest }
     return record
   }
 
-  /// The column `excludesReaders`: 0 or 1, or 2 if `admitsOpens` is set as well.
+  /// The value of the column `excludesReaders`.
   private static func exclusion(_ record: ReclaimRecord) -> UInt8 {
-    record.excludesReaders ? (record.admitsOpens ? 2 : 1) : 0
+    record.excludes == .nothing ? 0 : record.excludes == .caching ? 2 : 1
   }
 
   private static func digest(_ record: ReclaimRecord) -> Data {

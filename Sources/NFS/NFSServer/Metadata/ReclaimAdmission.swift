@@ -103,7 +103,8 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
         mayDelegate = false
       }
     }
-    let isStored = try hold(client, excludesReaders: excludes, admitsOpens: !denies, context)
+    let isStored = try hold(
+      client, excludes: denies ? .opens : excludes ? .caching : .nothing, context)
     guard isStored || !excludes else { throw .NFS4ERR_DELAY }
     return isStored && mayDelegate
   }
@@ -154,7 +155,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     )
     try recovery.admit(isWriting ? .reclaimDenial : .reclaim, by: client.key)
     guard object.type == .NF4REG else { throw .NFS4ERR_RECLAIM_BAD }
-    guard hold(client, excludesReaders: isWriting) else { throw .NFS4ERR_DELAY }
+    guard hold(client, excludes: isWriting ? .opens : .nothing) else { throw .NFS4ERR_DELAY }
     let version = try fileSystem.version(of: try serverState.anyOpenFile(of: object, context))
     let (file, clientid) = (object.handle.detached(), context.clientid)
     let hasBackchannel = sessions.withTable { $0.hasBackchannel(clientid) }
@@ -221,31 +222,24 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   func admitDataServer(_ server: Clientid4, _ context: Context) throws(Nfsstat4) {
     let client = try requestingClient(server)
     try recovery.admit(.share, by: nil)
-    guard try hold(client, excludesReaders: false, context) else { throw .NFS4ERR_PNFS_NO_LAYOUT }
+    guard try hold(client, excludes: .nothing, context) else { throw .NFS4ERR_PNFS_NO_LAYOUT }
   }
 
   /// Records that a client holds state. Waits for storage only if the context may block.
   /// - Returns: false if the record cannot be stored.
   private func hold(
-    _ client: RequestingClient, excludesReaders: Bool, admitsOpens: Bool = false, _ context: Context
+    _ client: RequestingClient, excludes: ReclaimRecord.Exclusion, _ context: Context
   ) throws(Nfsstat4) -> Bool {
-    if recovery.isHeld(
-      client.key, excludesReaders: excludesReaders, admitsOpens: admitsOpens,
-      isPrivileged: client.isPrivileged)
-    {
+    if recovery.isHeld(client.key, excludes: excludes, isPrivileged: client.isPrivileged) {
       return true
     }
     guard context.mayBlock else { throw .wouldBlock }
-    return hold(client, excludesReaders: excludesReaders, admitsOpens: admitsOpens)
+    return hold(client, excludes: excludes)
   }
 
   /// See `Recovery.hold`.
-  private func hold(
-    _ client: RequestingClient, excludesReaders: Bool, admitsOpens: Bool = false
-  ) -> Bool {
-    recovery.hold(
-      client.key, excludesReaders: excludesReaders, admitsOpens: admitsOpens,
-      isPrivileged: client.isPrivileged)
+  private func hold(_ client: RequestingClient, excludes: ReclaimRecord.Exclusion) -> Bool {
+    recovery.hold(client.key, excludes: excludes, isPrivileged: client.isPrivileged)
   }
 
   /// Checks that a byte-range lock may be granted or reclaimed, and writes the client's recovery
@@ -259,7 +253,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     } else {
       try admitNew(.exclude, by: client)
     }
-    guard hold(client, excludesReaders: true, admitsOpens: true) else { throw .NFS4ERR_DELAY }
+    guard hold(client, excludes: .caching) else { throw .NFS4ERR_DELAY }
   }
 
   /// Checks that LOCKT can give a reliable result.
@@ -272,7 +266,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   func admitDelegation(isWriting: Bool, _ context: Context) throws(Nfsstat4) -> Bool {
     let client = try requestingClient(context.clientid)
     try admitNew(isWriting ? .exclude : .share, by: client)
-    return hold(client, excludesReaders: isWriting)
+    return hold(client, excludes: isWriting ? .opens : .nothing)
   }
 
   /// Checks that all state on a file can be recalled, so that the file may be changed.

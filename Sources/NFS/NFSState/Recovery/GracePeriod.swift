@@ -100,7 +100,7 @@ public struct GracePeriod: Sendable {
       guard let key, pending[key]?.isRevoked == false else { throw .NFS4ERR_NO_GRACE }
     case .reclaimExclusion, .reclaimDenial:
       guard let key, let record = pending[key], !record.isRevoked else { throw .NFS4ERR_NO_GRACE }
-      let isRecorded = request == .reclaimDenial ? record.deniesOpens : record.excludesReaders
+      let isRecorded = record.excludes >= (request == .reclaimDenial ? .opens : .caching)
       guard isRecorded else { throw .NFS4ERR_RECLAIM_BAD }
     case .read:
       guard isOver || deniers == 0 else { throw .NFS4ERR_GRACE }
@@ -173,5 +173,5 @@ extension ReclaimRecord {
   /// Whether the client may reclaim state that excludes readers.
   fileprivate var mayExclude: Bool { excludesReaders && !isRevoked }
   /// Whether the client may reclaim a deny mode or a write delegation.
-  fileprivate var mayDeny: Bool { deniesOpens && !isRevoked }
+  fileprivate var mayDeny: Bool { excludes == .opens && !isRevoked }
 }

@@ -93,27 +93,23 @@ public struct ReclaimLedger: Sendable {
   /// Records that the client is about to be granted state.
   /// - Returns: the number of the change that must be stored first, along with all earlier ones.
   public mutating func hold(
-    _ key: ReclaimKey, excludesReaders: Bool, admitsOpens: Bool = false, isPrivileged: Bool = true
+    _ key: ReclaimKey, excludes: ReclaimRecord.Exclusion, isPrivileged: Bool = true
   ) -> UInt64 {
     let index = records.index(forKey: key)
-    if let index, records.values[index].record.excludesReaders || !excludesReaders,
-      records.values[index].record.deniesOpens || !excludesReaders || admitsOpens,
+    if let index, records.values[index].record.excludes >= excludes,
       records.values[index].record.isPrivileged == isPrivileged
     {
       records.values[index].isAsking = true
-      if excludesReaders { records.values[index].isAskingToExclude = true }
+      if excludes != .nothing { records.values[index].isAskingToExclude = true }
     } else {
       var record = index.map { records.values[$0].record } ?? ReclaimRecord(key: key)
-      if excludesReaders {
-        record.admitsOpens = admitsOpens && !record.deniesOpens
-        record.excludesReaders = true
-      }
+      record.excludes = max(record.excludes, excludes)
       record.isPrivileged = isPrivileged
       put(record)
     }
     if !grace.isOver, grace.isWaiting(for: key) { returning.insert(key) }
     let own = unstored.isEmpty ? 0 : unstored[key] ?? 0
-    return max(own, excludesReaders ? lastLoss : lastExcludersLoss)
+    return max(own, excludes == .nothing ? lastExcludersLoss : lastLoss)
   }
 
   /// The number of the change that must be stored before modifying a file on which other clients
@@ -213,8 +209,7 @@ public struct ReclaimLedger: Sendable {
   mutating func stopExcluding(_ keys: [ReclaimKey]) {
     for key in keys where isQuietExcluder(key) {
       guard var record = records[key]?.record else { continue }
-      record.excludesReaders = false
-      record.admitsOpens = false
+      record.excludes = .nothing
       records[key]?.record = record
       // The stored record already permits everything that the new one does, so the client need not
       // wait for the write.

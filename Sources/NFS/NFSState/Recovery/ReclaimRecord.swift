@@ -8,33 +8,38 @@ import NFSSessions
 /// know it share one record until their leases expire, so that a restart does not let others change
 /// files that they may still be reading.
 public struct ReclaimRecord: Hashable, Sendable {
+  /// What a client's state can keep other readers from doing. Each case includes the earlier ones.
+  public enum Exclusion: Comparable, Hashable, Sendable {
+    /// The client only reads.
+    case nothing
+    /// An open for writing or a lock: others may not cache the file under a delegation or layout.
+    case caching
+    /// A deny mode or a write delegation: others may not even open the file for reading.
+    case opens
+  }
+
   public let key: ReclaimKey
-  /// Whether the client may hold state that excludes readers: an open for writing or with a deny
-  /// mode, a lock, or a write delegation. It is set before such state is granted and cleared about
-  /// two seconds after the last of it is released.
-  public var excludesReaders: Bool
+  /// The most that the client's state may exclude. It is raised before such state is granted, and
+  /// reset about two seconds after the last state that excludes anything is released.
+  public var excludes: Exclusion
   /// Whether the client has revoked state for which it has not sent FREE_STATEID. It does not know
   /// what it has lost, so it may not reclaim anything.
   public var isRevoked: Bool
   /// A privileged caller created the client ID: see `SessionTable.isProtected`.
   public var isPrivileged: Bool
-  /// Narrows `excludesReaders`: the client has no deny mode and no write delegation, so others may
-  /// open its files for reading, although they may not cache them under a delegation or layout.
-  public var admitsOpens: Bool
 
   public init(
-    key: ReclaimKey, excludesReaders: Bool = false, isRevoked: Bool = false,
-    isPrivileged: Bool = true, admitsOpens: Bool = false
+    key: ReclaimKey, excludes: Exclusion = .nothing, isRevoked: Bool = false,
+    isPrivileged: Bool = true
   ) {
     self.key = key
-    self.excludesReaders = excludesReaders
+    self.excludes = excludes
     self.isRevoked = isRevoked
     self.isPrivileged = isPrivileged
-    self.admitsOpens = admitsOpens
   }
 
-  /// Whether the client may hold a deny mode or a write delegation.
-  var deniesOpens: Bool { excludesReaders && !admitsOpens }
+  /// Whether the client may hold state that excludes other readers in any way.
+  public var excludesReaders: Bool { excludes != .nothing }
 }
 
 /// The recovery data that the previous run of the server left.

@@ -122,25 +122,18 @@ public final class Recovery: Sendable {
   /// - Returns: false if storing failed. After a restart the client could then not reclaim, and
   ///   others could reclaim conflicting state.
   public func hold(
-    _ client: ReclaimKey, excludesReaders: Bool, admitsOpens: Bool = false, isPrivileged: Bool
+    _ client: ReclaimKey, excludes: ReclaimRecord.Exclusion, isPrivileged: Bool
   ) -> Bool {
-    let change = ledger.withLock {
-      $0.hold(
-        client, excludesReaders: excludesReaders, admitsOpens: admitsOpens,
-        isPrivileged: isPrivileged)
-    }
-    return makeStored(change)
+    makeStored(ledger.withLock { $0.hold(client, excludes: excludes, isPrivileged: isPrivileged) })
   }
 
   /// Like `hold`, but does not wait for storage.
   /// - Returns: false if the record is not stored yet. Call `hold` then.
   public func isHeld(
-    _ client: ReclaimKey, excludesReaders: Bool, admitsOpens: Bool = false, isPrivileged: Bool
+    _ client: ReclaimKey, excludes: ReclaimRecord.Exclusion, isPrivileged: Bool
   ) -> Bool {
     ledger.withLock { ledger in
-      let change = ledger.hold(
-        client, excludesReaders: excludesReaders, admitsOpens: admitsOpens,
-        isPrivileged: isPrivileged)
+      let change = ledger.hold(client, excludes: excludes, isPrivileged: isPrivileged)
       return ledger.isStored(change)
     }
   }

@@ -72,8 +72,9 @@ import Testing
     let uid: UInt32? = number == 3 ? nil : number
     let key = ReclaimKey(ownerid: Array("Linux NFSv4.2 client\(number)".utf8), uid: uid)
     return ReclaimRecord(
-      key: key, excludesReaders: number % 2 == 0, isRevoked: number % 5 == 0,
-      isPrivileged: number % 3 == 0, admitsOpens: number % 4 == 2)
+      key: key, excludes: number % 2 == 1 ? .nothing : number % 4 == 2 ? .caching : .opens,
+      isRevoked: number % 5 == 0,
+      isPrivileged: number % 3 == 0)
   }
 
   /// Writes all records and checkpoints them into the main database file.
@@ -96,7 +97,7 @@ import Testing
     let store = open(leaseSeconds: 45)
     #expect(store.commit(Self.records.map { .put($0) }))
     var changed = Self.records[1]
-    changed.excludesReaders = true
+    changed.excludes = .opens
     changed.isRevoked = true
     #expect(store.commit([.remove(Self.records[0].key), .put(changed)]))
     #expect(store.commit([.remove(ReclaimKey(ownerid: [1, 2, 3], uid: 0))]))

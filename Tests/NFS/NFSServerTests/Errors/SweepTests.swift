@@ -162,7 +162,7 @@ import Testing
 
   @Test("an operation that could conflict with a reclaim fails with NFS4ERR_GRACE")
   func grace() throws {
-    let writer = ReclaimRecord(key: ReclaimKey(ownerid: [9], uid: 0), excludesReaders: true)
+    let writer = ReclaimRecord(key: ReclaimKey(ownerid: [9], uid: 0), excludes: .opens)
     let past = TestPast(
       history: ReclaimHistory(records: [writer], leaseSeconds: TestServer.leaseSeconds))
     try sweep(.grace) { try Stage(past: past).status(of: $0) }

@@ -163,10 +163,10 @@ import Testing
   func race() {
     let key = ReclaimKey(ownerid: [1], uid: 0)
     var ledger = ReclaimLedger(history: ReclaimHistory(), leaseSeconds: 90, now: .zero)
-    _ = ledger.hold(key, excludesReaders: true)
+    _ = ledger.hold(key, excludes: .opens)
     #expect(ledger.takeQuietExcluders(now: .seconds(1)).keys.isEmpty)
     #expect(ledger.takeQuietExcluders(now: .seconds(2)).keys == [key])
-    _ = ledger.hold(key, excludesReaders: true)
+    _ = ledger.hold(key, excludes: .opens)
     ledger.stopExcluding([key])
     #expect(ledger.record(of: key)?.excludesReaders == true)
   }

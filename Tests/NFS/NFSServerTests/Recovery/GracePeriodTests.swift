@@ -47,7 +47,7 @@ import Testing
 
   @Test("a client with revoked state cannot reclaim, but is waited for until it reconnects")
   func revoked() {
-    var grace = period([ReclaimRecord(key: one, excludesReaders: true, isRevoked: true)])
+    var grace = period([ReclaimRecord(key: one, excludes: .opens, isRevoked: true)])
     #expect(answer(grace, .reclaim, by: one) == .NFS4ERR_NO_GRACE)
     #expect(answer(grace, .share) == .NFS4_OK)
     #expect(answer(grace, .exclude) == .NFS4ERR_GRACE)
@@ -58,7 +58,7 @@ import Testing
 
   @Test("exclusive access waits for all clients; reading only for those that may exclude it")
   func waiting() {
-    var grace = period([ReclaimRecord(key: one, excludesReaders: true), ReclaimRecord(key: two)])
+    var grace = period([ReclaimRecord(key: one, excludes: .opens), ReclaimRecord(key: two)])
     #expect(answer(grace, .exclude, by: two) == .NFS4ERR_GRACE)
     #expect(answer(grace, .share, by: two) == .NFS4ERR_GRACE)
     #expect(answer(grace, .share) == .NFS4ERR_GRACE)
@@ -83,7 +83,7 @@ import Testing
 
   @Test("the grace period ends after a lease and returns the clients that did not come back")
   func late() {
-    var grace = period([ReclaimRecord(key: one, excludesReaders: true), ReclaimRecord(key: two)])
+    var grace = period([ReclaimRecord(key: one, excludes: .opens), ReclaimRecord(key: two)])
     grace.complete(two)
     #expect(grace.remaining(now: .seconds(130)) == .seconds(60))
     #expect(grace.advance(now: .seconds(189)).isEmpty)

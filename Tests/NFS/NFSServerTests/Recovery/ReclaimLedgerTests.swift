@@ -36,37 +36,37 @@ import Testing
   @Test("only a client's first grant of each kind waits for its record to be persisted")
   func first() {
     var ledger = ledger()
-    let change = ledger.hold(one, excludesReaders: false)
+    let change = ledger.hold(one, excludes: .nothing)
     #expect(!ledger.isStored(change))
     #expect(store(&ledger) == [.put(ReclaimRecord(key: one))])
     #expect(ledger.isStored(change))
-    #expect(ledger.isStored(ledger.hold(one, excludesReaders: false)))
-    let second = ledger.hold(one, excludesReaders: true)
+    #expect(ledger.isStored(ledger.hold(one, excludes: .nothing)))
+    let second = ledger.hold(one, excludes: .opens)
     #expect(!ledger.isStored(second))
-    #expect(store(&ledger) == [.put(ReclaimRecord(key: one, excludesReaders: true))])
-    #expect(ledger.isStored(ledger.hold(one, excludesReaders: false)))
+    #expect(store(&ledger) == [.put(ReclaimRecord(key: one, excludes: .opens))])
+    #expect(ledger.isStored(ledger.hold(one, excludes: .nothing)))
   }
 
   @Test("a grant waits until the release of other clients' state is persisted")
   func order() {
     var ledger = ledger()
-    _ = ledger.hold(one, excludesReaders: true)
-    _ = ledger.hold(two, excludesReaders: false)
+    _ = ledger.hold(one, excludes: .opens)
+    _ = ledger.hold(two, excludes: .nothing)
     _ = store(&ledger)
     ledger.gone(one)
-    #expect(!ledger.isStored(ledger.hold(two, excludesReaders: false)))
+    #expect(!ledger.isStored(ledger.hold(two, excludes: .nothing)))
     #expect(!ledger.isStored(ledger.barrier))
     #expect(store(&ledger) == [.remove(one)])
-    #expect(ledger.isStored(ledger.hold(two, excludesReaders: false)))
+    #expect(ledger.isStored(ledger.hold(two, excludes: .nothing)))
   }
 
   @Test("a new client's unpersisted record does not delay other clients")
   func newcomer() {
     var ledger = ledger()
-    _ = ledger.hold(one, excludesReaders: true)
+    _ = ledger.hold(one, excludes: .opens)
     _ = store(&ledger)
-    #expect(!ledger.isStored(ledger.hold(two, excludesReaders: false)))
-    #expect(ledger.isStored(ledger.hold(one, excludesReaders: true)))
+    #expect(!ledger.isStored(ledger.hold(two, excludes: .nothing)))
+    #expect(ledger.isStored(ledger.hold(one, excludes: .opens)))
     #expect(ledger.isStored(ledger.barrier))
     #expect(!ledger.isStored(ledger.lastChange))
   }
@@ -74,12 +74,12 @@ import Testing
   @Test("until a reader's removal is persisted, other clients may read but not write")
   func readerLost() {
     var ledger = ledger()
-    _ = ledger.hold(one, excludesReaders: false)
-    _ = ledger.hold(two, excludesReaders: true)
+    _ = ledger.hold(one, excludes: .nothing)
+    _ = ledger.hold(two, excludes: .opens)
     _ = store(&ledger)
     ledger.gone(one)
-    #expect(ledger.isStored(ledger.hold(two, excludesReaders: false)))
-    #expect(!ledger.isStored(ledger.hold(two, excludesReaders: true)))
+    #expect(ledger.isStored(ledger.hold(two, excludes: .nothing)))
+    #expect(!ledger.isStored(ledger.hold(two, excludes: .opens)))
     #expect(!ledger.isStored(ledger.barrier))
   }
 
@@ -101,8 +101,8 @@ import Testing
   @Test("a failed write is retried later with the current state")
   func failure() {
     var ledger = ledger()
-    let change = ledger.hold(one, excludesReaders: false)
-    _ = ledger.hold(two, excludesReaders: false)
+    let change = ledger.hold(one, excludes: .nothing)
+    _ = ledger.hold(two, excludes: .nothing)
     let (changes, _) = ledger.takeQueued()
     ledger.gone(two)
     ledger.requeue(changes)
@@ -114,9 +114,9 @@ import Testing
   @Test("a completed write does not cover changes that were made during it")
   func overtaken() {
     var ledger = ledger()
-    _ = ledger.hold(one, excludesReaders: false)
+    _ = ledger.hold(one, excludes: .nothing)
     let (_, last) = ledger.takeQueued()
-    let later = ledger.hold(two, excludesReaders: false)
+    let later = ledger.hold(two, excludes: .nothing)
     ledger.stored(upTo: last)
     #expect(!ledger.isStored(later))
   }
@@ -124,11 +124,11 @@ import Testing
   @Test("a revocation removes the right to reclaim until the client acknowledges it")
   func revocation() {
     var ledger = ledger()
-    _ = ledger.hold(one, excludesReaders: false)
+    _ = ledger.hold(one, excludes: .nothing)
     ledger.revoked(one)
     ledger.revoked(two)
     #expect(store(&ledger) == [.put(ReclaimRecord(key: one, isRevoked: true))])
-    _ = ledger.hold(one, excludesReaders: false)
+    _ = ledger.hold(one, excludes: .nothing)
     #expect(ledger.record(of: one)?.isRevoked == true)
     ledger.acknowledged(one)
     #expect(store(&ledger) == [.put(ReclaimRecord(key: one))])
@@ -136,11 +136,11 @@ import Testing
 
   @Test("after a restart, a client with revoked state starts afresh")
   func revokedBefore() {
-    var ledger = ledger([ReclaimRecord(key: one, excludesReaders: true, isRevoked: true)])
+    var ledger = ledger([ReclaimRecord(key: one, excludes: .opens, isRevoked: true)])
     #expect(status { try ledger.grace.admit(.reclaim, by: one) } == .NFS4ERR_NO_GRACE)
     #expect(store(&ledger).isEmpty)
     ledger.complete(one)
-    #expect(store(&ledger) == [.put(ReclaimRecord(key: one, excludesReaders: true))])
+    #expect(store(&ledger) == [.put(ReclaimRecord(key: one, excludes: .opens))])
   }
 
   @Test("cutting off a client that has not finished reclaiming does not end the grace period")
@@ -155,7 +155,7 @@ import Testing
   @Test("a client that was cut off stays on record until its lease ends, across a restart")
   func cutOff() throws {
     var ledger = ledger()
-    _ = ledger.hold(one, excludesReaders: false)
+    _ = ledger.hold(one, excludes: .nothing)
     ledger.gone(one, knows: .seconds(70))
     ledger.gone(two, knows: .seconds(50))
     let records = store(&ledger).compactMap { change -> ReclaimRecord? in
@@ -191,16 +191,16 @@ import Testing
   @Test("an idle client without state is removed from the record without delaying others")
   func idle() {
     var ledger = ledger()
-    for key in [one, two] { _ = ledger.hold(key, excludesReaders: true) }
+    for key in [one, two] { _ = ledger.hold(key, excludes: .opens) }
     _ = store(&ledger)
     #expect(ledger.takeQuiet().isEmpty)
     #expect(Set(ledger.takeQuiet()) == [one, two])
     // One of the clients is granted state in the meantime.
-    #expect(ledger.isStored(ledger.hold(two, excludesReaders: false)))
+    #expect(ledger.isStored(ledger.hold(two, excludes: .nothing)))
     ledger.holdNothing([one, two])
     #expect(ledger.isStored(ledger.barrier))
     #expect(store(&ledger) == [.remove(one)])
-    #expect(!ledger.isStored(ledger.hold(one, excludesReaders: false)))
+    #expect(!ledger.isStored(ledger.hold(one, excludes: .nothing)))
     #expect(store(&ledger) == [.put(ReclaimRecord(key: one))])
   }
 
@@ -209,7 +209,7 @@ import Testing
     var ledger = ledger([ReclaimRecord(key: one), ReclaimRecord(key: two)], former: 90)
     _ = ledger.takeQuiet()
     #expect(ledger.takeQuiet().isEmpty)
-    _ = ledger.hold(one, excludesReaders: false)
+    _ = ledger.hold(one, excludes: .nothing)
     ledger.complete(one)
     ledger.complete(two)
     ledger.revoked(two)

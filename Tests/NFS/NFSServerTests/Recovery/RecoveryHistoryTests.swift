@@ -157,7 +157,9 @@ import Testing
         forget(index)
         return
       }
-      guard ledger.isStored(ledger.hold(key(index), excludesReaders: belief == .alone)) || store()
+      guard
+        ledger.isStored(ledger.hold(key(index), excludes: belief == .alone ? .opens : .nothing))
+          || store()
       else { return }
       reclaims += 1
       if clients[index].isLost {
@@ -182,7 +184,7 @@ import Testing
       guard clients[index].hasCompleted, clients[index].belief == nil, granted[index] == nil,
         (try? ledger.grace.admit(wanted == .alone ? .exclude : .share, by: key(index))) != nil
       else { return }
-      let change = ledger.hold(key(index), excludesReaders: wanted == .alone)
+      let change = ledger.hold(key(index), excludes: wanted == .alone ? .opens : .nothing)
       guard ledger.isStored(change) || store() else { return }
       guard wanted == .alone ? granted.isEmpty : !granted.values.contains(.alone) else { return }
       granted[index] = wanted
