@@ -20,10 +20,9 @@ final class EtcdRecoveryStore: RecoveryStore {
 
   let history: ReclaimHistory
   private let store: EtcdStateStore
-  private let logger: Logger
+  private let writes: RecoveryWriteLog
   /// The number of changes that can be appended before the next rewrite. Held during a commit.
   private let allowance: Mutex<Int>
-  private let hasFailed = Atomic<Bool>(false)
 
   /// Loads the previous leader's records. It blocks.
   /// - Parameter leaseSeconds: the NFS lease period of the new leader.
@@ -45,7 +44,8 @@ final class EtcdRecoveryStore: RecoveryStore {
     }
     let remaining = journal.map { 2 * records.count + Self.minimumGrowth - $0.count } ?? 0
     self.store = store
-    self.logger = logger
+    writes = RecoveryWriteLog(
+      location: "etcd", remedy: "check etcd's health and alarms", logger: logger)
     history = ReclaimHistory(
       records: records, leaseSeconds: lease, seenChanges: seen, isLost: journal == nil)
     allowance = Mutex(remaining)
@@ -61,7 +61,7 @@ final class EtcdRecoveryStore: RecoveryStore {
 
   func commit(_ changes: [ReclaimChange]) -> Bool {
     if changes.isEmpty { return true }
-    return perform {
+    return writes.perform {
       try allowance.withLock { allowance in
         allowance -= changes.count
         if allowance >= 0 { return try store.append(Self.encode(changes), to: Self.journalName) }
@@ -75,30 +75,11 @@ final class EtcdRecoveryStore: RecoveryStore {
 
   /// If this fails, the longer lease that was stored at the start remains, which is safe.
   func setLease(_ seconds: UInt32) {
-    _ = perform { try store.replace(Self.leaseName, with: Self.text(seconds)) }
+    writes.perform { try store.replace(Self.leaseName, with: Self.text(seconds)) }
   }
 
   func setSeenChanges(_ change: Changeid4) {
-    _ = perform { try store.replace(Self.seenName, with: Self.text(change)) }
-  }
-
-  private func perform(_ write: () throws -> Void) -> Bool {
-    do {
-      try write()
-    } catch {
-      if !hasFailed.exchange(true, ordering: .relaxed) {
-        logger.warning(
-          """
-          cannot write client recovery records to etcd: writes by new clients are delayed, and \
-          all writes once a client has been dropped; check etcd's health and alarms
-          """, metadata: ["error": "\(error)"])
-      }
-      return false
-    }
-    if hasFailed.exchange(false, ordering: .relaxed) {
-      logger.notice("client recovery records can be written again")
-    }
-    return true
+    writes.perform { try store.replace(Self.seenName, with: Self.text(change)) }
   }
 
   // MARK: Format

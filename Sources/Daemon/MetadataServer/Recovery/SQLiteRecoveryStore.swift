@@ -24,6 +24,8 @@ import Synchronization
 ///
 /// Space for a few thousand more clients is reserved at startup in the database and its log. On a
 /// file system that writes in place, a full disk therefore does not cause failures for a long time.
+/// The journal that is used with etcd could not offer that, because it grows with every change and
+/// is rewritten as a whole.
 final class SQLiteRecoveryStore: RecoveryStore {
   static let fileName = "recovery.sqlite"
   /// The maximum number of records read. It exceeds the number of clients that can exist at once.
@@ -38,6 +40,7 @@ final class SQLiteRecoveryStore: RecoveryStore {
   private let leaseFile: LeaseFile
   private let reservedBytes: Int
   private let logger: Logger
+  private let writes: RecoveryWriteLog
   private let state = Mutex(State())
 
   private struct State {
@@ -46,7 +49,6 @@ final class SQLiteRecoveryStore: RecoveryStore {
     /// Whether the previous run's records could not be read. They are deleted with the first new
     /// record.
     var isStale = false
-    var hasFailed = false
     var lease: UInt32 = 0
     var storedLease: UInt32?
   }
@@ -93,10 +95,14 @@ final class SQLiteRecoveryStore: RecoveryStore {
       history.leaseSeconds = max(former, history.leaseSeconds ?? 0)
     }
     self.history = history
+    var located = logger
+    located[metadataKey: "path"] = "\(path)"
+    writes = RecoveryWriteLog(
+      location: "state_dir", remedy: "check free space and I/O errors", hasFailed: database == nil,
+      logger: located)
     state.withLock { state in
       state.database = database
       state.isStale = database == nil
-      state.hasFailed = database == nil
       state.storedLease = storedLease
     }
     // A longer lease of the previous run applies until all of its state has expired.
@@ -334,28 +340,7 @@ final class SQLiteRecoveryStore: RecoveryStore {
 
   @discardableResult
   private func perform(_ body: (DatabaseQueue) throws -> Void) -> Bool {
-    do {
-      try body(try database())
-    } catch {
-      let isFirst = state.withLock { state in
-        defer { state.hasFailed = true }
-        return !state.hasFailed
-      }
-      if isFirst {
-        logger.warning(
-          """
-          cannot write client recovery records to state_dir: writes by new clients are delayed, \
-          and all writes once a client has been dropped; check free space and I/O errors
-          """, metadata: ["path": "\(path)", "error": "\(error)"])
-      }
-      return false
-    }
-    let isBack = state.withLock { state in
-      defer { state.hasFailed = false }
-      return state.hasFailed
-    }
-    if isBack { logger.notice("client recovery records can be written again") }
-    return true
+    writes.perform { try body(try database()) }
   }
 
   /// Returns the database, trying to open it if that has failed so far.
