@@ -116,10 +116,3 @@ extension EtcdCall where Value == [String] {
     }
   }
 }
-
-extension EtcdCall where Value == Void {
-  /// Ends a lease, if it still exists, and deletes its keys.
-  public static func revokeLease(_ lease: Int64) -> Self {
-    Self(path: "lease/revoke", json: #"{"ID":"\#(lease)"}"#, withoutLease: .some(())) { _ in }
-  }
-}

@@ -101,18 +101,19 @@ extension ServiceTests {
   struct EtcdTests {
     @Test("a key ends with its lease")
     func leases() async throws {
-      try await EtcdFixture.run { site in
-        let client = site.client
-        let lease = try client.wait(for: .grantLease(seconds: 600), timeout: timeout)
-        try site.apply(.put("key", [1], lease: lease.id))
-        let renewed: Int = try client.wait(for: .keepAlive(lease.id), timeout: timeout)
-        let entry = try client.wait(for: .get("key"), timeout: timeout)
-        #expect(renewed == 600 && entry?.lease == lease.id)
-        for _ in 0..<2 { try client.wait(for: .revokeLease(lease.id), timeout: timeout) }
-        let ended: Int = try client.wait(for: .keepAlive(lease.id), timeout: timeout)
-        #expect(ended == 0)
-        #expect(try site.keys("key").isEmpty)
-      }
+      let etcd = try await EtcdCluster.start(members: 1, arguments: quickElection)
+      defer { etcd.stop() }
+      let client = try makeClient(for: etcd)
+      let lease = try await client.send(.grantLease(seconds: 600), timeout: timeout)
+      _ = try await client.send(
+        .transaction(if: [], then: [.put("key", [1], lease: lease.id)]), timeout: timeout)
+      let renewed: Int = try await client.send(.keepAlive(lease.id), timeout: timeout)
+      let entry = try await client.send(.get("key"), timeout: timeout)
+      #expect(renewed == 600 && entry?.lease == lease.id)
+      try await etcd.control(["lease", "revoke", String(lease.id, radix: 16)])
+      let ended: Int = try await client.send(.keepAlive(lease.id), timeout: timeout)
+      let left = try await client.send(.get("key"), timeout: timeout)
+      #expect(ended == 0 && left == nil)
     }
 
     @Test("calls succeed without one member, and reads fail without two")
