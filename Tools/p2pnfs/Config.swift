@@ -134,7 +134,9 @@ struct Config: ParsableCommand {
       if let other {
         (before, after) = (first, try Config.load(other).values)
       } else {
-        let running = try await node.get("/v1/settings") { try JSONValue.texts(json: $0) }
+        let running = try await node.get("/v1/settings") {
+          try JSONText.decoded([String: String].self, from: $0)
+        }
         (before, after) = (running, first)
       }
       let keys = Set(before.keys).union(after.keys).sorted().filter { before[$0] != after[$0] }

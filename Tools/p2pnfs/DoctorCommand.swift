@@ -67,7 +67,7 @@ struct DoctorCommand: AsyncParsableCommand {
     let running = status?.role == "standby" ? "mds" : status?.role
     if let role = values?["role"], running != role { status = nil }
     if values == nil, status != nil, let reply = try? await client.get("/v1/settings") {
-      values = try? JSONValue.texts(json: reply.body)
+      values = try? JSONText.decoded([String: String].self, from: reply.body)
     }
     // With port 0 in the configuration, only the daemon knows the actual port.
     if let status, values?["listen"]?.hasSuffix(":0") == true { values?["listen"] = status.nfs }

@@ -55,7 +55,8 @@ struct FailoverCommand: AsyncParsableCommand {
         "epoch": JSONValue(state.epoch),
       ]
       let text = "\(leader) has taken over from \(former.leader) (epoch \(state.epoch))"
-      return print(json ? String(decoding: try result.json(), as: UTF8.self) : text)
+      return print(
+        json ? String(decoding: try JSONText.encoded(result, isPretty: true), as: UTF8.self) : text)
     }
     printError("p2pnfs: no new leader serves after \(timeout) s; run p2pnfs status on each MDS")
     throw Exit.failed

@@ -74,7 +74,7 @@ struct SupportBundleCommand: AsyncParsableCommand {
 
     // The running daemon may use other files than the configuration names now.
     let running = items.filter { $0.name.hasSuffix("settings.json") }
-      .compactMap { try? JSONValue.texts(json: $0.bytes) }
+      .compactMap { try? JSONText.decoded([String: String].self, from: $0.bytes) }
     var redactor = makeRedactor(settings: nodes.map(\.values) + running)
     for file in files {
       let name = "config-" + String(file.split(separator: "/").last ?? "")

@@ -1,6 +1,7 @@
 import FoundationEssentials
 
-/// Converts between `Codable` values and JSON with snake-case keys.
+/// Converts between `Codable` values and JSON with sorted keys. The names of properties are in
+/// snake case; the keys of dictionaries are not converted.
 public enum JSONText {
   public static func encoded(_ value: some Encodable, isPretty: Bool = false) throws -> [UInt8] {
     let encoder = JSONEncoder()
@@ -8,6 +9,12 @@ public enum JSONText {
     encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
     if isPretty { encoder.outputFormatting.insert(.prettyPrinted) }
     return Array(try encoder.encode(value))
+  }
+
+  /// Returns a value as one line, without a line end.
+  /// - Throws: `EncodingError`.
+  public static func line(_ value: some Encodable) throws -> String {
+    String(decoding: try encoded(value), as: UTF8.self)
   }
 
   /// Parses any JSON without converting its keys. Returns nil if it is malformed.

@@ -1,8 +1,7 @@
-import FoundationEssentials
-
 /// A JSON value that can be written with literals: `["peers": 3, "role": "mds"]`.
 ///
-/// Objects are encoded with sorted keys, so equal values produce identical text.
+/// It is for JSON whose keys the code that handles it does not know, such as a request body that is
+/// audited or the details of a status from another version. ``JSONText`` encodes it.
 public enum JSONValue: Hashable, Sendable {
   case object([String: JSONValue])
   case array([JSONValue])
@@ -91,26 +90,6 @@ extension JSONValue: Codable {
 }
 
 extension JSONValue {
-  /// Returns indented JSON with sorted keys.
-  public func json() throws -> [UInt8] {
-    let encoder = JSONEncoder()
-    encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-    return Array(try encoder.encode(self))
-  }
-
-  /// Decodes an object whose values are all strings.
-  /// - Throws: `DecodingError` for anything else.
-  public static func texts(json: [UInt8]) throws -> [String: String] {
-    try JSONDecoder().decode([String: String].self, from: Data(json))
-  }
-
-  /// Returns single-line JSON with sorted keys.
-  public func line() throws -> String {
-    let encoder = JSONEncoder()
-    encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-    return String(decoding: try encoder.encode(self), as: UTF8.self)
-  }
-
   /// Converts metrics to an object. An unlabeled metric becomes a number; any other becomes an
   /// object keyed by label values.
   /// - Parameter prefix: the prefix to strip from the metric names.

@@ -66,7 +66,7 @@ struct AdminGate: RouterMiddleware {
     let response: Response
     if let body = try? await request.collectBody(upTo: Self.bodyLimit) {
       // Compact the JSON, so that indentation does not count toward the audit length limit.
-      if let json = try? JSONText.value(Array(body.readableBytesView))?.line() {
+      if let json = try? JSONText.value(Array(body.readableBytesView)).map(JSONText.line) {
         details["body"] = .string(json)
       }
       response = try await next(request, context)

@@ -41,7 +41,7 @@ enum AdminResponses {
 
   static func outcome(_ outcome: AdminOutcome) -> Response {
     switch outcome {
-    case .done(let value): json { try value.json() }
+    case .done(let value): json { try JSONText.encoded(value, isPretty: true) }
     case .unknown:
       line(.notFound, "the MDS does not support this action itself; select peers with --peers")
     case .refused(let reason): line(.conflict, reason)

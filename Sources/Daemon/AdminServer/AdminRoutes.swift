@@ -79,8 +79,7 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
       return AdminResponses.json { try JSONText.encoded(traffic) }
     }
     router.get("v1/settings") { _, _ in
-      let values = source.configuration().mapValues(JSONValue.string)
-      return AdminResponses.json { try JSONValue.object(values).json() }
+      AdminResponses.json { try JSONText.encoded(source.configuration(), isPretty: true) }
     }
     router.get("v1/events") { request, _ in
       let after = request.uri.queryParameters["after"].map { Int($0) } ?? 0

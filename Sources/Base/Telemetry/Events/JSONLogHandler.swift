@@ -4,6 +4,13 @@ import Logging
 /// Writes each message as one JSON object on a line: `time` (seconds since 1970), `level`,
 /// `message`, and the metadata under `facts`.
 public struct JSONLogHandler: LogHandler {
+  private struct Line: Encodable {
+    let time: Double
+    let level: String
+    let message: String
+    let facts: [String: String]
+  }
+
   private let write: @Sendable (String) -> Void
   private let now: @Sendable () -> Double
   /// The handler's log level.
@@ -31,12 +38,10 @@ public struct JSONLogHandler: LogHandler {
   /// Writes the message as one line of JSON.
   public func log(event: LogEvent) {
     let facts = metadata.merging(event.metadata ?? [:]) { $1 }
-    let line: JSONValue = [
-      "time": .double((now() * 1000).rounded() / 1000), "level": .string(event.level.rawValue),
-      "message": .string("\(event.message)"),
-      "facts": .object(facts.mapValues { .string("\($0)") }),
-    ]
-    guard let text = try? line.line() else { return }
+    let line = Line(
+      time: (now() * 1000).rounded() / 1000, level: event.level.rawValue,
+      message: "\(event.message)", facts: facts.mapValues { "\($0)" })
+    guard let text = try? JSONText.line(line) else { return }
     write(text + "\n")
   }
 

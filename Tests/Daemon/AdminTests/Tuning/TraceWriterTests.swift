@@ -56,7 +56,7 @@ import Testing
     #expect(first["mds"]?["rack"] == "rack-1" && first["mds"]?["link"]?["up"] == "1000000000bit")
     #expect(first["files"]?["block_bytes"] == 65536)
     #expect(lines[3]["from"] == "peer-1" && lines[3]["peer"] == 3)
-    #expect(try lines[3].line().contains("\"began\":1"))
+    #expect(try JSONText.line(lines[3]).contains("\"began\":1"))
   }
 
   @Test("a trace contains file paths only on request", arguments: [true, false])

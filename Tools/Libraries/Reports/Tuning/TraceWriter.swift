@@ -71,7 +71,7 @@ public struct TraceWriter: Sendable {
   public func text(before: CountsDocument, after: CountsDocument) throws -> [UInt8] {
     let peers = Dictionary(after.peers.enumerated().map { ($1.id, $0 + 1) }) { first, _ in first }
     let known = reads.filter { peers[$0.peer] != nil }
-    var text = try header(before, after, readCount: known.count).line() + "\n"
+    var text = try JSONText.line(header(before, after, readCount: known.count)) + "\n"
     let reads = Self.ownTimes(known)
     let start = reads.first?.read.time ?? 0
     for (read, time) in reads {
@@ -84,7 +84,7 @@ public struct TraceWriter: Sendable {
       line["peer"] = peers[read.peer].map(JSONValue.int)
       if read.use == .ahead { line["ahead"] = true }
       if read.use == .others { line["others"] = true }
-      text += try JSONValue.object(line).line() + "\n"
+      text += try JSONText.line(line) + "\n"
     }
     return Array(text.utf8)
   }
