@@ -226,9 +226,11 @@ let package = Package(
     library(
       .daemon, "Settings", ["Placement", "Support", yams],
       resources: [.embedInCode("Guide/mds.yml"), .embedInCode("Guide/peer.yml")]),
-    library(.daemon, "Etcd", [nioCore, nioHTTP1, nioPosix, nioSSL]),
+    library(.daemon, "HTTPClient", [nioCore, nioHTTP1, nioPosix, nioSSL]),
+    library(.daemon, "Etcd", ["HTTPClient", nioCore, nioPosix, nioSSL]),
     library(
-      .daemon, "AdminAPI", ["Placement", "Telemetry", nioCore, nioHTTP1, nioPosix, nioSSL]),
+      .daemon, "AdminAPI",
+      ["HTTPClient", "Placement", "Support", "Telemetry", nioCore, nioHTTP1, nioPosix, nioSSL]),
     library(
       .daemon, "AdminServer",
       [
@@ -299,7 +301,7 @@ let package = Package(
         logging,
         nioCore, nioPosix,
       ]),
-    library(.tools, "Lab", ["AdminAPI", "RPC", "Support", yams]),
+    library(.tools, "Lab", ["AdminAPI", "HTTPClient", "RPC", "Support", nioCore, nioPosix, yams]),
     library(
       .tools, "ImportBenchmark",
       ["ClusterWire", "Lab", "NFSv4", "ONCRPC", "Terminal", "XDR", nioCore]),
@@ -361,6 +363,7 @@ let package = Package(
     tests(.cluster, "ContentsTests", ["Contents", "Support"]),
     tests(.tools, "DoctorTests", ["ClusterRPC", "Doctor"]),
     tests(.system, "HouseTests", ["Support", yams]),
+    tests(.daemon, "HTTPClientTests", ["HTTPClient", nioCore]),
     tests(.tools, "LabTests", ["Lab"]),
     tests(.cluster, "MembershipTests", ["GossipCipher", "Membership", "Support"]),
     tests(

@@ -1,7 +1,9 @@
+import HTTPClient
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOSSL
+import Support
 
 /// A client for a node's admin API. It opens one connection per request.
 public struct AdminClient: Sendable {
@@ -22,16 +24,8 @@ public struct AdminClient: Sendable {
     }
   }
 
-  /// An HTTP response.
-  public struct Reply: Hashable, Sendable {
-    /// The HTTP status code.
-    public var status: Int
-    /// The response body, at most `bodyLimit` bytes.
-    public var body: [UInt8]
-  }
-
-  /// The maximum size of a response body in bytes.
-  public static let bodyLimit = 64 << 20
+  /// An HTTP response, with a body of at most 64 MiB.
+  public typealias Reply = HTTPConnection.Response
 
   /// The token that is sent with each request.
   public var token: String?
@@ -89,26 +83,20 @@ public struct AdminClient: Sendable {
     _ method: HTTPMethod, _ path: String, body: [UInt8] = []
   ) async throws(Failure) -> Reply {
     do {
-      return try await withThrowingTaskGroup(of: Reply?.self) { [timeout] group in
-        group.addTask { try await request(method, path, body) }
-        group.addTask {
-          try await Task.sleep(for: timeout)
-          return nil
-        }
-        defer { group.cancelAll() }
-        guard let first = try await group.next(), let response = first else {
-          throw Failure.unreachable("\(host):\(port) did not respond within \(timeout)")
-        }
-        return response
-      }
+      return try await request(method, path, body)
     } catch let failure as Failure {
       throw failure
-    } catch let error as NIOConnectionError {
-      let reason =
-        error.connectionErrors.first.map { attempt in
-          (attempt.error as? IOError)?.reasonText ?? "\(attempt.error)"
-        } ?? "unknown host name"
-      throw .unreachable("cannot connect to \(host):\(port): \(reason)")
+    } catch HTTPConnection.Failure.timedOut, ChannelError.connectTimeout {
+      throw .unreachable("\(host):\(port) did not respond within \(timeout)")
+    } catch HTTPConnection.Failure.tooLarge {
+      throw .unexpected("the response from \(host):\(port) is too large")
+    } catch ChannelError.eof {
+      throw .unreachable("\(host):\(port) closed the connection without responding")
+    } catch let error where error is NIOConnectionError || error is IOError {
+      let cause = (error as? NIOConnectionError)?.connectionErrors.first?.error ?? error
+      let reason = cause is NIOConnectionError ? "unknown host name" : "\(cause)"
+      throw .unreachable(
+        "cannot connect to \(host):\(port): \((cause as? IOError)?.reasonText ?? reason)")
     } catch let error where error is NIOSSLError || error is NIOSSLExtraError {
       throw .refused(
         "TLS with \(host):\(port) failed: \(error); check that it has admin.tls, with a current "
@@ -123,82 +111,41 @@ public struct AdminClient: Sendable {
   private func request(
     _ method: HTTPMethod, _ path: String, _ body: [UInt8]
   ) async throws -> Reply {
-    let authority = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
-    var headers: HTTPHeaders = ["Host": authority, "Connection": "close", "User-Agent": "p2pnfs"]
-    if method != .GET { headers.add(name: "Content-Length", value: "\(body.count)") }
-    if !body.isEmpty { headers.add(name: "Content-Type", value: "application/json") }
+    let deadline = NIODeadline.now() + TimeAmount(timeout)
+    var headers: HTTPHeaders = ["User-Agent": "p2pnfs"]
     let sockets = prefersSocket ? AdminSocket.names(host: host, port: port) : []
-    let local = try await connect(toOneOf: sockets)
+    let local = try await connect(toOneOf: sockets, deadline)
     if let token, sockets.isEmpty || local != nil {
       headers.add(name: "Authorization", value: "Bearer \(token)")
     }
-    let head = HTTPRequestHead(version: .http1_1, method: method, uri: path, headers: headers)
-    let parts: [HTTPClientRequestPart] = [
-      .head(head), .body(.byteBuffer(ByteBuffer(bytes: body))), .end(nil),
-    ]
-    let connection = if let local { local } else { try await connectOverTCP() }
-    return try await connection.executeThenClose { inbound, outbound in
-      // A write error is ignored, because the next read returns its cause or an early response.
-      try? await outbound.write(contentsOf: parts)
-      var response = Reply(status: 0, body: [])
-      for try await part in inbound {
-        switch part {
-        case .head(let head):
-          response.status = Int(head.status.code)
-        case .body(let bytes):
-          guard bytes.readableBytes <= Self.bodyLimit - response.body.count else {
-            throw Failure.unexpected("the response from \(host):\(port) is too large")
-          }
-          response.body.append(contentsOf: bytes.readableBytesView)
-        case .end:
-          return response
-        }
-      }
-      throw Failure.unreachable("\(host):\(port) closed the connection without responding")
-    }
+    let connection =
+      if let local { local } else { try await connect(.tcp(tls: tls?.context), deadline) }
+    return try await connection.sendAndClose(
+      method, path, headers: headers, json: ByteBuffer(bytes: body), deadline: deadline)
   }
 
-  private typealias Connection = NIOAsyncChannel<HTTPClientResponsePart, HTTPClientRequestPart>
-
-  private var bootstrap: ClientBootstrap {
-    ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-      .connectTimeout(.nanoseconds(Int64(timeout / .nanoseconds(1))))
-  }
-
-  private func connectOverTCP() async throws -> Connection {
-    try await bootstrap.connect(host: host, port: port) { prepare($0, tls: tls) }
+  private func connect(
+    _ transport: HTTPConnection.Transport, _ deadline: NIODeadline
+  ) async throws -> HTTPConnection {
+    try await HTTPConnection.open(host: host, port: port, over: transport, deadline: deadline).get()
   }
 
   /// Connects to the first socket that a trusted user owns. Returns nil if none of them exists.
   /// - Throws: if only untrusted users own them. Such a user may have taken the TCP port as well.
-  private func connect(toOneOf sockets: [String]) async throws -> Connection? {
+  private func connect(toOneOf sockets: [String], _ deadline: NIODeadline) async throws
+    -> HTTPConnection?
+  {
     var stranger: UInt32?
     for name in sockets {
-      let connection: Connection? = try? await bootstrap.connect(unixDomainSocketPath: name) {
-        prepare($0, tls: nil)
-      }
-      guard let connection else { continue }
+      guard let connection = try? await connect(.unixSocket(name), deadline) else { continue }
       let uid = await AdminSocket.remoteUser(of: connection.channel) ?? .max
       if AdminSocket.isPrivileged(uid) || uid == AdminSocket.serviceUser { return connection }
       stranger = uid
-      try? await connection.executeThenClose { _, _ in }
+      connection.close()
     }
     guard let stranger else { return nil }
     throw Failure.refused(
       "the admin socket of \(host):\(port) belongs to uid \(stranger), not to root or p2pnfs; if "
         + "that is the daemon's user, run this command as that user or pass --token-file")
-  }
-
-  private func prepare(_ channel: any Channel, tls: AdminTLS?) -> EventLoopFuture<Connection> {
-    channel.eventLoop.makeCompletedFuture {
-      if let tls {
-        // SNI cannot carry an address. Without a name, the remote address is verified.
-        let name: String? = (try? SocketAddress(ipAddress: host, port: port)) == nil ? host : nil
-        try channel.pipeline.syncOperations.addHandler(
-          NIOSSLClientHandler(context: tls.context, serverHostname: name))
-      }
-      try channel.pipeline.syncOperations.addHTTPClientHandlers()
-      return try Connection(wrappingChannelSynchronously: channel)
-    }
   }
 }

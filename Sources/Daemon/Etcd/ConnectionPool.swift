@@ -1,7 +1,7 @@
 import FoundationEssentials
 import Glibc
+import HTTPClient
 import NIOCore
-import NIOHTTP1
 import NIOPosix
 import NIOSSL
 
@@ -14,8 +14,6 @@ final class ConnectionPool: @unchecked Sendable {
     let host: String
     let port: Int
     let usesTLS: Bool
-
-    var authority: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 
     init(_ url: String) throws(EtcdError) {
       // `parts.host` is always nil, because it decodes IDNA and the programs have no ICU data.
@@ -34,7 +32,7 @@ final class ConnectionPool: @unchecked Sendable {
   /// The member that the next call asks first.
   var preferred = 0
   private(set) var tls: TLSFiles
-  private var idle: [[any Channel]]
+  private var idle: [[HTTPConnection]]
   /// The maximum number of idle connections to one member.
   private var idleLimit = 4
 
@@ -47,123 +45,44 @@ final class ConnectionPool: @unchecked Sendable {
 
   func close() {
     idleLimit = 0
-    for channel in idle.joined() { channel.close(promise: nil) }
+    for connection in idle.joined() { connection.close() }
   }
 
   /// Sends a request to one member and returns the body of a successful response.
   func post(
     _ body: ByteBuffer, to path: String, at member: Int, deadline: NIODeadline
   ) -> EventLoopFuture<Data> {
-    let headers: HTTPHeaders = [
-      "Host": members[member].authority, "Content-Type": "application/json",
-      "Content-Length": "\(body.readableBytes)",
-      // A member without a leader then reports that, instead of holding the request.
-      "Grpc-Metadata-Hasleader": "true",
-    ]
-    let head = HTTPRequestHead(
-      version: .http1_1, method: .POST, uri: "/v3/" + path, headers: headers)
-    return connection(to: member, deadline: deadline).flatMap { channel in
-      let promise = self.loop.makePromise(of: Data.self)
-      let timer = self.loop.scheduleTask(deadline: deadline) { channel.close(promise: nil) }
-      promise.futureResult.whenComplete { _ in
-        timer.cancel()
-        if channel.isActive, self.idle[member].count < self.idleLimit {
-          self.idle[member].append(channel)
-        } else {
-          channel.close(promise: nil)
+    connection(to: member, deadline: deadline).flatMap { connection in
+      // With this header, a member without a leader reports that, instead of holding the request.
+      connection.send(
+        .POST, "/v3/" + path, headers: ["Grpc-Metadata-Hasleader": "true"], json: body,
+        deadline: deadline
+      ).always { _ in
+        guard connection.isReusable, self.idle[member].count < self.idleLimit else {
+          return connection.close()
         }
+        self.idle[member].append(connection)
       }
-      if let reader = ResponseReader.usable(in: channel) {
-        reader.promise = promise
-        channel.write(HTTPClientRequestPart.head(head), promise: nil)
-        channel.write(HTTPClientRequestPart.body(.byteBuffer(body)), promise: nil)
-        channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
-      } else {
-        promise.fail(ChannelError.ioOnClosedChannel)
+    }.flatMapThrowing { response in
+      // Every result begins with a header. Without this check, an error in a stream (which has
+      // status 200) or a proxy's "{}" would read as a missing lease or key.
+      let start = String(decoding: response.body.prefix(64), as: UTF8.self)
+      guard response.status == 200, start.contains("\"header\"") else {
+        throw EtcdError(status: response.status, body: Data(response.body))
       }
-      return promise.futureResult
+      return Data(response.body)
     }
   }
 
-  private func connection(to index: Int, deadline: NIODeadline) -> EventLoopFuture<any Channel> {
-    while let channel = idle[index].popLast() {
-      if ResponseReader.usable(in: channel) != nil { return loop.makeSucceededFuture(channel) }
+  private func connection(to index: Int, deadline: NIODeadline) -> EventLoopFuture<HTTPConnection> {
+    while let connection = idle[index].popLast() {
+      if connection.isReusable { return loop.makeSucceededFuture(connection) }
     }
     let member = members[index]
     if member.usesTLS { tls.reload() }
-    let context = member.usesTLS ? tls.context : nil
-    // SNI cannot carry an address. Without a name, the remote address is verified.
-    let address = try? SocketAddress(ipAddress: member.host, port: member.port)
-    let bootstrap = ClientBootstrap(group: loop).connectTimeout(deadline - NIODeadline.now())
-      .channelInitializer { channel in
-        channel.eventLoop.makeCompletedFuture {
-          let pipeline = channel.pipeline.syncOperations
-          if let context {
-            let name: String? = address == nil ? member.host : nil
-            try pipeline.addHandler(NIOSSLClientHandler(context: context, serverHostname: name))
-          }
-          try pipeline.addHTTPClientHandlers()
-          try pipeline.addHandler(ResponseReader())
-        }
-      }
-    if let address { return bootstrap.connect(to: address) }
-    return bootstrap.connect(host: member.host, port: member.port)
-  }
-}
-
-/// Collects the response to a connection's current request.
-private final class ResponseReader: ChannelInboundHandler {
-  typealias InboundIn = HTTPClientResponsePart
-
-  private static let bodyLimit = 16 << 20
-
-  var promise: EventLoopPromise<Data>?
-  private var isReusable = true
-  private var status: UInt = 0
-  private var body = Data()
-
-  /// Returns the reader of a connection that can carry another request.
-  static func usable(in channel: any Channel) -> ResponseReader? {
-    let reader = try? channel.pipeline.syncOperations.handler(type: ResponseReader.self)
-    return channel.isActive && reader?.isReusable == true ? reader : nil
-  }
-
-  func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-    switch unwrapInboundIn(data) {
-    case .head(let head):
-      status = head.status.code
-      if !head.isKeepAlive { isReusable = false }
-    case .body(let bytes):
-      guard bytes.readableBytes <= Self.bodyLimit - body.count else {
-        return errorCaught(context: context, error: EtcdError(.refused, "the reply is too large"))
-      }
-      bytes.withUnsafeReadableBytes { body.append(contentsOf: $0) }
-    case .end:
-      // Every result begins with a header. Without this check, an error in a stream (which has
-      // status 200) or a proxy's "{}" would read as a missing lease or key.
-      let hasHeader = String(decoding: body.prefix(64), as: UTF8.self).contains("\"header\"")
-      if status == 200, hasHeader {
-        finish(.success(body))
-      } else {
-        finish(.failure(EtcdError(status: status, body: body)))
-      }
-      if !isReusable { context.close(promise: nil) }
-    }
-  }
-
-  func errorCaught(context: ChannelHandlerContext, error: any Error) {
-    isReusable = false
-    finish(.failure(error))
-    context.close(promise: nil)
-  }
-
-  func handlerRemoved(context: ChannelHandlerContext) { finish(.failure(ChannelError.eof)) }
-
-  private func finish(_ result: Result<Data, any Error>) {
-    let waiting = promise
-    promise = nil
-    body = Data()
-    waiting?.completeWith(result)
+    return HTTPConnection.open(
+      host: member.host, port: member.port, over: .tcp(tls: member.usesTLS ? tls.context : nil),
+      bodyLimit: 16 << 20, on: loop, deadline: deadline)
   }
 }
 
@@ -172,6 +91,12 @@ extension EtcdError {
   init(transport error: any Error) {
     if let error = error as? EtcdError {
       self = error
+      return
+    }
+    if let failure = error as? HTTPConnection.Failure {
+      self =
+        failure == .tooLarge
+        ? Self(.refused, "the reply is too large") : Self(.unavailable, "no reply in time")
       return
     }
     let cause = (error as? NIOConnectionError)?.connectionErrors.first?.error ?? error

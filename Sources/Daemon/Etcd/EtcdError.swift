@@ -25,7 +25,7 @@ public struct EtcdError: Error, Hashable, Sendable, CustomStringConvertible {
   }
 
   /// Interprets an HTTP response that contains no result.
-  init(status: UInt, body: Data) {
+  init(status: Int, body: Data) {
     struct Status: Decodable {
       let message: String
     }

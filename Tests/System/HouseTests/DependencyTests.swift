@@ -44,8 +44,9 @@ import Testing
     ],
     // Daemon
     "Settings": ["Placement"],
-    "Etcd": [],
-    "AdminAPI": ["Placement"],
+    "HTTPClient": [],
+    "Etcd": ["HTTPClient"],
+    "AdminAPI": ["HTTPClient", "Placement"],
     "AdminServer": ["AdminAPI", "Placement", "Settings", "Swarm"],
     "p2pnfsd": [
       "AdminAPI", "AdminServer", "CStaticRuntime", "MetadataServer", "NodeIdentity", "PeerServer",

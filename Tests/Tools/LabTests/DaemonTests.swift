@@ -88,15 +88,5 @@ extension Laboratory {
       #expect(!FileManager.default.fileExists(atPath: folder))
       #expect(!FileManager.default.fileExists(atPath: "/run/netns/" + (node.namespace ?? "")))
     }
-
-    @Test("a chunked response is reassembled, and a partial one is rejected")
-    func chunks() {
-      let head = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n"
-      let whole = Array((head + "3\r\nabc\r\n2\r\nde\r\n0\r\n\r\n").utf8)
-      #expect(HTTPResponse(whole, complete: false)?.body == Array("abcde".utf8))
-      for length in 0..<whole.count - 4 {
-        #expect(HTTPResponse(Array(whole[..<length]), complete: true) == nil)
-      }
-    }
   }
 }

@@ -1,6 +1,9 @@
 import AdminAPI
 import Foundation
 import Glibc
+import HTTPClient
+import NIOCore
+import NIOPosix
 import Synchronization
 
 /// A server process on a ``Node`` that prints a ready line on standard output.
@@ -51,6 +54,8 @@ public final class Daemon: Sendable {
   public let logPath: String
 
   private let process: ChildProcess
+  /// Separate from NIO's shared threads, on which benchmarks generate their load.
+  private static let httpThread = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
   /// Returns the path of one of this package's programs. Searches the directory named by the
   /// environment variable P2PNFS_PROGRAMS, then next to the running executable.
@@ -235,20 +240,12 @@ public final class Daemon: Sendable {
   /// - Returns: the body of a response with status 200.
   /// - Throws: ``LabError`` for any other status, or if there is no response.
   public func get(_ path: String) async throws -> [UInt8] {
-    guard let admin = ready.admin else { throw LabError("\(name) reported no admin address") }
-    let response: HTTPResponse
+    let response: HTTPConnection.Response
     do {
-      let descriptor = try await node.inside {
-        try Sockets.connectToAdminSocket(of: admin)
-          ?? Node.connectHere(to: admin.address, port: admin.port, fromReservedPort: false)
-      }
-      response = try await onThread {
-        defer { Glibc.close(descriptor) }
-        return try HTTPResponse.get(path, host: "\(admin)", over: descriptor)
-      }
-    } catch let error as LabError {
+      response = try await self.response(to: path)
+    } catch {
       let ended = await process.exit(within: .milliseconds(500)).map { ", which ended: \($0)" }
-      throw LabError("\(name)\(ended ?? ""): \(error.message)", logTail: logTail)
+      throw LabError("\(name)\(ended ?? ""): GET \(path): \(error)", logTail: logTail)
     }
     guard response.status == 200 else {
       throw LabError("\(name): GET \(path): status \(response.status)")
@@ -265,6 +262,20 @@ public final class Daemon: Sendable {
   /// Returns the bytes of file data that the daemon has sent in READ replies.
   /// - Throws: as ``status()``.
   public func readBytes() async throws -> Int { try await status().counters["read_bytes"] ?? 0 }
+
+  /// Like ``get(_:)``, but accepts any status and does not wait to see whether the daemon ends.
+  func response(to path: String) async throws -> HTTPConnection.Response {
+    guard let admin = ready.admin else { throw LabError("it reported no admin address") }
+    let socket = try await node.inside {
+      try Sockets.connectToAdminSocket(of: admin)
+        ?? Node.connectHere(to: admin.address, port: admin.port, fromReservedPort: false)
+    }
+    let deadline = NIODeadline.now() + .seconds(30)
+    return try await HTTPConnection.open(
+      host: admin.address, port: Int(admin.port), over: .connected(socket), on: Self.httpThread,
+      deadline: deadline
+    ).get().sendAndClose(.GET, path, deadline: deadline)
+  }
 
   /// Returns the decoded body of GET /v1/status.
   public func status<Status: Decodable>(as type: Status.Type) async throws -> Status {

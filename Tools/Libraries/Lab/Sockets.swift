@@ -16,7 +16,7 @@ enum Sockets {
     return (ends[0], ends[1])
   }
 
-  /// Connects to the Unix socket of the admin API at an address, with a receive timeout of 30 s.
+  /// Connects to the Unix socket of the admin API at an address.
   /// - Returns: nil if there is no such socket in the calling thread's network namespace.
   static func connectToAdminSocket(of admin: Daemon.Endpoint) -> Int32? {
     var address = sockaddr_un()
@@ -24,8 +24,6 @@ enum Sockets {
     let name = AdminSocket.name(address: admin.address, port: Int(admin.port))
     withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: name.utf8) }
     let descriptor = socket(AF_UNIX, streamCloseOnExec, 0)
-    var limit = timeval(tv_sec: 30, tv_usec: 0)
-    setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
     let result = withUnsafeBytes(of: address) {
       connect(
         descriptor, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), socklen_t($0.count))

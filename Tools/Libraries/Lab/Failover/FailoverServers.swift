@@ -116,14 +116,7 @@ final class FailoverServers {
 
   /// Returns the body of a successful response. Unlike `Daemon.get`, it fails without delay.
   private func get(_ path: String, from host: Int) async -> [UInt8]? {
-    guard let admin = daemons[host].ready.admin else { return nil }
-    let response = try? await nodes[host].inside { () -> HTTPResponse in
-      let descriptor =
-        try Sockets.connectToAdminSocket(of: admin)
-        ?? Node.connectHere(to: admin.address, port: admin.port, fromReservedPort: false)
-      defer { close(descriptor) }
-      return try HTTPResponse.get(path, host: "\(admin)", over: descriptor)
-    }
+    let response = try? await daemons[host].response(to: path)
     return response?.status == 200 ? response?.body : nil
   }
 }
