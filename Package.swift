@@ -111,6 +111,7 @@ let grdb = Target.Dependency.product(name: "GRDB", package: "GRDB.swift")
 let sqlite = Target.Dependency.product(name: "GRDBSQLite", package: "GRDB.swift")
 let yams = Target.Dependency.product(name: "Yams", package: "Yams")
 let histogram = Target.Dependency.product(name: "Histogram", package: "hdrhistogram-swift")
+let subprocess = Target.Dependency.product(name: "Subprocess", package: "swift-subprocess")
 let deque = Target.Dependency.product(name: "DequeModule", package: "swift-collections")
 
 let package = Package(
@@ -278,13 +279,13 @@ let package = Package(
       .tools, "Doctor",
       [
         "CLinux", "ClusterRPC", "ClusterWire", "Etcd", "NodeIdentity", "RPC", "Settings", "Support",
-        "Telemetry", logging, nioCore, nioPosix,
+        "Telemetry", logging, nioCore, nioPosix, subprocess,
       ]),
     library(
       .tools, "Setup",
       [
         "AdminAPI", "ClusterRPC", "ClusterWire", "NodeIdentity", "Settings", "Support", nioCore,
-        nioPosix,
+        nioPosix, subprocess,
       ]),
     library(
       .tools, "Simulation",

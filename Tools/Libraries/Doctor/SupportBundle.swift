@@ -1,5 +1,6 @@
 import FoundationEssentials
 import Glibc
+import Subprocess
 
 /// An archive of diagnostic files from which secrets have been removed.
 public struct SupportBundle: Sendable {
@@ -87,55 +88,51 @@ extension SupportBundle.Item {
     _ name: String, of command: [String], within timeout: Duration, accepted: Set<Int32> = [0]
   ) async -> Self {
     let program = command.first ?? ""
-    guard let (pid, descriptor) = spawn(command) else {
-      return Self(name, failure: "cannot run \(program): \(String(cString: strerror(errno)))")
-    }
-    defer { close(descriptor) }
-    let deadline = ContinuousClock.now + timeout
-    var bytes: [UInt8] = []
-    let chunkBytes = 64 << 10
-    var chunk = [UInt8](repeating: 0, count: chunkBytes)
-    while ContinuousClock.now < deadline, bytes.count <= SupportBundle.itemLimitBytes {
-      let count = recv(descriptor, &chunk, chunkBytes, Int32(MSG_DONTWAIT))
-      var status: Int32 = 0
-      if count > 0 {
-        bytes += chunk[..<count]
-      } else if count == 0, waitpid(pid, &status, WNOHANG) != 0 {
-        let signalNumber: Int32 = status & 0x7f
-        let code: Int32 = signalNumber == 0 ? status >> 8 : 128 + signalNumber
-        let failure = "\(program) exited with status \(code)"
-        return Self(name, bytes, failure: accepted.contains(code) ? nil : failure)
-      } else {
-        try? await Task.sleep(for: .milliseconds(20))
+    let (events, sink) = AsyncStream.makeStream(of: Event.self)
+    // These tasks are unstructured, because a task group would wait for the program.
+    let runner = Task {
+      do {
+        let status = try await Subprocess.run(
+          program.contains("/") ? .path(.init(program)) : .name(program),
+          arguments: Arguments(Array(command.dropFirst())), input: .none,
+          output: .sequence, error: .combinedWithOutput
+        ) { execution in
+          for try await chunk in execution.standardOutput {
+            sink.yield(.output(chunk.withUnsafeBytes { Array($0) }))
+          }
+        }.terminationStatus
+        let code: Int32 =
+          switch status {
+          case .exited(let code): code
+          case .signaled(let signal): 128 + signal
+          }
+        sink.yield(.end(accepted.contains(code) ? nil : "\(program) exited with status \(code)"))
+      } catch {
+        sink.yield(.end("cannot run \(program): \(error)"))
       }
     }
-    kill(pid, SIGKILL)
+    let timer = Task {
+      try? await Task.sleep(for: timeout)
+      sink.finish()
+    }
+    defer {
+      runner.cancel()
+      timer.cancel()
+    }
+    var bytes: [UInt8] = []
+    for await event in events {
+      switch event {
+      case .output(let chunk): bytes += chunk
+      case .end(let failure): return Self(name, bytes, failure: failure)
+      }
+      if bytes.count > SupportBundle.itemLimitBytes { break }
+    }
     return Self(name, bytes, failure: "\(program) did not finish within \(timeout)")
   }
 
-  /// Returns the process ID and a socket with its output, or nil with `errno` set.
-  private static func spawn(_ command: [String]) -> (pid_t, Int32)? {
-    var ends: [Int32] = [0, 0]
-    let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
-    guard socketpair(AF_UNIX, type, 0, &ends) == 0 else { return nil }
-    var actions = posix_spawn_file_actions_t()
-    posix_spawn_file_actions_init(&actions)
-    posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
-    posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO)
-    posix_spawn_file_actions_adddup2(&actions, ends[1], STDERR_FILENO)
-    let arguments: [UnsafeMutablePointer<CChar>?] = command.map { strdup($0) }
-    let variables: [UnsafeMutablePointer<CChar>?] = ProcessInfo.processInfo.environment.map {
-      strdup("\($0.key)=\($0.value)")
-    }
-    var pid: pid_t = 0
-    let program: String = command.first ?? ""
-    let code = posix_spawnp(&pid, program, &actions, nil, arguments + [nil], variables + [nil])
-    for pointer in arguments + variables { free(pointer) }
-    posix_spawn_file_actions_destroy(&actions)
-    close(ends[1])
-    if code == 0 { return (pid, ends[0]) }
-    close(ends[0])
-    errno = code
-    return nil
+  private enum Event {
+    case output([UInt8])
+    /// The program has ended. The value describes its failure.
+    case end(String?)
   }
 }

@@ -3,6 +3,7 @@ import Glibc
 import NIOCore
 import NodeIdentity
 import Settings
+import Subprocess
 
 /// The files, addresses and programs of the machine that is being set up.
 enum LocalHost {
@@ -86,26 +87,15 @@ enum LocalHost {
   }
 
   /// Runs a program with this process's standard streams, and returns whether it succeeded.
-  static func run(_ words: [String]) throws -> Bool {
-    let arguments: [UnsafeMutablePointer<CChar>?] = words.map { strdup($0) } + [nil]
-    let variables = ProcessInfo.processInfo.environment.map { "\($0.key)=\($0.value)" }
-    let environment: [UnsafeMutablePointer<CChar>?] = variables.map { strdup($0) } + [nil]
-    defer { for pointer in arguments + environment { free(pointer) } }
-    // The threads of the concurrency runtime block signals, and a child would inherit that.
-    var attributes = posix_spawnattr_t()
-    posix_spawnattr_init(&attributes)
-    defer { posix_spawnattr_destroy(&attributes) }
-    var unblocked = sigset_t()
-    posix_spawnattr_setsigmask(&attributes, &unblocked)
-    posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
-    var pid: pid_t = 0
-    let code = posix_spawnp(&pid, words[0], nil, &attributes, arguments, environment)
-    guard code == 0 else { throw SetupError.system("run", words[0], code: code) }
-    var result: Int32 = 0
-    while waitpid(pid, &result, 0) < 0 {
-      guard errno == EINTR else { throw SetupError.system("wait for", words[0]) }
+  static func run(_ program: String, _ arguments: [String]) async throws -> Bool {
+    do {
+      return try await Subprocess.run(
+        .name(program), arguments: Arguments(arguments), input: .currentStandardInput,
+        output: .currentStandardOutput, error: .currentStandardError
+      ).terminationStatus.isSuccess
+    } catch let error as SubprocessError {
+      throw SetupError.system("run", program, code: error.underlyingError?.rawValue ?? ENOENT)
     }
-    return result == 0
   }
 
   static func mountPoints() throws -> [String] {

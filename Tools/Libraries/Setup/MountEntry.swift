@@ -67,7 +67,7 @@ extension MountEntry {
   }
 
   /// Mounts the export and then adds it to the table, so that a failed mount leaves no entry.
-  func install(mountsNow: Bool) throws {
+  func install(mountsNow: Bool) async throws {
     let text = try addition(to: PrivateFile.read(Self.table) ?? "")
     if try !isMounted() {
       let isNew = !LocalHost.exists(directory)
@@ -75,7 +75,7 @@ extension MountEntry {
       let words = text == nil ? [directory] : ["-t", "nfs4", "-o", options, source, directory]
       if !mountsNow {
         LocalHost.report("When the peer is running: mount \(directory.shellWord)")
-      } else if try LocalHost.run(["mount"] + words) {
+      } else if try await LocalHost.run("mount", words) {
         LocalHost.report("Mounted \(source) on \(directory)")
       } else {
         if isNew { rmdir(directory) }
@@ -92,6 +92,6 @@ extension MountEntry {
       throw SetupError.system("write", Self.table)
     }
     LocalHost.report("Added \(directory) to \(Self.table)")
-    if ServiceUnit.peer.isAvailable { try ServiceUnit.systemctl("daemon-reload") }
+    if ServiceUnit.peer.isAvailable { try await ServiceUnit.systemctl("daemon-reload") }
   }
 }

@@ -69,7 +69,7 @@ public struct PeerSetup: Sendable {
     }
 
     if changesCluster {
-      if unit.isAvailable { try ServiceUnit.systemctl("stop", unit.name) }
+      if unit.isAvailable { try await ServiceUnit.systemctl("stop", unit.name) }
       let identity = peer.cache.path + "/identity"
       guard unlink(identity) == 0 else { throw SetupError.system("remove", identity) }
       LocalHost.report("Removed \(identity), which belonged to another cluster")
@@ -85,11 +85,11 @@ public struct PeerSetup: Sendable {
     try LocalHost.makeDirectory(peer.cache.path, mode: 0o700)
     for path in [Self.keyFile, peer.cache.path] { try Self.assignToDaemon(path) }
     if let text { try LocalHost.write(text, to: unit.configurationFile) }
-    let isRunning = try unit.activate(
+    let isRunning = try await unit.activate(
       dropIn: ServiceUnit.dropIn(paths: [peer.cache.path], writable: [peer.cache.path]),
       hasChanged: text != nil || !hasKeys, starts: starts)
     if isRunning { try await waitUntilRegistered(peer) }
-    try entry?.install(mountsNow: isRunning)
+    try await entry?.install(mountsNow: isRunning)
   }
 
   /// Returns the peer's settings and the file's new text, which is nil if no change is needed.

@@ -49,7 +49,7 @@ public enum ServerSetup {
     }
     if let running, running != settings.values { hasChanged = true }
     let key = Data(try KeyFile.load(file: keyFile).first).base64EncodedString()
-    _ = try unit.activate(dropIn: dropIn(server), hasChanged: hasChanged, starts: starts)
+    _ = try await unit.activate(dropIn: dropIn(server), hasChanged: hasChanged, starts: starts)
 
     LocalHost.report("")
     for export in server.exports {
@@ -129,7 +129,7 @@ public enum ServerSetup {
     let port = server.listen.port
     if let address = running?["listen"] {
       if address.hasSuffix(":\(port)") { return }
-    } else if ServiceUnit.mds.isAvailable, try ServiceUnit.mds.query("is-active") {
+    } else if ServiceUnit.mds.isAvailable, try await ServiceUnit.mds.query("is-active") {
       return
     }
     do {

@@ -43,12 +43,12 @@ enum ServiceUnit: String {
   /// Writes the drop-in, and enables and starts the service or prints how to start it.
   /// - Parameter hasChanged: whether a running daemon has outdated files and must restart.
   /// - Returns: whether the service is running.
-  func activate(dropIn: String, hasChanged: Bool, starts: Bool) throws -> Bool {
+  func activate(dropIn: String, hasChanged: Bool, starts: Bool) async throws -> Bool {
     let path = "/etc/systemd/system/\(name).service.d/50-setup.conf"
     var restarts = hasChanged
     if LocalHost.exists("/etc/systemd"), try LocalHost.write(dropIn, to: path, keepsBackup: false) {
       restarts = true
-      if isAvailable { try Self.systemctl("daemon-reload") }
+      if isAvailable { try await Self.systemctl("daemon-reload") }
     }
     guard isAvailable else {
       LocalHost.report(
@@ -60,28 +60,29 @@ enum ServiceUnit: String {
       LocalHost.report("Start it with: systemctl enable \(name) && systemctl restart \(name)")
       return false
     }
-    if try !query("is-enabled") { try Self.systemctl("enable", "--quiet", name) }
-    let wasActive = try query("is-active")
+    if try await !query("is-enabled") { try await Self.systemctl("enable", "--quiet", name) }
+    let wasActive = try await query("is-active")
     if wasActive, !restarts {
       LocalHost.report("\(name) is already running.")
       return true
     }
     // Failed attempts count against the unit's start limit.
-    if try query("is-failed") { try Self.systemctl("reset-failed", name) }
-    guard try LocalHost.run(["systemctl", "restart", "--quiet", name]) else {
-      _ = try? LocalHost.run(["journalctl", "--no-pager", "-o", "cat", "-n", "10", "-u", name])
+    if try await query("is-failed") { try await Self.systemctl("reset-failed", name) }
+    guard try await LocalHost.run("systemctl", ["restart", "--quiet", name]) else {
+      _ = try? await LocalHost.run(
+        "journalctl", ["--no-pager", "-o", "cat", "-n", "10", "-u", name])
       throw SetupError("\(name) did not start. \(logHint)")
     }
     LocalHost.report("\(wasActive ? "Restarted" : "Started") \(name). It also starts at boot.")
     return true
   }
 
-  func query(_ verb: String) throws -> Bool {
-    try LocalHost.run(["systemctl", verb, "--quiet", name])
+  func query(_ verb: String) async throws -> Bool {
+    try await LocalHost.run("systemctl", [verb, "--quiet", name])
   }
 
-  static func systemctl(_ words: String...) throws {
-    guard try LocalHost.run(["systemctl"] + words) else {
+  static func systemctl(_ words: String...) async throws {
+    guard try await LocalHost.run("systemctl", words) else {
       throw SetupError("'systemctl \(words.joined(separator: " "))' failed; see its message above")
     }
   }
