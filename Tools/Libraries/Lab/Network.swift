@@ -209,6 +209,12 @@ public final class Network: Sendable {
       guard Sockets.enterNetwork(descriptor) else {
         throw LabError("namespace \(namespace): \(String(cString: strerror(errno)))")
       }
+      // Waking the caller can start a thread of a pool, which inherits this thread's namespace.
+      defer {
+        let original = open("/proc/self/ns/net", O_RDONLY | O_CLOEXEC)
+        _ = Sockets.enterNetwork(original)
+        Glibc.close(original)
+      }
       return try body()
     }
   }
