@@ -302,7 +302,9 @@ let package = Package(
         logging,
         nioCore, nioPosix,
       ]),
-    library(.tools, "Lab", ["AdminAPI", "HTTPClient", "RPC", "Support", nioCore, nioPosix, yams]),
+    library(
+      .tools, "Lab",
+      ["AdminAPI", "HTTPClient", "RPC", "Support", nioCore, nioPosix, subprocess, yams]),
     library(
       .tools, "ImportBenchmark",
       ["ClusterWire", "Lab", "NFSv4", "ONCRPC", "Terminal", "XDR", nioCore]),

@@ -27,33 +27,18 @@ public final class Capture: Sendable {
   ) async throws -> Capture {
     let path = node.network.directory + "/\(name).pcapng"
     let logPath = path + ".log"
-    let started = Eventual<Bool>()
-    let log = open(logPath, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
-    guard log >= 0 else { throw LabError("\(logPath) cannot be written") }
-    let messages = try PipeReader { chunk in
-      _ = chunk.withUnsafeBytes { write(log, $0.baseAddress, $0.count) }
-      // dumpcap prints its file name once the interface is open and the filter is set.
-      if String(decoding: chunk, as: UTF8.self).contains("File:") { started.resolve(true) }
-    }
-    Task.detached {
-      _ = await messages.everything.value(within: .seconds(1_000_000))
-      Glibc.close(log)
-      started.resolve(false)
-    }
+    unlink(logPath)
     var arguments = [
       "dumpcap", "-q", "-i", interface, "-w", path, "-B", "64", "-a",
       "filesize:\(limitMiB * 1024)",
     ]
     if let filter { arguments += ["-f", "(\(filter)) or udp port \(markerPort)"] }
-    var command = Command(arguments, in: try node.requireNamespace())
-    command.error = .descriptor(messages.writeEnd)
-    let process: ChildProcess
-    do {
-      defer { messages.closeWriteEnd() }
-      process = try ChildProcess(command)
-    }
-    guard await started.value(within: .seconds(20)) == true else {
-      process.send(SIGKILL, toGroup: true)
+    let command = Command(arguments, in: try node.requireNamespace())
+    let process = try await ChildProcess(command, log: logPath)
+    // dumpcap prints its file name once the interface is open and the filter is set.
+    func isCapturing() -> Bool { Log.tail(of: logPath).contains("File:") }
+    try? await eventually("dumpcap starts") { isCapturing() || !process.isRunning }
+    guard isCapturing() else {
       throw LabError("dumpcap did not start capturing", logTail: Log.tail(of: logPath))
     }
     return Capture(path: path, logPath: logPath, process: process, node: node)

@@ -1,6 +1,5 @@
-import Foundation
 import Glibc
-import Synchronization
+import Subprocess
 
 /// A child process and its process group. The whole group is killed when this object is released or
 /// this program exits.
@@ -9,6 +8,13 @@ public final class ChildProcess: Sendable {
   public enum Exit: Sendable, Equatable, CustomStringConvertible {
     case code(Int32)
     case signal(Int32)
+
+    fileprivate init(_ status: TerminationStatus) {
+      switch status {
+      case .exited(let code): self = .code(code)
+      case .signaled(let signal): self = .signal(signal)
+      }
+    }
 
     public var description: String {
       switch self {
@@ -21,42 +27,43 @@ public final class ChildProcess: Sendable {
   /// The process ID, which is also the process group ID and session ID.
   public let pid: pid_t
 
-  private let ended = Eventual<Exit>()
-  /// Whether the process has been reaped, after which its ID may be reused.
-  private let reaped = Mutex(false)
+  private let ended: Eventual<Exit>
 
-  init(_ command: Command) throws {
-    pid = try command.spawn()
-    Reaper.shared.watch(.process, "\(pid)")
-    Thread.detachNewThread { [pid, ended, reference = WeakReference(self)] in
-      var details = siginfo_t()
-      while waitid(P_PID, id_t(pid), &details, WEXITED | WNOWAIT) != 0 && errno == EINTR {}
-      // The ID cannot be reused before waitpid, so it is safe to kill the rest of the group.
-      Glibc.kill(-pid, SIGKILL)
-      let exit: Exit
-      if let owner = reference.object {
-        exit = owner.reaped.withLock { reaped in
-          reaped = true
-          return ChildProcess.wait(pid)
+  /// Starts a program.
+  /// - Parameters:
+  ///   - log: the file to which its standard output and standard error are appended. It is created
+  ///     world-readable if it does not exist.
+  ///   - input: its standard input, which the caller closes; by default /dev/null.
+  /// - Throws: ``LabError`` if it cannot be started.
+  init(_ command: Command, log path: String, input: Int32? = nil) async throws {
+    let log = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
+    guard log >= 0 else { throw LabError("\(path) cannot be written") }
+    let null = open("/dev/null", O_RDWR | O_CLOEXEC)
+    defer { for descriptor in [log, null] { close(descriptor) } }
+    let ended = Eventual<Exit>()
+    self.ended = ended
+    pid = try await withCheckedThrowingContinuation {
+      (start: CheckedContinuation<pid_t, any Error>) in
+      Task.detached {
+        var hasStarted = false
+        do {
+          let result = try await command.run(
+            input: .fileDescriptor(
+              .init(rawValue: input ?? null), closeAfterSpawningProcess: false),
+            output: .fileDescriptor(.init(rawValue: log), closeAfterSpawningProcess: false)
+          ) {
+            hasStarted = true
+            start.resume(returning: $0)
+          }
+          ended.resolve(Exit(result.terminationStatus))
+        } catch {
+          if hasStarted { ended.resolve(.signal(SIGKILL)) } else { start.resume(throwing: error) }
         }
-      } else {
-        exit = ChildProcess.wait(pid)
       }
-      Reaper.shared.forget(.process, "\(pid)")
-      ended.resolve(exit)
     }
   }
 
-  deinit {
-    if ended.current == nil { Glibc.kill(-pid, SIGKILL) }
-  }
-
-  private static func wait(_ pid: pid_t) -> Exit {
-    var status: Int32 = 0
-    while waitpid(pid, &status, 0) < 0 && errno == EINTR {}
-    let signal = status & 0x7f
-    return signal == 0 ? .code((status >> 8) & 0xff) : .signal(signal)
-  }
+  deinit { send(SIGKILL, toGroup: true) }
 
   /// Whether the process is still running.
   public var isRunning: Bool { ended.current == nil }
@@ -66,9 +73,7 @@ public final class ChildProcess: Sendable {
 
   /// Sends a signal to the process or its group. Does nothing if the process has exited.
   public func send(_ signal: Int32, toGroup: Bool = false) {
-    reaped.withLock { reaped in
-      if !reaped { Glibc.kill(toGroup ? -pid : pid, signal) }
-    }
+    if isRunning { Glibc.kill(toGroup ? -pid : pid, signal) }
   }
 
   /// Sends SIGTERM, then SIGKILL to the group if the process has not exited within `grace`.
@@ -95,27 +100,23 @@ public final class ChildProcess: Sendable {
     var command = Command(arguments, in: namespace)
     // As in a guest, keep sort order and messages independent of the caller's locale.
     command.environment = ["LC_ALL": "C.UTF-8"]
-    let output = try PipeReader()
-    let error = try PipeReader()
-    command.output = .descriptor(output.writeEnd)
-    command.error = .descriptor(error.writeEnd)
-    let process: ChildProcess
-    do {
-      process = try ChildProcess(command)
-    } catch let failure {
-      output.closeWriteEnd()
-      error.closeWriteEnd()
-      throw failure
+    let finished = Eventual<Result<Output, any Error>>()
+    // The task is unstructured, because a killed program may stay blocked in the kernel.
+    let task = Task.detached { [command] in
+      do {
+        let result = try await command.run(input: .none, output: .bytes(limit: .max))
+        let exit = Exit(result.terminationStatus)
+        finished.resolve(
+          .success(Output(exit: exit, output: result.standardOutput, error: result.standardError)))
+      } catch {
+        finished.resolve(.failure(error))
+      }
     }
-    output.closeWriteEnd()
-    error.closeWriteEnd()
-    guard let exit = await process.exit(within: limit) else {
-      process.send(SIGKILL, toGroup: true)
+    guard let result = await finished.value(within: limit) else {
+      task.cancel()
       throw LabError("\(arguments.joined(separator: " ")): still running after \(limit)")
     }
-    return Output(
-      exit: exit, output: await output.everything.value(within: .seconds(5)) ?? [],
-      error: await error.everything.value(within: .seconds(5)) ?? [])
+    return try result.get()
   }
 
   /// Runs a program that has to succeed.
@@ -133,45 +134,4 @@ public final class ChildProcess: Sendable {
     }
     return String(decoding: result.output, as: UTF8.self)
   }
-}
-
-/// A weak reference, so that the thread that waits for a process does not keep its object alive.
-private final class WeakReference: Sendable {
-  private let storage: Mutex<Box>
-
-  private struct Box: @unchecked Sendable {
-    // Guarded by the mutex; ChildProcess itself is Sendable.
-    weak var object: ChildProcess?
-  }
-
-  init(_ object: ChildProcess) { storage = Mutex(Box(object: object)) }
-
-  var object: ChildProcess? { storage.withLock { $0.object } }
-}
-
-/// Reads a child's output until end of file, on a dedicated thread.
-final class PipeReader: Sendable {
-  let everything = Eventual<[UInt8]>()
-  let writeEnd: Int32
-
-  /// - Parameter chunk: called on the reading thread with each piece of output. If it is set, the
-  ///   output is not collected.
-  init(chunk: (@Sendable ([UInt8]) -> Void)? = nil) throws {
-    let (readEnd, writeEnd) = try Sockets.pair()
-    self.writeEnd = writeEnd
-    Thread.detachNewThread { [everything] in
-      var all: [UInt8] = []
-      var buffer = [UInt8](repeating: 0, count: 65536)
-      while true {
-        let count = read(readEnd, &buffer, buffer.count)
-        if count < 0 && errno == EINTR { continue }
-        guard count > 0 else { break }
-        if let chunk { chunk(Array(buffer[..<count])) } else { all += buffer[..<count] }
-      }
-      Glibc.close(readEnd)
-      everything.resolve(all)
-    }
-  }
-
-  func closeWriteEnd() { Glibc.close(writeEnd) }
 }

@@ -4,7 +4,6 @@ import Glibc
 import HTTPClient
 import NIOCore
 import NIOPosix
-import Synchronization
 
 /// A server process on a ``Node`` that prints a ready line on standard output.
 public final class Daemon: Sendable {
@@ -106,45 +105,29 @@ public final class Daemon: Sendable {
     within limit: Duration = .seconds(30)
   ) async throws -> Daemon {
     let logPath = node.network.directory + "/\(name).log"
-    let log = open(logPath, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
-    guard log >= 0 else { throw LabError("\(logPath) cannot be written") }
-    let ready = Eventual<Ready?>()
-    let scanner = ReadyScanner()
-    let output = try PipeReader { chunk in
-      _ = chunk.withUnsafeBytes { write(log, $0.baseAddress, $0.count) }
-      if let found = scanner.scan(chunk) { ready.resolve(found) }
-    }
-    Task.detached {
-      _ = await output.everything.value(within: .seconds(1_000_000))
-      Glibc.close(log)
-      ready.resolve(nil)
-    }
+    // The log may have the ready line of an earlier run.
+    let start = (try? FileHandle(forReadingAtPath: logPath)?.seekToEnd()) ?? 0
     var command = Command(arguments, in: node.namespace)
-    command.output = .descriptor(output.writeEnd)
-    command.error = .file(logPath)
     // On a crash, log a backtrace that is short enough to fit in an error message.
     command.environment = [
       "SWIFT_BACKTRACE":
         "enable=yes,threads=crashed,registers=none,images=none,color=no,limit=24,interactive=no"
     ]
-    let process: ChildProcess
-    do {
-      defer { output.closeWriteEnd() }
-      process = try ChildProcess(command)
-    }
+    let process = try await ChildProcess(command, log: logPath)
     node.network.adopt(process)
-    switch await ready.value(within: limit) {
-    case .some(.some(let line)):
-      return Daemon(name: name, node: node, ready: line, logPath: logPath, process: process)
-    case .some(.none):
-      let exit = await process.exit(within: .seconds(1))
-      throw LabError(
-        "\(name) ended before it was ready: \(exit.map { "\($0)" } ?? "output closed")",
-        logTail: Log.tail(of: logPath))
-    case .none:
-      process.send(SIGKILL, toGroup: true)
-      throw LabError("\(name) was not ready within \(limit)", logTail: Log.tail(of: logPath))
+    let deadline = ContinuousClock.now + limit
+    while ContinuousClock.now < deadline, !Task.isCancelled {
+      let exit = await process.exit(within: .milliseconds(5))
+      let lines = Log.lines(of: logPath, from: start)
+      if let ready = lines.lazy.compactMap({ Ready(line: $0) }).first {
+        return Daemon(name: name, node: node, ready: ready, logPath: logPath, process: process)
+      }
+      if let exit {
+        throw LabError("\(name) ended before it was ready: \(exit)", logTail: Log.tail(of: logPath))
+      }
     }
+    process.send(SIGKILL, toGroup: true)
+    throw LabError("\(name) was not ready within \(limit)", logTail: Log.tail(of: logPath))
   }
 
   private init(
@@ -286,24 +269,6 @@ public final class Daemon: Sendable {
       throw LabError(
         "\(name): /v1/status: \(error)", logTail: String(decoding: body.prefix(4000), as: UTF8.self)
       )
-    }
-  }
-}
-
-/// Finds the ready line in a stream of bytes.
-private final class ReadyScanner: Sendable {
-  private let pending = Mutex<[UInt8]>([])
-
-  func scan(_ chunk: [UInt8]) -> Daemon.Ready? {
-    pending.withLock { pending in
-      pending += chunk
-      while let end = pending.firstIndex(of: UInt8(ascii: "\n")) {
-        let line = String(decoding: pending[..<end], as: UTF8.self)
-        pending.removeSubrange(...end)
-        if let ready = Daemon.Ready(line: line) { return ready }
-      }
-      if pending.count > 65536 { pending.removeAll() }
-      return nil
     }
   }
 }

@@ -76,7 +76,7 @@ public final class EtcdCluster: Sendable {
       """
     let names = members.map { "IP:" + $0.address }.joined(separator: ",")
     try await ChildProcess.check(["sh", "-ec", script, directory, names])
-    for member in members.indices { try restart(member) }
+    for member in members.indices { try await launch(member) }
     try await waitUntilHealthy()
     return self
   }
@@ -87,8 +87,8 @@ public final class EtcdCluster: Sendable {
       + "cert_file: \(certFile), key_file: \(keyFile), lease_seconds: \(leaseSeconds)}\n"
   }
 
-  /// Starts a member that was killed, with its data. It does not wait for the member.
-  public func restart(_ member: Int) throws {
+  /// Starts a member, without waiting for it to be healthy.
+  private func launch(_ member: Int) async throws {
     let own = members[member]
     let all = members.enumerated().map { "m\($0.offset)=\($0.element.peerURL)" }
     let words: [String] = [
@@ -99,9 +99,8 @@ public final class EtcdCluster: Sendable {
       "--trusted-ca-file=\(caFile)", "--cert-file=\(directory)/server.pem",
       "--key-file=\(directory)/server.key", "--auto-compaction-retention=10m",
     ]
-    var command = Command(words + arguments, in: own.node?.namespace)
-    command.error = .file(log(of: member))
-    let process = try ChildProcess(command)
+    let command = Command(words + arguments, in: own.node?.namespace)
+    let process = try await ChildProcess(command, log: log(of: member))
     processes.withLock { $0[member] = process }
   }
 

@@ -143,14 +143,13 @@ public final class Guest: Sendable {
     case .busybox: words += ["rootflags=\(directory)/root", "rw", "init=/init"]
     case .whole: words += ["rootflags=/", "ro", "init=\(directory)/root/init"]
     }
-    var command = Command(words, in: namespace)
-    command.output = .file(consolePath)
-    command.error = .file(consolePath)
-    command.inherited = [3: theirs]
+    // Only standard streams can be passed on, so a shell moves the serial line to descriptor 3.
+    var command = Command(
+      ["sh", "-c", #"exec "$@" 3<&0 </dev/null"#, "sh"] + words, in: namespace)
     command.environment = ["HOME": directory]
     defer { Glibc.close(theirs) }
     do {
-      process = try ChildProcess(command)
+      process = try await ChildProcess(command, log: consolePath, input: theirs)
     } catch {
       Glibc.close(ours)
       throw error

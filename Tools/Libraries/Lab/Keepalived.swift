@@ -32,12 +32,10 @@ public final class Keepalived: Sendable {
     ]
     try await node.run(keepalived + ["--config-test"])
     let poller = ["bash", examples + "/p2pnfs-readyz", admin, base + ".state"]
-    let processes = try [keepalived, poller].map { arguments in
-      var command = Command(arguments, in: node.namespace)
-      command.output = .file(base + ".log")
-      command.error = .file(base + ".log")
-      return try ChildProcess(command)
-    }
+    let processes = [
+      try await ChildProcess(Command(keepalived, in: node.namespace), log: base + ".log"),
+      try await ChildProcess(Command(poller, in: node.namespace), log: base + ".log"),
+    ]
     return Keepalived(node, serviceAddress, logPath: base + ".log", processes)
   }
 

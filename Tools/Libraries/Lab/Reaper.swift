@@ -1,6 +1,5 @@
-import Foundation
 import Glibc
-import Synchronization
+import Subprocess
 
 /// Removes the processes, network namespaces and directories that this program leaves behind,
 /// however it exits.
@@ -24,13 +23,13 @@ final class Reaper: Sendable {
       pipe = -1
       return
     }
-    var plan = Command(["sh", "-c", Reaper.script])
-    plan.input = .descriptor(theirs)
-    plan.output = .null
-    plan.error = .null
-    let pid = try? plan.spawn()
-    Glibc.close(theirs)
-    pipe = pid == nil ? -1 : ours
+    pipe = ours
+    Task.detached {
+      _ = try? await Subprocess.run(
+        Command(["sh", "-c", Reaper.script]).configuration(),
+        input: .fileDescriptor(.init(rawValue: theirs), closeAfterSpawningProcess: true),
+        output: .discarded)
+    }
   }
 
   /// Registers a resource for removal when this program exits.
