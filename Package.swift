@@ -418,6 +418,7 @@ let package = Package(
       .tools, "SimulationTests",
       ["LoadGenerator", "Placement", "Settings", "Simulation", "Support"],
       exclude: ["Scenarios"]),
+    tests(.system, "SmokeTests", ["Lab", "LoadGenerator", logging, nioCore, nioPosix]),
     tests(
       .system, "StockClientTests",
       ["Lab", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
