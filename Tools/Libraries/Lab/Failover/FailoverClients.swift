@@ -45,17 +45,7 @@ struct FailoverClients: Sendable {
     return pages
   }
 
-  /// Boots one client on each node.
-  init(on nodes: [Node], at addresses: [String]) async throws {
-    @Sendable func boot(_ index: Int) async throws -> Guest {
-      try await Guest.boot(
-        "client\(index + 1)", on: nodes[index], address: addresses[index], userland: .whole)
-    }
-    async let first = boot(0)
-    async let second = boot(1)
-    async let third = boot(2)
-    guests = try await [first, second, third]
-  }
+  init(guests: [Guest]) { self.guests = guests }
 
   /// Mounts the exports and starts the applications.
   /// - Returns: the number of workers.
@@ -67,7 +57,11 @@ struct FailoverClients: Sendable {
       program = try guest.put(copyOf: try Daemon.program("p2pnfs-exercise"), as: "exercise")
       try await guest.mount(server, path: "/export")
     }
-    for guest in guests.prefix(2) { try await Self.mountFromPeer(guest, server: server) }
+    for guest in guests.prefix(2) {
+      // The client's name cache would hide a peer that does not respond.
+      try await guest.mountFromPeer(
+        server, path: "/env", at: "/mnt/env", options: "vers=4.2,lookupcache=none")
+    }
     func reader(_ mount: String) -> String {
       "reader" + Self.published.map { ":/mnt/\(mount)/data/\($0)" }.joined()
     }
@@ -93,20 +87,6 @@ struct FailoverClients: Sendable {
     jobs.append(try launch(guests[0], readers))
     jobs.append(try launch(guests[0], ["starter:/mnt/env/bin/program"]))
     return writers.count + readers.count + 2
-  }
-
-  /// Mounts /env until the MDS refers the client to its peer, which first needs its lease.
-  private static func mountFromPeer(_ guest: Guest, server: String) async throws {
-    try await eventually("\(guest.name) is referred to its peer", within: .seconds(60)) {
-      // The client's name cache would hide a peer that does not respond.
-      try await guest.mount(
-        server, path: "/env", at: "/mnt/env", options: "vers=4.2,lookupcache=none")
-      let line = try await guest.check("grep ' /mnt/env ' /proc/mounts")
-      let words = line.split { $0 == "," || $0 == " " }
-      if words.contains("addr=\(guest.node.address)") { return true }
-      try await guest.unmount("/mnt/env")
-      return false
-    }
   }
 
   /// - Throws: ``LabError`` if an application has exited.

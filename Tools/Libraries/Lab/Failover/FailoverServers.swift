@@ -1,3 +1,4 @@
+import AdminAPI
 import Foundation
 import Glibc
 
@@ -9,59 +10,27 @@ final class FailoverServers {
     var pid: pid_t
   }
 
-  private struct Status: Decodable {
-    struct Failover: Decodable {
-      var leader: String?
-      var standbys: [String]
-    }
-    struct Peer: Decodable { var state: String }
-
-    var failover: Failover?
-    var peers: [Peer]?
-  }
-
-  private static let adminPort: UInt16 = 9701
-
-  let nodes: [Node]
-  private(set) var daemons: [Daemon] = []
+  let candidates: [Cluster.Server<MDSConfiguration>]
   private var keepalived: [Keepalived] = []
-  private let configuration: String
   private let recorder: HistoryRecorder
   private var frozen: Leader?
 
-  /// - Parameter configuration: the settings other than `state_dir`, `locality` and `admin`.
+  var nodes: [Node] { candidates.map(\.node) }
+  private var daemons: [Daemon] { candidates.compactMap { try? $0.daemon } }
+
+  /// Starts the servers.
   init(
-    on nodes: [Node], serviceAddress: String, configuration: String, recorder: HistoryRecorder
+    _ candidates: [Cluster.Server<MDSConfiguration>], serviceAddress: String,
+    recorder: HistoryRecorder
   ) async throws {
-    self.nodes = nodes
-    self.configuration = configuration
+    self.candidates = candidates
     self.recorder = recorder
-    for node in nodes {
+    for mds in candidates {
       let router = try await Keepalived.start(
-        on: node, serviceAddress: serviceAddress, admin: "127.0.0.1:\(Self.adminPort)")
-      let daemon = try await start(on: node)
+        on: mds.node, serviceAddress: serviceAddress, admin: mds.configuration.admin.listen)
       keepalived.append(router)
-      daemons.append(daemon)
+      try await mds.start()
     }
-  }
-
-  private func start(on node: Node) async throws -> Daemon {
-    let state = "\(node.network.directory)/state-\(node.name)"
-    try FileManager.default.createDirectory(atPath: state, withIntermediateDirectories: true)
-    return try await Daemon.start(
-      node.name, on: node,
-      configuration: """
-        \(configuration)
-        state_dir: \(state)
-        locality: {node: \(node.name)}
-        admin: {listen: "127.0.0.1:\(Self.adminPort)"}
-        """)
-  }
-
-  /// Starts a daemon that was killed with its supervisor.
-  func restart(_ host: Int) async throws {
-    let daemon = try await start(on: nodes[host])
-    daemons[host] = daemon
   }
 
   /// Stops the leader, which counts as leading for as long as its process exists.
@@ -94,7 +63,7 @@ final class FailoverServers {
   /// Whether the leader has the service address, a standby and all its peers.
   func isComplete(under leader: Leader, peerCount: Int) async throws -> Bool {
     guard let own = await status(of: leader.host), own.failover?.standbys.isEmpty == false,
-      (own.peers ?? []).filter({ $0.state == "registered" }).count == peerCount,
+      own.registeredAddresses.count == peerCount,
       await status(of: 1 - leader.host)?.failover?.leader == nodes[leader.host].name,
       try await keepalived[leader.host].hasAddress()
     else { return false }
@@ -109,9 +78,9 @@ final class FailoverServers {
     }
   }
 
-  private func status(of host: Int) async -> Status? {
+  private func status(of host: Int) async -> StatusDocument? {
     guard let body = await get("/v1/status", from: host) else { return nil }
-    return try? JSONDecoder().decode(Status.self, from: Data(body))
+    return try? StatusDocument(json: body)
   }
 
   /// Returns the body of a successful response. Unlike `Daemon.get`, it fails without delay.

@@ -26,7 +26,7 @@ public final class FailoverSite {
   private let recorder: HistoryRecorder
   private let servers: FailoverServers
   private var clients: FailoverClients
-  private var peers: [Daemon] = []
+  private let cluster: Cluster
 
   /// Starts all machines, and returns when the applications are running.
   /// - Parameters:
@@ -39,39 +39,35 @@ public final class FailoverSite {
     self.etcdLeaseSeconds = etcdLeaseSeconds
     let root = network.directory + "/export"
     try FailoverClients.makeFiles(in: root)
-    // The MDS grants no layouts for a file that has just changed.
-    let settled = ContinuousClock.now + .seconds(3)
-    let hosts = try await Self.nodes("mds", 2, on: network)
+    let settled = ContinuousClock.now + Cluster.settlingTime
+    let hosts = try await network.nodes("mds", 2)
     let service = try network.reserveAddress()
-    let nodes = try await Self.nodes("node", FailoverClients.count, on: network)
-    let addresses = try nodes.map { _ in try network.reserveAddress() }
-    async let booted = FailoverClients(on: nodes, at: addresses)
-    etcdNodes = try await Self.nodes("etcd", 3, on: network)
+    let nodes = try await network.nodes("node", FailoverClients.count)
+    let cluster = try Cluster(mdsNode: hosts[0], nodes: nodes)
+    self.cluster = cluster
+    async let guests = cluster.bootGuests(userland: .whole)
+    etcdNodes = try await network.nodes("etcd", 3)
     etcd = try await EtcdCluster.start(on: etcdNodes)
     let failover = etcd.failoverSection(leaseSeconds: etcdLeaseSeconds)
-    let key = try network.makeKey()
-    let localities = zip(nodes, addresses).flatMap { node, address in
-      [node.address, address].map { "{cidr: \($0)/32, zone: one, node: \(node.name)}" }
+    let candidates = hosts.map { host in
+      let mds = cluster.makeMDS(host.name, on: host)
+      var configuration = mds.configuration
+      (configuration.listen, configuration.gossip.listen) = ("0.0.0.0:2049", "0.0.0.0:7946")
+      (configuration.advertise, configuration.leaseSeconds) = (service, leaseSeconds)
+      configuration.locality.node = host.name
+      configuration.exports = [
+        Export(path: root, isWritable: true, squash: .none),
+        Export(path: root, pseudo: "/env", squash: .none, servesMetadata: true),
+      ]
+      configuration.merge(failover)
+      mds.configuration = configuration
+      return mds
     }
-    let export = "path: \(root), clients: [0.0.0.0/0], squash: none"
-    let configuration = """
-      role: mds
-      advertise: \(service)
-      exports:
-        - {\(export), pseudo: /export, access: rw}
-        - {\(export), pseudo: /env, serve: {metadata: true}}
-      lease_seconds: \(leaseSeconds)
-      localities: [\(localities.joined(separator: ", "))]
-      gossip: {key_file: \(key)}
-      \(failover)
-      """
     recorder = try await HistoryRecorder(on: nodes[2])
-    servers = try await FailoverServers(
-      on: hosts, serviceAddress: service, configuration: configuration, recorder: recorder)
-    clients = try await booted
-    for node in nodes.prefix(Self.peerCount) {
-      let peer = try await Self.startPeer(on: node, of: hosts, key: key)
-      peers.append(peer)
+    servers = try await FailoverServers(candidates, serviceAddress: service, recorder: recorder)
+    clients = FailoverClients(guests: try await guests)
+    for peer in cluster.peers.prefix(Self.peerCount) {
+      try await peer.start { $0.mds = hosts.map { $0.address + ":2049" } }
     }
     try await settle()
     try await Task.sleep(until: settled)
@@ -86,29 +82,6 @@ public final class FailoverSite {
     try? recorder.save(to: directory + "/history.txt")
     recorder.stop()
     etcd.stop()
-  }
-
-  private static func nodes(_ name: String, _ count: Int, on network: Network) async throws
-    -> [Node]
-  {
-    var nodes: [Node] = []
-    for number in 1...count { nodes.append(try await network.node("\(name)\(number)")) }
-    return nodes
-  }
-
-  private static func startPeer(on node: Node, of hosts: [Node], key: String) async throws -> Daemon
-  {
-    let cache = "\(node.network.directory)/cache-\(node.name)"
-    try FileManager.default.createDirectory(atPath: cache, withIntermediateDirectories: true)
-    return try await Daemon.start(
-      "peer-\(node.name)", on: node,
-      configuration: """
-        role: peer
-        mds: ["\(hosts[0].address):2049", "\(hosts[1].address):2049"]
-        listen: \(node.address):2049
-        cache: {path: \(cache), bytes: 1GiB, memory_bytes: 64MiB, free_space_floor: 64MiB}
-        gossip: {listen: "\(node.address):7946", key_file: \(key)}
-        """)
   }
 
   /// The operations so far.
@@ -149,7 +122,7 @@ public final class FailoverSite {
     for member in members { try await member.cut() }
     switch fault {
     case .handover: try await host.run([try Daemon.program("p2pnfs"), "failover"])
-    case .kill: await servers.daemons[old.host].kill()
+    case .kill: await servers.candidates[old.host].kill()
     case .cut: try await host.cut()
     case .freeze: servers.freeze(old)
     case .etcdPartition: try await isolate(host, from: etcdNodes.map(\.address))
@@ -202,14 +175,14 @@ public final class FailoverSite {
     guard await servers.isInGrace(second) else {
       throw LabError("the grace period ended without a lock holder", logTail: servers.logTails)
     }
-    await servers.daemons[second.host].kill()
+    await servers.candidates[second.host].kill()
     return second
   }
 
   private func repair(_ fault: FailoverFault, on host: Int, members: [Node]) async throws {
     switch fault {
     case .handover, .freeze: break
-    case .kill, .secondFailure: try await servers.restart(host)
+    case .kill, .secondFailure: try await servers.candidates[host].start()
     case .cut: try await servers.nodes[host].restore()
     case .etcdPartition, .clientPartition: try await servers.nodes[host].setFirewall()
     case .etcdMember, .etcdQuorum:
