@@ -421,7 +421,7 @@ let package = Package(
     tests(.system, "SmokeTests", ["Lab", "LoadGenerator", logging, nioCore, nioPosix]),
     tests(
       .system, "StockClientTests",
-      ["Lab", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
+      ["AdminAPI", "Lab", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
     tests(.base, "SupportTests", ["Placement", "Support"]),
     tests(.cluster, "SwarmTests", ["Contents", "Membership", "Placement", "Support", "Swarm"]),
     tests(.base, "TelemetryTests", ["Telemetry", logging]),

@@ -7,23 +7,16 @@ extension WaitingClients {
   /// because the MDS takes 15 seconds to give up on a client.
   @Suite(
     "Client problems", .timeLimit(.minutes(5)),
-    .cluster(fileCount: 10, byteCount: 1 << 20, nodeCount: 2))
+    SharedCluster(
+      fileCount: 10, byteCount: 1 << 20,
+      prepare: { $0.mds.configuration.localities["10.77.0.0/16"] = nil }))
   struct ClientProblemTests {
-    private struct Status: Decodable {
-      struct Problem: Decodable {
-        var kind: String
-        var subject: String
-      }
-
-      var problems: [Problem]?
+    private func subjects(_ kind: String, _ cluster: StockCluster) async throws -> [String] {
+      try await cluster.mds.status().problems.filter { $0.kind == kind }.map(\.subject)
     }
 
-    private func subjects(_ kind: String, _ cluster: Cluster) async throws -> [String] {
-      try await (cluster.mds.status(as: Status.self).problems ?? [])
-        .filter { $0.kind == kind }.map(\.subject)
-    }
-
-    private func wait(for kind: String, toList expected: [String], _ cluster: Cluster) async throws
+    private func wait(for kind: String, toList expected: [String], _ cluster: StockCluster)
+      async throws
     {
       try await eventually("\(kind) lists \(expected)", within: .seconds(90)) {
         if try await subjects(kind, cluster) == expected { return true }
@@ -34,12 +27,12 @@ extension WaitingClients {
 
     /// Boots a client that no entry of `localities` covers, and mounts the export.
     private func stranger(
-      _ name: String, hostName: String, hasLayoutModule: Bool = true, _ cluster: Cluster
+      _ name: String, hostName: String, hasLayoutModule: Bool = true, _ cluster: StockCluster
     ) async throws -> Guest {
       let guest = try await Guest.boot(name, on: cluster.nodes[1], memoryMiB: 96)
       try await guest.check("hostname \(hostName)")
       if !hasLayoutModule { try await guest.check("rmmod nfs_layout_nfsv41_files") }
-      try await guest.mount(cluster.mdsNode.address, path: Cluster.pseudoPath)
+      try await guest.mount(cluster.mds.node.address, path: "/export")
       return guest
     }
 
@@ -51,22 +44,16 @@ extension WaitingClients {
         try content.write(to: URL(fileURLWithPath: cluster.exportPath + "/" + name))
       }
       let checksum = try await cluster.expected("md5sum < a", in: ".")
-      func read(_ name: String) -> String { "md5sum < \(Cluster.mountPoint)/\(name)" }
-      func command(_ words: String...) async throws -> String {
-        try await cluster.mdsNode.run([try Daemon.program("p2pnfs")] + words)
-      }
+      func read(_ name: String) -> String { "md5sum < \(mountPoint)/\(name)" }
       // The only peer is remote for `blocked`, and local for `idle`.
       let peer = try await cluster.peer(0)
       let (idle, blocked) = (try await cluster.client(0), try await cluster.client(1))
-      try await cluster.nodes[0].run([
-        "nft",
-        "add table ip wall; add chain ip wall input { type filter hook input priority 0; }; "
-          + "add rule ip wall input ip saddr \(blocked.address) drop",
-      ])
+      try await cluster.nodes[0].setFirewall(input: ["ip saddr \(blocked.address) drop"])
       try await eventually("the files are old enough for peers") {
-        try await !command("why", "/export/c", "--client", blocked.address).contains("from mds")
+        try await !cluster.mds.command("why", "/export/c", "--client", blocked.address).contains(
+          "from mds")
       }
-      try await idle.check("for name in a b c; do : < \(Cluster.mountPoint)/$name; done")
+      try await idle.check("for name in a b c; do : < \(mountPoint)/$name; done")
       let stalled = try blocked.start(read("a"))
 
       // A client without the module. It then loses power and comes back at a new address.
@@ -74,32 +61,32 @@ extension WaitingClients {
       #expect(try await subjects("client_without_layouts", cluster).isEmpty)
       #expect(try await first.check(read("a")) == checksum)
       #expect(try await subjects("client_without_layouts", cluster) == [first.address])
-      #expect(try await command("clients").contains("asks for no layouts"))
+      #expect(try await cluster.mds.command("clients").contains("asks for no layouts"))
       await first.powerOff()
       let rebooted = try await stranger("rebooted", hostName: "twin", cluster)
       #expect(try await rebooted.check(read("a")) == checksum)
       #expect(try await subjects("client_outside_localities", cluster) == [rebooted.address])
-      #expect(try await peer.status(as: NodeStatus.self).readBytes == 0)
+      #expect(try await peer.readBytes() == 0)
 
       try await wait(for: "client_cannot_reach_peer", toList: [blocked.address], cluster)
       #expect(try await blocked.check(read("b")) == checksum)
       #expect(
-        try await command("why", "/export/b", "--client", blocked.address).contains(
+        try await cluster.mds.command("why", "/export/b", "--client", blocked.address).contains(
           "did not arrive"))
-      try await cluster.nodes[0].run(["nft", "delete table ip wall"])
+      try await cluster.nodes[0].setFirewall()
 
       #expect(try await subjects("duplicate_client_name", cluster).isEmpty)
       let twin = try await stranger("twin", hostName: "twin", cluster)
       try await wait(for: "duplicate_client_name", toList: ["Linux NFSv4.2 twin"], cluster)
-      #expect(try await command("clients").contains("duplicate name"))
+      #expect(try await cluster.mds.command("clients").contains("duplicate name"))
       await twin.powerOff()
 
       // The stalled read retransmits its SYN, and its late arrival ends the restriction.
       #expect(try await stalled.output(within: .seconds(120)).output == checksum)
       try await wait(for: "client_cannot_reach_peer", toList: [], cluster)
-      let before = try await peer.status(as: NodeStatus.self).readBytes
+      let before = try await peer.readBytes()
       #expect(try await blocked.check(read("c")) == checksum)
-      #expect(try await peer.status(as: NodeStatus.self).readBytes == before + content.count)
+      #expect(try await peer.readBytes() == before + content.count)
       #expect(try await subjects("client_without_layouts", cluster) == [first.address])
     }
   }

@@ -10,20 +10,20 @@ extension StockClients {
   /// Tests a kernel client that keeps its delegations and shares an address with its peer.
   @Suite(
     "Descriptor limit", .serialized, .timeLimit(.minutes(10)),
-    .cluster(fileCount: fileCount, byteCount: 10_000_000, nodeCount: 1, sharesAddresses: true))
+    SharedCluster(
+      fileCount: fileCount, byteCount: 10_000_000, nodeCount: 1, sharesAddresses: true,
+      prepare: { $0.mds.prefix = ["prlimit", "--nofile=1024:1024"] }))
   struct DescriptorLimitTests {
     @Test("tar reads a tree with more files than the MDS has descriptors")
     func archive() async throws {
       let cluster = try SharedCluster.get()
-      try await cluster.mds.terminate()
-      try await cluster.startMdsAgain(prefix: ["prlimit", "--nofile=1024:1024"])
       let peer = try await cluster.peer(0)
       let guest = try await cluster.client(0)
       let command = "tar --sort=name --hard-dereference -cf - . 2>/dev/null | md5sum"
       #expect(
         try await cluster.seen(command, by: guest, within: .seconds(540))
           == cluster.expected(command))
-      #expect(try await peer.status(as: NodeStatus.self).readBytes >= cluster.tree.largeFileBytes)
+      #expect(try await peer.readBytes() >= cluster.tree.largeFileBytes)
     }
   }
 }

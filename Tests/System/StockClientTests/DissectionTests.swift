@@ -7,7 +7,7 @@ extension StockClients {
   /// Checks every packet against tshark, an independent implementation of the protocol.
   @Suite(
     "Dissection", .serialized, .timeLimit(.minutes(4)),
-    .cluster(
+    SharedCluster(
       fileCount: 150, byteCount: 12_000_000,
       files: [MadeFile(path: "private/secret", byteCount: 100_000, mode: 0o640)]))
   struct DissectionTests {
@@ -18,16 +18,16 @@ extension StockClients {
       let peers = cluster.nodes.map(\.address)
       let clients = guests.map { "host \($0)" }.joined(separator: " or ")
       let fromClients = try await Capture.start(
-        "clients", on: cluster.mdsNode, filter: "tcp and (\(clients))")
+        "clients", on: cluster.mds.node, filter: "tcp and (\(clients))")
       let fromPeers = try await Capture.start(
-        "peers", on: cluster.mdsNode,
+        "peers", on: cluster.mds.node,
         filter: "tcp port 2049 and (\(peers.map { "host \($0)" }.joined(separator: " or ")))")
       var atPeers: [Capture] = []
       for (index, node) in cluster.nodes.enumerated() {
         atPeers.append(
           try await Capture.start(
             "peer\(index)", on: node, interface: "br0",
-            filter: "tcp port 2049 and (\(clients)) and not host \(cluster.mdsNode.address)"))
+            filter: "tcp port 2049 and (\(clients)) and not host \(cluster.mds.node.address)"))
       }
 
       try await run(cluster)
@@ -52,18 +52,18 @@ extension StockClients {
       for operation in fore {
         #expect(metadata.operationCounts[Int(operation.rawValue)] ?? 0 > 0, "\(operation)")
       }
-      let callbacks = try await operations("nfs.cb.operation", fromClients, on: cluster.mdsNode)
+      let callbacks = try await operations("nfs.cb.operation", fromClients, on: cluster.mds.node)
       #expect(callbacks.contains(NfsCbOpnum4.OP_CB_LAYOUTRECALL.rawValue))
       for (index, capture) in atPeers.enumerated() {
         let data = try await capture.dissection()
         #expect(data.complaints.isEmpty, "at peer \(index + 1)")
         #expect(data.operationCounts[Int(NfsOpnum4.OP_READ.rawValue)] ?? 0 >= 2 * 150)
       }
-      try await checkPeers(fromPeers, on: cluster.mdsNode)
+      try await checkPeers(fromPeers, on: cluster.mds.node)
     }
 
     /// Runs a workload that produces every kind of packet.
-    private func run(_ cluster: Cluster) async throws {
+    private func run(_ cluster: StockCluster) async throws {
       try await cluster.peer(0)
       try await cluster.peer(1)
       let checksums = try await cluster.expected(Look.checksums)
@@ -80,28 +80,28 @@ extension StockClients {
         }
         // The file belongs to root, which the export squashes.
         for user in [Guest.User(uid: 1235, gid: 1235), Guest.User(uid: 0, gid: 0)] {
-          let refused = try await guest.run("cat \(Cluster.mountPoint)/private/secret", as: user)
+          let refused = try await guest.run("cat \(mountPoint)/private/secret", as: user)
           #expect(refused.status != 0)
           #expect(refused.error.contains("Permission denied"))
         }
-        let written = try await guest.run("touch \(Cluster.mountPoint)/new")
+        let written = try await guest.run("touch \(mountPoint)/new")
         #expect(written.error.contains("Read-only file system"))
-        _ = try await guest.check("df \(Cluster.mountPoint); df -i \(Cluster.mountPoint)")
+        _ = try await guest.check("df \(mountPoint); df -i \(mountPoint)")
       }
       // Stopping a peer recalls its layouts, and starting one causes new layouts.
       let holder = try cluster.guests[0].start(
-        "exec 3<\(Cluster.mountPoint)/tree/odd/noise; head -c 4096 <&3 >/dev/null; "
+        "exec 3<\(mountPoint)/tree/odd/noise; head -c 4096 <&3 >/dev/null; "
           + "touch /tmp/held; until [ -e /tmp/go ]; do sleep 0.05; done; md5sum <&3")
-      try await cluster.guests[0].check("until [ -e /tmp/held ]; do sleep 0.05; done")
-      try await cluster.stopPeer(0)
+      try await cluster.guests[0].wait(for: "/tmp/held")
+      try await cluster.peers[0].stop()
       try await cluster.guests[0].check("touch /tmp/go")
       #expect(try await holder.output().status == 0)
       try await cluster.peer(0)
       try await cluster.guests[0].dropCaches()
       #expect(
         try await cluster.seen(Look.checksums, by: cluster.guests[0]) == checksums)
-      for guest in cluster.guests { try await guest.unmount(Cluster.mountPoint) }
-      try await cluster.stopPeer(1)
+      for guest in cluster.guests { try await guest.unmount(mountPoint) }
+      try await cluster.peers[1].stop()
     }
 
     /// Checks that peers and the MDS negotiate TLS 1.3 and send no NFS operation in clear text.

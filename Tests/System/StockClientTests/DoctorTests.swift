@@ -4,14 +4,16 @@ import Testing
 extension WaitingClients {
   /// `p2pnfs doctor` on a client that has neither a configuration nor the key.
   @Suite(
-    "Doctor", .serialized, .timeLimit(.minutes(4)), .cluster(fileCount: 20, byteCount: 1_000_000))
+    "Doctor", .serialized, .timeLimit(.minutes(4)),
+    SharedCluster(fileCount: 20, byteCount: 1_000_000))
   struct DoctorTests {
     @Test("doctor reports a mount's pNFS state, an unreachable peer and a missing module")
     func client() async throws {
       let cluster = try SharedCluster.get()
-      try await cluster.warm(0)
+      try await cluster.peer(0)
       let guest = try await cluster.client(0)
-      let program = try guest.put(copyOf: try Daemon.program("p2pnfs"), as: "doctor")
+      _ = try await cluster.seen(Look.checksums, by: guest)
+      let program = try guest.install("p2pnfs")
       func doctor() async throws -> String { try await guest.run("\(program) doctor").output }
 
       let healthy = try await doctor()
@@ -27,8 +29,8 @@ extension WaitingClients {
 
       let other = cluster.guests[1]
       try await other.check("/bin/busybox rmmod nfs_layout_nfsv41_files")
-      try await other.mount(cluster.mdsNode.address, path: Cluster.pseudoPath)
-      let copy = try other.put(copyOf: try Daemon.program("p2pnfs"), as: "doctor")
+      try await other.mount(cluster.mds.node.address, path: "/export")
+      let copy = try other.install("p2pnfs")
       let plain = try await other.run("\(copy) doctor").output
       try await other.unmount()
       #expect(plain.contains("does not use pNFS, so all reads go"), "\(plain)")

@@ -7,30 +7,23 @@ extension WorkingClients {
   /// The options of exports(5) as a stock client sees them, at the MDS and through a peer.
   @Suite(
     "Export options", .serialized, .timeLimit(.minutes(4)),
-    .cluster(
-      fileCount: 5, byteCount: 100_000, access: "rw",
+    SharedCluster(
+      fileCount: 5, byteCount: 100_000, isWritable: true,
       files: [MadeFile(path: "large", byteCount: 500_000)]
         + (1...20).map { MadeFile(path: "groups/\($0)", byteCount: 50_000, mode: 0o640) },
-      servesPrivate: true, isolatesMounts: true))
+      prepare: {
+        $0.mds.configuration.exports[0].servesPrivate = true
+        $0.mds.prefix = ["unshare", "--mount"]
+      }))
   struct ExportOptionTests {
     /// False in a user namespace with a single user, where files cannot have other owners.
     private static let hasOtherUsers =
       (try? String(contentsOfFile: "/proc/self/uid_map", encoding: .utf8))?.contains("4294967295")
       == true
 
-    /// Reloads the MDS with the export's `clients` line replaced by these lines.
-    private func configure(_ cluster: Cluster, _ lines: String...) async throws {
-      let mds = cluster.mds
-      func reloads() throws -> Int {
-        try String(contentsOfFile: mds.logPath, encoding: .utf8)
-          .ranges(of: "configuration reloaded").count
-      }
-      let before = try reloads()
-      try cluster.mdsConfiguration
-        .replacing(Cluster.allClients, with: lines.joined(separator: "\n    "))
-        .write(toFile: cluster.network.directory + "/mds.yml", atomically: true, encoding: .utf8)
-      mds.reload()
-      try await eventually("the MDS has reloaded") { try reloads() > before }
+    /// Reloads the MDS with these keys added to the export.
+    private func configure(_ cluster: StockCluster, _ keys: String...) async throws {
+      try await cluster.mds.apply { $0.exports[0].overrides = keys }
     }
 
     /// Runs a command with cold caches, and returns how many bytes the peer served meanwhile.
@@ -38,42 +31,38 @@ extension WorkingClients {
       _ command: String, as user: Guest.User? = nil, _ guest: Guest, _ peer: Daemon
     ) async throws -> Int {
       try await guest.dropCaches()
-      let before = try await peer.status(as: NodeStatus.self).readBytes
-      let result = try await guest.run(command, as: user)
-      #expect(result.status == 0, "\(result.error)")
-      return try await peer.status(as: NodeStatus.self).readBytes - before
+      return try await peer.served { try await guest.check(command, as: user) }
     }
 
     @Test("a noresvport mount is refused by default, and reads through a peer with secure: false")
     func secure() async throws {
       let cluster = try SharedCluster.get()
       let peer = try await cluster.peer(0)
-      try await configure(cluster, Cluster.allClients)
+      try await configure(cluster)
       // This guest has no other mount, whose connection it would share.
       await #expect(throws: LabError.self) {
         try await cluster.client(1, options: "vers=4.2,noresvport")
       }
-      #expect(cluster.mds.logTail.contains("unprivileged_port"))
-      try await configure(cluster, Cluster.allClients, "secure: false")
+      #expect(try cluster.mds.daemon.logTail.contains("unprivileged_port"))
+      try await configure(cluster, "secure: false")
       let guest = try await cluster.client(1, options: "vers=4.2,noresvport")
-      let read = "cat \(Cluster.mountPoint)/large > /dev/null"
+      let read = "cat \(mountPoint)/large > /dev/null"
       #expect(try await bytesFromPeer(read, guest, peer) >= 500_000)
-      try await guest.unmount(Cluster.mountPoint)
-      try await configure(cluster, Cluster.allClients)
-      await cluster.forgetMount(1)
+      try await cluster.unmount(1)
+      try await configure(cluster)
     }
 
     @Test("writing sends no separate LAYOUTGET, and reads still go to the peer")
     func writeHint() async throws {
       let cluster = try SharedCluster.get()
-      try await configure(cluster, Cluster.allClients, "anonuid: 0", "anongid: 0")
+      try await configure(cluster, "anonuid: 0", "anongid: 0")
       let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
       let before = try await guest.operationCounts()
-      try await guest.check("for n in $(seq 10); do echo $n > \(Cluster.mountPoint)/hint$n; done")
+      try await guest.check("for n in $(seq 10); do echo $n > \(mountPoint)/hint$n; done")
       let after = try await guest.operationCounts()
       #expect((after["WRITE"] ?? 0) - (before["WRITE"] ?? 0) >= 10)
       #expect(after["LAYOUTGET"] == before["LAYOUTGET"])
-      let read = "cat \(Cluster.mountPoint)/large > /dev/null"
+      let read = "cat \(mountPoint)/large > /dev/null"
       #expect(try await bytesFromPeer(read, guest, peer) >= 500_000)
     }
 
@@ -87,15 +76,14 @@ extension WorkingClients {
         cluster, "clients: [0.0.0.0/0, {cidr: \(cluster.guests[1].address), access: ro}]",
         "anonuid: 4321", "anongid: 4322")
       let (writer, reader) = (try await cluster.client(0), try await cluster.client(1))
-      let file = Cluster.mountPoint + "/written"
+      let file = mountPoint + "/written"
       try await writer.check("umask 0; echo text > \(file)")
       #expect(try await reader.check("stat -c %u:%g \(file); cat \(file)") == "4321:4322\ntext\n")
       for command in ["echo more >> \(file)", "touch \(file)-new", "rm -f \(file)"] {
         #expect(try await reader.run(command).status != 0, "\(command)")
       }
       #expect(try await writer.check("cat \(file)*") == "text\n")
-      try await reader.unmount(Cluster.mountPoint)
-      await cluster.forgetMount(1)
+      try await cluster.unmount(1)
     }
 
     @Test(
@@ -114,26 +102,26 @@ extension WorkingClients {
       try groups.map { "group\($0):x:\($0):member\n" }.joined()
         .write(toFile: directory + "/group", atomically: true, encoding: .utf8)
       // The MDS has a mount namespace of its own, so the host's files are not affected.
-      let pid = cluster.mds.pid
+      let pid = try cluster.mds.daemon.pid
       let namespaces = try ["self", "\(pid)"].map {
         try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\($0)/ns/mnt")
       }
       try #require(namespaces[0] != namespaces[1])
       for name in ["passwd", "group"] {
-        try await cluster.mdsNode.run([
+        try await cluster.mds.node.run([
           "nsenter", "-t", "\(pid)", "-m", "mount", "--bind", "\(directory)/\(name)",
           "/etc/\(name)",
         ])
       }
       let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
       let member = Guest.User(uid: 1234, gid: 1234, groups: groups)
-      let folder = Cluster.mountPoint + "/groups"
-      try await configure(cluster, Cluster.allClients)
+      let folder = mountPoint + "/groups"
+      try await configure(cluster)
       #expect(try await guest.run("cat \(folder)/20", as: member).status != 0)
 
-      try await configure(cluster, Cluster.allClients, "manage_gids: true")
+      try await configure(cluster, "manage_gids: true")
       // Peers do not serve a file for two seconds after it has changed.
-      try await Task.sleep(until: changed + .seconds(3))
+      try await Task.sleep(until: changed + Cluster.settlingTime)
       let read = "cat \(folder)/* > /dev/null"
       #expect(try await bytesFromPeer(read, as: member, guest, peer) >= 20 * 50_000)
       // Groups that only the client claims do not count.

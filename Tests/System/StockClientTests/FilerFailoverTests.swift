@@ -16,27 +16,21 @@ extension WaitingClients {
         guest = try await Guest.boot(
           name, on: node, userland: .whole, memoryMiB: 384, modules: modules)
         self.service = service
-        let program = try guest.put(copyOf: try Daemon.program("p2pnfsd"), as: "daemon")
-        try await guest.check("ln -s \(program) /tmp/p2pnfsd")
+        try await guest.check("ln -s \(guest.install("p2pnfsd")) /tmp/p2pnfsd")
       }
 
       func configure(export: String, state: String, etcd: EtcdCluster? = nil) async throws {
-        var failover = ""
-        if let etcd {
-          failover = etcd.failoverSection()
-          for (index, file) in [etcd.caFile, etcd.certFile, etcd.keyFile].enumerated() {
-            failover = failover.replacing(file, with: try guest.put(copyOf: file, as: "\(index)"))
-          }
+        let exports = ["/", "/again"].map {
+          Export(path: export, pseudo: $0, isWritable: true, squash: .none)
         }
-        let text = """
-          role: mds
-          state_dir: \(state)
-          lease_seconds: 20
-          exports:
-          - {path: \(export), pseudo: /, access: rw, squash: none, clients: 0.0.0.0/0}
-          - {path: \(export), pseudo: /again, access: rw, squash: none, clients: 0.0.0.0/0}
-          \(failover)
-          """
+        var configuration = MDSConfiguration(exports: exports, stateDirectory: state)
+        configuration.leaseSeconds = 20
+        if let etcd { configuration.merge(etcd.failoverSection()) }
+        var text = try configuration.yaml()
+        let files: [String] = etcd.map { [$0.caFile, $0.certFile, $0.keyFile] } ?? []
+        for (index, file) in files.enumerated() {
+          text.replace(file, with: try guest.put(copyOf: file, as: "\(index)"))
+        }
         try await guest.check("cp \(try guest.put(Array(text.utf8), as: "mds")) /tmp/mds.yml")
       }
 

@@ -12,30 +12,17 @@ extension WorkingClients {
   /// ```
   @Suite(
     "Filer", .serialized, .timeLimit(.minutes(4)),
-    .cluster(fileCount: 40, byteCount: 2_000_000, access: "rw", squash: "root"))
+    SharedCluster(fileCount: 40, byteCount: 2_000_000, isWritable: true))
   struct FilerTests {
     private static let mount = "/tmp/relay"
 
     /// Starts the re-exporting MDS and mounts it on the second client.
-    private func relay(_ cluster: Cluster) async throws -> (server: Guest.Job, client: Guest) {
+    private func relay(_ cluster: StockCluster) async throws -> (server: Guest.Job, client: Guest) {
       let (relay, client) = (try await cluster.client(0), try await cluster.client(1))
-      let configuration = """
-        role: mds
-        state_dir: /tmp/relay-state
-        exports:
-          - {path: \(Cluster.mountPoint), pseudo: /filer, access: rw, squash: none,
-             clients: 0.0.0.0/0}
-          - {path: /tmp/local, pseudo: /local, access: rw, squash: none, clients: 0.0.0.0/0}
-          - {path: /tmp/below, pseudo: /local/below, access: rw, squash: none, clients: 0.0.0.0/0}
-
-        """
-      let name = "relay\(UInt32.random(in: 0...(.max)))"
-      let path = try relay.put(Array(configuration.utf8), as: name)
-      let program = try relay.put(copyOf: try Daemon.program("p2pnfsd"), as: name + "d")
-      let server = try relay.start(
-        "mkdir -p /tmp/local/below /tmp/below; exec \(program) --config \(path) 2>&1")
-      try await relay.check(
-        "until busybox wget -q -O /dev/null http://127.0.0.1:9701/healthz; do sleep 0.1; done")
+      try await relay.check("mkdir -p /tmp/local/below /tmp/below")
+      let server = try await relay.startMDS(exporting: [
+        "/filer": mountPoint, "/local": "/tmp/local", "/local/below": "/tmp/below",
+      ])
       try await client.mount(relay.address, at: Self.mount)
       return (server, client)
     }
@@ -63,16 +50,14 @@ extension WorkingClients {
     @Test("users can lock and write their own files on a filer that squashes root")
     func squashed() async throws {
       let cluster = try SharedCluster.get()
-      let folder = cluster.exportPath + "/users"
-      try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-      #expect(chmod(folder, 0o1777) == 0)
+      #expect(chmod(try cluster.makeFolder("users").host, 0o1777) == 0)
       let (server, client) = try await relay(cluster)
       let script = try client.put(Array(Self.writer.utf8), as: "writer")
       let user = Guest.User(uid: 4321, gid: 4321)
       let seen = try await client.check(
         "cd \(Self.mount)/filer/users && python3 \(script) && md5sum < secret", as: user)
-      let host = try await cluster.mdsNode.run(
-        ["sh", "-c", "cd \(folder) && stat -c '%u %a %s' secret && md5sum < secret"])
+      let host = try await cluster.onHost(
+        "stat -c '%u %a %s' secret && md5sum < secret", in: "users")
       #expect("4321 600 3200000\n" + seen == host)
       let counts = try await client.operationCounts(at: Self.mount + "/filer")
       for operation in ["LOCK", "LOCKT", "COMMIT"] { #expect(counts[operation, default: 0] > 0) }

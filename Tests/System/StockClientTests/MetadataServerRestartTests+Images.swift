@@ -10,7 +10,7 @@ extension WaitingClients.MetadataServerRestartTests {
   /// Starts a second MDS, in a mount namespace of its own, on a new image. Its files have equal
   /// sizes and times, and each contains its name and the version.
   private func serveImage(
-    of names: String, version: Int, _ cluster: Cluster
+    of names: String, version: Int, _ cluster: StockCluster
   ) async throws -> Daemon {
     let mount = """
       rm -rf source image; mkdir source
@@ -22,23 +22,19 @@ extension WaitingClients.MetadataServerRestartTests {
   }
 
   /// Starts that MDS after running a script in the directory that contains its export.
-  private func serve(_ name: String, after mount: String, _ cluster: Cluster) async throws -> Daemon
+  private func serve(_ name: String, after mount: String, _ cluster: StockCluster) async throws
+    -> Daemon
   {
     let directory = cluster.network.directory + "/image"
-    let script = """
-      mkdir -p \(directory)/export; cd \(directory)
-      \(mount)
-      cat > mds.yml <<END
-      role: mds
-      listen: \(cluster.mdsNode.address):2051
-      state_dir: \(directory)/state
-      exports: [{path: \(directory)/export, pseudo: /, clients: 0.0.0.0/0}]
-      admin: {listen: 127.0.0.1:9711}
-      END
-      exec \(try Daemon.program("p2pnfsd")) --config \(directory)/mds.yml
-      """
-    return try await Daemon.start(
-      name, on: cluster.mdsNode, command: ["unshare", "--mount", "sh", "-ec", script])
+    let script = "mkdir -p \(directory)/export; cd \(directory)\n\(mount)\nexec \"$@\""
+    let mds = cluster.base.makeMDS(name, on: cluster.mds.node)
+    mds.prefix = ["unshare", "--mount", "sh", "-ec", script, "sh"]
+    return try await mds.start {
+      $0 = MDSConfiguration(
+        exports: [Export(path: directory + "/export", pseudo: "/")],
+        stateDirectory: directory + "/state")
+      ($0.listen, $0.admin.listen) = (mds.node.address + ":2051", "127.0.0.1:9711")
+    }
   }
 
   @Test(
@@ -48,7 +44,7 @@ extension WaitingClients.MetadataServerRestartTests {
     let cluster = try SharedCluster.get()
     let guest = cluster.guests[0]
     let first = try await serveImage(of: "b c d", version: 1, cluster)
-    try await guest.mount(cluster.mdsNode.address, at: "/tmp/image", port: 2051)
+    try await guest.mount(cluster.mds.node.address, at: "/tmp/image", port: 2051)
     #expect(try await guest.check("cd /tmp/image && cat b c d") == "b1\nc1\nd1\n")
     _ = try await first.terminate()
     let second = try await serveImage(of: "a b c d", version: 2, cluster)
@@ -70,14 +66,14 @@ extension WaitingClients.MetadataServerRestartTests {
       cp one two; sleep 2.5
       """
     let mds = try await serve("copy\(point)", after: mount, cluster)
-    try await guest.mount(cluster.mdsNode.address, at: "/tmp/image", port: 2051)
+    try await guest.mount(cluster.mds.node.address, at: "/tmp/image", port: 2051)
     let read = "cat /tmp/image/\(point)/file"
     for _ in 0..<2 { #expect(try await guest.check(read) == "old\n") }
     let swap = """
       cd \(cluster.network.directory)/image; mkdir -p staged; mount -o loop two staged
       echo new > staged/file; mount --bind staged export/\(point)
       """
-    try await cluster.mdsNode.run(["nsenter", "-t", "\(mds.pid)", "-m", "sh", "-ec", swap])
+    try await cluster.mds.node.run(["nsenter", "-t", "\(mds.pid)", "-m", "sh", "-ec", swap])
     if point.isEmpty {
       try await eventually("the MDS reports it") { mds.logTail.contains("export_replaced") }
       mds.reload()

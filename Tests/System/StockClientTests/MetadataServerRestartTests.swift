@@ -9,7 +9,7 @@ extension WaitingClients {
   /// server sessions, and would wait for a data server that is down.
   @Suite(
     "MDS restart", .serialized, .timeLimit(.minutes(4)),
-    .cluster(
+    SharedCluster(
       fileCount: 50, byteCount: 2_000_000,
       files: [
         MadeFile(path: "restart/cached", byteCount: 8 << 20),
@@ -36,22 +36,25 @@ extension WaitingClients {
       print "$_\\n" for keys %seen;
       """
 
-    /// Reads a file and keeps it open until `path` exists, then reports its content.
-    private func hold(
-      _ name: String, until path: String, by guest: Guest
-    ) async throws -> Guest.Job {
+    /// Reads a file through the first peer and keeps it open until /tmp/NAME.go exists, then
+    /// reports its content.
+    private func hold(_ name: String, _ cluster: StockCluster) async throws -> Guest.Job {
+      let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
+      try await cluster.base.waitUntilRegistered(cluster.peers[0])
+      let before = try await peer.readBytes()
       let job = try guest.start(
         """
-        cd \(Cluster.mountPoint)/restart && exec 3<\(name) && md5sum \(name) >/tmp/\(name).first \
-        && touch /tmp/\(name).held && until [ -e \(path) ]; do sleep 0.05; done && md5sum \(name)
-        """)
-      try await guest.check("until [ -e /tmp/\(name).held ]; do sleep 0.05; done")
+        exec 3<\(name) && md5sum \(name) >/tmp/\(name).first && touch /tmp/\(name).held \
+        && until [ -e /tmp/\(name).go ]; do sleep 0.05; done && md5sum \(name)
+        """, in: "restart")
+      try await guest.wait(for: "/tmp/\(name).held")
+      #expect(try await peer.readBytes() - before >= 1 << 20)
       return job
     }
 
     /// Whether all clients that may reclaim state have done so.
-    private func graceIsOver(_ cluster: Cluster) async throws -> Bool {
-      try await cluster.mdsStatus().counters["grace_seconds_left"] == 0
+    private func graceIsOver(_ cluster: StockCluster) async throws -> Bool {
+      try await cluster.mds.status().counters["grace_seconds_left"] == 0
     }
 
     @Test("kill -9 of the MDS causes no error for clients of a warm peer or a cold peer")
@@ -65,65 +68,57 @@ extension WaitingClients {
       #expect(try await cluster.seen("md5sum cached", by: first, in: "restart") == cached)
 
       let script = try first.put(Array(Self.reader.utf8), as: "reader")
-      let loop = try first.start("perl \(script) \(Cluster.mountPoint)/restart/cached")
-      let loopBefore = try await warm.status(as: NodeStatus.self).readBytes
+      let loop = try first.start("perl \(script) \(mountPoint)/restart/cached")
+      let loopBefore = try await warm.readBytes()
       try await eventually("the client reads from its peer") {
-        try await warm.status(as: NodeStatus.self).readBytes - loopBefore >= 16 << 20
+        try await warm.readBytes() - loopBefore >= 16 << 20
       }
       // Throttle the link so that the read is still running when the MDS is killed.
-      try await cluster.mdsNode.limit(megabitsPerSecond: 50)
-      let coldBefore = try await cold.status(as: NodeStatus.self).readBytes
-      let read = try second.start("cd \(Cluster.mountPoint)/restart && md5sum cold")
+      try await cluster.mds.node.limit(megabitsPerSecond: 50)
+      let coldBefore = try await cold.readBytes()
+      let read = try second.start("cd \(mountPoint)/restart && md5sum cold")
       try await eventually("a part of the file has arrived") {
-        try await cold.status(as: NodeStatus.self).readBytes - coldBefore >= 8 << 20
+        try await cold.readBytes() - coldBefore >= 8 << 20
       }
 
       await cluster.mds.kill()
-      let before = try await warm.status(as: NodeStatus.self).readBytes
+      let before = try await warm.readBytes()
       try await eventually("reads of the cached file continue while the MDS is down") {
-        try await warm.status(as: NodeStatus.self).readBytes - before >= 64 << 20
+        try await warm.readBytes() - before >= 64 << 20
       }
       #expect(!loop.isDone)
       #expect(!read.isDone)
 
-      try await cluster.startMdsAgain()
-      try await cluster.mdsNode.limit(megabitsPerSecond: 4000)
-      let result = try await read.output(within: .seconds(60))
-      #expect(result.status == 0)
-      #expect(result.error.isEmpty)
-      #expect(result.output == expected)
+      try await cluster.mds.start()
+      try await cluster.mds.node.limit(megabitsPerSecond: 4000)
+      #expect(try await read.quietOutput(within: .seconds(60)) == expected)
       // The client notices the restart with its next request at the latest.
-      try await first.check("ls \(Cluster.mountPoint)/tree")
+      try await first.check("ls \(mountPoint)/tree")
       try await eventually("all clients have reclaimed") { try await graceIsOver(cluster) }
-      let reopened = try await warm.status(as: NodeStatus.self).readBytes
+      let reopened = try await warm.readBytes()
       try await first.check("touch /tmp/stop")
-      let looped = try await loop.output(within: .seconds(30))
-      #expect(looped.status == 0)
-      #expect(looped.error.isEmpty)
-      #expect(looped.output.split(separator: "\n") == [cached.prefix(32)])
+      let digests = try await loop.quietOutput(within: .seconds(30))
+      #expect(digests.split(separator: "\n") == [cached.prefix(32)])
 
-      let status = try await cluster.mdsStatus()
+      let status = try await cluster.mds.status()
       // Two clients and two peers.
       #expect(status.counters["clients_reclaimed"] == 4)
-      #expect(status.registered.count == 2)
+      #expect(status.registeredAddresses.count == 2)
       // The MDS grants layouts again.
       try await first.dropCaches()
       #expect(try await cluster.seen("md5sum cached", by: first, in: "restart") == cached)
-      #expect(try await warm.status(as: NodeStatus.self).readBytes > reopened)
+      #expect(try await warm.readBytes() > reopened)
     }
 
     @Test("a client reclaims its open and its read delegation")
     func reclaimed() async throws {
       let cluster = try SharedCluster.get()
-      try await cluster.peer(0)
-      let guest = try await cluster.client(0)
-      let job = try await hold("held", until: "/tmp/held.go", by: guest)
+      let (job, guest) = (try await hold("held", cluster), cluster.guests[0])
       let opens = try await guest.operationCounts()["OPEN"] ?? 0
-      await cluster.mds.kill()
-      try await cluster.startMdsAgain()
+      try await cluster.crashMDS()
       // This blocks until the client has finished reclaiming.
-      try await guest.check("cat \(Cluster.mountPoint)/restart/other")
-      let counters = try await cluster.mdsStatus().counters
+      try await guest.check("cat \(mountPoint)/restart/other")
+      let counters = try await cluster.mds.status().counters
       #expect(counters["clients_reclaimed"] ?? 0 >= 1)
       #expect(counters["opens_reclaimed"] ?? 0 >= 1)
       #expect(counters["delegations"] ?? 0 >= 1)
@@ -131,9 +126,8 @@ extension WaitingClients {
       // The client reopens a delegated file without sending OPEN.
       let after = try await guest.operationCounts()["OPEN"] ?? 0
       try await guest.check("touch /tmp/held.go")
-      let result = try await job.output(within: .seconds(30))
-      #expect(result.status == 0)
-      #expect(result.output == (try await cluster.expected("md5sum held", in: "restart")))
+      let seen = try await job.check(within: .seconds(30))
+      #expect(seen == (try await cluster.expected("md5sum held", in: "restart")))
       #expect(try await guest.operationCounts()["OPEN"] == after)
       #expect(after > opens)
     }
@@ -141,25 +135,19 @@ extension WaitingClients {
     @Test("a client does not use stale cached data of a file that changed while the MDS was down")
     func changed() async throws {
       let cluster = try SharedCluster.get()
-      try await cluster.peer(0)
-      let guest = try await cluster.client(0)
-      let job = try await hold("changed", until: "/tmp/changed.go", by: guest)
+      let (job, guest) = (try await hold("changed", cluster), cluster.guests[0])
       await cluster.mds.kill()
       let path = cluster.exportPath + "/restart/changed"
       let file = try FileHandle(forUpdating: URL(fileURLWithPath: path))
       try file.write(contentsOf: Data(repeating: 0x21, count: 1 << 20))
       try file.close()
-      try await cluster.startMdsAgain()
+      try await cluster.mds.start()
       // This blocks until the client has finished reclaiming. A file that it has read before would
       // not: under a delegation with the access time, reading it again takes no RPC.
-      try await guest.check("cat \(Cluster.mountPoint)/restart/unread")
+      try await guest.check("cat \(mountPoint)/restart/unread")
       try await guest.check("touch /tmp/changed.go")
-      let result = try await job.output(within: .seconds(30))
-      #expect(result.status == 0)
-      let expected = try await cluster.mdsNode.run(
-        ["sh", "-c", "cd \"$0\" && md5sum changed", cluster.exportPath + "/restart"],
-        within: .seconds(10))
-      #expect(result.output == expected)
+      let seen = try await job.check(within: .seconds(30))
+      #expect(seen == (try await cluster.onHost("md5sum changed", in: "restart")))
     }
   }
 }

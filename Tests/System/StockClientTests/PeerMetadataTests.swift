@@ -8,8 +8,8 @@ extension StockClients {
   /// cluster's own export has the same directory and is writable.
   @Suite(
     "Metadata on peers", .serialized, .timeLimit(.minutes(4)),
-    .cluster(
-      fileCount: 100, byteCount: 3_000_000, access: "rw", squash: "none",
+    SharedCluster(
+      fileCount: 100, byteCount: 3_000_000, isWritable: true, squash: .none,
       files: [
         MadeFile(path: "tree/blocks", byteCount: 2_500_000),
         MadeFile(path: "private/secret", byteCount: 100, mode: 0o600),
@@ -20,53 +20,33 @@ extension StockClients {
 
     /// Adds the export /env by a reload, and the files that the tests change. Each change has its
     /// own directory, which the peer has cached until then.
-    private func prepare() async throws -> Cluster {
+    private func prepare() async throws -> StockCluster {
       let cluster = try SharedCluster.get()
       if FileManager.default.fileExists(atPath: cluster.exportPath + "/changes") { return cluster }
-      _ = try await cluster.expected(
+      try await cluster.onHost(
         """
         mkdir app && cp /bin/cat app && echo cached > app/data &&
         chmod 700 private/closed && mkdir changes && cd changes &&
         for name in create overwrite chmod rename swap remove local; do
           mkdir $name && echo old > $name/file
         done && echo new > swap/other && ln -s file swap/link
-        """, in: ".")
-      let export =
-        "{path: \(cluster.exportPath), pseudo: /env, \(Cluster.allClients), squash: none, "
-        + "serve: {metadata: true}}"
-      try cluster.mdsConfiguration.replacing("exports:\n", with: "exports:\n  - \(export)\n")
-        .write(toFile: cluster.network.directory + "/mds.yml", atomically: true, encoding: .utf8)
-      cluster.mds.reload()
-      try await eventually("the MDS has reloaded") {
-        try String(contentsOfFile: cluster.mds.logPath, encoding: .utf8)
-          .contains("configuration reloaded")
-      }
+        """)
+      let export = Export(
+        path: cluster.exportPath, pseudo: "/env", squash: .none, servesMetadata: true)
+      try await cluster.mds.apply { $0.exports.insert(export, at: 0) }
       return cluster
     }
 
-    private func isMounted(_ directory: String, from node: Node, on guest: Guest) async throws
-      -> Bool
-    {
-      let line = try await guest.run("grep ' \(directory) ' /proc/mounts").output
-      return line.split { $0 == "," || $0 == " " }.contains("addr=\(node.address)")
-    }
-
-    /// Mounts /env from the MDS, again and again until the node's peer has its lease and the client
-    /// is referred to it.
+    /// Returns a client that has /env mounted from the peer on its node.
     private func referred(
-      _ index: Int, _ cluster: Cluster, at directory: String = "/mnt/env",
+      _ index: Int, _ cluster: StockCluster, at directory: String = "/mnt/env",
       options: String = "vers=4.2"
     ) async throws -> Guest {
       try await cluster.peer(index)
-      let (guest, node) = (cluster.guests[index], cluster.nodes[index])
-      if try await isMounted(directory, from: node, on: guest) { return guest }
-      try await eventually("\(guest.name) is referred to its peer") {
-        try await guest.mount(
-          cluster.mdsNode.address, path: "/env", at: directory, options: options)
-        if try await isMounted(directory, from: node, on: guest) { return true }
-        try await guest.unmount(directory)
-        return false
-      }
+      let guest = cluster.guests[index]
+      if try await guest.hasMounted(directory, from: guest.node) { return guest }
+      try await guest.mountFromPeer(
+        cluster.mds.node.address, path: "/env", at: directory, options: options)
       return guest
     }
 
@@ -74,16 +54,8 @@ extension StockClients {
       try await guest.check("export LC_ALL=C.UTF-8; cd \(directory)/tree && { \(Self.look); }")
     }
 
-    private func compounds(_ cluster: Cluster) async throws -> Int {
-      let metrics = String(decoding: try await cluster.mds.get("/metrics"), as: UTF8.self)
-      return metrics.split(separator: "\n").filter { $0.hasPrefix("p2pnfs_compounds_total") }
-        .compactMap { $0.split(separator: " ").last.flatMap { Double($0) } }
-        .reduce(0) { $0 + Int($1) }
-    }
-
-    private func forwardedCalls(_ cluster: Cluster) async throws -> Substring? {
-      String(decoding: try await cluster.peer(0).get("/metrics"), as: UTF8.self)
-        .split(separator: "\n").first { $0.hasPrefix("p2pnfs_mount_forwarded_calls_total") }
+    private func forwardedCalls(_ cluster: StockCluster) async throws -> Int {
+      try await cluster.peer(0).metric("p2pnfs_mount_forwarded_calls_total")
     }
 
     @Test("referred clients see the same tree, and a second node costs the MDS few requests")
@@ -92,9 +64,9 @@ extension StockClients {
       let expected = try await cluster.expected(Self.look)
       let (first, second) = (try await referred(0, cluster), try await referred(1, cluster))
       #expect(difference(try await walk(first), expected) == nil)
-      let before = try await compounds(cluster)
+      let before = try await cluster.mds.daemon.metric("p2pnfs_compounds_total")
       #expect(difference(try await walk(second), expected) == nil)
-      let cost = try await compounds(cluster) - before
+      let cost = try await cluster.mds.daemon.metric("p2pnfs_compounds_total") - before
       // Without peers, each file costs at least an OPEN, a READ and a CLOSE.
       #expect(cost < cluster.tree.fileCount / 2, "\(cost) for \(cluster.tree.fileCount) files")
       #expect(try await first.run("cat /mnt/env/tree/missing").error.contains("No such file"))
@@ -110,8 +82,9 @@ extension StockClients {
         _ = try await guest.run(start)
         return try await forwardedCalls(cluster) == before
       }
-      cluster.mds.stop()
-      defer { cluster.mds.resume() }
+      let mds = try cluster.mds.daemon
+      mds.stop()
+      defer { mds.resume() }
       let result = try await guest.run("timeout -s KILL 20 sh -c '\(start)'")
       #expect(result.output == "cached\n" && result.error.contains("No such"), "\(result.error)")
     }
@@ -133,8 +106,8 @@ extension StockClients {
     func direct() async throws {
       let cluster = try await prepare()
       let guest = try await referred(1, cluster)
-      try await guest.mount(cluster.mdsNode.address, path: "/.direct/env", at: "/mnt/direct")
-      #expect(try await isMounted("/mnt/direct", from: cluster.mdsNode, on: guest))
+      try await guest.mount(cluster.mds.node.address, path: "/.direct/env", at: "/mnt/direct")
+      #expect(try await guest.hasMounted("/mnt/direct", from: cluster.mds.node))
       #expect(try await guest.check("cat /mnt/direct/changes/swap/other") == "new\n")
     }
 
@@ -152,14 +125,14 @@ extension StockClients {
         ("ln -s other $W/swap/next; mv -T $W/swap/next $W/swap/link; cat swap/link", "new\n"),
         ("exec 3< remove/file; rm $W/remove/file; ls remove; cat <&3", "old\n"),
       ]
-      let start = "W=\(Cluster.mountPoint)/changes; cd /mnt/fresh/changes; "
+      let start = "W=\(mountPoint)/changes; cd /mnt/fresh/changes; "
       try await guest.check(start + "ls -lR; cat swap/link")
       for (command, expected) in steps {
         let result = try await guest.run(start + command)
         #expect(result.output == expected, "\(command): \(result.error)")
       }
       #expect(try await guest.check(start + "cat local/*") == "old\n")
-      _ = try await cluster.expected("echo new > file; echo added > more", in: "changes/local")
+      try await cluster.onHost("echo new > file; echo added > more", in: "changes/local")
       try await eventually("the local change is visible", within: .seconds(30)) {
         try await guest.run(start + "cat local/*").output == "new\nadded\n"
       }
@@ -170,12 +143,12 @@ extension StockClients {
       let cluster = try await prepare()
       let guest = try await referred(0, cluster)
       let names = ["longer", "shorter", "emptied", "replaced"]
-      _ = try await cluster.expected(
+      try await cluster.onHost(
         """
         mkdir unnoticed && cd unnoticed && for name in \(names.joined(separator: " ")); do
           mkdir $name && echo 'VERSION = 1' > $name/file
         done && mkdir large && head -c 16M /dev/zero > large/file
-        """, in: ".")
+        """)
       // The peer gets the directory objects, but of the contents only the start of the large file.
       let start = "cd /mnt/env/unnoticed; "
       try await eventually("the peer has the directories", within: .seconds(30)) {
@@ -184,7 +157,7 @@ extension StockClients {
         guard try await guest.run(look).status == 0 else { return false }
         return try await forwardedCalls(cluster) == before
       }
-      _ = try await cluster.expected(
+      try await cluster.onHost(
         """
         echo 'LIMIT = 1000000; VERSION = 2' > longer/file; echo V=2 > shorter/file; : > emptied/file
         echo 'VERSION = 22' > replaced/new && mv replaced/new replaced/file
@@ -217,7 +190,7 @@ extension StockClients {
     @Test("running programs keep their files while pip, rsync and a symlink replace them")
     func upgrades() async throws {
       let cluster = try await prepare()
-      _ = try await cluster.expected(Self.makePackages, in: ".")
+      try await cluster.onHost(Self.makePackages)
       let guest = try await referred(
         0, cluster, at: "/mnt/fresh", options: "vers=4.2,noac,lookupcache=none")
       try await cluster.client(0)
@@ -235,12 +208,10 @@ extension StockClients {
         until [ -e /tmp/upgraded ]; do sleep 0.05; done
         md5sum <&3; md5sum <&4; md5sum <&5; md5sum <&6
         """)
-      try await eventually("the files are open") {
-        try await guest.run("test -e /tmp/running").status == 0
-      }
+      try await guest.wait(for: "/tmp/running")
       try await guest.check(
         """
-        cd \(Cluster.mountPoint)/upgrade && rsync -a --delete v2/ rsync/ &&
+        cd \(mountPoint)/upgrade && rsync -a --delete v2/ rsync/ &&
         ln -s v2 next && mv -T next link &&
         HOME=/tmp /usr/bin/python3 -m pip install -q --no-index --no-compile --upgrade \
           --disable-pip-version-check --target pip app-2-py3-none-any.whl
@@ -250,7 +221,7 @@ extension StockClients {
       }
       for tree in trees.dropLast() { #expect(try await look(tree) == new, "\(tree)") }
       // The peer's acknowledgements of those changes have named all its open files.
-      _ = try await cluster.expected("rsync -a --delete v2/ local/", in: "upgrade")
+      try await cluster.onHost("rsync -a --delete v2/ local/", in: "upgrade")
       try await eventually("the change on the server is visible", within: .seconds(30)) {
         try await look("local") == new
       }
@@ -268,9 +239,7 @@ extension StockClients {
       let job = try guest.start(
         "exec 3< /mnt/env/tree/blocks; touch /tmp/opened; "
           + "until [ -e /tmp/killed ]; do sleep 0.05; done; md5sum <&3")
-      try await eventually("the file is open") {
-        try await guest.run("test -e /tmp/opened").status == 0
-      }
+      try await guest.wait(for: "/tmp/opened")
       #expect(kill(try await cluster.peer(0).pid, SIGKILL) == 0)
       try await guest.check("touch /tmp/killed")
       let result = try await job.output()
@@ -284,7 +253,7 @@ extension StockClients {
       let cluster = try await prepare()
       let guest = try await referred(0, cluster)
       try await cluster.client(0)
-      let (shared, writable) = ("/mnt/env/tree/blocks", "\(Cluster.mountPoint)/tree/blocks")
+      let (shared, writable) = ("/mnt/env/tree/blocks", "\(mountPoint)/tree/blocks")
       func mayWrite() async throws -> Bool {
         let result = try await guest.run("exec 9>> \(writable); flock -n -x 9")
         #expect(result.error.isEmpty)
@@ -293,9 +262,7 @@ extension StockClients {
       func waitForLockStates(_ count: Int) async throws {
         try await eventually("the MDS has \(count) lock states", within: .seconds(30)) {
           try await Task.sleep(for: .milliseconds(100))
-          return String(decoding: try await cluster.mds.get("/metrics"), as: UTF8.self)
-            .split(separator: "\n").filter { $0.contains(#"entries{table="locks"}"#) }
-            .contains { $0.split(separator: " ").last.flatMap { Double($0) } == Double(count) }
+          return try await cluster.mds.daemon.metric(#"entries{table="locks"}"#) == count
         }
       }
       let refused = try await guest.run(
@@ -304,15 +271,10 @@ extension StockClients {
       let reader = try guest.start(
         "exec 8< \(shared); flock -s 8 && touch /tmp/locked; "
           + "until [ -e /tmp/unlock ]; do sleep 0.05; done; md5sum <&8")
-      try await eventually("the reader has its lock") {
-        try await guest.run("test -e /tmp/locked").status == 0
-      }
+      try await guest.wait(for: "/tmp/locked")
       #expect(try await !mayWrite())
 
-      let configuration = try String(
-        contentsOfFile: cluster.network.directory + "/mds.yml", encoding: .utf8)
-      await cluster.mds.kill()
-      try await cluster.startMdsAgain(configuration: configuration)
+      try await cluster.crashMDS()
       #expect(try await !mayWrite())
 
       // The new process takes the lock while the MDS still has that of the dead one.

@@ -7,13 +7,17 @@ extension WaitingClients {
   /// A client's mount of its node's peer outlives that peer.
   @Suite(
     "Restarts of a mounted peer", .serialized, .timeLimit(.minutes(4)),
-    .cluster(
+    SharedCluster(
       fileCount: 10, byteCount: 100_000,
       files: [
         MadeFile(path: "blocks", byteCount: 2_500_000), MadeFile(path: "locked", byteCount: 1),
       ]
         + (0..<20).map { MadeFile(path: "small/\($0)", byteCount: 1000) },
-      nodeCount: 1, leaseSeconds: 10, sharesAddresses: true))
+      nodeCount: 1, leaseSeconds: 10, sharesAddresses: true,
+      prepare: {
+        let export = Export(path: $0.exportPath, pseudo: "/env", servesMetadata: true)
+        $0.mds.configuration.exports.append(export)
+      }))
   struct PeerRestartTests {
     /// Reads an open file and opens another in each round, past the client's caches, and logs the
     /// time of each round.
@@ -28,29 +32,6 @@ extension WaitingClients {
       cmp -n $((n * 512)) /tmp/read /tmp/blocks
       """
 
-    private func configuration(of cluster: Cluster) -> String {
-      let export =
-        "{path: \(cluster.exportPath), pseudo: /env, \(Cluster.allClients), "
-        + "serve: {metadata: true}}"
-      return cluster.mdsConfiguration.replacing("exports:\n", with: "exports:\n  - \(export)\n")
-    }
-
-    /// Adds the export /env, once.
-    private func prepare() async throws -> Cluster {
-      let cluster = try SharedCluster.get()
-      let path = cluster.network.directory + "/mds.yml"
-      if try String(contentsOfFile: path, encoding: .utf8).contains("pseudo: /env") {
-        return cluster
-      }
-      try configuration(of: cluster).write(toFile: path, atomically: true, encoding: .utf8)
-      cluster.mds.reload()
-      try await eventually("the MDS has reloaded") {
-        try String(contentsOfFile: cluster.mds.logPath, encoding: .utf8)
-          .contains("configuration reloaded")
-      }
-      return cluster
-    }
-
     private func mountCount(from node: Node, on guest: Guest) async throws -> Int {
       try await guest.check("cat /proc/mounts").split { ", \n".contains($0) }
         .count { $0 == "addr=\(node.address)" }
@@ -58,15 +39,15 @@ extension WaitingClients {
 
     @Test("a program reads on while the peer is killed, hangs, restarts, drains and is gone")
     func continues() async throws {
-      let cluster = try await prepare()
+      let cluster = try SharedCluster.get()
       let (guest, node) = (cluster.guests[0], cluster.nodes[0])
       let peer = try await cluster.peer(0)
       // After its migration, /mnt/env shares the session of this mount.
-      try await guest.mount(cluster.mdsNode.address, path: Cluster.pseudoPath, at: "/mnt/other")
-      try await guest.mount(cluster.mdsNode.address, path: "/env", at: "/mnt/env")
+      try await guest.mount(cluster.mds.node.address, path: "/export", at: "/mnt/other")
+      try await guest.mount(cluster.mds.node.address, path: "/env", at: "/mnt/env")
       // An idle mount with a client ID of its own.
       try await guest.mount(
-        cluster.mdsNode.address, path: "/env", at: "/mnt/idle", options: "vers=4.1")
+        cluster.mds.node.address, path: "/env", at: "/mnt/idle", options: "vers=4.1")
       try #require(try await mountCount(from: node, on: guest) == 2)
       let job = try guest.start(Self.reader)
       @Sendable func rounds() async throws -> [Double] {
@@ -88,27 +69,24 @@ extension WaitingClients {
       try await survive("SIGKILL") { #expect(kill(peer.pid, SIGKILL) == 0) }
       try await survive("SIGSTOP") { #expect(kill(peer.pid, SIGSTOP) == 0) }
       try await survive("SIGTERM") {
-        try await cluster.stopPeer(0)
+        try await cluster.peers[0].stop()
         try await cluster.peer(0)
       }
       #expect(try await mountCount(from: node, on: guest) == 2)
       let holder = try guest.start(
         "exec 3< /mnt/env/locked; flock -s 3 && touch /tmp/locked && sleep 200")
       defer { holder.kill() }
-      try await eventually("the lock is held") {
-        try await guest.run("test -e /tmp/locked").status == 0
+      try await guest.wait(for: "/tmp/locked")
+      let refusal = await #expect(throws: LabError.self) {
+        try await cluster.peers[0].command("drain")
       }
-      let refusal = await #expect(throws: LabError.self) { try await cluster.order(0, "drain") }
       #expect(refusal.map { "\($0)" }?.contains("all bytes from offset 0") == true)
       #expect(try await mountCount(from: node, on: guest) == 2)
-      try await survive("drain") { _ = try await cluster.order(0, "drain", "--force") }
+      try await survive("drain") { try await cluster.peers[0].command("drain", "--force") }
       #expect(try await mountCount(from: node, on: guest) == 0)
-      try await survive("the stop") { try await cluster.stopPeer(0) }
+      try await survive("the stop") { try await cluster.peers[0].stop() }
       try await guest.check("cmp /mnt/idle/locked /mnt/other/locked")
-      try await survive("a restart of the MDS") {
-        await cluster.mds.kill()
-        try await cluster.startMdsAgain(configuration: configuration(of: cluster))
-      }
+      try await survive("a restart of the MDS") { try await cluster.crashMDS() }
       try await guest.check(
         "touch /tmp/stop; cmp /mnt/idle/blocks /tmp/blocks && cmp /mnt/other/blocks /tmp/blocks")
       let result = try await job.output()
@@ -117,10 +95,9 @@ extension WaitingClients {
 
     @Test("a peer whose port 2049 is taken says so, and its clients use layouts")
     func portTaken() async throws {
-      let cluster = try await prepare()
+      let cluster = try SharedCluster.get()
       let (guest, node) = (cluster.guests[0], cluster.nodes[0])
-      let directory = cluster.network.directory
-      try await cluster.stopPeer(0)
+      try await cluster.peers[0].stop()
       let other = try await node.inside {
         let other = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         var (address, on) = (sockaddr_in(), Int32(1))
@@ -133,23 +110,15 @@ extension WaitingClients {
         return other
       }
       defer { close(other) }
-      try FileManager.default.createDirectory(
-        atPath: directory + "/aside", withIntermediateDirectories: true)
-      let peer = try await Daemon.start(
-        "aside", on: node,
-        configuration: """
-          role: peer
-          mds: \(cluster.mdsNode.address):2049
-          cache: {path: \(directory)/aside, bytes: 1GiB, free_space_floor: 64MiB}
-          gossip: {listen: "\(node.address):7946", key_file: \(directory)/key}
-          """)
-      let status = String(decoding: try await peer.get("/v1/status"), as: UTF8.self)
-      #expect(status.contains("mount_port_unavailable"))
-      try await guest.mount(cluster.mdsNode.address, path: "/env", at: "/mnt/plain")
+      let peer = try await cluster.base.makePeer("aside", on: node).start {
+        $0.merge("listen: null")
+      }
+      #expect(try await peer.status().problems.contains { $0.kind == "mount_port_unavailable" })
+      try await guest.mount(cluster.mds.node.address, path: "/env", at: "/mnt/plain")
       #expect(try await mountCount(from: node, on: guest) == 0)
       try await eventually("the client reads from the peer") {
         try await guest.check("echo 3 > /proc/sys/vm/drop_caches; md5sum /mnt/plain/blocks")
-        return try await peer.status(as: NodeStatus.self).readBytes > 0
+        return try await peer.readBytes() > 0
       }
       try await peer.terminate()
     }

@@ -11,12 +11,12 @@ extension StockClients {
   /// A user without read permission gets no file data from the MDS or from a data server.
   @Suite(
     "Refusal", .serialized, .timeLimit(.minutes(3)),
-    .cluster(
-      fileCount: 20, byteCount: 1_000_000, squash: "none",
+    SharedCluster(
+      fileCount: 20, byteCount: 1_000_000, squash: .none,
       files: [
         MadeFile(path: "private/first", byteCount: 300_000, mode: 0o640),
         MadeFile(path: "private/second", byteCount: 300_000, mode: 0o640),
-      ], servesPrivate: true))
+      ], prepare: { $0.mds.configuration.exports[0].servesPrivate = true }))
   struct RefusalTests {
     /// A user with access through a supplementary group. Group 0 is the only group in a user
     /// namespace, and the user need not exist there.
@@ -25,13 +25,13 @@ extension StockClients {
     private static let memberCall = AuthsysParms(uid: 1234, gid: 1234, gids: [0])
     private static let strangerCall = AuthsysParms(uid: 1235, gid: 1235, gids: [7])
     private static let byteCount = 300_000
-    private static let folder = "\(Cluster.mountPoint)/private"
+    private static let folder = "\(mountPoint)/private"
 
     @Test("a user without permission cannot read a file, whether or not it is cached")
     func mount() async throws {
       let cluster = try SharedCluster.get()
-      try await cluster.peer(0)
-      let guest = try await cluster.client(0)
+      let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
+      let before = try await peer.readBytes()
       let expected = try await cluster.expected("md5sum first", in: "private")
       for _ in 0..<2 {
         let refused = try await guest.run("cat \(Self.folder)/first", as: Self.stranger)
@@ -42,6 +42,7 @@ extension StockClients {
         #expect(read.status == 0)
         #expect(read.output.hasPrefix(expected.prefix(32)))
       }
+      #expect(try await peer.readBytes() - before >= Self.byteCount)
     }
 
     @Test("a data server refuses a READ with a filehandle and stateid copied off the wire")
@@ -52,7 +53,7 @@ extension StockClients {
       let (first, second) = (stolen.first, stolen.second)
       let expected = try Data(
         contentsOf: URL(fileURLWithPath: cluster.exportPath + "/private/first"))
-      let before = try await peer.status(as: NodeStatus.self)
+      let before = try await peer.status()
 
       let (owner, minorversion, sequence) = (stolen.owner, stolen.minorversion, stolen.sequence)
       let connection = try await cluster.nodes[1].connect(
@@ -101,7 +102,7 @@ extension StockClients {
           try client.read(first.handle, stateid: first.stateid, as: Self.strangerCall),
         ]
       }
-      let after = try await peer.status(as: NodeStatus.self)
+      let after = try await peer.status()
 
       let right = Impostor.Outcome.data(Array(expected.prefix(4096)))
       for (who, outcome) in outcomes {
@@ -130,9 +131,9 @@ extension StockClients {
       let handle = NfsFh4(
         ByteBuffer(bytes: stolen.first.handle.bytes.readableBytesView.dropFirst(8)))
       let stateid = stolen.first.stateid
-      let before = try await cluster.mdsStatus()
+      let before = try await cluster.mds.status()
       let connection = try await cluster.nodes[1].connect(
-        to: cluster.mdsNode.address, port: 2049)
+        to: cluster.mds.node.address, port: 2049)
       let outcomes = try await cluster.nodes[1].inside {
         var client = try Impostor(
           over: RawConnection(descriptor: connection, address: "the MDS"),
@@ -157,7 +158,7 @@ extension StockClients {
           outcomes[who] == .refused(.NFS4ERR_ACCESS)
             || outcomes[who] == .refused(.NFS4ERR_BAD_STATEID), "\(who)")
       }
-      #expect(try await cluster.mdsStatus().readBytes - before.readBytes == 4096)
+      #expect(try await cluster.mds.status().readBytes - before.readBytes == 4096)
       stolen.job.kill()
       _ = try await stolen.job.output(within: .seconds(10))
     }
@@ -179,15 +180,15 @@ extension StockClients {
 
     /// Reads both files through a data server as a group member, and captures the arguments of the
     /// READs.
-    private func steal(_ cluster: Cluster) async throws -> Stolen {
+    private func steal(_ cluster: StockCluster) async throws -> Stolen {
       let node = cluster.nodes[0]
       let guest = try await cluster.client(0)
-      try await guest.unmount(Cluster.mountPoint)
+      try await guest.unmount(mountPoint)
       let capture = try await Capture.start(
         "steal\(UInt32.random(in: 0 ... .max))", on: node, interface: "br0",
         filter: "tcp port 2049")
       try await guest.mount(
-        cluster.mdsNode.address, path: Cluster.pseudoPath, at: Cluster.mountPoint)
+        cluster.mds.node.address, path: "/export", at: mountPoint)
       try await guest.dropCaches()
       // The first file is read before the second is opened, so the READs come in this order.
       let job = try guest.start(

@@ -13,7 +13,7 @@ extension WaitingClients {
       let keepalived: Keepalived
 
       func counter(_ name: String) async throws -> Int {
-        try await daemon.status(as: Counters.self).counters[name] ?? -1
+        try await daemon.status().counters[name] ?? -1
       }
 
       func waitForAddress() async throws {
@@ -26,16 +26,12 @@ extension WaitingClients {
       func handOver(to next: Server) async throws {
         try await eventually("there is a standby", within: .seconds(60)) {
           try await Task.sleep(for: .milliseconds(100))
-          return try await !daemon.status(as: Election.self).failover.standbys.isEmpty
+          return try await daemon.status().failover?.standbys.isEmpty == false
         }
         try await daemon.node.run([Daemon.program("p2pnfs"), "failover"], within: .seconds(60))
         try await next.waitForAddress()
       }
     }
-
-    private struct Counters: Decodable { let counters: [String: Int] }
-    private struct Standbys: Decodable { let standbys: [String] }
-    private struct Election: Decodable { let failover: Standbys }
 
     /// Repeats operations that fail if they run twice, until /tmp/stop exists.
     private static let renamer = """
@@ -53,7 +49,7 @@ extension WaitingClients {
         exec 3>/mnt/nfs/\(guest.name) 4</mnt/nfs/delegated && flock 3 && mkfifo /tmp/go \
         && read line </tmp/go && echo kept >&3 && sync /mnt/nfs/\(guest.name)
         """)
-      try await guest.check("until [ -e /tmp/go ]; do sleep 0.05; done")
+      try await guest.wait(for: "/tmp/go")
       return job
     }
 
@@ -76,8 +72,8 @@ extension WaitingClients {
     }
 
     private func run(on network: Network) async throws {
-      let export = network.directory + "/export"
-      try FileManager.default.createDirectory(atPath: export, withIntermediateDirectories: true)
+      let cluster = try await Cluster(on: network, nodeCount: 0)
+      let export = cluster.exportPath
       for name in ["delegated", "first", "second"] {
         try name.write(toFile: "\(export)/\(name)", atomically: false, encoding: .utf8)
       }
@@ -87,17 +83,14 @@ extension WaitingClients {
       let address = try network.reserveAddress()
       func start(_ name: String) async throws -> Server {
         let host = try await network.node(name)
-        let configuration = """
-          role: mds
-          listen: 0.0.0.0:2049
-          advertise: \(address)
-          state_dir: \(network.directory)/state-\(name)
-          lease_seconds: 600
-          exports: [{path: \(export), pseudo: /, access: rw, squash: none, clients: [10.77.0.0/16]}]
-          \(etcd.failoverSection())
-          """
+        let daemon = try await cluster.makeMDS(name, on: host).start {
+          ($0.listen, $0.advertise, $0.leaseSeconds) = ("0.0.0.0:2049", address, 600)
+          $0.exports = [Export(path: export, pseudo: "/", isWritable: true, squash: .none)]
+          $0.gossip.keyFile = nil
+          $0.merge(etcd.failoverSection())
+        }
         return try await Server(
-          daemon: Daemon.start(name, on: host, configuration: configuration),
+          daemon: daemon,
           keepalived: Keepalived.start(on: host, serviceAddress: address, admin: "127.0.0.1:9701"))
       }
       async let booting = Guest.boot("idle", on: node, userland: .whole)
@@ -110,11 +103,10 @@ extension WaitingClients {
 
       // A planned handover runs no operation twice.
       let renamer = try busy.start(Self.renamer)
-      try await busy.check("until [ -e /tmp/renaming ]; do sleep 0.05; done")
+      try await busy.wait(for: "/tmp/renaming")
       try await one.handOver(to: two)
       try await busy.check("touch /tmp/stop")
-      let renamed = try await renamer.output(within: .seconds(60))
-      #expect(renamed.status == 0, "\(renamed.error)")
+      try await renamer.check()
 
       try await idle.mount(address)
       let holders = [try await lock(in: busy), try await lock(in: idle)]

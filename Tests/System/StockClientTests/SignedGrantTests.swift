@@ -5,13 +5,13 @@ extension StockClients {
   /// Counts the messages between a peer and the MDS while a stock client reads small files.
   @Suite(
     "Signed grants", .serialized, .timeLimit(.minutes(4)),
-    .cluster(
-      fileCount: 150, byteCount: 3_000_000, access: "rw", squash: "none",
+    SharedCluster(
+      fileCount: 150, byteCount: 3_000_000, isWritable: true, squash: .none,
       files: [
         MadeFile(path: "other/first", byteCount: 2_000_000, mode: 0o644),
         MadeFile(path: "other/private", byteCount: 2_000_000, mode: 0o640),
         MadeFile(path: "other/public", byteCount: 2_000_000, mode: 0o644),
-      ], nodeCount: 1, servesPrivate: true))
+      ], nodeCount: 1, prepare: { $0.mds.configuration.exports[0].servesPrivate = true }))
   struct SignedGrantTests {
     @Test("only private files take a PROXY_OPEN, and revocations share callbacks")
     func smallFiles() async throws {
@@ -19,7 +19,7 @@ extension StockClients {
       let peer = try await cluster.peer(0)
       let guest = try await cluster.client(0)
       func count(_ name: String) async throws -> Int {
-        try #require(try await peer.status(as: NodeStatus.self).counters[name])
+        try #require(try await peer.status().counters[name])
       }
       func read(_ command: String, in folder: String) async throws {
         let expected = try await cluster.expected(command, in: folder)
@@ -49,14 +49,14 @@ extension StockClients {
       #expect(try await count("proxy_opens") - opens <= signed / 10)
 
       // A change of the mode makes a new version, for which the permissions are checked again.
-      try await guest.check("chmod 600 \(Cluster.mountPoint)/other/public")
+      try await guest.check("chmod 600 \(mountPoint)/other/public")
       let refused = try await guest.run(
-        "cat \(Cluster.mountPoint)/other/public", as: Guest.User(uid: 1235, gid: 1235))
+        "cat \(mountPoint)/other/public", as: Guest.User(uid: 1235, gid: 1235))
       #expect(refused.error.contains("Permission denied"))
 
-      try await guest.unmount(Cluster.mountPoint)
+      try await guest.unmount(mountPoint)
       try await eventually("the peer's grants are revoked") {
-        try await cluster.mdsStatus().counters["grants"] ?? 0 == 0
+        try await cluster.mds.status().counters["grants"] ?? 0 == 0
       }
       let callbacks = try await count("revocation_callbacks")
       #expect(callbacks > 0 && callbacks < signed, "\(callbacks) for \(signed) grants")

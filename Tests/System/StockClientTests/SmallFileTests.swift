@@ -6,7 +6,7 @@ extension WorkingClients {
   /// has open only under a delegation.
   @Suite(
     "Small files", .serialized, .timeLimit(.minutes(3)),
-    .cluster(
+    SharedCluster(
       fileCount: 5, byteCount: 100_000,
       files: (0..<100).map { MadeFile(path: "small/\($0)", byteCount: 20_000) }
         + ["removed", "hidden", "restart"].map { MadeFile(path: "held/\($0)", byteCount: 500_000) },
@@ -34,7 +34,7 @@ extension WorkingClients {
       }
       var sent = try await guest.operationCounts().merging(before, uniquingKeysWith: -)
       sent = sent.filter { $0.value > 0 && $0.key != "READ" }
-      #expect(try await peer.status(as: NodeStatus.self).readBytes >= Self.count * Self.fileBytes)
+      #expect(try await peer.readBytes() >= Self.count * Self.fileBytes)
       #expect(sent["LAYOUTRETURN"] == nil && sent["LAYOUTGET"] == nil, "\(sent)")
       #expect(sent["CLOSE"] == (hasExtensions ? nil : Self.count), "\(sent)")
       #expect(sent.values.reduce(0, +) <= Self.count * (hasExtensions ? 2 : 4) + 20, "\(sent)")
@@ -49,20 +49,19 @@ extension WorkingClients {
       let returned = try await guest.operationCounts()["DELEGRETURN"] ?? 0
       let holder = try guest.start(
         """
-        cd \(Cluster.mountPoint)/held; exec 3< removed 4< hidden 5< restart; touch /tmp/opened
+        cd \(mountPoint)/held; exec 3< removed 4< hidden 5< restart; touch /tmp/opened
         until [ -e /tmp/changed ]; do sleep 0.05; done
         md5sum <&3; md5sum <&4; exec 3<&- 4<&-; touch /tmp/read
         until [ -e /tmp/restarted ]; do sleep 0.05; done
         md5sum <&5
         """)
-      try await guest.check("until [ -e /tmp/opened ]; do sleep 0.05; done")
-      _ = try await cluster.expected("rm removed; chmod 0 hidden", in: "held")
+      try await guest.wait(for: "/tmp/opened")
+      try await cluster.onHost("rm removed; chmod 0 hidden", in: "held")
       try await eventually("the delegations are recalled") {
         try await guest.operationCounts()["DELEGRETURN"] ?? 0 >= returned + 2
       }
       try await guest.check("touch /tmp/changed; until [ -e /tmp/read ]; do sleep 0.05; done")
-      await cluster.mds.kill()
-      try await cluster.startMdsAgain()
+      try await cluster.crashMDS()
       try await guest.check("touch /tmp/restarted")
       #expect(try await holder.output().output == expected)
     }

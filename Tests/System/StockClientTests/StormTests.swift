@@ -5,34 +5,28 @@ extension StockClients {
   /// Six clients behind six peers in two racks read the same tree at the same time.
   @Suite(
     "A storm", .serialized, .timeLimit(.minutes(4)),
-    .cluster(fileCount: 300, byteCount: 48_000_000, nodeCount: 6, racks: 2))
+    SharedCluster(fileCount: 300, byteCount: 48_000_000, nodeCount: 6, racks: 2))
   struct StormTests {
     /// Reads the whole tree on every client and returns the bytes that the MDS's interface sent.
     /// - Parameter midway: runs when a third of the tree has been read through the first peer.
     private func storm(
-      _ cluster: Cluster, midway: () async throws -> Void = {}
+      _ cluster: StockCluster, midway: () async throws -> Void = {}
     ) async throws -> Int {
       let expected = try await cluster.expected(Look.checksums)
-      let before = try await cluster.mdsNode.counters()
+      let before = try await cluster.mds.node.counters()
       let first = try await cluster.peer(0)
-      let readBefore = try await first.status(as: NodeStatus.self).readBytes
-      var jobs: [Guest.Job] = []
-      for guest in cluster.guests {
-        jobs.append(
-          try guest.start(
-            "export LC_ALL=C.UTF-8; cd \(Cluster.mountPoint)/tree && \(Look.checksums)"))
-      }
+      let readBefore = try await first.readBytes()
+      let jobs = try cluster.guests.map { try $0.start(Look.checksums, in: "tree") }
       try await eventually("a third of the tree is read", within: .seconds(60)) {
-        try await first.status(as: NodeStatus.self).readBytes - readBefore
+        try await first.readBytes() - readBefore
           >= cluster.tree.byteCount / 3
       }
       try await midway()
       for (index, job) in jobs.enumerated() {
-        let result = try await job.output(within: .seconds(90))
-        #expect(result.status == 0, "client \(index + 1): \(result.error)")
-        #expect(difference(result.output, expected) == nil, "client \(index + 1)")
+        let seen = try await job.check(within: .seconds(90))
+        #expect(difference(seen, expected) == nil, "client \(index + 1)")
       }
-      return Int(try await cluster.mdsNode.counters().sentBytes - before.sentBytes)
+      return Int(try await cluster.mds.node.counters().sentBytes - before.sentBytes)
     }
 
     @Test("six clients read correct data and the MDS sends it once, even if a peer is killed")
@@ -44,12 +38,10 @@ extension StockClients {
         _ = try await cluster.client(index, options: "vers=4.2")
       }
       // Throttle the link so that the storm is still running when the test checks it.
-      try await cluster.mdsNode.limit(megabitsPerSecond: 200)
-      let before = try await cluster.mdsStatus()
-      let cold = try await storm(cluster) {
-        try await cluster.killPeer(3)
-      }
-      let after = try await cluster.mdsStatus()
+      try await cluster.mds.node.limit(megabitsPerSecond: 200)
+      let before = try await cluster.mds.status()
+      let cold = try await storm(cluster) { await cluster.peers[3].kill() }
+      let after = try await cluster.mds.status()
       let blocks = after.blockBytes - before.blockBytes
       // The MDS sends the tree about once, not six times. Blocks that the killed peer had requested
       // may be sent twice.
@@ -59,12 +51,12 @@ extension StockClients {
       let compressed = after.compressedBlockBytes - before.compressedBlockBytes
       #expect(cold - compressed <= bytes / 2, "\(cold) sent, \(compressed) as blocks, of \(bytes)")
 
-      try await cluster.mdsNode.limit(megabitsPerSecond: 4000)
+      try await cluster.mds.node.limit(megabitsPerSecond: 4000)
       try await cluster.peer(3)
       for guest in cluster.guests { try await guest.dropCaches() }
-      let warmBefore = try await cluster.mdsStatus()
+      let warmBefore = try await cluster.mds.status()
       let warm = try await storm(cluster)
-      let warmAfter = try await cluster.mdsStatus()
+      let warmAfter = try await cluster.mds.status()
       #expect(warmAfter.blockBytes - warmBefore.blockBytes <= bytes / 50)
       #expect(warm <= bytes / 6, "\(warm) of \(bytes)")
     }

@@ -8,67 +8,61 @@ extension StockClients {
   @Suite(
     "RPC-with-TLS", .serialized, .timeLimit(.minutes(4)),
     .enabled(if: Guest.supportsTLS, "needs Tools/test --kernel newest"),
-    .cluster(
+    SharedCluster(
       fileCount: 20, byteCount: 100_000,
       files: [
         MadeFile(path: "data/one", byteCount: 3_000_000),
         MadeFile(path: "data/two", byteCount: 1_000_000),
-      ], nodeCount: 1, sharesAddresses: true))
+      ], nodeCount: 1, sharesAddresses: true,
+      prepare: { cluster in
+        for mode in ["tls", "mtls"] {
+          cluster.mds.configuration.exports += ["", "-env"].map { (suffix: String) in
+            Export(
+              path: cluster.exportPath + "/data", pseudo: "/" + mode + suffix,
+              servesMetadata: !suffix.isEmpty, overrides: ["xprtsec: [\(mode)]"])
+          }
+        }
+      }))
   struct TLSMountTests {
-    /// Adds the exports /tls and /mtls, and the same with `serve.metadata`, and starts tlshd.
-    private func prepare() async throws -> (Cluster, Guest) {
+    /// Starts the peer and tlshd, once.
+    private func prepare() async throws -> (StockCluster, Guest) {
       let cluster = try SharedCluster.get()
       let (guest, directory) = (cluster.guests[0], cluster.network.directory + "/tls")
       if FileManager.default.fileExists(atPath: directory) { return (cluster, guest) }
-      var exports = "exports:\n"
-      for mode in ["tls", "mtls"] {
-        let common = "path: \(cluster.exportPath)/data, \(Cluster.allClients), xprtsec: [\(mode)]"
-        exports += "  - {pseudo: /\(mode), \(common)}\n"
-        exports += "  - {pseudo: /\(mode)-env, \(common), serve: {metadata: true}}\n"
-      }
-      try await cluster.mds.terminate()
-      try await cluster.startMdsAgain(
-        configuration: cluster.mdsConfiguration.replacing("exports:\n", with: exports))
       try await cluster.peer(0)
       let program = try Daemon.program("p2pnfs")
       let script = """
         mkdir "$1" && cd "$1" && "$0" tls ca --config ../mds.yml > ca.crt &&
         "$0" tls issue client1 --config ../mds.yml
         """
-      try await cluster.mdsNode.run(["sh", "-c", script, program, directory])
+      try await cluster.mds.node.run(["sh", "-c", script, program, directory])
       let copy = try guest.put(copyOf: directory, as: "tls")
       try await guest.startTLSDaemon(
-        configuration: try await cluster.mdsNode.run(
+        configuration: try await cluster.mds.node.run(
           [program, "tls", "tlshd", "--client", "client1", "--directory", copy]))
       return (cluster, guest)
     }
 
-    private func mount(_ export: String, _ mode: String, _ cluster: Cluster) async throws {
+    private func mount(_ export: String, _ mode: String, _ cluster: StockCluster) async throws {
       try await cluster.guests[0].mount(
-        cluster.mdsNode.address, path: "/\(export)", at: "/mnt/\(export)",
+        cluster.mds.node.address, path: "/\(export)", at: "/mnt/\(export)",
         options: "vers=4.2,xprtsec=\(mode)")
     }
 
     /// Reads both files of a directory below /mnt, and returns how many bytes the peer served.
-    private func read(_ directory: String, _ cluster: Cluster) async throws -> Int {
+    private func read(_ directory: String, _ cluster: StockCluster) async throws -> Int {
       let peer = try await cluster.peer(0)
-      let before = try await peer.status(as: NodeStatus.self).readBytes
+      let before = try await peer.readBytes()
       let seen = try await cluster.guests[0].check("cd /mnt/\(directory) && md5sum *")
       let expected = try await cluster.expected("md5sum *", in: "data")
       #expect(seen == expected)
-      return try await peer.status(as: NodeStatus.self).readBytes - before
+      return try await peer.readBytes() - before
     }
 
-    private func mountFromPeer(_ mode: String, _ cluster: Cluster) async throws {
-      let guest = cluster.guests[0]
-      try await eventually("the client is referred to its peer") {
-        try await mount("\(mode)-env", mode, cluster)
-        let line = try await guest.check("grep ' /mnt/\(mode)-env ' /proc/mounts")
-        let options = line.split { $0 == "," || $0 == " " }
-        if options.contains("addr=\(cluster.nodes[0].address)") { return true }
-        try await guest.unmount("/mnt/\(mode)-env")
-        return false
-      }
+    private func mountFromPeer(_ mode: String, _ cluster: StockCluster) async throws {
+      try await cluster.guests[0].mountFromPeer(
+        cluster.mds.node.address, path: "/\(mode)-env", at: "/mnt/\(mode)-env",
+        options: "vers=4.2,xprtsec=\(mode)")
     }
 
     @Test("a client with TLS reads through its peer", arguments: ["tls", "mtls"])
@@ -95,7 +89,7 @@ extension StockClients {
         // This is how busybox reports EPERM.
         #expect(String(describing: error).contains("are you root?"))
       }
-      #expect(cluster.mds.logTail.contains("export /tls does not accept xprtsec=none"))
+      #expect(try cluster.mds.daemon.logTail.contains("export /tls does not accept xprtsec=none"))
     }
 
     @Test("a mount with TLS uses no connection of the same host's mount without TLS")
@@ -113,7 +107,7 @@ extension StockClients {
     func peerRestart() async throws {
       let (cluster, guest) = try await prepare()
       try await mountFromPeer("mtls", cluster)
-      try await cluster.stopPeer(0)
+      try await cluster.peers[0].stop()
       #expect(try await read("mtls-env", cluster) > 0)
       try await guest.unmount("/mnt/mtls-env")
     }
@@ -124,9 +118,12 @@ extension StockClients {
       try await mountFromPeer("tls", cluster)
       let activity = try guest.start("while stat -f /mnt/tls-env; do sleep 0.5; done")
       defer { activity.kill() }
-      let error = await #expect(throws: LabError.self) { try await cluster.order(0, "drain") }
+      let error = await #expect(throws: LabError.self) {
+        try await cluster.peers[0].command("drain")
+      }
       #expect(String(describing: error).contains("cannot migrate a mount that uses TLS"))
       _ = try await read("tls-env", cluster)
+      #expect(try await guest.hasMounted("/mnt/tls-env", from: cluster.nodes[0]))
     }
   }
 }

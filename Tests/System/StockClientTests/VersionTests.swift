@@ -7,19 +7,19 @@ extension StockClients {
   /// One client writes and others read through their peers while machines fail.
   @Suite(
     "Versions", .serialized, .timeLimit(.minutes(4)),
-    .cluster(
-      fileCount: 20, byteCount: 1_000_000, access: "rw", squash: "none", nodeCount: 3,
+    SharedCluster(
+      fileCount: 20, byteCount: 1_000_000, isWritable: true, squash: .none, nodeCount: 3,
       leaseSeconds: 10))
   struct VersionTests {
     /// Returns the version of the first file on the host.
-    private func version(_ cluster: Cluster) -> Int {
+    private func version(_ cluster: StockCluster) -> Int {
       let file = FileHandle(forReadingAtPath: cluster.exportPath + "/versions/0")
       let record = (try? file?.read(upToCount: 15)) ?? Data()
       return Int(String(decoding: record, as: UTF8.self)) ?? 0
     }
 
     /// Waits until the writer has rewritten all of its files.
-    private func writerGoesOn(_ cluster: Cluster, after what: String) async throws {
+    private func writerGoesOn(_ cluster: StockCluster, after what: String) async throws {
       var last = version(cluster)
       for _ in 0..<2 {
         try await eventually("versions are written after \(what)", within: .seconds(60)) {
@@ -32,15 +32,13 @@ extension StockClients {
     @Test("despite faults, no read fails or returns a version older than the last one closed")
     func faults() async throws {
       let cluster = try SharedCluster.get()
-      let folder = "\(Cluster.mountPoint)/versions"
-      try FileManager.default.createDirectory(
-        atPath: cluster.exportPath + "/versions", withIntermediateDirectories: true)
+      let folder = try cluster.makeFolder("versions").guest
       var programs: [String] = []
       for (index, guest) in cluster.guests.enumerated() {
         try await cluster.peer(index)
         _ = try await cluster.client(index)
         programs.append(
-          try guest.put(copyOf: try Daemon.program("p2pnfs-exercise"), as: "exercise"))
+          try guest.install("p2pnfs-exercise"))
       }
       let writing = try cluster.guests[0].start(
         "exec \(programs[0]) versions write \(folder) --files 8 --pause 400 --until /tmp/stop")
@@ -51,14 +49,13 @@ extension StockClients {
       }
       try await writerGoesOn(cluster, after: "the start")
 
-      try await cluster.killPeer(1)
+      await cluster.peers[1].kill()
       try await writerGoesOn(cluster, after: "a peer was killed")
       try await cluster.peer(1)
       let hanging = try await cluster.peer(2)
       kill(hanging.pid, SIGSTOP)
       try await writerGoesOn(cluster, after: "a peer hung")
-      await cluster.mds.kill()
-      try await cluster.startMdsAgain()
+      try await cluster.crashMDS()
       try await writerGoesOn(cluster, after: "the metadata server was killed")
       // The partition is shorter than a lease, because a stock client that is partitioned for
       // longer keeps trusting its cache.
@@ -68,7 +65,7 @@ extension StockClients {
         try await cluster.guests[1].counters().sentPackets - sent >= 4
       }
       try await eventually("the MDS stops using that peer", within: .seconds(8)) {
-        try await cluster.mds.status(as: NodeStatus.self).registered.count == 2
+        try await cluster.mds.status().registeredAddresses.count == 2
       }
       try await cluster.nodes[1].restore()
       try await writerGoesOn(cluster, after: "a reader and its peer were cut off")
@@ -83,7 +80,7 @@ extension StockClients {
         #expect(read.status == 0, "\(read.error)")
         try judge.judge(
           reader: read.output, lead: try await cluster.guests[index + 1].clockLead())
-        let served = try await cluster.peer(index + 1).status(as: NodeStatus.self).readBytes
+        let served = try await cluster.peer(index + 1).readBytes()
         #expect(served > 0)
       }
       #expect(judge.errors.isEmpty, "\(judge.errors.prefix(20).joined(separator: "\n"))")
@@ -94,7 +91,7 @@ extension StockClients {
     func removedWhileOpen() async throws {
       let cluster = try SharedCluster.get()
       let (reader, other) = (try await cluster.client(0), try await cluster.client(1))
-      let folder = "\(Cluster.mountPoint)/open"
+      let folder = "\(mountPoint)/open"
       try await other.check(
         "mkdir \(folder) && cd \(folder) && for name in a b new; do echo $name >$name; done")
       // The second read bypasses the client's page cache.
@@ -104,10 +101,9 @@ extension StockClients {
         && until [ -e /tmp/back ]; do sleep 0.05; done \
         && echo 1 >/proc/sys/vm/drop_caches && cat <&3 && cat <&4
         """)
-      try await reader.check("until [ -e /tmp/opened ]; do sleep 0.05; done")
+      try await reader.wait(for: "/tmp/opened")
       try await other.check("cd \(folder) && rm a && mv new b && [ \"$(ls -A)\" = b ]")
-      await cluster.mds.kill()
-      try await cluster.startMdsAgain()
+      try await cluster.crashMDS()
       try await reader.check("ls \(folder) && touch /tmp/back")
       let output = try await reading.output(within: .seconds(60))
       #expect(output.output == "a\nb\n", "\(output.error)")
@@ -126,18 +122,16 @@ extension StockClients {
       _ = try await (cutOff, paused)
     }
 
-    private func beCutOff(_ cluster: Cluster) async throws {
+    private func beCutOff(_ cluster: StockCluster) async throws {
       let guest = try await cluster.client(1)
-      let path = "\(Cluster.mountPoint)/expired"
+      let path = "\(mountPoint)/expired"
       let job = try guest.start(
         """
         exec 3>> \(path); echo one >&3; sync; touch /tmp/written
         while [ ! -e /tmp/back ]; do sleep 0.1; done
         echo two >&3 && exec 3>&- && cat \(path)
         """)
-      try await eventually("the client has written") {
-        try await guest.run("test -e /tmp/written").status == 0
-      }
+      try await guest.wait(for: "/tmp/written")
       try await cluster.nodes[1].cut()
       try await givenUp(guest, cluster)
       try await cluster.nodes[1].restore()
@@ -146,32 +140,32 @@ extension StockClients {
       #expect(output.output == "one\ntwo\n", "\(output.error)")
     }
 
-    private func givenUp(_ guest: Guest, _ cluster: Cluster) async throws {
+    private func givenUp(_ guest: Guest, _ cluster: StockCluster) async throws {
       try await eventually("the MDS has expired the client", within: .seconds(30)) {
-        let clients = String(decoding: try await cluster.mds.get("/v1/clients"), as: UTF8.self)
+        let clients = String(
+          decoding: try await cluster.mds.daemon.get("/v1/clients"), as: UTF8.self)
         return !clients.contains("\"\(guest.address)\"")
       }
     }
 
     /// One client reads what another writes. The reader is paused, and then its clock is set
     /// forward and back.
-    private func bePaused(_ cluster: Cluster) async throws {
+    private func bePaused(_ cluster: StockCluster) async throws {
       let (writer, reader) = (try await cluster.client(0), try await cluster.client(2))
       let peer = try await cluster.peer(2)
-      let files = "\(Cluster.mountPoint)/paused --files 8"
-      let program = try Daemon.program("p2pnfs-exercise")
-      let path = try reader.put(copyOf: program, as: "pausedexercise")
-      let path0 = try writer.put(copyOf: program, as: "pausedexercise")
-      try await writer.check("mkdir \(Cluster.mountPoint)/paused")
+      let files = "\(mountPoint)/paused --files 8"
+      let path = try reader.install("p2pnfs-exercise")
+      let path0 = try writer.install("p2pnfs-exercise")
+      try await writer.check("mkdir \(mountPoint)/paused")
       let writing = try writer.start(
         "exec \(path0) versions write \(files) --pause 400 --until /tmp/paused.end")
       try await eventually("all files are there") {
         FileManager.default.fileExists(atPath: cluster.exportPath + "/paused/7")
       }
       func readOn(_ what: String) async throws {
-        let before = try await peer.status(as: NodeStatus.self).readBytes
+        let before = try await peer.readBytes()
         try await eventually("the client reads from its peer \(what)", within: .seconds(30)) {
-          try await peer.status(as: NodeStatus.self).readBytes - before > 500_000
+          try await peer.readBytes() - before > 500_000
         }
       }
       let before = try reader.start(

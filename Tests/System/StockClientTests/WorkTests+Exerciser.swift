@@ -2,41 +2,32 @@ import Lab
 import Testing
 
 extension WorkingClients.WorkTests {
-  /// Copies the exerciser to a client and returns its path there.
-  /// - Parameter test: a suffix for the name of the copy.
-  func exerciser(in guest: Guest, for test: String) throws -> String {
-    try guest.put(copyOf: try Daemon.program("p2pnfs-exercise"), as: "exercise" + test)
-  }
-
   @Test("random operations have the same results on the mount as on a local file system")
   func exercised() async throws {
     let cluster = try SharedCluster.get()
-    let inside = try folder("exercised", cluster)
-    let jobs = try await [0, 1].asyncMap { index in
-      let guest = try await cluster.client(index)
-      let program = try exerciser(in: guest, for: "alone")
+    let inside = try cluster.makeFolder("exercised").guest
+    let guests = [try await cluster.client(0), try await cluster.client(1)]
+    let jobs = try guests.enumerated().map { index, guest in
+      let program = try guest.install("p2pnfs-exercise")
       return try guest.start(
         """
         mkdir -p \(inside)/\(index) /tmp/local
         exec \(program) --seed \(index + 1) --operations 5000 \(inside)/\(index) /tmp/local
         """)
     }
-    for job in jobs {
-      let result = try await job.output(within: .seconds(150))
-      #expect(result.status == 0, "\(result.output)\(result.error)")
-    }
+    for job in jobs { try await job.check(within: .seconds(150)) }
   }
 
   @Test("every operation runs exactly once when connections break in the middle of messages")
   func broken() async throws {
     let cluster = try SharedCluster.get()
-    let inside = try folder("broken", cluster)
+    let inside = try cluster.makeFolder("broken").guest
     let relay = try await BreakingRelay.start(
-      on: cluster.mdsNode, port: 2051, target: 2049, breaks: 12)
+      on: cluster.mds.node, port: 2051, target: 2049, breaks: 12)
     // Use a separate client, because a second mount of the same server would share the connection.
     let guest = try await Guest.boot("broken", on: cluster.nodes[0], userland: .whole)
-    try await guest.mount(cluster.mdsNode.address, path: Cluster.pseudoPath, port: 2051)
-    let program = try exerciser(in: guest, for: "broken")
+    try await guest.mount(cluster.mds.node.address, path: "/export", port: 2051)
+    let program = try guest.install("p2pnfs-exercise")
     let result = try await guest.run(
       """
       mkdir /tmp/local
@@ -46,14 +37,5 @@ extension WorkingClients.WorkTests {
     #expect(relay.breakCount >= 8)
     relay.close()
     await guest.powerOff()
-  }
-}
-
-extension Sequence {
-  /// Maps the elements sequentially.
-  func asyncMap<Value>(_ body: (Element) async throws -> Value) async rethrows -> [Value] {
-    var values: [Value] = []
-    for element in self { values.append(try await body(element)) }
-    return values
   }
 }

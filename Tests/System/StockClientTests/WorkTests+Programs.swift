@@ -17,7 +17,7 @@ extension WorkingClients.WorkTests {
   @Test("a C library is extracted and built on the mount, and runs on another client")
   func compile() async throws {
     let cluster = try SharedCluster.get()
-    let inside = try folder("compile", cluster)
+    let inside = try cluster.makeFolder("compile").guest
     let (first, second) = (try await cluster.client(0), try await cluster.client(1))
     let source = try first.put(copyOf: try librarySource(), as: "yaml")
     let made = try await first.check(
@@ -54,27 +54,27 @@ extension WorkingClients.WorkTests {
   @Test("rsync copies a tree from the mount and back to it, and finds no difference afterwards")
   func rsync() async throws {
     let cluster = try SharedCluster.get()
-    let inside = try folder("rsync", cluster)
+    let inside = try cluster.makeFolder("rsync").guest
     let (first, second) = (try await cluster.client(0), try await cluster.client(1))
     let changes = "rsync -aH --checksum --dry-run --itemize-changes"
     let seen = try await first.check(
       """
       set -e; rm -rf /tmp/copy
-      rsync -aH --checksum \(Self.mount)/tree/usr/ /tmp/copy/
+      rsync -aH --checksum \(mountPoint)/tree/usr/ /tmp/copy/
       rsync -aH --checksum /tmp/copy/ \(inside)/back/
-      \(changes) /tmp/copy/ \(inside)/back/; \(changes) \(Self.mount)/tree/usr/ /tmp/copy/
+      \(changes) /tmp/copy/ \(inside)/back/; \(changes) \(mountPoint)/tree/usr/ /tmp/copy/
       rm -rf /tmp/copy
       """, within: .seconds(180))
     #expect(seen == "")
     let other = try await second.check(
-      "\(changes) --delete \(Self.mount)/tree/usr/ \(inside)/back/", within: .seconds(120))
+      "\(changes) --delete \(mountPoint)/tree/usr/ \(inside)/back/", within: .seconds(120))
     #expect(other == "")
   }
 
   @Test("fio verifies every block that it wrote, on the same client and on another one")
   func fio() async throws {
     let cluster = try SharedCluster.get()
-    let inside = try folder("fio", cluster)
+    let inside = try cluster.makeFolder("fio").guest
     let guests = [try await cluster.client(0), try await cluster.client(1)]
     func command(_ index: Int, _ more: String) -> String {
       """
@@ -84,21 +84,15 @@ extension WorkingClients.WorkTests {
       """
     }
     let writing = try guests.enumerated().map { try $1.start(command($0, "--do_verify=1")) }
-    for job in writing {
-      let result = try await job.output(within: .seconds(120))
-      #expect(result.status == 0, "\(result.error)")
-    }
+    for job in writing { try await job.check(within: .seconds(120)) }
     let reading = try guests.enumerated().map { try $1.start(command(1 - $0, "--verify_only")) }
-    for job in reading {
-      let result = try await job.output(within: .seconds(120))
-      #expect(result.status == 0, "\(result.error)")
-    }
+    for job in reading { try await job.check(within: .seconds(120)) }
   }
 
   @Test("when two clients race to rename the same files, exactly one wins each file")
   func renameRace() async throws {
     let cluster = try SharedCluster.get()
-    let inside = try folder("race", cluster)
+    let inside = try cluster.makeFolder("race").guest
     let guests = [try await cluster.client(0), try await cluster.client(1)]
     try await guests[0].check(
       "cd \(inside); mkdir pool 0 1; for n in $(seq 200); do echo $n > pool/$n; done")
@@ -112,13 +106,11 @@ extension WorkingClients.WorkTests {
     }
     var taken = 0
     for job in jobs {
-      let result = try await job.output(within: .seconds(60))
-      #expect(result.status == 0, "\(result.error)")
-      taken += Int(result.output.trimmingCharacters(in: .whitespacesAndNewlines)) ?? 0
+      taken += Int(try await job.check().trimmingCharacters(in: .whitespacesAndNewlines)) ?? 0
     }
     #expect(taken == 200)
-    let host = try await onHost(
-      "cat race/0/* race/1/* | sort -n | uniq | wc -l; ls race/pool", cluster)
+    let host = try await cluster.onHost(
+      "cat race/0/* race/1/* | sort -n | uniq | wc -l; ls race/pool")
     #expect(host == "200\n")
   }
 }

@@ -7,17 +7,7 @@ extension WorkingClients.WorkTests {
   func relay() async throws {
     let cluster = try SharedCluster.get()
     let (relay, client) = (try await cluster.client(0), try await cluster.client(1))
-    let configuration = """
-      role: mds
-      state_dir: /tmp/relay-state
-      exports: [{path: \(Self.mount), pseudo: /, access: rw, squash: none, clients: 0.0.0.0/0}]
-
-      """
-    let path = try relay.put(Array(configuration.utf8), as: "relay")
-    let program = try relay.put(copyOf: try Daemon.program("p2pnfsd"), as: "p2pnfsd")
-    let daemon = try relay.start("exec \(program) --config \(path) 2>&1")
-    try await relay.check(
-      "until busybox wget -q -O /dev/null http://127.0.0.1:9701/healthz; do sleep 0.1; done")
+    let daemon = try await relay.startMDS(exporting: ["/": mountPoint])
     #expect(!daemon.isDone)
 
     try await client.mount(relay.address, at: "/tmp/relay")
@@ -25,8 +15,8 @@ extension WorkingClients.WorkTests {
     let seen = try await client.check("export LC_ALL=C.UTF-8; cd /tmp/relay/tree/usr && \(look)")
     #expect(difference(seen, try await cluster.expected(look, in: "tree/usr")) == nil)
 
-    _ = try folder("relay", cluster)
-    let exerciser = try exerciser(in: client, for: "relay")
+    _ = try cluster.makeFolder("relay")
+    let exerciser = try client.install("p2pnfs-exercise")
     let result = try await client.run(
       """
       mkdir /tmp/trusted
@@ -34,7 +24,7 @@ extension WorkingClients.WorkTests {
       """, within: .seconds(120))
     #expect(result.status == 0, "\(result.output)\(result.error)")
     let trusted = try await client.check("export LC_ALL=C; cd /tmp/trusted && \(look)")
-    let host = try await onHost("export LC_ALL=C; cd relay && \(look)", cluster)
+    let host = try await cluster.onHost("export LC_ALL=C; cd relay && \(look)")
     #expect(difference(host, trusted) == nil)
     try await client.unmount("/tmp/relay")
     daemon.kill()

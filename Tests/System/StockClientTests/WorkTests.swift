@@ -6,35 +6,20 @@ extension WorkingClients {
   /// Runs real programs on a mounted export while connections break.
   @Suite(
     "Work", .serialized, .timeLimit(.minutes(6)),
-    .cluster(fileCount: 240, byteCount: 8_000_000, access: "rw", squash: "none", breaks: 200))
+    SharedCluster(
+      fileCount: 240, byteCount: 8_000_000, isWritable: true, squash: .none, breaks: 200))
   struct WorkTests {
-    static let mount = Cluster.mountPoint
-
-    /// Creates a directory in the export for one test, and returns its path on the clients.
-    func folder(_ name: String, _ cluster: Cluster) throws -> String {
-      try FileManager.default.createDirectory(
-        atPath: cluster.exportPath + "/" + name, withIntermediateDirectories: true)
-      return Self.mount + "/" + name
-    }
-
-    /// Runs a command in the exported directory on the host.
-    func onHost(_ command: String, _ cluster: Cluster) async throws -> String {
-      try await cluster.mdsNode.run(
-        ["sh", "-c", "export HOME=/tmp; cd \(cluster.exportPath) && " + command],
-        within: .seconds(120))
-    }
-
     @Test("git commits, clones, packs and checks a repository of thousands of objects")
     func git() async throws {
       let cluster = try SharedCluster.get()
-      let inside = try folder("git", cluster)
-      try await cluster.peer(0)
+      let inside = try cluster.makeFolder("git").guest
+      let peer = try await cluster.peer(0)
       let (first, second) = (try await cluster.client(0), try await cluster.client(1))
       let identity = "-c user.name=lab -c user.email=lab@localhost -c gc.auto=0"
       try await first.check(
         """
         set -e; cd \(inside); git init -q origin; cd origin
-        cp -a \(Self.mount)/tree/usr files; git add -A; git \(identity) commit -qm one
+        cp -a \(mountPoint)/tree/usr files; git add -A; git \(identity) commit -qm one
         for number in 1 2 3; do
           echo $number > files/number; git add -A; git \(identity) commit -qm $number
         done
@@ -55,57 +40,53 @@ extension WorkingClients {
         diff -r files ../origin/files && cat files/number
         """, within: .seconds(240))
       #expect(checked == "2000\n3 2 1 one 3\n")
-      let host = try await onHost(
-        "cd git/clone && git fsck --full --strict 2>&1; git status --porcelain", cluster)
+      let host = try await cluster.onHost(
+        "cd git/clone && git fsck --full --strict 2>&1; git status --porcelain")
       #expect(host == "")
+      #expect(try await peer.readBytes() > 0)
     }
 
     @Test("tar extracts a tree with its owners and times, and a second client removes it all")
     func tar() async throws {
       let cluster = try SharedCluster.get()
-      let inside = try folder("tar", cluster)
+      let inside = try cluster.makeFolder("tar").guest
       let (first, second) = (try await cluster.client(0), try await cluster.client(1))
       try await first.check(
-        "set -e; cd \(Self.mount)/tree && tar --format=posix -cf /tmp/tree.tar usr && cd \(inside) "
+        "set -e; cd \(mountPoint)/tree && tar --format=posix -cf /tmp/tree.tar usr && cd \(inside) "
           + "&& tar xpf /tmp/tree.tar && rm /tmp/tree.tar", within: .seconds(120))
       let look = "find . -printf '%P %y %m %U:%G %T@ %l\\n' | grep -v '^ ' | LC_ALL=C sort"
-      let made = try await onHost("cd tar/usr && " + look, cluster)
-      let original = try await onHost("cd tree/usr && " + look, cluster)
+      let made = try await cluster.onHost("cd tar/usr && " + look)
+      let original = try await cluster.onHost("cd tree/usr && " + look)
       #expect(difference(made, original) == nil)
-      #expect(try await onHost("diff -r tar/usr tree/usr && echo same", cluster) == "same\n")
+      #expect(try await cluster.onHost("diff -r tar/usr tree/usr && echo same") == "same\n")
       try await second.check("rm -r \(inside)/usr", within: .seconds(120))
-      #expect(try await onHost("ls -A tar", cluster) == "")
+      #expect(try await cluster.onHost("ls -A tar") == "")
     }
 
     @Test("a database that two clients write concurrently loses no row and is not corrupted")
     func database() async throws {
       let cluster = try SharedCluster.get()
-      let inside = try folder("database", cluster)
+      let inside = try cluster.makeFolder("database").guest
       let guests = [try await cluster.client(0), try await cluster.client(1)]
       try await guests[0].check(
         "sqlite3 \(inside)/db 'create table t (who int, number int, text text)'")
-      var jobs: [Guest.Job] = []
-      for (index, guest) in guests.enumerated() {
-        jobs.append(
-          try guest.start(
-            """
-            set -e
-            for number in $(seq 30); do
-              sqlite3 -cmd '.timeout 60000' \(inside)/db \
-                "insert into t values (\(index), $number, hex(randomblob(2000)))" > /dev/null
-            done
-            """))
+      let jobs = try guests.enumerated().map { index, guest in
+        try guest.start(
+          """
+          set -e
+          for number in $(seq 30); do
+            sqlite3 -cmd '.timeout 60000' \(inside)/db \
+              "insert into t values (\(index), $number, hex(randomblob(2000)))" > /dev/null
+          done
+          """)
       }
-      for job in jobs {
-        let result = try await job.output(within: .seconds(180))
-        #expect(result.status == 0, "\(result.error)")
-      }
+      for job in jobs { try await job.check(within: .seconds(180)) }
       let query = "pragma integrity_check; select who, count(distinct number) from t group by who"
       for guest in guests {
         #expect(
           try await guest.check("sqlite3 \(inside)/db '\(query)'") == "ok\n0|30\n1|30\n")
       }
-      #expect(try await onHost("sqlite3 database/db '\(query)'", cluster) == "ok\n0|30\n1|30\n")
+      #expect(try await cluster.onHost("sqlite3 database/db '\(query)'") == "ok\n0|30\n1|30\n")
     }
   }
 }

@@ -1,13 +1,15 @@
+import Lab
 import Testing
 
 extension WorkingClients {
   /// Tests files that are delegated to one client until another client accesses them.
   @Suite(
     "Write delegations", .serialized, .timeLimit(.minutes(3)),
-    .cluster(
-      fileCount: 5, byteCount: 100_000, access: "rw", squash: "none", delegatesWriting: true))
+    SharedCluster(
+      fileCount: 5, byteCount: 100_000, isWritable: true, squash: .none,
+      prepare: { $0.mds.configuration.exports[0].delegatesWriting = true }))
   struct WriteDelegationTests {
-    private static let file = "\(Cluster.mountPoint)/file"
+    private static let file = "\(mountPoint)/file"
 
     @Test("the only writer of a file reopens it without contacting the server")
     func alone() async throws {
@@ -31,7 +33,7 @@ extension WorkingClients {
         exec 3<> \(path); echo first >&3; touch /tmp/written
         until [ -e /tmp/end ]; do sleep 0.05; done
         """)
-      try await writer.check("until [ -e /tmp/written ]; do sleep 0.05; done")
+      try await writer.wait(for: "/tmp/written")
       #expect(try await reader.check("stat -c %s \(path)") == "6\n")
       #expect(try await reader.check("cat \(path)") == "first\n")
       try await reader.check("echo second >> \(path)")

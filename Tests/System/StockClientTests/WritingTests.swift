@@ -6,31 +6,16 @@ extension WorkingClients {
   /// Tests a writable export with unmodified kernels.
   @Suite(
     "Writing", .serialized, .timeLimit(.minutes(4)),
-    .cluster(
-      fileCount: 20, byteCount: 1_000_000, access: "rw", squash: "none",
+    SharedCluster(
+      fileCount: 20, byteCount: 1_000_000, isWritable: true, squash: .none,
       files: [MadeFile(path: "source", byteCount: 3_000_000)]))
   struct WritingTests {
-    private static let mount = Cluster.mountPoint
-
-    /// Creates a directory in the export for one test, and returns its paths on the clients and on
-    /// the host.
-    private func folder(_ name: String, _ cluster: Cluster) throws -> (guest: String, host: String)
-    {
-      let host = cluster.exportPath + "/" + name
-      try FileManager.default.createDirectory(atPath: host, withIntermediateDirectories: true)
-      return (Self.mount + "/" + name, host)
-    }
-
-    private func onHost(_ command: String, _ cluster: Cluster) async throws -> String {
-      try await cluster.mdsNode.run(["sh", "-c", command], within: .seconds(60))
-    }
-
     @Test(
       "files that a client creates, writes, appends to and truncates match on the host",
       arguments: ["4.1", "4.2"])
     func content(version: String) async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try folder("content\(version)", cluster)
+      let (inside, outside) = try cluster.makeFolder("content\(version)")
       let guest = try await cluster.client(0, options: "vers=\(version)")
       let local = "/tmp/content\(version)"
       let seen = try await guest.check(
@@ -38,7 +23,7 @@ extension WorkingClients {
         set -e
         for folder in \(inside) \(local); do
           mkdir -p $folder; cd $folder
-          cp \(Self.mount)/source copied
+          cp \(mountPoint)/source copied
           cp copied appended; cat copied >> appended; echo end >> appended
           cp copied shorter; truncate -s 1234567 shorter
           cp copied longer; truncate -s 4000000 longer; echo behind >> longer
@@ -50,8 +35,8 @@ extension WorkingClients {
         done
         cd \(local); find . -type f | sort | xargs md5sum; cd \(inside); ls -a | sort
         """, within: .seconds(120))
-      let host = try await onHost(
-        "cd \(outside); find . -type f | LC_ALL=C sort | xargs md5sum; ls -a | sort", cluster)
+      let host = try await cluster.onHost(
+        "cd \(outside); find . -type f | LC_ALL=C sort | xargs md5sum; ls -a | sort")
       let found = difference(sorted(host), sorted(seen))
       #expect(found == nil)
     }
@@ -63,7 +48,7 @@ extension WorkingClients {
     @Test("modes, owners and times that a client sets appear on the host")
     func attributes() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try folder("attributes", cluster)
+      let (inside, outside) = try cluster.makeFolder("attributes")
       let guest = try await cluster.client(0)
       let format = "--printf '%n %a %u:%g %s %.9Y %.9X\\n'"
       let seen = try await guest.check(
@@ -78,7 +63,7 @@ extension WorkingClients {
       #expect(seen.contains("one 640 0:0 4 "))
       #expect(seen.contains("two 4711 0:0 4 981173106.123456789 981173106.123456789"))
       #expect(seen.contains("three 0 0:0 6 "))
-      let host = try await onHost("cd \(outside); stat \(format) folder one two three", cluster)
+      let host = try await cluster.onHost("cd \(outside); stat \(format) folder one two three")
       #expect(seen == host)
       let refused = try await guest.run(
         "cat \(inside)/three", as: Guest.User(uid: 4321, gid: 4321))
@@ -88,7 +73,7 @@ extension WorkingClients {
     @Test("a file that is replaced or removed while open stays readable and writable")
     func open() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try folder("open", cluster)
+      let (inside, outside) = try cluster.makeFolder("open")
       let guest = try await cluster.client(0)
       let seen = try await guest.check(
         """
@@ -100,13 +85,13 @@ extension WorkingClients {
         ls -A
         """)
       #expect(seen == "old\nnew\nmore\nreplaced\n")
-      #expect(try await onHost("cd \(outside); ls -A; cat replaced", cluster) == "replaced\nnew\n")
+      #expect(try await cluster.onHost("cd \(outside); ls -A; cat replaced") == "replaced\nnew\n")
     }
 
     @Test("a client with a file open sees another client's replacement by name immediately")
     func replacedElsewhere() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, _) = try folder("elsewhere", cluster)
+      let (inside, _) = try cluster.makeFolder("elsewhere")
       let (reader, writer) = (try await cluster.client(0), try await cluster.client(1))
       try await writer.check("cd \(inside); echo old > file; sleep 2.5")
       let before = try await reader.check(
@@ -128,9 +113,9 @@ extension WorkingClients {
     @Test("an open file stays readable after a local process on the server removes it")
     func removedLocally() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try folder("removed", cluster)
+      let (inside, outside) = try cluster.makeFolder("removed")
       // Let the file age so that it is delegated. The client then handles the second open locally.
-      _ = try await onHost("echo old > \(outside)/file; sleep 2.5", cluster)
+      try await cluster.onHost("echo old > \(outside)/file; sleep 2.5")
       let guest = try await cluster.client(0)
       let job = try guest.start(
         """
@@ -138,20 +123,20 @@ extension WorkingClients {
         touch opened; while [ ! -e removed ]; do sleep 0.1; done
         echo 3 > /proc/sys/vm/drop_caches; cat <&4; cat file
         """)
-      _ = try await onHost(
+      try await cluster.onHost(
         """
         cd \(outside); while [ ! -e opened ]; do sleep 0.1; done
         echo new > newer; mv newer file; sleep 2; touch removed
-        """, cluster)
+        """)
       #expect(try await job.output(within: .seconds(30)).output == "old\nnew\n")
     }
 
     @Test("FIFOs and devices that a client has not looked up before are opened locally")
     func special() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try folder("special", cluster)
-      _ = try await onHost(
-        "cd \(outside); mkfifo read written; mknod null c 1 3; chmod 666 *", cluster)
+      let (inside, outside) = try cluster.makeFolder("special")
+      try await cluster.onHost(
+        "cd \(outside); mkfifo read written; mknod null c 1 3; chmod 666 *")
       // The FIFOs have no process at the other end, so opening one blocks.
       let seen = try await cluster.client(0).run(
         """
@@ -164,13 +149,13 @@ extension WorkingClients {
     @Test("extended attributes, holes, allocated space and copies match on the host")
     func minorTwo() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try folder("minortwo", cluster)
+      let (inside, outside) = try cluster.makeFolder("minortwo")
       let guest = try await cluster.client(0, options: "vers=4.2")
       let before = try await guest.operationCounts()
       let seen = try await guest.check(
         """
         set -e; cd \(inside)
-        cp \(Self.mount)/source file
+        cp \(mountPoint)/source file
         setfattr -n user.kept -v one file; setfattr -n user.kept -v two file
         setfattr -n user.gone -v three file; setfattr -x user.gone file
         getfattr -d file
@@ -179,13 +164,13 @@ extension WorkingClients {
         cp --sparse=always holes copied; cp --reflink=auto holes again
         md5sum holes copied again; stat -c '%n %s' *
         """)
-      let host = try await onHost(
+      let host = try await cluster.onHost(
         """
         cd \(outside); getfattr -d file; md5sum holes copied again; stat -c '%n %s' *
-        """, cluster)
+        """)
       #expect(seen == host)
       #expect(seen.contains("user.kept=\"two\"") && !seen.contains("user.gone"))
-      let blocks = try await onHost("stat -c %b \(outside)/file \(outside)/holes", cluster)
+      let blocks = try await cluster.onHost("stat -c %b \(outside)/file \(outside)/holes")
         .split(separator: "\n").compactMap { Int($0) }
       try #require(blocks.count == 2)
       #expect(blocks[0] - blocks[1] >= 2048)
@@ -201,21 +186,21 @@ extension WorkingClients {
     @Test("the server copies a large file with a single asynchronous COPY")
     func longCopy() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try folder("long", cluster)
+      let (inside, outside) = try cluster.makeFolder("long")
       let guest = try await cluster.client(0)
-      _ = try await onHost("head -c 150000000 /dev/urandom > \(outside)/file", cluster)
+      try await cluster.onHost("head -c 150000000 /dev/urandom > \(outside)/file")
       let before = try await guest.operationCounts()["COPY"] ?? 0
       try await guest.check("cp \(inside)/file \(inside)/copy", within: .seconds(60))
       // A synchronous COPY is limited to 64 MiB, so this file would need three.
       #expect(try await guest.operationCounts()["COPY"] == before + 1)
       let same = "cmp \(outside)/file \(outside)/copy && rm -r \(outside) && echo same"
-      #expect(try await onHost(same, cluster) == "same\n")
+      #expect(try await cluster.onHost(same) == "same\n")
     }
 
     @Test("one client's lock blocks another client until it is released")
     func locks() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try folder("locks", cluster)
+      let (inside, outside) = try cluster.makeFolder("locks")
       let (first, second) = (try await cluster.client(0), try await cluster.client(1))
       let holder = try first.start(
         """
@@ -251,18 +236,17 @@ extension WorkingClients {
     @Test("a client reclaims its lock after the server is killed, and others cannot take it")
     func locksReclaimed() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try folder("reclaimed", cluster)
+      let (inside, outside) = try cluster.makeFolder("reclaimed")
       try Data(count: 1000).write(to: URL(fileURLWithPath: outside + "/file"))
       let (first, second) = (try await cluster.client(0), try await cluster.client(1))
       for guest in [first, second] { try await guest.check("rm -f /tmp/give /tmp/taken") }
       let lock = "\(try first.put(Array(Self.locker.utf8), as: "locker")) \(inside)/file"
       let same = "\(try second.put(Array(Self.locker.utf8), as: "locker")) \(inside)/file"
       let holder = try first.start("perl \(lock)")
-      try await first.check("until [ -e /tmp/taken ]; do sleep 0.05; done")
+      try await first.wait(for: "/tmp/taken")
       #expect(try await second.run("perl \(same)").status == 3)
 
-      await cluster.mds.kill()
-      try await cluster.startMdsAgain()
+      try await cluster.crashMDS()
       // The client notices the restart with its next request or lease renewal.
       try await first.check("stat -f \(inside)")
       try await second.check("touch /tmp/give")
@@ -278,7 +262,7 @@ extension WorkingClients {
     @Test("two clients that append to one file under a lock lose no line")
     func sharedAppend() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try folder("append", cluster)
+      let (inside, outside) = try cluster.makeFolder("append")
       var jobs: [Guest.Job] = []
       for index in 0..<2 {
         let guest = try await cluster.client(index)
@@ -292,7 +276,7 @@ extension WorkingClients {
             """))
       }
       for job in jobs { #expect(try await job.output(within: .seconds(120)).status == 0) }
-      let lines = try await onHost("cat \(outside)/log", cluster).split(separator: "\n")
+      let lines = try await cluster.onHost("cat \(outside)/log").split(separator: "\n")
       #expect(lines.count == 80)
       #expect(Set(lines).count == 80)
     }
@@ -308,7 +292,7 @@ extension WorkingClients {
     @Test("a client that opens a file after a writer closed it reads the new data from its peer")
     func closeToOpen() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, _) = try folder("versions", cluster)
+      let (inside, _) = try cluster.makeFolder("versions")
       let peer = try await cluster.peer(1)
       let (writer, reader) = (try await cluster.client(0), try await cluster.client(1))
       let look = "uniq -c \(inside)/file | sed 's/^ *//'"
@@ -325,11 +309,11 @@ extension WorkingClients {
         guard number % 3 == 0 else { continue }
         // The MDS serves the file until it is old enough for peers to cache.
         try await eventually("the peer serves version \(number)") {
-          let before = try await peer.status(as: NodeStatus.self).readBytes
+          let before = try await peer.readBytes()
           try await reader.dropCaches()
           let seen = try await reader.check(look).trimmingCharacters(in: .newlines)
           #expect(seen == wholeVersion(number))
-          return try await peer.status(as: NodeStatus.self).readBytes > before
+          return try await peer.readBytes() > before
         }
       }
     }
@@ -337,10 +321,14 @@ extension WorkingClients {
     @Test("a reader never goes back to an older version while another client replaces a file")
     func replacing() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, _) = try folder("replacing", cluster)
-      try await cluster.peer(1)
+      let (inside, _) = try cluster.makeFolder("replacing")
+      let peer = try await cluster.peer(1)
       let (writer, reader) = (try await cluster.client(0), try await cluster.client(1))
       try await writer.check(versionCommand(1000) + " > \(inside)/file")
+      try await eventually("the peer has the oldest version") {
+        try await reader.dropCaches()
+        return try await peer.served { try await reader.check("md5sum \(inside)/file") } > 0
+      }
       let writing = try writer.start(
         """
         set -e; cd \(inside)
