@@ -49,7 +49,8 @@ struct TLSCommand: AsyncParsableCommand {
       readers.append(try await WarmReader("baseline", at: WarmSite(on: other, program: baseline)))
     }
     let site = try await WarmSite(on: own, program: nil)
-    let root = try CertificateAuthority(directory: own.directory + "/mds-state").certificate
+    guard let root = try CertificateAuthority(directory: own.directory + "/mds-state")?.certificate
+    else { throw LabError("the MDS has not created a CA") }
     readers.append(try await WarmReader("plain", at: site))
     readers.append(try await WarmReader("tls", at: site, NodeCredentials(trusting: [root])))
     var runs: [[Figure]] = []
