@@ -135,6 +135,9 @@ public struct CompoundBuilder {
     list.append(opnum: Op.opnum.rawValue, arguments)
   }
 
+  /// Appends an operation's number without arguments.
+  public mutating func append(bare opnum: NfsOpnum4) { list.append(opnum: opnum.rawValue, Void4()) }
+
   /// Returns the encoded arguments. The builder must not be used afterwards.
   public mutating func finish() -> ByteBuffer { list.finish() }
 }

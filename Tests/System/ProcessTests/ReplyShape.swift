@@ -77,7 +77,7 @@ enum ReplyShape {
       reader(RECLAIM_COMPLETE.self), reader(REGISTER_DS.self), reader(REMOVE.self),
       reader(REMOVEXATTR.self), reader(RENAME.self), reader(RESTOREFH.self), reader(SAVEFH.self),
       reader(SECINFO.self), reader(SECINFO_NO_NAME.self), reader(SEEK.self), reader(SEQUENCE.self),
-      reader(SETATTR.self), reader(SETCLIENTID.self), reader(SETXATTR.self),
+      reader(SETATTR.self), reader(SETXATTR.self),
       reader(TEST_STATEID.self), reader(UNREGISTER_DS.self), reader(VERIFY.self),
       reader(WANT_DELEGATION.self), reader(WRITE.self),
     ])

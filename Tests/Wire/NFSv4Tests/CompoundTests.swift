@@ -70,9 +70,9 @@ import XDR
   @Test("a callback builder sets the operation count")
   func cbBuilder() throws {
     var builder = CbCompoundBuilder(minorversion: 2)
-    builder.append(CB_RECALL_SLOT.self, CB_RECALL_SLOT4args(targetHighestSlotid: 15))
+    builder.append(CB_RECALL_ANY.self, CB_RECALL_ANY4args(objectsToKeep: 15, typeMask: Bitmap4()))
     #expect(builder.operationCount == 1)
-    #expect(builder.finish() == bytes([0, 2, 0, 1, 10, 15]))
+    #expect(builder.finish() == bytes([0, 2, 0, 1, 8, 15, 0]))
   }
 
   @Test("the operation count is correct when arguments include a referenced payload")
@@ -204,8 +204,8 @@ import XDR
 
   @Test("CB_COMPOUND results are read like COMPOUND results")
   func cbResults() throws {
-    var results = try CbCompoundResults(bytes([10060, 0, 2, 10, 0, 5, 10060]))
-    _ = try results.next(CB_RECALL_SLOT.self)
+    var results = try CbCompoundResults(bytes([10060, 0, 2, 8, 0, 5, 10060]))
+    _ = try results.next(CB_RECALL_ANY.self)
     #expect(
       throws: CbCompoundError.status(
         .NFS4ERR_NOMATCHING_LAYOUT, operation: .OP_CB_LAYOUTRECALL)

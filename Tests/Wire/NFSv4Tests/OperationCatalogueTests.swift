@@ -5,6 +5,10 @@ import XDR
 
 @Suite("OperationCatalogue")
 struct OperationCatalogueTests {
+  static let withoutArguments: [NfsOpnum4] = [
+    .OP_GETFH, .OP_LOOKUPP, .OP_PUTPUBFH, .OP_PUTROOTFH, .OP_READLINK, .OP_RESTOREFH, .OP_SAVEFH,
+  ]
+
   static func skip(_ operation: NfsOpnum4, _ bytes: [UInt8]) throws(XDRError) -> Int {
     var decoder = XDRDecoder(ByteBuffer(bytes: bytes))
     try OperationCatalogue.skipArguments(of: operation, from: &decoder)
@@ -13,10 +17,7 @@ struct OperationCatalogueTests {
 
   @Test("skipping an operation without arguments consumes no bytes")
   func noArguments() throws {
-    for operation in [
-      NfsOpnum4.OP_GETFH, .OP_LOOKUPP, .OP_PUTPUBFH, .OP_PUTROOTFH, .OP_READLINK, .OP_RESTOREFH,
-      .OP_SAVEFH, .OP_ILLEGAL,
-    ] {
+    for operation in Self.withoutArguments {
       #expect(try Self.skip(operation, [1, 2, 3]) == 3)
     }
   }
@@ -29,22 +30,19 @@ struct OperationCatalogueTests {
     #expect(try Self.skip(.OP_SEEK, Array(seek.readableBytesView) + [7]) == 1)
   }
 
-  @Test("every operation with arguments rejects empty input")
+  @Test("every implemented operation with arguments rejects empty input")
   func truncated() {
-    let without: Set<NfsOpnum4> = [
-      .OP_GETFH, .OP_LOOKUPP, .OP_PUTPUBFH, .OP_PUTROOTFH, .OP_READLINK, .OP_RESTOREFH,
-      .OP_SAVEFH, .OP_ILLEGAL,
-    ]
-    for number in Array(UInt32(0)...80) + [10044, 0x5032_5001, 0x5032_5002, 0x5032_5003] {
-      guard let operation = NfsOpnum4(rawValue: number), !without.contains(operation) else {
-        continue
-      }
-      #expect(throws: XDRError.truncated, "\(operation)") { try Self.skip(operation, []) }
+    let operations = (Array(UInt32(0)...80) + (0x5032_5001...0x5032_5005))
+      .compactMap(NfsOpnum4.init(rawValue:))
+    let accepted = operations.filter { operation in
+      var decoder = XDRDecoder(ByteBuffer())
+      return (try? OperationCatalogue.skipArguments(of: operation, from: &decoder)) == true
     }
+    #expect(accepted == Self.withoutArguments)
   }
 
   @Test("malformed arguments are refused")
   func malformed() {
-    #expect(throws: XDRError.badBoolean(2)) { try Self.skip(.OP_OPENATTR, [0, 0, 0, 2]) }
+    #expect(throws: XDRError.badBoolean(2)) { try Self.skip(.OP_RECLAIM_COMPLETE, [0, 0, 0, 2]) }
   }
 }

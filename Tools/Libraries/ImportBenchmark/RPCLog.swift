@@ -25,7 +25,7 @@ public struct ObservedCall: Sendable {
     while found.count < header.operationCount, let number = try? decoder.uint32() {
       found.append((number, decoder))
       guard let operation = NfsOpnum4(rawValue: number),
-        (try? OperationCatalogue.skipArguments(of: operation, from: &decoder)) != nil
+        (try? OperationCatalogue.skipArguments(of: operation, from: &decoder)) == true
       else { break }
     }
     return found

@@ -235,8 +235,8 @@ extension CompoundRun {
     }
   }
 
-  /// Fails an operation that is defined but not supported: with NFS4ERR_BADXDR if its arguments are
-  /// malformed, otherwise with `status`.
+  /// Fails an operation without running it.
+  /// - Throws: `status`, or NFS4ERR_BADXDR if `OperationCatalogue` finds the arguments malformed.
   public mutating func refuse(
     _ opnum: NfsOpnum4, _ status: Nfsstat4 = .NFS4ERR_NOTSUPP
   ) throws(OperationFailure) {

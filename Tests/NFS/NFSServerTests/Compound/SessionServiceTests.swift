@@ -118,16 +118,21 @@ import VFS
     #expect(status { try client.run(SEEK.self, seek, on: object) } == .NFS4ERR_OP_ILLEGAL)
   }
 
-  @Test("an unsupported operation gets NOTSUPP only if its arguments are well formed")
-  func unsupported() throws {
+  @Test(
+    "an operation that is optional or belongs to NFSv4.0 gets NOTSUPP and ends the COMPOUND",
+    arguments: [
+      NfsOpnum4.OP_COPY_NOTIFY, .OP_DELEGPURGE, .OP_GET_DIR_DELEGATION, .OP_GETDEVICELIST,
+      .OP_OPENATTR, .OP_WRITE_SAME, .OP_OPEN_CONFIRM, .OP_RELEASE_LOCKOWNER, .OP_RENEW,
+      .OP_SETCLIENTID, .OP_SETCLIENTID_CONFIRM,
+    ])
+  func unsupported(opnum: NfsOpnum4) throws {
     let client = try TestClient(server)
-    let arguments = OPENATTR4args(createdir: false)
-    let object = server.tree.add("file")
-    #expect(status { try client.run(OPENATTR.self, arguments, on: object) } == .NFS4ERR_NOTSUPP)
-    var request = client.request { $0.append(OPENATTR.self, arguments) }
-    request.setInteger(UInt32(2), at: request.writerIndex - 4)
+    let request = client.request {
+      $0.append(bare: opnum)
+      $0.append(PUTROOTFH.self, Void4())
+    }
     let results = try CompoundResults(try #require(reply(client, request)))
-    #expect(results.status == .NFS4ERR_BADXDR)
+    #expect(results.status == .NFS4ERR_NOTSUPP && results.count == 2)
   }
 
   @Test("truncated arguments get BADXDR after the preceding operations have run")

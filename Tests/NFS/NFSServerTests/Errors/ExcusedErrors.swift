@@ -22,7 +22,7 @@ enum ExcusedErrors {
     STALE: PUTFH returns this before the operation runs
     @BACKCHANNEL_CTL INVAL: every program number is valid
     @BIND_CONN_TO_SESSION BAD_SESSION_DIGEST: the request has no digest
-    @SET_SSV BAD_SESSION_DIGEST: SP4_SSV is not supported
+    @SET_SSV BAD_SESSION_DIGEST BADXDR: SP4_SSV is not supported, so the arguments are not read
     @BIND_CONN_TO_SESSION/CREATE_SESSION REP_TOO_BIG REP_TOO_BIG_TO_CACHE: sent outside a session
     @DESTROY_CLIENTID/DESTROY_SESSION REP_TOO_BIG REP_TOO_BIG_TO_CACHE: sent outside a session
     @EXCHANGE_ID/SEQUENCE REP_TOO_BIG REP_TOO_BIG_TO_CACHE: the result fits the smallest reply

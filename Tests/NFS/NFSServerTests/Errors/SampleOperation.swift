@@ -33,6 +33,13 @@ struct SampleOperation: Sendable {
     append = { $0.append(Op.self, arguments($1)) }
   }
 
+  /// An operation that the server refuses without reading its arguments.
+  private init(bare opnum: NfsOpnum4, _ place: Place = .nothing) {
+    self.opnum = opnum
+    self.place = place
+    append = { builder, _ in builder.append(bare: opnum) }
+  }
+
   /// The operation's name, such as "OPEN".
   var name: String { String("\(opnum)".dropFirst(3)) }
 
@@ -162,7 +169,7 @@ struct SampleOperation: Sendable {
     SampleOperation(BACKCHANNEL_CTL.self) { _ in
       BACKCHANNEL_CTL4args(cbProgram: 1, secParms: [.none])
     },
-    SampleOperation(SET_SSV.self) { _ in SET_SSV4args(ssv: [1], digest: [1]) },
+    SampleOperation(bare: .OP_SET_SSV),
   ]
 
   private static let layouts = [
@@ -196,17 +203,9 @@ struct SampleOperation: Sendable {
 
   /// The operations that the server does not support, as the RFCs allow or require.
   private static let extensions = [
-    SampleOperation(OPENATTR.self, .file) { _ in OPENATTR4args(createdir: false) },
-    SampleOperation(DELEGPURGE.self) { _ in DELEGPURGE4args(clientid: 1) },
-    SampleOperation(GETDEVICELIST.self, .file) { _ in
-      GETDEVICELIST4args(layoutType: .NFSV4_1_FILES, maxdevices: 1, cookie: 0, cookieverf: 0)
-    },
-    SampleOperation(GET_DIR_DELEGATION.self, .directory) { _ in
-      let never = Nfstime4(seconds: 0, nseconds: 0)
-      return GET_DIR_DELEGATION4args(
-        signalDelegAvail: false, notificationTypes: Bitmap4(), childAttrDelay: never,
-        dirAttrDelay: never, childAttributes: Bitmap4(), dirAttributes: Bitmap4())
-    },
+    SampleOperation(bare: .OP_OPENATTR, .file), SampleOperation(bare: .OP_DELEGPURGE),
+    SampleOperation(bare: .OP_GETDEVICELIST, .file),
+    SampleOperation(bare: .OP_GET_DIR_DELEGATION, .directory),
   ]
 
   static let unsupported = Set(extensions.map(\.name))

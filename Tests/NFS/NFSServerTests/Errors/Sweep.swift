@@ -60,7 +60,7 @@ enum Sweep: String, CaseIterable {
     let isSupported = !SampleOperation.unsupported.contains(operation)
     let isAlone = SampleOperation.lone.contains(operation)
     switch (self, error) {
-    case (.malformed, "BADXDR"): return true
+    case (.malformed, "BADXDR"): return isSupported && operation != "SET_SSV"
     case (.notAlone, "NOT_ONLY_OP"): return isAlone
     case _ where isAlone: return false
     case (.outsideSession, "OP_NOT_IN_SESSION"): return true
