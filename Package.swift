@@ -430,7 +430,7 @@ let package = Package(
   swiftLanguageModes: [.v6]
 )
 
-// Tools/lib/common.sh describes the kinds of build. All of them use the release configuration.
+// Tools/lib/build.sh describes the kinds of build. All of them use the release configuration.
 switch Context.environment["P2PNFS_BUILD"] {
 case "debug":
   for target in package.targets where target.swiftSettings != nil {
@@ -446,7 +446,7 @@ default: break
 
 // Tools/fuzz instruments this package's own code, and keeps its assertions. Coverage of the
 // dependencies would only distract the fuzzer.
-if Context.environment["P2PNFS_FUZZ"] != nil {
+if Context.environment["P2PNFS_BUILD"] == "fuzz" {
   let sanitize = "-sanitize=fuzzer,address"
   for target in package.targets where target.name == "CByteGrouping" {
     target.cSettings = [.unsafeFlags(["-fsanitize=fuzzer-no-link,address"])]

@@ -1,4 +1,4 @@
-# Builds the workloads of `Tools/bench import` and of the demo. Needs common.sh.
+# Builds the workloads of `Tools/bench import`. Needs common.sh.
 #
 # A workload is a folder with the directory to export (tree) and a shell command that runs in that
 # directory (command). Each is built once; remove its folder to build it again.
