@@ -339,7 +339,9 @@ let package = Package(
         "RPC", "RawNFS", "Settings", "Support", "XDR", logging, nioCore, nioPosix,
       ], path: "Tools/Fuzz", exclude: ["Corpus"]),
 
-    library(.testSupport, "RawNFS", ["NFSClient", "NFSv4", "ONCRPC", "XDR", nioCore]),
+    library(
+      .testSupport, "RawNFS",
+      ["ClusterWire", "NFSClient", "NFSv4", "ONCRPC", "RPC", "XDR", nioCore, nioPosix, nioSSL]),
     library(.testSupport, "TestPKI", ["NodeIdentity", "Support"]),
     tests(
       .daemon, "AdminTests",

@@ -1,6 +1,5 @@
 import NFSv4
 import NIOCore
-import RPC
 import RawNFS
 import XDR
 
@@ -36,7 +35,7 @@ final class DaemonTarget {
 
   private let kind: Kind
   private let cluster: FuzzCluster
-  private var clients: [FuzzClient.Route: FuzzClient] = [:]
+  private var clients: [FuzzCluster.Route: RawClient] = [:]
   private var fileValues: [ByteBuffer] = []
   private var inputCount = 0
 
@@ -53,42 +52,51 @@ final class DaemonTarget {
       fileValues = try client(.init(toPeer: false, asMember: false)).openSampleFile()
     }
     inputCount += 1
-    let route = FuzzClient.Route(
+    let route = FuzzCluster.Route(
       toPeer: kind == .blocks ? options.contains(.toPeer) : kind == .peer,
       asMember: kind == .blocks || options.contains(.member))
     let client = try client(route)
     payload = Self.expand(payload, with: placeholders(for: client))
-    if options.contains(.rawStream) { return try sendStream(payload, to: cluster.port(for: route)) }
-    // The RPC client sends only whole words.
+    if options.contains(.rawStream) { return try sendStream(payload, toPeer: route.toPeer) }
+    // A record consists of whole words.
     payload.writeRepeatingByte(0, count: -payload.readableBytes & 3)
-    if kind == .blocks { return try client.callBlockProgram(payload) }
-    return try client.compound(
-      payload, inSession: !options.contains(.noSequence), isCached: options.contains(.cacheReply))
+    let outcome =
+      try kind == .blocks
+      ? client.callBlockProgram(payload)
+      : client.sendOperations(
+        payload, inSession: !options.contains(.noSequence), isCached: options.contains(.cacheReply))
+    if outcome == .lost { clients[route] = nil }
+    return outcome == .valid
   }
 
   /// The client ID, the session ID, the fuzzer's member ID, and then the results of
-  /// ``FuzzClient/openSampleFile()``. The corpus depends on this order.
-  private func placeholders(for client: FuzzClient) -> [ByteBuffer] {
+  /// `openSampleFile()`. The corpus depends on this order.
+  private func placeholders(for client: RawClient) -> [ByteBuffer] {
     [
       ByteBuffer(integer: client.session.clientid), client.session.id.xdr,
       ByteBuffer(integer: cluster.credentials.own?.id.rawValue ?? 0),
     ] + fileValues
   }
 
-  private func client(_ route: FuzzClient.Route) throws -> FuzzClient {
-    if let client = clients[route], client.isUsable { return client }
-    let client = try FuzzClient(route, cluster: cluster)
+  private func client(_ route: FuzzCluster.Route) throws -> RawClient {
+    if let client = clients[route] { return client }
+    let client = try cluster.client(route)
     clients[route] = client
     return client
   }
 
-  private func sendStream(_ bytes: ByteBuffer, to port: Int) throws -> Bool {
-    let socket = try ReservedPort.connect(toAddress: FuzzCluster.host, port: port, isWanted: false)
-    let connection = RawConnection(descriptor: socket, address: FuzzCluster.host)
+  private func sendStream(_ bytes: ByteBuffer, toPeer: Bool) throws -> Bool {
+    let connection = try cluster.connect(.init(toPeer: toPeer, asMember: false))
+    connection.setTimeout(.seconds(60))
     connection.send(bytes)
     connection.finishSending()
-    // This throws if the daemon replies with TLS records.
-    _ = try? connection.isClosedByOtherSide()
+    do {
+      _ = try connection.isClosedByOtherSide()
+    } catch let failure as RawConnection.Failure where failure.isTimeout {
+      throw FuzzError("the daemon did not close a connection whose stream had ended")
+    } catch {
+      // The daemon has replied with TLS records.
+    }
     return false
   }
 

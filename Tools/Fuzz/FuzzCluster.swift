@@ -2,16 +2,25 @@ import ClusterRPC
 import Foundation
 import Logging
 import MetadataServer
+import NFSClient
+import NFSv4
 import NIOCore
 import NIOPosix
 import NodeIdentity
 import PeerServer
 import RPC
+import RawNFS
 import Settings
 
 /// An MDS and a peer that run until the process exits, and a second member that the fuzzer plays.
 /// The ports are fixed, because Tools/fuzz provides a private network namespace.
 struct FuzzCluster {
+  /// The daemon that a connection goes to, and whether it presents the member's certificate.
+  struct Route: Hashable {
+    var toPeer: Bool
+    var asMember: Bool
+  }
+
   static let host = "127.0.0.1"
   /// The size of the file named "file" in each export.
   static let fileBytes = 600_000
@@ -58,15 +67,26 @@ struct FuzzCluster {
     sleep(3)
   }
 
-  func port(for route: FuzzClient.Route) -> Int { route.toPeer ? Self.ports.peer : Self.ports.mds }
+  func connect(_ route: Route) throws -> RawConnection {
+    let port = UInt16(route.toPeer ? Self.ports.peer : Self.ports.mds)
+    guard route.asMember, let tls = credentials.context(for: .callMember) else {
+      return try RawConnection(to: Self.host, port: port, fromReservedPort: false)
+    }
+    return try RawConnection(to: Self.host, port: port, tls: tls, fromReservedPort: false)
+  }
 
-  func connect(_ route: FuzzClient.Route) throws -> RPCConnection {
-    try Self.group.any().makeFutureWithTask {
-      try await RPCConnector.connect(
-        host: Self.host, port: port(for: route), group: Self.group, service: NoCalls(),
-        limits: RPCConnectionLimits(), timeout: .seconds(60),
-        security: route.asMember ? credentials : nil, logger: Self.logger)
-    }.wait()
+  /// Returns a client that has just restarted.
+  func client(_ route: Route) throws -> RawClient {
+    let owner = ClientOwner4(
+      verifier: .random(in: 1...(.max)), ownerid: Array("fuzzer \(route.asMember)".utf8))
+    var parameters = SessionParameters(owner: owner, minorversion: 2)
+    parameters.foreChannel = ChannelAttrs4(
+      requestBytes: 1 << 20, replyBytes: 1 << 20, cachedBytes: 4096, operations: 32, slots: 2)
+    let connection = try connect(route)
+    connection.setTimeout(.seconds(60))
+    let client = try RawClient(connection, parameters: parameters)
+    try client.completeReclaims()
+    return client
   }
 
   /// Starts a daemon and waits until it serves.

@@ -1,7 +1,9 @@
+import ClusterWire
 import Glibc
 import NFSv4
 import NIOCore
 import ONCRPC
+import RPC
 import XDR
 
 /// A TCP connection on which a test can send arbitrary bytes, valid or not. Use it from a single
@@ -10,8 +12,12 @@ public final class RawConnection {
   /// The connection failed, or the server sent something other than the expected reply.
   public struct Failure: Error, CustomStringConvertible {
     public let description: String
+    /// Whether the server sent nothing within the connection's timeout.
+    public let isTimeout: Bool
 
-    init(_ description: String) { self.description = description }
+    init(_ description: String, isTimeout: Bool = false) {
+      (self.description, self.isTimeout) = (description, isTimeout)
+    }
   }
 
   /// The socket.
@@ -28,7 +34,49 @@ public final class RawConnection {
     (self.descriptor, self.address) = (descriptor, address)
   }
 
+  /// Connects from the calling thread's network namespace, with a timeout of 20 seconds.
+  /// - Parameters:
+  ///   - receiveBytes: the size of the receive buffer, if it matters.
+  ///   - fromReservedPort: whether to use a source port below 1024, as a kernel does.
+  /// - Throws: ``Failure`` if that fails, or if the thread is outside a test's network namespace
+  ///   and the address is not a loopback address.
+  public convenience init(
+    to address: String, port: UInt16 = 2049, receiveBytes: Int32? = nil,
+    fromReservedPort: Bool = true
+  ) throws {
+    var (thread, process) = (stat(), stat())
+    stat("/proc/thread-self/ns/net", &thread)
+    stat("/proc/self/ns/net", &process)
+    guard address.hasPrefix("127.") || thread.st_ino != process.st_ino else {
+      throw Failure("\(address) may be reached only from inside a test's network namespace")
+    }
+    let descriptor: Int32
+    do {
+      descriptor = try ReservedPort.connect(
+        toAddress: address, port: Int(port), isWanted: fromReservedPort
+      ) { descriptor in
+        RawConnection.setTimeout(.seconds(20), of: descriptor)
+        if var receiveBytes { setsockopt(descriptor, SOL_SOCKET, SO_RCVBUF, &receiveBytes, 4) }
+      }
+    } catch {
+      throw Failure("cannot connect to \(address):\(port): \(error)")
+    }
+    self.init(descriptor: descriptor, address: address)
+  }
+
   deinit { close(descriptor) }
+
+  /// Sets how long each later send and receive may block.
+  public func setTimeout(_ limit: Duration) { Self.setTimeout(limit, of: descriptor) }
+
+  private static func setTimeout(_ limit: Duration, of descriptor: Int32) {
+    let (seconds, microseconds) = Int(limit / .microseconds(1)).quotientAndRemainder(
+      dividingBy: 1_000_000)
+    var time = timeval(tv_sec: seconds, tv_usec: microseconds)
+    for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
+      setsockopt(descriptor, SOL_SOCKET, option, &time, socklen_t(MemoryLayout<timeval>.size))
+    }
+  }
 
   /// Sends all of the bytes.
   /// - Returns: false if the connection no longer accepts data.
@@ -94,7 +142,10 @@ public final class RawConnection {
     }
     if result > 0 { return true }
     if result == 0 || errno == ECONNRESET || errno == EPIPE { return false }
-    throw Failure("no reply from \(address): \(String(cString: strerror(errno)))")
+    let code = errno
+    if code == EINTR { return true }
+    throw Failure(
+      "no reply from \(address): \(String(cString: strerror(code)))", isTimeout: code == EAGAIN)
   }
 
   /// Discards incoming records until the server closes the connection, then returns true.
@@ -140,6 +191,21 @@ public final class RawConnection {
     RPCCall(
       xid: nextXid(), prog: NFS4.program, vers: NFS4.version, proc: NFS4.PROC_COMPOUND,
       cred: credential, arguments: compound)
+  }
+
+  /// Returns a call of the block program, with a new transaction ID.
+  public func blockCall(_ procedure: BlockProtocol.Procedure, _ arguments: ByteBuffer) -> RPCCall {
+    RPCCall(
+      xid: nextXid(), prog: BlockProtocol.program, vers: BlockProtocol.version,
+      proc: procedure.rawValue, arguments: arguments)
+  }
+
+  /// Calls a procedure of the block program.
+  /// - Throws: ``Failure`` if no reply arrives.
+  public func call(
+    _ procedure: BlockProtocol.Procedure, _ arguments: ByteBuffer = ByteBuffer()
+  ) throws -> RPCReply {
+    try call(blockCall(procedure, arguments))
   }
 }
 

@@ -87,8 +87,7 @@ extension ServiceTests {
           .replacing("pseudo: /\n", with: "pseudo: /hidden\n"))
       let (node, address) = (cluster.stranger, cluster.mdsNode.address)
       try await node.inside {
-        let connection = try RawConnection(to: address, fromReservedPort: false)
-        _ = try? RawClient(connection, owner: "user").lookup("hidden")
+        _ = try? RawClient(to: address, fromReservedPort: false).lookup("hidden")
       }
       let full = String(decoding: try await mds.get("/healthz"), as: UTF8.self)
       #expect(full.contains(node.address) && full.contains("/hidden"))

@@ -17,36 +17,18 @@ extension Daemon {
 extension ServiceTests {
   @Suite("Audit log", .timeLimit(.minutes(2)))
   struct AuditTests {
-    /// Opens a file in the export /data, and returns whether that was permitted.
-    private static func open(_ name: String, with client: RawClient) throws -> Bool {
-      do {
-        var results = try client.compound {
-          $0.append(PUTROOTFH.self, Void4())
-          $0.append(LOOKUP.self, LOOKUP4args(objname: Array("data".utf8)))
-          $0.append(OPEN.self, RawClient.open(name, clientid: client.clientid))
-        }
-        _ = try results.next(PUTROOTFH.self)
-        _ = try results.next(LOOKUP.self)
-        _ = try results.next(OPEN.self)
-        return true
-      } catch CompoundError.status(let status, _)
-        where status == .NFS4ERR_ACCESS || status == .NFS4ERR_NOENT
-      {
-        return false
-      }
-    }
-
     /// Waits until a new client on `node` has been refused the file `secret`, `times` times.
     private static func refuse(
       _ node: Node, at server: Node, fromReservedPort: Bool = true, times: Int = 1
     ) async throws {
       try await node.inside {
         let client = try RawClient(
-          try RawConnection(to: server.address, fromReservedPort: fromReservedPort),
-          owner: "\(node.address) \(fromReservedPort)")
+          to: server.address, owner: "\(node.address) \(fromReservedPort)",
+          fromReservedPort: fromReservedPort)
         var refusals = 0
         for _ in 0..<300 where refusals < times {
-          if (try? Self.open("secret", with: client)) == false {
+          let status = try? nfsStatus { try client.open("data/secret") }
+          if status == .NFS4ERR_ACCESS || status == .NFS4ERR_NOENT {
             refusals += 1
           } else {
             usleep(100_000)

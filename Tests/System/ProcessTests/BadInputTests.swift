@@ -55,7 +55,7 @@ extension ProcessTests {
         },
         compound {
           $0.append(PUTROOTFH.self, root)
-          $0.append(OPEN.self, RawClient.open("small", clientid: client.clientid))
+          $0.append(OPEN.self, client.opening("small"))
           $0.append(GETATTR.self, GETATTR4args(attrRequest: attributes))
         },
         compound {
@@ -76,11 +76,12 @@ extension ProcessTests {
         },
         compound { $0.append(REGISTER_DS.self, RawClient.registration(at: "10.77.0.9")) },
         compound {
-          $0.append(PROXY_OPEN.self, RawClient.proxyOpen(handle, client: client.owner))
+          $0.append(PROXY_OPEN.self, client.proxyOpening(handle))
         },
-        client.blockCall(.CLUSTER_INFO, codes.xdr).record,
-        client.blockCall(.JOIN, JOIN1args(request: [1], tokens: codes, name: "node").xdr).record,
-        client.blockCall(.FETCH, RawClient.take(handle, change: 1).xdr).record,
+        client.connection.blockCall(.CLUSTER_INFO, codes.xdr).record,
+        client.connection.blockCall(.JOIN, JOIN1args(request: [1], tokens: codes, name: "node").xdr)
+          .record,
+        client.connection.blockCall(.FETCH, RawClient.fetching(handle, change: 1).xdr).record,
       ]
     }
 
@@ -118,7 +119,7 @@ extension ProcessTests {
       case .mds:
         let address = cluster.mdsNode.address
         let barrage = try Barrage(to: address) {
-          try RawClient(try RawConnection(to: address), owner: "barrage at the mds")
+          try RawClient(to: address, owner: "barrage at the mds")
         }
         let opened = try barrage.client.open("large")
         return (barrage, opened.handle, opened.stateid, nil)
@@ -126,7 +127,7 @@ extension ProcessTests {
         let reader = try PeerReader(cluster, owner: "barrage at a peer")
         let address = cluster.peerNode.address
         let barrage = try Barrage(to: address) {
-          try RawClient(try RawConnection(to: address), owner: "barrage at a peer")
+          try RawClient(to: address, owner: "barrage at a peer")
         }
         return (barrage, reader.handle, reader.stateid, reader)
       }
@@ -212,7 +213,7 @@ extension ProcessTests {
           return client
         }
         let handle = try barrage.client.lookup("large")
-        let change = try barrage.client.change(of: handle)
+        let change = try barrage.client.settledChange(of: handle)
         let requests: [(headerBytes: Int, record: () -> ByteBuffer)] = [
           (
             112,
@@ -227,7 +228,7 @@ extension ProcessTests {
             {
               barrage.request(slot: 0) {
                 $0.append(
-                  PROXY_OPEN.self, RawClient.proxyOpen(handle, client: barrage.client.owner))
+                  PROXY_OPEN.self, barrage.client.proxyOpening(handle))
               }
             }
           ),
@@ -243,11 +244,11 @@ extension ProcessTests {
           try barrage.fire([record()])
         }
         func fire(_ procedure: BlockProtocol.Procedure, _ body: ByteBuffer) throws {
-          try barrage.fire([barrage.client.blockCall(procedure, body).record])
+          try barrage.fire([barrage.client.connection.blockCall(procedure, body).record])
         }
-        let file = RawClient.take(handle, change: change).file
+        let file = RawClient.fetching(handle, change: change).file
         let bodies: [(BlockProtocol.Procedure, ByteBuffer)] = [
-          (.FETCH, RawClient.take(handle, change: change).xdr),
+          (.FETCH, RawClient.fetching(handle, change: change).xdr),
           (
             .LOCATE,
             LOCATE1args(file: file, index: 0, excluded: [1, 2]).xdr

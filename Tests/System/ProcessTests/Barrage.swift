@@ -27,13 +27,13 @@ final class Barrage {
     self.address = address
     self.makeClient = makeClient
     client = try makeClient()
-    slotCount = client.slots.count - 1
+    slotCount = client.session.slots.count - 1
   }
 
   /// Encodes a COMPOUND without advancing the slot's sequence ID, which only a reply does.
   func request(slot: Int, _ build: (inout CompoundBuilder) -> Void) -> ByteBuffer {
-    let before = client.slots[slot]
-    defer { client.slots[slot] = before }
+    let before = client.session.slots[slot]
+    defer { client.session.slots[slot] = before }
     return client.call(client.request(slot: slot, build)).record
   }
 
@@ -65,7 +65,7 @@ final class Barrage {
   func checkSession() throws {
     let slot = slotCount
     let results = try client.connection.call(client.call(client.request(slot: slot) { _ in }))
-    guard let resok = try? ReplyShape.check(results.results), resok.sessionid == client.session
+    guard let resok = try? ReplyShape.check(results.results), resok.sessionid == client.session.id
     else {
       client = try makeClient()
       return
@@ -96,9 +96,9 @@ final class Barrage {
     switch (call.prog, call.proc) {
     case (NFS4.program, NFS4.PROC_COMPOUND):
       if let sequence = try ReplyShape.check(reply.results),
-        sequence.sessionid == client.session, Int(sequence.slotid) < client.slots.count
+        sequence.sessionid == client.session.id, Int(sequence.slotid) < client.session.slots.count
       {
-        client.slots[Int(sequence.slotid)] = sequence.sequenceid
+        client.session.slots[Int(sequence.slotid)] = sequence.sequenceid
       }
     case (BlockProtocol.program, BlockProtocol.Procedure.FETCH.rawValue):
       _ = try FETCH1res(xdr: reply.results)

@@ -18,18 +18,18 @@ struct PeerReader {
 
   /// - Parameter node: the peer's node. Every data server accepts the same filehandle.
   init(
-    _ cluster: Cluster, owner: String, file: String = "large", at node: Node? = nil,
+    _ cluster: Cluster, owner: String = UUID().uuidString, file: String = "large",
+    at node: Node? = nil,
     usesTLS: Bool = false
   ) throws {
     content = try Data(contentsOf: URL(fileURLWithPath: cluster.exportPath + "/" + file))
-    atMDS = try RawClient(
-      try RawConnection.asClient(of: cluster.mdsNode, usesTLS: usesTLS), owner: owner)
+    atMDS = try RawClient(to: cluster.mdsNode.address, owner: owner, usesTLS: usesTLS)
     let opened = try atMDS.open(file)
     stateid = opened.stateid
     var routed: NfsFh4?
     // The MDS grants no layout for a file shortly after it has changed.
     for _ in 0..<200 where routed == nil {
-      routed = try atMDS.layout(opened.handle, stateid)
+      routed = try atMDS.layout(of: opened)?.file.handle
       if routed == nil { usleep(50_000) }
     }
     guard let routed else {
@@ -37,8 +37,7 @@ struct PeerReader {
       throw ProcessTestError("no layout for \(file): \(status)")
     }
     handle = routed
-    atPeer = try RawClient(
-      try RawConnection.asClient(of: node ?? cluster.peerNode, usesTLS: usesTLS), owner: owner)
+    atPeer = try RawClient(to: (node ?? cluster.peerNode).address, owner: owner, usesTLS: usesTLS)
   }
 
   func read(offset: UInt64 = 0, count: UInt32 = 64) throws -> [UInt8] {
@@ -105,29 +104,22 @@ extension Cluster {
   private func read(at target: Target, until stop: Flag, _ started: Flag) throws -> Int {
     defer { started.set() }
     let wanted = (0..<64).map { Self.largeByte(1 << 20 | $0) }
-    var count = 0
+    let read: () throws -> [UInt8]
     switch target {
     case .mds:
-      let client = try RawClient(try RawConnection(to: mdsNode.address), owner: "bystander")
+      let client = try RawClient(to: mdsNode.address, owner: "bystander")
       let handle = try client.lookup("large")
-      while !stop.isSet {
-        guard try client.read(handle, offset: 1 << 20) == wanted else {
-          throw ProcessTestError("the bystander read wrong data")
-        }
-        count += 1
-        started.set()
-        usleep(2_000)
-      }
+      read = { try client.read(handle, offset: 1 << 20) }
     case .peer:
       let reader = try PeerReader(self, owner: "bystander")
-      while !stop.isSet {
-        guard try reader.read(offset: 1 << 20) == wanted else {
-          throw ProcessTestError("the bystander read wrong data")
-        }
-        count += 1
-        started.set()
-        usleep(2_000)
-      }
+      read = { try reader.read(offset: 1 << 20) }
+    }
+    var count = 0
+    while !stop.isSet {
+      guard try read() == wanted else { throw ProcessTestError("the bystander read wrong data") }
+      count += 1
+      started.set()
+      usleep(2_000)
     }
     return count
   }

@@ -194,7 +194,7 @@ extension ProcessTests {
       }
       try await eventually("the peer serves under the new CA") {
         try await cluster.stranger.inside {
-          (try? PeerReader(cluster, owner: "\(UUID())").readWhole()) != nil
+          (try? PeerReader(cluster).readWhole()) != nil
         }
       }
       await cluster.close()

@@ -107,7 +107,7 @@ extension ProcessTests {
         let client = clients[round % clients.count]
         var record = RawConnection.marked(
           client.call(
-            client.request(slot: round / clients.count % client.slots.count) {
+            client.request(slot: round / clients.count % client.session.slots.count) {
               $0.append(PUTFH.self, PUTFH4args(object: handle))
               $0.append(READ.self, READ4args(stateid: stateid, offset: 0, count: 1 << 20))
             }

@@ -115,8 +115,8 @@ extension ProcessTests {
       // MDS is paused, which lasts until the peer stops serving.
       async let writing: Void = cluster.mdsNode.inside {
         defer { written.set() }
-        let connection = try RawConnection(to: cluster.mdsNode.address, seconds: 90)
-        try RawClient(connection, owner: "writer").overwrite("large", with: [1, 2, 3, 4])
+        try RawClient(to: cluster.mdsNode.address, seconds: 90).overwrite(
+          "large", with: [1, 2, 3, 4])
       }
       if cut == .hangingMDS {
         // Keep the MDS paused until the lease has expired by the peer's own clock.
@@ -161,8 +161,8 @@ extension ProcessTests {
       peer.stop()
       frozen.set()
       try await cluster.mdsNode.inside {
-        let connection = try RawConnection(to: cluster.mdsNode.address, seconds: 90)
-        try RawClient(connection, owner: "writer").overwrite("large", with: [1, 2, 3, 4])
+        try RawClient(to: cluster.mdsNode.address, seconds: 90).overwrite(
+          "large", with: [1, 2, 3, 4])
       }
       written.set()
       peer.resume()
@@ -270,7 +270,7 @@ private func answersUnderWay(
   let reader = try PeerReader(cluster, owner: "reader", usesTLS: usesTLS)
   try reader.readWhole()
   let client = reader.atPeer
-  let slots = 0..<min(60, client.slots.count)
+  let slots = 0..<min(60, client.session.slots.count)
   for slot in slots {
     let request = client.request(slot: slot) {
       $0.append(PUTFH.self, PUTFH4args(object: reader.handle))

@@ -74,7 +74,7 @@ extension ServiceTests {
       func read(_ names: [String]) async throws -> [Changeid4] {
         let (cluster, owner) = (cluster, UUID().uuidString)
         let found = try await cluster.stranger.inside {
-          let atMDS = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: owner)
+          let atMDS = try RawClient(to: cluster.mdsNode.address, owner: owner)
           return try names.map { try Self.read($0, atMDS, cluster, owner: owner) }
         }
         #expect(found.map(\.content) == names)
@@ -84,15 +84,14 @@ extension ServiceTests {
       private static func read(
         _ name: String, _ atMDS: RawClient, _ cluster: Cluster, owner: String
       ) throws -> (content: String, change: Changeid4) {
-        let (handle, stateid) = try atMDS.open(name)
+        let file = try atMDS.open(name)
         // The peer may still be registering.
         for _ in 0..<600 {
-          if let routed = try atMDS.layout(handle, stateid),
-            let atPeer = try? RawClient(
-              try RawConnection(to: cluster.peerNode.address), owner: owner),
-            let bytes = try? atPeer.read(routed, stateid)
+          if let routed = try atMDS.layout(of: file)?.file,
+            let atPeer = try? RawClient(to: cluster.peerNode.address, owner: owner),
+            let bytes = try? atPeer.read(routed.handle, routed.stateid)
           {
-            return (String(decoding: bytes, as: UTF8.self), try atMDS.changeAttribute(of: handle))
+            return (String(decoding: bytes, as: UTF8.self), try atMDS.change(of: file.handle))
           }
           usleep(50_000)
         }
@@ -147,10 +146,10 @@ extension ServiceTests {
       let peer = try await site.cluster.startPeer()
       try await site.read(["a"])
       try await site.cluster.stranger.inside { [address = site.cluster.mdsNode.address] in
-        let client = try RawClient(try RawConnection(to: address), owner: "direct")
+        let client = try RawClient(to: address, owner: "direct")
         let (handle, stateid) = try client.open("b")
         _ = try client.read(handle, stateid)
-        _ = try client.open("c")
+        try client.open("c")
       }
       let atimes = try await site.shell("stat -c %X export/?").split(separator: "\n")
       #expect(atimes.map { $0 != "1000" } == [true, true, false])

@@ -13,8 +13,7 @@ extension ProcessTests {
   @Suite("A member that lies about itself", .timeLimit(.minutes(2)))
   struct ImpersonationTests {
     private static func hasLayout(_ client: RawClient) throws -> Bool {
-      let file = try client.open("large")
-      return try client.layout(file.handle, file.stateid) != nil
+      try client.layout(of: client.open("large")) != nil
     }
 
     private static func waitUntil(_ what: String, _ condition: () throws -> Bool) throws {
@@ -36,10 +35,10 @@ extension ProcessTests {
         let honest = try victim.client(of: address, owner: "victim")
         let thief = RawClient(try rogue.connect(to: address), sharing: honest)
         #expect(throws: CompoundError.status(.NFS4ERR_BADSESSION, operation: .OP_SEQUENCE)) {
-          _ = try thief.compound { _ in }
+          try thief.compound { _ in }
         }
         #expect(throws: CompoundError.status(.NFS4ERR_BADSESSION, operation: .OP_DESTROY_SESSION)) {
-          _ = try thief.alone(DESTROY_SESSION.self, DESTROY_SESSION4args(sessionid: honest.session))
+          try thief.alone(DESTROY_SESSION.self, DESTROY_SESSION4args(sessionid: honest.session.id))
         }
         let reserved = "p2pnfs peer victim/" + String(victim.identity.id.rawValue, radix: 16)
         for owner in ["victim", reserved] {
@@ -119,7 +118,7 @@ extension ProcessTests {
         #expect(reply.zone.isEmpty && reply.rack.isEmpty && reply.node.isEmpty)
 
         try Self.waitUntil("the MDS has probed the address") { accomplice.endedTLSCount > 0 }
-        let own = try RawClient(try RawConnection(to: address), owner: "own")
+        let own = try RawClient(to: address, owner: "own")
         try Self.waitUntil("its own client gets a layout") { try Self.hasLayout(own) }
         let other = try RawClient(
           RawConnection(descriptor: socket, address: address), owner: "other")

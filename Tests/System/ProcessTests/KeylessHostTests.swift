@@ -34,12 +34,9 @@ extension ProcessTests {
         try client.register(RawClient.registration(at: "10.77.0.3"))
       }
       #expect(throws: CompoundError.status(.NFS4ERR_PERM, operation: .OP_PROXY_OPEN)) {
-        var results = try client.compound {
-          $0.append(PROXY_OPEN.self, RawClient.proxyOpen(handle, client: client.owner))
-        }
-        _ = try results.next(PROXY_OPEN.self)
+        try client.perform(PROXY_OPEN.self, client.proxyOpening(handle))
       }
-      #expect(try client.take(handle, change: 1).status == .authError(.AUTH_TOOWEAK))
+      #expect(try client.fetch(handle, change: 1).status == .authError(.AUTH_TOOWEAK))
       try expectNoMember(client.connection)
       // Ordinary NFS operations still work.
       #expect(try client.read(handle).count == 64)
@@ -61,7 +58,7 @@ extension ProcessTests {
           ]
         }
         for connection in try connections(to: cluster.mdsNode) {
-          try Self.expectNothing(try RawClient(connection, owner: UUID().uuidString))
+          try Self.expectNothing(try RawClient(connection))
         }
         try connections(to: cluster.peerNode).forEach(Self.expectNoMember)
       }
@@ -124,7 +121,7 @@ extension ProcessTests {
       let node = try await RogueMember.join(cluster)
       try await cluster.stranger.inside {
         let member = try node.client(of: cluster.mdsNode.address)
-        #expect(try member.take(member.lookup("large"), change: 1).status == .success)
+        #expect(try member.fetch(member.lookup("large"), change: 1).status == .success)
         try member.register(node.registration())
         let thief = RawClient(try RawConnection(to: cluster.mdsNode.address), sharing: member)
         #expect(throws: CompoundError.status(.NFS4ERR_BADSESSION, operation: .OP_SEQUENCE)) {
@@ -199,8 +196,7 @@ extension ProcessTests {
       let mds = try await cluster.startMDS(configuration)
       await #expect(throws: (any Error).self) { try await RogueMember.join(cluster) }
       try await cluster.stranger.inside {
-        let client = try RawClient(
-          try RawConnection(to: cluster.mdsNode.address), owner: "stranger")
+        let client = try RawClient(to: cluster.mdsNode.address, owner: "stranger")
         try Self.expectNothing(client)
       }
       #expect(mds.isRunning)

@@ -144,8 +144,8 @@ extension ServiceTests {
         let address = pair.a.node.address
         chmod(pair.cluster.exportPath + "/small", 0o666)
         try await pair.cluster.stranger.inside {
-          let client = try RawClient(try RawConnection(to: address), owner: "writer")
-          _ = try client.open("small", access: OPEN4.SHARE_ACCESS_WRITE)
+          let client = try RawClient(to: address, owner: "writer")
+          try client.open("small", access: OPEN4.SHARE_ACCESS_WRITE)
         }
         kill(pair.a.pid, SIGKILL)
         try await eventually("a leads again and ends its grace period", within: .seconds(60)) {

@@ -180,24 +180,18 @@ extension ServiceTests {
       let first = try await cluster.startMDS()
       let names = ["small", "large", "dir"]
       let handles = try await cluster.stranger.inside {
-        let client = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: "a")
-        return try names.map { Array(try client.lookup($0).bytes.readableBytesView) }
+        let client = try RawClient(to: cluster.mdsNode.address, owner: "a")
+        return try names.map { try client.lookup($0) }
       }
       await first.kill()
       let second = try await cluster.startMDS()
       try await cluster.stranger.inside {
-        let client = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: "a")
-        let again = handles.map { NfsFh4(ByteBuffer(bytes: $0)) }
-        #expect(try client.read(again[0]) == Array("small".utf8))
-        #expect(try client.read(again[1]) == (0..<64).map { Cluster.largeByte($0) })
-        var results = try client.compound {
-          $0.append(PUTFH.self, PUTFH4args(object: again[2]))
-          $0.append(LOOKUP.self, LOOKUP4args(objname: Array("49".utf8)))
-        }
-        _ = try results.next(PUTFH.self)
-        _ = try results.next(LOOKUP.self)
+        let client = try RawClient(to: cluster.mdsNode.address, owner: "a")
+        #expect(try client.read(handles[0]) == Array("small".utf8))
+        #expect(try client.read(handles[1]) == (0..<64).map { Cluster.largeByte($0) })
+        _ = try client.lookup("49", in: handles[2])
         // A filehandle with one flipped bit is rejected.
-        var forged = handles[1]
+        var forged = Array(handles[1].bytes.readableBytesView)
         forged[forged.count - 1] ^= 1
         let handle = NfsFh4(ByteBuffer(bytes: forged))
         #expect(throws: (any Error).self) { _ = try client.read(handle) }

@@ -14,18 +14,15 @@ extension ProcessTests {
     }
 
     private static func client(_ cluster: Cluster, _ owner: String) throws -> RawClient {
-      try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: owner)
+      try RawClient(to: cluster.mdsNode.address, owner: owner)
     }
 
     /// Writes a few bytes and returns the status.
     private static func write(_ client: RawClient, _ name: String) throws -> Nfsstat4 {
-      do {
+      try nfsStatus {
         let opened = try client.open(name, access: OPEN4.SHARE_ACCESS_WRITE)
-        defer { try? client.close(opened.handle, opened.stateid) }
-        try client.write(opened.handle, opened.stateid, [1, 2, 3, 4])
-        return .NFS4_OK
-      } catch CompoundError.status(let status, _) {
-        return status
+        defer { try? client.close(opened) }
+        try client.write(opened, [1, 2, 3, 4])
       }
     }
 

@@ -11,16 +11,11 @@ extension ServiceTests {
       let cluster = try await Cluster.create()
       let mds = try await cluster.startMDS(cluster.mds(access: "rw\n    squash: none"))
       try await cluster.stranger.inside {
-        let client = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: "creator")
-        var open = RawClient.open("new", clientid: client.clientid)
+        let client = try RawClient(to: cluster.mdsNode.address, owner: "creator")
+        var open = client.opening("new")
         open.shareAccess = OPEN4.SHARE_ACCESS_READ | OPEN4.SHARE_ACCESS_WANT_READ_DELEG
         open.openhow = .create(.guarded(Fattr4()))
-        var results = try client.compound {
-          $0.append(PUTROOTFH.self, Void4())
-          $0.append(OPEN.self, open)
-        }
-        _ = try results.next(PUTROOTFH.self)
-        let delegation = try results.next(OPEN.self).delegation
+        let delegation = try client.perform(OPEN.self, open, on: client.lookup("")).delegation
         if case .read = delegation { return }
         Issue.record("\(delegation)")
       }

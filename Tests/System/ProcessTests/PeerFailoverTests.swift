@@ -46,7 +46,7 @@ extension ServiceTests {
       let site = try await PeerSite.start()
       defer { site.etcd.stop() }
       #expect(try await site.doctor().contains("as a standby does"))
-      try await site.atPeer("holder") { try PeerSite.lock(.READ_LT, in: "env", by: $0) }
+      try await site.atPeer("holder") { try $0.lock($0.open("env/small"), .READ_LT) }
       let former = try await site.leader()
       try await former.daemon.node.cut()
       let (server, epoch) = try await site.leader(after: former.epoch)
@@ -56,7 +56,7 @@ extension ServiceTests {
       let status = try await site.peer.status(as: PeerSite.Status.self)
       #expect(status.detail.mds == server.node.address + ":2049" && status.detail.epoch == epoch)
       let conflict = try await site.outcome(at: server) {
-        try PeerSite.lock(.WRITE_LT, in: "writable", by: $0)
+        try $0.lock($0.open("writable/small", access: OPEN4.SHARE_ACCESS_BOTH), .WRITE_LT)
       }
       #expect(conflict == .NFS4ERR_DENIED)
 
@@ -160,62 +160,25 @@ private struct PeerSite: Sendable {
   ) async throws -> Value {
     let node = cluster.peerNode
     return try await node.inside {
-      try body(try RawClient(try RawConnection(to: node.address), owner: owner))
+      try body(try RawClient(to: node.address, owner: owner))
     }
   }
 
   func outcome(
     at server: Daemon, _ body: @escaping @Sendable (RawClient) throws -> Void
   ) async throws -> Nfsstat4 {
-    try await cluster.stranger.inside { () -> Nfsstat4 in
-      do {
-        try body(try RawClient(try RawConnection(to: server.node.address), owner: "\(UUID())"))
-        return .NFS4_OK
-      } catch CompoundError.status(let status, _) {
-        return status
-      }
+    try await cluster.stranger.inside {
+      try nfsStatus { try body(RawClient(to: server.node.address)) }
     }
-  }
-
-  private static func open(
-    _ name: String, in export: String, by client: RawClient
-  ) throws -> (handle: NfsFh4, stateid: Stateid4) {
-    var arguments = RawClient.open(name, clientid: client.clientid)
-    if export == "writable" { arguments.shareAccess |= OPEN4.SHARE_ACCESS_WRITE }
-    var results = try client.compound {
-      $0.append(PUTROOTFH.self, Void4())
-      $0.append(LOOKUP.self, LOOKUP4args(objname: Array(export.utf8)))
-      $0.append(OPEN.self, arguments)
-      $0.append(GETFH.self, Void4())
-    }
-    _ = try results.next(PUTROOTFH.self)
-    _ = try results.next(LOOKUP.self)
-    let stateid = try results.next(OPEN.self).stateid
-    return (try results.next(GETFH.self).object.detached(), stateid)
-  }
-
-  static func lock(_ type: NfsLockType4, in export: String, by client: RawClient) throws {
-    let file = try Self.open("small", in: export, by: client)
-    let owner = OpenToLockOwner4(
-      openSeqid: 0, openStateid: file.stateid, lockSeqid: 0,
-      lockOwner: StateOwner4(clientid: client.clientid, owner: [1]))
-    let arguments = LOCK4args(
-      locktype: type, reclaim: false, offset: 0, length: .max, locker: .openOwner(owner))
-    var results = try client.compound {
-      $0.append(PUTFH.self, PUTFH4args(object: file.handle))
-      $0.append(LOCK.self, arguments)
-    }
-    _ = try results.next(PUTFH.self)
-    _ = try results.next(LOCK.self)
   }
 
   func openForWriting(at server: Daemon) async throws -> Nfsstat4 {
-    try await outcome(at: server) { _ = try Self.open("small", in: "writable", by: $0) }
+    try await outcome(at: server) { try $0.open("writable/small", access: OPEN4.SHARE_ACCESS_BOTH) }
   }
 
   func readLarge() async throws {
     let bytes = try await atPeer { client -> [UInt8] in
-      let file = try Self.open("large", in: "env", by: client)
+      let file = try client.open("env/large")
       var bytes: [UInt8] = []
       for offset in stride(from: 0, to: UInt64(Self.noise.count), by: 1 << 18) {
         bytes += try client.read(file.handle, file.stateid, offset: offset, count: 1 << 18)
@@ -246,18 +209,9 @@ private struct PeerSite: Sendable {
       cluster.directory + "/token",
     ])
     return try await atPeer { client -> [String] in
-      let root = PUTFH4args(object: try client.lookup("env"))
-      _ = try client.compound {
-        $0.append(PUTFH.self, root)
-        $0.append(GETFH.self, Void4())
-      }
-      let mask = Bitmap4(attributes: [FATTR4.FS_LOCATIONS])
-      var results = try client.compound {
-        $0.append(PUTFH.self, root)
-        $0.append(GETATTR.self, GETATTR4args(attrRequest: mask))
-      }
-      _ = try results.next(PUTFH.self)
-      let attributes = try FileAttributes(decoding: try results.next(GETATTR.self).objAttributes)
+      let root = try client.lookup("env")
+      _ = try nfsStatus { try client.lookup("", in: root) }
+      let attributes = try client.attributes(FATTR4.FS_LOCATIONS, of: root)
       return attributes.fsLocations?.locations.flatMap(\.servers) ?? []
     }
   }

@@ -4,6 +4,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import RawNFS
+import Support
 import Testing
 
 extension ProcessTests {
@@ -58,27 +59,11 @@ extension ProcessTests {
       FATTR4.MOUNTED_ON_FILEID, FATTR4.FILEHANDLE, FATTR4.RDATTR_ERROR,
     ])
 
-    /// A reproducible generator (SplitMix64).
-    private struct Random: RandomNumberGenerator {
-      var state: UInt64
-
-      mutating func next() -> UInt64 {
-        state &+= 0x9e37_79b9_7f4a_7c15
-        var value = (state ^ state >> 30) &* 0xbf58_476d_1ce4_e5b9
-        value = (value ^ value >> 27) &* 0x94d0_49bb_1331_11eb
-        return value ^ value >> 31
-      }
-
-      mutating func pick<Element>(_ elements: [Element]) -> Element {
-        elements[Int.random(in: elements.indices, using: &self)]
-      }
-    }
-
     private enum Request {
       case lookup([UInt8]), open([UInt8]), getattr, acl, access, readdir, readlink, parent
       case read(UInt64), getxattr
 
-      func append(to builder: inout CompoundBuilder, clientid: Clientid4) {
+      func append(to builder: inout CompoundBuilder, by client: RawClient) {
         let attributes = PeerMountTests.attributes
         switch self {
         case .lookup(let name):
@@ -86,7 +71,7 @@ extension ProcessTests {
           builder.append(GETFH.self, Void4())
         case .open(let name):
           builder.append(
-            OPEN.self, RawClient.open(String(decoding: name, as: UTF8.self), clientid: clientid))
+            OPEN.self, client.opening(String(decoding: name, as: UTF8.self)))
           builder.append(CLOSE.self, CLOSE4args(seqid: 0, openStateid: .current))
         case .getattr: builder.append(GETATTR.self, GETATTR4args(attrRequest: attributes))
         case .acl:
@@ -115,7 +100,7 @@ extension ProcessTests {
       for _ in 0..<300 {
         let compound = client.request { builder in
           builder.append(PUTFH.self, PUTFH4args(object: handle))
-          request.append(to: &builder, clientid: client.clientid)
+          request.append(to: &builder, by: client)
         }
         var reply = try client.connection.results(
           of: client.connection.compoundCall(compound, as: user))
@@ -131,9 +116,9 @@ extension ProcessTests {
     }
 
     private static func root(of export: String, _ cluster: Cluster) throws -> NfsFh4 {
-      let client = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: export)
+      let client = try RawClient(to: cluster.mdsNode.address, owner: export)
       let reply = try send(
-        .lookup(Array(export.utf8)), on: try client.lookup(".direct"), as: RawClient.credential,
+        .lookup(Array(export.utf8)), on: try client.lookup(".direct"), as: RawClient.root,
         by: client)
       return try #require(found(in: reply.results))
     }
@@ -145,11 +130,10 @@ extension ProcessTests {
     }
 
     private static func compare(_ cluster: Cluster, starting handles: [NfsFh4]) throws {
-      var (random, handles, statuses) = (Random(state: 1), handles, Set<Nfsstat4>())
+      var (random, handles, statuses) = (SplitMix64(seed: 1), handles, Set<Nfsstat4>())
       let clients = try [true, false].map { isReserved in
         try [cluster.mdsNode, cluster.peerNode].map {
-          try RawClient(
-            try RawConnection(to: $0.address, fromReservedPort: isReserved), owner: "\(isReserved)")
+          try RawClient(to: $0.address, owner: "\(isReserved)", fromReservedPort: isReserved)
         }
       }
       let ids: [UInt32] = [0, 1000, 1001, 1002]
@@ -207,12 +191,12 @@ extension ProcessTests {
       func readsBundle(count: Int) async throws {
         try await eventually("the peer has loaded a bundle \(count) times") {
           try await cluster.peerNode.inside {
-            let client = try RawClient(try RawConnection(to: address), owner: "\(UUID())")
+            let client = try RawClient(to: address)
             let name = Array("small".utf8)
             let entry = try Self.send(
-              .lookup(name), on: try client.lookup("env"), as: RawClient.credential, by: client)
+              .lookup(name), on: try client.lookup("env"), as: RawClient.root, by: client)
             let file = try #require(Self.found(in: entry.results))
-            _ = try Self.send(.read(0), on: file, as: RawClient.credential, by: client)
+            _ = try Self.send(.read(0), on: file, as: RawClient.root, by: client)
           }
           return String(decoding: try await peer.get("/metrics"), as: UTF8.self)
             .contains(#"mount_objects_loaded_total{kind="bundle"} \#(count)"#)
@@ -245,24 +229,17 @@ extension ProcessTests {
       let configuration = cluster.mds().replacing(/exports:\n(?s).*gossip:/, with: exports)
       let first = try await cluster.startMDS(configuration)
       let peer = try await cluster.startPeer()
-      let (node, user, name) = (cluster.peerNode, RawClient.credential, Array("small".utf8))
+      let (node, user, name) = (cluster.peerNode, RawClient.root, Array("small".utf8))
       let file = try await cluster.stranger.inside { () -> NfsFh4? in
-        let client = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: "finder")
+        let client = try RawClient(to: cluster.mdsNode.address, owner: "finder")
         let root = try Self.root(of: "env", cluster)
         return Self.found(in: try Self.send(.lookup(name), on: root, as: user, by: client).results)
       }
       let handle = try #require(file)
       try await eventually("the file is open at the peer") {
         try await node.inside {
-          let client = try RawClient(try RawConnection(to: node.address), owner: "holder")
-          var results = try client.compound {
-            $0.append(PUTROOTFH.self, Void4())
-            $0.append(LOOKUP.self, LOOKUP4args(objname: Array("env".utf8)))
-            $0.append(OPEN.self, RawClient.open("small", clientid: client.clientid))
-          }
-          guard (try? results.next(PUTROOTFH.self)) != nil, (try? results.next(LOOKUP.self)) != nil
-          else { return false }
-          return (try? results.next(OPEN.self)) != nil
+          let client = try RawClient(to: node.address, owner: "holder")
+          return try nfsStatus { try client.open("env/small") } == .NFS4_OK
         }
       }
       try await eventually("the peer has named the file") {
@@ -271,11 +248,10 @@ extension ProcessTests {
       }
       try await eventually("the file is removed") {
         try await cluster.stranger.inside {
-          let client = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: "rm")
+          let client = try RawClient(to: cluster.mdsNode.address, owner: "rm")
           let directory = try client.lookup("rw")
-          _ = try client.compound {
-            $0.append(PUTFH.self, PUTFH4args(object: directory))
-            $0.append(REMOVE.self, REMOVE4args(target: name))
+          _ = try nfsStatus {
+            try client.perform(REMOVE.self, REMOVE4args(target: name), on: directory)
           }
         }
         return access(cluster.exportPath + "/small", F_OK) != 0
@@ -287,7 +263,7 @@ extension ProcessTests {
           .contains(/(?s)grace period begins.*grace period is over/)
       }
       let read = try await node.inside {
-        let client = try RawClient(try RawConnection(to: node.address), owner: "reader")
+        let client = try RawClient(to: node.address, owner: "reader")
         return try Self.send(.read(0), on: handle, as: user, by: client).status
       }
       #expect(read == .NFS4_OK)
@@ -317,9 +293,8 @@ extension ProcessTests {
       // The MDS distributes a directory once it has been unchanged for two seconds.
       try await eventually("the peer has loaded a directory object", within: .seconds(30)) {
         try await cluster.peerNode.inside {
-          let client = try RawClient(
-            try RawConnection(to: cluster.peerNode.address), owner: "\(UUID())")
-          _ = try Self.send(.readdir, on: roots[0], as: RawClient.credential, by: client)
+          let client = try RawClient(to: cluster.peerNode.address)
+          _ = try Self.send(.readdir, on: roots[0], as: RawClient.root, by: client)
         }
         let metrics = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
         return !metrics.contains(#"mount_objects_loaded_total{kind="directory"} 0"#)
@@ -333,9 +308,9 @@ extension ProcessTests {
       let (served, forwarded) = try await (count("calls_total"), count("forwarded_calls_total"))
       let began = ContinuousClock.now
       try await cluster.stranger.inside {
-        let client = try RawClient(try RawConnection(to: cluster.peerNode.address), owner: "far")
+        let client = try RawClient(to: cluster.peerNode.address, owner: "far")
         for root in roots {
-          let reply = try Self.send(.getattr, on: root, as: RawClient.credential, by: client)
+          let reply = try Self.send(.getattr, on: root, as: RawClient.root, by: client)
           #expect(reply.status == .NFS4ERR_ACCESS)
         }
         let pseudoRoot = try client.compound {
@@ -343,11 +318,8 @@ extension ProcessTests {
           $0.append(GETATTR.self, GETATTR4args(attrRequest: Self.attributes))
         }
         // This is the probe that makes a draining peer check a migration.
-        let probe = try client.compound {
-          $0.append(PUTFH.self, PUTFH4args(object: roots[0]))
-          $0.append(GETFH.self, Void4())
-        }
-        #expect([pseudoRoot.status, probe.status] == [.NFS4ERR_ACCESS, .NFS4ERR_ACCESS])
+        let probe = try nfsStatus { try client.lookup("", in: roots[0]) }
+        #expect([pseudoRoot.status, probe] == [.NFS4ERR_ACCESS, .NFS4ERR_ACCESS])
       }
       // The MDS was asked about the address at most once a second, and no call was served.
       #expect(try await count("refused_calls_total") == roots.count + 2)
@@ -357,5 +329,11 @@ extension ProcessTests {
       #expect(mds.isRunning && peer.isRunning)
       await cluster.close()
     }
+  }
+}
+
+extension SplitMix64 {
+  fileprivate mutating func pick<Element>(_ elements: [Element]) -> Element {
+    elements[Int.random(in: elements.indices, using: &self)]
   }
 }

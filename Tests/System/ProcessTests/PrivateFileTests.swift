@@ -70,14 +70,14 @@ private struct PrivateSite: Sendable {
     _ body: @escaping @Sendable (RawClient) throws -> Value
   ) async throws -> Value {
     try await cluster.mdsNode.inside {
-      try body(RawClient(RawConnection(to: cluster.mdsNode.address), owner: "\(UUID())"))
+      try body(RawClient(to: cluster.mdsNode.address))
     }
   }
 
   func file(_ path: String) async throws -> BlockFile1 {
     try await asClient { client in
-      let handle = try client.resolve(path)
-      let change = try client.changeAttribute(of: handle)
+      let handle = try client.lookup(path)
+      let change = try client.change(of: handle)
       return BlockFile1(fh: handle, change: change, size: 4096, blockBytes: 262_144)
     }
   }
@@ -130,32 +130,6 @@ private struct PrivateSite: Sendable {
   }
 }
 
-extension RawClient {
-  fileprivate func resolve(_ path: String) throws -> NfsFh4 {
-    let names = path.split(separator: "/")
-    var results = try compound {
-      $0.append(PUTROOTFH.self, Void4())
-      for name in names { $0.append(LOOKUP.self, LOOKUP4args(objname: Array(name.utf8))) }
-      $0.append(GETFH.self, Void4())
-    }
-    _ = try results.next(PUTROOTFH.self)
-    for _ in names { _ = try results.next(LOOKUP.self) }
-    return try results.next(GETFH.self).object.detached()
-  }
-
-  fileprivate func perform<Op: NfsOperation>(
-    _ operation: Op.Type, _ arguments: Op.Arguments, onPath path: String
-  ) throws {
-    let handle = try resolve(path)
-    var results = try compound {
-      $0.append(PUTFH.self, PUTFH4args(object: handle))
-      $0.append(operation, arguments)
-    }
-    _ = try results.next(PUTFH.self)
-    _ = try results.next(operation)
-  }
-}
-
 extension ProcessTests {
   @Suite("Private files", .timeLimit(.minutes(3)))
   struct PrivateFileTests {
@@ -177,7 +151,7 @@ extension ProcessTests {
       }
       try await site.asClient { client in
         let (handle, stateid) = try client.open("secret")
-        #expect(try client.layout(handle, stateid) == nil)
+        #expect(try client.layout(of: (handle, stateid)) == nil)
         #expect(client.layoutRefusal == .NFS4ERR_LAYOUTUNAVAILABLE)
         #expect(try client.read(handle, stateid).count == 64)
       }
@@ -210,10 +184,8 @@ extension ProcessTests {
 
     private func expectNoPrivateListing(_ site: PrivateSite) async throws {
       let epoch = try await site.cluster.stranger.inside { () throws -> UInt64 in
-        var results = try site.rogue.client(of: site.cluster.mdsNode.address).compound {
-          $0.append(PROXY_SYNC.self, PROXY_SYNC4args(epoch: 0, position: 0, state: .released))
-        }
-        return try results.next(PROXY_SYNC.self).epoch
+        try site.rogue.client(of: site.cluster.mdsNode.address)
+          .perform(PROXY_SYNC.self, PROXY_SYNC4args(epoch: 0, position: 0, state: .released)).epoch
       }
       for path in ["env", "env/home", "env/home/open"] {
         var object = try await site.file(path)
@@ -232,11 +204,14 @@ extension ProcessTests {
         doomed.append((try await site.file(path), content))
       }
       try await site.asClient { client in
-        try client.perform(REMOVE.self, REMOVE4args(target: Array("removed".utf8)), onPath: "")
+        try client.perform(
+          REMOVE.self, REMOVE4args(target: Array("removed".utf8)), on: client.lookup(""))
         var attributes = FileAttributes()
         attributes.mode = 0o700
         let change = SETATTR4args(stateid: .anonymous, objAttributes: Fattr4(attributes))
-        for path in ["hidden", "shared"] { try client.perform(SETATTR.self, change, onPath: path) }
+        for path in ["hidden", "shared"] {
+          try client.perform(SETATTR.self, change, on: client.lookup(path))
+        }
       }
       for (file, content) in doomed {
         try await eventually("the blocks are erased", within: .seconds(60)) {
@@ -281,9 +256,8 @@ extension ProcessTests {
       try await eventually("a mount of the peer reads through its cache") {
         try await Task.sleep(for: .milliseconds(200))
         _ = try? await cluster.peerNode.inside { () throws -> [UInt8] in
-          let connection = try RawConnection(to: cluster.peerNode.address)
-          let client = try RawClient(connection, owner: "\(UUID())")
-          return try client.read(client.resolve("env/secret"))
+          let client = try RawClient(to: cluster.peerNode.address)
+          return try client.read(client.lookup("env/secret"))
         }
         return site.isOnDisk(mounted)
       }
@@ -292,9 +266,7 @@ extension ProcessTests {
       let stolen = try await cluster.peerNode.inside { () throws -> PROXY_OPEN4args in
         let reader = try PeerReader(cluster, owner: "reader", file: "secret")
         #expect(try reader.read() == expected)
-        var arguments = RawClient.proxyOpen(reader.handle, client: reader.atMDS.owner)
-        arguments.stateid = reader.stateid
-        return arguments
+        return reader.atMDS.proxyOpening(reader.handle, reader.stateid)
       }
       let granted = try await site.file("secret2")
       try await cluster.stranger.inside {
@@ -303,7 +275,7 @@ extension ProcessTests {
         _ = try client.connection.call(.KEEP, KEEP1args(rules: 0, files: []).xdr)
         let status = try client.compound { $0.append(PROXY_OPEN.self, stolen) }.status
         #expect(status == .NFS4ERR_PNFS_NO_LAYOUT)
-        _ = try client.compound {
+        try client.compound {
           $0.append(PROXY_AS.self, PROXY_AS4args(address: .unknown, isPrivileged: true))
           $0.append(PUTFH.self, PUTFH4args(object: granted.fh))
           $0.append(ACCESS.self, ACCESS4args(access: .READ))

@@ -54,29 +54,12 @@ extension ProcessTests {
     /// gets no layout.
     private func selected(_ cluster: Cluster) async throws -> [String] {
       try await cluster.stranger.inside {
-        let client = try RawClient(
-          try RawConnection(to: cluster.mdsNode.address), owner: UUID().uuidString)
-        let file = try client.open("large")
-        var results = try client.compound {
-          $0.append(PUTFH.self, PUTFH4args(object: file.handle))
-          $0.append(
-            LAYOUTGET.self,
-            LAYOUTGET4args(
-              signalLayoutAvail: false, layoutType: .NFSV4_1_FILES, iomode: .LAYOUTIOMODE4_READ,
-              offset: 0, length: .max, minlength: 0, stateid: file.stateid, maxcount: 4096))
-        }
-        _ = try results.next(PUTFH.self)
-        guard let layout = (try? results.next(LAYOUTGET.self))?.layout.first else { return [] }
-        let device = try NfsvFileLayout4(xdr: layout.content.body).deviceid
-        results = try client.compound {
-          $0.append(
-            GETDEVICEINFO.self,
-            GETDEVICEINFO4args(
-              deviceId: device, layoutType: .NFSV4_1_FILES, maxcount: 1 << 16,
-              notifyTypes: Bitmap4()))
-        }
+        let client = try RawClient(to: cluster.mdsNode.address)
+        guard let device = try client.layout(of: client.open("large"))?.device else { return [] }
+        let arguments = GETDEVICEINFO4args(
+          deviceId: device, layoutType: .NFSV4_1_FILES, maxcount: 1 << 16, notifyTypes: Bitmap4())
         let list = try NfsvFileLayoutDsAddr4(
-          xdr: try results.next(GETDEVICEINFO.self).deviceAddr.addrBody)
+          xdr: client.perform(GETDEVICEINFO.self, arguments).deviceAddr.addrBody)
         return list.stripeIndices.flatMap { list.multipathDsList[Int($0)] }
           .map { String(decoding: $0.addr, as: UTF8.self) }
       }

@@ -45,8 +45,7 @@ extension ServiceTests {
     ) async throws -> String {
       try await cluster.stranger.inside { [handle = file.handle, stateid = file.stateid] in
         // Use the same client identity each time, on a new connection.
-        let client = try RawClient(
-          try RawConnection(to: cluster.mdsNode.address), owner: "client")
+        let client = try RawClient(to: cluster.mdsNode.address, owner: "client")
         do {
           return String(decoding: try client.read(handle, stateid), as: UTF8.self)
         } catch CompoundError.status(let status, _) {
@@ -115,9 +114,8 @@ extension ServiceTests {
       let mds = try await Daemon.start(
         "mds", on: cluster.mdsNode, configuration: configuration(one + ", " + two, cluster))
       let files = try await cluster.stranger.inside {
-        let client = try RawClient(
-          try RawConnection(to: cluster.mdsNode.address), owner: "client")
-        return [try client.open("small", in: "one"), try client.open("7", in: "two")]
+        let client = try RawClient(to: cluster.mdsNode.address, owner: "client")
+        return [try client.open("one/small"), try client.open("two/7")]
       }
 
       try await reload(mds, one, cluster, until: "configuration reloaded")
@@ -138,22 +136,5 @@ extension ServiceTests {
       #expect(mds.isRunning)
       await cluster.close()
     }
-  }
-}
-
-extension RawClient {
-  /// Opens a file of an export for reading.
-  fileprivate func open(
-    _ name: String, in export: String
-  ) throws -> (handle: NfsFh4, stateid: Stateid4) {
-    let directory = try lookup(export)
-    var results = try compound {
-      $0.append(PUTFH.self, PUTFH4args(object: directory))
-      $0.append(OPEN.self, Self.open(name, clientid: clientid))
-      $0.append(GETFH.self, Void4())
-    }
-    _ = try results.next(PUTFH.self)
-    let stateid = try results.next(OPEN.self).stateid
-    return (try results.next(GETFH.self).object.detached(), stateid)
   }
 }

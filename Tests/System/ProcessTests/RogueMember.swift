@@ -82,7 +82,7 @@ struct RogueMember: Sendable {
 
   /// Connects and creates an NFS session.
   func client(of address: String, owner: String? = nil) throws -> RawClient {
-    try RawClient(try connect(to: address), owner: owner ?? UUID().uuidString)
+    try RawClient(try connect(to: address), owner: owner)
   }
 
   /// Returns a truthful registration, unless `address` is not the node's.

@@ -14,19 +14,10 @@ extension ServiceTests {
       try RawConnection(to: node.address, fromReservedPort: false)
     }
 
-    private static func status(_ body: () throws -> Void) throws -> Nfsstat4 {
-      do {
-        try body()
-        return .NFS4_OK
-      } catch CompoundError.status(let status, _) {
-        return status
-      }
-    }
-
     /// Repeats a request until it has the expected status, for at most 30 seconds.
     private static func waitFor(_ expected: Nfsstat4, _ body: () throws -> Void) throws {
       for _ in 0..<300 {
-        if try status(body) == expected { return }
+        if try nfsStatus(of: body) == expected { return }
         usleep(100_000)
       }
       throw ProcessTestError("the status never became \(expected)")
@@ -42,14 +33,14 @@ extension ServiceTests {
       _ cluster: Cluster, _ handle: NfsFh4, _ node: RogueMember
     ) throws {
       let user = try RawClient(try unprivileged(to: cluster.mdsNode), owner: "user")
-      #expect(try status { _ = try user.lookup("large") } == .NFS4ERR_ACCESS)
-      #expect(try status { _ = try user.read(handle) } == .NFS4ERR_ACCESS)
+      #expect(try nfsStatus { try user.lookup("large") } == .NFS4ERR_ACCESS)
+      #expect(try nfsStatus { try user.read(handle) } == .NFS4ERR_ACCESS)
       // A node certificate exempts its connection, but not the session or the address.
       let member = try node.client(of: cluster.mdsNode.address)
       #expect(try member.read(handle).count == 64)
-      #expect(try status { _ = try user.read(handle) } == .NFS4ERR_ACCESS)
+      #expect(try nfsStatus { try user.read(handle) } == .NFS4ERR_ACCESS)
       let second = RawClient(try unprivileged(to: cluster.mdsNode), sharing: member)
-      #expect(try status { _ = try second.read(handle) } == .NFS4ERR_BADSESSION)
+      #expect(try nfsStatus { try second.read(handle) } == .NFS4ERR_BADSESSION)
     }
 
     private static func expectRefusalsAtPeer(_ cluster: Cluster, _ reader: PeerReader) throws {
@@ -57,10 +48,10 @@ extension ServiceTests {
       // The second READ of a cached block takes the inline path.
       for _ in 0..<3 { #expect(try reader.read().count == 64) }
       let thief = RawClient(try unprivileged(to: cluster.peerNode), sharing: reader.atPeer)
-      #expect(try status { _ = try thief.read(handle, stateid) } == .NFS4ERR_BADSESSION)
+      #expect(try nfsStatus { try thief.read(handle, stateid) } == .NFS4ERR_BADSESSION)
       for node in [cluster.mdsNode, cluster.peerNode] {
-        let restart = try status {
-          _ = try RawClient(try unprivileged(to: node), owner: "kernel", verifier: 2)
+        let restart = try nfsStatus {
+          try RawClient(try unprivileged(to: node), owner: "kernel", verifier: 2)
         }
         #expect(restart == .NFS4ERR_CLID_INUSE)
       }
@@ -70,14 +61,14 @@ extension ServiceTests {
     /// An unprivileged connection may use a session that it created, so only the grant protects the
     /// data.
     private static func expectGrantIsNotShared(_ cluster: Cluster) throws {
-      let atMDS = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: "shared")
+      let atMDS = try RawClient(to: cluster.mdsNode.address, owner: "shared")
       let file = try atMDS.open("large")
-      let routed = try #require(try atMDS.layout(file.handle, file.stateid))
+      let routed = try #require(try atMDS.layout(of: file)).file.handle
       let user = try RawClient(try unprivileged(to: cluster.peerNode), owner: "shared")
       let kernel = RawClient(try RawConnection(to: cluster.peerNode.address), sharing: user)
       for _ in 0..<3 { #expect(try kernel.read(routed, file.stateid).count == 64) }
-      user.slots = kernel.slots
-      #expect(try status { _ = try user.read(routed, file.stateid) } == .NFS4ERR_ACCESS)
+      user.session.slots = kernel.session.slots
+      #expect(try nfsStatus { try user.read(routed, file.stateid) } == .NFS4ERR_ACCESS)
     }
 
     @Test("an unprivileged port gets no data from the MDS or a peer until a reload allows it")
@@ -95,14 +86,14 @@ extension ServiceTests {
         try Self.reload(mds, cluster, secure: false)
         let user = RawClient(try Self.unprivileged(to: cluster.peerNode), sharing: reader.atPeer)
         try Self.waitFor(.NFS4_OK) {
-          user.slots = reader.atPeer.slots
-          _ = try user.compound { _ in }
+          user.session.slots = reader.atPeer.session.slots
+          try user.compound { _ in }
         }
         try Self.waitFor(.NFS4_OK) { _ = try user.read(reader.handle, reader.stateid) }
 
         try Self.reload(mds, cluster, secure: true)
         for _ in 0..<300 {
-          let status = try Self.status { _ = try user.read(reader.handle, reader.stateid) }
+          let status = try nfsStatus { try user.read(reader.handle, reader.stateid) }
           if status == .NFS4ERR_ACCESS || status == .NFS4ERR_BADSESSION { return }
           usleep(100_000)
         }

@@ -16,7 +16,7 @@ extension ProcessTests {
       let content = try Data(contentsOf: URL(fileURLWithPath: cluster.exportPath + "/large"))
       for (peer, rangeBytes, blockBytes) in [(first, 4096, 0), (second, 0, 262_144)] {
         let bytes = try await peer.node.inside {
-          try PeerReader(cluster, owner: UUID().uuidString, at: peer.node)
+          try PeerReader(cluster, at: peer.node)
             .read(offset: 2_000_000, count: 4096)
         }
         #expect(Data(bytes) == content[2_000_000..<2_004_096])

@@ -45,7 +45,7 @@ extension ProcessTests {
       }
       try await cluster.mdsNode.inside {
         defer { isWritten.set() }
-        try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: "writer")
+        try RawClient(to: cluster.mdsNode.address, owner: "writer")
           .overwrite("large", with: [1, 2, 3, 4])
       }
       _ = try await (here, there)

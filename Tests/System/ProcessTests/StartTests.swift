@@ -1,7 +1,6 @@
 import Foundation
 import Lab
 import NFSv4
-import NIOCore
 import RawNFS
 import Testing
 
@@ -105,19 +104,19 @@ extension ServiceTests {
       #expect(mds.logTail.contains("index"), "\(mds.logTail)")
       #expect(mds.logTail.contains("CAP_DAC_READ_SEARCH"), "\(mds.logTail)")
       let handle = try await cluster.stranger.inside {
-        let client = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: "a")
+        let client = try RawClient(to: cluster.mdsNode.address, owner: "a")
         let handle = try client.lookup("small")
         #expect(try client.read(handle) == Array("small".utf8))
-        return Array(handle.bytes.readableBytesView)
+        return handle
       }
       await mds.kill()
       let again = try await Daemon.start(
         "plain", on: cluster.mdsNode,
         command: unprivileged + [try Daemon.program("p2pnfsd"), "--config", path])
       try await cluster.stranger.inside {
-        let client = try RawClient(try RawConnection(to: cluster.mdsNode.address), owner: "a")
+        let client = try RawClient(to: cluster.mdsNode.address, owner: "a")
         #expect(
-          try client.read(NfsFh4(ByteBuffer(bytes: handle))) == Array("small".utf8))
+          try client.read(handle) == Array("small".utf8))
       }
       #expect(again.isRunning)
       await cluster.close()

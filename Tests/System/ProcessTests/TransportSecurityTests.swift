@@ -10,18 +10,9 @@ extension ServiceTests {
   /// filehandles and the session ID of a client with TLS.
   @Suite("Exports that require TLS", .timeLimit(.minutes(2)))
   struct TransportSecurityTests {
-    private static func status(_ body: () throws -> Void) throws -> Nfsstat4 {
-      do {
-        try body()
-        return .NFS4_OK
-      } catch CompoundError.status(let status, _) {
-        return status
-      }
-    }
-
     private static func waitForRefusal(_ body: () throws -> Void) throws {
       for _ in 0..<300 {
-        if try [.NFS4ERR_ACCESS, .NFS4ERR_PNFS_NO_LAYOUT].contains(status(body)) { return }
+        if try [.NFS4ERR_ACCESS, .NFS4ERR_PNFS_NO_LAYOUT].contains(nfsStatus(of: body)) { return }
         usleep(100_000)
       }
       throw ProcessTestError("the client is still served")
@@ -32,21 +23,21 @@ extension ServiceTests {
     }
 
     private static func client(of node: Node, usesTLS: Bool) throws -> RawClient {
-      try RawClient(try RawConnection.asClient(of: node, usesTLS: usesTLS), owner: "kernel")
+      try RawClient(to: node.address, owner: "kernel", usesTLS: usesTLS)
     }
 
     private static func expectSessionIsProtected(_ victim: RawClient, at node: Node) throws {
       let thief = RawClient(try RawConnection(to: node.address), sharing: victim)
-      #expect(try status { _ = try thief.compound { _ in } } == .NFS4ERR_BADSESSION)
+      #expect(try nfsStatus { try thief.compound { _ in } } == .NFS4ERR_BADSESSION)
       let bind = BIND_CONN_TO_SESSION4args(
-        sessid: victim.session, dir: .CDFC4_BACK, useConnInRdmaMode: false)
-      let bound = try status { _ = try thief.alone(BIND_CONN_TO_SESSION.self, bind) }
+        sessid: victim.session.id, dir: .CDFC4_BACK, useConnInRdmaMode: false)
+      let bound = try nfsStatus { try thief.alone(BIND_CONN_TO_SESSION.self, bind) }
       #expect(bound == .NFS4ERR_BADSESSION)
       // Claiming that the client has restarted does not end its session either.
       for owner in ["kernel", "kernel (xprtsec=tls)"] {
         _ = try RawClient(try RawConnection(to: node.address), owner: owner, verifier: 2)
       }
-      _ = try victim.compound { _ in }
+      try victim.compound { _ in }
     }
 
     @Test("a client without TLS gets no data from the MDS or a data server, and no TLS session")
@@ -60,18 +51,18 @@ extension ServiceTests {
         // The second READ of a cached block takes the inline path.
         for _ in 0..<3 { #expect(try reader.read().count == 64) }
         let file = try reader.atMDS.open("second")
-        let signed = try #require(try reader.atMDS.layout(file.handle, file.stateid))
+        let signed = try #require(try reader.atMDS.layout(of: file)).file.handle
         #expect(try reader.atPeer.read(signed, file.stateid).count == 64)
         #expect(try reader.atMDS.read(file.handle).count == 64)
 
         let atMDS = try Self.client(of: cluster.mdsNode, usesTLS: false)
-        #expect(try Self.status { _ = try atMDS.open("large") } == .NFS4ERR_ACCESS)
-        #expect(try Self.status { _ = try atMDS.read(file.handle) } == .NFS4ERR_ACCESS)
+        #expect(try nfsStatus { try atMDS.open("large") } == .NFS4ERR_ACCESS)
+        #expect(try nfsStatus { try atMDS.read(file.handle) } == .NFS4ERR_ACCESS)
         let atPeer = try Self.client(of: cluster.peerNode, usesTLS: false)
         let thief = RawClient(atPeer.connection, sharing: reader.atPeer)
         for (handle, stateid) in [(reader.handle, reader.stateid), (signed, file.stateid)] {
-          #expect(try Self.status { _ = try atPeer.read(handle, stateid) } == .NFS4ERR_ACCESS)
-          #expect(try Self.status { _ = try thief.read(handle, stateid) } == .NFS4ERR_BADSESSION)
+          #expect(try nfsStatus { try atPeer.read(handle, stateid) } == .NFS4ERR_ACCESS)
+          #expect(try nfsStatus { try thief.read(handle, stateid) } == .NFS4ERR_BADSESSION)
         }
         try Self.expectSessionIsProtected(reader.atMDS, at: cluster.mdsNode)
         try Self.expectSessionIsProtected(reader.atPeer, at: cluster.peerNode)
@@ -80,7 +71,7 @@ extension ServiceTests {
         try cluster.write(stricter, to: cluster.directory + "/mds.yml")
         mds.reload()
         try Self.waitForRefusal { _ = try reader.atMDS.read(file.handle) }
-        try reader.atMDS.close(file.handle, file.stateid)
+        try reader.atMDS.close(file)
         try Self.waitForRefusal { _ = try reader.read() }
       }
       let metrics = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
@@ -97,20 +88,11 @@ extension ServiceTests {
       let mds = try await cluster.startMDS(Self.configuration(cluster, export + "[tls, mtls]"))
       let peer = try await cluster.startPeer()
       @Sendable func lookUp(by client: RawClient) throws -> NfsFh4 {
-        let root = try client.lookup("env")
-        var results = try client.compound {
-          $0.append(PUTFH.self, PUTFH4args(object: root))
-          $0.append(LOOKUP.self, LOOKUP4args(objname: Array("small".utf8)))
-          $0.append(GETFH.self, Void4())
-        }
-        _ = try results.next(PUTFH.self)
-        _ = try results.next(LOOKUP.self)
-        return try results.next(GETFH.self).object.detached()
+        try client.lookup("small", in: client.lookup("env"))
       }
       try await eventually("the peer has cached the directory") {
         _ = try? await cluster.peerNode.inside {
-          let connection = try RawConnection.asClient(of: cluster.peerNode, usesTLS: true)
-          return try lookUp(by: try RawClient(connection, owner: "\(UUID())"))
+          try lookUp(by: RawClient(to: cluster.peerNode.address, usesTLS: true))
         }
         return String(decoding: try await peer.get("/metrics"), as: UTF8.self)
           .contains(#"mount_objects_loaded_total{kind="directory"} 1"#)
@@ -121,8 +103,8 @@ extension ServiceTests {
         #expect(try kernel.read(file) == Array("small".utf8))
         for node in [cluster.mdsNode, cluster.peerNode] {
           let plain = try Self.client(of: node, usesTLS: false)
-          #expect(try Self.status { _ = try plain.lookup("env") } == .NFS4ERR_WRONGSEC)
-          #expect(try Self.status { _ = try plain.read(file) } == .NFS4ERR_ACCESS)
+          #expect(try nfsStatus { try plain.lookup("env") } == .NFS4ERR_WRONGSEC)
+          #expect(try nfsStatus { try plain.read(file) } == .NFS4ERR_ACCESS)
         }
         let stricter = Self.configuration(cluster, export + "mtls")
         try cluster.write(stricter, to: cluster.directory + "/mds.yml")
@@ -131,13 +113,5 @@ extension ServiceTests {
       }
       await cluster.close()
     }
-  }
-}
-
-extension RawConnection {
-  /// Connects as a kernel does for a mount with `xprtsec=tls` or `xprtsec=none`.
-  static func asClient(of node: Node, usesTLS: Bool) throws -> RawConnection {
-    guard usesTLS else { return try RawConnection(to: node.address) }
-    return try RawConnection(to: node.address, tls: try anonymousTLS(), startTLS: true)
   }
 }

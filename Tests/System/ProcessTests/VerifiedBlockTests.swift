@@ -132,7 +132,7 @@ extension ProcessTests {
 
     private func read(_ name: String, at peer: Daemon, _ cluster: Cluster) async throws -> [UInt8] {
       try await peer.node.inside {
-        try PeerReader(cluster, owner: UUID().uuidString, file: name, at: peer.node)
+        try PeerReader(cluster, file: name, at: peer.node)
           .read(count: 1 << 20)
       }
     }

@@ -42,18 +42,12 @@ final class Moment: Sendable {
 /// from any failure with new connections, sessions and opens. The file contains its version number,
 /// repeated. Not thread-safe.
 final class Visit {
-  private struct Place {
-    let client: RawClient
-    let handle: NfsFh4
-    let stateid: Stateid4
-  }
-
   private let cluster: Cluster
   private let file: String
   private var owner: String
   private var moment: Moment?
   private var atMDS: RawClient?
-  private var atPeer: Place?
+  private var atPeer: (client: RawClient, file: RawClient.File)?
 
   init(_ cluster: Cluster, file: String, owner: String, moment: Moment? = nil) {
     self.cluster = cluster
@@ -77,8 +71,7 @@ final class Visit {
 
   private func connected() throws -> RawClient {
     if let atMDS { return atMDS }
-    let client = try RawClient(
-      try RawConnection(to: cluster.mdsNode.address, seconds: 3), owner: owner)
+    let client = try RawClient(to: cluster.mdsNode.address, owner: owner, seconds: 3)
     atMDS = client
     return client
   }
@@ -104,10 +97,9 @@ final class Visit {
         begin(.open, client)
         let opened = try client.open(file)
         begin(.layout, client)
-        if let routed = try client.layout(opened.handle, opened.stateid) {
-          let peer = try RawClient(
-            try RawConnection(to: cluster.peerNode.address, seconds: 3), owner: owner)
-          atPeer = Place(client: peer, handle: routed, stateid: opened.stateid)
+        if let routed = try client.layout(of: opened)?.file {
+          let peer = try RawClient(to: cluster.peerNode.address, owner: owner, seconds: 3)
+          atPeer = (peer, routed)
         } else {
           let bytes = try client.read(opened.handle, opened.stateid)
           return (try version(bytes), false)
@@ -115,7 +107,7 @@ final class Visit {
       }
       guard let atPeer else { return nil }
       begin(.read, atPeer.client)
-      bytes = try atPeer.client.read(atPeer.handle, atPeer.stateid)
+      bytes = try atPeer.client.read(atPeer.file.handle, atPeer.file.stateid)
       isAtPeer = true
     } catch let error as WrongBytes {
       throw error
@@ -149,9 +141,9 @@ final class Visit {
         begin(.recall, client)
         let opened = try client.open(file, access: OPEN4.SHARE_ACCESS_WRITE)
         begin(.write, client)
-        try client.write(opened.handle, opened.stateid, [UInt8](repeating: version, count: 64))
+        try client.write(opened, [UInt8](repeating: version, count: 64))
         begin(.close, client)
-        return try client.close(opened.handle, opened.stateid)
+        return try client.close(opened)
       } catch {
         guard ContinuousClock.now < end else {
           throw ProcessTestError("\(file) is not written within \(limit): \(error)")

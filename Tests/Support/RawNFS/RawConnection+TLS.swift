@@ -1,17 +1,15 @@
-import ClusterWire
 import Glibc
-import Lab
 import NFSv4
 import NIOCore
 import NIOPosix
 import NIOSSL
 import ONCRPC
-import RawNFS
 
 extension RawConnection {
   /// Connects with TLS and accepts any certificate. A failed handshake closes the connection.
   /// - Parameter startTLS: whether to send the AUTH_TLS probe first, as an NFS client does.
-  convenience init(
+  /// - Throws: ``Failure`` if the server cannot be reached or refuses the probe.
+  public convenience init(
     to address: String, port: UInt16 = 2049, tls: NIOSSLContext, startTLS: Bool = false,
     fromReservedPort: Bool = true
   ) throws {
@@ -25,13 +23,13 @@ extension RawConnection {
     }
     let socket = withExtendedLifetime(plain) { fcntl(plain.descriptor, F_DUPFD_CLOEXEC, 0) }
     let descriptor = try TLSTunnel.open(over: socket, tls, isServer: false)
-    var limit = timeval(tv_sec: 20, tv_usec: 0)
-    setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
     self.init(descriptor: descriptor, address: address)
+    setTimeout(.seconds(20))
   }
 
   /// Returns the TLS configuration of a caller that has no certificate.
-  static func anonymousTLS() throws -> NIOSSLContext {
+  /// - Throws: `NIOSSLError` if the TLS library rejects it.
+  public static func anonymousTLS() throws -> NIOSSLContext {
     var configuration = TLSConfiguration.makeClientConfiguration()
     configuration.certificateVerification = .noHostnameVerification
     configuration.trustRoots = .certificates([])
@@ -39,33 +37,23 @@ extension RawConnection {
     return try NIOSSLContext(configuration: configuration)
   }
 
-  /// Returns a call of the block program, with a new transaction ID.
-  func blockCall(_ procedure: BlockProtocol.Procedure, _ arguments: ByteBuffer) -> RPCCall {
-    RPCCall(
-      xid: nextXid(), prog: BlockProtocol.program, vers: BlockProtocol.version,
-      proc: procedure.rawValue, arguments: arguments)
-  }
-
-  /// Calls a procedure of the block program.
-  func call(
-    _ procedure: BlockProtocol.Procedure, _ arguments: ByteBuffer = ByteBuffer()
-  ) throws -> RPCReply {
-    try call(blockCall(procedure, arguments))
-  }
 }
 
 /// Runs TLS between a TCP socket and a local socket pair, so that blocking code can use it.
-enum TLSTunnel {
-  static let streamType = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
+public enum TLSTunnel {
+  /// The type of a stream socket that child processes do not inherit.
+  public static let streamType = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
   /// The thread inherits its first caller's network namespace, so it must not create sockets.
   private static let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 
   /// Takes ownership of a connected socket.
   /// - Returns: a blocking socket that carries the clear text.
-  static func open(over socket: Int32, _ tls: NIOSSLContext, isServer: Bool) throws -> Int32 {
+  /// - Throws: if the socket pair or the TLS handler cannot be created.
+  public static func open(over socket: Int32, _ tls: NIOSSLContext, isServer: Bool) throws -> Int32
+  {
     var ends: [Int32] = [-1, -1]
     guard socketpair(AF_UNIX, streamType, 0, &ends) == 0 else {
-      throw ProcessTestError("socketpair failed with errno \(errno)")
+      throw RawConnection.Failure("socketpair failed with errno \(errno)")
     }
     let local = try ClientBootstrap(group: group).withConnectedSocket(ends[1]).wait()
     _ = try ClientBootstrap(group: group).channelInitializer { remote in

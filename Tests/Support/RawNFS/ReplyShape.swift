@@ -3,13 +3,14 @@ import NIOCore
 import XDR
 
 /// Checks that a reply is well-formed, regardless of the request.
-enum ReplyShape {
+public enum ReplyShape {
   private typealias Reader = (Nfsstat4, inout XDRDecoder) throws(XDRError) -> Void
 
   /// Decodes all results of a COMPOUND and checks that no bytes remain.
   /// - Returns: the SEQUENCE result, if there is one.
+  /// - Throws: `XDRError` or ``RawConnection/Failure`` if the reply is malformed.
   @discardableResult
-  static func check(_ results: ByteBuffer) throws -> SEQUENCE4resok? {
+  public static func check(_ results: ByteBuffer) throws -> SEQUENCE4resok? {
     var decoder = XDRDecoder(results)
     let status = try Nfsstat4(from: &decoder)
     _ = try decoder.opaque(limit: NFS4.tagLimitBytes)
@@ -17,7 +18,7 @@ enum ReplyShape {
     var last = Nfsstat4.NFS4_OK
     var sequence: SEQUENCE4resok?
     for index in 0..<count {
-      guard last == .NFS4_OK else { throw ProcessTestError("a result after a failure") }
+      guard last == .NFS4_OK else { throw RawConnection.Failure("a result after a failure") }
       let number = try decoder.uint32()
       last = try Nfsstat4(from: &decoder)
       if number == NfsOpnum4.OP_SEQUENCE.rawValue, last == .NFS4_OK {
@@ -28,17 +29,17 @@ enum ReplyShape {
       if number == NfsOpnum4.OP_ILLEGAL.rawValue {
         // BADXDR means that the request had fewer operations than its count announced.
         guard last == .NFS4ERR_OP_ILLEGAL || last == .NFS4ERR_BADXDR else {
-          throw ProcessTestError("ILLEGAL with \(last)")
+          throw RawConnection.Failure("ILLEGAL with \(last)")
         }
       } else if let read = readers[number] {
         try read(last, &decoder)
       } else if last == .NFS4_OK {
-        throw ProcessTestError("operation \(number) succeeded")
+        throw RawConnection.Failure("operation \(number) succeeded")
       }
     }
     // An error that rejects the whole COMPOUND has no results (RFC 8881 §16.2.3).
     guard count == 0 || last == status else {
-      throw ProcessTestError("status \(status), last result \(last)")
+      throw RawConnection.Failure("status \(status), last result \(last)")
     }
     try decoder.finish()
     return sequence

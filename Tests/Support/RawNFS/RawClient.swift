@@ -1,0 +1,294 @@
+import Glibc
+import NFSClient
+import NFSv4
+import NIOCore
+import ONCRPC
+
+/// The NFSv4.1 client of the tests and the fuzzer: one session on one connection.
+///
+/// It never recovers from an error and does not reply to callbacks, so a test sees exactly what the
+/// server sent. Calls block, and only one thread may use a client. Unless stated otherwise, a
+/// method throws `CompoundError` if an operation fails, and ``RawConnection/Failure`` if the
+/// connection fails or the reply is malformed.
+public final class RawClient {
+  /// An open file.
+  public typealias File = (handle: NfsFh4, stateid: Stateid4)
+
+  /// The credential of the user root.
+  public static let root = AuthsysParms(machinename: Array("test".utf8), uid: 0, gid: 0).credential
+
+  /// The connection on which the client sends its calls.
+  public let connection: RawConnection
+  /// The session. A test may change its sequence IDs.
+  public var session: RawSession
+  /// The credential of later calls.
+  public var credential = RawClient.root
+  /// The error from the last LAYOUTGET that returned no layout.
+  public private(set) var layoutRefusal: Nfsstat4?
+
+  /// The client's identity.
+  public var owner: ClientOwner4 { session.parameters.owner }
+  /// The client ID that the server assigned.
+  public var clientid: Clientid4 { session.clientid }
+
+  /// Creates a session as root, and does not send RECLAIM_COMPLETE.
+  /// - Parameter sequence: the sequence number for CREATE_SESSION if the server already knows the
+  ///   client.
+  public init(
+    _ connection: RawConnection, parameters: SessionParameters, sequence: UInt32? = nil
+  ) throws {
+    self.connection = connection
+    session = try RawSession(parameters, sequence: sequence) {
+      try connection.results(of: connection.compoundCall($0, as: RawClient.root))
+    }
+  }
+
+  /// Creates a client that uses the session of `other` on a separate connection.
+  public init(_ connection: RawConnection, sharing other: RawClient) {
+    self.connection = connection
+    session = other.session
+  }
+
+  /// Creates a session and sends RECLAIM_COMPLETE.
+  /// - Parameters:
+  ///   - owner: the client's name. The default is a name that no server has seen.
+  ///   - verifier: another value tells the server that the client has restarted.
+  public convenience init(
+    _ connection: RawConnection, owner: String? = nil, verifier: Verifier4 = 1
+  ) throws {
+    let name = owner ?? "client \(UInt64.random(in: .min ... .max))"
+    let identity = ClientOwner4(verifier: verifier, ownerid: Array(name.utf8))
+    try self.init(connection, parameters: Self.parameters(identity))
+    try completeReclaims()
+  }
+
+  /// Connects to port 2049 as a kernel does, creates a session and sends RECLAIM_COMPLETE.
+  /// - Parameters:
+  ///   - usesTLS: whether to behave like a mount with `xprtsec=tls`.
+  ///   - seconds: the timeout of each send and receive.
+  public convenience init(
+    to address: String, owner: String? = nil, fromReservedPort: Bool = true, usesTLS: Bool = false,
+    seconds: Int = 20
+  ) throws {
+    let connection =
+      try usesTLS
+      ? RawConnection(
+        to: address, tls: RawConnection.anonymousTLS(), startTLS: true,
+        fromReservedPort: fromReservedPort)
+      : RawConnection(to: address, fromReservedPort: fromReservedPort)
+    connection.setTimeout(.seconds(seconds))
+    try self.init(connection, owner: owner)
+  }
+
+  /// Returns session parameters that allow 64 slots, 64 operations and messages of 2 MiB.
+  public static func parameters(_ owner: ClientOwner4) -> SessionParameters {
+    var parameters = SessionParameters(owner: owner, minorversion: 2)
+    parameters.implementation = NfsImplId4(
+      domain: Array("example.org".utf8), name: Array("test".utf8),
+      date: Nfstime4(seconds: 1, nseconds: 2))
+    parameters.exchangeFlags = .SUPP_MOVED_REFER
+    parameters.sessionFlags = .CONN_BACK_CHAN
+    parameters.foreChannel = ChannelAttrs4(
+      requestBytes: 1 << 21, replyBytes: 1 << 21, cachedBytes: 4096, operations: 64, slots: 64)
+    parameters.backChannel.maxresponsesizeCached = 4096
+    parameters.claimsAllSlots = true
+    return parameters
+  }
+
+  // MARK: Any operation
+
+  /// Returns the RPC call for an encoded COMPOUND, without sending it.
+  public func call(_ compound: ByteBuffer) -> RPCCall {
+    connection.compoundCall(compound, as: credential)
+  }
+
+  /// Sends one operation without SEQUENCE.
+  @discardableResult
+  public func alone<Op: NfsOperation>(
+    _ operation: Op.Type, _ arguments: Op.Arguments
+  ) throws -> Op.Resok {
+    try RawSession.alone(operation, arguments, minorversion: session.parameters.minorversion) {
+      try connection.results(of: call($0))
+    }
+  }
+
+  /// Encodes SEQUENCE with the slot's next sequence ID, followed by the operations that `build`
+  /// appends.
+  public func request(slot: Int = 0, _ build: (inout CompoundBuilder) -> Void) -> ByteBuffer {
+    // `build` may read this client's properties, so it must not run during a mutation of `session`.
+    var advanced = session
+    defer { session = advanced }
+    return advanced.request(slot: slot, build)
+  }
+
+  /// Runs a COMPOUND in the session, and checks that the whole reply is well-formed.
+  /// - Returns: the results after SEQUENCE's. Only a failure of SEQUENCE is thrown.
+  @discardableResult
+  public func compound(_ build: (inout CompoundBuilder) -> Void) throws -> CompoundResults {
+    let reply = try connection.results(of: call(request(build)))
+    try ReplyShape.check(reply)
+    var results = try CompoundResults(reply)
+    _ = try results.next(SEQUENCE.self)
+    return results
+  }
+
+  /// Runs one operation in the session, after PUTFH if there is a filehandle.
+  @discardableResult
+  public func perform<Op: NfsOperation>(
+    _ operation: Op.Type, _ arguments: Op.Arguments, on handle: NfsFh4? = nil
+  ) throws -> Op.Resok {
+    var results = try compound {
+      if let handle { $0.append(PUTFH.self, PUTFH4args(object: handle)) }
+      $0.append(operation, arguments)
+    }
+    if handle != nil { _ = try results.next(PUTFH.self) }
+    return try results.next(operation)
+  }
+
+  /// Runs a COMPOUND that looks up the names and continues with the operations of `build`.
+  /// - Returns: the results of those operations.
+  private func walk(
+    _ names: [Substring], from directory: NfsFh4? = nil,
+    then build: (inout CompoundBuilder) -> Void
+  ) throws -> CompoundResults {
+    var results = try compound {
+      if let directory {
+        $0.append(PUTFH.self, PUTFH4args(object: directory))
+      } else {
+        $0.append(PUTROOTFH.self, Void4())
+      }
+      for name in names { $0.append(LOOKUP.self, LOOKUP4args(objname: Array(name.utf8))) }
+      build(&$0)
+    }
+    _ = try directory == nil ? results.next(PUTROOTFH.self) : results.next(PUTFH.self)
+    for _ in names { _ = try results.next(LOOKUP.self) }
+    return results
+  }
+
+  // MARK: Files
+
+  /// Sends RECLAIM_COMPLETE. It is not an error if another session of the client has sent it.
+  public func completeReclaims() throws {
+    try compound { $0.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) }
+  }
+
+  /// Returns the filehandle of a path, which starts at the root unless a directory is given.
+  public func lookup(_ path: String, in directory: NfsFh4? = nil) throws -> NfsFh4 {
+    var results = try walk(path.split(separator: "/"), from: directory) {
+      $0.append(GETFH.self, Void4())
+    }
+    return try results.next(GETFH.self).object.detached()
+  }
+
+  /// Returns the arguments of an OPEN of an existing file that declines delegations.
+  public func opening(_ name: String, access: UInt32 = OPEN4.SHARE_ACCESS_READ) -> OPEN4args {
+    OPEN4args(
+      seqid: 0, shareAccess: access | OPEN4.SHARE_ACCESS_WANT_NO_DELEG,
+      shareDeny: OPEN4.SHARE_DENY_NONE,
+      owner: StateOwner4(clientid: clientid, owner: Array("owner".utf8)), openhow: .nocreate,
+      claim: .null(Array(name.utf8)))
+  }
+
+  /// Opens the file at a path, by default for reading.
+  @discardableResult
+  public func open(_ path: String, access: UInt32 = OPEN4.SHARE_ACCESS_READ) throws -> File {
+    var names = path.split(separator: "/")
+    let arguments = opening(String(names.popLast() ?? ""), access: access)
+    var results = try walk(names) {
+      $0.append(OPEN.self, arguments)
+      $0.append(GETFH.self, Void4())
+    }
+    let stateid = try results.next(OPEN.self).stateid
+    return (try results.next(GETFH.self).object.detached(), stateid)
+  }
+
+  /// Reads a range of a file.
+  @discardableResult
+  public func read(
+    _ handle: NfsFh4, _ stateid: Stateid4 = .anonymous, offset: UInt64 = 0, count: UInt32 = 64
+  ) throws -> [UInt8] {
+    try perform(READ.self, READ4args(stateid: stateid, offset: offset, count: count), on: handle)
+      .data.flatMap { Array($0.readableBytesView) }
+  }
+
+  /// Writes to stable storage at offset 0.
+  public func write(_ file: File, _ bytes: [UInt8]) throws {
+    let arguments = WRITE4args(
+      stateid: file.stateid, offset: 0, stable: .FILE_SYNC4, data: ByteBuffer(bytes: bytes))
+    try perform(WRITE.self, arguments, on: file.handle)
+  }
+
+  /// Closes a file.
+  public func close(_ file: File) throws {
+    try perform(CLOSE.self, CLOSE4args(seqid: 0, openStateid: file.stateid), on: file.handle)
+  }
+
+  /// Opens a file for writing, writes at offset 0 and closes it. The OPEN is repeated for up to a
+  /// minute while the server recalls the state of other clients.
+  public func overwrite(_ path: String, with bytes: [UInt8]) throws {
+    let end = ContinuousClock.now + .seconds(60)
+    while true {
+      do {
+        let file = try open(path, access: OPEN4.SHARE_ACCESS_WRITE)
+        try write(file, bytes)
+        return try close(file)
+      } catch CompoundError.status(.NFS4ERR_DELAY, _) where ContinuousClock.now < end {
+        usleep(50_000)
+      }
+    }
+  }
+
+  /// Locks a whole file.
+  public func lock(_ file: File, _ type: NfsLockType4) throws {
+    let owner = OpenToLockOwner4(
+      openSeqid: 0, openStateid: file.stateid, lockSeqid: 0,
+      lockOwner: StateOwner4(clientid: clientid, owner: [1]))
+    let arguments = LOCK4args(
+      locktype: type, reclaim: false, offset: 0, length: .max, locker: .openOwner(owner))
+    try perform(LOCK.self, arguments, on: file.handle)
+  }
+
+  /// Returns the attributes of a file that have these `FATTR4` numbers.
+  @discardableResult
+  public func attributes(_ numbers: Int..., of handle: NfsFh4) throws -> FileAttributes {
+    let arguments = GETATTR4args(attrRequest: Bitmap4(attributes: numbers))
+    return try FileAttributes(decoding: perform(GETATTR.self, arguments, on: handle).objAttributes)
+  }
+
+  /// Returns a file's change attribute.
+  public func change(of handle: NfsFh4) throws -> Changeid4 {
+    guard let change = try attributes(FATTR4.CHANGE, of: handle).change else {
+      throw RawConnection.Failure("the reply has no change attribute")
+    }
+    return change
+  }
+
+  /// Returns a read layout's device and the file as its data servers name it, or nil if the MDS
+  /// grants no layout now.
+  public func layout(of file: File) throws -> (file: File, device: Deviceid4)? {
+    let arguments = LAYOUTGET4args(
+      signalLayoutAvail: false, layoutType: .NFSV4_1_FILES, iomode: .LAYOUTIOMODE4_READ, offset: 0,
+      length: .max, minlength: 0, stateid: file.stateid, maxcount: 4096)
+    do {
+      let segment = try perform(LAYOUTGET.self, arguments, on: file.handle).layout.first
+      guard let layout = try segment.map({ try NfsvFileLayout4(xdr: $0.content.body) }),
+        let handle = layout.fhList.first
+      else { return nil }
+      return ((handle.detached(), file.stateid), layout.deviceid)
+    } catch CompoundError.status(let status, operation: .OP_LAYOUTGET) {
+      layoutRefusal = status
+      return nil
+    }
+  }
+}
+
+/// Returns the status of the operation that made `body` fail, or NFS4_OK if it succeeded.
+/// - Throws: the error of `body`, if that is not the status of an operation.
+public func nfsStatus<Value>(of body: () throws -> Value) throws -> Nfsstat4 {
+  do {
+    _ = try body()
+    return .NFS4_OK
+  } catch CompoundError.status(let status, _) {
+    return status
+  }
+}
