@@ -402,11 +402,12 @@ let package = Package(
     tests(
       .system, "ProcessTests",
       [
-        "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire", "Etcd", "GossipCipher", "Lab",
+        "AdminAPI", "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire", "Etcd",
+        "GossipCipher", "Lab",
         "MetadataServer", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4",
         "NodeIdentity", "ONCRPC",
-        "Placement", "PosixVFS", "RPC", "RawNFS", "Simulation", "Support", "TestPKI", "XDR",
-        logging, nioCore, nioPosix, nioSSL,
+        "Placement", "PosixVFS", "RPC", "RawNFS", "Simulation", "Support", "Telemetry", "TestPKI",
+        "XDR", logging, nioCore, nioPosix, nioSSL,
       ]),
     tests(
       .nfs, "RPCTests",

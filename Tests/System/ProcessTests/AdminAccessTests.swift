@@ -15,14 +15,13 @@ extension ServiceTests {
     /// Runs a command, and checks its exit status and that its output contains `text`.
     @discardableResult
     private func check(
-      _ command: [String], on node: Node, _ status: Int, _ text: String? = nil,
+      _ command: [String], on node: Node, _ status: Int32, _ text: String? = nil,
       at location: SourceLocation = #_sourceLocation
     ) async throws -> String {
-      let ended = try Cluster.ended(
-        try await node.run(["sh", "-c", Cluster.statusAndOutput, "sh"] + command))
-      #expect(ended.status == status, "\(ended.output)", sourceLocation: location)
-      if let text { #expect(ended.output.contains(text), sourceLocation: location) }
-      return ended.output
+      let ended = try await node.attempt(command)
+      #expect(ended.status == status, "\(ended.text)", sourceLocation: location)
+      if let text { #expect(ended.text.contains(text), sourceLocation: location) }
+      return ended.text
     }
 
     private func p2pnfs(_ arguments: String) throws -> [String] {
@@ -33,9 +32,8 @@ extension ServiceTests {
 
     @Test("root needs no token on a node, and other users learn and change nothing")
     func localUsers() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer(cluster.peer(admin: "0.0.0.0:9702"))
+      let (cluster, mds) = try await Cluster.startMDS()
+      let peer = try await cluster.peer.start { $0.admin.listen = "0.0.0.0:9702" }
       let (node, user) = (cluster.mdsNode, Self.asUser)
       try await check(p2pnfs("map /large"), on: node, 0, "/large")
       let present = try await check(user + p2pnfs("map /large"), on: node, 1, "as root")
@@ -45,20 +43,21 @@ extension ServiceTests {
       for path in ["map?path=/large", "status", "settings", "clients", "events", "cluster"] {
         try await check(curl("127.0.0.1:9701/v1/\(path)"), on: node, 0, "HTTP/1.1 403")
       }
-      #expect(try mds.auditCount("admin_refused", "caller=uid:4321 ", "/absent") == 1)
+      #expect(mds.logCount("audit=admin_refused ", "caller=uid:4321 ", "/absent") == 1)
 
       let off = try p2pnfs("serve off --admin \(peer.node.address):9702")
       try await check(user + off, on: peer.node, 1, "as root")
       try await check(off, on: cluster.stranger, 1, "as root")
       // The address of another machine does not select the local daemon with that port.
       try await check(p2pnfs("serve off --admin \(node.address):9702"), on: peer.node, 2)
-      #expect(try peer.auditCount("admin_action") == 0)
+      #expect(peer.logCount("audit=admin_action ") == 0)
       try await check(off, on: peer.node, 0)
-      #expect(try peer.auditCount("admin_action", "caller=uid:0 ", "POST /v1/", "status=200") == 1)
-      await cluster.close()
+      #expect(peer.logCount("audit=admin_action ", "caller=uid:0 ", "POST /v1/", "status=200") == 1)
     }
 
-    @Test("root's command line sends nothing to a user who has taken the admin socket")
+    @Test(
+      "root's command line sends nothing to a user who has taken the admin socket",
+      .needs("python3"))
     func impostor() async throws {
       let cluster = try await Cluster.create()
       let script = """
@@ -73,23 +72,23 @@ extension ServiceTests {
         "impostor", on: cluster.mdsNode, command: Self.asUser + ["python3", "-c", script])
       try await check(p2pnfs("status"), on: cluster.mdsNode, 1, "belongs to uid 4321")
       try await eventually("the connection ends") { impostor.logTail.contains("received 0") }
-      let refused = try await cluster.run(cluster.mds(), on: cluster.mdsNode)
-      #expect(refused.status == 1 && refused.output.contains("admin.socket"), "\(refused.output)")
-      _ = try await cluster.startMDS(cluster.mds(more: "  socket: false"))
-      await cluster.close()
+      let refused = try await cluster.mds.run()
+      #expect(refused.status == 1 && refused.text.contains("admin.socket"), "\(refused.text)")
+      try await cluster.mds.start { $0.merge("admin.socket: false") }
     }
 
     @Test("the metrics listener serves no API, and names neither paths nor clients")
     func metricsListener() async throws {
       let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS(
-        cluster.mds(more: "  metrics_listen: 0.0.0.0:9700")
-          .replacing("pseudo: /\n", with: "pseudo: /hidden\n"))
+      let mds = try await cluster.mds.start {
+        $0.merge("admin.metrics_listen: 0.0.0.0:9700")
+        $0.export.pseudo = "/hidden"
+      }
       let (node, address) = (cluster.stranger, cluster.mdsNode.address)
       try await node.inside {
         _ = try? RawClient(to: address, fromReservedPort: false).lookup("hidden")
       }
-      let full = String(decoding: try await mds.get("/healthz"), as: UTF8.self)
+      let full = try await mds.text("/healthz")
       #expect(full.contains(node.address) && full.contains("/hidden"))
       for path in ["metrics", "healthz", "readyz"] {
         let text = try await check(curl("\(address):9700/\(path)"), on: node, 0, "noresvport")
@@ -100,7 +99,6 @@ extension ServiceTests {
       for path in ["", "v1/status", "v1/map?path=/hidden"] {
         try await check(curl("\(address):9700/\(path)"), on: node, 0, "HTTP/1.1 404")
       }
-      await cluster.close()
     }
 
     @Test("over TLS, each token has only its rights, and SIGHUP replaces tokens and certificate")
@@ -119,13 +117,11 @@ extension ServiceTests {
         umask 077; for n in write read next; do openssl rand -hex 16 > $n; done
         cp old.crt tls.crt; cp old.key tls.key; cp read first
         """)
-      let settings = """
-          token_file: \(folder)/write
-          read_token_file: \(folder)/read
-          tls: {cert_file: \(folder)/tls.crt, key_file: \(folder)/tls.key}
-        """
-      let mds = try await cluster.startMDS(
-        cluster.mds(more: settings).replacing("127.0.0.1:9701", with: "0.0.0.0:9701"))
+      let mds = try await cluster.mds.start {
+        ($0.admin.listen, $0.admin.tokenFile) = ("0.0.0.0:9701", folder + "/write")
+        $0.merge("admin.read_token_file: \(folder)/read")
+        $0.merge("admin.tls: {cert_file: \(folder)/tls.crt, key_file: \(folder)/tls.key}")
+      }
       func remote(_ command: String, _ token: String, ca: String = "old") throws -> [String] {
         try p2pnfs(
           "\(command) --admin \(address) --token-file \(folder)/\(token) "
@@ -135,11 +131,12 @@ extension ServiceTests {
       try await check(remote("evict /large", "first"), on: node, 1, "read-only")
       // The request is authorized, and fails because there is no peer.
       try await check(remote("evict /large", "write"), on: node, 1, "peer")
-      #expect(try mds.auditCount("admin_action", "caller=\(node.address) ", "evict", "/large") == 1)
+      #expect(
+        mds.logCount("audit=admin_action ", "caller=\(node.address) ", "evict", "/large") == 1)
       try await check(remote("status", "first", ca: "new"), on: node, 1, "TLS")
       try await check(p2pnfs("status --admin-ca \(folder)/old.crt"), on: mds.node, 1, "TLS")
       try await check(p2pnfs("status --admin \(address)"), on: node, 2, "--admin-ca")
-      #expect(try mds.auditCount("admin_refused", "TLS handshake") >= 1)
+      #expect(mds.logCount("audit=admin_refused ", "TLS handshake") >= 1)
       try await check(p2pnfs("status"), on: mds.node, 0)
 
       // The certificate does not match the key, so nothing is replaced.
@@ -153,7 +150,6 @@ extension ServiceTests {
       let renewed = try remote("status", "next", ca: "new")
       try await eventually("the new files are used") { (try? await node.run(renewed)) != nil }
       try await check(remote("status", "first", ca: "new"), on: node, 1, "invalid token")
-      await cluster.close()
     }
   }
 }

@@ -1,5 +1,6 @@
 import ClusterWire
 import Glibc
+import Lab
 import NFSv4
 import NIOCore
 import NodeIdentity
@@ -90,45 +91,35 @@ extension ProcessTests {
     private func besiege(
       _ body: @escaping @Sendable (Cluster, Target) throws -> Void
     ) async throws {
-      let cluster = try await Cluster.create()
-      let daemons = [
-        Target.mds: try await cluster.startMDS(), .peer: try await cluster.startPeer(),
-      ]
-      for target in Target.allCases {
-        let daemon = try #require(daemons[target])
+      let (cluster, mds, peer) = try await Cluster.start()
+      for (target, daemon) in [(Target.mds, mds), (.peer, peer)] {
         let before = try daemon.residentBytes()
         do {
           try await cluster.withBystander(at: target) {
             try await cluster.stranger.inside { try body(cluster, target) }
           }
         } catch {
-          throw ProcessTestError("\(target): \(error)\n\(daemon.logTail)")
+          throw LabError("\(target): \(error)\n\(daemon.logTail)")
         }
         let after = try daemon.residentBytes()
         #expect(daemon.isRunning)
         #expect(after - before < Self.growthLimit, "\(target): \(before) → \(after) bytes")
       }
-      await cluster.close()
     }
 
     /// Returns a barrage for the target, with the filehandle and stateid of a file to read.
     private static func barrage(
       _ cluster: Cluster, _ target: Target
     ) throws -> (Barrage, NfsFh4, Stateid4, PeerReader?) {
+      let address = cluster.node(of: target).address
+      let owner = "barrage at the \(target)"
+      let barrage = try Barrage(to: address) { try RawClient(to: address, owner: owner) }
       switch target {
       case .mds:
-        let address = cluster.mdsNode.address
-        let barrage = try Barrage(to: address) {
-          try RawClient(to: address, owner: "barrage at the mds")
-        }
         let opened = try barrage.client.open("large")
         return (barrage, opened.handle, opened.stateid, nil)
       case .peer:
-        let reader = try PeerReader(cluster, owner: "barrage at a peer")
-        let address = cluster.peerNode.address
-        let barrage = try Barrage(to: address) {
-          try RawClient(to: address, owner: "barrage at a peer")
-        }
+        let reader = try PeerReader(cluster, owner: owner)
         return (barrage, reader.handle, reader.stateid, reader)
       }
     }
@@ -171,7 +162,7 @@ extension ProcessTests {
             try barrage.fire(batch)
           }
         } catch {
-          throw ProcessTestError("seed \(seed), message \(barrage.sentCount): \(error)")
+          throw LabError("seed \(seed), message \(barrage.sentCount): \(error)")
         }
       }
     }
@@ -202,8 +193,7 @@ extension ProcessTests {
 
     @Test("the peer protocol tolerates truncated requests and words that are set to all ones")
     func members() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
+      let (cluster, mds) = try await Cluster.startMDS()
       let member = try await RogueMember.join(cluster)
       try await cluster.stranger.inside {
         let address = cluster.mdsNode.address
@@ -214,26 +204,13 @@ extension ProcessTests {
         }
         let handle = try barrage.client.lookup("large")
         let change = try barrage.client.settledChange(of: handle)
-        let requests: [(headerBytes: Int, record: () -> ByteBuffer)] = [
-          (
-            112,
-            {
-              barrage.request(slot: 0) {
-                $0.append(REGISTER_DS.self, member.registration())
-              }
-            }
-          ),
-          (
-            112,
-            {
-              barrage.request(slot: 0) {
-                $0.append(
-                  PROXY_OPEN.self, barrage.client.proxyOpening(handle))
-              }
-            }
-          ),
+        let operations: [(inout CompoundBuilder) -> Void] = [
+          { $0.append(REGISTER_DS.self, member.registration()) },
+          { $0.append(PROXY_OPEN.self, barrage.client.proxyOpening(handle)) },
         ]
-        for (headerBytes, record) in requests {
+        let headerBytes = 112
+        for operation in operations {
+          func record() -> ByteBuffer { barrage.request(slot: 0, operation) }
           let length = record().readableBytes
           for word in headerBytes / 4..<length / 4 {
             try barrage.fire([Mutation.everyWord(of: record())[word - 1]])
@@ -249,10 +226,7 @@ extension ProcessTests {
         let file = RawClient.fetching(handle, change: change).file
         let bodies: [(BlockProtocol.Procedure, ByteBuffer)] = [
           (.FETCH, RawClient.fetching(handle, change: change).xdr),
-          (
-            .LOCATE,
-            LOCATE1args(file: file, index: 0, excluded: [1, 2]).xdr
-          ),
+          (.LOCATE, LOCATE1args(file: file, index: 0, excluded: [1, 2]).xdr),
           (.CANCEL, CANCEL1args(file: file, index: 1).xdr),
           (.STATUS, ByteBuffer()),
           (.TRUST, TRUST1args().xdr),
@@ -277,7 +251,6 @@ extension ProcessTests {
         }
       }
       #expect(mds.isRunning)
-      await cluster.close()
     }
 
     @Test("garbage, partial records and 2 GiB record marks close only their own connection")
@@ -331,7 +304,7 @@ extension ProcessTests {
         for _ in 0..<2 {
           guard let answer = try connection.receiveRecord(),
             case .reply(let reply) = try RPCMessage(record: answer)
-          else { throw ProcessTestError("no reply") }
+          else { throw LabError("no reply") }
           #expect(reply.xid == 5)
           #expect(reply.status == .success)
         }

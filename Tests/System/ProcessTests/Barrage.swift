@@ -1,5 +1,5 @@
 import ClusterWire
-import NFSServer
+import Lab
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -20,8 +20,6 @@ final class Barrage {
   /// The number of session slots that the barrage uses. The session's last slot is reserved.
   let slotCount: Int
   private(set) var sentCount = 0
-  private(set) var repliedCount = 0
-  private(set) var closedCount = 0
 
   init(to address: String, _ makeClient: @escaping () throws -> RawClient) throws {
     self.address = address
@@ -47,13 +45,12 @@ final class Barrage {
       guard let message = try? RPCMessage(record: record) else {
         try collect()
         client.connection.sendRecord(record)
-        guard try client.connection.isClosedByOtherSide() else { continue }
-        closedCount += 1
+        _ = try client.connection.isClosedByOtherSide()
         client = RawClient(try RawConnection(to: address), sharing: client)
         continue
       }
       guard client.connection.sendRecord(record) else {
-        throw ProcessTestError("closed before message \(sentCount)")
+        throw LabError("closed before message \(sentCount)")
       }
       if case .call(let call) = message { expected[lastXid] = call }
       if expected.count >= slotCount { try collect() }
@@ -75,13 +72,12 @@ final class Barrage {
   private func collect() throws {
     while !expected.isEmpty {
       guard let record = try client.connection.receiveRecord() else {
-        throw ProcessTestError("closed with \(expected.count) calls unanswered")
+        throw LabError("closed with \(expected.count) calls unanswered")
       }
       guard case .reply(let reply) = try RPCMessage(record: record) else { continue }
       guard let call = expected.removeValue(forKey: reply.xid) else {
-        throw ProcessTestError("unexpected reply with XID \(reply.xid)")
+        throw LabError("unexpected reply with XID \(reply.xid)")
       }
-      repliedCount += 1
       try check(reply, to: call)
     }
   }
@@ -89,7 +85,7 @@ final class Barrage {
   private func check(_ reply: RPCReply, to call: RPCCall) throws {
     guard reply.status == .success else {
       guard reply.results.readableBytes == 0 else {
-        throw ProcessTestError("an RPC error has data")
+        throw LabError("an RPC error has data")
       }
       return
     }
@@ -110,7 +106,7 @@ final class Barrage {
     where number != BlockProtocol.Procedure.NULL.rawValue:
       break
     default:
-      guard reply.results.readableBytes == 0 else { throw ProcessTestError("NULL with results") }
+      guard reply.results.readableBytes == 0 else { throw LabError("NULL with results") }
     }
   }
 }

@@ -11,10 +11,10 @@ import Synchronization
 struct PeerReader {
   let atMDS: RawClient
   let atPeer: RawClient
+  private let path: String
   /// The filehandle for the data server.
   let handle: NfsFh4
   let stateid: Stateid4
-  private let content: Data
 
   /// - Parameter node: the peer's node. Every data server accepts the same filehandle.
   init(
@@ -22,7 +22,7 @@ struct PeerReader {
     at node: Node? = nil,
     usesTLS: Bool = false
   ) throws {
-    content = try Data(contentsOf: URL(fileURLWithPath: cluster.exportPath + "/" + file))
+    path = cluster.exportPath + "/" + file
     atMDS = try RawClient(to: cluster.mdsNode.address, owner: owner, usesTLS: usesTLS)
     let opened = try atMDS.open(file)
     stateid = opened.stateid
@@ -34,7 +34,7 @@ struct PeerReader {
     }
     guard let routed else {
       let status = atMDS.layoutRefusal.map { "\($0)" } ?? "none"
-      throw ProcessTestError("no layout for \(file): \(status)")
+      throw LabError("no layout for \(file): \(status)")
     }
     handle = routed
     atPeer = try RawClient(to: (node ?? cluster.peerNode).address, owner: owner, usesTLS: usesTLS)
@@ -47,10 +47,11 @@ struct PeerReader {
   /// Reads all of `large`.
   /// - Throws: if a READ fails or the data differs from the exported file.
   func readWhole() throws {
+    let content = try Data(contentsOf: URL(filePath: path))
     for offset in stride(from: 0, to: Cluster.largeBytes, by: 1 << 20) {
       let bytes = try read(offset: UInt64(offset), count: 1 << 20)
       guard Data(bytes) == content[offset..<offset + (1 << 20)] else {
-        throw ProcessTestError("\(bytes.count) wrong bytes at offset \(offset)")
+        throw LabError("\(bytes.count) wrong bytes at offset \(offset)")
       }
     }
   }
@@ -71,13 +72,6 @@ final class Flag: Sendable {
 extension Cluster {
   func node(of target: Target) -> Node { target == .mds ? mdsNode : peerNode }
 
-  /// The contents of `large`, computed once for all clusters.
-  static let large = Data((0..<largeBytes).map(largeByte))
-
-  static func largeByte(_ index: Int) -> UInt8 {
-    UInt8(truncatingIfNeeded: index &* 31 &+ index >> 12)
-  }
-
   /// Runs `body` while a well-behaved client reads continuously from the target on its own
   /// connection. Every READ must return the correct data.
   func withBystander<Value: Sendable>(
@@ -97,13 +91,13 @@ extension Cluster {
       throw error
     }
     stop.set()
-    guard try await replies > 0 else { throw ProcessTestError("the bystander got no reply") }
+    guard try await replies > 0 else { throw LabError("the bystander got no reply") }
     return value
   }
 
   private func read(at target: Target, until stop: Flag, _ started: Flag) throws -> Int {
     defer { started.set() }
-    let wanted = (0..<64).map { Self.largeByte(1 << 20 | $0) }
+    let wanted = Array(Self.large.dropFirst(1 << 20).prefix(64))
     let read: () throws -> [UInt8]
     switch target {
     case .mds:
@@ -116,7 +110,7 @@ extension Cluster {
     }
     var count = 0
     while !stop.isSet {
-      guard try read() == wanted else { throw ProcessTestError("the bystander read wrong data") }
+      guard try read() == wanted else { throw LabError("the bystander read wrong data") }
       count += 1
       started.set()
       usleep(2_000)

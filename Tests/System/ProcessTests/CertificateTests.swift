@@ -12,41 +12,22 @@ import Testing
 extension ProcessTests {
   @Suite("Certificates", .timeLimit(.minutes(3)))
   struct CertificateTests {
-    /// Replaces the cluster key in a configuration by a `tls` section.
-    private func keyless(_ configuration: String, _ cluster: Cluster, tls: String) throws -> String
-    {
-      let key = "gossip:\n  key_file: \(cluster.keyPath)"
-      try #require(configuration.contains(key))
-      return configuration.replacingOccurrences(of: key, with: tls)
-    }
-
-    /// Writes a daemon's certificate, key and CA, and returns its configuration.
-    @discardableResult
+    /// Writes a daemon's certificate, key and CA, and makes it use them instead of a cluster key.
     private func provision(
       _ target: Target, _ cluster: Cluster, _ pki: TestPKI, lifetime: Duration = .seconds(86_400)
-    ) throws -> String {
+    ) throws {
       let address = cluster.node(of: target).address.split(separator: ".").compactMap { UInt8($0) }
       let tls = try pki.writeSiteFiles(
         in: cluster.directory, role: target == .mds ? .mds : .peer, name: target.rawValue,
         addresses: [HostAddress(address)], lifetime: lifetime)
-      return try keyless(target == .mds ? cluster.mds() : cluster.peer(), cluster, tls: tls)
-    }
-
-    private func metric(_ name: String, of daemon: Daemon) async throws -> Double {
-      let lines = String(decoding: try await daemon.get("/metrics"), as: UTF8.self)
-        .components(separatedBy: "\n")
-      let value = lines.first { $0.hasPrefix("p2pnfs_\(name) ") }?.components(separatedBy: " ").last
-      guard let value, let number = Double(value) else { throw ProcessTestError("no \(name)") }
-      return number
+      switch target {
+      case .mds: cluster.mds.configuration.replaceKey(with: tls)
+      case .peer: cluster.peer.configuration.replaceKey(with: tls)
+      }
     }
 
     private func expiry(of daemon: Daemon) async throws -> Double {
-      try await metric(#"certificate_expiry_timestamp_seconds{certificate="node"}"#, of: daemon)
-    }
-
-    private func lines(_ text: String, of daemon: Daemon) throws -> Int {
-      try String(contentsOfFile: daemon.logPath, encoding: .utf8).components(separatedBy: "\n")
-        .filter { $0.contains(text) }.count
+      try await daemon.metric(#"certificate_expiry_timestamp_seconds{certificate="node"}"#)
     }
 
     /// Whether a daemon replies to a caller with these credentials.
@@ -65,7 +46,7 @@ extension ProcessTests {
     private func verifies(_ option: String, _ cluster: Cluster) async -> Bool {
       let command = """
         openssl s_client -connect \(cluster.mdsNode.address):2049 -verify_return_error \
-        -x509_strict -CAfile \(cluster.directory)/state/ca.pem \(option) </dev/null
+        -x509_strict -CAfile \(cluster.statePath)/ca.pem \(option) </dev/null
         """
       return (try? await cluster.stranger.run(["sh", "-c", command])) != nil
     }
@@ -104,28 +85,28 @@ extension ProcessTests {
         let site = files(name)
         return "tls: {ca_file: \(site.ca), cert_file: \(site.certificate), key_file: \(site.key)}"
       }
-      let swapped = try await cluster.run(
-        keyless(cluster.mds(), cluster, tls: tls("peer")), on: cluster.mdsNode)
-      #expect(swapped.status == 78 && swapped.output.contains("URI:p2pnfs://mds/NAME"))
-      let mds = try await cluster.startMDS(keyless(cluster.mds(), cluster, tls: tls("mds")))
-      let peer = try await cluster.startPeer(keyless(cluster.peer(), cluster, tls: tls("peer")))
+      let swapped = try await cluster.mds.run { $0.replaceKey(with: tls("peer")) }
+      #expect(swapped.status == 78 && swapped.text.contains("URI:p2pnfs://mds/NAME"))
+      let mds = try await cluster.mds.start { $0.replaceKey(with: tls("mds")) }
+      let peer = try await cluster.peer.start { $0.replaceKey(with: tls("peer")) }
       try await cluster.stranger.inside { try PeerReader(cluster, owner: "reader").readWhole() }
-      #expect(!FileManager.default.fileExists(atPath: cluster.directory + "/state/ca.pem"))
+      #expect(!FileManager.default.fileExists(atPath: cluster.statePath + "/ca.pem"))
 
       let forged = NodeCredentials()
       try forged.load(CertificateFiles(site: files("forged")))
       for daemon in [mds, peer] {
         #expect(try await accepts(daemon, forged, cluster) == false, "a node acted as a CA")
       }
-      await cluster.close()
     }
 
     @Test(
       "bad certificates and handshakes are closed, counted and logged once, and block no client")
     func badHandshakes() async throws {
       let (cluster, pki) = (try await Cluster.create(), TestPKI())
-      let mds = try await cluster.startMDS(provision(.mds, cluster, pki))
-      let peer = try await cluster.startPeer(provision(.peer, cluster, pki))
+      try provision(.mds, cluster, pki)
+      let mds = try await cluster.mds.start()
+      try provision(.peer, cluster, pki)
+      let peer = try await cluster.peer.start()
       let addresses = [mds.node.address, peer.node.address]
       let expiring = try #require(
         pki.credentials(name: "brief", lifetime: .seconds(12)).context(for: .callMember))
@@ -159,32 +140,33 @@ extension ProcessTests {
         #expect(try await accepts(daemon, pki.credentials(name: "good"), cluster))
         for cause in ["expired", "foreign", "stalled", "protocol"] {
           try await eventually("\(daemon.name) counts two failures as \(cause)") {
-            try await metric("tls_handshake_failures_total{cause=\"\(cause)\"}", of: daemon) == 2
+            try await daemon.metric("tls_handshake_failures_total{cause=\"\(cause)\"}") == 2
           }
-          #expect(try lines("\(cluster.stranger.address), \(cause)", of: daemon) == 1)
+          #expect(daemon.logCount("\(cluster.stranger.address), \(cause)") == 1)
         }
       }
-      await cluster.close()
     }
 
     @Test("SIGHUP replaces certificates and CAs, and keeps them if the new files are unusable")
     func reload() async throws {
       let (cluster, old, new) = (try await Cluster.create(), TestPKI(), TestPKI())
-      let mds = try await cluster.startMDS(provision(.mds, cluster, old, lifetime: .seconds(-60)))
+      try provision(.mds, cluster, old, lifetime: .seconds(-60))
+      let mds = try await cluster.mds.start()
       try await eventually("the expiry is reported") {
-        try lines("certificate_expiring", of: mds) == 1
+        mds.logCount("certificate_expiring") == 1
       }
       try provision(.mds, cluster, old)
       mds.reload()
       try await eventually("the problem is resolved") {
-        try lines("certificate_expiring", of: mds) == 2
+        mds.logCount("certificate_expiring") == 2
       }
-      let peer = try await cluster.startPeer(provision(.peer, cluster, old))
+      try provision(.peer, cluster, old)
+      let peer = try await cluster.peer.start()
       for (target, daemon) in [(Target.mds, mds), (Target.peer, peer)] {
         let before = try await expiry(of: daemon)
         try cluster.write("garbage", to: "\(cluster.directory)/\(target.rawValue).crt")
         daemon.reload()
-        try await eventually("the reload fails") { try lines("in PEM format", of: daemon) == 1 }
+        try await eventually("the reload fails") { daemon.logCount("in PEM format") == 1 }
         #expect(try await accepts(daemon, old.credentials(name: "a"), cluster))
         try provision(target, cluster, new, lifetime: .seconds(200_000))
         daemon.reload()
@@ -197,14 +179,13 @@ extension ProcessTests {
           (try? PeerReader(cluster).readWhole()) != nil
         }
       }
-      await cluster.close()
     }
 
     @Test("a client keeps reading from a peer while the nodes' first certificates expire")
     func readingAcrossExpiry() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS(cluster.mds(more: "tls: {certificate_lifetime: 12s}"))
-      let peer = try await cluster.startPeer()
+      let (cluster, mds, peer) = try await Cluster.start {
+        $0.merge("tls: {certificate_lifetime: 12s}")
+      }
       let first = try await expiry(of: peer)
       try await cluster.withBystander(at: .peer) {
         try await eventually("a renewal follows the first expiry", within: .seconds(60)) {
@@ -213,15 +194,14 @@ extension ProcessTests {
         }
       }
       try await cluster.stranger.inside { try PeerReader(cluster, owner: "reader").readWhole() }
-      #expect(try lines(", expired", of: mds) + lines(", expired", of: peer) == 0)
-      await cluster.close()
+      #expect(mds.logCount(", expired") + peer.logCount(", expired") == 0)
     }
 
     @Test("the MDS renews its own certificate, which lists its names and current addresses")
     func serverCertificate() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS(
-        cluster.mds(more: "tls: {certificate_lifetime: 12s, names: [nfs.example.org]}"))
+      let (cluster, mds) = try await Cluster.startMDS {
+        $0.merge("tls: {certificate_lifetime: 12s, names: [nfs.example.org]}")
+      }
       let first = try await expiry(of: mds)
       #expect(await verifies("-verify_ip \(mds.node.address)", cluster))
       #expect(await verifies("-verify_hostname nfs.example.org", cluster))
@@ -232,7 +212,13 @@ extension ProcessTests {
       try await eventually("the new address is listed") {
         await verifies("-verify_ip 192.0.2.9", cluster)
       }
-      await cluster.close()
     }
+  }
+}
+
+extension DaemonConfiguration {
+  /// Replaces the cluster key with a `tls` section.
+  fileprivate mutating func replaceKey(with tls: String) {
+    overrides += ["gossip.key_file: null", tls]
   }
 }

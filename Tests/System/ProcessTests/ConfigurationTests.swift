@@ -21,53 +21,59 @@ extension ProcessTests {
 
       """
 
+    /// Runs `p2pnfsd` with this text as its configuration, which is in the file `bad.yml`.
+    private func run(_ text: String, in cluster: Cluster, _ options: [String]) async throws
+      -> CommandOutput
+    {
+      let path = cluster.directory + "/bad.yml"
+      try cluster.write(text, to: path)
+      return try await cluster.mdsNode.attempt(
+        [Daemon.program("p2pnfsd"), "--config", path] + options)
+    }
+
     @Test(
       "all errors are reported together, each with file and line, and the exit status is 78",
       arguments: [["--check"], []])
     func everything(options: [String]) async throws {
       let cluster = try await Cluster.create()
-      let ended = try await cluster.run(bad, on: cluster.mdsNode, name: "bad", options: options)
+      let ended = try await run(bad, in: cluster, options)
       #expect(ended.status == 78)
-      let lines = ended.output.split(separator: "\n").map(String.init)
+      let lines = ended.text.split(separator: "\n").map(String.init)
       let file = cluster.directory + "/bad.yml"
       let places = [
         "3: listne", "5: cache.path", "6: cache.bytes", "7: cache.block_bytes",
         "10: gossip.secret", "12: admin.listen", "13: log_level",
       ]
-      #expect(lines.count == places.count, "\(ended.output)")
+      #expect(lines.count == places.count, "\(ended.text)")
       for (line, place) in zip(lines, places) {
         let reasons = ["invalid value '", "unknown key"]
         #expect(reasons.contains { line.hasPrefix("\(file):\(place): \($0)") }, "\(line)")
         #expect(line.contains(", expected "), "\(line)")
       }
-      await cluster.close()
     }
 
     @Test("a file that is missing, empty, not YAML or not a mapping causes exit status 78")
     func unreadable() async throws {
       let cluster = try await Cluster.create()
       for text in ["", "just words", "role: [", "role: mds\nrole: mds\n", "- a\n", "role: king\n"] {
-        let ended = try await cluster.run(text, on: cluster.mdsNode, options: ["--check"])
+        let ended = try await run(text, in: cluster, ["--check"])
         #expect(ended.status == 78, "\(text)")
         #expect(
-          ended.output.contains(/(found|invalid value) .*, expected |duplicate key/), "\(text)")
+          ended.text.contains(/(found|invalid value) .*, expected |duplicate key/), "\(text)")
       }
-      let program = try Daemon.program("p2pnfsd")
-      let missing = try await cluster.mdsNode.run(
-        ["sh", "-c", #""$1" --config /nowhere/x.yml 2>&1; echo "status $?""#, "sh", program])
-      #expect(missing.contains("/nowhere/x.yml") && missing.contains("status 78"))
-      await cluster.close()
+      let missing = try await cluster.mdsNode.tool("p2pnfsd --config /nowhere/x.yml")
+      #expect(missing.status == 78 && missing.text.contains("/nowhere/x.yml"))
     }
 
     @Test("--check of a valid file prints its role and exits with status 0")
     func good() async throws {
       let cluster = try await Cluster.create()
-      for text in [cluster.mds(), cluster.peer()] {
-        let ended = try await cluster.run(text, on: cluster.mdsNode, options: ["--check"])
+      for ended in [
+        try await cluster.mds.run(["--check"]), try await cluster.peer.run(["--check"]),
+      ] {
         #expect(ended.status == 0)
-        #expect(ended.output.contains("role "))
+        #expect(ended.text.contains("role "))
       }
-      await cluster.close()
     }
 
     @Test(
@@ -75,23 +81,19 @@ extension ProcessTests {
       arguments: [["--check"], []])
     func keys(options: [String]) async throws {
       let cluster = try await Cluster.create()
-      let path = cluster.directory + "/other.key"
-      try cluster.writeKey(Cluster.key, to: path, mode: 0o644)
-      for text in [cluster.mds(key: path), cluster.peer(key: path)] {
-        let ended = try await cluster.run(text, on: cluster.mdsNode, options: options)
+      let path = cluster.keyFile
+      try cluster.writeKeys(Cluster.key, to: path, mode: 0o644)
+      for ended in [try await cluster.mds.run(options), try await cluster.peer.run(options)] {
         #expect(ended.status == 78)
-        #expect(ended.output.contains("chmod 600 \(path)"), "\(ended.output)")
+        #expect(ended.text.contains("chmod 600 \(path)"), "\(ended.text)")
       }
-      try cluster.writeKey([1, 2, 3], to: path)
-      let short = try await cluster.run(
-        cluster.mds(key: path), on: cluster.mdsNode, options: options)
+      try cluster.writeKeys([1, 2, 3], to: path)
+      let short = try await cluster.mds.run(options)
       #expect(short.status == 78)
-      #expect(short.output.contains("\(path):1: found a key of 3 bytes"), "\(short.output)")
-      let missing = try await cluster.run(
-        cluster.mds(key: "/nowhere/key"), on: cluster.mdsNode, options: options)
+      #expect(short.text.contains("\(path):1: found a key of 3 bytes"), "\(short.text)")
+      let missing = try await cluster.mds.run(options) { $0.gossip.keyFile = "/nowhere/key" }
       #expect(missing.status == 78)
-      #expect(missing.output.contains("/nowhere/key"))
-      await cluster.close()
+      #expect(missing.text.contains("/nowhere/key"))
     }
   }
 }

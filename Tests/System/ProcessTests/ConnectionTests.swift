@@ -1,4 +1,5 @@
 import Glibc
+import Lab
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -29,15 +30,11 @@ extension ProcessTests {
 
     @Test(
       "10,000 idle connections use little memory, and other clients are still served",
+      .enabled(if: Descriptors.raiseLimit() > 11_000, "needs 11,000 file descriptors (ulimit -Hn)"),
       arguments: Target.allCases
     )
     func idle(target: Target) async throws {
-      guard Descriptors.raiseLimit() > rlim_t(Self.idleCount + 1000) else {
-        throw ProcessTestError("too few file descriptors: raise the hard limit (ulimit -Hn)")
-      }
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer()
+      let (cluster, mds, peer) = try await Cluster.start()
       let daemon = target == .mds ? mds : peer
       let address = cluster.node(of: target).address
       let grown = try await cluster.withBystander(at: target) {
@@ -56,23 +53,18 @@ extension ProcessTests {
       }
       #expect(grown / Self.idleCount < Self.bytesPerConnection, "\(grown) bytes")
       #expect(daemon.isRunning)
-      await cluster.close()
     }
 
     @Test(
       "only connections beyond the limit are closed, and closing others frees capacity",
       arguments: Target.allCases)
     func limit(target: Target) async throws {
-      let cluster = try await Cluster.create()
-      let more = "limits: {connections: 40}"
-      let mds = try await cluster.startMDS(target == .mds ? cluster.mds(more: more) : nil)
+      let limit = "limits.connections: 40"
+      let (cluster, mds) = try await Cluster.startMDS { if target == .mds { $0.merge(limit) } }
       // The MDS probes the peer, and its connections would compete for the slots counted here.
       let rule = "ip saddr \(cluster.mdsNode.address) tcp dport 2049 drop"
-      try await cluster.node(of: .peer).run([
-        "nft", "table ip limits { chain input { type filter hook input priority 0; \(rule); }; }",
-      ])
-      let peer =
-        target == .peer ? try await cluster.startPeer(cluster.peer(more: more)) : nil
+      try await cluster.peerNode.setFirewall(input: [rule])
+      let peer = target == .peer ? try await cluster.peer.start { $0.merge(limit) } : nil
       let address = cluster.node(of: target).address
       try await cluster.stranger.inside {
         var served = try Self.open(40, to: address)
@@ -96,7 +88,6 @@ extension ProcessTests {
         for connection in served { #expect(try connection.call(Self.null).status == .success) }
       }
       #expect(mds.isRunning && peer?.isRunning != false)
-      await cluster.close()
     }
 
     /// Sends READs of 1 MiB in all slots of all sessions on a connection until the server stops
@@ -129,9 +120,7 @@ extension ProcessTests {
       "a client that sends many READs and never reads the replies uses bounded memory",
       arguments: Target.allCases)
     func deaf(target: Target) async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer()
+      let (cluster, mds, peer) = try await Cluster.start()
       let daemon = target == .mds ? mds : peer
       let before = try daemon.residentBytes()
       let after = try await cluster.withBystander(at: target) {
@@ -151,7 +140,6 @@ extension ProcessTests {
       }
       #expect(after - before < 160 << 20, "\(before) → \(after) bytes")
       #expect(daemon.isRunning)
-      await cluster.close()
     }
   }
 }

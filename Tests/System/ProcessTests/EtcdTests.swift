@@ -97,7 +97,7 @@ private func sampleRecord(_ number: UInt32) -> ReclaimRecord {
 }
 
 extension ServiceTests {
-  @Suite("The etcd client and stores", .timeLimit(.minutes(3)))
+  @Suite("The etcd client and stores", .timeLimit(.minutes(3)), .needs("etcd"))
   struct EtcdTests {
     @Test("a key ends with its lease")
     func leases() async throws {

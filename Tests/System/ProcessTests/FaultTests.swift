@@ -9,78 +9,55 @@ import Testing
 extension ProcessTests {
   @Suite("Faults", .timeLimit(.minutes(3)))
   struct FaultTests {
-    private struct PeerStatus: Decodable {
-      struct Detail: Decodable {
-        struct Cache: Decodable {
-          var blocks: Int
-          var corrupt: Int
-          var pass_through: Bool
-          var waiting_bytes: Int
-        }
-        var cache: Cache
-        var registered: Bool
-      }
-      var detail: Detail
-      var uptime_seconds: Int
-    }
-
-    private static let blockCount = Cluster.largeBytes / (256 << 10)
-
-    /// Waits until the peer has written all blocks to disk.
-    private func written(_ peer: Daemon) async throws {
-      try await eventually("all blocks are on disk") {
-        let cache = try await peer.status(as: PeerStatus.self).detail.cache
-        return cache.blocks == Self.blockCount && cache.waiting_bytes == 0
-      }
-    }
-
     @Test(
-      "a full, failing or slow cache disk causes no failed READ and no wrong data",
+      "a full, failing or slow cache disk causes no failed READ and no wrong data", .needs("gcc"),
       arguments: FaultyMachine.Fault.allCases)
     func disk(fault: FaultyMachine.Fault) async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
+      let (cluster, mds) = try await Cluster.startMDS()
       let machine = try await FaultyMachine(cluster)
-      // Disable the memory cache, so that every READ uses the disk.
-      let peer = try await machine.start("peer", on: cluster.peerNode, cluster.peer(memory: "0"))
+      cluster.peer.prefix = machine.prefix
+      var peer = try await cluster.peer.start { $0.cache.memoryBytes = 0 }
       if fault == .reads || fault == .slow {
         try await cluster.stranger.inside { try PeerReader(cluster, owner: "a").readWhole() }
-        try await written(peer)
+        try await peer.waitUntilLargeIsOnDisk()
+        // Even without a memory cache, a peer keeps its newest blocks in memory until it restarts.
+        await peer.kill()
+        peer = try await cluster.peer.start()
       }
       try machine.begin(fault)
       for owner in ["b", "c"] {
         try await cluster.stranger.inside { try PeerReader(cluster, owner: owner).readWhole() }
       }
+      if fault == .reads {
+        #expect(try await peer.metric("fetched_data_bytes_total") > 0, "no disk read failed")
+      }
       if fault == .writes || fault == .full {
         // The peer batches blocks briefly before it writes them.
         try await eventually("the peer bypasses its disk and logs that") {
-          try await peer.status(as: PeerStatus.self).detail.cache.pass_through
+          try await peer.peerDetail().cache.pass_through
             && peer.logTail.contains("cache")
         }
       }
       try machine.end(fault)
       try await cluster.stranger.inside { try PeerReader(cluster, owner: "d").readWhole() }
       #expect(mds.isRunning && peer.isRunning)
-      await cluster.close()
     }
 
     @Test("a peer fetches blocks again after bit flips or truncation in its cache files")
     func damage() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      var peer = try await cluster.startPeer()
+      let (cluster, mds) = try await Cluster.startMDS()
+      var peer = try await cluster.peer.start()
       try await cluster.stranger.inside { try PeerReader(cluster, owner: "a").readWhole() }
-      try await written(peer)
+      try await peer.waitUntilLargeIsOnDisk()
       await peer.kill()
-      for file in try cluster.spoiledCacheFiles() {
+      for file in try cluster.corruptCacheFiles() {
         try file.truncate(atOffset: try file.seekToEnd() * 9 / 10)
         try file.close()
       }
-      peer = try await cluster.startPeer()
+      peer = try await cluster.peer.start()
       try await cluster.stranger.inside { try PeerReader(cluster, owner: "b").readWhole() }
-      #expect(try await peer.status(as: PeerStatus.self).detail.cache.corrupt > 0)
+      #expect(try await peer.peerDetail().cache.corrupt > 0)
       #expect(mds.isRunning)
-      await cluster.close()
     }
 
     enum Cut: CaseIterable, Sendable {
@@ -97,13 +74,15 @@ extension ProcessTests {
     }
 
     private static func write(during cut: Cut) async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS(cluster.mds(access: "rw", more: "lease_seconds: 5"))
+      let (cluster, mds) = try await Cluster.startMDS {
+        ($0.export.isWritable, $0.leaseSeconds) = (true, 5)
+      }
       chmod(cluster.exportPath + "/large", 0o666)
-      let peer = try await cluster.startPeer()
+      let peer = try await cluster.peer.start()
       let (started, refused, written) = (Flag(), Flag(), Flag())
       async let reading = cluster.stranger.inside {
-        try OldByteReader(cluster).read(started: started, refused: refused, written: written)
+        try OldByteReader(cluster: cluster).read(
+          started: started, refused: refused, written: written)
       }
       // Stop the reader even if the writer fails.
       defer { written.set() }
@@ -115,8 +94,8 @@ extension ProcessTests {
       // MDS is paused, which lasts until the peer stops serving.
       async let writing: Void = cluster.mdsNode.inside {
         defer { written.set() }
-        try RawClient(to: cluster.mdsNode.address, seconds: 90).overwrite(
-          "large", with: [1, 2, 3, 4])
+        try RawClient(to: cluster.mdsNode.address, seconds: 90)
+          .overwrite("large", with: [1, 2, 3, 4])
       }
       if cut == .hangingMDS {
         // Keep the MDS paused until the lease has expired by the peer's own clock.
@@ -130,14 +109,11 @@ extension ProcessTests {
       if cut == .fromPeer || cut == .both { try await cluster.peerNode.remember(cluster.mdsNode) }
       if cut == .fromMDS || cut == .both { try await cluster.mdsNode.remember(cluster.peerNode) }
       try await eventually("the peer is back", within: .seconds(40)) {
-        try await peer.status(as: PeerStatus.self).detail.registered
+        try await peer.peerDetail().registered
       }
       // The peer's lease may be about to expire, so retry after a refusal or a disconnect.
-      let now = try await cluster.stranger.inside {
-        try firstAnswer { try PeerReader(cluster, owner: "later \($0)").read(count: 4) }
-      }
+      let now = try await cluster.stranger.inside { try firstReply(cluster) }
       #expect(now == [1, 2, 3, 4], "\(cut)")
-      await cluster.close()
     }
 
     /// The watchdog is frozen too, so the peer is not killed and its connections stay open.
@@ -148,9 +124,9 @@ extension ProcessTests {
       let cluster = try await Cluster.create()
       // The test's TLS client reads without backpressure, so the link must hold the replies back.
       if usesTLS { try await cluster.peerNode.limit(megabitsPerSecond: 100) }
-      let mds = try await cluster.startMDS(cluster.mds(access: "rw", more: "lease_seconds: 5"))
+      let mds = try await cluster.mds.start { ($0.export.isWritable, $0.leaseSeconds) = (true, 5) }
       chmod(cluster.exportPath + "/large", 0o666)
-      let peer = try await cluster.startPeer()
+      let peer = try await cluster.peer.start()
       let (started, frozen, written) = (Flag(), Flag(), Flag())
       async let oldCount = cluster.stranger.inside {
         try answersUnderWay(
@@ -161,14 +137,13 @@ extension ProcessTests {
       peer.stop()
       frozen.set()
       try await cluster.mdsNode.inside {
-        try RawClient(to: cluster.mdsNode.address, seconds: 90).overwrite(
-          "large", with: [1, 2, 3, 4])
+        try RawClient(to: cluster.mdsNode.address, seconds: 90)
+          .overwrite("large", with: [1, 2, 3, 4])
       }
       written.set()
       peer.resume()
       #expect(try await oldCount == 0)
       #expect(mds.isRunning)
-      await cluster.close()
     }
 
     /// `ChangeWatchTests` covers how a detected change is handled. This test checks that the MDS
@@ -176,9 +151,7 @@ extension ProcessTests {
     /// catch events that never happen.
     @Test("the MDS detects a local change to a file, and peers stop serving the old data")
     func changedLocally() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS(cluster.mds(more: "lease_seconds: 5"))
-      let peer = try await cluster.startPeer()
+      let (cluster, mds, peer) = try await Cluster.start { $0.leaseSeconds = 5 }
       try await cluster.stranger.inside {
         let reader = try PeerReader(cluster, owner: "reader")
         let old = try reader.read(count: 4)
@@ -187,7 +160,7 @@ extension ProcessTests {
         try file.write(contentsOf: [1, 2, 3, 4])
         let end = ContinuousClock.now + .seconds(20)
         while (try? reader.read(count: 4)) == old {
-          guard ContinuousClock.now < end else { throw ProcessTestError("the data is still stale") }
+          guard ContinuousClock.now < end else { throw LabError("the data is still stale") }
           usleep(10_000)
         }
         // A process that has the file open could change it undetected, so peers do not serve it
@@ -197,16 +170,12 @@ extension ProcessTests {
         try file.close()
         // The peer may still be returning its state for the old version. Also, a client that
         // forgets its layouts gets no new ones for a while.
-        let now = try firstAnswer {
-          try PeerReader(cluster, owner: "later \($0)").read(count: 4)
-        }
-        #expect(now == [1, 2, 3, 4])
+        #expect(try firstReply(cluster) == [1, 2, 3, 4])
       }
       #expect(mds.isRunning && peer.isRunning)
-      await cluster.close()
     }
 
-    @Test("setting the clock forward or back by an hour has no effect")
+    @Test("setting the clock forward or back by an hour has no effect", .needs("gcc"))
     func clocks() async throws {
       async let ahead: Void = Self.setClock(seconds: 3600)
       async let back: Void = Self.setClock(seconds: -3600)
@@ -216,21 +185,20 @@ extension ProcessTests {
     private static func setClock(seconds: Int) async throws {
       let cluster = try await Cluster.create()
       let machine = try await FaultyMachine(cluster)
-      let mds = try await machine.start(
-        "mds", on: cluster.mdsNode, cluster.mds(more: "lease_seconds: 5"))
-      let peer = try await machine.start("peer", on: cluster.peerNode, cluster.peer())
-      let start = try await peer.status(as: PeerStatus.self).uptime_seconds
+      (cluster.mds.prefix, cluster.peer.prefix) = (machine.prefix, machine.prefix)
+      let mds = try await cluster.mds.start { $0.leaseSeconds = 5 }
+      let peer = try await cluster.peer.start()
+      let start = try await peer.status().uptimeSeconds
       try await cluster.withBystander(at: .mds) {
         try machine.setClock(seconds: seconds)
         try await eventually("the lease time plus one second has passed") {
-          try await peer.status(as: PeerStatus.self).uptime_seconds >= start + 6
+          try await peer.status().uptimeSeconds >= start + 6
         }
       }
-      #expect(try await peer.status(as: PeerStatus.self).detail.registered)
+      #expect(try await peer.peerDetail().registered)
       #expect(mds.isRunning)
       #expect(!peer.logTail.contains("trying again") && !peer.logTail.contains("lost"))
       try await cluster.stranger.inside { try PeerReader(cluster, owner: "a").readWhole() }
-      await cluster.close()
     }
   }
 }
@@ -246,19 +214,14 @@ extension Node {
   }
 }
 
-/// Retries `ask`, with a different client each time, and returns the first successful result.
-private func firstAnswer(_ ask: (Int) throws -> [UInt8]) throws -> [UInt8] {
-  let end = ContinuousClock.now + .seconds(20)
-  var count = 0
-  while true {
-    do {
-      return try ask(count)
-    } catch {
-      guard ContinuousClock.now < end else { throw error }
-      count += 1
-      usleep(50_000)
-    }
+/// Returns the first bytes of `large` that the peer serves to a new client.
+private func firstReply(_ cluster: Cluster) throws -> [UInt8]? {
+  var bytes: [UInt8]?
+  try blockUntil("the peer serves a new client") {
+    bytes = try? PeerReader(cluster).read(count: 4)
+    return bytes != nil
   }
+  return bytes
 }
 
 /// Requests more data than the connection can buffer, and receives the replies while the peer is
@@ -286,7 +249,7 @@ private func answersUnderWay(
     // An error reply is short, so a long one contains data.
     if written.isSet, record.readableBytes > 1 << 20 { oldCount += 1 }
   }
-  guard written.isSet else { throw ProcessTestError("all replies arrived before the write") }
+  guard written.isSet else { throw LabError("all replies arrived before the write") }
   return oldCount
 }
 
@@ -300,11 +263,9 @@ private struct OldByteReader {
 
   let cluster: Cluster
 
-  init(_ cluster: Cluster) { self.cluster = cluster }
-
   func read(started: Flag, refused: Flag, written: Flag) throws -> End {
     let reader = try PeerReader(cluster, owner: "reader")
-    let old = (0..<4).map { Cluster.largeByte($0) }
+    let old = Array(Cluster.large.prefix(4))
     var end = End()
     while true {
       let isWritten = written.isSet

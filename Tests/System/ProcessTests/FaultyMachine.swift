@@ -38,26 +38,19 @@ struct FaultyMachine: Sendable {
 
   private func url(_ name: String) -> URL { URL(fileURLWithPath: orders + "/" + name) }
 
-  /// Starts a daemon with the library preloaded.
-  func start(_ name: String, on node: Node, _ configuration: String) async throws -> Daemon {
-    let path = node.network.directory + "/\(name).yml"
-    try configuration.write(toFile: path, atomically: true, encoding: .utf8)
-    return try await Daemon.start(
-      name, on: node,
-      command: [
-        "env", "LD_PRELOAD=\(library)", "FAULTS=\(orders)", try Daemon.program("p2pnfsd"),
-        "--config", path,
-      ])
-  }
+  /// The command that starts a daemon with the library preloaded.
+  var prefix: [String] { ["env", "LD_PRELOAD=\(library)", "FAULTS=\(orders)"] }
 
   private static let source = #"""
     #define _GNU_SOURCE
     #include <dlfcn.h>
     #include <errno.h>
     #include <semaphore.h>
+    #include <stdarg.h>
     #include <stdio.h>
     #include <stdlib.h>
     #include <string.h>
+    #include <sys/syscall.h>
     #include <sys/uio.h>
     #include <time.h>
     #include <unistd.h>
@@ -75,7 +68,7 @@ struct FaultyMachine: Sendable {
       ssize_t count = readlink(link, path, sizeof path - 1);
       if (count < 0) return 1;
       path[count] = 0;
-      if (!strstr(path, "/cache/") && !strstr(path, "/state/")) return 1;
+      if (!strstr(path, "/cache-") && !strstr(path, "/state-")) return 1;
       if (ordered("slow")) usleep(200000);
       if (writes && ordered("full")) return errno = ENOSPC, 0;
       if (ordered(writes ? "writes" : "reads")) return errno = EIO, 0;
@@ -103,6 +96,19 @@ struct FaultyMachine: Sendable {
 
     ssize_t pwritev(int file, const struct iovec *vectors, int count, off_t offset) {
       return passes(file, 1) ? NEXT(pwritev)(file, vectors, count, offset) : -1;
+    }
+
+    /* Reads from the page cache bypass pread, so they have to miss while a fault lasts. */
+    long syscall(long number, ...) {
+      static long (*next)(long, ...);
+      if (!next) next = NEXT(syscall);
+      if (number == SYS_preadv2 && (ordered("reads") || ordered("slow"))) return errno = EAGAIN, -1;
+      long a[6];
+      va_list list;
+      va_start(list, number);
+      for (int i = 0; i < 6; i++) a[i] = va_arg(list, long);
+      va_end(list);
+      return next(number, a[0], a[1], a[2], a[3], a[4], a[5]);
     }
 
     /* By how many seconds the clock was set. */

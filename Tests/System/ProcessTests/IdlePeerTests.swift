@@ -18,8 +18,7 @@ extension ProcessTests {
       let compounds: Int
 
       init(at mds: Daemon) async throws {
-        let lines = String(decoding: try await mds.get("/metrics"), as: UTF8.self)
-          .split(separator: "\n")
+        let lines = try await mds.text("/metrics").split(separator: "\n")
         func count(_ name: String) throws -> Int {
           let values = lines.filter { $0.hasPrefix("p2pnfs_\(name)_total") }
             .compactMap { $0.split(separator: " ").last.flatMap { Int($0) } }
@@ -35,11 +34,7 @@ extension ProcessTests {
 
     @Test("an idle peer sends only empty reports and a few renewals, and still receives its jobs")
     func emptyReports() async throws {
-      let cluster = try await Cluster.create()
-      let token = cluster.directory + "/token"
-      try cluster.writeKey(Array(1...32), to: token)
-      let mds = try await cluster.startMDS(cluster.mds(more: "  token_file: \(token)"))
-      let peer = try await cluster.startPeer()
+      let (cluster, mds, peer) = try await Cluster.start()
 
       var start = try await Requests(at: mds)
       try await eventually("four empty reports without a poll of the rules", within: .seconds(60)) {
@@ -55,13 +50,9 @@ extension ProcessTests {
         Overview.self, from: Data(try await mds.get("/v1/cluster")))
       #expect(overview.peers.map(\.state) == ["serving"])
 
-      _ = try await cluster.mdsNode.run([
-        try Daemon.program("p2pnfs"), "drain", "--peers", cluster.peerNode.address, "--wait",
-        "--token-file", token,
-      ])
+      try await cluster.mds.command("drain", "--peers", cluster.peerNode.address, "--wait")
       #expect(try await Requests(at: mds).decoded > start.decoded)
       #expect(peer.isRunning)
-      await cluster.close()
     }
   }
 }

@@ -16,18 +16,9 @@ extension ProcessTests {
       try client.layout(of: client.open("large")) != nil
     }
 
-    private static func waitUntil(_ what: String, _ condition: () throws -> Bool) throws {
-      for _ in 0..<300 {
-        if try condition() { return }
-        usleep(100_000)
-      }
-      throw ProcessTestError("timed out waiting until \(what)")
-    }
-
     @Test("a member cannot use the ID, name, client ID or session of another")
     func otherMember() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
+      let (cluster, mds) = try await Cluster.startMDS()
       let address = cluster.mdsNode.address
       let victim = try await RogueMember.join(cluster, name: "victim")
       let rogue = try await RogueMember.join(cluster)
@@ -56,19 +47,16 @@ extension ProcessTests {
         claim.member = rogue.identity.id.rawValue
         try liar.register(claim)
         // Nothing listens at the address, so the MDS logs the name that it has registered.
-        try Self.waitUntil("the log names the certificate's holder") {
+        try blockUntil("the log names the certificate's holder") {
           mds.logTail.contains("peer rogue: connection refused")
         }
         withExtendedLifetime(liar) {}
       }
-      await cluster.close()
     }
 
     @Test("a peer makes no call to a member that listens in place of the MDS")
     func metadataServer() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer()
+      let (cluster, mds, peer) = try await Cluster.start()
       let rogue = try await RogueMember.join(cluster, on: cluster.mdsNode)
       await mds.kill()
       let wasTrusted = Flag()
@@ -83,19 +71,16 @@ extension ProcessTests {
         listener.endedTLSCount >= 4
       }
       #expect(!wasTrusted.isSet && peer.isRunning, "\(peer.logTail)")
-      await cluster.close()
     }
 
     @Test("a member gets no clients by claiming their node's address or locality")
     func addressAndLocality() async throws {
       let cluster = try await Cluster.create()
       let (address, victim) = (cluster.mdsNode.address, cluster.peerNode.address)
-      let settings = """
-        localities: [{cidr: \(victim)/32, zone: z, rack: r, node: victim}]
-        placement: {max_distance: rack}
-        peer_addresses: [\(victim)/32]
-        """
-      let mds = try await cluster.startMDS(cluster.mds(more: settings))
+      let mds = try await cluster.mds.start {
+        $0.localities = [victim + "/32": Locality(zone: "z", rack: "r", node: "victim")]
+        $0.merge("{placement.max_distance: rack, peer_addresses: [\(victim)/32]}")
+      }
       let rogue = try await RogueMember.join(cluster)
       let listener = try await rogue.listen { _ in nil }
       defer { listener.close() }
@@ -117,16 +102,15 @@ extension ProcessTests {
         let reply = try member.register(claim)
         #expect(reply.zone.isEmpty && reply.rack.isEmpty && reply.node.isEmpty)
 
-        try Self.waitUntil("the MDS has probed the address") { accomplice.endedTLSCount > 0 }
+        try blockUntil("the MDS has probed the address") { accomplice.endedTLSCount > 0 }
         let own = try RawClient(to: address, owner: "own")
-        try Self.waitUntil("its own client gets a layout") { try Self.hasLayout(own) }
+        try blockUntil("its own client gets a layout") { try Self.hasLayout(own) }
         let other = try RawClient(
           RawConnection(descriptor: socket, address: address), owner: "other")
         #expect(try !Self.hasLayout(other))
         withExtendedLifetime(member) {}
       }
       #expect(mds.isRunning)
-      await cluster.close()
     }
   }
 }

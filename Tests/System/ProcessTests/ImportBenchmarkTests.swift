@@ -4,7 +4,7 @@ import Testing
 
 extension ProcessTests {
   /// A short form of `Tools/bench import`.
-  @Suite("Import benchmark", .timeLimit(.minutes(5)))
+  @Suite("Import benchmark", .timeLimit(.minutes(5)), .needsGuests)
   struct ImportBenchmarkTests {
     private struct Report: Decodable {
       struct Run: Decodable {

@@ -46,9 +46,7 @@ extension ProcessTests {
 
     @Test("a client without a node certificate can read files but cannot use any peer operation")
     func noCertificate() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer()
+      let (cluster, mds, peer) = try await Cluster.start()
       try await cluster.stranger.inside {
         let tls = try RawConnection.anonymousTLS()
         func connections(to node: Node) throws -> [RawConnection] {
@@ -63,14 +61,13 @@ extension ProcessTests {
         try connections(to: cluster.peerNode).forEach(Self.expectNoMember)
       }
       #expect(mds.isRunning && peer.isRunning)
-      await cluster.close()
     }
 
     @Test("an NFS client's certificate from the cluster's own CA confers no membership")
     func clientCertificate() async throws {
       let (cluster, pki) = (try await Cluster.create(), TestPKI())
       let tls = try pki.writeSiteFiles(in: cluster.directory, role: .mds, name: "mds")
-      let mds = try await cluster.startMDS(cluster.mds(more: tls))
+      let mds = try await cluster.mds.start { $0.merge(tls) }
       let context = try #require(pki.client().context(for: .callServer))
       try await cluster.stranger.inside {
         let address = cluster.mdsNode.address
@@ -79,14 +76,12 @@ extension ProcessTests {
         #expect(try RawConnection(to: address, tls: context).isClosedByOtherSide())
       }
       #expect(mds.isRunning)
-      await cluster.close()
     }
 
     @Test("a host with the wrong key gets no certificate")
     func wrongKey() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      let wrong = [UInt8](repeating: 8, count: 32)
+      let (cluster, mds) = try await Cluster.startMDS()
+      let wrong = Cluster.otherKey
       await #expect(throws: JoinRefusal1.wrongKey) {
         try await RogueMember.join(cluster, key: wrong)
       }
@@ -111,13 +106,11 @@ extension ProcessTests {
         #expect(try join(stolen, for: other.digest) == .refused(.invalid))
       }
       #expect(mds.isRunning)
-      await cluster.close()
     }
 
     @Test("a certificate authenticates only its connection, not the same session on another one")
     func otherConnection() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
+      let (cluster, mds) = try await Cluster.startMDS()
       let node = try await RogueMember.join(cluster)
       try await cluster.stranger.inside {
         let member = try node.client(of: cluster.mdsNode.address)
@@ -130,7 +123,6 @@ extension ProcessTests {
         try Self.expectNoMember(thief.connection)
       }
       #expect(mds.isRunning)
-      await cluster.close()
     }
 
     @Test("a capture of the traffic between members contains no file data")
@@ -138,8 +130,8 @@ extension ProcessTests {
       let cluster = try await Cluster.create()
       // Compression leaves random data as it is.
       try Noise.write(Cluster.largeBytes, seed: 1, to: cluster.exportPath + "/large")
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer()
+      let mds = try await cluster.mds.start()
+      let peer = try await cluster.peer.start()
       var captures: [Capture] = []
       for other in [cluster.mdsNode, cluster.stranger] {
         captures.append(
@@ -160,14 +152,11 @@ extension ProcessTests {
       let isReadable = traffic.map { $0.range(of: Data(bytes)) != nil }
       #expect(isReadable == [false, true])
       #expect(mds.isRunning && peer.isRunning)
-      await cluster.close()
     }
 
     @Test("a peer refuses MDS-only requests, even from an authenticated member")
     func askedOfPeer() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer()
+      let (cluster, mds, peer) = try await Cluster.start()
       let member = try await RogueMember.join(cluster)
       try await cluster.stranger.inside {
         let connection = try member.connect(to: cluster.peerNode.address)
@@ -182,25 +171,17 @@ extension ProcessTests {
         }
       }
       #expect(mds.isRunning && peer.isRunning)
-      await cluster.close()
     }
 
     @Test("an MDS without a cluster key accepts no members")
     func noKey() async throws {
-      let cluster = try await Cluster.create()
-      var configuration = cluster.mds()
-      let lines = configuration.split(separator: "\n").filter {
-        !$0.contains("gossip") && !$0.contains("key_file")
-      }
-      configuration = lines.joined(separator: "\n") + "\n"
-      let mds = try await cluster.startMDS(configuration)
+      let (cluster, mds) = try await Cluster.startMDS { $0.gossip.keyFile = nil }
       await #expect(throws: (any Error).self) { try await RogueMember.join(cluster) }
       try await cluster.stranger.inside {
         let client = try RawClient(to: cluster.mdsNode.address, owner: "stranger")
         try Self.expectNothing(client)
       }
       #expect(mds.isRunning)
-      await cluster.close()
     }
   }
 }

@@ -9,16 +9,7 @@ extension ProcessTests {
   struct LostLockTests {
     @Test("a lock that the MDS does not give back is reported, and its client loses its session")
     func notReclaimed() async throws {
-      let cluster = try await Cluster.create()
-      func startMDS(state: String) async throws -> Daemon {
-        let path = cluster.directory + "/" + state
-        try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
-        return try await cluster.startMDS(
-          cluster.mds(state: path)
-            .replacing("pseudo: /\n", with: "pseudo: /env\n    serve: {metadata: true}\n"))
-      }
-      let mds = try await startMDS(state: "first")
-      let peer = try await cluster.startPeer()
+      let (cluster, mds, peer) = try await Cluster.start { $0.serveMetadata() }
       let node = cluster.peerNode
       let hasLock = Flag()
       // The client renews its lease until the peer refuses that.
@@ -38,17 +29,15 @@ extension ProcessTests {
       // Without its recovery records, the MDS has no grace period.
       await mds.kill()
       // It keeps its CA and its members, or the peer would not accept it.
-      try await cluster.mdsNode.run([
-        "sh", "-c", #"cd "$0" && mkdir second && cp -p first/ca.pem first/identities.json second"#,
-        cluster.directory,
-      ])
-      let second = try await startMDS(state: "second")
+      let state = cluster.directory + "/second"
+      let script = "mkdir \(state); cd \(cluster.statePath); cp -p ca.pem identities.json \(state)"
+      try await cluster.mdsNode.run(["sh", "-ec", script])
+      let second = try await cluster.mds.start { $0.stateDirectory = state }
       let refused = try await refusal
       #expect(refused == .NFS4ERR_BADSESSION)
-      let status = String(decoding: try await peer.get("/v1/status"), as: UTF8.self)
+      let status = try await peer.text("/v1/status")
       #expect(status.contains("forwarded_lock_lost") && status.contains("no longer has the lock"))
       #expect(second.isRunning)
-      await cluster.close()
     }
   }
 }

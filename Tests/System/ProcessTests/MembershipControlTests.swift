@@ -16,52 +16,15 @@ import Testing
 extension ProcessTests {
   @Suite("Joining and revocation", .timeLimit(.minutes(3)))
   struct MembershipControlTests {
-    private struct Status: Decodable {
-      struct Peer: Decodable { var address: String }
-      struct Problem: Decodable { var kind: String }
-
-      var peers: [Peer]
-      var problems: [Problem]?
-    }
-
-    private static let newKey = [UInt8](repeating: 8, count: 32)
-
-    private func wait(_ what: String, until condition: () async throws -> Bool) async throws {
-      try await eventually(what, within: .seconds(40)) {
-        if try await condition() { return true }
-        try await Task.sleep(for: .milliseconds(100))
-        return false
-      }
-    }
-
     @discardableResult
     private func peers(_ words: String..., in cluster: Cluster) async throws -> String {
-      let command = ["sh", "-c", #""$@" 2>&1"#, "sh", try Daemon.program("p2pnfs"), "peers"]
-      return try await cluster.mdsNode.run(command + words)
+      let result = try await cluster.mdsNode.tool("p2pnfs peers " + words.joined(separator: " "))
+      try #require(result.status == 0, "\(result.text)")
+      return result.text
     }
 
     private func registered(at mds: Daemon) async throws -> Int {
-      try await mds.status(as: Status.self).peers.count
-    }
-
-    private func log(of daemon: Daemon) throws -> String {
-      try String(contentsOfFile: daemon.logPath, encoding: .utf8)
-    }
-
-    /// The sum of the samples that begin with `name`.
-    private func metric(_ name: String, of daemon: Daemon) async throws -> Double {
-      let text = String(decoding: try await daemon.get("/metrics"), as: UTF8.self)
-      let lines = text.components(separatedBy: "\n").filter { $0.hasPrefix("p2pnfs_" + name) }
-      let values: [Double] = lines.compactMap { Double($0.components(separatedBy: " ").last ?? "") }
-      return values.reduce(0, +)
-    }
-
-    private func accepts(_ daemon: Daemon, _ member: RogueMember) async throws -> Bool {
-      try await member.node.inside {
-        let connection = try member.connect(to: daemon.node.address)
-        if (try? connection.call(.NULL)) != nil { return true }
-        return try !connection.isClosedByOtherSide()
-      }
+      try await mds.status().peers.count
     }
 
     /// Returns a member that uses the identity in a peer's cache directory.
@@ -74,23 +37,20 @@ extension ProcessTests {
     @Test("a revoked node loses its connections, registration and gossip, also after restarts")
     func revocation() async throws {
       let cluster = try await Cluster.create()
-      var mds = try await cluster.startMDS()
-      let cache = cluster.directory + "/bad"
-      let bad = try await Daemon.start(
-        "bad", on: cluster.stranger,
-        configuration: cluster.peer(cache: cache, more: "locality: {node: bad}"))
+      var mds = try await cluster.mds.start()
+      let bad = try await cluster.strangerPeer.start { $0.locality.node = "bad" }
       try await cluster.mdsNode.inside {
         try PeerReader(cluster, owner: "reader", at: cluster.stranger).readWhole()
       }
-      var good = try await cluster.startPeer()
-      try await wait("all gossip") { try await metric("gossip_members{", of: good) == 2 }
-      let stolen = try thief(of: cache, cluster)
+      var good = try await cluster.peer.start()
+      try await waitUntil("all gossip") { try await good.metric("gossip_members{") == 2 }
+      let stolen = try thief(of: cluster.strangerPeer.configuration.cache.path, cluster)
       let group = try await cluster.stranger.inside {
         MultiThreadedEventLoopGroup(numberOfThreads: 1)
       }
       var connections: [RPCConnection] = []
       for daemon in [mds, good] {
-        #expect(try await accepts(daemon, stolen))
+        #expect(try await stolen.isAccepted(by: daemon))
         connections.append(
           try await LoopExecutor(group).run {
             try await RPCConnector.connect(
@@ -101,7 +61,7 @@ extension ProcessTests {
       let keys = try await JoinClient.trust(on: connections[0]).gossipKeys
       func replies(_ daemon: Daemon) async throws -> Bool {
         let address = try SocketAddress(ipAddress: daemon.node.address, port: 7946)
-        guard let target = GossipEndpoint(address) else { throw ProcessTestError("no endpoint") }
+        guard let target = GossipEndpoint(address) else { throw LabError("no endpoint") }
         return try await LoopExecutor(group).run {
           await GossipEcho.roundTrip(to: target, keys: keys, group: group)
         }
@@ -112,138 +72,135 @@ extension ProcessTests {
       let output = try await peers("revoke", "bad", in: cluster)
       #expect(output.contains("p2pnfs peers revoke \(spare.identity.id)"), "\(output)")
       #expect(try await registered(at: mds) == 1)
-      #expect(try await metric("layouts_recalled_total", of: mds) == 1)
-      try await wait("the connections end") { connections.allSatisfy { !$0.channel.isActive } }
+      #expect(try await mds.metric("layouts_recalled_total") == 1)
+      try await waitUntil("the connections end") { connections.allSatisfy { !$0.channel.isActive } }
       for daemon in [mds, good] {
-        #expect(try await accepts(daemon, stolen) == false)
-        try await wait("the gossip key is replaced") { try await replies(daemon) == false }
-        #expect(try await metric("gossip_members{", of: daemon) == 1)
-        #expect(try await metric("gossip_members_gone_total", of: daemon) == 1)
+        #expect(try await stolen.isAccepted(by: daemon) == false)
+        try await waitUntil("the gossip key is replaced") { try await replies(daemon) == false }
+        #expect(try await daemon.metric("gossip_members{") == 1)
+        #expect(try await daemon.metric("gossip_members_gone_total") == 1)
       }
-      try await wait("the node knows why") { try log(of: bad).contains("has been revoked") }
-      #expect(try log(of: mds).contains("audit=revocation"))
+      try await waitUntil("the node knows why") { bad.log.contains("has been revoked") }
+      #expect(mds.log.contains("audit=revocation"))
       await bad.kill()
 
       _ = try await good.terminate()
       await mds.kill()
-      async let restarted = cluster.startPeer()
+      async let restarted = cluster.peer.start()
       let former = good
-      try await wait("the peer listens") { (try? await former.get("/metrics")) != nil }
-      #expect(try await accepts(former, stolen) == false, "while the MDS is down")
-      mds = try await cluster.startMDS()
+      try await waitUntil("the peer listens") { (try? await former.get("/metrics")) != nil }
+      #expect(try await stolen.isAccepted(by: former) == false, "while the MDS is down")
+      mds = try await cluster.mds.start()
       good = try await restarted
-      #expect(try await accepts(mds, stolen) == false)
+      #expect(try await stolen.isAccepted(by: mds) == false)
       await #expect(throws: JoinRefusal1.suspended) { try await RogueMember.join(cluster) }
-      try await wait("the suspension is listed") {
-        let problems = try await mds.status(as: Status.self).problems ?? []
-        return problems.contains { $0.kind == "joins_suspended" }
+      try await waitUntil("the suspension is listed") {
+        try await !mds.problems("joins_suspended").isEmpty
       }
-      try cluster.writeKeys([Cluster.key, Self.newKey], to: cluster.keyPath)
+      try cluster.writeKeys(Cluster.key, Cluster.otherKey, to: cluster.keyFile)
       mds.reload()
-      try await wait("the new key admits nodes") {
-        (try? await RogueMember.join(cluster, key: Self.newKey)) != nil
+      try await waitUntil("the new key admits nodes") {
+        (try? await RogueMember.join(cluster, key: Cluster.otherKey)) != nil
       }
       await #expect(throws: JoinRefusal1.suspended) { try await RogueMember.join(cluster) }
       try await group.shutdownGracefully()
       #expect(good.isRunning)
-      await cluster.close()
     }
 
     @Test("dropping a key shuts out the nodes that have no other, until they get the new one")
     func droppedKey() async throws {
       let cluster = try await Cluster.create()
-      let (key, cache) = (cluster.directory + "/late.key", cluster.directory + "/late")
-      try cluster.writeKey(Cluster.key, to: key)
-      try cluster.writeKeys([Cluster.key, Self.newKey], to: cluster.keyPath)
-      let mds = try await cluster.startMDS()
-      let good = try await cluster.startPeer()
-      let late = try await Daemon.start(
-        "late", on: cluster.stranger, configuration: cluster.peer(cache: cache, key: key))
+      let key = try cluster.writeKeys(Cluster.key, to: cluster.directory + "/late.key")
+      try cluster.writeKeys(Cluster.key, Cluster.otherKey, to: cluster.keyFile)
+      let mds = try await cluster.mds.start()
+      let good = try await cluster.peer.start()
+      let late = try await cluster.strangerPeer.start { $0.gossip.keyFile = key }
       let rogue = try await RogueMember.join(cluster)
-      #expect(try await accepts(good, rogue))
-      try await wait("all gossip") { try await metric("gossip_members{", of: good) == 2 }
+      #expect(try await rogue.isAccepted(by: good))
+      try await waitUntil("all gossip") { try await good.metric("gossip_members{") == 2 }
 
-      try cluster.writeKey(Self.newKey, to: cluster.keyPath)
+      try cluster.writeKeys(Cluster.otherKey, to: cluster.keyFile)
       mds.reload()
-      try await wait("one peer is left") { try await registered(at: mds) == 1 }
+      try await waitUntil("one peer is left") { try await registered(at: mds) == 1 }
       for daemon in [mds, good] {
-        try await wait("the rogue is refused") { try await accepts(daemon, rogue) == false }
+        try await waitUntil("the rogue is refused") {
+          try await rogue.isAccepted(by: daemon) == false
+        }
       }
       #expect(try await peers("identities", in: cluster).contains("key_dropped"))
-      try await wait("the peer knows why") { try log(of: late).contains("gossip.key_file") }
+      try await waitUntil("the peer knows why") { late.log.contains("gossip.key_file") }
 
-      try cluster.writeKey(Self.newKey, to: key)
+      try cluster.writeKeys(Cluster.otherKey, to: key)
       late.reload()
-      try await wait("it registers again") { try await registered(at: mds) == 2 }
-      try await wait("it gossips again") { try await metric("gossip_members{", of: good) == 2 }
-      await cluster.close()
+      try await waitUntil("it registers again") { try await registered(at: mds) == 2 }
+      try await waitUntil("it gossips again") { try await good.metric("gossip_members{") == 2 }
     }
 
     @Test("a name stays with its first key, which renews without the cluster key and pins the CA")
     func namesAndRenewal() async throws {
       let cluster = try await Cluster.create()
-      var mds = try await cluster.startMDS(cluster.mds(more: "tls: {certificate_lifetime: 14s}"))
-      let key = cluster.directory + "/peer.key"
-      try cluster.writeKey(Cluster.key, to: key)
-      let peer = try await cluster.startPeer(cluster.peer(key: key, more: "locality: {node: one}"))
+      var mds = try await cluster.mds.start { $0.merge("tls: {certificate_lifetime: 14s}") }
+      let key = try cluster.writeKeys(Cluster.key, to: cluster.directory + "/peer.key")
+      let peer = try await cluster.peer.start {
+        ($0.gossip.keyFile, $0.locality.node) = (key, "one")
+      }
       let second = try await RogueMember.join(cluster, name: "one")
       #expect(second.identity.name.hasPrefix("one-"))
       let retired = try await RogueMember.join(cluster, name: "two")
       try await peers("forget", "two", in: cluster)
-      #expect(try await accepts(mds, retired) == false)
+      #expect(try await retired.isAccepted(by: mds) == false)
       #expect(try await RogueMember.join(cluster, name: "two").identity.name == "two")
 
-      try cluster.writeKey(Self.newKey, to: key)
+      try cluster.writeKeys(Cluster.otherKey, to: key)
       peer.reload()
-      try await wait("the key is gone") { try log(of: peer).contains("cluster keys reloaded") }
+      try await waitUntil("the key is gone") { peer.log.contains("cluster keys reloaded") }
       let expiry = #"certificate_expiry_timestamp_seconds{certificate="node"}"#
-      let first = try await metric(expiry, of: peer)
-      try await wait("it is renewed") { try await metric(expiry, of: peer) > first }
-      #expect(try log(of: mds).contains("audit=renewal"))
+      let first = try await peer.metric(expiry)
+      try await waitUntil("it is renewed") { try await peer.metric(expiry) > first }
+      #expect(mds.log.contains("audit=renewal"))
 
       await mds.kill()
-      mds = try await cluster.startMDS(cluster.mds(state: cluster.directory + "/other", key: key))
-      try await wait("the other CA is refused") { try log(of: peer).contains("new state_dir") }
+      mds = try await cluster.mds.start {
+        ($0.stateDirectory, $0.gossip.keyFile) = (cluster.directory + "/other", key)
+      }
+      try await waitUntil("the other CA is refused") { peer.log.contains("new state_dir") }
       #expect(try await registered(at: mds) == 0)
-      await cluster.close()
     }
 
     @Test("a revocation can be repeated after its record is lost, and a lost CA is not replaced")
     func lostState() async throws {
-      let cluster = try await Cluster.create()
-      let first = try await cluster.startMDS()
+      let (cluster, first) = try await Cluster.startMDS()
       let rogue = try await RogueMember.join(cluster)
       _ = try await first.terminate()
-      try FileManager.default.removeItem(atPath: cluster.directory + "/state/identities.json")
-      let second = try await cluster.startMDS()
-      let peer = try await cluster.startPeer()
+      try FileManager.default.removeItem(atPath: cluster.statePath + "/identities.json")
+      let second = try await cluster.mds.start()
+      let peer = try await cluster.peer.start()
       try await peers("revoke", "\(rogue.identity.id)", in: cluster)
-      try await wait("it is refused") { try await accepts(peer, rogue) == false }
+      try await waitUntil("it is refused") { try await rogue.isAccepted(by: peer) == false }
       _ = try await second.terminate()
-      try FileManager.default.removeItem(atPath: cluster.directory + "/state/ca.pem")
-      await #expect(throws: (any Error).self) { try await cluster.startMDS() }
-      await cluster.close()
+      try FileManager.default.removeItem(atPath: cluster.statePath + "/ca.pem")
+      await #expect(throws: (any Error).self) { try await cluster.mds.start() }
     }
 
     @Test("a node with a site certificate can be revoked, even if the MDS has never seen it")
     func siteCertificates() async throws {
       let (cluster, pki) = (try await Cluster.create(), TestPKI())
-      let mds = try await cluster.startMDS(
-        cluster.mds(more: pki.writeSiteFiles(in: cluster.directory, role: .mds, name: "mds")))
-      let peer = try await cluster.startPeer(
-        cluster.peer(more: pki.writeSiteFiles(in: cluster.directory, role: .peer, name: "peer")))
+      try cluster.mds.configuration.merge(
+        pki.writeSiteFiles(in: cluster.directory, role: .mds, name: "mds"))
+      try cluster.peer.configuration.merge(
+        pki.writeSiteFiles(in: cluster.directory, role: .peer, name: "peer"))
+      let (mds, peer) = (try await cluster.mds.start(), try await cluster.peer.start())
       await #expect(throws: JoinRefusal1.disabled) { try await RogueMember.join(cluster) }
       let rogue = try RogueMember(pki.credentials(name: "unseen"), on: cluster.stranger)
-      #expect(try await accepts(peer, rogue))
+      #expect(try await rogue.isAccepted(by: peer))
       #expect(try await peers("revoke", "unseen", in: cluster).contains("check the name"))
       for daemon in [mds, peer] {
-        try await wait("it is refused") { try await accepts(daemon, rogue) == false }
+        try await waitUntil("it is refused") { try await rogue.isAccepted(by: daemon) == false }
       }
       try await peers("revoke", cluster.peerNode.address, in: cluster)
       #expect(try await registered(at: mds) == 0)
       try await peers("forget", "peer", in: cluster)
-      try await wait("the revocation is lifted") { try await registered(at: mds) == 1 }
-      await cluster.close()
+      try await waitUntil("the revocation is lifted") { try await registered(at: mds) == 1 }
     }
   }
 }

@@ -9,10 +9,6 @@ extension ProcessTests {
   /// Faults of the export's disk and of the disk that holds the MDS's client recovery records.
   @Suite("MDS disk faults", .timeLimit(.minutes(2)))
   struct MetadataDiskTests {
-    private struct Status: Decodable {
-      var counters: [String: Int]
-    }
-
     private static func client(_ cluster: Cluster, _ owner: String) throws -> RawClient {
       try RawClient(to: cluster.mdsNode.address, owner: owner)
     }
@@ -27,21 +23,25 @@ extension ProcessTests {
     }
 
     private static func warns(_ mds: Daemon) async throws -> Bool {
-      String(decoding: try await mds.get("/healthz"), as: UTF8.self).contains("cannot be recorded")
+      try await mds.text("/healthz").contains("cannot be recorded")
     }
 
     @Test("with full disks, reads and new clients still work, and a restart loses nothing")
     func full() async throws {
       let cluster = try await Cluster.create()
-      let (export, state) = (cluster.exportPath, cluster.directory + "/state")
-      let disks = try await SmallDisks(cluster, [export: 8 << 20, state: 1 << 20])
+      let (export, state) = (cluster.exportPath, cluster.statePath)
+      let disks = try await MountNamespace(cluster)
+      for (path, size) in [(export, "8m"), (state, "1m")] {
+        try await disks.shell(
+          "mkdir -p \(path); mount -t tmpfs -o size=\(size),mode=755 tmpfs \(path)")
+      }
       try FileManager.default.copyItem(
         at: URL(fileURLWithPath: export + "/large"), to: disks.url(export + "/large"))
       try Data().write(to: disks.url(export + "/empty"))
       chmod(disks.url(export + "/empty").path, 0o666)
-      let configuration = cluster.mds(access: "rw")
-      var mds = try await disks.start("mds", configuration)
-      let peer = try await cluster.startPeer()
+      cluster.mds.prefix = disks.prefix
+      var mds = try await cluster.mds.start { $0.export.isWritable = true }
+      let peer = try await cluster.peer.start()
 
       try disks.fill(export)
       try await cluster.stranger.inside {
@@ -60,15 +60,15 @@ extension ProcessTests {
       // SQLite then needs free space to create this file again.
       try? FileManager.default.removeItem(at: disks.url(state + "/recovery.sqlite-shm"))
       try disks.fill(state)
-      mds = try await disks.start("mds", configuration)
+      mds = try await cluster.mds.start()
       // The readers and the peer are recorded. The writers hold no state any more, so their records
       // may be gone.
-      #expect(try await mds.status(as: Status.self).counters["clients_recorded"] ?? 0 >= 3)
+      #expect(try await mds.status().counters["clients_recorded"] ?? 0 >= 3)
       try await cluster.stranger.inside {
         for owner in ["one", "two", "three", "four"] { _ = try Self.client(cluster, owner) }
       }
       try await eventually("all clients have reconnected") {
-        try await mds.status(as: Status.self).counters["grace_seconds_left"] == 0
+        try await mds.status().counters["grace_seconds_left"] == 0
       }
       let status = try await cluster.stranger.inside {
         try Self.write(try Self.client(cluster, "new"), "empty")
@@ -76,16 +76,18 @@ extension ProcessTests {
       #expect(status == .NFS4_OK)
       #expect(try await !Self.warns(mds))
       #expect(mds.isRunning && peer.isRunning)
-      await cluster.close()
     }
 
-    @Test("while recovery records cannot be saved, all clients read but only known ones write")
+    @Test(
+      "while recovery records cannot be saved, all clients read but only known ones write",
+      .needs("gcc"))
     func failing() async throws {
       let cluster = try await Cluster.create()
       chmod(cluster.exportPath + "/small", 0o666)
       let machine = try await FaultyMachine(cluster)
-      let mds = try await machine.start("mds", on: cluster.mdsNode, cluster.mds(access: "rw"))
-      let peer = try await cluster.startPeer()
+      cluster.mds.prefix = machine.prefix
+      let mds = try await cluster.mds.start { $0.export.isWritable = true }
+      let peer = try await cluster.peer.start()
       try await cluster.stranger.inside {
         let known = try Self.client(cluster, "known")
         #expect(try Self.write(known, "small") == .NFS4_OK)
@@ -103,7 +105,6 @@ extension ProcessTests {
       }
       #expect(try await !Self.warns(mds))
       #expect(mds.isRunning && peer.isRunning)
-      await cluster.close()
     }
   }
 }

@@ -66,12 +66,8 @@ extension ProcessTests {
 
     @Test("a client leaves its peer with an open file and reopens it at the MDS after its removal")
     func openFile() async throws {
-      let cluster = try await Cluster.create()
-      let (node, token) = (cluster.peerNode, cluster.directory + "/token")
-      try cluster.writeKey(Array(repeating: 7, count: 32), to: token)
-      let mds = try await cluster.startMDS(
-        cluster.mds().replacing("pseudo: /", with: "pseudo: /env\n    serve: {metadata: true}"))
-      let peer = try await cluster.startPeer(cluster.peer(more: "  token_file: \(token)"))
+      let (cluster, mds, peer) = try await Cluster.start { $0.serveMetadata() }
+      let node = peer.node
       try await eventually("the file is open at the peer") {
         try await node.inside {
           let client = try RawClient(to: node.address)
@@ -79,12 +75,9 @@ extension ProcessTests {
         }
       }
       try await eventually("the MDS keeps the file") {
-        String(decoding: try await mds.get("/metrics"), as: UTF8.self).contains(#"kept_files"} 1"#)
+        try await mds.entries("kept_files") == 1
       }
-      _ = try await node.run([
-        try Daemon.program("p2pnfs"), "serve", "off", "--admin", "127.0.0.1:9702",
-        "--token-file", token,
-      ])
+      try await cluster.peer.command("serve", "off")
       let statuses = try await node.inside { () -> [Nfsstat4] in
         let file = try Self.leavePeer(cluster)
         try FileManager.default.removeItem(atPath: cluster.exportPath + "/small")
@@ -95,7 +88,6 @@ extension ProcessTests {
       }
       #expect(statuses == [.NFS4ERR_STALE, .NFS4_OK])
       #expect(mds.isRunning && peer.isRunning)
-      await cluster.close()
     }
 
     @Test("an unprivileged port in the kernel's session reaches only exports with serve.metadata")
@@ -105,14 +97,13 @@ extension ProcessTests {
         "env": "serve: {metadata: true}", "plain": "access: ro", "writable": "access: rw",
         "insecure": "secure: false",
       ]
-      let exports = options.map {
-        "  - {path: \(cluster.exportPath), pseudo: /\($0), clients: [0.0.0.0/0], \($1)}\n"
-      }.joined()
-      let mds = try await cluster.startMDS(
-        cluster.mds().replacing(/exports:\n(?s).*gossip:/, with: "exports:\n\(exports)gossip:"))
+      let mds = try await cluster.mds.start {
+        $0.exports = options.map { name, option in
+          Export(path: cluster.exportPath, pseudo: "/" + name, overrides: [option])
+        }
+      }
       try await cluster.peerNode.inside { try Self.expectOnlyMetadataExports(cluster) }
       #expect(mds.isRunning)
-      await cluster.close()
     }
   }
 }

@@ -1,4 +1,5 @@
 import Glibc
+import Lab
 import NFSv4
 import RawNFS
 import Testing
@@ -8,8 +9,9 @@ extension ServiceTests {
   struct NewFileDelegationTests {
     @Test("the OPEN that creates a file grants a read delegation if the client asks for one")
     func created() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS(cluster.mds(access: "rw\n    squash: none"))
+      let (cluster, mds) = try await Cluster.startMDS {
+        ($0.export.isWritable, $0.export.squash) = (true, .none)
+      }
       try await cluster.stranger.inside {
         let client = try RawClient(to: cluster.mdsNode.address, owner: "creator")
         var open = client.opening("new")
@@ -20,7 +22,6 @@ extension ServiceTests {
         Issue.record("\(delegation)")
       }
       #expect(mds.isRunning)
-      await cluster.close()
     }
   }
 }

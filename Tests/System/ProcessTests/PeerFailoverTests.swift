@@ -8,12 +8,11 @@ import Testing
 extension ServiceTests {
   /// A peer that serves metadata, two metadata servers and etcd. The NFS lease outlasts the tests,
   /// so a grace period ends only when everything has been reclaimed.
-  @Suite("Peers in a failover", .timeLimit(.minutes(3)))
+  @Suite("Peers in a failover", .timeLimit(.minutes(3)), .needs("etcd"))
   struct PeerFailoverTests {
     @Test("writers wait for a lease holder across two failovers, and a new lease waits for writers")
     func waitsForLeaseHolder() async throws {
       let site = try await PeerSite.start()
-      defer { site.etcd.stop() }
       site.peer.stop()
       var leader = try await site.leader()
       for _ in 0..<2 {
@@ -32,19 +31,16 @@ extension ServiceTests {
       leader = try await site.leader(after: leader.epoch)
       let epoch = leader.epoch
       try await eventually("the peer serves under the new leader") {
-        let status = try await site.peer.status(as: PeerSite.Status.self)
-        return status.detail.epoch == epoch && status.detail.registered
+        let detail = try await site.peer.peerDetail()
+        return detail.mds_epoch == epoch && detail.registered
       }
       try await site.readLarge()
-      let metrics = String(decoding: try await leader.daemon.get("/metrics"), as: UTF8.self)
-      #expect(metrics.contains(#"directory_leases"} 0"#))
-      await site.cluster.close()
+      #expect(try await leader.daemon.entries("directory_leases") == 0)
     }
 
     @Test("a peer leaves a leader that is cut off, and keeps its cache, its locks and gossip")
     func followsLeader() async throws {
       let site = try await PeerSite.start()
-      defer { site.etcd.stop() }
       #expect(try await site.doctor().contains("as a standby does"))
       try await site.atPeer("holder") { try $0.lock($0.open("env/small"), .READ_LT) }
       let former = try await site.leader()
@@ -53,58 +49,32 @@ extension ServiceTests {
       try await eventually("the grace period ends") {
         try await site.openForWriting(at: server) == .NFS4_OK
       }
-      let status = try await site.peer.status(as: PeerSite.Status.self)
-      #expect(status.detail.mds == server.node.address + ":2049" && status.detail.epoch == epoch)
+      let (detail, before) = (try await site.peer.peerDetail(), try await site.fetchedBytes())
+      #expect(detail.mds == server.node.address + ":2049" && detail.mds_epoch == epoch)
       let conflict = try await site.outcome(at: server) {
         try $0.lock($0.open("writable/small", access: OPEN4.SHARE_ACCESS_BOTH), .WRITE_LT)
       }
       #expect(conflict == .NFS4ERR_DENIED)
 
       try await site.readLarge()
-      let after = try await site.peer.status(as: PeerSite.Status.self)
+      let after = try await site.fetchedBytes()
       // Only directory objects are fetched again.
-      #expect(after.fetchedBytes - status.fetchedBytes < 65_536 && status.fetchedBytes > 65_536)
+      #expect(after - before < 65_536 && before > 65_536)
       try await eventually("gossip replaces the former leader") {
-        let metrics = String(decoding: try await site.peer.get("/metrics"), as: UTF8.self)
+        let metrics = try await site.peer.text("/metrics")
         return metrics.contains(#"gossip_members{state="alive"} 1"#)
           && !metrics.contains(#"gossip_members_gone_total{how="failed"} 0"#)
       }
       #expect(try await site.migrationTarget() == [PeerSite.serviceAddress])
-      await site.cluster.close()
     }
   }
 }
 
 private struct PeerSite: Sendable {
-  struct Status: Decodable {
-    struct Detail: Decodable {
-      enum CodingKeys: String, CodingKey {
-        case mds, registered
-        case epoch = "mds_epoch"
-      }
-
-      var mds: String
-      var registered: Bool
-      var epoch: Int
-    }
-
-    var detail: Detail
-    var counters: [String: Int]
-    var fetchedBytes: Int { counters["fetched_bytes"] ?? 0 }
-  }
-
-  private struct ServerStatus: Decodable {
-    struct Failover: Decodable { var epoch: Int }
-
-    var role: String
-    var failover: Failover
-  }
-
   static let serviceAddress = "192.0.2.9"
   private static let noise = Data((0..<300_000).map { _ in UInt8.random(in: 0...255) })
 
   let cluster: Cluster
-  let etcd: EtcdCluster
   let servers: [Daemon]
   let peer: Daemon
 
@@ -112,41 +82,32 @@ private struct PeerSite: Sendable {
   static func start() async throws -> PeerSite {
     let cluster = try await Cluster.create()
     try noise.write(to: URL(fileURLWithPath: cluster.exportPath + "/large"))
-    let etcd = try await EtcdCluster.start(on: [cluster.stranger])
-    let writable =
-      "  - {path: \(cluster.exportPath), pseudo: /writable, clients: [0.0.0.0/0], access: rw,"
-      + " squash: none}\n"
-    let more = "lease_seconds: 300\nadvertise: \(serviceAddress)\n" + etcd.failoverSection()
-    var servers: [Daemon] = []
-    let second = try await cluster.network.node("second")
-    for node in [cluster.mdsNode, second] {
-      let configuration = cluster.mds(state: cluster.directory + "/state-" + node.name, more: more)
-        .replacing("pseudo: /\n", with: "pseudo: /env\n    serve: {metadata: true}\n")
-        .replacing("exports:\n", with: "exports:\n" + writable)
-      servers.append(try await Daemon.start(node.name, on: node, configuration: configuration))
-    }
-    try cluster.writeKey(Array(repeating: 9, count: 32), to: cluster.directory + "/token")
-    let peer = try await cluster.startPeer(
-      cluster.peer(
-        mds: "[\(second.address), \(cluster.mdsNode.address)]",
-        more: "  token_file: \(cluster.directory)/token"))
-    let site = PeerSite(cluster: cluster, etcd: etcd, servers: servers, peer: peer)
+    cluster.mds.configuration.serveMetadata()
+    cluster.mds.configuration.exports.insert(
+      Export(path: cluster.exportPath, pseudo: "/writable", isWritable: true, squash: .none), at: 0)
+    cluster.mds.configuration.leaseSeconds = 300
+    cluster.mds.configuration.advertise = serviceAddress
+    let second = try await cluster.prepareFailover().second
+    let servers = [try await cluster.mds.start(), try await second.start()]
+    let site = PeerSite(cluster: cluster, servers: servers, peer: try await cluster.peer.start())
     try await eventually("the peer has cached the file") {
       try? await site.readLarge()
-      return try await peer.status(as: Status.self).fetchedBytes > 65_536
+      return try await site.fetchedBytes() > 65_536
     }
     try await site.readLarge()
     return site
   }
 
+  func fetchedBytes() async throws -> Int { try await peer.status().counters["fetched_bytes"] ?? 0 }
+
   /// Waits until a server with a higher epoch serves.
-  func leader(after epoch: Int = 0) async throws -> (daemon: Daemon, epoch: Int) {
+  func leader(after epoch: UInt64 = 0) async throws -> (daemon: Daemon, epoch: UInt64) {
     while true {
       for server in servers {
-        if let status = try? await server.status(as: ServerStatus.self), status.role == "mds",
-          status.failover.epoch > epoch
+        if let status = try? await server.status(), status.role == "mds",
+          let current = status.failover?.epoch, current > epoch
         {
-          return (server, status.failover.epoch)
+          return (server, current)
         }
       }
       try await Task.sleep(for: .milliseconds(100))
@@ -185,29 +146,20 @@ private struct PeerSite: Sendable {
       }
       return bytes
     }
-    guard Data(bytes) == Self.noise else { throw ProcessTestError("wrong bytes") }
+    guard Data(bytes) == Self.noise else { throw LabError("wrong bytes") }
   }
 
   // MARK: Operators
 
-  private func command(_ arguments: [String]) async throws -> String {
-    let program = try Daemon.program("p2pnfs")
-    return try await cluster.peerNode.run(
-      ["sh", "-c", Cluster.statusAndOutput, "sh", program] + arguments)
-  }
-
   func doctor() async throws -> String {
-    try await command([
-      "doctor", "--json", "--no-disk", "--config", cluster.directory + "/peer.yml",
-    ])
+    try await peer.node.tool(
+      "p2pnfs doctor --json --no-disk --config \(cluster.peer.writeConfiguration())"
+    ).text
   }
 
   /// Drains the peer, and returns the servers to which it then sends a mount.
   func migrationTarget() async throws -> [String] {
-    _ = try await command([
-      "drain", "--force", "--background", "--admin", "127.0.0.1:9702", "--token-file",
-      cluster.directory + "/token",
-    ])
+    try await cluster.peer.command("drain", "--force", "--background")
     return try await atPeer { client -> [String] in
       let root = try client.lookup("env")
       _ = try nfsStatus { try client.lookup("", in: root) }

@@ -49,7 +49,7 @@ extension ProcessTests {
 
     private static let exports = [
       "root": "squash: root", "none": "squash: none",
-      "all": "squash: all, anonuid: 1000, anongid: 1001", "insecure": "secure: false",
+      "all": "{squash: all, anonuid: 1000, anongid: 1001}", "insecure": "secure: false",
     ]
 
     /// The access time is left out, because the MDS's own reads can change it.
@@ -70,8 +70,7 @@ extension ProcessTests {
           builder.append(LOOKUP.self, LOOKUP4args(objname: name))
           builder.append(GETFH.self, Void4())
         case .open(let name):
-          builder.append(
-            OPEN.self, client.opening(String(decoding: name, as: UTF8.self)))
+          builder.append(OPEN.self, client.opening(String(decoding: name, as: UTF8.self)))
           builder.append(CLOSE.self, CLOSE4args(seqid: 0, openStateid: .current))
         case .getattr: builder.append(GETATTR.self, GETATTR4args(attrRequest: attributes))
         case .acl:
@@ -112,15 +111,12 @@ extension ProcessTests {
         }
         usleep(100_000)
       }
-      throw ProcessTestError("\(request) is always delayed")
+      throw LabError("\(request) is always delayed")
     }
 
     private static func root(of export: String, _ cluster: Cluster) throws -> NfsFh4 {
       let client = try RawClient(to: cluster.mdsNode.address, owner: export)
-      let reply = try send(
-        .lookup(Array(export.utf8)), on: try client.lookup(".direct"), as: RawClient.root,
-        by: client)
-      return try #require(found(in: reply.results))
+      return try client.lookup(export, in: client.lookup(".direct"))
     }
 
     /// Returns the filehandle in the results of PUTFH, LOOKUP and GETFH.
@@ -164,16 +160,10 @@ extension ProcessTests {
 
     @Test("why names the peer that a mount is referred to, and warm and evict cover objects")
     func tools() async throws {
-      let cluster = try await Cluster.create()
-      let token = cluster.directory + "/token"
-      try cluster.writeKey(Array(1...32), to: token)
-      let mds = try await cluster.startMDS(
-        cluster.mds(more: "  token_file: \(token)")
-          .replacing("pseudo: /\n", with: "pseudo: /env\n    serve: {metadata: true}\n"))
-      let peer = try await cluster.startPeer(cluster.peer(listen: "0.0.0.0:20490"))
+      let (cluster, mds) = try await Cluster.startMDS { $0.serveMetadata() }
+      let peer = try await cluster.peer.start { $0.listen = "0.0.0.0:20490" }
       func run(_ arguments: String...) async throws -> String {
-        try await cluster.mdsNode.run(
-          [try Daemon.program("p2pnfs")] + arguments + ["--token-file", token])
+        try await cluster.mdsNode.run([Daemon.program("p2pnfs")] + arguments)
       }
       let address = cluster.peerNode.address
       try await eventually("the peer accepts mounts") {
@@ -182,23 +172,20 @@ extension ProcessTests {
       let other = try await run("why", "/env/small", "--client", cluster.stranger.address)
       #expect(other.contains("a new mount stays at the MDS: no peer is registered"))
       try await eventually("the peer has reported") {
-        String(decoding: try await mds.get("/v1/cluster"), as: UTF8.self).contains("serving")
+        try await mds.text("/v1/cluster").contains("serving")
       }
       _ = try await run("warm", "/env")
-      let metrics = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
+      let metrics = try await peer.text("/metrics")
       #expect(metrics.contains(#"mount_objects_loaded_total{kind="directory"} 2"#))
 
       func readsBundle(count: Int) async throws {
         try await eventually("the peer has loaded a bundle \(count) times") {
           try await cluster.peerNode.inside {
             let client = try RawClient(to: address)
-            let name = Array("small".utf8)
-            let entry = try Self.send(
-              .lookup(name), on: try client.lookup("env"), as: RawClient.root, by: client)
-            let file = try #require(Self.found(in: entry.results))
+            let file = try client.lookup("small", in: client.lookup("env"))
             _ = try Self.send(.read(0), on: file, as: RawClient.root, by: client)
           }
-          return String(decoding: try await peer.get("/metrics"), as: UTF8.self)
+          return try await peer.text("/metrics")
             .contains(#"mount_objects_loaded_total{kind="bundle"} \#(count)"#)
         }
       }
@@ -216,26 +203,23 @@ extension ProcessTests {
       let closed = try await run("why", "/env/closed", "--client", address)
       #expect(closed.contains("from mds") && closed.contains("not every user may read"))
       #expect(mds.isRunning)
-      await cluster.close()
     }
 
     @Test("a file that is open only through a peer survives its removal and a restart of the MDS")
     func removedFile() async throws {
       let cluster = try await Cluster.create()
-      let common = "path: \(cluster.exportPath), clients: [0.0.0.0/0]"
-      let exports =
-        "exports:\n  - {\(common), pseudo: /env, serve: {metadata: true}}\n"
-        + "  - {\(common), pseudo: /rw, access: rw, squash: none}\ngossip:"
-      let configuration = cluster.mds().replacing(/exports:\n(?s).*gossip:/, with: exports)
-      let first = try await cluster.startMDS(configuration)
-      let peer = try await cluster.startPeer()
-      let (node, user, name) = (cluster.peerNode, RawClient.root, Array("small".utf8))
-      let file = try await cluster.stranger.inside { () -> NfsFh4? in
-        let client = try RawClient(to: cluster.mdsNode.address, owner: "finder")
-        let root = try Self.root(of: "env", cluster)
-        return Self.found(in: try Self.send(.lookup(name), on: root, as: user, by: client).results)
+      let first = try await cluster.mds.start {
+        $0.serveMetadata()
+        $0.exports += [
+          Export(path: cluster.exportPath, pseudo: "/rw", isWritable: true, squash: .none)
+        ]
       }
-      let handle = try #require(file)
+      let peer = try await cluster.peer.start()
+      let (node, user, name) = (cluster.peerNode, RawClient.root, Array("small".utf8))
+      let handle = try await cluster.stranger.inside {
+        try RawClient(to: cluster.mdsNode.address).lookup(
+          "small", in: Self.root(of: "env", cluster))
+      }
       try await eventually("the file is open at the peer") {
         try await node.inside {
           let client = try RawClient(to: node.address, owner: "holder")
@@ -243,8 +227,7 @@ extension ProcessTests {
         }
       }
       try await eventually("the peer has named the file") {
-        String(decoding: try await first.get("/metrics"), as: UTF8.self).contains(
-          #"kept_files"} 1"#)
+        try await first.entries("kept_files") == 1
       }
       try await eventually("the file is removed") {
         try await cluster.stranger.inside {
@@ -257,10 +240,9 @@ extension ProcessTests {
         return access(cluster.exportPath + "/small", F_OK) != 0
       }
       await first.kill()
-      let second = try await cluster.startMDS(configuration)
+      let second = try await cluster.mds.start()
       try await eventually("the grace period is over") {
-        try String(contentsOfFile: second.logPath, encoding: .utf8)
-          .contains(/(?s)grace period begins.*grace period is over/)
+        second.log.contains(/(?s)grace period begins.*grace period is over/)
       }
       let read = try await node.inside {
         let client = try RawClient(to: node.address, owner: "reader")
@@ -270,23 +252,23 @@ extension ProcessTests {
       let hidden = cluster.exportPath + "/.p2pnfs-removed"
       #expect(try FileManager.default.contentsOfDirectory(atPath: hidden).count == 1)
       #expect(peer.isRunning && second.isRunning)
-      await cluster.close()
     }
 
-    @Test("a peer gives every user the MDS's replies, and refuses mounts from other nodes")
+    @Test(
+      "a peer gives every user the MDS's replies, and refuses mounts from other nodes",
+      .needs("python3"))
     func sameReplies() async throws {
       let cluster = try await Cluster.create()
       _ = try await cluster.mdsNode.run(["python3", "-c", Self.treeScript, cluster.exportPath])
-      func export(_ name: String, clients: String, _ options: String) -> String {
-        "  - {path: \(cluster.exportPath), pseudo: /\(name), clients: [\(clients)], \(options), "
-          + "serve: {metadata: true}}\n"
+      let onlyStranger = "{squash: none, clients: \(cluster.stranger.address)/32}"
+      let mds = try await cluster.mds.start {
+        $0.exports = (Array(Self.exports) + [("other", onlyStranger)]).map { name, options in
+          Export(
+            path: cluster.exportPath, pseudo: "/" + name, servesMetadata: true, overrides: [options]
+          )
+        }
       }
-      let exports =
-        Self.exports.map { export($0, clients: "0.0.0.0/0", $1) }.joined()
-        + export("other", clients: cluster.stranger.address + "/32", "squash: none")
-      let mds = try await cluster.startMDS(
-        cluster.mds().replacing(/exports:\n(?s).*gossip:/, with: "exports:\n\(exports)gossip:"))
-      let peer = try await cluster.startPeer()
+      let peer = try await cluster.peer.start()
       let roots = try await cluster.stranger.inside {
         try (Self.exports.keys.sorted() + ["other"]).map { try Self.root(of: $0, cluster) }
       }
@@ -296,16 +278,11 @@ extension ProcessTests {
           let client = try RawClient(to: cluster.peerNode.address)
           _ = try Self.send(.readdir, on: roots[0], as: RawClient.root, by: client)
         }
-        let metrics = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
-        return !metrics.contains(#"mount_objects_loaded_total{kind="directory"} 0"#)
+        return try await peer.metric(#"mount_objects_loaded_total{kind="directory"}"#) > 0
       }
       try await cluster.peerNode.inside { try Self.compare(cluster, starting: roots) }
-      @Sendable func count(_ name: String) async throws -> Int {
-        let metrics = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
-        let line = metrics.split(separator: "\n").first { $0.hasPrefix("p2pnfs_mount_\(name)") }
-        return try #require(line?.split(separator: " ").last.flatMap { Int($0) })
-      }
-      let (served, forwarded) = try await (count("calls_total"), count("forwarded_calls_total"))
+      let served = try await peer.metric("mount_calls_total")
+      let forwarded = try await peer.metric("mount_forwarded_calls_total")
       let began = ContinuousClock.now
       try await cluster.stranger.inside {
         let client = try RawClient(to: cluster.peerNode.address, owner: "far")
@@ -322,12 +299,11 @@ extension ProcessTests {
         #expect([pseudoRoot.status, probe] == [.NFS4ERR_ACCESS, .NFS4ERR_ACCESS])
       }
       // The MDS was asked about the address at most once a second, and no call was served.
-      #expect(try await count("refused_calls_total") == roots.count + 2)
-      let questions = try await count("forwarded_calls_total") - forwarded
-      #expect(questions <= 1 + Int((ContinuousClock.now - began).components.seconds))
-      #expect(try await count("calls_total") == served)
+      #expect(try await peer.metric("mount_refused_calls_total") == Double(roots.count + 2))
+      let questions = try await peer.metric("mount_forwarded_calls_total") - forwarded
+      #expect(questions <= 1 + Double((ContinuousClock.now - began).components.seconds))
+      #expect(try await peer.metric("mount_calls_total") == served)
       #expect(mds.isRunning && peer.isRunning)
-      await cluster.close()
     }
   }
 }

@@ -23,7 +23,7 @@ private struct PrivateSite: Sendable {
   ]
 
   static func start(servesPrivate: Bool) async throws -> PrivateSite {
-    let cluster = try await Cluster.create()
+    let cluster = try await Cluster.create(peerCount: 2)
     let base = cluster.directory
     for name in files {
       let url = URL(fileURLWithPath: base + "/" + name)
@@ -34,26 +34,22 @@ private struct PrivateSite: Sendable {
       chmod(url.path, name.contains("secret") ? 0o600 : 0o644)
     }
     for name in ["export/home", "env/home"] { chmod(base + "/" + name, 0o700) }
-    try cluster.writeKey(Array(1...32), to: base + "/token")
-    let open = "clients: [0.0.0.0/0], squash: none, serve: {private: \(servesPrivate)"
-    let admitted = "\(cluster.mdsNode.address), \(cluster.peerNode.address)"
-    let exports = """
-      exports:
-        - {path: \(base)/export, pseudo: /, access: rw, \(open)}}
-        - {path: \(base)/env, pseudo: /env, \(open), metadata: true}}
-        - {path: \(base)/closed, pseudo: /closed, clients: [\(admitted)]}
-      localities:
-        - {cidr: \(cluster.mdsNode.address), node: third}
-        - {cidr: \(cluster.stranger.address), node: third}
-        - {cidr: \(cluster.peerNode.address), node: first}
-      gossip:
-      """
-    let mds = try await cluster.startMDS(
-      cluster.mds(more: "  token_file: \(base)/token")
-        .replacing(/exports:\n(?s).*gossip:/, with: exports))
-    let peer = try await cluster.startPeer()
+    let (mdsHost, peerHost) = (cluster.mdsNode.address, cluster.peerNode.address)
+    var exports = [
+      Export(path: base + "/export", pseudo: "/", isWritable: true, squash: .none),
+      Export(path: base + "/env", pseudo: "/env", squash: .none, servesMetadata: true),
+      Export(path: base + "/closed", pseudo: "/closed"),
+    ]
+    (exports[0].servesPrivate, exports[1].servesPrivate) = (servesPrivate, servesPrivate)
+    exports[2].clients = [mdsHost, peerHost]
+    let mds = try await cluster.mds.start {
+      $0.exports = exports
+      let names = [mdsHost: "third", cluster.stranger.address: "third", peerHost: "first"]
+      $0.localities = names.mapValues { Locality(node: $0) }
+    }
+    let peer = try await cluster.peer.start()
     try await eventually("the peer has reported") {
-      String(decoding: try await mds.get("/v1/cluster"), as: UTF8.self).contains("serving")
+      try await mds.text("/v1/cluster").contains("serving")
     }
     return PrivateSite(
       cluster: cluster, mds: mds, peer: peer, rogue: try await RogueMember.join(cluster))
@@ -61,8 +57,7 @@ private struct PrivateSite: Sendable {
 
   @discardableResult
   func run(_ arguments: String...) async throws -> String {
-    let options = ["--token-file", cluster.directory + "/token"]
-    return try await cluster.mdsNode.run([try Daemon.program("p2pnfs")] + arguments + options)
+    try await cluster.mdsNode.run([Daemon.program("p2pnfs")] + arguments)
   }
 
   /// Runs `body` as root on a host that all exports admit.
@@ -117,16 +112,10 @@ private struct PrivateSite: Sendable {
   }
 
   func isOnDisk(_ content: Data) -> Bool {
-    let cache = cluster.directory + "/cache/"
+    let cache = cluster.cachePath + "/"
     return (FileManager.default.subpaths(atPath: cache) ?? []).contains {
       FileManager.default.contents(atPath: cache + $0)?.range(of: content.prefix(64)) != nil
     }
-  }
-
-  func count(_ metric: String, at daemon: Daemon) async throws -> Int {
-    String(decoding: try await daemon.get("/metrics"), as: UTF8.self).split(separator: "\n")
-      .first { $0.hasPrefix("p2pnfs_" + metric) }?.split(separator: " ").last
-      .flatMap { Int($0) } ?? -1
   }
 }
 
@@ -140,9 +129,9 @@ extension ProcessTests {
       let site = try await PrivateSite.start(servesPrivate: false)
       try await site.run("warm", "/")
       #expect(try await site.sources(of: site.file("public")) == ["mds", "peer"])
-      let permits = try await site.count("permit_requests", at: site.mds)
+      let permits = try await site.mds.metric("permit_requests")
       #expect(try await site.sources(of: site.file("shared/file")) == ["mds", "peer"])
-      #expect(try await site.count("permit_requests", at: site.mds) == permits)
+      #expect(try await site.mds.metric("permit_requests") == permits)
       for path in ["secret", "home/file"] {
         #expect(try await site.sources(of: site.file(path)).isEmpty)
         #expect(try !site.isOnDisk(site.content("export/" + path)))
@@ -158,15 +147,14 @@ extension ProcessTests {
       try await expectClosedExport(site)
       try await expectNoPrivateListing(site)
       try await expectEviction(site)
-      await site.cluster.close()
     }
 
     private func expectClosedExport(_ site: PrivateSite) async throws {
       let file = try await site.file("closed/file")
       #expect(try site.isOnDisk(site.content("closed/file")))
       #expect(try await site.sources(of: file).isEmpty)
-      #expect(try await site.count(Self.refusals, at: site.mds) > 0)
-      #expect(try await site.count(Self.refusals, at: site.peer) > 0)
+      #expect(try await site.mds.metric(Self.refusals) > 0)
+      #expect(try await site.peer.metric(Self.refusals) > 0)
       // The member may forward calls for this address, which the export admits.
       let mds = site.cluster.mdsNode.address
       let claimed = HostAddress(mds.split(separator: ".").compactMap { UInt8($0) })
@@ -226,18 +214,17 @@ extension ProcessTests {
     /// A second peer gets a private file for its client without a block from the MDS.
     private func expectSharing(_ site: PrivateSite) async throws {
       let cluster = site.cluster
-      let node = try await cluster.network.node("second")
-      let second = try await Daemon.start(
-        "second", on: node, configuration: cluster.peer(cache: cluster.directory + "/second"))
+      let second = try await cluster.peers[1].start()
+      let node = second.node
       try await eventually("the second peer knows what the first one holds") {
-        try await site.count(#"table_entries{table="contents_versions"}"#, at: second) >= 3
+        try await second.entries("contents_versions") >= 3
       }
-      let served = try await site.count("blocks_served_total", at: site.mds)
+      let served = try await site.mds.metric("blocks_served_total")
       let bytes = try await node.inside {
         try PeerReader(cluster, owner: "second", file: "secret2", at: node).read()
       }
       #expect(try bytes == Array(site.content("export/secret2").prefix(64)))
-      #expect(try await site.count("blocks_served_total", at: site.mds) == served)
+      #expect(try await site.mds.metric("blocks_served_total") == served)
       _ = try await second.terminate()
     }
 
@@ -287,7 +274,6 @@ extension ProcessTests {
           #expect(try await site.fetch(site.file(path), from: node) == .refused, "\(path)")
         }
       }
-      await cluster.close()
     }
   }
 }

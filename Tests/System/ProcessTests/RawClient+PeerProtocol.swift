@@ -1,5 +1,6 @@
 import ClusterWire
 import Glibc
+import Lab
 import NFSv4
 import ONCRPC
 import RawNFS
@@ -48,6 +49,6 @@ extension RawClient {
       if case .block = try FETCH1res(xdr: fetch(handle, change: change).results) { return change }
       usleep(20_000)
     }
-    throw ProcessTestError("no settled version")
+    throw LabError("no settled version")
   }
 }

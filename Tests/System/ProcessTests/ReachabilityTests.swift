@@ -3,51 +3,20 @@ import Lab
 import NFSv4
 import NIOCore
 import RawNFS
+import Support
 import Testing
 
 extension ProcessTests {
   @Suite("Reachability of peers and of the MDS", .timeLimit(.minutes(3)))
   struct ReachabilityTests {
-    private struct Status: Decodable {
-      struct Peer: Decodable {
-        var address: String
-        var state: String
-      }
-
-      struct Problem: Decodable {
-        var kind: String
-        var subject: String
-        var detail: String
-      }
-
-      var peers: [Peer]
-      var problems: [Problem]?
-    }
-
-    private static let limit = Duration.seconds(60)
-
-    /// Polls without keeping the daemons busy.
-    private func wait(_ what: String, until condition: () async throws -> Bool) async throws {
-      try await eventually(what, within: Self.limit) {
-        if try await condition() { return true }
-        try await Task.sleep(for: .milliseconds(200))
-        return false
-      }
-    }
-
-    private func problem(_ kind: String, at daemon: Daemon) async throws -> [Status.Problem] {
-      try await (daemon.status(as: Status.self).problems ?? []).filter { $0.kind == kind }
-    }
-
     private func command(_ words: [String], _ cluster: Cluster) async throws -> String {
       try await cluster.mdsNode.run([try Daemon.program("p2pnfs")] + words)
     }
 
     private func doctorOnPeer(_ cluster: Cluster) async throws -> String {
-      let program = try Daemon.program("p2pnfs")
-      return try await cluster.peerNode.run([
-        "sh", "-c", "\(program) doctor --no-disk --config \(cluster.directory)/peer.yml || true",
-      ])
+      try await cluster.peerNode.tool(
+        "p2pnfs doctor --no-disk --config \(cluster.peer.writeConfiguration())"
+      ).text
     }
 
     /// Returns the data server addresses that a new client on the third host gets, or none if it
@@ -69,52 +38,40 @@ extension ProcessTests {
     func firewall() async throws {
       let cluster = try await Cluster.create()
       let (own, wrong) = (cluster.peerNode.address, cluster.stranger.address)
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer(cluster.peer(more: "advertise: [\(wrong), \(own)]"))
-      try await wait("a layout") { try await !selected(cluster).isEmpty }
+      let mds = try await cluster.mds.start()
+      let peer = try await cluster.peer.start { $0.advertise = [wrong, own] }
+      try await waitUntil("a layout") { try await !selected(cluster).isEmpty }
       #expect(try await selected(cluster) == ["\(own).8.1"])
-      #expect(try await problem("peer_unreachable", at: mds).map(\.subject) == ["\(wrong):2049"])
+      #expect(try await mds.problems("peer_unreachable").map(\.subject) == ["\(wrong):2049"])
 
-      try await cluster.peerNode.run([
-        "nft",
-        "add table ip wall; add chain ip wall input { type filter hook input priority 0; }; "
-          + "add rule ip wall input tcp dport 2049 reject with tcp reset",
-      ])
-      try await wait("two problems") { try await problem("peer_unreachable", at: mds).count == 2 }
+      try await cluster.peerNode.setFirewall(input: ["tcp dport 2049 reject with tcp reset"])
+      try await waitUntil("two problems") { try await mds.problems("peer_unreachable").count == 2 }
       #expect(try await selected(cluster).isEmpty)
-      #expect(try await mds.status(as: Status.self).peers.map(\.state) == ["unreachable"])
+      #expect(try await mds.status().peers.map(\.state) == ["unreachable"])
       for words in [["status"], ["peers"], ["why", "/large", "--client", wrong]] {
         let text = try await command(words, cluster)
         #expect(text.contains("unreachable") && text.contains("\(own):2049"), "\(text)")
       }
 
-      try await cluster.peerNode.run(["nft", "delete table ip wall"])
-      try await wait("a layout again") { try await selected(cluster) == ["\(own).8.1"] }
-      try await wait("one problem") { try await problem("peer_unreachable", at: mds).count == 1 }
+      try await cluster.peerNode.setFirewall()
+      try await waitUntil("a layout again") { try await selected(cluster) == ["\(own).8.1"] }
+      try await waitUntil("one problem") { try await mds.problems("peer_unreachable").count == 1 }
       // Gossip has moved to the verified address too.
       #expect(!mds.logTail.contains("member failed") && peer.isRunning)
-      await cluster.close()
     }
 
     @Test("a peer is not used while its large replies are dropped, and doctor names the MTU")
     func mtuBlackHole() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer()
-      try await wait("a layout") { try await !selected(cluster).isEmpty }
-      try await cluster.peerNode.run([
-        "nft",
-        "add table ip wall; add chain ip wall output { type filter hook output priority 0; }; "
-          + "add rule ip wall output tcp sport 2049 meta length gt 1400 drop",
-      ])
-      try await wait("the black hole is listed") {
-        try await problem("peer_unreachable", at: mds).contains { $0.detail.contains("MTU") }
+      let (cluster, mds, peer) = try await Cluster.start()
+      try await waitUntil("a layout") { try await !selected(cluster).isEmpty }
+      try await cluster.peerNode.setFirewall(output: ["tcp sport 2049 meta length gt 1400 drop"])
+      try await waitUntil("the black hole is listed") {
+        try await mds.problems("peer_unreachable").contains { $0.detail.contains("MTU") }
       }
       #expect(try await selected(cluster).isEmpty)
       let findings = try await doctorOnPeer(cluster)
       #expect(findings.contains("use one MTU"), "\(findings)")
       #expect(peer.isRunning)
-      await cluster.close()
     }
 
     @Test("members that use IPv6 gossip by UDP with the default gossip.listen")
@@ -129,96 +86,79 @@ extension ProcessTests {
           """,
         ])
       }
-      let mds = try await cluster.startMDS(cluster.mds(listen: "'[::]:2049'"))
-      let peer = try await cluster.startPeer(
-        cluster.peer(mds: "'[fd00::1]:2049'", listen: "'[::]:2049'"))
-      try await wait("the peer knows the MDS") { peer.logTail.contains("member joined") }
+      let mds = try await cluster.mds.start { $0.listen = "[::]:2049" }
+      let peer = try await cluster.peer.start {
+        ($0.mds, $0.listen) = (["[fd00::1]:2049"], "[::]:2049")
+      }
+      try await waitUntil("the peer knows the MDS") { peer.logTail.contains("member joined") }
       let findings = try await doctorOnPeer(cluster)
       #expect(findings.contains("at [fd00::1]:7946 works"), "\(findings)")
       #expect(findings.contains("reaches this node at UDP [fd00::2]:7946"), "\(findings)")
       #expect(!findings.contains("ss -lnp"), "\(findings)")
       #expect(mds.isRunning)
-      await cluster.close()
     }
 
     @Test("doctor finds that no export admits a peer")
     func peerOutsideClients() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS(
-        cluster.mds().replacingOccurrences(of: "0.0.0.0/0, '::/0'", with: "127.0.0.1"))
-      try cluster.write(cluster.peer(), to: cluster.directory + "/peer.yml")
+      let (cluster, mds) = try await Cluster.startMDS { $0.export.clients = ["127.0.0.1"] }
       let findings = try await doctorOnPeer(cluster)
       #expect(findings.contains("add this node's address to 'clients'"), "\(findings)")
       #expect(mds.isRunning)
-      await cluster.close()
     }
 
     @Test("the MDS reports a peer with a wrong key, and one that advertises another's address")
     func misconfiguredPeers() async throws {
-      let cluster = try await Cluster.create()
+      let (cluster, mds, peer) = try await Cluster.start()
       let (good, bad) = (cluster.peerNode.address, cluster.stranger.address)
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer()
-      let (cache, key) = (cluster.directory + "/cache2", cluster.directory + "/key2")
-      try cluster.writeKey([UInt8](repeating: 8, count: 32), to: key)
-      _ = try await cluster.run(
-        cluster.peer(cache: cache, key: key), on: cluster.stranger, until: "did not prove")
-      try await wait("the wrong key is listed") {
-        try await problem("wrong_cluster_key", at: mds).map(\.subject) == [bad]
+      let key = try cluster.writeKeys(Cluster.otherKey, to: cluster.directory + "/other.key")
+      _ = try await cluster.strangerPeer.run(until: "did not prove") { $0.gossip.keyFile = key }
+      try await waitUntil("the wrong key is listed") {
+        try await mds.problems("wrong_cluster_key").map(\.subject) == [bad]
       }
       #expect(mds.logTail.contains("wrong_cluster_key"))
       #expect(try await command(["status"], cluster).contains("the same cluster key"))
 
-      let copy = try await Daemon.start(
-        "copy", on: cluster.stranger,
-        configuration: cluster.peer(cache: cache, more: "advertise: \(good)"))
-      try await wait("the copied address is listed") {
-        try await problem("peer_unreachable", at: mds).contains {
+      let copy = try await cluster.strangerPeer.start { $0.advertise = [good] }
+      try await waitUntil("the copied address is listed") {
+        try await mds.problems("peer_unreachable").contains {
           $0.detail.contains("a different peer")
         }
       }
-      #expect(
-        try await mds.status(as: Status.self).peers.map(\.state) == ["registered", "unreachable"])
-      #expect(try await problem("wrong_cluster_key", at: mds).isEmpty)
+      #expect(try await mds.status().peers.map(\.state) == ["registered", "unreachable"])
+      #expect(try await mds.problems("wrong_cluster_key").isEmpty)
       #expect(peer.isRunning && copy.isRunning)
-      await cluster.close()
     }
 
     @Test("reloaded localities and max_distance apply to a running peer, and why explains them")
     func localities() async throws {
       let cluster = try await Cluster.create()
       let (own, client) = (cluster.peerNode.address, cluster.stranger.address)
-      func configuration(_ entries: String) -> String {
-        cluster.mds(more: "placement: {max_distance: rack}\nlocalities: [\(entries)]")
+      let mds = try await cluster.mds.start {
+        $0.merge("placement.max_distance: rack")
+        $0.localities = [own: Locality(rack: "one")]
       }
-      let mds = try await cluster.startMDS(configuration("{cidr: \(own), rack: one}"))
-      let peer = try await cluster.startPeer()
+      let peer = try await cluster.peer.start()
       func waitUntilWhySays(_ text: String) async throws {
-        try await wait("why says: \(text)") {
+        try await waitUntil("why says: \(text)") {
           try await command(["why", "/large", "--client", client], cluster).contains(text)
         }
       }
-      func reload(_ entries: String) throws {
-        try cluster.write(configuration(entries), to: cluster.directory + "/mds.yml")
-        mds.reload()
-      }
       try await waitUntilWhySays("no peer is near enough: no entry of 'localities' covers")
       #expect(try await selected(cluster).isEmpty)
-      #expect(try await problem("client_outside_localities", at: mds).map(\.subject) == [client])
+      #expect(try await mds.problems("client_outside_localities").map(\.subject) == [client])
 
-      try reload("{cidr: \(own), rack: one}, {cidr: \(client), rack: two}")
+      try cluster.mds.reload { $0.localities[client] = Locality(rack: "two") }
       try await waitUntilWhySays("placement.max_distance")
       #expect(try await selected(cluster).isEmpty)
-      #expect(try await problem("client_outside_localities", at: mds).isEmpty)
+      #expect(try await mds.problems("client_outside_localities").isEmpty)
 
-      try reload("{cidr: 10.77.0.0/16, rack: two}")
-      try await wait("a layout") { try await selected(cluster) == ["\(own).8.1"] }
+      try cluster.mds.reload { $0.localities = ["10.77.0.0/16": Locality(rack: "two")] }
+      try await waitUntil("a layout") { try await selected(cluster) == ["\(own).8.1"] }
       // This table shows the locality that the peer itself reports.
-      try await wait("the peer has moved") {
+      try await waitUntil("the peer has moved") {
         try await command(["peers"], cluster).contains(" two ")
       }
       #expect(peer.isRunning)
-      await cluster.close()
     }
 
     @Test("an MDS behind NAT is reported until it advertises the address that peers use")
@@ -239,25 +179,23 @@ extension ProcessTests {
       ])
       try await cluster.mdsNode.run(["ip", "route", "add", cluster.peerNode.address, "via", outer])
       try await cluster.peerNode.run(["ip", "route", "add", "unreachable", inner])
-      var mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer(cluster.peer(mds: outer))
-      try await wait("the announced address is listed") {
-        try await problem("mds_address_unreachable", at: mds).contains {
+      var mds = try await cluster.mds.start()
+      let peer = try await cluster.peer.start { $0.mds = [outer] }
+      try await waitUntil("the announced address is listed") {
+        try await mds.problems("mds_address_unreachable").contains {
           $0.subject == "\(inner):2049" && $0.detail.contains("\(outer):2049")
         }
       }
 
       try await peer.terminate()
-      try await mds.terminate()
-      mds = try await cluster.startMDS(cluster.mds(more: "advertise: \(outer)"))
-      let second = try await Daemon.start(
-        "second", on: cluster.peerNode, configuration: cluster.peer(mds: outer))
-      try await wait("the peer knows the MDS at its public address") {
-        second.logTail.contains("gossip=\(outer):7946")
+      mds = try await cluster.mds.start { $0.advertise = outer }
+      let logged = peer.log.count
+      let second = try await cluster.peer.start()
+      try await waitUntil("the peer knows the MDS at its public address") {
+        second.log.dropFirst(logged).contains("gossip=\(outer):7946")
       }
-      #expect(try await mds.status(as: Status.self).peers.map(\.state) == ["registered"])
-      #expect(try await problem("mds_address_unreachable", at: second).isEmpty)
-      await cluster.close()
+      #expect(try await mds.status().peers.map(\.state) == ["registered"])
+      #expect(try await second.problems("mds_address_unreachable").isEmpty)
     }
   }
 }

@@ -39,7 +39,7 @@ struct RogueMember: Sendable {
   let node: Node
 
   init(_ credentials: NodeCredentials, on node: Node) throws {
-    guard let identity = credentials.own else { throw ProcessTestError("no node certificate") }
+    guard let identity = credentials.own else { throw LabError("no node certificate") }
     self.credentials = credentials
     self.identity = identity
     self.node = node
@@ -66,7 +66,7 @@ struct RogueMember: Sendable {
 
   private func context(for use: TLSUse) throws -> NIOSSLContext {
     guard let context = credentials.context(for: use) else {
-      throw ProcessTestError("no TLS configuration for \(use)")
+      throw LabError("no TLS configuration for \(use)")
     }
     return context
   }
@@ -78,6 +78,14 @@ struct RogueMember: Sendable {
   ) throws -> RawConnection {
     try RawConnection(
       to: address, port: port, tls: context(for: .callMember), fromReservedPort: fromReservedPort)
+  }
+
+  /// Returns whether a daemon replies to this member.
+  func isAccepted(by daemon: Daemon) async throws -> Bool {
+    try await node.inside {
+      let connection = try connect(to: daemon.node.address)
+      return try (try? connection.call(.NULL)) != nil || !connection.isClosedByOtherSide()
+    }
   }
 
   /// Connects and creates an NFS session.
@@ -106,7 +114,7 @@ struct RogueMember: Sendable {
       let bound = try SocketAddress(ipAddress: "0.0.0.0", port: Int(port))
         .withSockAddr { Glibc.bind(listening, $0, socklen_t($1)) }
       guard bound == 0, Glibc.listen(listening, 16) == 0 else {
-        throw ProcessTestError("cannot listen on port \(port): errno \(errno)")
+        throw LabError("cannot listen on port \(port): errno \(errno)")
       }
       Thread.detachNewThread {
         var wanted = pollfd(fd: listening, events: Int16(POLLIN), revents: 0)

@@ -14,21 +14,6 @@ extension ServiceTests {
       try RawConnection(to: node.address, fromReservedPort: false)
     }
 
-    /// Repeats a request until it has the expected status, for at most 30 seconds.
-    private static func waitFor(_ expected: Nfsstat4, _ body: () throws -> Void) throws {
-      for _ in 0..<300 {
-        if try nfsStatus(of: body) == expected { return }
-        usleep(100_000)
-      }
-      throw ProcessTestError("the status never became \(expected)")
-    }
-
-    private static func reload(_ mds: Daemon, _ cluster: Cluster, secure: Bool) throws {
-      let text = cluster.mds().replacing("pseudo: /\n", with: "pseudo: /\n    secure: \(secure)\n")
-      try cluster.write(text, to: cluster.directory + "/mds.yml")
-      mds.reload()
-    }
-
     private static func expectRefusalsAtMDS(
       _ cluster: Cluster, _ handle: NfsFh4, _ node: RogueMember
     ) throws {
@@ -73,9 +58,7 @@ extension ServiceTests {
 
     @Test("an unprivileged port gets no data from the MDS or a peer until a reload allows it")
     func unprivilegedPort() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer()
+      let (cluster, mds, peer) = try await Cluster.start()
       let member = try await RogueMember.join(cluster, on: cluster.peerNode)
       try await cluster.peerNode.inside {
         let reader = try PeerReader(cluster, owner: "kernel")
@@ -83,50 +66,40 @@ extension ServiceTests {
         try Self.expectRefusalsAtPeer(cluster, reader)
         try Self.expectGrantIsNotShared(cluster)
 
-        try Self.reload(mds, cluster, secure: false)
+        try cluster.mds.reload { $0.export.isSecure = false }
         let user = RawClient(try Self.unprivileged(to: cluster.peerNode), sharing: reader.atPeer)
-        try Self.waitFor(.NFS4_OK) {
+        func read() throws -> Nfsstat4 {
+          try nfsStatus { try user.read(reader.handle, reader.stateid) }
+        }
+        try blockUntil("the port may use the session") {
           user.session.slots = reader.atPeer.session.slots
-          try user.compound { _ in }
+          return try nfsStatus { try user.compound { _ in } } == .NFS4_OK
         }
-        try Self.waitFor(.NFS4_OK) { _ = try user.read(reader.handle, reader.stateid) }
+        try blockUntil("the port may read") { try read() == .NFS4_OK }
 
-        try Self.reload(mds, cluster, secure: true)
-        for _ in 0..<300 {
-          let status = try nfsStatus { try user.read(reader.handle, reader.stateid) }
-          if status == .NFS4ERR_ACCESS || status == .NFS4ERR_BADSESSION { return }
-          usleep(100_000)
+        try cluster.mds.reload { $0.export.isSecure = true }
+        try blockUntil("the peer refuses the port again") {
+          try [.NFS4ERR_ACCESS, .NFS4ERR_BADSESSION].contains(read())
         }
-        Issue.record("the peer still serves an unprivileged port")
       }
       for daemon in [mds, peer] {
-        #expect(try String(contentsOfFile: daemon.logPath, encoding: .utf8).contains("'secure'"))
-        let metrics = String(decoding: try await daemon.get("/metrics"), as: UTF8.self)
+        #expect(daemon.log.contains("'secure'"))
+        let metrics = try await daemon.text("/metrics")
         #expect(metrics.contains("unprivileged_port"))
       }
-      await cluster.close()
     }
 
     @Test("p2pnfs bench uses a reserved port, and explains the error if it cannot bind one")
     func ownClient() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      func run(_ prefix: [String]) async throws -> Cluster.Ended {
-        let command = [
-          try Daemon.program("p2pnfs"), "bench", "read", cluster.mdsNode.address, "/large",
-          "--seconds", "0.1",
-        ]
-        return try Cluster.ended(
-          try await cluster.stranger.run(
-            ["sh", "-c", Cluster.statusAndOutput, "sh"] + prefix + command))
-      }
-      let privileged = try await run([])
-      #expect(privileged.status == 0, "\(privileged.output)")
-      let refused = try await run(["setpriv", "--bounding-set=-net_bind_service"])
+      let (cluster, mds) = try await Cluster.startMDS()
+      let bench = "p2pnfs bench read \(cluster.mdsNode.address) /large --seconds 0.1"
+      let privileged = try await cluster.stranger.tool(bench)
+      #expect(privileged.status == 0, "\(privileged.text)")
+      let refused = try await cluster.stranger.tool(
+        bench, prefix: ["setpriv", "--bounding-set=-net_bind_service"])
       #expect(refused.status != 0)
-      #expect(refused.output.contains("CAP_NET_BIND_SERVICE"), "\(refused.output)")
+      #expect(refused.text.contains("CAP_NET_BIND_SERVICE"), "\(refused.text)")
       #expect(mds.isRunning)
-      await cluster.close()
     }
   }
 }

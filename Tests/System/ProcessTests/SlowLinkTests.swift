@@ -7,27 +7,19 @@ import Testing
 extension ProcessTests {
   @Suite("Slow links", .timeLimit(.minutes(2)))
   struct SlowLinkTests {
-    private struct PeerStatus: Decodable {
-      var bytes_by_source: [String: Int]
-    }
-
     /// The length of the prefix of `large` that is read repeatedly while it changes.
     private static let beginBytes = 256 << 10
 
     @Test("over slow links to the MDS and between peers, no read returns wrong or stale data")
     func slow() async throws {
-      let cluster = try await Cluster.create()
-      let far = try await cluster.network.node("far")
+      let cluster = try await Cluster.create(peerCount: 2)
+      let far = cluster.nodes[1]
       let path = cluster.exportPath + "/large"
       // Use incompressible data, so that it loads the link.
       try Noise.write(Cluster.largeBytes, seed: 1, to: path)
       chmod(path, 0o666)
-      let mds = try await cluster.startMDS(cluster.mds(access: "rw"))
-      let peers = [
-        try await cluster.startPeer(),
-        try await Daemon.start(
-          "far", on: far, configuration: cluster.peer(cache: cluster.directory + "/far")),
-      ]
+      let mds = try await cluster.mds.start { $0.export.isWritable = true }
+      let peers = [try await cluster.peer.start(), try await cluster.peers[1].start()]
       // At this rate, the whole file takes one second.
       for node in [cluster.peerNode, far] { try await node.limit(megabitsPerSecond: 32) }
 
@@ -51,11 +43,10 @@ extension ProcessTests {
       _ = try await (here, there)
       var exchanged = 0
       for peer in peers {
-        exchanged += try await peer.status(as: PeerStatus.self).bytes_by_source["peer"] ?? 0
+        exchanged += try await peer.status().bytesBySource["peer"] ?? 0
       }
       #expect(exchanged > 0)
       #expect(mds.isRunning)
-      await cluster.close()
     }
 
     /// Reads all of `large`, then its prefix until that changes, then all of it again.
@@ -64,13 +55,8 @@ extension ProcessTests {
     private static func read(
       _ cluster: Cluster, at node: Node, _ former: [UInt8], _ isRead: Flag, until isWritten: Flag
     ) throws {
-      var count = 0
-      func open() throws -> PeerReader {
-        // A client that forgets its layouts gets no new ones for a while, so use a new client each
-        // time.
-        count += 1
-        return try PeerReader(cluster, owner: "reader \(count) at \(node.name)", at: node)
-      }
+      // A client that forgets its layouts gets no new ones for a while, so each reader is new.
+      func open() throws -> PeerReader { try PeerReader(cluster, at: node) }
       let changed = [1, 2, 3, 4] + former.dropFirst(4)
       var reader = try open()
       try reader.readWhole()
@@ -82,7 +68,7 @@ extension ProcessTests {
         }
         if bytes == changed { break }
         guard bytes == former, !mustBeChanged else {
-          throw ProcessTestError("\(bytes == former ? "old" : "wrong") bytes at \(node.name)")
+          throw LabError("\(bytes == former ? "old" : "wrong") bytes at \(node.name)")
         }
         isRead.set()
       }

@@ -5,56 +5,46 @@ import Testing
 
 /// Injects faults between a request and its reply. The suite mostly waits, so it runs in parallel
 /// with the others.
-@Suite("Faults at every step", .timeLimit(.minutes(4)))
+@Suite("Faults at every step", .timeLimit(.minutes(4)), .needsNamespaces, CleanupTrait())
 struct StepTests {
   enum Fault: String, CaseIterable, Sendable {
     case peerKilled, peerStopped, peerCutOff, mdsKilled, mdsStopped, clientGone
   }
 
-  /// An MDS and a peer that can fail and recover.
-  private actor Site {
-    let cluster: Cluster
-    private var mds: Daemon
-    private var peer: Daemon
-
-    init(_ fault: Fault) async throws {
-      cluster = try await Cluster.create()
-      for step in Step.allCases {
-        let path = cluster.exportPath + "/" + step.rawValue
-        try Data(count: 1 << 20).write(to: URL(fileURLWithPath: path))
-        chmod(path, 0o666)
-      }
-      mds = try await cluster.startMDS(Self.configuration(cluster))
-      peer = try await cluster.startPeer()
+  private static func start() async throws -> Cluster {
+    let cluster = try await Cluster.create()
+    for step in Step.allCases {
+      let path = cluster.exportPath + "/" + step.rawValue
+      try Data(count: 1 << 20).write(to: URL(fileURLWithPath: path))
+      chmod(path, 0o666)
     }
+    try await cluster.mds.start { ($0.export.isWritable, $0.leaseSeconds) = (true, 5) }
+    try await cluster.peer.start()
+    return cluster
+  }
 
-    private static func configuration(_ cluster: Cluster) -> String {
-      cluster.mds(access: "rw", more: "lease_seconds: 5")
+  private static func strike(_ fault: Fault, _ cluster: Cluster) async throws {
+    switch fault {
+    case .peerKilled: await cluster.peer.kill()
+    case .peerStopped: try cluster.peer.daemon.stop()
+    case .peerCutOff: try await cluster.peerNode.forget(cluster.mdsNode)
+    case .mdsKilled: await cluster.mds.kill()
+    case .mdsStopped: try cluster.mds.daemon.stop()
+    case .clientGone: break
     }
+  }
 
-    func strike(_ fault: Fault) async throws {
-      switch fault {
-      case .peerKilled: await peer.kill()
-      case .peerStopped: peer.stop()
-      case .peerCutOff: try await cluster.peerNode.forget(cluster.mdsNode)
-      case .mdsKilled: await mds.kill()
-      case .mdsStopped: mds.stop()
-      case .clientGone: break
-      }
+  private static func repair(_ fault: Fault, _ cluster: Cluster) async throws {
+    if [.peerStopped, .peerCutOff, .mdsStopped].contains(fault) {
+      try await Task.sleep(for: .seconds(2))
     }
-
-    func repair(_ fault: Fault) async throws {
-      if [.peerStopped, .peerCutOff, .mdsStopped].contains(fault) {
-        try await Task.sleep(for: .seconds(2))
-      }
-      switch fault {
-      case .peerKilled: peer = try await cluster.startPeer()
-      case .peerStopped: peer.resume()
-      case .peerCutOff: try await cluster.peerNode.remember(cluster.mdsNode)
-      case .mdsKilled: mds = try await cluster.startMDS(Self.configuration(cluster))
-      case .mdsStopped: mds.resume()
-      case .clientGone: break
-      }
+    switch fault {
+    case .peerKilled: try await cluster.peer.start()
+    case .peerStopped: try cluster.peer.daemon.resume()
+    case .peerCutOff: try await cluster.peerNode.remember(cluster.mdsNode)
+    case .mdsKilled: try await cluster.mds.start()
+    case .mdsStopped: try cluster.mds.daemon.resume()
+    case .clientGone: break
     }
   }
 
@@ -72,7 +62,7 @@ struct StepTests {
         let least = written.load(ordering: .sequentiallyConsistent)
         guard let read = try visit.read() else { continue }
         guard read.version >= least else {
-          throw ProcessTestError("version \(read.version) was read after \(least) was written")
+          throw LabError("version \(read.version) was read after \(least) was written")
         }
         seen.store(Int(read.version), ordering: .sequentiallyConsistent)
         if read.isAtPeer { isServed.set() }
@@ -86,23 +76,21 @@ struct StepTests {
     try await withThrowingTaskGroup(of: Void.self) { tasks in
       for fault in Fault.allCases {
         tasks.addTask {
-          let site = try await Site(fault)
+          let cluster = try await Self.start()
           for step in Step.allCases {
             do {
-              try await Self.try(fault, at: step, site)
+              try await Self.try(fault, at: step, cluster)
             } catch {
-              throw ProcessTestError("\(fault) at \(step): \(error)")
+              throw LabError("\(fault) at \(step): \(error)")
             }
           }
-          await site.cluster.close()
         }
       }
       try await tasks.waitForAll()
     }
   }
 
-  private static func `try`(_ fault: Fault, at step: Step, _ site: Site) async throws {
-    let cluster = site.cluster
+  private static func `try`(_ fault: Fault, at step: Step, _ cluster: Cluster) async throws {
     let moment = Moment(step, closesClient: fault == .clientGone)
     let isReaders = [.open, .layout, .read].contains(step)
     let progress = Progress()
@@ -128,9 +116,9 @@ struct StepTests {
       progress.isOver.set()
     }
     try await eventually("the client has reached the step") { moment.hasCome }
-    try await site.strike(fault)
+    try await strike(fault, cluster)
     moment.end()
-    try await site.repair(fault)
+    try await repair(fault, cluster)
     try await writing
     try await eventually("the written version is read", within: .seconds(40)) {
       progress.seen.load(ordering: .sequentiallyConsistent) == 1

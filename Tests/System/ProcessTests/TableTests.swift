@@ -7,16 +7,11 @@ extension ProcessTests {
   struct TableTests {
     private static let blockCount = Cluster.largeBytes / (256 << 10)
 
-    /// The samples of `p2pnfs_table_entries`, in the order of the output.
-    private func gauges(of daemon: Daemon) async throws -> [(name: String, entries: Int?)] {
-      String(decoding: try await daemon.get("/metrics"), as: UTF8.self).split(separator: "\n")
-        .filter { $0.hasPrefix("p2pnfs_table_entries{") }
-        .map { $0.split(separator: "\"") }
-        .map { (String($0[1]), Int($0[2].dropFirst(2))) }
-    }
-
-    private func entries(_ table: String, of daemon: Daemon) async throws -> Int? {
-      try await gauges(of: daemon).first { $0.name == table }?.entries
+    /// The tables of `p2pnfs_table_entries`, in the order of the output.
+    private func gauges(of daemon: Daemon) async throws -> [String] {
+      try await daemon.text("/metrics").matches(of: /\np2pnfs_table_entries\{table="(\w+)"/).map {
+        String($0.1)
+      }
     }
 
     /// The tables that docs/design/state.md lists for a role, sorted.
@@ -31,31 +26,26 @@ extension ProcessTests {
 
     @Test("each role exports exactly the table gauges that are documented for it")
     func documentedGauges() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer()
+      let (_, mds, peer) = try await Cluster.start()
       for (daemon, role) in [(mds, "MDS"), (peer, "peer")] {
-        try await eventually("gossip runs") { try await entries("gossip_senders", of: daemon) == 1 }
-        #expect(try await gauges(of: daemon).map(\.name) == documented(for: role))
+        try await eventually("gossip runs") { try await daemon.entries("gossip_senders") == 1 }
+        #expect(try await gauges(of: daemon) == documented(for: role))
       }
-      await cluster.close()
     }
 
     @Test("a peer whose cache directory is removed withdraws its blocks and caches on disk again")
     func cacheDirectoryRemoved() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.startMDS()
-      let peer = try await cluster.startPeer()
-      let cache = cluster.directory + "/cache"
+      let (cluster, mds, peer) = try await Cluster.start()
+      let cache = cluster.cachePath
       func identity() -> String? {
         try? String(contentsOfFile: cache + "/identity", encoding: .utf8)
       }
       func read(as owner: String) async throws {
         try await cluster.stranger.inside { try PeerReader(cluster, owner: owner).readWhole() }
         try await eventually("the blocks are on disk and advertised") {
-          let onDisk = try await entries("disk_blocks", of: peer)
-          let advertised = try await entries("contents_versions", of: mds)
-          return onDisk == Self.blockCount && advertised == 1
+          let onDisk = try await peer.entries("disk_blocks")
+          let advertised = try await mds.entries("contents_versions")
+          return onDisk == Double(Self.blockCount) && advertised == 1
         }
       }
       try await read(as: "a")
@@ -63,13 +53,12 @@ extension ProcessTests {
       try FileManager.default.removeItem(atPath: cache)
       try await eventually("the directory is set up again") { identity() == former }
       try await eventually("the MDS knows that the blocks are gone") {
-        try await entries("contents_versions", of: mds) == 0
+        try await mds.entries("contents_versions") == 0
       }
       #expect(peer.logTail.contains("cache_directory_lost"))
       try await read(as: "b")
       let files = try FileManager.default.contentsOfDirectory(atPath: cache)
       #expect(files.contains { $0.hasSuffix(".segment") })
-      await cluster.close()
     }
   }
 }

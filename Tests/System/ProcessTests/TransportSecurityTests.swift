@@ -11,15 +11,9 @@ extension ServiceTests {
   @Suite("Exports that require TLS", .timeLimit(.minutes(2)))
   struct TransportSecurityTests {
     private static func waitForRefusal(_ body: () throws -> Void) throws {
-      for _ in 0..<300 {
-        if try [.NFS4ERR_ACCESS, .NFS4ERR_PNFS_NO_LAYOUT].contains(nfsStatus(of: body)) { return }
-        usleep(100_000)
+      try blockUntil("the client is refused") {
+        try [.NFS4ERR_ACCESS, .NFS4ERR_PNFS_NO_LAYOUT].contains(nfsStatus(of: body))
       }
-      throw ProcessTestError("the client is still served")
-    }
-
-    private static func configuration(_ cluster: Cluster, _ export: String) -> String {
-      cluster.mds().replacing("pseudo: /\n", with: export.replacing("; ", with: "\n    ") + "\n")
     }
 
     private static func client(of node: Node, usesTLS: Bool) throws -> RawClient {
@@ -44,8 +38,8 @@ extension ServiceTests {
     func layouts() async throws {
       let cluster = try await Cluster.create()
       try Cluster.large.write(to: URL(fileURLWithPath: cluster.exportPath + "/second"))
-      let mds = try await cluster.startMDS(Self.configuration(cluster, "pseudo: /; xprtsec: [tls]"))
-      let peer = try await cluster.startPeer()
+      let mds = try await cluster.mds.start { $0.export.overrides = ["xprtsec: [tls]"] }
+      let peer = try await cluster.peer.start()
       try await cluster.stranger.inside {
         let reader = try PeerReader(cluster, owner: "kernel", usesTLS: true)
         // The second READ of a cached block takes the inline path.
@@ -67,26 +61,22 @@ extension ServiceTests {
         try Self.expectSessionIsProtected(reader.atMDS, at: cluster.mdsNode)
         try Self.expectSessionIsProtected(reader.atPeer, at: cluster.peerNode)
 
-        let stricter = Self.configuration(cluster, "pseudo: /; xprtsec: [mtls]")
-        try cluster.write(stricter, to: cluster.directory + "/mds.yml")
-        mds.reload()
+        try cluster.mds.reload { $0.export.overrides = ["xprtsec: [mtls]"] }
         try Self.waitForRefusal { _ = try reader.atMDS.read(file.handle) }
         try reader.atMDS.close(file)
         try Self.waitForRefusal { _ = try reader.read() }
       }
-      let metrics = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
+      let metrics = try await peer.text("/metrics")
       #expect(metrics.contains("p2pnfs_signed_grants_total 1"))
-      let log = try String(contentsOfFile: mds.logPath, encoding: .utf8)
-      #expect(log.contains("audit=transport_refused"))
-      await cluster.close()
+      #expect(mds.log.contains("audit=transport_refused"))
     }
 
     @Test("a client without TLS gets nothing that a peer has cached for a mount with TLS")
     func mounts() async throws {
-      let cluster = try await Cluster.create()
-      let export = "pseudo: /env; serve: {metadata: true}; xprtsec: "
-      let mds = try await cluster.startMDS(Self.configuration(cluster, export + "[tls, mtls]"))
-      let peer = try await cluster.startPeer()
+      let (cluster, _, peer) = try await Cluster.start {
+        $0.serveMetadata()
+        $0.export.overrides = ["xprtsec: [tls, mtls]"]
+      }
       @Sendable func lookUp(by client: RawClient) throws -> NfsFh4 {
         try client.lookup("small", in: client.lookup("env"))
       }
@@ -94,7 +84,7 @@ extension ServiceTests {
         _ = try? await cluster.peerNode.inside {
           try lookUp(by: RawClient(to: cluster.peerNode.address, usesTLS: true))
         }
-        return String(decoding: try await peer.get("/metrics"), as: UTF8.self)
+        return try await peer.text("/metrics")
           .contains(#"mount_objects_loaded_total{kind="directory"} 1"#)
       }
       try await cluster.peerNode.inside {
@@ -106,12 +96,9 @@ extension ServiceTests {
           #expect(try nfsStatus { try plain.lookup("env") } == .NFS4ERR_WRONGSEC)
           #expect(try nfsStatus { try plain.read(file) } == .NFS4ERR_ACCESS)
         }
-        let stricter = Self.configuration(cluster, export + "mtls")
-        try cluster.write(stricter, to: cluster.directory + "/mds.yml")
-        mds.reload()
+        try cluster.mds.reload { $0.export.overrides = ["xprtsec: mtls"] }
         try Self.waitForRefusal { _ = try kernel.read(file) }
       }
-      await cluster.close()
     }
   }
 }

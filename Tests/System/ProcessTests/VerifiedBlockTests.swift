@@ -48,8 +48,8 @@ extension ProcessTests {
       for (name, size) in sizes {
         try Data(noise(size)).write(to: URL(fileURLWithPath: cluster.exportPath + "/" + name))
       }
-      let mds = try await cluster.startMDS()
-      var compromised = try await cluster.startPeer()
+      let mds = try await cluster.mds.start()
+      var compromised = try await cluster.peer.start()
       for name in sizes.keys { try await expectContents(of: name, at: compromised, cluster) }
       try await eventually("all blocks are on disk") { try records(cluster).count == 8 }
       let former = try records(cluster)
@@ -62,30 +62,27 @@ extension ProcessTests {
       }
       await compromised.kill()
       for record in try records(cluster) { try forge(record, from: former) }
-      compromised = try await cluster.startPeer()
+      compromised = try await cluster.peer.start()
 
       // A peer skips a sender after its first wrong block, until it is restarted.
-      let node = try await cluster.network.node("victim")
-      let configuration = cluster.peer(cache: cluster.directory + "/victim-cache")
       for kind in Forgery.allCases {
-        let victim = try await Daemon.start("victim", on: node, configuration: configuration)
+        let victim = try await cluster.strangerPeer.start()
         try await eventually("the victim knows what the other peer holds") {
-          try await metric("contents_versions", of: victim) >= sizes.count
+          try await victim.entries("contents_versions") >= Double(sizes.count)
         }
         if kind == .altered {
           // A block from the disk of a restarted peer still has its manifest.
           try await expectContents(of: "genuine", at: victim, cluster)
-          #expect(try await metric("p2pnfs_sent_block_bytes_total", of: compromised) == 500)
-          #expect(try await metric("p2pnfs_fetch_errors_total", of: victim) == 0)
+          #expect(try await compromised.metric("sent_block_bytes_total") == 500)
+          #expect(try await victim.metric("fetch_errors_total") == 0)
         }
         try await expectContents(of: "\(kind)", at: victim, cluster)
         try await eventually("the victim has rejected the \(kind) block") {
-          try await metric("p2pnfs_corrupt_peer_blocks_total", of: victim) > 0
+          try await victim.metric("corrupt_peer_blocks_total") > 0
         }
         await victim.kill()
       }
-      #expect(try await metric("p2pnfs_corruption_reports_total", of: mds) > 0)
-      await cluster.close()
+      #expect(try await mds.metric("corruption_reports_total") > 0)
     }
 
     private func forge(_ record: Record, from genuine: [Record]) throws {
@@ -104,7 +101,7 @@ extension ProcessTests {
     }
 
     private func records(_ cluster: Cluster) throws -> [Record] {
-      let cache = cluster.directory + "/cache/"
+      let cache = cluster.cachePath + "/"
       var found: [Record] = []
       for path in try FileManager.default.subpathsOfDirectory(atPath: cache) {
         let file = URL(fileURLWithPath: cache + path)
@@ -141,17 +138,6 @@ extension ProcessTests {
       let expected = try Data(contentsOf: URL(fileURLWithPath: cluster.exportPath + "/" + name))
       let bytes = Data(try await read(name, at: peer, cluster))
       #expect(bytes == expected, "\(name)")
-    }
-
-    /// Returns the value of the first series whose name or labels contain `name`.
-    private func metric(_ name: String, of daemon: Daemon) async throws -> Int {
-      let lines = String(decoding: try await daemon.get("/metrics"), as: UTF8.self)
-        .components(separatedBy: "\n")
-      let line = lines.first { !$0.hasPrefix("#") && $0.contains(name) }
-      guard let text = line?.components(separatedBy: " ").last, let value = Double(text) else {
-        throw ProcessTestError("\(daemon.name) has no metric \(name)")
-      }
-      return Int(value)
     }
   }
 }

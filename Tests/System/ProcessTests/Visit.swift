@@ -1,4 +1,5 @@
 import Glibc
+import Lab
 import NFSv4
 import NIOCore
 import RawNFS
@@ -146,7 +147,7 @@ final class Visit {
         return try client.close(opened)
       } catch {
         guard ContinuousClock.now < end else {
-          throw ProcessTestError("\(file) is not written within \(limit): \(error)")
+          throw LabError("\(file) is not written within \(limit): \(error)")
         }
         failed(error)
       }
