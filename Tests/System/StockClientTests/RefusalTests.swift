@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import Lab
+import NFSClient
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -60,8 +61,8 @@ extension StockClients {
         to: cluster.nodes[0].address, port: 2049)
       let outcomes = try await cluster.nodes[1].inside {
         // Use the real client's identity, which any eavesdropper can copy.
-        var client = try Impostor(
-          over: RawConnection(descriptor: connection, address: "the peer"), owner: owner,
+        let client = try RawClient(
+          RawConnection(descriptor: connection, address: "the peer"), owner: owner,
           flags: [.USE_PNFS_DS], minorversion: minorversion,
           sequence: sequence)
         var madeUp = first.stateid
@@ -88,13 +89,15 @@ extension StockClients {
           "the reader once more": try client.read(
             first.handle, stateid: first.stateid, as: Self.memberCall),
         ]
-        try client.end()
+        // A stock client that unmounts waits for every session of its identity to end.
+        client.credential = RawClient.root
+        try client.alone(DESTROY_SESSION.self, DESTROY_SESSION4args(sessionid: client.session.id))
         return outcomes
       }
       let own = try await cluster.nodes[1].connect(to: cluster.nodes[0].address, port: 2049)
       let stranger = try await cluster.nodes[1].inside {
-        var client = try Impostor(
-          over: RawConnection(descriptor: own, address: "the peer"),
+        let client = try RawClient(
+          RawConnection(descriptor: own, address: "the peer"),
           owner: ClientOwner4(verifier: 1, ownerid: Array("thief".utf8)),
           flags: [.USE_PNFS_DS], minorversion: minorversion)
         return [
@@ -104,7 +107,7 @@ extension StockClients {
       }
       let after = try await peer.status()
 
-      let right = Impostor.Outcome.data(Array(expected.prefix(4096)))
+      let right = ReadOutcome.data(Array(expected.prefix(4096)))
       for (who, outcome) in outcomes {
         if who == "the reader itself" || who == "the reader once more" {
           let isRight = outcome == right
@@ -135,8 +138,8 @@ extension StockClients {
       let connection = try await cluster.nodes[1].connect(
         to: cluster.mds.node.address, port: 2049)
       let outcomes = try await cluster.nodes[1].inside {
-        var client = try Impostor(
-          over: RawConnection(descriptor: connection, address: "the MDS"),
+        let client = try RawClient(
+          RawConnection(descriptor: connection, address: "the MDS"),
           owner: ClientOwner4(verifier: 2, ownerid: Array("thief".utf8)),
           flags: [], minorversion: minorversion)
         return [
@@ -164,7 +167,7 @@ extension StockClients {
     }
 
     /// Whether the outcome is an error that makes a stock client fall back to the MDS.
-    private func isRefusal(_ outcome: Impostor.Outcome) -> Bool {
+    private func isRefusal(_ outcome: ReadOutcome) -> Bool {
       outcome == .refused(.NFS4ERR_ACCESS) || outcome == .refused(.NFS4ERR_PNFS_NO_LAYOUT)
     }
 
@@ -212,6 +215,36 @@ extension StockClients {
         owner: owner, minorversion: record.minorversion, sequence: sequence &+ 1,
         first: (first.handle, first.arguments.stateid),
         second: (second.handle, second.arguments.stateid), job: job)
+    }
+  }
+}
+
+private enum ReadOutcome: Equatable {
+  case data([UInt8])
+  case refused(Nfsstat4)
+}
+
+extension RawClient {
+  /// Creates a session without a backchannel, so that the real client keeps its callbacks.
+  fileprivate convenience init(
+    _ connection: RawConnection, owner: ClientOwner4, flags: Exchgid4Flags, minorversion: UInt32,
+    sequence: UInt32? = nil
+  ) throws {
+    var parameters = SessionParameters(owner: owner, minorversion: minorversion)
+    (parameters.exchangeFlags, parameters.sessionFlags) = (flags, [])
+    try self.init(connection, parameters: parameters, sequence: sequence)
+  }
+
+  /// Reads the first 4,096 bytes of a file as a user.
+  /// - Throws: if the connection or the session fails.
+  fileprivate func read(_ handle: NfsFh4, stateid: Stateid4, as user: AuthsysParms) throws
+    -> ReadOutcome
+  {
+    credential = user.credential
+    do {
+      return .data(try read(handle, stateid, count: 4096))
+    } catch CompoundError.status(let status, let operation) where operation != .OP_SEQUENCE {
+      return .refused(status)
     }
   }
 }
