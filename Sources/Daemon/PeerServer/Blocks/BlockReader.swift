@@ -135,7 +135,7 @@ final class BlockReader: Sendable {
     let offset = Int(part.lowerBound - start)
     ranges.fetch(offset..<offset + part.count, ofBlock: index, in: file) { data in
       guard let data else { return self.load([index], of: file, completion: completion) }
-      completion(index, .success(LoadedBlock(bytes: data, source: .mds, offset: offset)))
+      completion(index, .success(LoadedBlock(bytes: data, source: .mds, partOffset: offset)))
     }
   }
 
@@ -163,6 +163,13 @@ final class BlockReader: Sendable {
     case .refused: completion(index, .failure(.unavailable))
     }
     return role == .leads
+  }
+
+  /// Records that a client receives `bytes`, which are offsets in a cached block.
+  /// - Returns: the number of those bytes by the source from which this node got them.
+  func deliver(_ bytes: Range<Int>, of index: UInt32, in file: BlockFile) -> SourceCounts {
+    let key = BlockKey(version: file.version, index: index)
+    return exchange.undelivered.withLock { $0.deliver(bytes, of: key) }
   }
 
   /// Records that `byteCount` bytes of a block were served from RAM. A fully read block becomes an
@@ -259,7 +266,7 @@ final class BlockReader: Sendable {
 
   /// Reads a block from the disk cache. Blocks on disk I/O.
   private func fromDisk(_ key: BlockKey, of file: BlockFile) -> ByteBuffer? {
-    guard let plain = store.readPlain(key) else { return nil }
+    guard let plain = exchange.readFromDisk(key) else { return nil }
     if isWhole(plain, key.index, of: file) { return plain }
     store.drop(key)
     return nil
@@ -298,6 +305,7 @@ extension BlockReader {
     [
       TableSize("block_loads", state.withLock { $0.flights.count }),
       TableSize("memory_blocks", memory.usage.blocks),
+      TableSize("undelivered_blocks", exchange.undelivered.withLock { $0.count }),
     ] + readAhead.withLock { $0.tableSizes }
   }
 }

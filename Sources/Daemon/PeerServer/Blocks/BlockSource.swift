@@ -1,7 +1,7 @@
 import NIOCore
 
-/// Where a block came from.
-enum BlockSource: Int, CaseIterable, Sendable {
+/// Where a block came from, from the nearest source to the most distant.
+enum BlockSource: Int, CaseIterable, Comparable, Sendable {
   case memory, disk, peer, mds
 
   /// The name used in metrics and status reports.
@@ -13,6 +13,46 @@ enum BlockSource: Int, CaseIterable, Sendable {
     case .mds: "mds"
     }
   }
+
+  static func < (left: BlockSource, right: BlockSource) -> Bool { left.rawValue < right.rawValue }
+}
+
+/// A number of bytes or READs for each source.
+struct SourceCounts: Equatable, Sendable {
+  var memory = 0
+  var disk = 0
+  var peer = 0
+  var mds = 0
+
+  var total: Int { memory + disk + peer + mds }
+
+  /// The most distant source with a count above zero, or RAM if there is none.
+  var farthest: BlockSource { mds > 0 ? .mds : peer > 0 ? .peer : disk > 0 ? .disk : .memory }
+
+  subscript(source: BlockSource) -> Int {
+    get {
+      switch source {
+      case .memory: memory
+      case .disk: disk
+      case .peer: peer
+      case .mds: mds
+      }
+    }
+    set {
+      switch source {
+      case .memory: memory = newValue
+      case .disk: disk = newValue
+      case .peer: peer = newValue
+      case .mds: mds = newValue
+      }
+    }
+  }
+
+  static func += (sum: inout SourceCounts, more: SourceCounts) {
+    sum = SourceCounts(
+      memory: sum.memory + more.memory, disk: sum.disk + more.disk, peer: sum.peer + more.peer,
+      mds: sum.mds + more.mds)
+  }
 }
 
 /// The reason why a block could not be loaded.
@@ -23,10 +63,12 @@ enum BlockFailure: Error, Hashable, Sendable {
   case unavailable
 }
 
-/// A decompressed block and its source.
+/// A decompressed block.
 struct LoadedBlock: Sendable {
   var bytes: ByteBuffer
+  /// The source that this load had to wait for. `UndeliveredBytes` attributes the bytes.
   var source: BlockSource
-  /// The position of `bytes` in the block. A sparse READ may get only the part that it asked for.
-  var offset = 0
+  /// The position of `bytes` in the block if a sparse READ got only the part that it asked for.
+  /// Such a part comes from the MDS and is not cached.
+  var partOffset: Int?
 }

@@ -17,13 +17,13 @@ extension DataServer {
   private struct Run {
     let known: GrantCache.Entry
     var readCount = 0
-    var byteCount = 0
+    var bytes = SourceCounts()
   }
 
   /// Consecutive READs of one export, which are usually a whole batch.
   private struct ExportReads {
     var export: UInt32 = 0
-    var readCount = 0
+    var counts = SourceCounts()
     var byteCount = 0
   }
 
@@ -43,46 +43,46 @@ extension DataServer {
           .map { Run(known: $0) }
       }
       guard let known = run?.known,
-        let readBytes = appendReply(frame, known, on: connection.id, into: &replies, now: began)
+        let bytes = appendReply(frame, known, on: connection.id, into: &replies, now: began)
       else { break }
       records.removeFirst()
       run?.readCount += 1
-      run?.byteCount += readBytes
+      run?.bytes += bytes
       if reads.export != known.grant.file.id.export {
         count(reads, since: began, on: connection)
         reads = ExportReads(export: known.grant.file.id.export)
       }
-      reads.readCount += 1
-      reads.byteCount += readBytes
+      reads.counts[bytes.farthest] += 1
+      reads.byteCount += bytes.total
     }
     end(run, on: connection, unsentBytes: replies.readableBytes)
     count(reads, since: began, on: connection)
   }
 
   private func count(_ reads: ExportReads, since began: Duration, on connection: RPCConnection) {
-    guard reads.readCount > 0 else { return }
+    guard reads.counts.total > 0 else { return }
     // The replies are flushed together, so each READ has the latency of the whole batch.
     let latency = MonotonicClock.now() - began
-    counters.took(latency, from: .memory, readCount: reads.readCount)
+    counters.took(latency, reads: reads.counts)
     sessions.traffic.recordReads(
-      reads.readCount, bytes: reads.byteCount, latency: latency, export: reads.export,
+      reads.counts.total, bytes: reads.byteCount, latency: latency, export: reads.export,
       from: connection.remoteHost, on: connection.id)
   }
 
   private func end(_ run: Run?, on connection: RPCConnection, unsentBytes: Int) {
     guard let run, run.readCount > 0 else { return }
     connection.repliedInline(on: run.known.grant.topic, unsentBytes: unsentBytes)
-    counters.replied(run.byteCount, from: .memory)
-    counters.read(run.byteCount, of: run.known.grant.file.handle, readCount: run.readCount)
+    counters.replied(run.bytes)
+    counters.read(run.bytes.total, of: run.known.grant.file.handle, readCount: run.readCount)
   }
 
   /// Appends the reply to one READ.
-  /// - Returns: the number of bytes read, or nil, without side effects, if the READ must take the
-  ///   general path.
+  /// - Returns: the number of bytes read by source, or nil, without side effects, if the READ must
+  ///   take the general path.
   private func appendReply(
     _ frame: ReadFrame, _ known: GrantCache.Entry, on connection: ConnectionID,
     into replies: inout ByteBuffer, now: Duration
-  ) -> Int? {
+  ) -> SourceCounts? {
     guard let (index, range) = blockRange(of: frame.read, size: known.grant.file.size),
       let block = reader.inMemory(index, of: known.grant.file),
       range.upperBound <= block.readableBytes,
@@ -97,7 +97,7 @@ extension DataServer {
         data: UnsafeRawBufferPointer(rebasing: plain[range]), to: &replies)
     }
     noteAccess(frame.read.offset..<frame.read.offset + UInt64(range.count), known.grant)
-    return range.count
+    return reader.deliver(range, of: index, in: known.grant.file)
   }
 
   /// Returns the grant for a READ if one exists and is currently valid.

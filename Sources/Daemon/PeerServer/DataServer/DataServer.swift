@@ -220,7 +220,6 @@ final class DataServer: RPCService {
     guard let range else { return true }
     plan.firstBlock = range.lowerBound
     plan.blocks = range.map { reader.inMemory($0, of: grant.file) }
-    plan.sources = Array(repeating: .memory, count: plan.blocks.count)
     let count = plan.byteCount(size: grant.file.size, limitBytes: limits.readBytes)
     let bytes = plan.arguments.offset..<plan.arguments.offset + UInt64(count)
     plan.sparse = noteAccess(bytes, grant) ? bytes : nil
@@ -259,7 +258,7 @@ final class DataServer: RPCService {
     began: Duration
   ) {
     var run = run
-    var (nextPlan, readBytes) = (0, 0)
+    var (nextPlan, readBytes, reads) = (0, 0, SourceCounts())
     var currentHandle: NfsFh4?
     while run.remainingOperations > 0 {
       run.step { opnum, run, encoder throws(OperationFailure) in
@@ -278,7 +277,7 @@ final class DataServer: RPCService {
               throw .NFS4ERR_PNFS_NO_LAYOUT
             }
             defer { nextPlan += 1 }
-            return try result(of: plans[nextPlan], addingTo: &readBytes)
+            return try result(of: plans[nextPlan], addingTo: &readBytes, &reads)
           }
         case .OP_WRITE, .OP_COMMIT:
           // This status makes the Linux client send the operation to the MDS instead.
@@ -296,26 +295,33 @@ final class DataServer: RPCService {
     let results = sessions.close(&run)
     connection.reply(
       xid: xid, .success, results: results, on: plans.compactMap { $0.grant?.topic })
-    if !plans.isEmpty { counters.took(MonotonicClock.now() - began, plans) }
+    if reads.total > 0 { counters.took(MonotonicClock.now() - began, reads: reads) }
   }
 
-  private func result(of plan: ReadPlan, addingTo readBytes: inout Int) throws(Nfsstat4)
-    -> READ4resok
-  {
+  private func result(
+    of plan: ReadPlan, addingTo readBytes: inout Int, _ reads: inout SourceCounts
+  ) throws(Nfsstat4) -> READ4resok {
     switch plan.outcome(blockBytes: reader.blockBytes, limitBytes: limits.readBytes) {
     case .refused(let status):
       counters.refused(status)
       throw status
     case .data(let slices, let eof):
       guard let file = plan.grant?.file else { throw .NFS4ERR_PNFS_NO_LAYOUT }
-      var total = 0
-      for (index, slice) in slices.enumerated() {
-        counters.replied(slice.readableBytes, from: plan.sources[index])
-        reader.noteRead(slice.readableBytes, of: plan.firstBlock + UInt32(index), in: file)
-        total += slice.readableBytes
+      var bytes = SourceCounts()
+      var start = Int(plan.arguments.offset % UInt64(reader.blockBytes))
+      for (position, slice) in slices.enumerated() {
+        let (index, count) = (plan.firstBlock + UInt32(position), slice.readableBytes)
+        bytes +=
+          plan.parts.contains(position)
+          ? SourceCounts(mds: count) : reader.deliver(start..<start + count, of: index, in: file)
+        reader.noteRead(count, of: index, in: file)
+        start = 0
       }
-      readBytes += total
-      counters.read(total, of: file.handle)
+      readBytes += bytes.total
+      // A READ that waited for the same bytes as another one does not have the latency of RAM.
+      reads[max(bytes.farthest, plan.awaited)] += 1
+      counters.replied(bytes)
+      counters.read(bytes.total, of: file.handle)
       return READ4resok(eof: eof, data: slices)
     }
   }

@@ -126,8 +126,11 @@ final class PendingCall: @unchecked Sendable {
     switch result {
     case .success(let block):
       plans[index].blocks[blockOffset] = block.bytes
-      plans[index].sources[blockOffset] = block.source
-      if blockOffset == 0 { plans[index].omittedBytes = block.offset }
+      plans[index].awaited = max(plans[index].awaited, block.source)
+      if let offset = block.partOffset {
+        plans[index].parts.append(blockOffset)
+        if blockOffset == 0 { plans[index].omittedBytes = offset }
+      }
     case .failure: plans[index].refusal = .NFS4ERR_PNFS_NO_LAYOUT
     }
     finished()

@@ -18,7 +18,10 @@ struct ReadPlan: Sendable {
   var grant: Grant?
   /// The blocks that the READ covers, starting at `firstBlock`. A missing block is nil.
   var blocks: [ByteBuffer?] = []
-  var sources: [BlockSource] = []
+  /// The positions in `blocks` of uncached parts of blocks, which the MDS sent for this READ.
+  var parts: [Int] = []
+  /// The most distant source that the READ had to wait for.
+  var awaited = BlockSource.memory
   var firstBlock: UInt32 = 0
   /// The file offsets of the READ if it is sparse. `blocks` may then lack the bytes outside them.
   var sparse: Range<UInt64>?

@@ -133,6 +133,11 @@ extension BlockExchange {
     if byteCount > 0 {
       counters.fetchedBlockBytes.wrappingAdd(block.plainBytes, ordering: .relaxed)
     }
+    let source = sender?.blockSource ?? .disk
+    // Record the source before a READ can find the block. A duplicate does not count again.
+    if !state.withLock({ $0.holdings.contains(key) }) {
+      undelivered.withLock { $0.arrived(key, byteCount: plain.readableBytes, from: source) }
+    }
     let gone = recent.withLock { $0.insert(block, for: key) }
     let isToBeWritten = store.offer(block, for: key)
     memory.reserve(forQueuedBytes: store.queuedBytes)
@@ -154,7 +159,7 @@ extension BlockExchange {
     }
     guard let waiter else { return }
     memory.insert(plain, for: key)
-    waiter.completion(.success(LoadedBlock(bytes: plain, source: sender?.blockSource ?? .disk)))
+    waiter.completion(.success(LoadedBlock(bytes: plain, source: source)))
   }
 
   private func fail(_ key: BlockKey, _ failure: ExchangeFailure) {

@@ -158,7 +158,14 @@ extension BlockExchange: MemberCallHandler {
 
   /// Returns a decompressed block from RAM or disk. Call it only on a thread that may block.
   func decompressedHeld(_ key: BlockKey) -> ByteBuffer? {
-    (try? recentBlock(key)?.decompressed()) ?? store.readPlain(key)
+    (try? recentBlock(key)?.decompressed()) ?? readFromDisk(key)
+  }
+
+  /// Returns a decompressed block from the disk cache for a local reader. Blocks on disk I/O.
+  func readFromDisk(_ key: BlockKey) -> ByteBuffer? {
+    guard let plain = store.readPlain(key) else { return nil }
+    undelivered.withLock { $0.arrived(key, byteCount: plain.readableBytes, from: .disk) }
+    return plain
   }
 
   private func sent(_ token: ExchangeToken, bytes: Int) {

@@ -63,6 +63,7 @@ final class BlockExchange: Sendable {
   let store: BlockStore
   let memory: MemoryShards
   let recent: TableLock<RecentBlocks>
+  let undelivered = TableLock(UndeliveredBytes())
   /// The exports whose files this peer may cache, or nil until the MDS has sent them.
   let cacheableExports = Mutex<Set<UInt32>?>(nil)
   let rates = Mutex(RateMeter())
@@ -242,6 +243,7 @@ final class BlockExchange: Sendable {
   /// Discards the state of files that are no longer being read. Call it about once a second.
   func expire(now: Duration) {
     gate.expire(now: now)
+    undelivered.withLock { $0.expire(now: now) }
     memory.reserve(forQueuedBytes: store.queuedBytes)
     BufferPool.releaseIfIdle()
     let verifier = state.withLock { state in

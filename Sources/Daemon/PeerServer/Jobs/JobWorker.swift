@@ -119,8 +119,13 @@ struct JobWorker: Sendable {
           store.expect(key)
           exchange.storeAgain(key)
         }
-        if store.use(key) {
+        // Reads after a job are cache hits, however recently the job fetched the block.
+        let warmed: @Sendable () -> Void = {
+          exchange.undelivered.withLock { $0.forget(key) }
           done(bytes)
+        }
+        if store.use(key) {
+          warmed()
           continue
         }
         await pace.wait(for: bytes)
@@ -131,7 +136,7 @@ struct JobWorker: Sendable {
         running += 1
         group.addTask {
           let arrived = await get(index, of: file)
-          if arrived { done(bytes) }
+          if arrived { warmed() }
           return arrived
         }
       }

@@ -12,6 +12,9 @@ import Synchronization
 /// A method returns nil if the block exchange cannot supply the data, and the caller then asks the
 /// MDS. A method throws NFS4ERR_DELAY instead of blocking an event loop.
 final class ReplicaContents: Sendable {
+  /// The data of one READ, and the number of its bytes by source.
+  private typealias FileData = (slices: [ByteBuffer], sources: SourceCounts)
+
   private let reader: BlockReader
   private let exchange: BlockExchange
   private let counters: PeerCounters
@@ -28,7 +31,7 @@ final class ReplicaContents: Sendable {
   }
 
   func directory(_ name: ObjectName) throws(Nfsstat4) -> Directory? {
-    guard let (body, _) = try object(name), let object = try? DirectoryObject(xdr: body) else {
+    guard let body = try object(name), let object = try? DirectoryObject(xdr: body) else {
       return nil
     }
     mountCounters.directories.add(1, ordering: .relaxed)
@@ -38,18 +41,18 @@ final class ReplicaContents: Sendable {
   /// Returns the bytes of a regular file in a range that lies within it.
   func data(of node: ReplicaNode, _ range: Range<UInt64>) throws(Nfsstat4) -> [ByteBuffer]? {
     guard let file = blockFile(of: node) else { return nil }
-    var parts: [LoadedBlock]?
+    var data: FileData?
     // Skip the bundle if the file is cached individually, as it is after `warm` or `pin`.
     if let location = node.bundle,
       !exchange.store.contains(BlockKey(version: file.version, index: 0))
     {
-      parts = try bundled(range, at: location)
+      data = try bundled(range, at: location)
     }
-    if parts == nil { parts = try unbundled(range, of: file) }
-    guard let parts else { return nil }
-    for part in parts { counters.replied(part.bytes.readableBytes, from: part.source) }
+    if data == nil { data = try unbundled(range, of: file) }
+    guard let data else { return nil }
+    counters.replied(data.sources)
     counters.read(range.count, of: node.handle)
-    return parts.map(\.bytes)
+    return data.slices
   }
 
   /// Loads a file's bundle or first block, unless it is cached.
@@ -73,25 +76,37 @@ final class ReplicaContents: Sendable {
     return BlockFile(handle: node.handle, change: change, size: size, blockBytes: reader.blockBytes)
   }
 
+  private func blockFile(of name: ObjectName, size: Int) -> BlockFile {
+    BlockFile(
+      handle: name.handle, change: name.low, size: UInt64(size), blockBytes: reader.blockBytes)
+  }
+
   private func bundled(
     _ range: Range<UInt64>, at location: ReplicaNode.BundleLocation
-  ) throws(Nfsstat4) -> [LoadedBlock]? {
-    var found = bundles.withLock { $0.use(location.name) }.map { ($0, BlockSource.memory) }
+  ) throws(Nfsstat4) -> FileData? {
+    var found = bundles.withLock { $0.use(location.name) }
     if found == nil, let loaded = try object(location.name) {
       mountCounters.bundles.add(1, ordering: .relaxed)
-      bundles.withLock { $0[location.name] = loaded.body }
-      found = (loaded.body, loaded.source)
+      bundles.withLock { $0[location.name] = loaded }
+      found = loaded
     }
-    guard let (body, source) = found,
+    guard let body = found,
       let start = Int(exactly: UInt64(location.offset) + range.lowerBound),
       let bytes = body.getSlice(at: body.readerIndex + start, length: range.count)
     else { return nil }
-    return [LoadedBlock(bytes: bytes, source: source)]
+    let file = blockFile(of: location.name, size: FramedObject.headerBytes + body.readableBytes)
+    var sources = SourceCounts()
+    var offset = FramedObject.headerBytes + start
+    while sources.total < range.count {
+      let (index, first) = offset.quotientAndRemainder(dividingBy: reader.blockBytes)
+      let count = min(range.count - sources.total, reader.blockBytes - first)
+      sources += reader.deliver(first..<first + count, of: UInt32(index), in: file)
+      offset += count
+    }
+    return ([bytes], sources)
   }
 
-  private func unbundled(
-    _ range: Range<UInt64>, of file: BlockFile
-  ) throws(Nfsstat4) -> [LoadedBlock]? {
+  private func unbundled(_ range: Range<UInt64>, of file: BlockFile) throws(Nfsstat4) -> FileData? {
     let blockBytes = UInt64(reader.blockBytes)
     guard let first = UInt32(exactly: range.lowerBound / blockBytes),
       let last = UInt32(exactly: (range.upperBound - 1) / blockBytes)
@@ -111,28 +126,27 @@ final class ReplicaContents: Sendable {
       guard let loaded else { return nil }
       blocks = loaded
     }
-    var parts: [LoadedBlock] = []
+    var data: FileData = ([], SourceCounts())
     for (index, block) in zip(first...last, blocks) {
       let start = UInt64(index) * blockBytes
       let part = range.clamped(to: start..<start + blockBytes)
+      let offset = Int(part.lowerBound - start)
       guard
         let bytes = block.bytes.getSlice(
-          at: block.bytes.readerIndex + Int(part.lowerBound - start) - block.offset,
-          length: part.count)
+          at: block.bytes.readerIndex + offset - (block.partOffset ?? 0), length: part.count)
       else { return nil }
-      parts.append(LoadedBlock(bytes: bytes, source: block.source))
+      data.slices.append(bytes)
+      data.sources +=
+        block.partOffset == nil
+        ? reader.deliver(offset..<offset + part.count, of: index, in: file)
+        : SourceCounts(mds: part.count)
     }
-    return parts
+    return data
   }
 
-  /// Loads an object. Its first block states its size.
-  private func object(
-    _ name: ObjectName
-  ) throws(Nfsstat4) -> (body: ByteBuffer, source: BlockSource)? {
-    func file(size: Int) -> BlockFile {
-      BlockFile(
-        handle: name.handle, change: name.low, size: UInt64(size), blockBytes: reader.blockBytes)
-    }
+  /// Loads the body of an object. Its first block states its size.
+  private func object(_ name: ObjectName) throws(Nfsstat4) -> ByteBuffer? {
+    func file(size: Int) -> BlockFile { blockFile(of: name, size: size) }
     try requireWorkerThread()
     guard let first = try load(0...0, of: file(size: reader.blockBytes))?.first,
       let size = FramedObject.size(startingWith: first.bytes),
@@ -148,7 +162,14 @@ final class ReplicaContents: Sendable {
       counters.fetchErrors.wrappingAdd(1, ordering: .relaxed)
       return nil
     }
-    return (body, first.source)
+    if name.kind == .directory {
+      // No READ returns these bytes, so they would only displace those of files.
+      let version = file(size: size).version
+      exchange.undelivered.withLock { undelivered in
+        for index in 0..<blockCount { undelivered.forget(BlockKey(version: version, index: index)) }
+      }
+    }
+    return body
   }
 
   /// Loads blocks in parallel and waits for all of them.
@@ -177,9 +198,7 @@ final class ReplicaContents: Sendable {
     directory.object.bundles.reduce(0) { sum, bundle in
       let name = ObjectName(
         .bundle, directory: directory.handle, high: bundle.high, low: bundle.low)
-      let version = BlockFile(
-        handle: name.handle, change: name.low, size: 1, blockBytes: reader.blockBytes
-      ).version
+      let version = blockFile(of: name, size: 1).version
       let isHeld = exchange.store.contains(BlockKey(version: version, index: 0))
       bundles.withLock { $0[name] = nil }
       exchange.forget(version)

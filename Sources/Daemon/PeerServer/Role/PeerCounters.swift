@@ -6,6 +6,8 @@ import Telemetry
 
 /// The statistics of a peer since it started.
 final class PeerCounters: Sendable {
+  private static let sources = BlockSource.allCases
+
   let readCount = Atomic<Int>(0)
   let readBytes = Atomic<Int>(0)
   /// The bytes of replies that have not been delivered to clients yet.
@@ -45,8 +47,8 @@ final class PeerCounters: Sendable {
   let timedOut = Atomic<Int>(0)
   /// `downloadedBytes` broken down by the sender's rack.
   private let downloadedByRack = Mutex<[String: Int]>([:])
-  /// READ latency histograms, by the most distant source that each READ needed.
-  private let durations = BlockSource.allCases.map { _ in Histogram() }
+  /// READ latency histograms, by the most distant source of each READ's data.
+  private let durations = PeerCounters.sources.map { _ in Histogram() }
   let fileUses = FileUses()
 
   /// Records `count` successful READs (at least one) that returned `byteCount` bytes in total.
@@ -59,22 +61,16 @@ final class PeerCounters: Sendable {
     if samples > 0 { fileUses.add(file, byteCount * sampling * samples / count) }
   }
 
-  /// Records the latency of the successful READs in a COMPOUND.
-  func took(_ duration: Duration, _ plans: [ReadPlan]) {
-    for plan in plans where plan.refusal == nil {
-      let farthest = plan.sources.reduce(0) { max($0, $1.rawValue) }
-      durations[farthest].record(duration)
+  /// Records the latency of successful READs that were answered together.
+  func took(_ duration: Duration, reads: SourceCounts) {
+    for source in Self.sources where reads[source] > 0 {
+      durations[source.rawValue].record(duration, times: reads[source])
     }
-  }
-
-  /// Records the latency of `readCount` READs that were served entirely from one source.
-  func took(_ duration: Duration, from source: BlockSource, readCount: Int) {
-    durations[source.rawValue].record(duration, times: readCount)
   }
 
   /// The latency histograms by source name.
   var latencies: [(value: String, Latencies)] {
-    zip(BlockSource.allCases, durations).map { ($0.name, $1.latencies) }
+    zip(Self.sources, durations).map { ($0.name, $1.latencies) }
   }
 
   func taken(_ byteCount: Int, from locality: Locality?) {
@@ -89,13 +85,12 @@ final class PeerCounters: Sendable {
   /// `downloadedBytes` broken down by the sender's `zone/rack`.
   var downloadedBytesByRack: [String: Int] { downloadedByRack.withLock { $0 } }
 
-  func replied(_ byteCount: Int, from source: BlockSource) {
-    switch source {
-    case .memory: memoryBytes.wrappingAdd(byteCount, ordering: .relaxed)
-    case .disk: diskBytes.wrappingAdd(byteCount, ordering: .relaxed)
-    case .peer: peerBytes.wrappingAdd(byteCount, ordering: .relaxed)
-    case .mds: mdsBytes.wrappingAdd(byteCount, ordering: .relaxed)
-    }
+  /// Records bytes of file data that were sent to a client.
+  func replied(_ bytes: SourceCounts) {
+    if bytes.memory > 0 { memoryBytes.wrappingAdd(bytes.memory, ordering: .relaxed) }
+    if bytes.disk > 0 { diskBytes.wrappingAdd(bytes.disk, ordering: .relaxed) }
+    if bytes.peer > 0 { peerBytes.wrappingAdd(bytes.peer, ordering: .relaxed) }
+    if bytes.mds > 0 { mdsBytes.wrappingAdd(bytes.mds, ordering: .relaxed) }
   }
 
   func refused(_ status: Nfsstat4) {

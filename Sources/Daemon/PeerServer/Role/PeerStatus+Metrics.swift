@@ -24,11 +24,12 @@ extension PeerStatus {
   private var clientMetrics: [MetricFamily] {
     [
       .family(
-        "read_bytes_total", "Bytes of file data sent to clients, by source.", .counter,
+        "read_bytes_total", "Bytes of file data sent to clients, by where the node got them.",
+        .counter,
         "source", bytesBySource.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }),
       MetricFamily(
         name: "p2pnfs_read_duration_seconds",
-        help: "READ latency, by the most distant source that the READ needed.", label: "source",
+        help: "READ latency, by the most distant source of the READ's data.", label: "source",
         counters.latencies),
       .family(
         "read_errors_total", "READs that failed or were redirected to the MDS, by status.",

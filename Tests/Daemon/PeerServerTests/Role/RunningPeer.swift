@@ -1,3 +1,4 @@
+import AdminAPI
 import Foundation
 import Logging
 import NIOCore
@@ -14,6 +15,7 @@ struct RunningPeer {
   let group: MultiThreadedEventLoopGroup
   /// The peer's NFS port.
   let port: Int
+  let admin: AdminClient
   private let services: ServiceGroup
 
   /// Runs a peer in a directory of its own until `body` is done.
@@ -59,13 +61,16 @@ struct RunningPeer {
         defer { line.finish() }
         try await services.run()
       }
-      var port = 0
+      var (port, adminPort) = (0, 0)
       for await said in lines {
         port = Int(said.split(separator: " ")[2].split(separator: ":")[1]) ?? 0
+        adminPort = Int(said.split(separator: " ")[3].split(separator: ":")[1]) ?? 0
         break
       }
       if port == 0 { try await tasks.next() }
-      try await body(RunningPeer(server: server, group: group, port: port, services: services))
+      let admin = AdminClient(host: "127.0.0.1", port: adminPort, timeout: .seconds(60))
+      try await body(
+        RunningPeer(server: server, group: group, port: port, admin: admin, services: services))
       tasks.cancelAll()
       while let _ = try? await tasks.next() {}
     }

@@ -1,0 +1,179 @@
+import AdminAPI
+import ClusterNode
+import ClusterWire
+import NFSState
+import NFSv4
+import NIOCore
+import NIOPosix
+import ONCRPC
+import Support
+import Swarm
+import Synchronization
+import Testing
+import VFS
+
+@testable import BlockStore
+@testable import PeerServer
+
+/// The sources to which a peer attributes the bytes that it sends to clients.
+@Suite(.serialized, .timeLimit(.minutes(2))) struct ByteSourceTests {
+  private static let routed = ScriptedMetadataServer.routedHandle
+  private static let fileBytes = 12 * 65_536 + 1000
+
+  private static func script() -> ScriptedMetadataServer.Script {
+    var script = ScriptedMetadataServer.Script()
+    script.content = Array(repeating: 5, count: fileBytes)
+    return script
+  }
+
+  private func sources(of peer: RunningPeer) async throws -> [String: Int] {
+    try await peer.admin.status().bytesBySource.filter { $0.value > 0 }
+  }
+
+  @Test(
+    "a first pass over a file counts for the MDS despite read-ahead, and a second one does not",
+    arguments: [8192, 40_000, 262_144] as [UInt32])
+  func sequential(readBytes: UInt32) async throws {
+    try await RunningPeer.with(Self.script()) { peer in
+      let reader = try await StockReader(port: peer.port, group: peer.group)
+      func readAll() async throws {
+        for offset in stride(from: 0, to: UInt64(Self.fileBytes), by: Int(readBytes)) {
+          _ = try await reader.read(Self.routed, offset: offset, count: readBytes)
+        }
+      }
+      try await readAll()
+      #expect(try await sources(of: peer) == ["mds": Self.fileBytes])
+      try await readAll()
+      let both = try await sources(of: peer)
+      #expect(both["mds"] == Self.fileBytes)
+      #expect(both["ram", default: 0] + both["disk", default: 0] == Self.fileBytes)
+    }
+  }
+
+  @Test("bytes that several READs wait for count for the MDS once")
+  func sharedFetch() async throws {
+    var script = Self.script()
+    script.content.removeLast(Self.fileBytes - 1000)
+    try await RunningPeer.with(script) { peer in
+      let reader = try await StockReader(port: peer.port, group: peer.group)
+      async let first = reader.read(Self.routed, offset: 0, count: 600)
+      async let second = reader.read(Self.routed, offset: 400, count: 600)
+      _ = try await (first, second)
+      #expect(try await sources(of: peer) == ["mds": 1000, "ram": 200])
+    }
+  }
+
+  @Test("a range that a sparse READ fetches counts for the MDS")
+  func sparse() async throws {
+    var script = Self.script()
+    // A smaller file would be fetched whole.
+    script.content = Array(repeating: 5, count: 1_255_000)
+    try await RunningPeer.with(script) { peer in
+      let reader = try await StockReader(port: peer.port, group: peer.group)
+      _ = try await reader.read(Self.routed, offset: 655_260, count: 200)
+      #expect(peer.server.seen.withLock { $0.blocks }.isEmpty)
+      #expect(try await sources(of: peer) == ["mds": 200])
+    }
+  }
+
+  // MARK: Mounts of a peer
+
+  /// Reads the scripted server's file as a mount of the peer does.
+  private struct Mount {
+    let running: RunningExchange
+    let reader: BlockReader
+    let contents: ReplicaContents
+
+    init(_ running: RunningExchange) {
+      let exchange = running.exchange
+      self.running = running
+      reader = BlockReader(
+        blockBytes: exchange.blockBytes, memory: exchange.memory, store: exchange.store,
+        exchange: exchange, threads: running.threads, counters: exchange.counters,
+        limits: BlockReader.Limits(predecompressBytes: 0))
+      contents = ReplicaContents(
+        reader: reader, exchange: exchange, counters: exchange.counters,
+        mountCounters: MountCounters())
+    }
+
+    /// Returns the bytes that the READ added to each source's counter.
+    func read(
+      _ range: Range<UInt64>, in bundle: ReplicaNode.BundleLocation? = nil
+    ) async throws -> SourceCounts {
+      var attributes = FileAttributes()
+      attributes.change = 1
+      attributes.size = running.file.size
+      let node = ReplicaNode(
+        running.file.handle, attributes, origin: .mds, access: nil, bundle: bundle,
+        for: Caller(principal: .none, address: .unknown), ticket: 1)
+      _ = try await running.threads.runIfActive { [contents] in try contents.data(of: node, range) }
+      let counters = running.exchange.counters
+      return SourceCounts(
+        memory: counters.memoryBytes.exchange(0, ordering: .relaxed),
+        disk: counters.diskBytes.exchange(0, ordering: .relaxed),
+        peer: counters.peerBytes.exchange(0, ordering: .relaxed),
+        mds: counters.mdsBytes.exchange(0, ordering: .relaxed))
+    }
+
+    /// Prefetches the first block and waits until it is in RAM.
+    func prefetch() async {
+      await running.eventually {
+        reader.prefetch([0], of: running.file)
+        return reader.memory.contains(running.key(0))
+      }
+    }
+  }
+
+  @Test("a block that was prefetched from a peer counts for that peer, and then for RAM")
+  func prefetchedFromPeer() async throws {
+    try await RunningExchange.with(Self.script()) { running async throws in
+      let (mount, other) = (Mount(running), ScriptedMetadataServer(script: Self.script()))
+      try await running.meet(other, as: MemberID(2), holding: running.key(0))
+      await mount.prefetch()
+      #expect(try await mount.read(0..<1000) == SourceCounts(peer: 1000))
+      #expect(try await mount.read(500..<2000) == SourceCounts(memory: 500, peer: 1000))
+    }
+  }
+
+  @Test("a block that was read ahead from disk counts for the disk")
+  func prefetchedFromDisk() async throws {
+    try await RunningExchange.with(Self.script()) { running async throws in
+      let (mount, exchange, key) = (Mount(running), running.exchange, running.key(0))
+      #expect(try await mount.read(0..<65_536) == SourceCounts(mds: 65_536))
+      await running.eventually { exchange.store.heldKeys().contains(key) }
+      exchange.memory.remove(key)
+      exchange.recent.withLock { $0.removeAll { $0 == key } }
+      await mount.prefetch()
+      #expect(try await mount.read(0..<1000) == SourceCounts(disk: 1000))
+    }
+  }
+
+  @Test("each file of a bundle counts for the bundle's source when it is first read")
+  func bundle() async throws {
+    var script = Self.script()
+    let body = ByteBuffer(repeating: 5, count: 100_000)
+    script.content = Array(FramedObject.framing(body).readableBytesView)
+    try await RunningExchange.with(script) { running async throws in
+      let mount = Mount(running)
+      let name = ObjectName(.bundle, directory: running.file.handle, high: 1, low: 1)
+      // The third file spans two blocks.
+      for offset: UInt32 in [0, 100, 65_500] {
+        let file = ReplicaNode.BundleLocation(name: name, offset: offset)
+        #expect(try await mount.read(0..<100, in: file) == SourceCounts(mds: 100))
+        #expect(try await mount.read(0..<100, in: file) == SourceCounts(memory: 100))
+      }
+    }
+  }
+
+  @Test("a block that a warm job has fetched is a cache hit")
+  func warmed() async throws {
+    try await RunningExchange.with(Self.script()) { running async throws in
+      let (mount, exchange) = (Mount(running), running.exchange)
+      let worker = JobWorker(
+        reader: mount.reader, exchange: exchange, store: exchange.store, threads: running.threads,
+        quotaBytes: 64 << 20)
+      _ = await worker.perform(.warm, running.file, pace: .init(bytesPerSecond: nil)) { _ in }
+      #expect(try await mount.read(0..<1000) == SourceCounts(memory: 1000))
+    }
+  }
+}
