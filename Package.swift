@@ -329,7 +329,12 @@ let package = Package(
         nioCore, nioPosix,
       ], path: "Tools/Bench", exclude: ["Chain", "Reference"]),
     .executableTarget(name: "p2pnfs-reference", path: "Tools/Bench/Reference"),
-    program("p2pnfs-demo", ["ImportBenchmark", "Lab", "Terminal", arguments], path: "Tools/Demo"),
+    program(
+      "p2pnfs-demo",
+      [
+        "AdminAPI", "Commands", "Lab", "LoadGenerator", "Terminal", arguments, logging, nioCore,
+        nioPosix,
+      ], path: "Tools/Demo"),
     program("p2pnfs-exercise", ["CLinux", arguments], path: "Tools/Exercise"),
     program(
       "p2pnfs-fuzz",

@@ -1,14 +1,12 @@
-/// Byte counters collected from the network interfaces and the daemons.
+/// The byte counters of the server's link and of the daemons.
 struct Counts: Sendable {
-  /// The bytes that the MDS's network interface sent.
+  /// The bytes that left the MDS through its link.
   var mdsEgress = 0
   /// File data that the MDS sent to clients.
   var mdsReads = 0
   /// Blocks that the MDS sent to peers, compressed.
   var mdsBlocks = 0
-  /// The bytes that the clients' network interfaces received.
-  var arrived = 0
-  /// File data that peers sent to clients, by source.
+  /// File data that peers sent to clients, by where they got it.
   var memory = 0
   var disk = 0
   var peers = 0
@@ -17,8 +15,7 @@ struct Counts: Sendable {
   static func - (later: Counts, earlier: Counts) -> Counts {
     Counts(
       mdsEgress: later.mdsEgress - earlier.mdsEgress, mdsReads: later.mdsReads - earlier.mdsReads,
-      mdsBlocks: later.mdsBlocks - earlier.mdsBlocks,
-      arrived: later.arrived - earlier.arrived, memory: later.memory - earlier.memory,
+      mdsBlocks: later.mdsBlocks - earlier.mdsBlocks, memory: later.memory - earlier.memory,
       disk: later.disk - earlier.disk, peers: later.peers - earlier.peers,
       mdsFetched: later.mdsFetched - earlier.mdsFetched)
   }

@@ -1,33 +1,37 @@
 import ArgumentParser
+import Commands
 import Foundation
-import ImportBenchmark
 import Lab
 import Terminal
 
-/// Runs an MDS, peers and unmodified Linux clients on one machine and reports measurements.
+/// Runs an MDS, peers and clients on one machine, and compares plain NFS with reading from peers.
 @main
 struct Demo: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "demo",
-    abstract: "Demonstrate unmodified Linux clients reading a directory through peer caches.",
+    abstract: "Compare plain NFS with peer caches when the server's link is the bottleneck.",
     discussion: """
-      Starts a metadata server, three peers and three Linux clients on a virtual network. The \
-      clients read the same files three times: without peers, with cold peer caches, and with \
-      warm peer caches after dropping their page caches. Before that, clients import Python \
-      packages with plain NFS and with metadata on peers. All numbers are measured in this run.
+      Starts a metadata server (MDS) with a limited link, and nodes that each have a peer and an \
+      unmodified Linux client. All clients read the same files three times: with plain NFS, with \
+      cold peers and with warm peers. Each pass uses a new mount, so the clients' own caches are \
+      empty. All numbers are measured in this run.
       """)
 
-  @Option(help: "The directory to export, read-only. (default: the system's libraries)")
+  @Option(help: "The directory to export, read-only. (default: the larger system libraries)")
   var export: String?
 
-  @Option(help: "The maximum amount of data to read, in MiB.")
-  var megabytes = 192
+  @Option(help: "The maximum amount of data that each client reads, in MiB.")
+  var megabytes = 24
 
   @Option(help: "The number of nodes, each with a peer and a client (1 to 8).")
-  var nodes = 3
+  var nodes = 4
 
-  @Flag(help: "Skip the Python import.")
-  var noImport = false
+  // All nodes share this machine's CPUs. On a much faster link, those would be the bottleneck.
+  @Option(help: ArgumentHelp("The speed of the server's link, in Mbit/s.", valueName: "mbit"))
+  var link = 40
+
+  @Flag(help: "Run on loopback with the project's own pNFS client. This needs no privileges.")
+  var loopback = false
 
   @Flag(help: "Keep the cluster running afterwards and accept commands.")
   var keep = false
@@ -36,77 +40,80 @@ struct Demo: AsyncParsableCommand {
   var json = false
 
   func validate() throws {
-    guard (1...8).contains(nodes) else {
-      throw ValidationError("--nodes must be between 1 and 8, not \(nodes)")
-    }
-    guard (1...65536).contains(megabytes) else {
-      throw ValidationError("--megabytes must be between 1 and 65536, not \(megabytes)")
+    for (name, value, range) in [
+      ("nodes", nodes, 1...8), ("megabytes", megabytes, 1...65_536), ("link", link, 1...100_000),
+    ] where !range.contains(value) {
+      throw ValidationError(
+        "--\(name) must be between \(range.lowerBound) and \(range.upperBound), not \(value)")
     }
   }
 
   func run() async throws {
     let progress = ProgressLine(on: json ? .standardError : .standardOutput)
-    let work = Task { try await demonstrate(progress) }
-    let interrupt = Interrupt { work.cancel() }
-    let result = await work.result
-    if interrupt.hasFired {
-      progress.note("Stopped; everything is cleaned up.")
-      throw ExitCode(130)
-    }
+    // The first event is the demo's result, or nil for a signal.
+    let (events, report) = AsyncStream.makeStream(of: Result<Bool, any Error>?.self)
+    let interrupt = Interrupt { report.yield(nil) }
+    defer { withExtendedLifetime(interrupt) {} }
     do {
-      let allMatch = try result.get()
+      let workload = try Workload(export: export, limitBytes: megabytes << 20)
+      let kind = await chooseNetwork(progress)
+      let outcome = try await Network.temporary(kind) { network in
+        // A client that waits for a server cannot be cancelled, so a signal does not wait for it.
+        let work = Task { try await demonstrate(workload, on: network, progress) }
+        Task { report.yield(await work.result) }
+        defer { work.cancel() }
+        return await events.first { _ in true } ?? nil
+      }
+      guard let allMatch = try outcome?.get() else {
+        progress.note("Stopped; everything is cleaned up.")
+        throw ExitCode(130)
+      }
       guard allMatch else { throw ExitCode(1) }
-    } catch let error as LabError {
-      progress.note("demo: \(error)")
-      throw ExitCode(1)
+    } catch {
+      progress.clear()
+      throw error
     }
   }
 
-  /// - Returns: whether every checksum matched.
-  private func demonstrate(_ progress: ProgressLine) async throws -> Bool {
-    await Network.removeLeftovers()
-    let workload = try Workload.choose(
-      export: export, limitBytes: megabytes << 20, fileLimit: 20_000)
-    progress.note(
-      "\(workload.files.count) files, \(Quantity.bytes(workload.byteCount)) below \(workload.root)")
-    let imports = noImport ? nil : try await importPackages(progress)
-    return try await Network.temporary { try await show(workload, imports, on: $0, progress) }
+  /// Returns the kind of network to use, and says why if it is loopback.
+  private func chooseNetwork(_ progress: ProgressLine) async -> Network.Kind {
+    var reason = loopback ? "--loopback was given" : Prerequisites.whyNoGuests
+    if reason == nil {
+      do {
+        await Network.removeLeftovers()
+        try await Network.temporary { try await $0.node("probe").limit(megabitsPerSecond: link) }
+        return .namespaces
+      } catch {
+        let detail = (error as? LabError).map { $0.logTail.isEmpty ? $0.message : $0.logTail }
+        let line = (detail ?? "\(error)").prefix { !$0.isNewline }
+        reason = "ip and tc cannot create a limited link: \(line)"
+      }
+    }
+    progress.note("Running on loopback, with the project's own pNFS client in place of Linux's.")
+    progress.note("Reason: \(reason ?? "")")
+    return .loopback
   }
 
-  private func importPackages(_ progress: ProgressLine) async throws -> ImportReport {
-    progress.note("Importing Python packages on two nodes: plain NFS, then metadata on peers")
-    var plan = ImportPlan(
-      workloads: [try ImportWorkload(named: "python")], modes: [.plain, .metadata])
-    plan.stages = [.first, .cold]
-    return try await plan.run(progress)
-  }
-
-  private func show(
-    _ workload: Workload, _ imports: ImportReport?, on network: Network, _ progress: ProgressLine
+  /// - Returns: whether every file was read correctly.
+  private func demonstrate(
+    _ workload: Workload, on network: Network, _ progress: ProgressLine
   ) async throws -> Bool {
-    progress.note("Starting the MDS and booting \(nodes) Linux clients")
-    let cluster = try await Cluster.start(
-      on: network, export: workload.root, nodeCount: nodes)
-    let checksums = try await workload.checksums(on: cluster.mdsNode)
-    let reader = Reader(
-      cluster: cluster, workload: workload, checksums: checksums, progress: progress)
-
-    try await cluster.mountAll()
-    var waves = [try await reader.wave("no peers")]
-    try await cluster.unmountAll()
-    progress.note("Starting \(nodes) peers with empty caches")
-    try await cluster.startPeers()
-    try await cluster.mountAll()
-    waves.append(try await reader.wave("cold"))
-    try await cluster.dropCaches()
-    waves.append(try await reader.wave("warm"))
+    progress.note("Starting the MDS and \(nodes) clients")
+    let bed = try await TestBed(on: network, nodeCount: nodes, linkMegabits: link, workload)
+    progress.note("Pass 1 of 3: plain NFS, with no peer running")
+    var passes = [try await bed.measure(.plain, progress)]
+    progress.note("Pass 2 of 3: cold peers, which start with empty caches")
+    try await bed.startPeers()
+    passes.append(try await bed.measure(.cold, progress))
+    progress.note("Pass 3 of 3: warm peers")
+    passes.append(try await bed.measure(.warm, progress))
 
     let report = Report(
-      root: workload.root, clientCount: nodes, fileCount: workload.files.count,
-      byteCount: workload.byteCount, waves: waves, imports: imports)
-    let text = json ? try report.json() : report.table(inColour: progress.isTerminal)
+      workload: workload, clientCount: nodes, network: network.kind, linkMegabits: link,
+      build: ProcessInfo.processInfo.environment["P2PNFS_BUILD"], passes: passes)
+    let text = json ? try report.json() : report.table()
     try FileHandle.standardOutput.write(contentsOf: Data((text + "\n").utf8))
-    if keep { try await Prompt(cluster: cluster, progress: progress).run() }
-    return report.allMatch && imports?.failures.isEmpty != false
+    if keep { try await Prompt(bed: bed, progress: progress).run() }
+    return report.allMatch
   }
 }

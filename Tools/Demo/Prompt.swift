@@ -1,11 +1,10 @@
 import Foundation
-import Glibc
 import Lab
 import Terminal
 
 /// The interactive prompt of `--keep`, which runs commands on the demo's machines.
 struct Prompt {
-  var cluster: Cluster
+  var bed: TestBed
   var progress: ProgressLine
 
   /// The command prefix that another terminal needs to reach the demo's network namespaces. Without
@@ -16,23 +15,27 @@ struct Prompt {
     return "nsenter -t $(pgrep -n -x p2pnfs-demo) -U --preserve-credentials -m "
   }
 
-  private static let usage = """
-      client1 COMMAND   run a command in a Linux client (the export is at /mnt/nfs)
-      mds | peer1       print the daemon's GET /v1/status
-      quit              stop and clean up (same as Ctrl-C)
-    """
+  private var guests: [Guest] { bed.clients.compactMap { ($0 as? LinuxClient)?.guest } }
+
+  private var usage: String {
+    let client = "  client1 COMMAND   run a command in a Linux client (the export is at /mnt/nfs)\n"
+    return (guests.isEmpty ? "" : client) + """
+        mds | peer1       print the daemon's GET /v1/status
+        quit              stop and clean up (same as Ctrl-C)
+      """
+  }
 
   func run() async throws {
-    progress.note(
-      """
-
-      Everything runs on. From another terminal of the same user:
-        \(Self.entrance)ip netns exec \(cluster.mdsNode.namespace ?? "") COMMAND      on the MDS's node
-        \(Self.entrance)ip netns exec \(cluster.nodes[0].namespace ?? "") COMMAND    on a node with a peer
-        logs, consoles, configurations: \(cluster.network.directory)
-      Here, a line at a time:
-      \(Self.usage)
-      """)
+    for client in bed.clients { try await client.mount() }
+    progress.note("\nThe cluster keeps running. From another terminal of the same user:")
+    for daemon in [try bed.cluster.mds.daemon, try bed.cluster.peers[0].daemon] {
+      let command =
+        daemon.node.namespace.map { "\(Self.entrance)ip netns exec \($0) COMMAND" }
+        ?? "p2pnfs status --admin \(daemon.ready.admin?.description ?? "")"
+      progress.note("  \(daemon.node.name): \(command)")
+    }
+    progress.note("Logs and configurations are in \(bed.cluster.network.directory).")
+    progress.note("Commands here:\n\(usage)")
     for await line in Prompt.lines {
       let words = line.split(separator: " ", maxSplits: 1).map(String.init)
       guard let name = words.first else { continue }
@@ -58,14 +61,17 @@ struct Prompt {
   }
 
   private func execute(_ name: String, _ command: String) async throws {
-    if let guest = cluster.guests.first(where: { $0.name == name }) {
+    var daemons = ["mds": try bed.cluster.mds.daemon]
+    for (number, peer) in zip(1..., bed.cluster.peers) {
+      daemons["peer\(number)"] = try peer.daemon
+    }
+    if let guest = guests.first(where: { $0.name == name }) {
       let result = try await guest.run(command, within: .seconds(300))
       progress.note(result.output + result.error + "status \(result.status)")
-    } else if let daemon = ([cluster.mds] + cluster.peers).first(where: { $0.name == name }) {
+    } else if let daemon = daemons[name] {
       progress.note(String(decoding: try await daemon.get("/v1/status"), as: UTF8.self))
     } else {
-      progress.note(
-        name == "help" ? Self.usage : "Unknown command '\(name)'. Commands:\n\(Self.usage)")
+      progress.note(name == "help" ? usage : "Unknown command '\(name)'. Commands:\n\(usage)")
     }
   }
 }

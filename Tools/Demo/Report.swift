@@ -1,124 +1,113 @@
 import Foundation
-import ImportBenchmark
+import Lab
 import Terminal
 
-/// The result of one wave, in which every client reads every file.
-struct Wave: Sendable {
-  var name: String
+/// The result of one pass, in which every client reads every file.
+struct Pass: Sendable {
+  /// The raw value is the name in JSON.
+  enum Kind: String {
+    case plain = "no peers"
+    case cold, warm
+
+    var title: String { self == .plain ? "plain NFS" : rawValue + " peers" }
+  }
+
+  var kind: Kind
   var seconds: Double
   var counts: Counts
-  /// The number of files multiplied by the number of clients.
-  var fileCount: Int
-  /// The number of file reads that had the correct checksum.
-  var matchedCount: Int
-  /// The size of the files multiplied by the number of clients.
-  var byteCount: Int
-  /// The first few failures.
+  /// One message for each file that a client did not read correctly.
   var failures: [String]
 }
 
 /// The results of the demo.
 struct Report: Sendable {
-  var root: String
+  /// The maximum number of failures that are shown for each pass.
+  private static let failureLimit = 5
+
+  var workload: Workload
   var clientCount: Int
-  var fileCount: Int
-  var byteCount: Int
-  var waves: [Wave]
-  var imports: ImportReport?
+  var network: Network.Kind
+  var linkMegabits: Int
+  /// How the daemons were built (`debug` or `release`), if that is known.
+  var build: String?
+  /// The passes, starting with plain NFS.
+  var passes: [Pass]
 
-  /// Whether every checksum matched in every wave.
-  var allMatch: Bool { waves.allSatisfy { $0.matchedCount == $0.fileCount } }
+  /// Whether every client read every file correctly in every pass.
+  var allMatch: Bool { passes.allSatisfy(\.failures.isEmpty) }
 
-  /// Formats the results as a table.
-  func table(inColour: Bool) -> String {
-    let style = Style(isOn: inColour)
-    var rows = [
-      [
-        "wave", "time", "files", "read", "RAM hit", "disk hit", "from peers", "from origin",
-        "MDS direct", "MDS egress",
-      ]
-    ]
-    for wave in waves {
-      let counts = wave.counts
-      rows.append([
-        wave.name, String(format: "%.1f s", wave.seconds), "\(wave.fileCount)",
-        cell(wave.byteCount), cell(counts.memory),
-        cell(counts.disk), cell(counts.peers), cell(counts.mdsFetched),
-        cell(counts.mdsReads), cell(counts.mdsEgress),
-      ])
-    }
+  private var readsPerPass: Int { workload.files.count * clientCount }
+
+  /// Formats the results for a terminal.
+  func table() -> String {
+    let clients = network == .loopback ? "client" : "Linux client"
     var lines = [
-      "", style.bold("\(clientCount) clients, each reads \(fileCount) files of \(root)"),
+      "",
+      "\(clientCount) \(clients)\(clientCount == 1 ? "" : "s each") read \(workload.files.count) "
+        + "files (\(Quantity.bytes(workload.byteCount))) of \(workload.root).",
+      "The server's link is limited to \(linkMegabits) Mbit/s."
+        + (build == "debug" ? " The daemons are unoptimized (see --release)." : ""),
     ]
-    lines += TextTable.lines(rows).enumerated().map {
-      $0.offset == 0 ? style.dim($0.element) : $0.element
-    }
-    lines.append("")
-    if let without = waves.first, let warm = waves.last, without.counts.mdsEgress > 0 {
-      for wave in waves.dropFirst() {
-        let share = 100 * Double(wave.counts.mdsEgress) / Double(without.counts.mdsEgress)
-        lines.append(
-          "MDS egress, \(wave.name): \(String(format: "%.1f", share)) % of that without peers")
-      }
-      let share = 100 * Double(warm.counts.mdsEgress) / Double(max(1, warm.byteCount))
+    if workload.privateFileCount > 0 {
       lines.append(
-        "MDS egress, \(warm.name): \(String(format: "%.2f", share)) % of the bytes that were read")
+        "Files left out because peers serve only world-readable ones: \(workload.privateFileCount)")
     }
-    let right = waves.reduce(0) { $0 + $1.matchedCount }
-    let all = waves.reduce(0) { $0 + $1.fileCount }
-    if allMatch {
-      lines.append(style.green("Checksums: all \(all) match those of the exported files"))
-    } else {
-      lines.append(style.red("Checksums: \(right) of \(all) match"))
-      for wave in waves { lines += wave.failures.map { "  \(wave.name): \($0)" } }
+    let heading = ["", "time", "server sent", "from MDS", "from peers", "own disk", "own RAM"]
+    let rows = passes.map { pass -> [String] in
+      let counts = pass.counts
+      let sizes = [
+        counts.mdsEgress, counts.mdsReads + counts.mdsFetched, counts.peers, counts.disk,
+        counts.memory,
+      ]
+      return [pass.kind.title, Text.fixed(pass.seconds, digits: 1) + " s"]
+        + sizes.map { $0 == 0 ? "-" : Quantity.bytes($0) }
     }
-    lines += imports?.lines(isDetailed: false) ?? []
-    return lines.joined(separator: "\n")
+    lines += [""] + TextTable.lines([heading] + rows) + [""]
+    lines.append(
+      "The last four columns show where the nodes got the data. Blocks travel to peers compressed.")
+    for pass in passes.dropFirst() {
+      let time = 100 * pass.seconds / passes[0].seconds
+      let bytes = 100 * Double(pass.counts.mdsEgress) / Double(max(1, passes[0].counts.mdsEgress))
+      lines.append(
+        "With \(pass.kind.title), reading took \(Text.fixed(time, digits: 0))% of the time of plain "
+          + "NFS, and the server sent \(Text.fixed(bytes, digits: 1))% of the bytes.")
+    }
+    return (lines + verdict).joined(separator: "\n")
+  }
+
+  private var verdict: [String] {
+    let all = readsPerPass * passes.count
+    let method = network == .loopback ? "compared byte for byte" : "by MD5 checksum"
+    if allMatch { return ["All \(all) files that were read match the originals (\(method))."] }
+    let failed = passes.reduce(0) { $0 + $1.failures.count }
+    return ["FAILED: \(failed) of \(all) files were not read correctly."]
+      + passes.flatMap { pass in
+        pass.failures.prefix(Self.failureLimit).map { "  \(pass.kind.title): \($0)" }
+      }
   }
 
   /// Formats the results as JSON, with sizes in bytes.
   func json() throws -> String {
-    struct Row: Encodable {
-      var name: String
-      var seconds: Double
-      var files: Int
-      var matched: Int
-      var bytes: Int
-      var peer_ram_bytes: Int
-      var peer_disk_bytes: Int
-      var peer_peer_bytes: Int
-      var peer_mds_bytes: Int
-      var mds_read_bytes: Int
-      var mds_block_bytes: Int
-      var mds_egress_bytes: Int
-      var failures: [String]
+    let waves = passes.map { pass -> [String: Any] in
+      let counts = pass.counts
+      return [
+        "name": pass.kind.rawValue, "seconds": pass.seconds, "files": readsPerPass,
+        "matched": readsPerPass - pass.failures.count, "bytes": workload.byteCount * clientCount,
+        "peer_ram_bytes": counts.memory, "peer_disk_bytes": counts.disk,
+        "peer_peer_bytes": counts.peers, "peer_mds_bytes": counts.mdsFetched,
+        "mds_read_bytes": counts.mdsReads, "mds_block_bytes": counts.mdsBlocks,
+        "mds_egress_bytes": counts.mdsEgress,
+        "failures": Array(pass.failures.prefix(Self.failureLimit)),
+      ]
     }
-    struct Document: Encodable {
-      var export: String
-      var clients: Int
-      var files: Int
-      var bytes: Int
-      var all_match: Bool
-      var waves: [Row]
-      var imports: ImportReport?
-    }
-    let rows = waves.map { wave in
-      Row(
-        name: wave.name, seconds: wave.seconds, files: wave.fileCount,
-        matched: wave.matchedCount, bytes: wave.byteCount, peer_ram_bytes: wave.counts.memory,
-        peer_disk_bytes: wave.counts.disk, peer_peer_bytes: wave.counts.peers,
-        peer_mds_bytes: wave.counts.mdsFetched, mds_read_bytes: wave.counts.mdsReads,
-        mds_block_bytes: wave.counts.mdsBlocks,
-        mds_egress_bytes: wave.counts.mdsEgress, failures: wave.failures)
-    }
-    let encoder = JSONEncoder()
-    encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-    let data = try encoder.encode(
-      Document(
-        export: root, clients: clientCount, files: fileCount, bytes: byteCount,
-        all_match: allMatch, waves: rows, imports: imports))
+    var document: [String: Any] = [
+      "export": workload.root, "clients": clientCount, "files": workload.files.count,
+      "bytes": workload.byteCount, "private_files": workload.privateFileCount,
+      "network": "\(network)", "link_megabits": linkMegabits, "all_match": allMatch, "waves": waves,
+    ]
+    if let build { document["build"] = build }
+    let data = try JSONSerialization.data(
+      withJSONObject: document, options: [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes])
     return String(decoding: data, as: UTF8.self)
   }
 }
-
-private func cell(_ bytes: Int) -> String { bytes == 0 ? "-" : Quantity.bytes(bytes) }

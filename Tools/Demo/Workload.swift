@@ -5,60 +5,72 @@ import Lab
 /// The files that clients read.
 struct Workload: Sendable {
   /// The exported directory, absolute, without symbolic links.
-  var root: String
+  let root: String
   /// The sorted paths relative to `root`, each starting with `./`.
-  var files: [String]
+  private(set) var files: [String] = []
   /// The total size of the files.
-  var byteCount: Int
+  private(set) var byteCount = 0
+  /// The number of files of a chosen export that were left out before the size limit was reached,
+  /// because they or their directories are not world-readable.
+  private(set) var privateFileCount = 0
+  private let limitBytes: Int
+  /// The sizes of the files to select.
+  private let fileSizes: ClosedRange<Int>
+  private let device: dev_t
   /// The inode numbers of the selected files.
   private var seen: Set<ino_t> = []
 
-  /// Selects world-readable regular files in name order until a limit is reached.
+  private static let fileLimit = 20_000
+
+  /// Selects world-readable regular files in name order. Peers serve no others.
+  /// - Parameter export: a directory, or nil for the system's libraries.
   /// - Throws: ``LabError`` if the directory does not exist or has no such files.
-  static func choose(export: String?, limitBytes: Int, fileLimit: Int) throws -> Workload {
-    let candidates =
-      export.map { [$0] } ?? [
-        "/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib",
-      ]
-    guard
-      let path = candidates.first(where: { isDirectory($0) }),
-      let resolved = realpath(path, nil)
-    else {
-      throw LabError("--export must be a directory: \(candidates[0])")
-    }
-    defer { free(resolved) }
-    var workload = Workload(root: String(cString: resolved), files: [], byteCount: 0)
-    workload.collect(below: ".", limitBytes: limitBytes, fileLimit: fileLimit, depth: 0)
-    guard !workload.files.isEmpty else {
-      throw LabError("\(workload.root) has no world-readable files")
-    }
-    return workload
-  }
-
-  private static func isDirectory(_ path: String) -> Bool {
+  init(export: String?, limitBytes: Int) throws {
+    let libraries = ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64"]
+    let installed = libraries.first { access($0, F_OK) == 0 }
+    let path: String = export ?? installed ?? "/usr/lib"
     var details = stat()
-    return stat(path, &details) == 0 && details.st_mode & S_IFMT == S_IFDIR
+    guard stat(path, &details) == 0, details.st_mode & S_IFMT == S_IFDIR,
+      let resolved = realpath(path, nil)
+    else { throw LabError("--export must be a directory: \(path)") }
+    defer { free(resolved) }
+    root = String(cString: resolved)
+    device = details.st_dev
+    self.limitBytes = limitBytes
+    // No single library should dominate the workload. With hundreds of tiny ones, the CPU time of
+    // their OPENs would be measured instead of the link.
+    fileSizes = export == nil ? (128 << 10)...(limitBytes / 4) : 0...limitBytes
+    collect(below: ".", isPublic: details.st_mode & 0o005 == 0o005, depth: 0)
+    guard !files.isEmpty else {
+      throw LabError(
+        privateFileCount > 0
+          ? "peers serve only world-readable files, and \(root) has none; see chmod -R o+rX"
+          : "\(root) has no file of at most \(limitBytes >> 20) MiB; see --megabytes")
+    }
+    if export == nil { privateFileCount = 0 }
   }
 
-  private mutating func collect(
-    below folder: String, limitBytes: Int, fileLimit: Int, depth: Int
-  ) {
+  private mutating func collect(below folder: String, isPublic: Bool, depth: Int) {
     guard depth < 64 else { return }
     let names = (try? FileManager.default.contentsOfDirectory(atPath: root + "/" + folder)) ?? []
-    for name in names.sorted() where !name.contains(where: { "\n\\".contains($0) }) {
-      guard files.count < fileLimit, byteCount < limitBytes else { return }
+    // md5sum would escape a name that contains one of these characters.
+    for name in names.sorted() where !name.utf8.contains(where: "\n\r\\".utf8.contains) {
+      // Filling the last percent would search the whole tree for tiny files.
+      guard files.count < Self.fileLimit, byteCount < limitBytes / 100 * 99 else { return }
       let path = folder + "/" + name
       var details = stat()
       guard lstat(root + "/" + path, &details) == 0 else { continue }
       switch details.st_mode & S_IFMT {
-      case S_IFDIR where details.st_mode & 0o005 == 0o005:
-        collect(below: path, limitBytes: limitBytes, fileLimit: fileLimit, depth: depth + 1)
-      case S_IFREG where details.st_mode & 0o004 != 0:
+      case S_IFDIR where details.st_dev == device:
+        let isOpen = details.st_mode & 0o005 == 0o005
+        collect(below: path, isPublic: isPublic && isOpen, depth: depth + 1)
+      case S_IFREG where !isPublic || details.st_mode & 0o004 == 0: privateFileCount += 1
+      case S_IFREG:
         let size = Int(details.st_size)
-        // Skip very large files, so that a single one does not dominate the workload.
-        guard size <= limitBytes / 4, size <= limitBytes - byteCount else { continue }
         // Count hard-linked files only once.
-        guard seen.insert(details.st_ino).inserted else { continue }
+        guard fileSizes.contains(size), size <= limitBytes - byteCount,
+          seen.insert(details.st_ino).inserted
+        else { continue }
         files.append(path)
         byteCount += size
       default: continue
