@@ -24,7 +24,7 @@ enum FormatTargets {
       record: MemberRecord(id: 1, name: "a", role: .peer, gossip: own, service: own, boot: 1),
       settings: SwimPreset.lan.settings, now: .zero, random: &random)
     var view = ContentsView(own: 1)
-    var pull: AntiEntropyPull?
+    var pull: SyncPull?
     var (rest, now, isValid) = (ByteBuffer(bytes: input), Duration.zero, false)
     while let (recipient, length) = rest.readMultipleIntegers(as: (UInt8, UInt8).self),
       let message = rest.readBytes(length: min(Int(length), rest.readableBytes))
@@ -36,19 +36,19 @@ enum FormatTargets {
       case 1:
         now += .seconds(1 + recipient / 8)
         _ = swim.tick(now: now, random: &random)
-      case 2: _ = try? view.apply(message, from: 2, now: now)
+      case 2: try? view.apply(message, from: 2, now: now)
       case 3:
-        guard let request = try? AntiEntropyRequest(decoding: message) else { continue }
+        guard let request = try? SyncRequest(decoding: message) else { continue }
         var holdings = Holdings(generation: 1)
         let version = FileVersion(file: FileID(high: 0, low: 0), change: 0)
         holdings.load([0, 1, 2, 900].map { BlockKey(version: version, index: $0) })
         _ = holdings.response(to: request)
       case 4:
-        guard let response = try? AntiEntropyResponse(decoding: message),
+        guard let response = try? SyncResponse(decoding: message),
           var current = pull ?? view.beginPull(from: 2, now: now)
         else { continue }
         try? view.receive(response, in: &current, now: now)
-        pull = current.outcome == nil ? current : nil
+        pull = current.request != nil ? current : nil
       default:
         let directives = swim.receive(message, from: sender, now: now, random: &random)
         isValid = isValid || !directives.isEmpty

@@ -17,12 +17,4 @@ public struct BlockRun: Hashable, Sendable {
 
   /// The number of blocks, from 1 to 2^32.
   public var count: Int { Int(last) - Int(first) + 1 }
-
-  /// Both ends packed into one word that sorts in the same order as the runs.
-  var packed: UInt64 { UInt64(first) << 32 | UInt64(last) }
-
-  init(packed: UInt64) {
-    first = UInt32(truncatingIfNeeded: packed >> 32)
-    last = UInt32(truncatingIfNeeded: packed)
-  }
 }

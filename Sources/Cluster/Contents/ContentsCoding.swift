@@ -5,12 +5,10 @@ typealias ContentsReader = ByteReader<ContentsError>
 extension ContentsError: ByteReaderError {}
 
 extension ByteReader<ContentsError> {
-  mutating func bool() throws(ContentsError) -> Bool {
-    switch try uint8() {
-    case 0: return false
-    case 1: return true
-    case let other: throw .unknownKind(other)
-    }
+  /// Creates a reader of a message that must not exceed `limitBytes`.
+  init(_ message: [UInt8], limitBytes: Int) throws(ContentsError) {
+    guard message.count <= limitBytes else { throw .tooLong }
+    self.init(message)
   }
 
   /// Reads a block index.
@@ -19,21 +17,25 @@ extension ByteReader<ContentsError> {
     return index
   }
 
-  /// Reads an element count. It must not exceed `limit`, or the number of elements of at least
-  /// `elementBytes` that the remaining input can hold.
-  mutating func count(limit: Int, elementBytes: Int) throws(ContentsError) -> Int {
-    let claimed = try varint()
-    guard let count = Int(exactly: claimed), count <= limit else {
-      throw .tooLong(claimed: claimed, limit: limit)
-    }
+  /// Reads an element count. It must not exceed the number of elements of at least `elementBytes`
+  /// that the remaining input can hold.
+  mutating func count(elementBytes: Int) throws(ContentsError) -> Int {
+    let count = try varint()
     guard count <= remaining / elementBytes else { throw .truncated }
-    return count
+    return Int(count)
   }
 
   mutating func version() throws(ContentsError) -> FileVersion {
-    let high = try uint64()
-    let low = try uint64()
-    return FileVersion(file: FileID(high: high, low: low), change: try uint64())
+    let file = FileID(high: try uint64(), low: try uint64())
+    return FileVersion(file: file, change: try uint64())
+  }
+
+  mutating func key() throws(ContentsError) -> BlockKey {
+    BlockKey(version: try version(), index: try index())
+  }
+
+  mutating func summary() throws(ContentsError) -> ContentsSummary {
+    ContentsSummary(generation: try uint64(), sequence: try uint64(), digest: try uint64())
   }
 }
 
@@ -42,8 +44,15 @@ extension ByteWriter {
   static let versionBytes = 24
 
   mutating func version(_ version: FileVersion) {
-    uint64(version.file.high)
-    uint64(version.file.low)
-    uint64(version.change)
+    for word in [version.file.high, version.file.low, version.change] { uint64(word) }
+  }
+
+  mutating func key(_ key: BlockKey) {
+    version(key.version)
+    varint(UInt64(key.index))
+  }
+
+  mutating func summary(_ summary: ContentsSummary) {
+    for word in [summary.generation, summary.sequence, summary.digest] { uint64(word) }
   }
 }

@@ -2,50 +2,65 @@ import Support
 
 /// This node's view of the blocks that other members have announced.
 ///
-/// Each member reports only its own contents, by deltas (``apply(_:from:now:)``) and by
-/// anti-entropy (``beginPull(from:now:)``). Claims are stored exactly as announced, so that their
-/// digest can be compared with the announcing member's. Disproved claims are tracked separately.
+/// Each member reports only its own blocks, by deltas (``apply(_:from:now:)``) and by SYNC
+/// (``beginPull(from:now:)``). Claims are stored exactly as announced, so that their digest can be
+/// compared with the announcing member's. Disproved claims are tracked separately.
 ///
-/// With `V` claimed versions and `M` members, memory use is at most
+/// Deltas are applied in the order in which they arrive. That is wrong only if one is lost, or if
+/// two that change the same block are reordered. Either makes the digests differ, and a pull
+/// repairs the view.
 ///
-///     188 KB + 174 B × V + 2.8 KB × M
-///     + 30 B    for each unique claim on a version, or 50 B for each additional shared bitmap
-///     + 80 B + 8 B × min(runs, words)    for each distinct bitmap that has gaps and extends
-///               beyond block 63
-///     + V × (72 B + M / 50 B)    if there are more than 128 members
-///     + 8 KiB   for each member with a missing delta
-///
-/// For example, 10,000 files cached in full by each of 100 members take 2.2 MB. One 100 GB file
-/// (400,000 blocks of 256 KiB), of which each of 100 members holds a different half, takes 51 KB
-/// per member, or 5.5 MB. The same data as 400,000 one-block files on all 100 members takes 70 MB.
-/// ``ContentsLimits`` bounds the total.
+/// A version takes 261 bytes, plus 128 for each further distinct bitmap. Each further run of a
+/// bitmap, and each further 64 members that may share it, take 8 bytes. ``ContentsLimits`` bounds
+/// the total.
 public struct ContentsView: Sendable {
-  /// This node's ID. Payloads that claim to come from it are refused.
-  public let own: MemberID
-  /// The memory limits and timeouts.
-  public let limits: ContentsLimits
-  /// The number of times a member was refused because of ``ContentsLimits/members``.
-  public private(set) var refusedMembers: UInt64 = 0
-  /// The number of claims dropped because of ``ContentsLimits/memberBytes`` or
-  /// ``BlockBitmap/wordLimit``.
-  public private(set) var clippedClaims: UInt64 = 0
-  /// The number of versions evicted because of ``ContentsLimits/totalBytes``.
-  public internal(set) var shedVersions: UInt64 = 0
-  /// The number of claims that were disproved.
-  public internal(set) var disprovedClaims: UInt64 = 0
+  private struct Member: Sendable {
+    let id: MemberID
+    var schedule: PullSchedule
+    /// The newest summary received in any message.
+    var announced: ContentsSummary?
+    /// The sequence number up to which a pull has made deltas obsolete.
+    var pulledSequence: UInt64 = 0
+    /// The digest of the member's stored claims.
+    var digest: UInt64 = 0
+    /// The bytes charged for its claims.
+    var chargedBytes = 0
+    /// Whether a limit caused one of its claims to be dropped since the last pull began.
+    var isClipped = false
 
-  var claims = ClaimTable()
+    mutating func record(_ summary: ContentsSummary) {
+      if let announced, announced.generation == summary.generation {
+        if summary.sequence < announced.sequence { return }
+      } else {
+        pulledSequence = 0
+      }
+      announced = summary
+    }
+
+    /// Schedules a pull if the claims differ from the summary, and cancels it otherwise.
+    mutating func compare(now: Duration) {
+      schedule.compared(isExact: announced == nil || announced?.digest == digest, now: now)
+    }
+  }
+
+  /// The average rate of SYNC pages above which no further pull is due. A pull may transfer a
+  /// member's whole list, so a higher rate repairs views sooner and leaves less bandwidth to blocks.
+  private static let syncBytesPerSecond = 1 << 20
+  /// The maximum time for which pages that were received delay further pulls.
+  private static let pauseCeiling = Duration.seconds(60)
+
+  /// This node's ID. Payloads that claim to come from it are ignored.
+  public let own: MemberID
+  /// The memory limits.
+  public let limits: ContentsLimits
+
+  private(set) var claims = ClaimTable()
+  private(set) var trust = TrustTable()
   /// Per-member state, indexed by slot. Nil marks a free slot.
-  var views: ContiguousArray<MemberView?> = []
-  var slots: [MemberID: Int] = [:]
-  /// The slots of members that are distrusted.
-  var distrustedSlots = MemberSet()
-  /// Disproved claims, oldest first.
-  var denials: ContiguousArray<Denial> = []
-  /// The same denials, indexed by block.
-  var deniedSlots: [BlockKey: MemberSet] = [:]
-  /// The trust records of removed members, in order of removal.
-  var formerTrust: ContiguousArray<(member: MemberID, trust: MemberTrust)> = []
+  private var states: [Member?] = []
+  private var slots: [MemberID: Int] = [:]
+  /// The time before which no pull is due.
+  private var pausedUntil = Duration.zero
 
   /// Creates an empty view for the node `own`.
   public init(own: MemberID, limits: ContentsLimits = ContentsLimits()) {
@@ -59,189 +74,229 @@ public struct ContentsView: Sendable {
   /// The number of versions with at least one claim.
   public var versionCount: Int { claims.versionCount }
 
-  /// An upper estimate of the memory use in bytes, assuming that tables are at least as full as
-  /// after growing.
-  public var approximateBytes: Int {
-    let logs = views.reduce(0) { $0 + ($1?.stream.logBytes ?? 0) }
-    return MemoryLayout<ContentsView>.size + ClaimTable.fixedBytes + claims.bytes + logs
-      + slots.count * MemberView.fixedBytes + denials.count * 3 * MemoryLayout<Denial>.stride
-      + deniedSlots.count * 3 * MemoryLayout<(BlockKey, MemberSet)>.stride
-  }
-
   /// Returns the latest summary from `member`, or nil if the member is unknown.
   public func summary(of member: MemberID) -> ContentsSummary? {
-    slots[member].flatMap { views[$0]?.stream.announced }
+    slots[member].flatMap { states[$0]?.announced }
   }
 
-  /// Returns whether the view of `member` matches its latest summary.
-  public func isExact(_ member: MemberID) -> Bool {
-    slots[member].flatMap { views[$0]?.isExact } ?? false
-  }
-
-  /// Returns the root digest of the view of `member`. It equals the announced root if the view is
-  /// exact.
-  public func root(of member: MemberID) -> UInt64 {
-    slots[member].flatMap { views[$0]?.tree.root } ?? DigestTree.emptyRoot
-  }
-
-  /// Applies a gossip payload: a ``ContentsDelta`` or a ``Holdings/announcement``. Pass only live
-  /// members, and call ``forget(_:)`` when one dies.
-  /// - Throws: ``ContentsError`` if the payload is malformed. The view is then unchanged.
-  public mutating func apply(
-    _ payload: [UInt8], from member: MemberID, now: Duration
-  ) throws(ContentsError) -> DeltaVerdict {
-    if payload.first == ContentsAnnouncement.format {
-      return note(try ContentsAnnouncement.decode(payload), from: member, now: now)
-    }
-    let delta = try ContentsDelta(decoding: payload)
-    advance(to: now)
-    guard let slot = slot(adding: member) else { return .refused }
-    guard let arrival = views[slot]?.stream.arrive(delta.summary), arrival != .stale else {
-      return .stale
-    }
-    let entries = arrival == .late ? views[slot]?.stream.late(delta) ?? [] : delta.entries
-    for entry in entries { apply(entry, of: slot) }
-    views[slot]?.stream.keep(delta.summary.sequence, payload)
-    compare(slot, now: now)
-    shed(now: now)
-    if arrival == .late { return .late }
-    return .applied(gap: arrival == .next(gap: true) || views[slot]?.isExact != true)
-  }
-
-  /// Applies a summary that arrived without a delta, by gossip or in another reply.
-  @discardableResult
-  public mutating func note(
-    _ summary: ContentsSummary, from member: MemberID, now: Duration
-  ) -> DeltaVerdict {
-    advance(to: now)
-    guard let slot = slot(adding: member) else { return .refused }
-    guard views[slot]?.stream.note(summary) == true else { return .stale }
-    compare(slot, now: now)
-    return .applied(gap: views[slot]?.isExact != true)
-  }
-
-  /// Removes all claims of a member that died or left. If it returns, it starts with an empty view
-  /// but keeps its trust record.
-  public mutating func forget(_ member: MemberID) {
-    guard let slot = slots[member], let view = views[slot] else { return }
-    for bucket in 0..<DigestTree.bucketCount {
-      for claim in claims.claims(of: slot, in: bucket) {
-        claims.update(slot, claim.version, in: bucket) { $0 = BlockBitmap() }
-      }
-    }
-    if !view.trust.hasCleanRecord {
-      formerTrust.append((member, view.trust))
-      if formerTrust.count > limits.members { formerTrust.removeFirst() }
-    }
-    liftDenials { $0.slot == slot }
-    distrustedSlots.remove(slot)
-    slots[member] = nil
-    views[slot] = nil
-  }
-
-  /// Returns a member's slot, assigning one if necessary. Returns nil if none is available.
-  mutating func slot(adding member: MemberID) -> Int? {
-    if let slot = slots[member] { return slot }
-    guard member != own else { return nil }
-    guard slots.count < limits.members else {
-      refusedMembers += 1
-      return nil
-    }
-    var view = MemberView(id: member)
-    if let index = formerTrust.firstIndex(where: { $0.member == member }) {
-      view.trust = formerTrust.remove(at: index).trust
-    }
-    let slot = views.firstIndex { $0 == nil } ?? views.count
-    if slot == views.count { views.append(nil) }
-    if view.trust.isDistrusted { distrustedSlots.insert(slot) }
-    views[slot] = view
-    slots[member] = slot
-    return slot
-  }
-
-  /// Applies one entry of a delta.
-  mutating func apply(_ entry: ContentsDelta.Entry, of slot: Int) {
-    switch entry.change {
-    case .dropped:
-      excuseDenials(of: slot, entry.version, nil)
-      update(slot, entry.version) { $0 = BlockBitmap() }
-    case .removed(let blocks):
-      excuseDenials(of: slot, entry.version, blocks)
-      update(slot, entry.version) { $0.subtract(blocks) }
-    case .added(let blocks):
-      liftDenials { denial in
-        denial.slot == slot && denial.key.version == entry.version
-          && blocks.contains(denial.key.index)
-      }
-      var isWhole = true
-      update(slot, entry.version, keepingOld: true) { isWhole = $0.formUnion(blocks) }
-      if !isWhole { clip(slot) }
-    case .digest:
-      // The root digest already shows that the view is out of date.
-      break
-    }
-  }
-
-  /// Updates a member's claim on a version, along with its digests and memory accounting.
-  /// - Parameter keepingOld: whether to keep the old claim, instead of dropping it, if the new one
-  ///   exceeds the member's limit. That is correct if blocks were only added.
-  mutating func update(
-    _ slot: Int, _ version: FileVersion, keepingOld: Bool = false,
-    _ body: (inout BlockBitmap) -> Void
-  ) {
-    guard let view = views[slot] else { return }
-    let bucket = DigestTree.bucket(of: version)
-    let remainingBytes = limits.memberBytes - view.chargedBytes
-    var (before, after) = (0 as UInt64, 0 as UInt64)
-    var (growth, versions) = (0, 0)
-    var isClipped = false
-    claims.update(slot, version, in: bucket) { blocks in
-      let old = blocks
-      body(&blocks)
-      if Self.chargedBytes(blocks) - Self.chargedBytes(old) > max(0, remainingBytes) {
-        isClipped = true
-        blocks = keepingOld ? old : BlockBitmap()
-      }
-      blocks.compact()
-      blocks.trim()
-      before = DigestTree.term(of: version, old)
-      after = DigestTree.term(of: version, blocks)
-      growth = Self.chargedBytes(blocks) - Self.chargedBytes(old)
-      versions = (blocks.isEmpty ? 0 : 1) - (old.isEmpty ? 0 : 1)
-    }
-    views[slot]?.tree.replace(before, by: after, in: bucket)
-    views[slot]?.chargedBytes += growth
-    views[slot]?.versionCount += versions
-    if isClipped { clip(slot) }
-  }
-
-  /// Returns the bytes charged to a member for a claim.
-  static func chargedBytes(_ blocks: BlockBitmap) -> Int {
-    guard !blocks.isEmpty else { return 0 }
-    return ClaimTable.rowBytes + MemoryLayout<VersionClaims.Single>.stride + blocks.heapBytes
-  }
-
-  /// Records that one of the member's claims was dropped because of a limit.
-  mutating func clip(_ slot: Int) {
-    views[slot]?.isClipped = true
-    clippedClaims += 1
-  }
-
-  /// Compares the view of a member with its latest summary and schedules a pull if they differ.
-  mutating func compare(_ slot: Int, now: Duration) {
-    guard let isExact = views[slot]?.isExact else { return }
-    views[slot]?.schedule.compared(isExact: isExact, now: now)
-  }
-}
-
-extension ContentsView {
   /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     [
       TableSize("contents_members", slots.count),
       TableSize("contents_versions", versionCount),
-      TableSize("contents_denials", denials.count),
-      TableSize("contents_former_trust", formerTrust.count),
+      TableSize("contents_denials", trust.denials.count),
+      TableSize("contents_former_trust", trust.records.count(where: { slots[$0.key] == nil })),
     ]
+  }
+
+  // MARK: Holders
+
+  /// Returns the members known to hold a block, excluding those that are distrusted or recently
+  /// failed to deliver it. The order is arbitrary but deterministic.
+  ///
+  /// Costs one lookup of the version and one per distinct bitmap.
+  public func holders(of key: BlockKey) -> [MemberID] {
+    let matching = claims.claims(on: key.version).filter { $0.blocks.contains(key.index) }
+    return trusted(matching.flatMap(\.members.slots).sorted()).filter { !trust.isDenied($0, key) }
+  }
+
+  /// Returns the holders of the blocks in `run`, with the same exclusions.
+  public func holders(of version: FileVersion, _ run: BlockRun) -> [BlockHolder] {
+    var holders: [BlockHolder] = []
+    let denials = trust.denials.map(\.key).filter { $0.key.version == version }
+    for claim in claims.claims(on: version) {
+      let found = claim.blocks.intersection(run)
+      for member in trusted(claim.members.slots) {
+        var blocks = found
+        for denial in denials where denial.member == member { blocks.remove(denial.key.index) }
+        if !blocks.isEmpty { holders.append(BlockHolder(member: member, blocks: blocks)) }
+      }
+    }
+    return holders
+  }
+
+  private func trusted(_ slots: [Int]) -> [MemberID] {
+    slots.compactMap { states[$0]?.id }.filter { !trust.isDistrusted($0) }
+  }
+
+  /// Records that `member` failed to deliver a block that it claims.
+  ///
+  /// The block is not requested from it again for 30 seconds, or until it announces the block
+  /// again. After too many claims that it did not correct, the member is distrusted. Does nothing
+  /// if the block is not claimed or was already disproved.
+  public mutating func disproved(_ member: MemberID, _ key: BlockKey, now: Duration) {
+    advance(to: now)
+    guard let slot = slots[member], !trust.isDenied(member, key),
+      claims.blocks(of: key.version, claimedBy: slot).contains(key.index)
+    else { return }
+    trust.disprove(member, key)
+  }
+
+  /// Expires denials and distrust. Call it about once a second.
+  public mutating func advance(to now: Duration) { trust.advance(to: now) }
+
+  // MARK: Gossip
+
+  /// Applies a gossip payload from ``Holdings``. Pass only live members, and call ``forget(_:)``
+  /// when one dies. The claims of a restarted member remain until a pull replaces them.
+  /// - Throws: ``ContentsError`` if the payload is malformed. The view is then unchanged.
+  public mutating func apply(
+    _ payload: [UInt8], from member: MemberID, now: Duration
+  ) throws(ContentsError) {
+    let delta = try ContentsDelta(decoding: payload)
+    advance(to: now)
+    guard let slot = slot(adding: member) else { return }
+    states[slot]?.record(delta.summary)
+    trust.lift(by: delta, from: member)
+    if let pulled = states[slot]?.pulledSequence, delta.summary.sequence > pulled {
+      for entry in delta.removed { update(slot, entry.version) { $0.subtract(entry.blocks) } }
+      for entry in delta.added { update(slot, entry.version) { $0.formUnion(entry.blocks) } }
+    }
+    states[slot]?.compare(now: now)
+    evict(now: now)
+  }
+
+  /// Removes all claims of a member that died or left. If it returns, it keeps its trust record.
+  public mutating func forget(_ member: MemberID) {
+    guard let slot = slots.removeValue(forKey: member) else { return }
+    for version in claims.versions(claimedBy: slot) {
+      claims.set(BlockBitmap(), of: version, claimedBy: slot)
+    }
+    trust.forget(member)
+    states[slot] = nil
+  }
+
+  // MARK: SYNC
+
+  /// Returns up to `limit` members whose view is out of date and whose pull is due, longest waiting
+  /// first.
+  public func needsSync(now: Duration, limit: Int = .max) -> [MemberID] {
+    guard pausedUntil <= now else { return [] }
+    var due: [(since: Duration, member: MemberID)] = []
+    for case let state? in states {
+      if let time = state.schedule.due, time <= now { due.append((time, state.id)) }
+    }
+    due.sort { ($0.since, $0.member) < ($1.since, $1.member) }
+    return due.prefix(max(0, limit)).map(\.member)
+  }
+
+  /// Starts a pull from `member`, even if no mismatch is known, which is useful for a member that
+  /// just joined. Returns nil if the member limit is reached.
+  public mutating func beginPull(from member: MemberID, now: Duration) -> SyncPull? {
+    guard let slot = slot(adding: member), let digest = states[slot]?.digest else { return nil }
+    states[slot]?.schedule.begin(now: now)
+    states[slot]?.isClipped = false
+    return SyncPull(member: member, request: SyncRequest(digest: digest))
+  }
+
+  /// Applies the response to ``SyncPull/request``.
+  /// - Throws: ``ContentsError`` if the page does not match the request, which ends the pull.
+  public mutating func receive(
+    _ response: SyncResponse, in pull: inout SyncPull, now: Duration
+  ) throws(ContentsError) {
+    guard let slot = slots[pull.member], let start = pull.request?.start,
+      pull.pageCount < SyncPull.pageLimit
+    else { return end(&pull, now: now) }
+    guard response.page?.isOrdered(from: start) != false else {
+      end(&pull, now: now)
+      throw .outOfOrder
+    }
+    states[slot]?.record(response.summary)
+    let first = pull.firstSummary ?? response.summary
+    pull.firstSummary = first
+    if let page = response.page {
+      pull.pageCount += 1
+      let pause = Duration.seconds(1) * response.encoded.count / Self.syncBytesPerSecond
+      pausedUntil = min(max(pausedUntil, now) + pause, now + Self.pauseCeiling)
+      replaceClaims(of: slot, from: start, with: page)
+      evict(now: now)
+    }
+    if let next = response.page?.next, let digest = states[slot]?.digest {
+      pull.request?.digest = digest
+      pull.request?.start = next
+    } else {
+      if first.generation == response.summary.generation {
+        states[slot]?.pulledSequence = first.sequence
+      }
+      end(&pull, now: now)
+    }
+  }
+
+  /// Ends a pull. Call it after a connection failure or a malformed response. The pull is retried
+  /// later if the view is still out of date.
+  public mutating func end(_ pull: inout SyncPull, now: Duration) {
+    guard pull.request.take() != nil, let slot = slots[pull.member],
+      let isClipped = states[slot]?.isClipped
+    else { return }
+    states[slot]?.compare(now: now)
+    states[slot]?.schedule.end(isClipped: isClipped, now: now)
+  }
+
+  /// Replaces a member's claims within the range that a page covers.
+  private mutating func replaceClaims(
+    of slot: Int, from start: BlockKey, with page: SyncResponse.Page
+  ) {
+    let listed = Set(page.entries.map(\.version))
+    let omitted = claims.versions(claimedBy: slot, from: start.version, before: page.next?.version)
+      .filter { !listed.contains($0) }.map { VersionBlocks(version: $0, blocks: BlockBitmap()) }
+    for entry in omitted + page.entries {
+      let first = entry.version == start.version ? start.index : 0
+      update(slot, entry.version) { blocks in
+        blocks.subtract(BlockBitmap(BlockRun(first: first, last: .max)))
+        blocks.formUnion(entry.blocks)
+      }
+    }
+  }
+
+  // MARK: Claims
+
+  /// Returns a member's slot, assigning one if necessary. Returns nil if none is available.
+  private mutating func slot(adding member: MemberID) -> Int? {
+    if let slot = slots[member] { return slot }
+    guard member != own, slots.count < limits.members else { return nil }
+    let slot = states.firstIndex { $0 == nil } ?? states.count
+    if slot == states.count { states.append(nil) }
+    var random = SplitMix64(seed: own.rawValue &* 31 &+ member.rawValue)
+    let schedule = PullSchedule(stagger: UInt8(truncatingIfNeeded: random.next()))
+    states[slot] = Member(id: member, schedule: schedule)
+    slots[member] = slot
+    return slot
+  }
+
+  /// Updates a member's claim on a version, along with its digest and memory accounting.
+  private mutating func update(
+    _ slot: Int, _ version: FileVersion, _ body: (inout BlockBitmap) -> Void
+  ) {
+    let old = claims.blocks(of: version, claimedBy: slot)
+    var new = old
+    body(&new)
+    guard new != old, var state = states[slot] else { return }
+    state.chargedBytes -= ClaimTable.unsharedBytes(old)
+    if new.runs.count > limits.runsPerClaim
+      || ClaimTable.unsharedBytes(new) > limits.memberBytes - state.chargedBytes
+    {
+      state.isClipped = true
+      // The old claim is still true if blocks were only added.
+      new = old.subtracting(new).isEmpty ? old : BlockBitmap()
+    }
+    state.chargedBytes += ClaimTable.unsharedBytes(new)
+    state.digest &-= VersionBlocks(version: version, blocks: old).digest
+    state.digest &+= VersionBlocks(version: version, blocks: new).digest
+    states[slot] = state
+    claims.set(new, of: version, claimedBy: slot)
+  }
+
+  /// If the claims exceed ``ContentsLimits/totalBytes``, evicts versions until a sixteenth is free.
+  /// Takes time proportional to all claims, but frees enough to run rarely.
+  private mutating func evict(now: Duration) {
+    guard claims.bytes > limits.totalBytes else { return }
+    for version in claims.versionsByCost() {
+      guard claims.bytes > limits.totalBytes - limits.totalBytes / 16 else { break }
+      for slot in claims.claims(on: version).flatMap(\.members.slots) {
+        update(slot, version) { $0 = BlockBitmap() }
+        states[slot]?.isClipped = true
+        states[slot]?.compare(now: now)
+      }
+    }
   }
 }

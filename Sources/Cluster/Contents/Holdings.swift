@@ -2,287 +2,232 @@ import Support
 
 /// The blocks that this node holds, and which of them it has announced.
 ///
-/// The block store reports every block that it stores, evicts or drops. The **announced** set lags
-/// behind the held set by the pending changes:
+/// The block store reports every block that it stores, evicts or drops. The announced set lags
+/// behind the held set until ``takeDelta(limitBytes:)`` sends the difference, so a change and its
+/// opposite cancel out. The summary and SYNC cover only the announced set. A member that received
+/// every delta therefore has exactly the digest in the last one, however many changes are pending.
 ///
-///     announced = (held − added) ∪ removed          added ⊆ held, removed ∩ held = ∅
-///
-///     insert: removed → nothing   else → added      a change and its opposite cancel out,
-///     remove: added → nothing     else → removed    whatever happened in between
-///     takeDelta: some of added and removed → the next delta
-///
-/// All digests cover the announced set. A member that received every delta therefore has exactly
-/// the root in the last one, however many changes are pending, and a different root always means
-/// that something was lost.
-///
-/// Changes that exceed ``HoldingsLimits`` are marked as announced without a delta. Other members
-/// see the root change and learn the details by anti-entropy.
+/// When too many changes are pending, they are marked as announced without a delta. Other members
+/// see the digest change and learn the details by SYNC.
 public struct Holdings: Sendable {
-  struct Held: Sendable {
-    var blocks = BlockBitmap()
-    /// The ``DigestTree/term(of:_:)`` of the announced blocks; 0 if there are none.
-    var announced: UInt64 = 0
+  private struct Entry: Sendable {
+    var held = BlockBitmap()
+    var announced = BlockBitmap()
+    /// Whether the version is in `pending`.
+    var isPending = false
   }
 
-  struct Pending: Sendable {
-    var added = BlockBitmap()
-    var removed = BlockBitmap()
-
-    var isEmpty: Bool { added.isEmpty && removed.isEmpty }
-    var words: Int { max(added.storedWords, removed.storedWords) }
-  }
-
-  /// See ``ContentsSummary/generation``.
-  public let generation: UInt64
-  /// The memory limits.
-  public let limits: HoldingsLimits
-  /// The number of deltas produced.
-  public internal(set) var sequence: UInt64 = 0
+  /// The summary that other members compare with their view.
+  public private(set) var summary: ContentsSummary
   /// The number of blocks held.
   public private(set) var blockCount = 0
-  /// The number of listed versions: those with blocks, and those whose removal is not yet
-  /// announced.
-  public private(set) var versionCount = 0
-  /// The number of blocks that were not listed because of ``HoldingsLimits/versions`` or
-  /// ``BlockBitmap/wordLimit``.
-  public private(set) var unlistedBlocks: UInt64 = 0
-  /// The number of times changes were left to anti-entropy.
-  public internal(set) var summarised: UInt64 = 0
 
-  /// The listed versions, indexed by ``DigestTree/bucket(of:)``.
-  var buckets = ContiguousArray<[FileVersion: Held]>(repeating: [:], count: DigestTree.bucketCount)
-  /// The digests of the announced set.
-  var tree = DigestTree()
-  /// The root in the last delta.
-  var lastSentRoot = DigestTree.emptyRoot
-  var pending: [FileVersion: Pending] = [:]
-  /// The keys of `pending`, oldest first.
-  var order: ContiguousArray<FileVersion> = []
-  /// Versions for which only a digest will be sent.
-  var digests: ContiguousArray<FileVersion> = []
-  /// The number of version digests computed, a measure of the cost of maintaining the tree.
-  var computedTerms = 0
+  private let versionLimit: Int
+  private let pendingLimit: Int
+  private var entries = VersionTable<Entry>()
+  /// The versions that changed since they were last announced in full, oldest first.
+  private var pending: [FileVersion] = []
+  /// The sequence number of the last delta.
+  private var sentSequence: UInt64 = 0
 
   /// Creates empty holdings.
-  /// - Parameter generation: a random number chosen at process start, such as `MemberRecord.boot`.
-  public init(generation: UInt64, limits: HoldingsLimits = HoldingsLimits()) {
-    self.generation = generation
-    self.limits = limits
+  /// - Parameters:
+  ///   - generation: a random number chosen at process start, such as `MemberRecord.boot`.
+  ///   - versionLimit: the maximum number of versions, at up to 190 bytes each plus 8 for each
+  ///     further run. Blocks of further versions are not listed.
+  ///   - pendingLimit: the maximum number of versions with pending changes, and of runs in one
+  ///     change. A higher limit causes fewer SYNCs, but lets the announced set lag further behind.
+  public init(generation: UInt64, versionLimit: Int = 1 << 20, pendingLimit: Int = 4096) {
+    summary = ContentsSummary(generation: generation, sequence: 0, digest: 0)
+    self.versionLimit = versionLimit
+    self.pendingLimit = pendingLimit
   }
 
   /// Returns whether this member has cached the block.
-  public func contains(_ key: BlockKey) -> Bool {
-    buckets[DigestTree.bucket(of: key.version)][key.version]?.blocks.contains(key.index) ?? false
-  }
+  public func contains(_ key: BlockKey) -> Bool { blocks(of: key.version).contains(key.index) }
 
   /// Returns the cached blocks of `version`.
   public func blocks(of version: FileVersion) -> BlockBitmap {
-    buckets[DigestTree.bucket(of: version)][version]?.blocks ?? BlockBitmap()
+    entries[version]?.held ?? BlockBitmap()
   }
 
   /// The versions with at least one held block, in a deterministic order.
   public var versions: [FileVersion] {
-    buckets.flatMap { bucket in
-      bucket.filter { !$0.value.blocks.isEmpty }.keys.sorted { $0.precedes($1) }
+    entries.shards().flatMap { shard in
+      shard.filter { !$0.value.held.isEmpty }.keys.sorted { $0.precedes($1) }
     }
   }
 
-  /// The summary that other members compare with their view.
-  public var summary: ContentsSummary {
-    ContentsSummary(generation: generation, sequence: sequence, root: tree.root)
+  /// The table sizes (docs/design/state.md).
+  public var tableSizes: [TableSize] {
+    [TableSize("held_versions", entries.count), TableSize("unannounced_versions", pending.count)]
   }
 
-  /// The summary as a gossip payload for ``ContentsView/apply(_:from:now:)``. Broadcast it every
-  /// few seconds while no deltas are sent; it is the only way to detect the loss of the last delta.
-  public var announcement: [UInt8] { ContentsAnnouncement.encoded(summary) }
-
-  /// The `announcement`, or nil if repeating it is pointless because changes are pending or nothing
-  /// is held.
-  public var reminder: [UInt8]? { hasNews || blockCount == 0 ? nil : announcement }
-
-  /// Whether ``takeDelta(limitBytes:)`` has changes to send.
-  public var hasNews: Bool { !pending.isEmpty || !digests.isEmpty || tree.root != lastSentRoot }
+  // MARK: Changes
 
   /// Records that the block store holds a block. Returns whether it was newly listed.
   @discardableResult
   public mutating func insert(_ key: BlockKey) -> Bool {
-    let bucket = DigestTree.bucket(of: key.version)
-    guard list(key, in: bucket) else { return false }
-    note(key.version) { pending in
-      if !pending.removed.remove(key.index) { pending.added.insert(key.index) }
-    }
+    guard list(key) else { return false }
+    markPending(key.version)
     return true
   }
 
   /// Records that the block store no longer holds a block. Returns whether it was listed.
   @discardableResult
   public mutating func remove(_ key: BlockKey) -> Bool {
-    let bucket = DigestTree.bucket(of: key.version)
-    guard buckets[bucket][key.version]?.blocks.remove(key.index) == true else { return false }
+    guard contains(key) else { return false }
+    entries.update(key.version) { $0?.held.remove(key.index) }
     blockCount -= 1
-    note(key.version) { pending in
-      if !pending.added.remove(key.index) { pending.removed.insert(key.index) }
-    }
+    markPending(key.version)
     return true
   }
 
   /// Records that the block store dropped every block of `version`.
   public mutating func removeVersion(_ version: FileVersion) {
-    let bucket = DigestTree.bucket(of: version)
-    guard var blocks = buckets[bucket][version]?.blocks, !blocks.isEmpty else { return }
-    blockCount -= blocks.count
-    buckets[bucket][version]?.blocks = BlockBitmap()
-    note(version) { pending in
-      blocks.subtract(pending.added)
-      pending.added = BlockBitmap()
-      pending.removed.formUnion(blocks)
-    }
+    blockCount -= blocks(of: version).count
+    entries.update(version) { $0?.held = BlockBitmap() }
+    markPending(version)
   }
 
-  /// Loads the block store's contents at startup. Any order works, but grouping by version is
-  /// fastest. No deltas are produced, because other members pull from a new member anyway.
+  /// Loads the block store's blocks at startup, in any order. The next delta carries only the new
+  /// summary, because other members pull from a new member anyway.
   public mutating func load(_ keys: some Sequence<BlockKey>) {
-    var touched: Set<FileVersion> = []
-    var gathered = BlockBitmap()
-    var current: FileVersion?
-    for key in keys {
-      if key.version != current {
-        if let current { list(gathered, of: current) }
-        gathered = BlockBitmap()
-        current = key.version
-        touched.insert(key.version)
-      }
-      if !gathered.insert(key.index), !gathered.contains(key.index) { unlistedBlocks += 1 }
-    }
-    if let current { list(gathered, of: current) }
-    for version in touched {
-      pending[version] = nil
-      refresh(version)
-    }
-    order.removeAll { pending[$0] == nil }
+    var changed: Set<FileVersion> = []
+    for key in keys where list(key) { changed.insert(key.version) }
+    for version in changed { announce(blocks(of: version), of: version) }
+    if !changed.isEmpty { summary.sequence += 1 }
   }
 
-  /// Lists a block as held. Returns false if it was already listed or a limit prevents it.
-  private mutating func list(_ key: BlockKey, in bucket: Int) -> Bool {
-    guard hasCapacity(for: key.version, in: bucket) else {
-      unlistedBlocks += 1
+  /// Lists a block as held. Returns false if it was already listed or there are too many versions.
+  private mutating func list(_ key: BlockKey) -> Bool {
+    guard !contains(key), entries.count < versionLimit || entries[key.version] != nil else {
       return false
     }
-    let inserted = buckets[bucket][key.version, default: Held()].blocks.insert(key.index)
-    if inserted {
-      blockCount += 1
-    } else if buckets[bucket][key.version]?.blocks.contains(key.index) == false {
-      unlistedBlocks += 1
+    entries.update(key.version) { entry in
+      if entry == nil { entry = Entry() }
+      entry?.held.insert(key.index)
     }
-    return inserted
-  }
-
-  /// Lists blocks of one version: individually if there are few, otherwise by set union.
-  private mutating func list(_ blocks: BlockBitmap, of version: FileVersion) {
-    let bucket = DigestTree.bucket(of: version)
-    let count = blocks.count
-    guard count > 64 else {
-      for run in blocks.runs {
-        for index in run.first...run.last {
-          _ = list(BlockKey(version: version, index: index), in: bucket)
-        }
-      }
-      return
-    }
-    guard hasCapacity(for: version, in: bucket) else { return unlistedBlocks += UInt64(count) }
-    let before = self.blocks(of: version).count
-    let isWhole = buckets[bucket][version, default: Held()].blocks.formUnion(blocks)
-    if !isWhole { unlistedBlocks += UInt64(count) }
-    blockCount += self.blocks(of: version).count - before
-  }
-
-  /// Returns whether a version is listed or can be added. A new version is counted.
-  private mutating func hasCapacity(for version: FileVersion, in bucket: Int) -> Bool {
-    guard buckets[bucket][version] == nil else { return true }
-    guard versionCount < limits.versions else { return false }
-    versionCount += 1
+    blockCount += 1
     return true
   }
 
-  /// Updates the pending changes of `version` and enforces the limits on them.
-  private mutating func note(_ version: FileVersion, _ change: (inout Pending) -> Void) {
-    let before = pending.count
-    change(&pending[version, default: Pending()])
-    if pending.count > before { order.append(version) }
-    if pending[version]?.words ?? 0 > limits.pendingWordsPerVersion,
-      !blocks(of: version).isEmpty
-    {
-      // A version with no blocks left is exempt, because one short entry announces that.
-      leaveToAntiEntropy(version)
-    } else if pending.count > limits.pendingVersions {
-      summarised += 1
-      let all = order
-      order = []
-      pending = [:]
-      digests = []
-      for version in all { refresh(version) }
-    }
+  private mutating func markPending(_ version: FileVersion) {
+    guard entries[version]?.isPending == false else { return }
+    entries.update(version) { $0?.isPending = true }
+    pending.append(version)
+    guard pending.count > pendingLimit else { return }
+    for version in pending { announce(blocks(of: version), of: version) }
+    summary.sequence += 1
+    releaseAnnounced()
   }
 
-  /// Discards the pending changes of `version` and queues only its digest.
-  private mutating func leaveToAntiEntropy(_ version: FileVersion) {
-    summarised += 1
-    pending[version] = nil
-    order.removeAll { $0 == version }
-    refresh(version)
-    guard !digests.contains(version), digests.count < limits.digests else { return }
-    digests.append(version)
+  /// Replaces the announced blocks of a version and updates the digest.
+  private mutating func announce(_ blocks: BlockBitmap, of version: FileVersion) {
+    summary.digest &-= VersionBlocks(version: version, blocks: announced(of: version)).digest
+    summary.digest &+= VersionBlocks(version: version, blocks: blocks).digest
+    entries.update(version) { $0?.announced = blocks }
   }
 
-  /// Returns the announced blocks of `version`.
-  func announced(of version: FileVersion) -> BlockBitmap {
-    var blocks = blocks(of: version)
-    if let pending = pending[version] {
-      blocks.subtract(pending.added)
-      blocks.formUnion(pending.removed)
-    }
-    return blocks
+  private func announced(of version: FileVersion) -> BlockBitmap {
+    entries[version]?.announced ?? BlockBitmap()
   }
 
-  /// Updates the digests from the announced blocks of `version`, and removes the version if nothing
-  /// is held, announced or pending.
-  mutating func refresh(_ version: FileVersion) {
-    let bucket = DigestTree.bucket(of: version)
-    guard let held = buckets[bucket][version] else { return }
-    let term = DigestTree.term(of: version, announced(of: version))
-    computedTerms += 1
-    tree.replace(held.announced, by: term, in: bucket)
-    if term == 0, held.blocks.isEmpty, pending[version] == nil {
-      buckets[bucket][version] = nil
-      versionCount -= 1
-    } else {
-      buckets[bucket][version]?.announced = term
+  /// Removes the fully announced versions from `pending`, and forgets those without blocks.
+  private mutating func releaseAnnounced() {
+    var unfinished: [FileVersion] = []
+    for version in pending {
+      let held = blocks(of: version)
+      if held == announced(of: version) {
+        entries.update(version) { $0 = held.isEmpty ? nil : Entry(held: held, announced: held) }
+      } else {
+        unfinished.append(version)
+      }
     }
+    pending = unfinished
   }
 
-  /// An estimate of the memory use in bytes: the bitmaps plus a dictionary entry at the lowest load
-  /// factor, for each listed and each pending version.
-  public var approximateBytes: Int {
-    let rowBytes = MemoryLayout<(FileVersion, Held)>.stride * 8 / 3
-    let pendingBytes = MemoryLayout<(FileVersion, Pending)>.stride * 8 / 3
-    var total = MemoryLayout<Holdings>.size + DigestTree.bucketCount * 48
-    for bucket in buckets {
-      total += bucket.count * rowBytes
-      for held in bucket.values { total += held.blocks.heapBytes }
-    }
-    for pending in pending.values {
-      total += pendingBytes + pending.added.heapBytes + pending.removed.heapBytes
-    }
-    return total + 2 * (order.count + digests.count) * MemoryLayout<FileVersion>.stride
-  }
-}
+  // MARK: Gossip
 
-extension Holdings {
-  /// The table sizes (docs/design/state.md).
-  public var tableSizes: [TableSize] {
-    [
-      TableSize("held_versions", versionCount),
-      TableSize("unannounced_versions", pending.count + digests.count),
-    ]
+  /// A gossip payload that only repeats the summary, or nil if changes are pending or nothing is
+  /// held. Broadcast it every few seconds; it is the only way to detect the loss of the last delta.
+  public var reminder: [UInt8]? {
+    guard pending.isEmpty, summary.sequence == sentSequence, blockCount > 0 else { return nil }
+    return ContentsDelta(summary: summary).encoded
+  }
+
+  /// Returns the next gossip payload, or nil if nothing changed.
+  ///
+  /// Removals come first, because a stale claim causes a failed request, whereas an unannounced
+  /// block is merely unused. Within each kind, the oldest change comes first. What does not fit is
+  /// left for the next call, so the caller controls the gossip bandwidth.
+  /// - Parameter limitBytes: the maximum size, at least 64. A delta of 900 bytes carries 32 small
+  ///   files, or about 250 isolated blocks of a large one.
+  public mutating func takeDelta(limitBytes: Int) -> [UInt8]? {
+    let previousDigest = summary.digest
+    var remainingBytes = min(limitBytes, ContentsDelta.limitBytes) - ContentsDelta.headerBytes
+    let removed = takeChanges(isAddition: false, fitting: &remainingBytes)
+    let added = takeChanges(isAddition: true, fitting: &remainingBytes)
+    releaseAnnounced()
+    if summary.digest != previousDigest { summary.sequence += 1 }
+    guard summary.sequence != sentSequence else { return nil }
+    sentSequence = summary.sequence
+    return ContentsDelta(summary: summary, removed: removed, added: added).encoded
+  }
+
+  /// Marks the pending additions or removals that fit as announced, and returns them.
+  private mutating func takeChanges(
+    isAddition: Bool, fitting remainingBytes: inout Int
+  ) -> [VersionBlocks] {
+    var taken: [VersionBlocks] = []
+    for version in pending {
+      let held = blocks(of: version)
+      var known = announced(of: version)
+      // One run announces that a version is gone, however scattered its blocks were.
+      let gone = held.isEmpty && !known.isEmpty ? BlockBitmap(.everything) : known
+      let change = isAddition ? held.subtracting(known) : gone.subtracting(held)
+      if change.isEmpty { continue }
+      if change.runs.count > pendingLimit {
+        announce(held, of: version)
+        continue
+      }
+      let entry = VersionBlocks(version: version, blocks: change)
+      guard let part = entry.prefix(fitting: &remainingBytes) else { break }
+      if isAddition { known.formUnion(part.blocks) } else { known.subtract(part.blocks) }
+      announce(known, of: version)
+      taken.append(part)
+    }
+    return taken
+  }
+
+  // MARK: SYNC
+
+  /// Returns the response to another member's request. The cost is proportional to the page plus
+  /// 1/256 of the versions. No state is kept about the requester.
+  public func response(to request: SyncRequest) -> SyncResponse {
+    let isCurrent = request.digest == summary.digest
+    return SyncResponse(summary: summary, page: isCurrent ? nil : page(from: request.start))
+  }
+
+  private func page(from start: BlockKey) -> SyncResponse.Page {
+    var page = SyncResponse.Page()
+    var remainingBytes = SyncResponse.limitBytes - SyncResponse.headerBytes
+    for shard in entries.shards(from: start.version) {
+      let versions = shard.keys.filter { !$0.precedes(start.version) }
+      for version in versions.sorted(by: { $0.precedes($1) }) {
+        var blocks = announced(of: version)
+        if version == start.version {
+          blocks = blocks.intersection(BlockRun(first: start.index, last: .max))
+        }
+        let part = VersionBlocks(version: version, blocks: blocks).prefix(fitting: &remainingBytes)
+        if let part { page.entries.append(part) }
+        if (part?.blocks.runs.count ?? 0) < blocks.runs.count {
+          let index = part?.blocks.runs.last.map { $0.last + 1 } ?? 0
+          page.next = BlockKey(version: version, index: index)
+          return page
+        }
+      }
+    }
+    return page
   }
 }

@@ -1,47 +1,56 @@
-/// Schedules anti-entropy with one member.
+/// Schedules the pulls from one member.
 ///
 ///     exact → differs → (grace) → due → pulling → exact
 ///                                  ↑        │
 ///                                  └ wait ←─┘ failed, or still not exact: twice as long each time
 struct PullSchedule: Sendable {
+  /// The delay between detecting a mismatch and a pull, during which reordered deltas may still
+  /// arrive. It is stretched by up to a factor of two, so that members do not all pull together.
+  private static let grace = Duration.milliseconds(500)
+  /// The maximum retry delay after a failed pull. The delay starts at twice `grace` and doubles.
+  private static let backoffCeiling = Duration.seconds(60)
+  /// The delay before pulling again from a member whose claims exceeded a memory limit.
+  private static let clippedRetry = Duration.seconds(300)
+  /// The time after which an unfinished pull no longer prevents another.
+  private static let timeout = Duration.seconds(60)
+
+  /// The number of 256ths by which the grace period is extended.
+  private let stagger: UInt8
   /// When the view began to differ from the member's summary.
-  private(set) var differsSince: Duration?
+  private var differsSince: Duration?
   /// The earliest retry after a failed pull.
   private var notBefore: Duration = .zero
   /// When the current pull began.
-  private(set) var pullingSince: Duration?
+  private var pullingSince: Duration?
   /// The number of consecutive pulls that did not produce an exact view.
-  private(set) var failures = 0
+  private var failures = 0
+
+  init(stagger: UInt8) { self.stagger = stagger }
+
+  /// When the next pull is due, or nil if none is needed.
+  var due: Duration? {
+    guard let differsSince else { return nil }
+    let due = max(differsSince + Self.grace * (256 + Int(stagger)) / 256, notBefore)
+    return pullingSince.map { max(due, $0 + Self.timeout) } ?? due
+  }
 
   /// Records the result of comparing the view with the member's summary.
   mutating func compared(isExact: Bool, now: Duration) {
     if isExact {
-      differsSince = nil
-      failures = 0
-      notBefore = .zero
+      (differsSince, failures, notBefore) = (nil, 0, .zero)
     } else if differsSince == nil {
       differsSince = now
     }
   }
 
-  /// Returns when the next pull is due, or nil if none is needed.
-  /// - Parameter stagger: 0 to 255; extends the grace period by this many 256ths.
-  func due(_ limits: ContentsLimits, stagger: UInt8) -> Duration? {
-    guard let differsSince else { return nil }
-    let grace = limits.syncGrace + limits.syncGrace * Int(stagger) / 256
-    let due = max(differsSince + grace, notBefore)
-    return pullingSince.map { max(due, $0 + limits.syncTimeout) } ?? due
-  }
-
   mutating func begin(now: Duration) { pullingSince = now }
 
   /// Records the end of a pull. Call ``compared(isExact:now:)`` first.
-  mutating func end(_ limits: ContentsLimits, isClipped: Bool, now: Duration) {
+  mutating func end(isClipped: Bool, now: Duration) {
     pullingSince = nil
     guard differsSince != nil else { return }
     failures += 1
-    let wait =
-      isClipped ? limits.clippedRetry : limits.syncGrace * (1 << min(failures, 20))
-    notBefore = now + (isClipped ? wait : min(wait, limits.syncBackoffCeiling))
+    let backoff = min(Self.grace * (1 << min(failures, 20)), Self.backoffCeiling)
+    notBefore = now + (isClipped ? Self.clippedRetry : backoff)
   }
 }

@@ -173,7 +173,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   /// The MDS stores files rather than cached blocks, so it reports empty holdings.
   private func receivedSync(_ call: MemberCall) {
     guard let arguments = try? SYNC1(xdr: call.body),
-      let request = try? AntiEntropyRequest(
+      let request = try? SyncRequest(
         decoding: Array(arguments.message.readableBytesView))
     else { return call.refuse() }
     let response = Holdings(generation: 1).response(to: request)

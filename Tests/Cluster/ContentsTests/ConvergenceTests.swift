@@ -4,10 +4,11 @@ import Testing
 @testable import Contents
 
 /// Eight nodes that gossip over a network that loses, delays, duplicates and reorders, and repair
-/// their views by anti-entropy.
+/// their views by SYNC.
 private struct Cluster {
   static let size = 8
 
+  let pendingLimit: Int
   var generator: SplitMix64
   var holdings: [Holdings]
   var views: [ContentsView]
@@ -19,9 +20,10 @@ private struct Cluster {
   var lifetimes: UInt64 = 0
   var pulls = 0
 
-  init(seed: UInt64, limits: HoldingsLimits) {
+  init(seed: UInt64, pendingLimit: Int) {
+    self.pendingLimit = pendingLimit
     generator = SplitMix64(seed: seed)
-    holdings = (0..<Self.size).map { Holdings(generation: UInt64($0) + 1000, limits: limits) }
+    holdings = (0..<Self.size).map { Holdings(generation: UInt64($0), pendingLimit: pendingLimit) }
     views = (0..<Self.size).map { ContentsView(own: MemberID(rawValue: UInt64($0))) }
     truth = Array(repeating: [:], count: Self.size)
   }
@@ -62,7 +64,7 @@ private struct Cluster {
 
   private mutating func gossip(_ node: Int) {
     let delta = holdings[node].takeDelta(limitBytes: 100 + random(800))
-    let payload = delta ?? (random(4) == 0 ? holdings[node].announcement : nil)
+    let payload = delta ?? (random(4) == 0 ? holdings[node].reminder : nil)
     guard let bytes = payload else { return }
     for other in 0..<Self.size where other != node && random(100) < 80 {
       flying.append((node, other, bytes))
@@ -75,7 +77,7 @@ private struct Cluster {
     flying.shuffle(using: &generator)
     let later = flying.count / 3
     for (from, to, bytes) in flying.dropFirst(later) {
-      _ = try views[to].apply(bytes, from: id(from), now: now)
+      try views[to].apply(bytes, from: id(from), now: now)
     }
     flying.removeLast(flying.count - later)
   }
@@ -88,15 +90,15 @@ private struct Cluster {
       let owner = Int(member.rawValue)
       while let request = pull.request {
         guard random(30) > 0 else {
-          views[node].abandon(&pull, now: now)
+          views[node].end(&pull, now: now)
           break
         }
-        let answer = holdings[owner].response(to: try AntiEntropyRequest(decoding: request.encoded))
+        let answer = holdings[owner].response(to: try SyncRequest(decoding: request.encoded))
         if random(4) == 0 { change(owner) }
         if random(4) == 0, let bytes = holdings[owner].takeDelta(limitBytes: 500) {
-          _ = try views[node].apply(bytes, from: member, now: now)
+          try views[node].apply(bytes, from: member, now: now)
         }
-        let decoded = try AntiEntropyResponse(decoding: answer.encoded)
+        let decoded = try SyncResponse(decoding: answer.encoded)
         try views[node].receive(decoded, in: &pull, now: now)
       }
     }
@@ -106,7 +108,7 @@ private struct Cluster {
   private mutating func restart(_ node: Int) {
     lifetimes += 1
     holdings[node] = Holdings(
-      generation: 5000 + lifetimes, limits: holdings[node].limits)
+      generation: 5000 + lifetimes, pendingLimit: pendingLimit)
     let blocks = truth[node].flatMap { version, indices in
       indices.map { BlockKey(version: version, index: $0) }
     }
@@ -116,7 +118,7 @@ private struct Cluster {
   /// Makes a node declare a random other node dead.
   private mutating func lose(_ node: Int) { views[node].forget(id(random(Self.size))) }
 
-  /// Sends all pending changes without loss and lets time pass until every view is exact.
+  /// Sends all pending changes without loss and runs one round of pulls.
   mutating func settle() throws {
     for node in 0..<Self.size {
       while let bytes = holdings[node].takeDelta(limitBytes: 900) {
@@ -124,61 +126,38 @@ private struct Cluster {
       }
     }
     while !flying.isEmpty { try deliver() }
-    for _ in 0..<4 {
-      now += .seconds(120)
-      for node in 0..<Self.size {
-        for other in 0..<Self.size where other != node {
-          _ = try views[node].apply(holdings[other].announcement, from: id(other), now: now)
-        }
-        for member in views[node].needsSync(now: now + .seconds(60)) {
-          try views[node].pull(
-            member, from: holdings[Int(member.rawValue)], now: now + .seconds(60))
-        }
+    for node in 0..<Self.size {
+      for other in 0..<Self.size where other != node {
+        let reminder = ContentsDelta(summary: holdings[other].summary).encoded
+        try views[node].apply(reminder, from: id(other), now: now)
+      }
+      for member in views[node].needsSync(now: now + .seconds(60)) {
+        try views[node].pull(member, from: holdings[Int(member.rawValue)], now: now + .seconds(60))
       }
     }
   }
 }
 
 @Suite struct ConvergenceTests {
-  @Test("all views converge to the true contents despite any losses", arguments: 1...12)
+  @Test("all views converge to the cached blocks despite any losses", arguments: 1...12)
   func converges(seed: UInt64) throws {
-    let limits =
-      seed % 3 == 0
-      ? HoldingsLimits(pendingVersions: 6, pendingWordsPerVersion: 8, digests: 2)
-      : HoldingsLimits()
-    var cluster = Cluster(seed: seed, limits: limits)
+    var cluster = Cluster(seed: seed, pendingLimit: seed % 3 == 0 ? 6 : 4096)
     for _ in 0..<120 { try cluster.step() }
     try cluster.settle()
-    #expect(cluster.pulls > 0, "seed \(seed)")
+    #expect(cluster.pulls > 0)
     for node in 0..<Cluster.size {
       let truth = cluster.truth[node].filter { !$0.value.isEmpty }
-      #expect(Set(cluster.holdings[node].versions) == Set(truth.keys), "seed \(seed)")
+      #expect(Set(cluster.holdings[node].versions) == Set(truth.keys))
       for other in 0..<Cluster.size where other != node {
-        let view = cluster.views[other]
-        let id = cluster.id(node)
-        #expect(view.isExact(id), "seed \(seed), node \(node), seen by \(other)")
-        #expect(view.root(of: id) == cluster.holdings[node].summary.root, "seed \(seed)")
+        let (view, id) = (cluster.views[other], cluster.id(node))
+        #expect(view.isExact)
         for (version, indices) in truth {
-          let seen = view.blocks(of: version, announcedBy: id)
-          #expect(seen.indices == indices.sorted(), "seed \(seed)")
+          #expect(view.held(version, by: id).indices == indices.sorted())
         }
-        // The view is exact, so the next comparison takes one small message.
-        let pull = try cluster.views[other].pull(id, from: cluster.holdings[node], now: cluster.now)
-        #expect(pull.messages == 1 && pull.bytes == 34, "seed \(seed)")
+        // The view is exact, so the next comparison takes one small response.
+        let sizes = try cluster.views[other].pull(id, from: cluster.holdings[node])
+        #expect(sizes == [25])
       }
     }
-  }
-
-  @Test("the same seed gives the same view, to the byte")
-  func deterministic() throws {
-    var results: [[UInt64]] = []
-    for _ in 0..<2 {
-      var cluster = Cluster(seed: 3, limits: HoldingsLimits(pendingVersions: 6))
-      for _ in 0..<60 { try cluster.step() }
-      results.append(
-        cluster.views.flatMap { view in view.members.map { view.root(of: $0) } }
-          + cluster.views.map { UInt64($0.approximateBytes) })
-    }
-    #expect(results[0] == results[1])
   }
 }

@@ -1,103 +1,95 @@
 import Support
+import Testing
 
 @testable import Contents
 
-/// Version `change` of file number `file`.
+/// Version `change` of file number `file`. Like real IDs, these are spread over all shards.
 func version(_ file: UInt64, change: UInt64 = 1) -> FileVersion {
-  FileVersion(file: FileID(high: ~file, low: file), change: change)
+  FileVersion(file: FileID(high: file &* 0x9E37_79B9_7F4A_7C15, low: file), change: change)
 }
 
-/// Returns the key of block `index` of a file version.
-func key(_ file: UInt64, _ index: UInt32 = 0, change: UInt64 = 1) -> BlockKey {
-  BlockKey(version: version(file, change: change), index: index)
+/// Returns the key of block `index` of a file.
+func key(_ file: UInt64, _ index: UInt32 = 0) -> BlockKey {
+  BlockKey(version: version(file), index: index)
 }
 
-/// The bitmap of some runs.
+/// Returns the bitmap of ascending runs.
 func blocks(_ runs: ClosedRange<UInt32>...) -> BlockBitmap {
-  var bitmap = BlockBitmap()
-  for run in runs {
-    bitmap.formUnion(BlockBitmap(BlockRun(first: run.lowerBound, last: run.upperBound)))
-  }
-  return bitmap
+  BlockBitmap(runs: runs.map { BlockRun(first: $0.lowerBound, last: $0.upperBound) })
 }
 
-/// Returns every second block of the `count` blocks from `first`, a pattern that runs cannot
-/// compress. Both arguments must be multiples of 64.
-func comb(_ count: Int, from first: Int = 0) -> BlockBitmap {
-  var bitmap = BlockBitmap()
-  bitmap.form = .words(
-    base: first / 64, ContiguousArray(repeating: 0x5555_5555_5555_5555, count: count / 64))
-  bitmap.compact()
-  return bitmap
+/// Returns a bitmap of the first `count` even blocks.
+func comb(_ count: UInt32) -> BlockBitmap {
+  BlockBitmap(runs: (0..<count).map { BlockRun(first: 2 * $0, last: 2 * $0) })
+}
+
+/// Returns an entry for blocks of a file.
+func entry(_ file: UInt64, _ blocks: BlockBitmap) -> VersionBlocks {
+  VersionBlocks(version: version(file), blocks: blocks)
 }
 
 let us = MemberID(rawValue: 100)
 let alice = MemberID(rawValue: 1)
 let bob = MemberID(rawValue: 2)
+/// A summary whose digest matches no view.
+let mismatch = ContentsSummary(generation: 1, sequence: 1, digest: 1)
 
 extension BlockBitmap {
-  /// The wire form.
-  var encoded: [UInt8] {
-    var writer = ByteWriter()
-    encode(into: &writer)
-    return writer.bytes
-  }
-
-  init(decoding bytes: [UInt8]) throws(ContentsError) {
-    var reader = ContentsReader(bytes)
-    try self.init(decoding: &reader)
-    try reader.finish()
-  }
-
   var indices: [UInt32] { runs.flatMap { Array($0.first...$0.last) } }
 }
 
-extension ContentsDelta {
-  /// Returns an encoded delta with the given entries and, by default, a root that matches no view.
-  static func sample(
-    _ sequence: UInt64, _ entries: [(FileVersion, Change)], generation: UInt64 = 1,
-    root: UInt64 = 0
-  ) -> [UInt8] {
-    ContentsDelta(
-      summary: ContentsSummary(generation: generation, sequence: sequence, root: root),
-      entries: entries.map { Entry(version: $0.0, change: $0.1) }
-    ).encoded
-  }
-}
-
-extension ContentsView {
-  /// Runs a complete pull from `owner`, encoding and decoding every message.
-  @discardableResult
-  mutating func pull(
-    _ member: MemberID, from owner: Holdings, now: Duration
-  ) throws -> (outcome: AntiEntropyPull.Outcome?, messages: Int, bytes: Int) {
-    guard var pull = beginPull(from: member, now: now) else { return (nil, 0, 0) }
-    var bytes = 0
-    while let request = pull.request {
-      let question = request.encoded
-      let answer = owner.response(to: try AntiEntropyRequest(decoding: question)).encoded
-      bytes += question.count + answer.count
-      try receive(AntiEntropyResponse(decoding: answer), in: &pull, now: now)
-    }
-    return (pull.outcome, pull.messages, bytes)
-  }
-}
-
-/// Thrown when a helper unexpectedly has no result.
-struct NothingThere: Error {}
-
 extension Holdings {
-  /// Returns the next delta, or throws if there is none.
+  /// Returns the next delta, which must exist.
   mutating func delta() throws -> [UInt8] {
-    guard let delta = takeDelta(limitBytes: 900) else { throw NothingThere() }
-    return delta
+    let delta = takeDelta(limitBytes: 900)
+    return try #require(delta)
   }
 }
 
 extension ContentsView {
-  /// Starts a pull, or throws if the member limit is reached.
-  mutating func begin(_ member: MemberID, now: Duration) throws -> AntiEntropyPull {
-    guard let pull = beginPull(from: member, now: now) else { throw NothingThere() }
-    return pull
+  /// Creates a view with limits other than the defaults.
+  init(limiting change: (inout ContentsLimits) -> Void) {
+    var limits = ContentsLimits()
+    change(&limits)
+    self.init(own: us, limits: limits)
+  }
+
+  /// Applies a delta whose digest matches no view.
+  mutating func hear(
+    _ member: MemberID, removed: [VersionBlocks] = [], added: [VersionBlocks] = [],
+    now: Duration = .zero
+  ) throws {
+    let delta = ContentsDelta(summary: mismatch, removed: removed, added: added)
+    try apply(delta.encoded, from: member, now: now)
+  }
+
+  /// Starts a pull, which must be possible.
+  mutating func begin(_ member: MemberID, now: Duration = .zero) throws -> SyncPull {
+    let pull = beginPull(from: member, now: now)
+    return try #require(pull)
+  }
+
+  /// Runs a complete pull from `owner`, encoding and decoding every message.
+  /// - Returns: the sizes of the responses.
+  @discardableResult
+  mutating func pull(_ member: MemberID, from owner: Holdings, now: Duration = .zero) throws
+    -> [Int]
+  {
+    var pull = try begin(member, now: now)
+    var sizes: [Int] = []
+    while let request = pull.request {
+      let bytes = owner.response(to: try SyncRequest(decoding: request.encoded)).encoded
+      sizes.append(bytes.count)
+      try receive(SyncResponse(decoding: bytes), in: &pull, now: now)
+    }
+    return sizes
+  }
+
+  /// Whether no pull will ever be due, because every member's claims match its summary.
+  var isExact: Bool { needsSync(now: .seconds(1_000_000)).isEmpty }
+
+  /// Returns the blocks of a version that `member` is believed to hold.
+  func held(_ version: FileVersion, by member: MemberID) -> BlockBitmap {
+    holders(of: version, .everything).first { $0.member == member }?.blocks ?? BlockBitmap()
   }
 }

@@ -60,7 +60,7 @@ extension ContentsView {
     var holdings = Holdings(generation: (summary(of: member)?.generation ?? 0) + 1)
     for key in keys { holdings.insert(key) }
     while let delta = holdings.takeDelta(limitBytes: 900) {
-      _ = try apply(delta, from: member, now: .zero)
+      try apply(delta, from: member, now: .zero)
     }
   }
 }

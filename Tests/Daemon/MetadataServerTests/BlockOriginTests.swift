@@ -175,11 +175,11 @@ private struct ServedBlocks {
       let (member, file) = (blocks.member, try blocks.named("file"))
       let locate = LOCATE1args(file: file, index: 0)
       #expect(try await LOCATE1res(xdr: member.call(.LOCATE, locate.xdr)) == .nobody)
-      let nothing = AntiEntropyRequest.compare(root: Holdings(generation: 5).summary.root)
+      let nothing = SyncRequest(digest: Holdings(generation: 5).summary.digest)
       let sync = try await SYNC1(
         xdr: member.call(.SYNC, SYNC1(message: ByteBuffer(bytes: nothing.encoded)).xdr))
-      let response = try AntiEntropyResponse(decoding: Array(sync.message.readableBytesView))
-      #expect(response.body == .same)
+      let response = try SyncResponse(decoding: Array(sync.message.readableBytesView))
+      #expect(response.page == nil)
       let reply = try await member.call(.CANCEL, CANCEL1args(file: file, index: 0).xdr)
       #expect(reply.readableBytes == 0)
       guard case .block = try await blocks.take(file) else {

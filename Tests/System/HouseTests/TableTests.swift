@@ -4,12 +4,6 @@ import Testing
 
 /// Rules for long-lived tables: see docs/design/state.md.
 @Suite struct TableTests {
-  /// Queues of updates that are replaced by a full comparison when they overflow, so that nothing
-  /// is lost.
-  private static let exceptions = [
-    "Cluster/Contents/Holdings.swift", "Cluster/Contents/DeltaStream.swift",
-  ]
-
   private func sources() throws -> [(path: String, text: String)] {
     try FileManager.default.subpathsOfDirectory(atPath: Repository.root.path + "/Sources").sorted()
       .filter { $0.hasSuffix(".swift") }.map { ($0, try Repository.text("Sources/" + $0)) }
@@ -44,7 +38,7 @@ import Testing
 
   @Test("no table is emptied when it is full")
   func noneEmptied() throws {
-    let places = try sources().filter { !Self.exceptions.contains($0.path) }.flatMap { file in
+    let places = try sources().flatMap { file in
       linesThatEmptyWhenFull(in: file.text).map { "\(file.path):\($0)" }
     }
     #expect(places.isEmpty, "use BoundedCache, or release entries by an event: \(places)")

@@ -44,7 +44,7 @@ public protocol ClusterView: Sendable {
 ///     Holdings ─ delta after a change, rate-limited ─▶ broadcast
 ///     delivered ─▶ ContentsView ─ differs from the owner's summary ─▶ SYNC with the owner
 ///     joined ─▶ SYNC with the new member, whose cache may not be empty
-///     every n seconds with n members ─▶ broadcast a 25-byte summary of the contents
+///     every n seconds with n members ─▶ broadcast a 27-byte summary of the contents
 public final class ClusterGossip: Sendable {
   static let syncTimeout = TimeAmount.seconds(3)
   /// The maximum number of concurrent pulls.
@@ -361,7 +361,7 @@ public final class ClusterGossip: Sendable {
     for pull in pulls { go(on: pull) }
   }
 
-  private func go(on pull: AntiEntropyPull) {
+  private func go(on pull: SyncPull) {
     guard let request = pull.request else {
       return state.withLock { $0.pulls -= 1 }
     }
@@ -372,7 +372,7 @@ public final class ClusterGossip: Sendable {
       let response = (try? result.get())
         .flatMap { try? SYNC1(xdr: $0) }
         .flatMap {
-          try? AntiEntropyResponse(decoding: Array($0.message.readableBytesView))
+          try? SyncResponse(decoding: Array($0.message.readableBytesView))
         }
       pull = self.view.withContents { contents in
         var pull = pull
@@ -380,7 +380,7 @@ public final class ClusterGossip: Sendable {
           // An invalid reply ends the pull, which is retried later.
           try? contents.receive(response, in: &pull, now: now)
         } else {
-          contents.abandon(&pull, now: now)
+          contents.end(&pull, now: now)
         }
         return pull
       }

@@ -195,7 +195,7 @@ extension MetadataCluster {
     var covered = BlockBitmap()
     let servers = servers()
     for holder in holding.holders {
-      _ = covered.formUnion(holder.blocks)
+      covered.formUnion(holder.blocks)
       let server = servers[holder.member]
       map.holders.append(
         FileMapDocument.Holder(

@@ -101,7 +101,7 @@ extension BlockExchange: MemberCallHandler {
 
   private func syncAsked(_ call: MemberCall) {
     guard let arguments = try? SYNC1(xdr: call.body),
-      let request = try? AntiEntropyRequest(
+      let request = try? SyncRequest(
         decoding: Array(arguments.message.readableBytesView))
     else { return call.refuse() }
     let response = state.withLock { $0.holdings.response(to: request) }

@@ -93,7 +93,7 @@ struct RunningExchange {
     let news = holdings.takeDelta(limitBytes: 900)
     let delta = try #require(news)
     let holders = exchange.withContents { contents in
-      _ = try? contents.apply(delta, from: id, now: .zero)
+      try? contents.apply(delta, from: id, now: .zero)
       return contents.holders(of: key)
     }
     #expect(holders == [id])

@@ -15,7 +15,7 @@ extension ExchangeNode {
     var holdings = Holdings(generation: 1)
     var budget = AnnouncementBudget(seed: 0)
     /// The anti-entropy pulls in progress, by source node.
-    var pulls: [Int: AntiEntropyPull] = [:]
+    var pulls: [Int: SyncPull] = [:]
   }
 
   /// The maximum number of concurrent pulls, as in the daemons.
@@ -82,7 +82,7 @@ extension ExchangeNode {
         gossip?.member?.swim.broadcast(announcement, now: now, random: &context.random), &context)
     }
     let remaining = Self.pullLimit - (gossip?.pulls.count ?? 0)
-    var pulls: [AntiEntropyPull] = []
+    var pulls: [SyncPull] = []
     withContents { contents in
       contents.advance(to: now)
       pulls = contents.needsSync(now: now, limit: remaining).compactMap {
@@ -94,10 +94,10 @@ extension ExchangeNode {
 
   mutating func abandonPull(from other: Int, now: Duration) {
     guard var pull = gossip?.pulls.removeValue(forKey: other) else { return }
-    withContents { $0.abandon(&pull, now: now) }
+    withContents { $0.end(&pull, now: now) }
   }
 
-  private mutating func go(on pull: AntiEntropyPull, _ context: inout Context) {
+  private mutating func go(on pull: SyncPull, _ context: inout Context) {
     guard let request = pull.request else { return }
     gossip?.pulls[Self.node(of: pull.member)] = pull
     context.send(.sync(request), to: Self.node(of: pull.member), channel: 1)
@@ -124,7 +124,7 @@ extension ExchangeNode {
         carryOut(origin?.remove(id) ?? [], &context)
       case .load(let id, let load): setLoad(load, of: id)
       case .delivered(let payload, let id):
-        withContents { _ = try? $0.apply(payload, from: id, now: now) }
+        withContents { try? $0.apply(payload, from: id, now: now) }
       case .suspected, .conflict: continue
       }
     }

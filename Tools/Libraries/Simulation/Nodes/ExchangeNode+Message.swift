@@ -23,8 +23,8 @@ extension ExchangeNode {
     case load(MemberLoad)
     /// An unencrypted `Swim` datagram.
     case gossip([UInt8])
-    case sync(AntiEntropyRequest)
-    case synced(AntiEntropyResponse)
+    case sync(SyncRequest)
+    case synced(SyncResponse)
 
     /// Whether the message is an RPC call, as opposed to a reply or a datagram.
     var isRequest: Bool {

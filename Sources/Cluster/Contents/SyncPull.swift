@@ -1,0 +1,25 @@
+import Support
+
+/// One pull of the blocks that a member has announced, page by page, until the digests match or the
+/// list ends.
+///
+/// The caller sends ``request``, passes the response to ``ContentsView/receive(_:in:now:)``, and
+/// repeats until there is no request. If the connection fails, it calls
+/// ``ContentsView/end(_:now:)``.
+///
+/// A member always asks the announcing member and never relays the lists of third members. Relayed
+/// claims could not be disproved to their source, would resurrect dead members and would need a
+/// version order.
+public struct SyncPull: Sendable {
+  /// The maximum number of pages in one pull, enough for 2 million versions.
+  static let pageLimit = 1024
+
+  /// The member whose blocks are being pulled.
+  public let member: MemberID
+  /// The next request to send; nil when the pull is over.
+  public internal(set) var request: SyncRequest?
+  /// The number of pages received.
+  var pageCount = 0
+  /// The summary of the first response. Every page is at least as recent.
+  var firstSummary: ContentsSummary?
+}
