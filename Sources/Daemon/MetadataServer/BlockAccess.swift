@@ -143,11 +143,9 @@ final class BlockAccess: Sendable {
   func complete(
     _ reply: inout KEEP1res, to arguments: KEEP1args, from member: MemberID, at host: HostAddress
   ) {
-    let (distributed, excluded) = (self.distributed, Set(reply.forbidden))
+    let distributed = self.distributed
     reply.withdrawals = distributed.position
-    reply.forbidden = arguments.files.filter {
-      excluded.contains($0) || !distributed.mayKeep($0, member)
-    }
+    reply.forbidden = arguments.files.filter { !distributed.mayKeep($0, member) }
     for id in reply.exports {
       let definition = tree.registry.export(id: id)?.definition
       // A stopped peer can hold private files long after `serve.private` was switched off.

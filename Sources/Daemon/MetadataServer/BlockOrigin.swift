@@ -50,8 +50,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   private let threads: ExportThreads
   private let logger: Logger
   let clock: @Sendable () -> Duration
-  /// The files that peers must not cache.
-  let forbidden: ForbiddenFiles
+  let ruleScanner: RuleScanner
   let ranges: RangeOrigin<Tree>
   let redirects: Counter
   let accusations: Counter
@@ -81,7 +80,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     self.threads = threads
     self.logger = logger
     self.clock = clock
-    forbidden = ForbiddenFiles(now: clock, logger: logger)
+    ruleScanner = RuleScanner(now: clock, logger: logger)
     ranges = RangeOrigin(export: export, threads: threads, metrics: metrics)
     redirects = metrics.counter(
       "blocks_redirected", "Block requests that were redirected to a peer that has the block.")
@@ -216,7 +215,8 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   }
 
   private func rules(_ arguments: KEEP1args, for call: MemberCall) -> KEEP1res {
-    var reply = forbidden.reply(to: arguments, exports: exports(call.connection.remoteHost))
+    var reply = KEEP1res(
+      rules: ruleScanner.version, forbidden: [], exports: exports(call.connection.remoteHost))
     reply.secure = secureExports()
     access?.complete(&reply, to: arguments, from: call.member, at: call.address)
     return reply
@@ -327,7 +327,6 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       let block = call.needed(
         of: try export.read(request.file, index, following: following, for: caller))
       export.storedBytes.add(block.bytes.readableBytes)
-      forbidden.noteServed(request.file.version.file)
       let (now, bytes) = (clock(), block.bytes.readableBytes)
       state.withLock { $0.exchange.sending(token, bytes: bytes, now: now) }
       promise.futureResult.whenComplete {
@@ -364,7 +363,7 @@ extension BlockOrigin {
       ]
     }
     let parts: [[TableSize]] = [
-      withExchange { $0.tableSizes }, forbidden.tableSizes, export.tableSizes,
+      withExchange { $0.tableSizes }, export.tableSizes,
       access?.tableSizes ?? [], ranges.tableSizes,
     ]
     return own + parts.joined()

@@ -26,7 +26,7 @@ final class MetadataMaintenance: Sendable {
   private let loggedUnresponsive = Mutex<Set<String>>([])
   /// The count of directory renames when the `serve` rules were last applied.
   private let appliedMoves = Atomic<Int>(0)
-  private let walks = DispatchQueue(label: "p2pnfs.ForbiddenFiles", qos: .utility)
+  private let walks = DispatchQueue(label: "p2pnfs.RuleScanner", qos: .utility)
   /// Separate from the maintenance queue, because opening an export's path can block on its file
   /// system.
   private let pathChecks = DispatchQueue(label: "p2pnfs.ExportPaths", qos: .utility)
@@ -129,10 +129,11 @@ final class MetadataMaintenance: Sendable {
         applyRules(of: [])
       }
     }
-    origin.forbidden.add(operations.fileSystem.serveRules.excludedNames.withLock { $0.takeNew() })
+    origin.ruleScanner.withdrawNewlyExcluded(operations.fileSystem)
     let needsEarlyWalk = operations.fileSystem.serveRules.excludedNames.withLock { $0.needsWalk }
-    if origin.forbidden.isDue || needsEarlyWalk && origin.forbidden.isDue(after: .seconds(10)) {
-      findForbiddenFiles()
+    if origin.ruleScanner.isDue() || needsEarlyWalk && origin.ruleScanner.isDue(after: .seconds(10))
+    {
+      findExcludedFiles()
     }
     expireCaches(now: now)
     guard !isInMaintenance.exchange(true, ordering: .acquiringAndReleasing) else { return }
@@ -244,7 +245,7 @@ final class MetadataMaintenance: Sendable {
     logger.notice(
       "reloaded the exports",
       metadata: ["new": "\(added)", "withdrawn": "\(withdrawn)"])
-    origin.forbidden.rulesChanged()
+    origin.ruleScanner.rulesChanged()
     applyRules(of: changed)
   }
 
@@ -255,7 +256,7 @@ final class MetadataMaintenance: Sendable {
     pool.submit { status in
       guard case .active = status else { return }
       self.operations.revoker.rulesChanged(in: changed)
-      self.findForbiddenFiles()
+      self.findExcludedFiles()
     }
   }
 
@@ -273,7 +274,7 @@ final class MetadataMaintenance: Sendable {
   }
 
   /// Starts a background walk of the exports to find the files that peers must purge.
-  private func findForbiddenFiles() {
-    walks.async { self.origin.forbidden.walk(self.operations.fileSystem) }
+  private func findExcludedFiles() {
+    walks.async { self.origin.ruleScanner.walk(self.operations.fileSystem) }
   }
 }

@@ -155,8 +155,6 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     signal(SIGIO, SIG_IGN)
     let index = PathIndex(path: stateDirectory + "/filehandles.sqlite", logger: logger)
     self.index = index
-    let fileSystems = try KnownFileSystems(store: store, logger: logger)
-    for export in table.exports { fileSystems.note(export.rootMount.rootIdentity, of: export) }
     let callers = options.forcesChecking ? .checking : CallerMode.probe()
 
     // Each component depends only on those above it.
@@ -172,20 +170,18 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       distributed: DistributedFiles(store: store, problems: problems))
     let codec = FilehandleCodec(key: key, stateDirectory: stateInode, host: host)
     mountTracker = MountTracker(
-      procFD: procFD, cache: cache, removedFiles: removedFiles, fileSystems: fileSystems,
+      procFD: procFD, cache: cache, removedFiles: removedFiles,
       fileSystemGenerations: fileSystemGenerations, options: options, hasFailover: store.isShared,
       problems: problems, logger: logger)
     registry = ExportRegistry(
       table: table, procFD: procFD, callers: callers, cache: cache, removedFiles: removedFiles,
-      codec: codec, mountTracker: mountTracker, serveRules: serveRules, fileSystems: fileSystems,
+      codec: codec, mountTracker: mountTracker, serveRules: serveRules,
       fileSystemGenerations: fileSystemGenerations, generations: generations,
       portability: portability, options: options, logger: logger)
     monitor = ExportMonitor(
       mountTracker: mountTracker, registry: registry, fileSystemGenerations: fileSystemGenerations,
       problems: problems)
-    scanner = ExportScanner(
-      host: host, cache: cache, codec: codec, mountTracker: mountTracker, fileSystems: fileSystems,
-      options: options)
+    scanner = ExportScanner(host: host, cache: cache, codec: codec, mountTracker: mountTracker)
     let indexResolver = IndexResolver(
       host: host, cache: cache, index: index, mountTracker: mountTracker)
     resolver = ObjectResolver(
@@ -237,7 +233,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   ) throws(StateStoreError) -> [String: [UInt8]] {
     let names = [
       FilehandleKey.document, ExportGenerations.document, FileSystemGenerations.document,
-      KnownFileSystems.document, DistributedFiles.document,
+      DistributedFiles.document,
     ]
     var documents: [String: [UInt8]] = [:]
     for name in names { documents[name] = try DirectoryStateStore(directory: directory).read(name) }

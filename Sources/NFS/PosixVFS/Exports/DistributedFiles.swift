@@ -112,6 +112,30 @@ public final class DistributedFiles: Sendable {
     return entry.privateChange == version.change && entry.holders.contains(member)
   }
 
+  /// Withdraws the entries whose `FileID`s have these upper halves.
+  /// - Returns: how many of them were listed.
+  public func withdraw(_ ids: [UInt64]) -> Int {
+    let listed = ids.compactMap { entry($0) }
+    for entry in listed { apply(Distributed(id: entry.id, export: entry.export, sources: [])) }
+    return listed.count
+  }
+
+  /// Withdraws files, and the bundles that contain them. Blocks until the journal is loaded, and
+  /// takes time proportional to the whole list.
+  /// - Parameter files: the upper halves of the files' IDs, sorted.
+  /// - Returns: the number of entries withdrawn.
+  public func withdraw(revealing files: [UInt64]) -> Int {
+    guard !files.isEmpty else { return 0 }
+    queue.sync {}
+    let entries = table.withLock { $0.entries }
+    let revealing = entries.filter { entry in
+      entry.value.sources.contains { source in
+        files.hasSorted(FileID(hashing: ByteBuffer(bytes: source.handle)).high)
+      }
+    }
+    return withdraw(revealing.map(\.key))
+  }
+
   func entry(_ id: UInt64) -> Distributed? { table.withLock { $0.entries[id] } }
 
   /// - Parameter expected: if given, nothing changes unless this is still the current entry.

@@ -5,7 +5,7 @@ import Support
 ///
 /// A file can have several hard links, and an open does not go through a name. Checking the `serve`
 /// rules against the name that it was reached by is therefore not enough. The walks of
-/// ``ForbiddenFiles`` find all names, and names that clients create between two walks are added
+/// `RuleScanner` find all names, and names that clients create between two walks are added
 /// here.
 public struct ExcludedNames: Sendable {
   /// The maximum number of files that clients gave an excluded name between two walks. If one more

@@ -14,7 +14,6 @@ public final class ExportRegistry: Sendable {
   private let codec: FilehandleCodec
   private let mountTracker: MountTracker
   private let serveRules: ServeRules
-  private let fileSystems: KnownFileSystems
   private let fileSystemGenerations: FileSystemGenerations
   private let generations: ExportGenerations
   private let portability: ExportPortability
@@ -27,7 +26,7 @@ public final class ExportRegistry: Sendable {
   init(
     table: ExportTable, procFD: Descriptor, callers: CallerMode, cache: DescriptorCache,
     removedFiles: RemovedFiles, codec: FilehandleCodec, mountTracker: MountTracker,
-    serveRules: ServeRules, fileSystems: KnownFileSystems,
+    serveRules: ServeRules,
     fileSystemGenerations: FileSystemGenerations, generations: ExportGenerations,
     portability: ExportPortability, options: PosixTree.Options, logger: Logger
   ) {
@@ -38,7 +37,6 @@ public final class ExportRegistry: Sendable {
     self.codec = codec
     self.mountTracker = mountTracker
     self.serveRules = serveRules
-    self.fileSystems = fileSystems
     self.fileSystemGenerations = fileSystemGenerations
     self.generations = generations
     self.portability = portability
@@ -139,7 +137,6 @@ public final class ExportRegistry: Sendable {
     serveRules.excludedNames.withLock { $0.forget() }
     served.withLock { $0 = next }
     serveRules.permissionsChanged(of: nil)
-    for export in added { fileSystems.note(export.rootMount.rootIdentity, of: export) }
     for export in next.exports { removedFiles.prepare(on: export.rootMount, of: export) }
     findAliases(next.exports)
     let withdrawn = former.exports.filter { next.node(of: $0) == nil }

@@ -10,7 +10,6 @@ public final class MountTracker: Sendable {
   private let procFD: Descriptor
   private let cache: DescriptorCache
   private let removedFiles: RemovedFiles
-  private let fileSystems: KnownFileSystems
   private let fileSystemGenerations: FileSystemGenerations
   private let options: PosixTree.Options
   /// Whether another MDS may take over. Nested mounts are not served then: they come and go on
@@ -23,13 +22,12 @@ public final class MountTracker: Sendable {
 
   init(
     procFD: Descriptor, cache: DescriptorCache, removedFiles: RemovedFiles,
-    fileSystems: KnownFileSystems, fileSystemGenerations: FileSystemGenerations,
+    fileSystemGenerations: FileSystemGenerations,
     options: PosixTree.Options, hasFailover: Bool, problems: ProblemTracker, logger: Logger
   ) {
     self.procFD = procFD
     self.cache = cache
     self.removedFiles = removedFiles
-    self.fileSystems = fileSystems
     self.fileSystemGenerations = fileSystemGenerations
     self.options = options
     self.hasFailover = hasFailover
@@ -87,7 +85,6 @@ public final class MountTracker: Sendable {
         metadata: ["export": "\(export.definition.pseudo)"])
     }
     removedFiles.prepare(on: mount, of: export)
-    fileSystems.note(mount.rootIdentity, of: export)
     return mount
   }
 
