@@ -206,10 +206,10 @@ let package = Package(
     library(
       .cluster, "BlockStore",
       ["BlockCache", "CLinux", "ONCRPC", "RPC", "Support", logging, nioCore]),
-    library(.cluster, "Contents", ["CXXHash", "Support"]),
+    library(.cluster, "Availability", ["CXXHash", "Support"]),
     library(.cluster, "Placement", ["Support"]),
     library(
-      .cluster, "Swarm", ["Contents", "Membership", "Placement", "Support", deque]),
+      .cluster, "Swarm", ["Availability", "Membership", "Placement", "Support", deque]),
     library(
       .cluster, "ClusterRPC",
       [
@@ -219,7 +219,7 @@ let package = Package(
     library(
       .cluster, "ClusterNode",
       [
-        "BlockCache", "ClusterRPC", "ClusterWire", "Contents", "GossipCipher",
+        "Availability", "BlockCache", "ClusterRPC", "ClusterWire", "GossipCipher",
         "Membership",
         "NFSv4", "RPC", "Support", "Swarm", "Telemetry", crypto, logging, nioCore, nioPosix,
       ]),
@@ -242,8 +242,9 @@ let package = Package(
     library(
       .daemon, "MetadataServer",
       [
-        "AdminAPI", "AdminServer", "BlockCache", "CLinux", "ClusterNode", "ClusterRPC",
-        "ClusterWire", "Contents", "Etcd", "GossipCipher", "Membership", "NFSServer", "NFSSessions",
+        "AdminAPI", "AdminServer", "Availability", "BlockCache", "CLinux", "ClusterNode",
+        "ClusterRPC", "ClusterWire", "Etcd", "GossipCipher", "Membership", "NFSServer",
+        "NFSSessions",
         "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "Placement", "PosixVFS", "RPC", "Settings",
         "Support", "Swarm", "Telemetry", "VFS", crypto, deque, grdb, lifecycle, logging, nioCore,
         nioPosix,
@@ -251,8 +252,8 @@ let package = Package(
     library(
       .daemon, "PeerServer",
       [
-        "AdminAPI", "AdminServer", "BlockCache", "BlockStore", "CLinux", "ClusterNode",
-        "ClusterRPC", "ClusterWire", "Contents", "GossipCipher", "Membership", "NFSClient",
+        "AdminAPI", "AdminServer", "Availability", "BlockCache", "BlockStore", "CLinux",
+        "ClusterNode", "ClusterRPC", "ClusterWire", "GossipCipher", "Membership", "NFSClient",
         "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "Placement",
         "RPC", "Settings", "Support", "Swarm", "Telemetry", "VFS", "XDR", crypto, lifecycle,
         logging, nioCore, nioPosix,
@@ -290,7 +291,7 @@ let package = Package(
     library(
       .tools, "Simulation",
       [
-        "BlockCache", "ClusterWire", "Contents", "GossipCipher", "LoadGenerator", "Membership",
+        "Availability", "BlockCache", "ClusterWire", "GossipCipher", "LoadGenerator", "Membership",
         "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "ONCRPC", "Placement",
         "Settings", "Support", "Swarm", "Terminal", "VFS", nioCore,
       ]),
@@ -339,7 +340,7 @@ let package = Package(
     program(
       "p2pnfs-fuzz",
       [
-        "BlockCache", "ClusterRPC", "ClusterWire", "Contents", "GossipCipher", "Membership",
+        "Availability", "BlockCache", "ClusterRPC", "ClusterWire", "GossipCipher", "Membership",
         "MetadataServer", "NFSClient", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "PeerServer",
         "RPC", "RawNFS", "Settings", "Support", "XDR", logging, nioCore, nioPosix,
       ], path: "Tools/Fuzz", exclude: ["Corpus"]),
@@ -370,7 +371,7 @@ let package = Package(
         logging, nioCore, nioPosix,
       ]),
     tests(.cluster, "ClusterRPCTests", ["ClusterRPC", "Support", nioCore]),
-    tests(.cluster, "ContentsTests", ["Contents", "Support"]),
+    tests(.cluster, "AvailabilityTests", ["Availability", "Support"]),
     tests(.tools, "DoctorTests", ["ClusterRPC", "Doctor"]),
     tests(.system, "HouseTests", ["Support", yams]),
     tests(.daemon, "HTTPClientTests", ["HTTPClient", nioCore]),
@@ -379,7 +380,7 @@ let package = Package(
     tests(
       .daemon, "MetadataServerTests",
       [
-        "AdminAPI", "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire", "Contents",
+        "AdminAPI", "Availability", "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire",
         "MetadataServer", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC",
         "Placement", "PosixVFS", "RPC", "Settings", "Support", "Swarm", "Telemetry", "TestPKI",
         "VFS", "XDR", crypto, grdb, logging, nioCore, nioPosix,
@@ -398,8 +399,8 @@ let package = Package(
     tests(
       .daemon, "PeerServerTests",
       [
-        "AdminAPI", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC", "ClusterWire",
-        "Contents", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity",
+        "AdminAPI", "Availability", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC",
+        "ClusterWire", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity",
         "ONCRPC", "PeerServer", "Placement", "RPC", "Settings", "Support", "Swarm", "TestPKI",
         "VFS", "XDR", crypto, lifecycle, logging, nioCore, nioPosix,
       ]),
@@ -431,7 +432,7 @@ let package = Package(
       .system, "StockClientTests",
       ["AdminAPI", "Lab", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
     tests(.base, "SupportTests", ["Placement", "Support"]),
-    tests(.cluster, "SwarmTests", ["Contents", "Membership", "Placement", "Support", "Swarm"]),
+    tests(.cluster, "SwarmTests", ["Availability", "Membership", "Placement", "Support", "Swarm"]),
     tests(.base, "TelemetryTests", ["Telemetry", logging]),
     tests(.wire, "XDRTests", ["XDR", nioCore]),
   ],

@@ -46,7 +46,7 @@ cache:
   # The size of the memory cache for decompressed blocks, in bytes. It serves small random reads.
   # While the disk is behind, blocks that wait to be written take up to half of it.
   # The process also needs 64 MiB for blocks in transit, and memory for the indexes of its disk
-  # cache and of other peers' contents. Default 256MiB.
+  # cache and of other peers' blocks. Default 256MiB.
   memory_bytes: 256MiB
   # The free space to leave on the cache's file system, even below "bytes". Default 1GiB.
   free_space_floor: 1GiB

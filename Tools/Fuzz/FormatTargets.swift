@@ -1,6 +1,6 @@
 import BlockCache
 import ClusterWire
-import Contents
+import Availability
 import GossipCipher
 import Membership
 import NFSState
@@ -23,7 +23,7 @@ enum FormatTargets {
     var swim = Swim(
       record: MemberRecord(id: 1, name: "a", role: .peer, gossip: own, service: own, boot: 1),
       settings: SwimPreset.lan.settings, now: .zero, random: &random)
-    var view = ContentsView(own: 1)
+    var view = AvailabilityView(own: 1)
     var pull: SyncPull?
     var (rest, now, isValid) = (ByteBuffer(bytes: input), Duration.zero, false)
     while let (recipient, length) = rest.readMultipleIntegers(as: (UInt8, UInt8).self),

@@ -27,7 +27,7 @@ enum Timing {
   static let recentRate = Duration.seconds(3)
   /// How long measurements and assignments are remembered after their last use.
   static let memory = Duration.seconds(60)
-  /// In a cluster of N members, each announces its cache contents after about N times this.
+  /// In a cluster of N members, each announces its block availability after about N times this.
   static let announcementSpacing = Duration.seconds(1)
   /// How often a tracker records a decision for diagnostics.
   static let decisionInterval = Duration.seconds(1)

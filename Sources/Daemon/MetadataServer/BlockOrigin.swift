@@ -1,7 +1,7 @@
 import ClusterNode
 import ClusterRPC
 import ClusterWire
-import Contents
+import Availability
 import Logging
 import NFSServer
 import NFSState
@@ -72,7 +72,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       State(
         exchange: OriginExchange(
           own: Neighbor(id: own, locality: locality, isServing: false),
-          contents: ContentsView(own: own), settings: settings)))
+          availability: AvailabilityView(own: own), settings: settings)))
     self.export = export
     self.exports = exports
     self.secureExports = secureExports
@@ -113,7 +113,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       return BlockKey(version: file.version, index: 0)
     }
     return withExchange { exchange in
-      keys.contains { !exchange.contents.holders(of: $0).isEmpty }
+      keys.contains { !exchange.availability.holders(of: $0).isEmpty }
     }
   }
 
@@ -130,7 +130,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     case .WITHDRAWN: receivedWithdrawn(call)
     case .FETCH_RANGE:
       ranges.received(call, exports: exports(call.address), access: access) { key in
-        withExchange { !$0.contents.holders(of: key).isEmpty }
+        withExchange { !$0.availability.holders(of: key).isEmpty }
       }
     case .REPORT: reported(call)
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()

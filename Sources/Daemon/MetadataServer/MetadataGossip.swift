@@ -1,6 +1,6 @@
 import ClusterNode
 import ClusterRPC
-import Contents
+import Availability
 import GossipCipher
 import Logging
 import Membership
@@ -14,7 +14,7 @@ import Swarm
 import Synchronization
 import Telemetry
 
-/// The MDS's participation in gossip, from which it learns the peers' cache contents and load.
+/// The MDS's participation in gossip, from which it learns the peers' block availability and load.
 ///
 /// It starts to gossip when the first peer registers, and joins through every peer that registers.
 /// It announces the `advertise` address, or else the local address of that first connection.
@@ -161,16 +161,17 @@ extension BlockOrigin: ClusterView {
     withExchange { $0.neighborhood.setLoad(load, of: id) }
   }
 
-  func withContents<Value: Sendable>(_ body: (inout ContentsView) -> Value) -> Value {
-    withExchange { body(&$0.contents) }
+  func withAvailability<Value: Sendable>(_ body: (inout AvailabilityView) -> Value) -> Value {
+    withExchange { body(&$0.availability) }
   }
 
   func takeDelta(limitBytes: Int) -> [UInt8]? { nil }
 
   func announcement() -> [UInt8]? { nil }
 
-  /// The MDS tracks every member's contents, because it is the last resort for locating a block.
-  func wantsContents(of member: MemberID) -> Bool { true }
+  /// The MDS tracks every member's availability, because it is the last resort for locating a
+  /// block.
+  func wantsAvailability(of member: MemberID) -> Bool { true }
 
   func load() -> MemberLoad {
     let now = now

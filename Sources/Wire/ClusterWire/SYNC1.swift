@@ -1,8 +1,8 @@
 import NIOCore
 import XDR
 
-/// One step of anti-entropy, which compares the callee's cache contents with the caller's view of
-/// them. The `Contents` module defines both bodies.
+/// A request or response by which the caller pulls the blocks that the callee has announced.
+/// The `Availability` module defines both bodies.
 ///
 ///     struct SYNC1args { opaque request<65536>; };
 ///     struct SYNC1res  { opaque response<65536>; };

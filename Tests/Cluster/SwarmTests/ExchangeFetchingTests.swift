@@ -1,4 +1,4 @@
-import Contents
+import Availability
 import Placement
 import Support
 import Testing
@@ -23,7 +23,7 @@ import Testing
 
   @Test("one LOCATE covers a chunk, also blocks wanted later, even if a holder is known")
   func oneLocate() throws {
-    try peer.exchange.contents.learn(member(2), holds: [file.key(0)])
+    try peer.exchange.availability.learn(member(2), holds: [file.key(0)])
     let asked = peer.want([0, 1], of: file)
     #expect(asked.locates.map { $0.at } == [member(4)])
     #expect(peer.want([2], of: file).isEmpty)
@@ -41,23 +41,23 @@ import Testing
     "a member that refuses is excluded once for all blocks",
     arguments: [FetchRefusal.missing, .busy, .gone, .elsewhere(member(2), .lowest)])
   func refused(refusal: FetchRefusal) throws {
-    try peer.exchange.contents.learn(member(3), holds: [file.key(0)])
+    try peer.exchange.availability.learn(member(3), holds: [file.key(0)])
     let again = peer.fetched(try peer.fetch([0, 1, 2], of: file, from: 3), .refused(refusal))
     #expect(again.exclusions == [[3]])
     #expect(again.failures.isEmpty)
-    #expect(peer.exchange.contents.holders(of: file.key(0)).isEmpty == (refusal == .missing))
+    #expect(peer.exchange.availability.holders(of: file.key(0)).isEmpty == (refusal == .missing))
     #expect(peer.located(again, at: 3).fetches.isEmpty)
   }
 
   @Test("only missing blocks are requested again, and a late reply cancels the second request")
   func late() throws {
-    try peer.exchange.contents.learn(member(3), holds: [file.key(0)])
+    try peer.exchange.availability.learn(member(3), holds: [file.key(0)])
     let first = try peer.fetch([0, 1], of: file, from: 3)
     _ = peer.fetched(first, only: 1)
     let second = peer.located(peer.wait(.seconds(1)), at: 2)
     #expect(second.fetches.first?.request.keys == [file.key(0)])
     #expect(peer.fetched(first, .refused(.missing)).isEmpty)
-    #expect(peer.exchange.contents.holders(of: file.key(0)) == [member(3)])
+    #expect(peer.exchange.availability.holders(of: file.key(0)) == [member(3)])
     #expect(peer.fetched(first, only: 0).cancels == [member(2)])
     #expect(peer.exchange.wantedCount == 0)
   }

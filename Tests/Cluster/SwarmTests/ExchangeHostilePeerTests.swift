@@ -1,4 +1,4 @@
-import Contents
+import Availability
 import Placement
 import Support
 import Testing
@@ -51,7 +51,7 @@ import Testing
   func longExclusion() throws {
     for one: UInt64 in 100..<140 { _ = peer.disconnected(from: one) }
     #expect(peer.want([0], of: file).exclusions.first?.count == LocateRequest.excludedLimit)
-    try peer.exchange.contents.learn(member(3), holds: [file.key(0)])
+    try peer.exchange.availability.learn(member(3), holds: [file.key(0)])
     let many = Array(UInt64(1000)...3000)
     for _ in 1...3 {
       #expect(peer.locateRequested(1, by: 2, file, excluded: many).parents == [1: 3])
@@ -98,7 +98,7 @@ import Testing
     let numbers: [UInt32] = [0, 1, 2, 0x100_0001, 0xffff_fffe, .max, .max]
     let loads: [Double] = [0, 1, -1, 1e7, 1.8e19, .infinity, .nan]
     let ids = Array(UInt64(1)...8)
-    var origin = OriginExchange(own: neighbor(9000), contents: ContentsView(own: mds))
+    var origin = OriginExchange(own: neighbor(9000), availability: AvailabilityView(own: mds))
     for token in stride(from: UInt64(0), to: 6000, by: 4) {
       let (one, rank) = (pick(ids), pick(numbers))
       let index: UInt32 = pick([0, 1, 4, 5, 0xffff_fffc])

@@ -1,4 +1,4 @@
-import Contents
+import Availability
 import Placement
 import Support
 import Testing

@@ -1,4 +1,4 @@
-import Contents
+import Availability
 
 import Placement
 import Support
@@ -54,7 +54,7 @@ extension Neighborhood {
   }
 }
 
-extension ContentsView {
+extension AvailabilityView {
   /// Applies an announcement, in a new generation, that `member` holds these blocks.
   mutating func learn(_ member: MemberID, holds keys: [BlockKey]) throws {
     var holdings = Holdings(generation: (summary(of: member)?.generation ?? 0) + 1)

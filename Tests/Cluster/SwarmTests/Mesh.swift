@@ -1,4 +1,4 @@
-import Contents
+import Availability
 import Placement
 import Support
 import Testing
@@ -58,7 +58,8 @@ final class Mesh {
     originSettings: OriginExchange.Settings = OriginExchange.Settings()
   ) {
     let server = Neighbor(id: mds, locality: originLocality, isServing: false)
-    origin = OriginExchange(own: server, contents: ContentsView(own: mds), settings: originSettings)
+    origin = OriginExchange(
+      own: server, availability: AvailabilityView(own: mds), settings: originSettings)
     self.settings = settings
     self.server = server
     for one in members { insert(one) }
@@ -69,7 +70,8 @@ final class Mesh {
 
   /// Adds a member with an empty cache to every member's view.
   func insert(_ one: Neighbor) {
-    var exchange = Exchange(own: one, contents: ContentsView(own: one.id), settings: settings)
+    var exchange = Exchange(
+      own: one, availability: AvailabilityView(own: one.id), settings: settings)
     exchange.neighborhood.setOrigin(mds, locality: server.locality)
     for other in origin.neighborhood.members.values {
       exchange.neighborhood.insert(other)
@@ -83,9 +85,9 @@ final class Mesh {
   /// Makes every other member believe that `one` holds these blocks.
   func claim(_ one: MemberID, holds keys: [BlockKey]) throws {
     for other in peers.keys.sorted() where other != one {
-      try peers[other]?.contents.learn(one, holds: keys)
+      try peers[other]?.availability.learn(one, holds: keys)
     }
-    try origin.contents.learn(one, holds: keys)
+    try origin.availability.learn(one, holds: keys)
   }
 
   /// Tells a peer that a version is obsolete.

@@ -1,4 +1,4 @@
-import Contents
+import Availability
 import Placement
 import Support
 import Testing
@@ -7,7 +7,7 @@ import Testing
 
 @Suite final class OriginExchangeTests {
   private let file = exchanged(1, blocks: 256)
-  private var origin = OriginExchange(own: neighbor(9000), contents: ContentsView(own: mds))
+  private var origin = OriginExchange(own: neighbor(9000), availability: AvailabilityView(own: mds))
 
   init() {
     for one: UInt64 in 1...100 { origin.neighborhood.insert(neighbor(one, isServing: one <= 20)) }
@@ -48,8 +48,8 @@ import Testing
 
   @Test("a holder known from gossip is a target, unless it is the requester or does not serve")
   func holders() throws {
-    try origin.contents.learn(member(2), holds: [file.key(0), file.key(4)])
-    try origin.contents.learn(member(50), holds: [file.key(4)])
+    try origin.availability.learn(member(2), holds: [file.key(0), file.key(4)])
+    try origin.availability.learn(member(50), holds: [file.key(4)])
     #expect(target(fetch(by: 1)) == 2)
     #expect(target(fetch(by: 2, chunk: 1)) == nil)
   }

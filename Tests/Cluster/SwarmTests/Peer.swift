@@ -1,4 +1,4 @@
-import Contents
+import Availability
 import Placement
 import Support
 import Testing
@@ -20,7 +20,7 @@ final class Peer {
     var settings = Exchange.Settings()
     change(&settings)
     exchange = Exchange(
-      own: neighbor(own), contents: ContentsView(own: member(own)), settings: settings)
+      own: neighbor(own), availability: AvailabilityView(own: member(own)), settings: settings)
     for other in others { exchange.neighborhood.insert(neighbor(other)) }
     exchange.neighborhood.insert(Neighbor(id: mds, locality: Locality(), isServing: false))
     exchange.neighborhood.setOrigin(mds, locality: Locality())

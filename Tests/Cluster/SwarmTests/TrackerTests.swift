@@ -1,4 +1,4 @@
-import Contents
+import Availability
 import Placement
 import Support
 import Testing
@@ -20,7 +20,7 @@ import Testing
 
   private func announce(_ holders: [UInt64]) throws {
     let keys = (0..<file.blockCount).map(file.key)
-    for one in holders { try peer.exchange.contents.learn(member(one), holds: keys) }
+    for one in holders { try peer.exchange.availability.learn(member(one), holds: keys) }
   }
 
   @Test("the first requester seeds, the others chain behind it, and each keeps its parent")

@@ -1,6 +1,6 @@
 import ClusterRPC
 import ClusterWire
-import Contents
+import Availability
 import Glibc
 import Logging
 import NFSServer

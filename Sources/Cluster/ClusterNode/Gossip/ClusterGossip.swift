@@ -1,6 +1,6 @@
 import ClusterRPC
 import ClusterWire
-import Contents
+import Availability
 import GossipCipher
 import Logging
 import Membership
@@ -20,31 +20,31 @@ public protocol ClusterView: Sendable {
   func setOrigin(_ id: MemberID, locality: Locality)
   /// Called when a member reports its load.
   func setLoad(_ load: MemberLoad, of id: MemberID)
-  /// Gives `body` access to the view of the other members' cache contents.
-  func withContents<Value: Sendable>(_ body: (inout ContentsView) -> Value) -> Value
-  /// Returns the next change to the local cache contents to broadcast, in at most `limitBytes`, or
-  /// nil if nothing changed.
+  /// Gives `body` access to the view of the other members' block availability.
+  func withAvailability<Value: Sendable>(_ body: (inout AvailabilityView) -> Value) -> Value
+  /// Returns the next change to the local block availability to broadcast, in at most `limitBytes`,
+  /// or nil if nothing changed.
   func takeDelta(limitBytes: Int) -> [UInt8]?
-  /// Returns a summary of the local cache contents, which lets other members detect a missed delta.
-  /// Returns nil if a delta is pending or the cache is empty.
+  /// Returns a summary of the local block availability, which lets other members detect a missed
+  /// delta. Returns nil if a delta is pending or the cache is empty.
   func announcement() -> [UInt8]?
-  /// Returns whether to pull a new member's contents immediately instead of waiting for its
+  /// Returns whether to pull a new member's availability immediately instead of waiting for its
   /// broadcasts.
-  func wantsContents(of member: MemberID) -> Bool
+  func wantsAvailability(of member: MemberID) -> Bool
   /// Returns this member's load.
   func load() -> MemberLoad
-  /// The current time on the clock that the contents view uses.
+  /// The current time on the clock that the availability view uses.
   var now: Duration { get }
 }
 
-/// Connects a peer or the MDS to the cluster's gossip. It broadcasts the local cache contents and
-/// load, passes what other members broadcast to a `ClusterView`, and pulls the contents of members
-/// whose view is out of date.
+/// Connects a peer or the MDS to the cluster's gossip. It broadcasts the local block availability
+/// and load, passes what other members broadcast to a `ClusterView`, and pulls the availability of
+/// members whose view is out of date.
 ///
 ///     Holdings ─ delta after a change, rate-limited ─▶ broadcast
-///     delivered ─▶ ContentsView ─ differs from the owner's summary ─▶ SYNC with the owner
+///     delivered ─▶ AvailabilityView ─ differs from the owner's summary ─▶ SYNC with the owner
 ///     joined ─▶ SYNC with the new member, whose cache may not be empty
-///     every n seconds with n members ─▶ broadcast a 27-byte summary of the contents
+///     every n seconds with n members ─▶ broadcast a 27-byte summary of the availability
 public final class ClusterGossip: Sendable {
   static let syncTimeout = TimeAmount.seconds(3)
   /// The maximum number of concurrent pulls.
@@ -249,7 +249,9 @@ public final class ClusterGossip: Sendable {
     case .delivered(let payload, let id):
       let now = view.now
       // A malformed payload changes nothing. The sender's next digest reveals the difference.
-      _ = view.withContents { contents in try? contents.apply(payload, from: id, now: now) }
+      view.withAvailability { availability in
+        try? availability.apply(payload, from: id, now: now)
+      }
     case .suspected: break
     case .conflict(let one, let other):
       logger.warning(
@@ -275,7 +277,7 @@ public final class ClusterGossip: Sendable {
       record.role == .peer && record.flags.contains(.serving)
       && !record.flags.contains(.draining)
     view.insert(Neighbor(id: record.id, locality: locality, isServing: isServing))
-    guard record.role == .peer, view.wantsContents(of: record.id) else { return }
+    guard record.role == .peer, view.wantsAvailability(of: record.id) else { return }
     state.withLock { state in
       guard state.newcomers.count < Self.newcomerLimit, !state.newcomers.contains(record.id) else {
         return
@@ -314,7 +316,7 @@ public final class ClusterGossip: Sendable {
     problems.withLock { $0 = updated }
   }
 
-  // MARK: Contents
+  // MARK: Availability
 
   private func tick() {
     guard let node = state.withLock({ $0.node }) else { return }
@@ -350,11 +352,13 @@ public final class ClusterGossip: Sendable {
       defer { state.newcomers.removeFirst(min(remaining, state.newcomers.count)) }
       return state.newcomers.prefix(remaining)
     }
-    let pulls = view.withContents { contents in
-      contents.advance(to: now)
-      let due = contents.needsSync(now: now, limit: remaining).filter { !newcomers.contains($0) }
+    let pulls = view.withAvailability { availability in
+      availability.advance(to: now)
+      let due = availability.needsSync(now: now, limit: remaining).filter {
+        !newcomers.contains($0)
+      }
       return (newcomers + due.prefix(remaining - newcomers.count)).compactMap {
-        contents.beginPull(from: $0, now: now)
+        availability.beginPull(from: $0, now: now)
       }
     }
     state.withLock { $0.pulls += pulls.count }
@@ -374,13 +378,13 @@ public final class ClusterGossip: Sendable {
         .flatMap {
           try? SyncResponse(decoding: Array($0.message.readableBytesView))
         }
-      pull = self.view.withContents { contents in
+      pull = self.view.withAvailability { availability in
         var pull = pull
         if let response {
           // An invalid reply ends the pull, which is retried later.
-          try? contents.receive(response, in: &pull, now: now)
+          try? availability.receive(response, in: &pull, now: now)
         } else {
-          contents.end(&pull, now: now)
+          availability.end(&pull, now: now)
         }
         return pull
       }

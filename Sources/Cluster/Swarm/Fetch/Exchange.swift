@@ -1,4 +1,4 @@
-import Contents
+import Availability
 import Membership
 import Placement
 import Support
@@ -54,8 +54,8 @@ public struct Exchange: Sendable {
   }
   /// The members. Remove them with ``remove(_:now:)``.
   public var neighborhood: Neighborhood
-  /// The other members' cache contents, as learned by gossip.
-  public var contents: ContentsView
+  /// The other members' block availability, as learned by gossip.
+  public var availability: AvailabilityView
   /// Whether this member is draining. It then assigns no parents and fetches no new chunks for
   /// others.
   public var isDraining = false
@@ -78,8 +78,8 @@ public struct Exchange: Sendable {
   /// The directives of the current event.
   private var directives: [ExchangeDirective] = []
 
-  public init(own: Neighbor, contents: ContentsView, settings: Settings = Settings()) {
-    (self.settings, self.contents) = (settings, contents)
+  public init(own: Neighbor, availability: AvailabilityView, settings: Settings = Settings()) {
+    (self.settings, self.availability) = (settings, availability)
     neighborhood = Neighborhood(own: own)
     tracker = Tracker(settings: settings.tracker)
     uploads = UploadScheduler(settings: settings.uploads)
@@ -131,7 +131,7 @@ public struct Exchange: Sendable {
     case _ where fetches[chunk]?.call != call: break
     case (.failed, .peer(let member)): abandon(member, .failed, now: now)
     case (.refused(let refusal), .peer(let member)):
-      if refusal == .missing { contents.disproved(member, key, now: now) }
+      if refusal == .missing { availability.disproved(member, key, now: now) }
       retry(chunk, excluding: member, now: now)
     case (.refused(.elsewhere(let parent, let rank)), .origin):
       follow(parent, rank, for: chunk, now: now)
@@ -294,7 +294,7 @@ public struct Exchange: Sendable {
   /// its own requests are refused.
   public mutating func remove(_ id: MemberID, now: Duration) -> [ExchangeDirective] {
     neighborhood.remove(id)
-    contents.forget(id)
+    availability.forget(id)
     health[id] = nil
     refuse(requests(of: id, in: fetches.keys.sorted()) { _ in true }, .busy)
     if awaitedMembers.contains(id) { abandon(id, .failed, now: now) }
@@ -506,8 +506,8 @@ public struct Exchange: Sendable {
     neighborhood.ownBytesPerSecond = uploads.speeds.bytesPerSecond
     let query = Tracker.Query(token: token, requester: requester, request: request, since: now)
     let own = isHeld ? [neighborhood.own] : []
-    let replies = tracker.locate(query, in: &neighborhood) { [contents] in
-      own + contents.holders(of: request.key)
+    let replies = tracker.locate(query, in: &neighborhood) { [availability] in
+      own + availability.holders(of: request.key)
     }
     deliver(replies, now: now)
   }
@@ -586,7 +586,7 @@ public struct Exchange: Sendable {
       TableSize("skipped_members", skipped.count),
     ]
     return own + tracker.tableSizes + neighborhood.tableSizes + uploads.tableSizes
-      + contents.tableSizes
+      + availability.tableSizes
   }
 
   /// Describes on one line how the fetch of a block stands, for diagnostics.

@@ -1,4 +1,4 @@
-import Contents
+import Availability
 import Membership
 import Placement
 import Support
@@ -29,13 +29,13 @@ public struct OriginExchange: Sendable {
     didSet { (tracker.settings, uploads.settings) = (settings.tracker, settings.uploads) }
   }
   public var neighborhood: Neighborhood
-  /// The peers' cache contents, as learned by gossip.
-  public var contents: ContentsView
+  /// The peers' block availability, as learned by gossip.
+  public var availability: AvailabilityView
   private var tracker: Tracker
   private var uploads: UploadScheduler
 
-  public init(own: Neighbor, contents: ContentsView, settings: Settings = Settings()) {
-    (self.settings, self.contents) = (settings, contents)
+  public init(own: Neighbor, availability: AvailabilityView, settings: Settings = Settings()) {
+    (self.settings, self.availability) = (settings, availability)
     neighborhood = Neighborhood(own: Neighbor(id: own.id, locality: own.locality, isServing: false))
     neighborhood.setOrigin(own.id, locality: own.locality)
     tracker = Tracker(settings: settings.tracker)
@@ -51,7 +51,7 @@ public struct OriginExchange: Sendable {
 
   /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
-    tracker.tableSizes + neighborhood.tableSizes + uploads.tableSizes + contents.tableSizes
+    tracker.tableSizes + neighborhood.tableSizes + uploads.tableSizes + availability.tableSizes
   }
 
   /// Returns a sample of the redirect decisions since the last call.
@@ -61,7 +61,7 @@ public struct OriginExchange: Sendable {
   /// it is still alive.
   public mutating func remove(_ id: MemberID) -> [UploadDirective] {
     neighborhood.remove(id)
-    contents.forget(id)
+    availability.forget(id)
     return uploads.remove(of: id) { _ in true }.map { .refuse($0.token, .busy) }
   }
 
@@ -74,8 +74,8 @@ public struct OriginExchange: Sendable {
       file: request.file, index: request.indices.lowerBound, rank: request.rank,
       excluded: request.excluded, turn: request.indices.lowerBound / settings.tracker.chunkBlocks)
     let query = Tracker.Query(token: token, requester: requester, request: locate, since: now)
-    let replies = tracker.locate(query, in: &neighborhood) { [contents] in
-      contents.holders(of: locate.key)
+    let replies = tracker.locate(query, in: &neighborhood) { [availability] in
+      availability.holders(of: locate.key)
     }
     guard case .parent(let parent, let rank) = replies.first?.reply else {
       if uploads.count >= settings.uploads.limit {

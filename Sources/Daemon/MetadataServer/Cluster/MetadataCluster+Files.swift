@@ -2,7 +2,7 @@ import PosixVFS
 import AdminAPI
 import AdminServer
 import ClusterWire
-import Contents
+import Availability
 import FoundationEssentials
 import NFSServer
 import NFSState
@@ -164,7 +164,7 @@ extension MetadataCluster {
       let run = BlockRun(first: 0, last: count - 1)
       let bundled = holdersOfBundle(of: found, blockBytes: blockBytes)
       let holders =
-        service.origin.withExchange { $0.contents.holders(of: file.version, run) }
+        service.origin.withExchange { $0.availability.holders(of: file.version, run) }
         .filter { !bundled.contains($0.member) }
         + bundled.map { BlockHolder(member: $0, blocks: BlockBitmap(run)) }
       return Holding(blockBytes: blockBytes, blockCount: Int(count), holders: holders)
@@ -179,7 +179,7 @@ extension MetadataCluster {
     let count = file.blockCount(blockBytes: blockBytes)
     guard count > 0 else { return [] }
     let holders = service.origin.withExchange {
-      $0.contents.holders(of: file.version, BlockRun(first: 0, last: count - 1))
+      $0.availability.holders(of: file.version, BlockRun(first: 0, last: count - 1))
     }
     return Set(holders.filter { $0.blocks.count == Int(count) }.map(\.member))
   }

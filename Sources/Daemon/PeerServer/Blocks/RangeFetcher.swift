@@ -50,7 +50,7 @@ final class RangeFetcher: Sendable {
     completion: @escaping @Sendable (ByteBuffer?) -> Void
   ) {
     let key = BlockKey(version: file.version, index: index)
-    guard exchange.withContents({ $0.holders(of: key).isEmpty }),
+    guard exchange.withAvailability({ $0.holders(of: key).isEmpty }),
       pacing.withLock({ $0.shouldAsk() })
     else { return completion(nil) }
     let arguments = FETCH_RANGE1args(

@@ -2,7 +2,7 @@ import BlockCache
 import ClusterNode
 import ClusterRPC
 import ClusterWire
-import Contents
+import Availability
 import NFSv4
 import NIOCore
 import RPC

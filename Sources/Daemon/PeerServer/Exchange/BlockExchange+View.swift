@@ -1,5 +1,5 @@
 import ClusterNode
-import Contents
+import Availability
 import Dispatch
 import Membership
 import ONCRPC
@@ -27,8 +27,8 @@ extension BlockExchange: ClusterView {
     state.withLock { $0.exchange.neighborhood.setLoad(load, of: id) }
   }
 
-  func withContents<Value: Sendable>(_ body: (inout ContentsView) -> Value) -> Value {
-    state.withLock { body(&$0.exchange.contents) }
+  func withAvailability<Value: Sendable>(_ body: (inout AvailabilityView) -> Value) -> Value {
+    state.withLock { body(&$0.exchange.availability) }
   }
 
   func takeDelta(limitBytes: Int) -> [UInt8]? {
@@ -38,9 +38,9 @@ extension BlockExchange: ClusterView {
 
   func announcement() -> [UInt8]? { state.withLock { $0.holdings.reminder } }
 
-  /// Whether to request a member's cache contents directly. In a large cluster this is done only
-  /// within the rack; the contents of other members arrive by gossip.
-  func wantsContents(of member: MemberID) -> Bool {
+  /// Whether to request a member's block availability directly. In a large cluster this is done
+  /// only within the rack; the availability of other members arrives by gossip.
+  func wantsAvailability(of member: MemberID) -> Bool {
     state.withLock { state in
       let neighborhood = state.exchange.neighborhood
       return neighborhood.members.count <= Self.eagerLimit
@@ -139,8 +139,8 @@ extension BlockExchange {
         "window_bytes": .int(exchange.windowBytes),
         "members_serving": .int(exchange.neighborhood.members.values.count { $0.isServing }),
         "blocks_held": .int(state.holdings.blockCount),
-        "contents_members": .int(exchange.contents.members.count),
-        "contents_versions": .int(exchange.contents.versionCount),
+        "contents_members": .int(exchange.availability.members.count),
+        "contents_versions": .int(exchange.availability.versionCount),
         "draining": .bool(exchange.isDraining),
       ]
     }

@@ -2,7 +2,7 @@ import BlockCache
 import BlockStore
 import ClusterNode
 import ClusterRPC
-import Contents
+import Availability
 import Logging
 import NFSState
 import NIOCore
@@ -54,7 +54,7 @@ final class BlockExchange: Sendable {
   static let locateTimeout = TimeAmount.seconds(4)
   /// The ID of the link to the MDS, which differs from every member ID.
   static let originLink = BlockLinks.originLink
-  /// The maximum cluster size at which every peer requests the cache contents of each new member.
+  /// The maximum cluster size at which every peer requests the availability of each new member.
   static let eagerLimit = 64
 
   let state: TableLock<State>
@@ -102,7 +102,7 @@ final class BlockExchange: Sendable {
     state = TableLock(
       State(
         exchange: Exchange(
-          own: own, contents: ContentsView(own: own.id), settings: settings),
+          own: own, availability: AvailabilityView(own: own.id), settings: settings),
         holdings: Holdings(generation: .random(in: 1...(.max)))))
     self.links = links
     gate = UploadGate(links: links, logger: logger)
@@ -122,7 +122,7 @@ final class BlockExchange: Sendable {
   }
 
   /// Adds the blocks in the disk cache to the advertised holdings. Call it on a thread that may
-  /// block. The peer keeps serving meanwhile, and other peers learn its contents shortly
+  /// block. The peer keeps serving meanwhile, and other peers learn of its blocks shortly
   /// afterwards.
   func loadHoldings() {
     let keys = store.heldKeys()

@@ -1,5 +1,5 @@
 import ClusterWire
-import Contents
+import Availability
 import NFSServer
 import NFSState
 import NIOCore
@@ -92,9 +92,9 @@ struct RunningExchange {
     holdings.insert(key)
     let news = holdings.takeDelta(limitBytes: 900)
     let delta = try #require(news)
-    let holders = exchange.withContents { contents in
-      try? contents.apply(delta, from: id, now: .zero)
-      return contents.holders(of: key)
+    let holders = exchange.withAvailability { availability in
+      try? availability.apply(delta, from: id, now: .zero)
+      return availability.holders(of: key)
     }
     #expect(holders == [id])
   }

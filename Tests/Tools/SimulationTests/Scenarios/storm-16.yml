@@ -52,7 +52,7 @@ network:
   datagram_queue: 200ms     # a datagram that would be queued for longer is dropped
   held_datagrams: 256       # the receive buffer of a stopped node
 
-# With lan, wan or local, members run the real gossip protocol for membership, load and contents.
+# With lan, wan or local, members run the real gossip protocol for membership, load and availability.
 # Without it they know each other from the start, which is faster to simulate.
 gossip: lan
 

@@ -1,11 +1,11 @@
-import Contents
+import Availability
 import Membership
 import Support
 import Swarm
 
-/// Gossip during a storm, using the daemons' `Swim`, `Holdings` and `ContentsView`. Members join
-/// through the MDS. Load reports and deltas travel in datagrams, which may be lost; anti-entropy
-/// uses connections.
+/// Gossip during a storm, using the daemons' `Swim`, `Holdings` and `AvailabilityView`. Members
+/// join through the MDS. Load reports and deltas travel in datagrams, which may be lost;
+/// anti-entropy uses connections.
 extension ExchangeNode {
   struct Gossip {
     let settings: SwimSettings
@@ -46,7 +46,7 @@ extension ExchangeNode {
       context.send(.synced(response), to: sender, channel: 1)
     case .synced(let response):
       guard var pull = gossip?.pulls.removeValue(forKey: sender) else { break }
-      withContents { try? $0.receive(response, in: &pull, now: now) }
+      withAvailability { try? $0.receive(response, in: &pull, now: now) }
       go(on: pull, &context)
     default: return false
     }
@@ -83,10 +83,10 @@ extension ExchangeNode {
     }
     let remaining = Self.pullLimit - (gossip?.pulls.count ?? 0)
     var pulls: [SyncPull] = []
-    withContents { contents in
-      contents.advance(to: now)
-      pulls = contents.needsSync(now: now, limit: remaining).compactMap {
-        contents.beginPull(from: $0, now: now)
+    withAvailability { availability in
+      availability.advance(to: now)
+      pulls = availability.needsSync(now: now, limit: remaining).compactMap {
+        availability.beginPull(from: $0, now: now)
       }
     }
     for pull in pulls { go(on: pull, &context) }
@@ -94,7 +94,7 @@ extension ExchangeNode {
 
   mutating func abandonPull(from other: Int, now: Duration) {
     guard var pull = gossip?.pulls.removeValue(forKey: other) else { return }
-    withContents { $0.end(&pull, now: now) }
+    withAvailability { $0.end(&pull, now: now) }
   }
 
   private mutating func go(on pull: SyncPull, _ context: inout Context) {
@@ -103,8 +103,8 @@ extension ExchangeNode {
     context.send(.sync(request), to: Self.node(of: pull.member), channel: 1)
   }
 
-  private mutating func withContents(_ body: (inout ContentsView) -> Void) {
-    if origin != nil { origin?.withContents(body) } else { exchange?.withContents(body) }
+  private mutating func withAvailability(_ body: (inout AvailabilityView) -> Void) {
+    if origin != nil { origin?.withAvailability(body) } else { exchange?.withAvailability(body) }
   }
 
   private mutating func gossiped(_ directives: [SwimDirective]?, _ context: inout Context) {
@@ -124,7 +124,7 @@ extension ExchangeNode {
         carryOut(origin?.remove(id) ?? [], &context)
       case .load(let id, let load): setLoad(load, of: id)
       case .delivered(let payload, let id):
-        withContents { try? $0.apply(payload, from: id, now: now) }
+        withAvailability { try? $0.apply(payload, from: id, now: now) }
       case .suspected, .conflict: continue
       }
     }
@@ -138,9 +138,13 @@ extension ExchangeNode {
 }
 
 extension Exchange {
-  fileprivate mutating func withContents(_ body: (inout ContentsView) -> Void) { body(&contents) }
+  fileprivate mutating func withAvailability(_ body: (inout AvailabilityView) -> Void) {
+    body(&availability)
+  }
 }
 
 extension OriginExchange {
-  fileprivate mutating func withContents(_ body: (inout ContentsView) -> Void) { body(&contents) }
+  fileprivate mutating func withAvailability(_ body: (inout AvailabilityView) -> Void) {
+    body(&availability)
+  }
 }

@@ -1,4 +1,4 @@
-import Contents
+import Availability
 import GossipCipher
 import Membership
 import Support

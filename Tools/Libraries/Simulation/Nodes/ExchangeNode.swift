@@ -1,4 +1,4 @@
-import Contents
+import Availability
 import Membership
 import Support
 import Swarm
@@ -103,14 +103,15 @@ public struct ExchangeNode: SimulatedNode {
     }
     if node == mds {
       var origin = OriginExchange(
-        own: own, contents: ContentsView(own: own.id), settings: originSettings)
+        own: own, availability: AvailabilityView(own: own.id), settings: originSettings)
       for other in known { origin.neighborhood.insert(neighbor(other)) }
       self.origin = origin
     } else {
       cache = SimulatedCache(topology.nodes[node].disk, for: files)
       if workload.scenario.diskMatters(at: node) { recent = RecentArrivals() }
       peer = StormCounters.PeerState(reader: workload.reader(of: node))
-      var exchange = Exchange(own: own, contents: ContentsView(own: own.id), settings: settings)
+      var exchange = Exchange(
+        own: own, availability: AvailabilityView(own: own.id), settings: settings)
       exchange.neighborhood.setOrigin(Self.id(of: mds), locality: neighbor(mds).locality)
       for other in known where other != node { exchange.neighborhood.insert(neighbor(other)) }
       self.exchange = exchange

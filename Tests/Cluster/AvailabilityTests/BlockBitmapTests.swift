@@ -1,7 +1,7 @@
 import Support
 import Testing
 
-@testable import Contents
+@testable import Availability
 
 @Suite struct BlockBitmapTests {
   @Test(

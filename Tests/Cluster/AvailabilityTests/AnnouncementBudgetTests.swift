@@ -1,4 +1,4 @@
-import Contents
+import Availability
 import Testing
 
 @Suite struct AnnouncementBudgetTests {

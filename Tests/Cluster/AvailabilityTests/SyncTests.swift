@@ -1,11 +1,11 @@
 import Support
 import Testing
 
-@testable import Contents
+@testable import Availability
 
 @Suite struct SyncTests {
   private var owner = Holdings(generation: 1)
-  private var view = ContentsView(own: us)
+  private var view = AvailabilityView(own: us)
 
   @Test("an exact view costs one small response, and pending changes are left to the next delta")
   mutating func equal() throws {
@@ -96,7 +96,7 @@ import Testing
 
   @Test("members stagger their pulls from the same owner over half a second")
   func stagger() throws {
-    var views = (200..<264).map { ContentsView(own: MemberID($0)) }
+    var views = (200..<264).map { AvailabilityView(own: MemberID($0)) }
     for index in views.indices { try views[index].hear(alice) }
     let due = [499, 750, 1000].map { (time: Int) in
       views.count(where: { !$0.needsSync(now: .milliseconds(time)).isEmpty })
@@ -106,7 +106,7 @@ import Testing
 
   @Test("a pull with endless pages gives up, stays within the limit and is not repeated soon")
   mutating func endless() throws {
-    view = ContentsView(limiting: { $0.memberBytes = 10_000 })
+    view = AvailabilityView(limiting: { $0.memberBytes = 10_000 })
     var pull = try view.begin(alice)
     while let start = pull.request?.start {
       var next = start
@@ -132,7 +132,7 @@ import Testing
     for page in pages {
       var pull = try view.begin(alice)
       pull.request?.start = keys[1]
-      #expect(throws: ContentsError.outOfOrder) {
+      #expect(throws: AvailabilityError.outOfOrder) {
         try view.receive(SyncResponse(summary: mismatch, page: page), in: &pull, now: .zero)
       }
       #expect(pull.request == nil && view.versionCount == 0)

@@ -72,7 +72,7 @@ struct TrustTable: Sendable {
 
   /// Ends the denials of the blocks that a delta mentions. A removed block no longer counts against
   /// the member, because its reply merely overtook the gossip.
-  mutating func lift(by delta: ContentsDelta, from member: MemberID) {
+  mutating func lift(by delta: AvailabilityDelta, from member: MemberID) {
     guard var record = records[member] else { return }
     for (denial, _) in denials.filter({ $0.key.member == member }) {
       let mentions = { (entry: VersionBlocks) in

@@ -1,6 +1,6 @@
 /// A 24-byte summary of the blocks that a member has announced, which lets other members check
 /// whether their view is current. It precedes every delta and every SYNC response.
-public struct ContentsSummary: Hashable, Sendable {
+public struct AvailabilitySummary: Hashable, Sendable {
   /// A random number that a member chooses each time it starts a new list. It is only compared for
   /// equality, so clocks do not matter.
   public var generation: UInt64

@@ -1,10 +1,10 @@
 import Support
 import Testing
 
-@testable import Contents
+@testable import Availability
 
 @Suite struct TrustTests {
-  private var view = ContentsView(own: us)
+  private var view = AvailabilityView(own: us)
 
   /// Alice and Bob claim blocks 0 to 9,999 of file 1.
   init() throws {

@@ -14,7 +14,7 @@ public struct VersionBlocks: Hashable, Sendable {
   /// The blocks.
   public var blocks: BlockBitmap
 
-  /// The value that this entry adds to its member's ``ContentsSummary/digest``: XXH3-64 of the
+  /// The value that this entry adds to its member's ``AvailabilitySummary/digest``: XXH3-64 of the
   /// version and the runs as little-endian words, or 0 without blocks.
   var digest: UInt64 {
     guard !blocks.isEmpty else { return 0 }
@@ -55,7 +55,9 @@ public struct VersionBlocks: Hashable, Sendable {
   }
 
   /// Reads a count and the entries.
-  static func decode(_ reader: inout ContentsReader) throws(ContentsError) -> [VersionBlocks] {
+  static func decode(_ reader: inout AvailabilityReader) throws(AvailabilityError)
+    -> [VersionBlocks]
+  {
     var entries: [VersionBlocks] = []
     for _ in 0..<(try reader.count(elementBytes: minimumBytes)) {
       let version = try reader.version()

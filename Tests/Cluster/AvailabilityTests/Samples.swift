@@ -1,7 +1,7 @@
 import Support
 import Testing
 
-@testable import Contents
+@testable import Availability
 
 /// Version `change` of file number `file`. Like real IDs, these are spread over all shards.
 func version(_ file: UInt64, change: UInt64 = 1) -> FileVersion {
@@ -32,7 +32,7 @@ let us = MemberID(rawValue: 100)
 let alice = MemberID(rawValue: 1)
 let bob = MemberID(rawValue: 2)
 /// A summary whose digest matches no view.
-let mismatch = ContentsSummary(generation: 1, sequence: 1, digest: 1)
+let mismatch = AvailabilitySummary(generation: 1, sequence: 1, digest: 1)
 
 extension BlockBitmap {
   var indices: [UInt32] { runs.flatMap { Array($0.first...$0.last) } }
@@ -46,10 +46,10 @@ extension Holdings {
   }
 }
 
-extension ContentsView {
+extension AvailabilityView {
   /// Creates a view with limits other than the defaults.
-  init(limiting change: (inout ContentsLimits) -> Void) {
-    var limits = ContentsLimits()
+  init(limiting change: (inout AvailabilityLimits) -> Void) {
+    var limits = AvailabilityLimits()
     change(&limits)
     self.init(own: us, limits: limits)
   }
@@ -59,7 +59,7 @@ extension ContentsView {
     _ member: MemberID, removed: [VersionBlocks] = [], added: [VersionBlocks] = [],
     now: Duration = .zero
   ) throws {
-    let delta = ContentsDelta(summary: mismatch, removed: removed, added: added)
+    let delta = AvailabilityDelta(summary: mismatch, removed: removed, added: added)
     try apply(delta.encoded, from: member, now: now)
   }
 

@@ -1,4 +1,4 @@
-/// A set of members, with one bit for each slot of a ``ContentsView``.
+/// A set of members, with one bit for each slot of a ``AvailabilityView``.
 struct MemberSet: Sendable {
   /// The bits, without trailing zero words.
   private var words: [UInt64] = []

@@ -1,14 +1,16 @@
 import Support
 import Testing
 
-@testable import Contents
+@testable import Availability
 
 @Suite struct HoldingsTests {
-  private func drain(_ holdings: inout Holdings, limitBytes: Int = 900) throws -> [ContentsDelta] {
-    var deltas: [ContentsDelta] = []
+  private func drain(_ holdings: inout Holdings, limitBytes: Int = 900) throws
+    -> [AvailabilityDelta]
+  {
+    var deltas: [AvailabilityDelta] = []
     while let bytes = holdings.takeDelta(limitBytes: limitBytes) {
       #expect(bytes.count <= limitBytes)
-      deltas.append(try ContentsDelta(decoding: bytes))
+      deltas.append(try AvailabilityDelta(decoding: bytes))
     }
     return deltas
   }
@@ -45,7 +47,7 @@ import Testing
   @Test("after every delta of a random workload, a member that missed none is exact")
   func randomOperations() throws {
     var generator = SplitMix64(seed: 1)
-    var (holdings, view) = (Holdings(generation: 1), ContentsView(own: us))
+    var (holdings, view) = (Holdings(generation: 1), AvailabilityView(own: us))
     var model: Set<BlockKey> = []
     for _ in 0..<5000 {
       let block = key(
@@ -83,8 +85,8 @@ import Testing
     default: for index in UInt32(0)...100 { holdings.insert(key(1, 2 * index)) }
     }
     let deltas = try drain(&holdings)
-    #expect(deltas == [ContentsDelta(summary: holdings.summary)])
-    var view = ContentsView(own: us)
+    #expect(deltas == [AvailabilityDelta(summary: holdings.summary)])
+    var view = AvailabilityView(own: us)
     try view.pull(alice, from: holdings)
     #expect(holdings.versions.allSatisfy { view.held($0, by: alice) == holdings.blocks(of: $0) })
   }

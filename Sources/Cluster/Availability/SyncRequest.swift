@@ -23,9 +23,9 @@ public struct SyncRequest: Hashable, Sendable {
   }
 
   /// Decodes the wire form.
-  /// - Throws: ``ContentsError`` unless the input is exactly one valid request.
-  public init(decoding bytes: [UInt8]) throws(ContentsError) {
-    var reader = ContentsReader(bytes)
+  /// - Throws: ``AvailabilityError`` unless the input is exactly one valid request.
+  public init(decoding bytes: [UInt8]) throws(AvailabilityError) {
+    var reader = AvailabilityReader(bytes)
     digest = try reader.uint64()
     start = try reader.key()
     try reader.finish()

@@ -3,9 +3,9 @@ import Support
 /// One pull of the blocks that a member has announced, page by page, until the digests match or the
 /// list ends.
 ///
-/// The caller sends ``request``, passes the response to ``ContentsView/receive(_:in:now:)``, and
-/// repeats until there is no request. If the connection fails, it calls
-/// ``ContentsView/end(_:now:)``.
+/// The caller sends ``request``, passes the response to ``AvailabilityView/receive(_:in:now:)``,
+/// and repeats until there is no request. If the connection fails, it calls
+/// ``AvailabilityView/end(_:now:)``.
 ///
 /// A member always asks the announcing member and never relays the lists of third members. Relayed
 /// claims could not be disproved to their source, would resurrect dead members and would need a
@@ -21,5 +21,5 @@ public struct SyncPull: Sendable {
   /// The number of pages received.
   var pageCount = 0
   /// The summary of the first response. Every page is at least as recent.
-  var firstSummary: ContentsSummary?
+  var firstSummary: AvailabilitySummary?
 }

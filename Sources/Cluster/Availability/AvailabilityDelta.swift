@@ -2,7 +2,7 @@ import Support
 
 /// A gossip payload with the changes to a member's cached blocks since its previous delta. Without
 /// entries, it only repeats the summary.
-struct ContentsDelta: Hashable, Sendable {
+struct AvailabilityDelta: Hashable, Sendable {
   /// The maximum size of a delta. It is more than a datagram holds.
   static let limitBytes = 2048
   /// The maximum size of the format byte, the summary and the two counts.
@@ -10,7 +10,7 @@ struct ContentsDelta: Hashable, Sendable {
   private static let format: UInt8 = 0xC3
 
   /// The sender's summary after this delta.
-  var summary: ContentsSummary
+  var summary: AvailabilitySummary
   /// The blocks that are no longer cached. They are applied first.
   var removed: [VersionBlocks] = []
   /// The blocks that are now cached.
@@ -26,9 +26,9 @@ struct ContentsDelta: Hashable, Sendable {
   }
 }
 
-extension ContentsDelta {
-  init(decoding bytes: [UInt8]) throws(ContentsError) {
-    var reader = try ContentsReader(bytes, limitBytes: Self.limitBytes)
+extension AvailabilityDelta {
+  init(decoding bytes: [UInt8]) throws(AvailabilityError) {
+    var reader = try AvailabilityReader(bytes, limitBytes: Self.limitBytes)
     let format = try reader.uint8()
     guard format == Self.format else { throw .unknownKind(format) }
     summary = try reader.summary()

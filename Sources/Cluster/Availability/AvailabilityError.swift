@@ -1,5 +1,5 @@
 /// The reason a message from another member is invalid.
-public enum ContentsError: Error, Hashable, Sendable {
+public enum AvailabilityError: Error, Hashable, Sendable {
   /// The input ended inside a value, or is too short for the count that it states.
   case truncated
   /// Extra bytes follow the value.

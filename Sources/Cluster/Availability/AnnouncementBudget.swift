@@ -1,5 +1,5 @@
-/// Rate-limits a member's broadcasts of cache contents, so that the cluster's total stays within
-/// what gossip can spread.
+/// Rate-limits a member's broadcasts of block availability, so that the cluster's total stays
+/// within what gossip can spread.
 ///
 /// In a small cluster a member uses a token bucket and can send immediately. In a large one it
 /// waits for its turn. Otherwise the first deltas of a thousand members starting together would
@@ -48,8 +48,8 @@ public struct AnnouncementBudget: Sendable {
   /// Records that a delta was sent.
   public mutating func recordDeltaSent() { tokens = max(0, tokens - 1) }
 
-  /// Returns whether the contents summary should be broadcast again, for members that missed the
-  /// last delta.
+  /// Returns whether the availability summary should be broadcast again, for members that missed
+  /// the last delta.
   public func isAnnouncementDue(memberCount: Int, now: Duration) -> Bool {
     now - announcedAt >= .seconds(max(Self.announcementSeconds, memberCount))
   }

@@ -18,7 +18,7 @@ public struct Holdings: Sendable {
   }
 
   /// The summary that other members compare with their view.
-  public private(set) var summary: ContentsSummary
+  public private(set) var summary: AvailabilitySummary
   /// The number of blocks held.
   public private(set) var blockCount = 0
 
@@ -38,7 +38,7 @@ public struct Holdings: Sendable {
   ///   - pendingLimit: the maximum number of versions with pending changes, and of runs in one
   ///     change. A higher limit causes fewer SYNCs, but lets the announced set lag further behind.
   public init(generation: UInt64, versionLimit: Int = 1 << 20, pendingLimit: Int = 4096) {
-    summary = ContentsSummary(generation: generation, sequence: 0, digest: 0)
+    summary = AvailabilitySummary(generation: generation, sequence: 0, digest: 0)
     self.versionLimit = versionLimit
     self.pendingLimit = pendingLimit
   }
@@ -153,7 +153,7 @@ public struct Holdings: Sendable {
   /// held. Broadcast it every few seconds; it is the only way to detect the loss of the last delta.
   public var reminder: [UInt8]? {
     guard pending.isEmpty, summary.sequence == sentSequence, blockCount > 0 else { return nil }
-    return ContentsDelta(summary: summary).encoded
+    return AvailabilityDelta(summary: summary).encoded
   }
 
   /// Returns the next gossip payload, or nil if nothing changed.
@@ -165,14 +165,15 @@ public struct Holdings: Sendable {
   ///   files, or about 250 isolated blocks of a large one.
   public mutating func takeDelta(limitBytes: Int) -> [UInt8]? {
     let previousDigest = summary.digest
-    var remainingBytes = min(limitBytes, ContentsDelta.limitBytes) - ContentsDelta.headerBytes
+    var remainingBytes =
+      min(limitBytes, AvailabilityDelta.limitBytes) - AvailabilityDelta.headerBytes
     let removed = takeChanges(isAddition: false, fitting: &remainingBytes)
     let added = takeChanges(isAddition: true, fitting: &remainingBytes)
     releaseAnnounced()
     if summary.digest != previousDigest { summary.sequence += 1 }
     guard summary.sequence != sentSequence else { return nil }
     sentSequence = summary.sequence
-    return ContentsDelta(summary: summary, removed: removed, added: added).encoded
+    return AvailabilityDelta(summary: summary, removed: removed, added: added).encoded
   }
 
   /// Marks the pending additions or removals that fit as announced, and returns them.

@@ -11,14 +11,14 @@ import Support
 /// repairs the view.
 ///
 /// A version takes 261 bytes, plus 128 for each further distinct bitmap. Each further run of a
-/// bitmap, and each further 64 members that may share it, take 8 bytes. ``ContentsLimits`` bounds
-/// the total.
-public struct ContentsView: Sendable {
+/// bitmap, and each further 64 members that may share it, take 8 bytes. ``AvailabilityLimits``
+/// bounds the total.
+public struct AvailabilityView: Sendable {
   private struct Member: Sendable {
     let id: MemberID
     var schedule: PullSchedule
     /// The newest summary received in any message.
-    var announced: ContentsSummary?
+    var announced: AvailabilitySummary?
     /// The sequence number up to which a pull has made deltas obsolete.
     var pulledSequence: UInt64 = 0
     /// The digest of the member's stored claims.
@@ -28,7 +28,7 @@ public struct ContentsView: Sendable {
     /// Whether a limit caused one of its claims to be dropped since the last pull began.
     var isClipped = false
 
-    mutating func record(_ summary: ContentsSummary) {
+    mutating func record(_ summary: AvailabilitySummary) {
       if let announced, announced.generation == summary.generation {
         if summary.sequence < announced.sequence { return }
       } else {
@@ -44,7 +44,8 @@ public struct ContentsView: Sendable {
   }
 
   /// The average rate of SYNC pages above which no further pull is due. A pull may transfer a
-  /// member's whole list, so a higher rate repairs views sooner and leaves less bandwidth to blocks.
+  /// member's whole list, so a higher rate repairs views sooner and leaves less bandwidth to
+  /// blocks.
   private static let syncBytesPerSecond = 1 << 20
   /// The maximum time for which pages that were received delay further pulls.
   private static let pauseCeiling = Duration.seconds(60)
@@ -52,7 +53,7 @@ public struct ContentsView: Sendable {
   /// This node's ID. Payloads that claim to come from it are ignored.
   public let own: MemberID
   /// The memory limits.
-  public let limits: ContentsLimits
+  public let limits: AvailabilityLimits
 
   private(set) var claims = ClaimTable()
   private(set) var trust = TrustTable()
@@ -63,7 +64,7 @@ public struct ContentsView: Sendable {
   private var pausedUntil = Duration.zero
 
   /// Creates an empty view for the node `own`.
-  public init(own: MemberID, limits: ContentsLimits = ContentsLimits()) {
+  public init(own: MemberID, limits: AvailabilityLimits = AvailabilityLimits()) {
     self.own = own
     self.limits = limits
   }
@@ -75,7 +76,7 @@ public struct ContentsView: Sendable {
   public var versionCount: Int { claims.versionCount }
 
   /// Returns the latest summary from `member`, or nil if the member is unknown.
-  public func summary(of member: MemberID) -> ContentsSummary? {
+  public func summary(of member: MemberID) -> AvailabilitySummary? {
     slots[member].flatMap { states[$0]?.announced }
   }
 
@@ -139,11 +140,11 @@ public struct ContentsView: Sendable {
 
   /// Applies a gossip payload from ``Holdings``. Pass only live members, and call ``forget(_:)``
   /// when one dies. The claims of a restarted member remain until a pull replaces them.
-  /// - Throws: ``ContentsError`` if the payload is malformed. The view is then unchanged.
+  /// - Throws: ``AvailabilityError`` if the payload is malformed. The view is then unchanged.
   public mutating func apply(
     _ payload: [UInt8], from member: MemberID, now: Duration
-  ) throws(ContentsError) {
-    let delta = try ContentsDelta(decoding: payload)
+  ) throws(AvailabilityError) {
+    let delta = try AvailabilityDelta(decoding: payload)
     advance(to: now)
     guard let slot = slot(adding: member) else { return }
     states[slot]?.record(delta.summary)
@@ -190,10 +191,10 @@ public struct ContentsView: Sendable {
   }
 
   /// Applies the response to ``SyncPull/request``.
-  /// - Throws: ``ContentsError`` if the page does not match the request, which ends the pull.
+  /// - Throws: ``AvailabilityError`` if the page does not match the request, which ends the pull.
   public mutating func receive(
     _ response: SyncResponse, in pull: inout SyncPull, now: Duration
-  ) throws(ContentsError) {
+  ) throws(AvailabilityError) {
     guard let slot = slots[pull.member], let start = pull.request?.start,
       pull.pageCount < SyncPull.pageLimit
     else { return end(&pull, now: now) }
@@ -286,8 +287,8 @@ public struct ContentsView: Sendable {
     claims.set(new, of: version, claimedBy: slot)
   }
 
-  /// If the claims exceed ``ContentsLimits/totalBytes``, evicts versions until a sixteenth is free.
-  /// Takes time proportional to all claims, but frees enough to run rarely.
+  /// If the claims exceed ``AvailabilityLimits/totalBytes``, evicts versions until a sixteenth is
+  /// free. Takes time proportional to all claims, but frees enough to run rarely.
   private mutating func evict(now: Duration) {
     guard claims.bytes > limits.totalBytes else { return }
     for version in claims.versionsByCost() {

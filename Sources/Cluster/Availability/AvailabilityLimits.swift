@@ -1,5 +1,5 @@
-/// The memory limits of a ``ContentsView``.
-public struct ContentsLimits: Hashable, Sendable {
+/// The memory limits of a ``AvailabilityView``.
+public struct AvailabilityLimits: Hashable, Sendable {
   /// The maximum number of members tracked. Further members are ignored until one is removed.
   public var members = 1024
   /// The memory limit for all claims, checked after every message. The default holds 500,000 fully

@@ -1,7 +1,7 @@
 import Support
 import Testing
 
-@testable import Contents
+@testable import Availability
 
 /// Eight nodes that gossip over a network that loses, delays, duplicates and reorders, and repair
 /// their views by SYNC.
@@ -11,7 +11,7 @@ private struct Cluster {
   let pendingLimit: Int
   var generator: SplitMix64
   var holdings: [Holdings]
-  var views: [ContentsView]
+  var views: [AvailabilityView]
   /// The reference model of the blocks that each node holds.
   var truth: [[FileVersion: Set<UInt32>]]
   /// The payloads in transit.
@@ -24,7 +24,7 @@ private struct Cluster {
     self.pendingLimit = pendingLimit
     generator = SplitMix64(seed: seed)
     holdings = (0..<Self.size).map { Holdings(generation: UInt64($0), pendingLimit: pendingLimit) }
-    views = (0..<Self.size).map { ContentsView(own: MemberID(rawValue: UInt64($0))) }
+    views = (0..<Self.size).map { AvailabilityView(own: MemberID(rawValue: UInt64($0))) }
     truth = Array(repeating: [:], count: Self.size)
   }
 
@@ -128,7 +128,7 @@ private struct Cluster {
     while !flying.isEmpty { try deliver() }
     for node in 0..<Self.size {
       for other in 0..<Self.size where other != node {
-        let reminder = ContentsDelta(summary: holdings[other].summary).encoded
+        let reminder = AvailabilityDelta(summary: holdings[other].summary).encoded
         try views[node].apply(reminder, from: id(other), now: now)
       }
       for member in views[node].needsSync(now: now + .seconds(60)) {

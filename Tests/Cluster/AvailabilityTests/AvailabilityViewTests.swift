@@ -1,15 +1,15 @@
 import Support
 import Testing
 
-@testable import Contents
+@testable import Availability
 
-@Suite struct ContentsViewTests {
-  private var view = ContentsView(own: us)
+@Suite struct AvailabilityViewTests {
+  private var view = AvailabilityView(own: us)
 
   @Test("a malformed payload changes nothing")
   mutating func malformed() {
-    let bytes = ContentsDelta(summary: mismatch, added: [entry(1, blocks(0...9))]).encoded
-    #expect(throws: ContentsError.self) { try view.apply(bytes + [0], from: alice, now: .zero) }
+    let bytes = AvailabilityDelta(summary: mismatch, added: [entry(1, blocks(0...9))]).encoded
+    #expect(throws: AvailabilityError.self) { try view.apply(bytes + [0], from: alice, now: .zero) }
     #expect(view.members.isEmpty && view.holders(of: key(1)).isEmpty)
   }
 
@@ -79,7 +79,7 @@ import Testing
 
   @Test("deltas from this node itself or from members beyond the limit are ignored")
   mutating func refused() throws {
-    view = ContentsView(limiting: { $0.members = 1 })
+    view = AvailabilityView(limiting: { $0.members = 1 })
     for member in [us, alice, bob] { try view.hear(member, added: [entry(1, comb(1))]) }
     let pull = view.beginPull(from: bob, now: .zero)
     #expect(view.holders(of: key(1)) == [alice] && pull == nil)
@@ -90,7 +90,7 @@ import Testing
 
   @Test("one member's claims stay below its limit, and the earliest are kept")
   mutating func memberLimit() throws {
-    view = ContentsView(limiting: { $0.memberBytes = 20_000 })
+    view = AvailabilityView(limiting: { $0.memberBytes = 20_000 })
     for file in UInt64(0)..<500 { try view.hear(alice, added: [entry(file, comb(8))]) }
     #expect(view.claims.bytes <= 20_000)
     #expect(view.holders(of: key(0)) == [alice] && view.holders(of: key(499)).isEmpty)
@@ -105,7 +105,7 @@ import Testing
 
   @Test("a removal that would split a claim into too many runs leaves no false claim")
   mutating func runLimit() throws {
-    view = ContentsView(limiting: { $0.runsPerClaim = 100 })
+    view = AvailabilityView(limiting: { $0.runsPerClaim = 100 })
     try view.hear(alice, added: [entry(1, BlockBitmap(.everything))])
     try view.hear(alice, removed: [entry(1, comb(101))])
     #expect(view.holders(of: key(1)).isEmpty && view.claims.bytes == 0)
@@ -113,7 +113,7 @@ import Testing
 
   @Test("above the total limit, small unshared files are evicted before large shared ones")
   mutating func totalLimit() throws {
-    view = ContentsView(limiting: { $0.totalBytes = 30_000 })
+    view = AvailabilityView(limiting: { $0.totalBytes = 30_000 })
     for member in [alice, bob] { try view.hear(member, added: [entry(9999, comb(900))]) }
     for file in UInt64(0)..<500 {
       try view.hear(alice, added: [entry(file, comb(1))])
@@ -125,7 +125,9 @@ import Testing
   @Test("random and mutated payloads keep the view within its limits")
   mutating func fuzz() {
     var generator = SplitMix64(seed: 77)
-    view = ContentsView(limiting: { ($0.members, $0.totalBytes, $0.memberBytes) = (4, 9000, 6000) })
+    view = AvailabilityView(limiting: {
+      ($0.members, $0.totalBytes, $0.memberBytes) = (4, 9000, 6000)
+    })
     var owner = Holdings(generation: 1)
     var accepted = 0
     for step in 0..<4000 {

@@ -16,7 +16,7 @@ public struct SyncResponse: Hashable, Sendable {
   }
 
   /// The member's summary at the time of the response.
-  public var summary: ContentsSummary
+  public var summary: AvailabilitySummary
   /// The requested page, or nil if the requester's view is current.
   public var page: Page?
 
@@ -34,10 +34,11 @@ public struct SyncResponse: Hashable, Sendable {
 
 extension SyncResponse {
   /// Decodes the wire form.
-  /// - Throws: ``ContentsError`` if the input exceeds ``limitBytes`` or is not exactly one valid
+  /// - Throws: ``AvailabilityError`` if the input exceeds ``limitBytes`` or is not exactly one
+  /// valid
   ///   response.
-  public init(decoding bytes: [UInt8]) throws(ContentsError) {
-    var reader = try ContentsReader(bytes, limitBytes: Self.limitBytes)
+  public init(decoding bytes: [UInt8]) throws(AvailabilityError) {
+    var reader = try AvailabilityReader(bytes, limitBytes: Self.limitBytes)
     let kind = try reader.uint8()
     guard kind <= 2 else { throw .unknownKind(kind) }
     self.init(summary: try reader.summary())

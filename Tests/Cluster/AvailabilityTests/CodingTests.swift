@@ -1,7 +1,7 @@
 import Support
 import Testing
 
-@testable import Contents
+@testable import Availability
 
 /// The wire formats and digests of `docs/reference/gossip-protocol.md`.
 @Suite struct CodingTests {
@@ -10,7 +10,7 @@ import Testing
   }
 
   private let name = FileVersion(file: FileID(high: 1, low: 2), change: 3)
-  private let summary = ContentsSummary(generation: 4, sequence: 5, digest: 6)
+  private let summary = AvailabilitySummary(generation: 4, sequence: 5, digest: 6)
   private let nameBytes = Self.words(1, 2, 3)
   private let summaryBytes = Self.words(4, 5, 6)
 
@@ -22,9 +22,9 @@ import Testing
     let bytes = Array(parts.joined())
     #expect(encoded == bytes)
     #expect(try decode(bytes) == value)
-    #expect(throws: ContentsError.trailingBytes(count: 1)) { try decode(bytes + [0]) }
+    #expect(throws: AvailabilityError.trailingBytes(count: 1)) { try decode(bytes + [0]) }
     for position in bytes.indices {
-      #expect(throws: ContentsError.truncated) { try decode(Array(bytes[..<position])) }
+      #expect(throws: AvailabilityError.truncated) { try decode(Array(bytes[..<position])) }
       for flipped: UInt8 in [1, 2, 0x80, 0xFF] {
         var copy = bytes
         copy[position] ^= flipped
@@ -35,12 +35,12 @@ import Testing
 
   @Test("a delta matches its expected bytes")
   func delta() throws {
-    let delta = ContentsDelta(
+    let delta = AvailabilityDelta(
       summary: summary, removed: [VersionBlocks(version: name, blocks: blocks(0...2))],
       added: [VersionBlocks(version: name, blocks: blocks(5...300, 302...302))])
     try expect(
       delta, delta.encoded, is: [0xC3], summaryBytes, [1], nameBytes, [1, 0, 2], [1], nameBytes,
-      [2, 5, 0xA7, 2, 0, 0], decode: ContentsDelta.init(decoding:))
+      [2, 5, 0xA7, 2, 0, 0], decode: AvailabilityDelta.init(decoding:))
   }
 
   @Test("SYNC messages match their expected bytes")
@@ -65,7 +65,7 @@ import Testing
   @Test(
     "invalid counts, indices and numbers in a bitmap are rejected",
     arguments: [
-      ([0x80, 0], ContentsError.invalidVarint),
+      ([0x80, 0], AvailabilityError.invalidVarint),
       // 2^35 runs.
       ([0x80, 0x80, 0x80, 0x80, 0x80, 1], .truncated),
       // Block 2^32; a run beyond the last block; a second run beyond it; a length of 2^64.
@@ -73,18 +73,18 @@ import Testing
       ([1, 1, 0xFF, 0xFF, 0xFF, 0xFF, 0xF], .outOfRange),
       ([2, 0, 0xFF, 0xFF, 0xFF, 0xFF, 0xF, 0, 0], .outOfRange),
       ([1, 0, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 1], .outOfRange),
-    ] as [([UInt8], ContentsError)])
-  func hostile(bitmap: [UInt8], error: ContentsError) {
+    ] as [([UInt8], AvailabilityError)])
+  func hostile(bitmap: [UInt8], error: AvailabilityError) {
     let bytes = Array([[0xC3], summaryBytes, [0, 1], nameBytes, bitmap].joined())
-    #expect(throws: error) { try ContentsDelta(decoding: bytes) }
+    #expect(throws: error) { try AvailabilityDelta(decoding: bytes) }
   }
 
   @Test("an oversized message is rejected")
   func oversized() {
-    #expect(throws: ContentsError.tooLong) {
-      try ContentsDelta(decoding: Array(repeating: 0, count: ContentsDelta.limitBytes + 1))
+    #expect(throws: AvailabilityError.tooLong) {
+      try AvailabilityDelta(decoding: Array(repeating: 0, count: AvailabilityDelta.limitBytes + 1))
     }
-    #expect(throws: ContentsError.tooLong) {
+    #expect(throws: AvailabilityError.tooLong) {
       try SyncResponse(decoding: Array(repeating: 0, count: SyncResponse.limitBytes + 1))
     }
   }

@@ -1,41 +1,41 @@
 import Support
 
-typealias ContentsReader = ByteReader<ContentsError>
+typealias AvailabilityReader = ByteReader<AvailabilityError>
 
-extension ContentsError: ByteReaderError {}
+extension AvailabilityError: ByteReaderError {}
 
-extension ByteReader<ContentsError> {
+extension ByteReader<AvailabilityError> {
   /// Creates a reader of a message that must not exceed `limitBytes`.
-  init(_ message: [UInt8], limitBytes: Int) throws(ContentsError) {
+  init(_ message: [UInt8], limitBytes: Int) throws(AvailabilityError) {
     guard message.count <= limitBytes else { throw .tooLong }
     self.init(message)
   }
 
   /// Reads a block index.
-  mutating func index() throws(ContentsError) -> UInt32 {
+  mutating func index() throws(AvailabilityError) -> UInt32 {
     guard let index = UInt32(exactly: try varint()) else { throw .outOfRange }
     return index
   }
 
   /// Reads an element count. It must not exceed the number of elements of at least `elementBytes`
   /// that the remaining input can hold.
-  mutating func count(elementBytes: Int) throws(ContentsError) -> Int {
+  mutating func count(elementBytes: Int) throws(AvailabilityError) -> Int {
     let count = try varint()
     guard count <= remaining / elementBytes else { throw .truncated }
     return Int(count)
   }
 
-  mutating func version() throws(ContentsError) -> FileVersion {
+  mutating func version() throws(AvailabilityError) -> FileVersion {
     let file = FileID(high: try uint64(), low: try uint64())
     return FileVersion(file: file, change: try uint64())
   }
 
-  mutating func key() throws(ContentsError) -> BlockKey {
+  mutating func key() throws(AvailabilityError) -> BlockKey {
     BlockKey(version: try version(), index: try index())
   }
 
-  mutating func summary() throws(ContentsError) -> ContentsSummary {
-    ContentsSummary(generation: try uint64(), sequence: try uint64(), digest: try uint64())
+  mutating func summary() throws(AvailabilityError) -> AvailabilitySummary {
+    AvailabilitySummary(generation: try uint64(), sequence: try uint64(), digest: try uint64())
   }
 }
 
@@ -52,7 +52,7 @@ extension ByteWriter {
     varint(UInt64(key.index))
   }
 
-  mutating func summary(_ summary: ContentsSummary) {
+  mutating func summary(_ summary: AvailabilitySummary) {
     for word in [summary.generation, summary.sequence, summary.digest] { uint64(word) }
   }
 }
