@@ -121,7 +121,6 @@ let package = Package(
     .executable(name: "p2pnfs", targets: ["p2pnfs"]),
     .executable(name: "p2pnfs-demo", targets: ["p2pnfs-demo"]),
     .executable(name: "p2pnfs-bench", targets: ["p2pnfs-bench"]),
-    .executable(name: "p2pnfs-reference", targets: ["p2pnfs-reference"]),
     .executable(name: "p2pnfs-tune", targets: ["p2pnfs-tune"]),
     .executable(name: "p2pnfs-exercise", targets: ["p2pnfs-exercise"]),
     .executable(name: "p2pnfs-fuzz", targets: ["p2pnfs-fuzz"]),
@@ -298,10 +297,8 @@ let package = Package(
     library(
       .tools, "Benchmarks",
       [
-        "BlockCache", "CLinux", "LoadGenerator", "NFSClient", "NFSServer", "NFSSessions",
-        "NFSState", "NFSv4", "ONCRPC", "Placement", "Simulation", "Support", "Terminal", histogram,
-        logging,
-        nioCore, nioPosix,
+        "BlockCache", "CLinux", "LoadGenerator", "NFSClient", "Simulation", "Support", "Terminal",
+        histogram, logging, nioCore, nioPosix,
       ]),
     library(
       .tools, "Lab",
@@ -326,10 +323,8 @@ let package = Package(
       "p2pnfs-bench",
       [
         "AdminAPI", "Benchmarks", "BlockStore", "Commands", "ImportBenchmark", "Lab",
-        "LoadGenerator", "NFSv4", "NodeIdentity", "Support", "Terminal", arguments, logging,
-        nioCore, nioPosix,
-      ], path: "Tools/Bench", exclude: ["Chain", "Reference"]),
-    .executableTarget(name: "p2pnfs-reference", path: "Tools/Bench/Reference"),
+        "LoadGenerator", "NFSv4", "Support", "Terminal", arguments, logging, nioCore, nioPosix,
+      ], path: "Tools/Bench"),
     program(
       "p2pnfs-demo",
       [

@@ -11,8 +11,7 @@ struct BenchProgram: AsyncParsableCommand {
     version: programVersion,
     subcommands: [
       CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
-      GossipCommand.self, IdleCommand.self, FaultsCommand.self, SoakCommand.self, StateCommand.self,
-      ImportCommand.self, TreeCommand.self, TLSCommand.self, ReaderCommand.self, ReplayCommand.self,
-      ModelCommand.self, SparseCommand.self,
+      FaultsCommand.self, SoakCommand.self, ImportCommand.self, ModelCommand.self,
+      SparseCommand.self, ReaderCommand.self, ReplayCommand.self,
     ])
 }

@@ -16,20 +16,9 @@ enum DataPath: String, CaseIterable {
     case .disk: "Peer, from its own disk"
     }
   }
-
-  /// The goals relative to the C chain, and to commit 38b50a4 as the other build.
-  var demands: [ComparedFigure.Demand] {
-    let isCold = self == .origin || self == .peer
-    let speedup: Double = isCold ? 1.8 : self == .disk ? 1.5 : 1
-    return [
-      .init(over: "other build", aim: speedup),
-      .init(.cpuSeconds, over: "other build", aim: isCold ? 0.75 : 1),
-      .init(over: "C chain", aim: 1 / 1.3), .init(.cpuSeconds, over: "C chain", aim: 1.3),
-    ]
-  }
 }
 
-/// Reads one file once along each ``DataPath``, with this build, another build and the C chain.
+/// Reads one file once along each ``DataPath``, with this build and another.
 struct ComparePaths {
   /// The result of one path in one round.
   struct Pass {
@@ -46,7 +35,6 @@ struct ComparePaths {
   private let rounds: Int
   /// When the file is old enough for the MDS to grant layouts.
   let settled: ContinuousClock.Instant
-  private let chain = ProcessInfo.processInfo.environment["P2PNFS_CHAIN"]
   private let progress: ProgressLine
 
   var file: String { root + "/d0/f0" }
@@ -61,35 +49,26 @@ struct ComparePaths {
     settled = .now + .seconds(4)
     // Otherwise the file would be written back during a measurement.
     try FileHandle(forWritingTo: URL(filePath: file)).synchronize()
-    if chain == nil { progress.note("Skipping the C chain, which Tools/bench compiles") }
   }
 
   /// - Parameters:
   ///   - other: the `p2pnfsd` of another build.
   ///   - memory: the value of the peers' `cache.memory_bytes`.
   func measure(other: String?, memory: String, into report: inout ComparisonReport) async throws {
-    var names = ["p2pnfs"]
-    if other != nil { names.append("other build") }
-    if chain != nil { names.append("C chain") }
+    let names = other == nil ? ["p2pnfs"] : ["p2pnfs", "other build"]
     var results: [String: [[Pass]]] = [:]
     for round in 1...rounds {
       for name in round % 2 == 1 ? names : names.reversed() {
         progress.note("Data paths, round \(round) of \(rounds): \(name)")
-        let passes: [Pass]
-        if name == "C chain" {
-          passes = try await runChain("paths", expecting: DataPath.allCases.map(\.rawValue))
-        } else {
-          let program = name == "p2pnfs" ? nil : other
-          passes = try await Network.temporary {
-            try await PathSite(self, on: $0, program: program, memory: memory).measure()
-          }
+        let passes = try await Network.temporary {
+          try await PathSite(self, on: $0, program: name == "p2pnfs" ? nil : other, memory: memory)
+            .measure()
         }
         results[name, default: []].append(passes)
       }
     }
     for (index, path) in DataPath.allCases.enumerated() {
-      var figure = ComparedFigure(
-        "paths-\(path)", path.title, .bytesPerSecond, servers: [], demands: path.demands)
+      var figure = ComparedFigure("paths-\(path)", path.title, .bytesPerSecond, servers: [])
       for name in names {
         let passes = results[name, default: []].map { $0[index] }
         let runs = passes.map {
@@ -111,31 +90,6 @@ struct ComparePaths {
       Figure("\(key)_stray", "\(title): from other sources", pass.strayShare, .share),
       Figure("\(key)_unwritten", "\(title): not written to disk", pass.unwrittenShare, .share),
     ].filter { $0.value != nil }
-  }
-
-  /// Measures the floor for a storm of four peers on links that are not the limit.
-  func stormFloor() async throws -> [Figure] {
-    let title = "C chain of four peers, makespan for \(Quantity.bytes(byteCount))"
-    var runs: [[Figure]] = []
-    for _ in 0..<rounds {
-      let passes = try await runChain("storm", expecting: ["storm"])
-      runs.append(passes.map { Figure("storm_floor", title, $0.seconds, .seconds) })
-    }
-    return Figure.medians(runs)
-  }
-
-  private func runChain(_ mode: String, expecting names: [String]) async throws -> [Pass] {
-    guard let chain else { return [] }
-    let output = try await Network.temporary {
-      try await $0.node("chain").run([chain, file, $0.directory, mode], within: .seconds(3600))
-    }
-    let lines = output.split(separator: "\n").map { $0.split(separator: " ").map(String.init) }
-    return try names.map { name in
-      guard let words = lines.first(where: { $0.first == name }), words.count == 3,
-        let seconds = Double(words[1]), let cpuSeconds = Double(words[2])
-      else { throw LabError("the C chain printed no result for \(name)", logTail: output) }
-      return Pass(seconds: seconds, cpuSeconds: cpuSeconds)
-    }
   }
 }
 

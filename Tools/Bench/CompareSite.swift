@@ -11,8 +11,7 @@ struct CompareSite {
 
   let node: Node
   let mds: Daemon
-  private(set) var peer: Daemon
-  let reference: Daemon
+  let peer: Daemon
   /// Nil if nfs-ganesha is not available.
   let ganesha: Daemon?
 
@@ -26,12 +25,12 @@ struct CompareSite {
   ///   - megabytes: the size of the file that is read, in MiB.
   ///   - memory: the value of the peer's `cache.memory_bytes`.
   static func prepare(
-    on network: Network, megabytes: Int, fileCount: Int, memory: String, _ progress: ProgressLine
+    on network: Network, megabytes: Int, memory: String, _ progress: ProgressLine
   ) async throws -> CompareSite {
     let node = try await network.node("bench")
     let root = root(node)
     progress.note("Creating files")
-    try makeFiles(root, megabytes: megabytes, fileCount: fileCount)
+    try makeFiles(root, megabytes: megabytes)
     let settled = ContinuousClock.now + .seconds(settlingSeconds)
     progress.note("Starting servers")
     let key = try network.makeKey()
@@ -39,62 +38,24 @@ struct CompareSite {
     let peer = try await Daemon.start(
       "peer", on: node,
       configuration: peer(node, key: key, megabytes: megabytes, memory: memory).yaml)
-    let reference = try await Daemon.start(
-      "reference", on: node,
-      command: [try Daemon.program("p2pnfs-reference"), node.address, root + "/big"])
-    let site = CompareSite(
-      node: node, mds: mds, peer: peer, reference: reference,
-      ganesha: try await startGanesha(node))
+    let site = CompareSite(node: node, mds: mds, peer: peer, ganesha: try await startGanesha(node))
     try await site.untilRegistered()
     try await Task.sleep(until: settled)
     return site
   }
 
-  private static func makeFiles(_ root: String, megabytes: Int, fileCount: Int) throws {
+  private static func makeFiles(_ root: String, megabytes: Int) throws {
     let files = FileManager.default
-    for folder in ["small", "large"] {
-      try files.createDirectory(atPath: root + "/" + folder, withIntermediateDirectories: true)
-    }
+    try files.createDirectory(atPath: root + "/small", withIntermediateDirectories: true)
     try RandomFiles.make([megabytes << 20], seed: 1, in: root)
     try files.moveItem(atPath: root + "/d0/f0", toPath: root + "/big")
-    try makeCompressed(root + "/packed", megabytes: megabytes)
-    for (folder, count) in [("small", fileCount), ("large", 10 * fileCount)] {
-      for number in 0..<count {
-        // Avoid Foundation, which syncs each file to disk.
-        let path = "\(root)/\(folder)/file-\(number)"
-        guard let file = fopen(path, "w") else { throw LabError("\(path) cannot be written") }
-        fputs("file \(number)\n", file)
-        fclose(file)
-      }
+    for number in 0..<1024 {
+      // Avoid Foundation, which syncs each file to disk.
+      let path = "\(root)/small/file-\(number)"
+      guard let file = fopen(path, "w") else { throw LabError("\(path) cannot be written") }
+      fputs("file \(number)\n", file)
+      fclose(file)
     }
-  }
-
-  /// Creates a file that compresses like executables, by concatenating this machine's libraries,
-  /// largest first.
-  private static func makeCompressed(_ path: String, megabytes: Int) throws {
-    let root = FileChoice.libraryRoots.first { FileManager.default.fileExists(atPath: $0) }
-    let choice = try FileChoice(
-      below: root ?? "/usr/lib", order: .largestFirst, limitBytes: 2 * megabytes << 20)
-    var content = Data()
-    for name in choice.paths where content.count < megabytes << 20 {
-      content += try Data(contentsOf: URL(filePath: choice.root + "/" + name))
-    }
-    guard content.count >= 1 << 20 else { throw LabError("\(choice.root) has no libraries") }
-    // Round down to whole READs, so that none is short.
-    let byteCount = min(content.count, megabytes << 20) & ~((1 << 20) - 1)
-    try content.prefix(byteCount).write(to: URL(filePath: path))
-  }
-
-  /// Restarts the peer with a different memory cache size.
-  /// - Parameter prefix: a wrapper command to start the peer with.
-  mutating func restartPeer(
-    megabytes: Int, memory: String, prefix: [String] = []
-  ) async throws {
-    try await peer.terminate()
-    let tree = Self.peer(
-      node, key: node.network.directory + "/key", megabytes: megabytes, memory: memory)
-    peer = try await Daemon.start("peer", on: node, configuration: tree.yaml, prefix: prefix)
-    try await untilRegistered()
   }
 
   /// - Parameter allowsAnyPort: false omits `secure`, a key that older builds reject.

@@ -67,7 +67,7 @@ struct StormRun {
           peerConfiguration: StormConfiguration.Peer(
             name: node.name, address: node.address,
             rack: options.rackName(rack)),
-          prefix: ProcessorSplit().starts(onShare: number - 1, of: options.peers)))
+          prefix: ProcessorShare.prefix(forNode: number - 1, of: options.peers)))
     }
     let configuration = StormConfiguration(
       mdsAddress: mdsNode.address, mdsRack: options.rackName(1),

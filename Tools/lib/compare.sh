@@ -1,16 +1,5 @@
-# Prepares the programs that `Tools/bench compare` compares p2pnfs with, in .build-compare. Needs
+# Prepares the server that `Tools/bench compare` compares p2pnfs with, in .build-compare. Needs
 # common.sh and kernel.sh.
-
-# need_chain: compiles the C chain and points P2PNFS_CHAIN at it. It is not a target of the package,
-# because it needs OpenSSL.
-need_chain() {
-  need_packages libssl-dev
-  export P2PNFS_CHAIN=$repository/.build-compare/p2pnfs-chain
-  mkdir -p "${P2PNFS_CHAIN%/*}"
-  clang -O2 -march=native -Wall -pthread -o "$P2PNFS_CHAIN" \
-    "$repository/Tools/Bench/Chain/chain.c" -lssl -lcrypto ||
-    die "The C chain cannot be compiled."
-}
 
 # need_ganesha: extracts nfs-ganesha from Debian unstable and points P2PNFS_GANESHA at its root.
 # Nothing is installed. If the download fails, the benchmark runs without nfs-ganesha.

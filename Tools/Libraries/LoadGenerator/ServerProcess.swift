@@ -1,4 +1,3 @@
-import FoundationEssentials
 import Glibc
 
 /// The CPU and memory use of a server process, read from /proc.
@@ -17,12 +16,6 @@ public struct ServerProcess: Sendable {
 
   /// The CPU time since the process started, or 0 if it has exited.
   public var cpuSeconds: Double { ProcessTimes.cpuSeconds(text("stat")) ?? 0 }
-
-  /// The IDs of its current threads.
-  public var threads: [Int32] {
-    let names = try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/task")
-    return (names ?? []).compactMap { Int32($0) }
-  }
 
   /// The peak resident memory.
   public var peakBytes: Int { Self.bytes("VmHWM:", in: text("status")) ?? 0 }

@@ -1,5 +1,3 @@
-import LoadGenerator
-
 /// Renders a comparison report as a self-contained web page with charts.
 public struct ComparisonPage {
   private let report: ComparisonReport

@@ -1,4 +1,3 @@
-import LoadGenerator
 import Terminal
 
 /// One benchmark result and its targets.

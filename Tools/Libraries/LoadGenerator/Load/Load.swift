@@ -35,21 +35,6 @@ public final class Load {
     }
   }
 
-  /// Creates a READ load for the reference server, which has no sessions.
-  public init(
-    _ plan: LoadPlan, atReference server: ServerAddress, connectionCount: Int, copy: FileCopy?
-  ) throws {
-    self.plan = plan
-    self.copy = copy
-    opener = nil
-    connections = try (0..<connectionCount).map { _ in
-      LoadConnection(
-        socket: try PlainSocket(to: server), sessionid: Sessionid4(high: 0, low: 0),
-        slotCount: min(plan.slotCount, LoadConnection.slotLimit), sequenceid: 0, firstTurn: 0,
-        recordBytes: Self.longestRecord(of: plan))
-    }
-  }
-
   private static func longestRecord(of plan: LoadPlan) -> Int {
     plan.turns.joined().map(\.record.count).max() ?? 0
   }

@@ -52,7 +52,7 @@ public final class PlainClient {
   }
 
   /// Destroys the client's only session and then its client ID.
-  public func leave(_ session: PlainSession) throws {
+  private func leave(_ session: PlainSession) throws {
     _ = try session.channel.call(
       DESTROY_SESSION.self, DESTROY_SESSION4args(sessionid: session.sessionid),
       as: identity.machine)
@@ -97,7 +97,7 @@ final class PlainChannel {
   }
 
   /// Sends one COMPOUND, and retries on NFS4ERR_DELAY and NFS4ERR_GRACE.
-  public func call<Value>(
+  func call<Value>(
     as credential: OpaqueAuth, _ build: (inout CompoundBuilder) -> Void,
     read: (inout CompoundResults) throws(CompoundError) -> Value
   ) throws -> Value {

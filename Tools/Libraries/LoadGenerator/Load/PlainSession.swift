@@ -114,6 +114,20 @@ public final class PlainSession {
     }
   }
 
+  /// Reads the first 4 KiB of a file.
+  /// - Throws: `ClientError` if the READ fails.
+  public func read(_ handle: NfsFh4, _ stateid: Stateid4) throws {
+    try call { builder in
+      builder.append(PUTFH.self, PUTFH4args(object: handle))
+      builder.append(
+        READ.self,
+        READ4args(stateid: Stateid4(seqid: 0, other: stateid.other), offset: 0, count: 4096))
+    } read: { results throws(CompoundError) in
+      _ = try results.next(PUTFH.self)
+      _ = try results.next(READ.self)
+    }
+  }
+
   /// Opens a file for writing, waiting until conflicting delegations and layouts are returned.
   public func openForWriting(_ name: String, in directory: NfsFh4) throws {
     var arguments = Self.open(name, owner: "writer")

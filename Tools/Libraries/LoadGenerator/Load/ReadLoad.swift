@@ -69,16 +69,6 @@ public struct ReadLoad: Sendable {
     return load
   }
 
-  /// Prepares the same READs for the reference server.
-  public func prepare(
-    atReference server: ServerAddress, as identity: ClientIdentity, copy: FileCopy
-  ) throws -> Load {
-    let handle = NfsFh4(.init(repeating: 0, count: 64))
-    let plan = plan(identity, handle, .anonymous, fileBytes: copy.bytes.count)
-    return try Load(
-      plan, atReference: server, connectionCount: connectionCount, copy: copy)
-  }
-
   private func plan(
     _ identity: ClientIdentity, _ handle: NfsFh4, _ stateid: Stateid4, fileBytes: Int
   ) -> LoadPlan {
