@@ -57,20 +57,9 @@ struct CompareCommand: AsyncParsableCommand {
 
   func run() async throws {
     try OutputFile.check(json, html)
-    let progress = ProgressLine()
-    let work = Task { try await measure(progress) }
-    let interrupt = Interrupt { work.cancel() }
-    let result = await work.result
-    if interrupt.hasFired { throw ExitCode(130) }
-    let report: ComparisonReport
-    do {
-      report = try result.get()
-    } catch {
-      progress.note("compare: \(error)")
-      throw ExitCode(1)
-    }
+    let report = try await interruptible { try await measure(ProgressLine()) }
     print(report.text)
-    if let json { try Data(report.json()).write(to: URL(filePath: json)) }
+    try writeJSON(report, to: json)
     if let html { try Data(ComparisonPage(report).html.utf8).write(to: URL(filePath: html)) }
   }
 
@@ -79,7 +68,6 @@ struct CompareCommand: AsyncParsableCommand {
   }
 
   private func measure(_ progress: ProgressLine) async throws -> ComparisonReport {
-    await Network.removeLeftovers()
     var report = ComparisonReport(coreCount: ProcessInfo.processInfo.activeProcessorCount)
     if only != ["paths"] {
       report.figures = try await Network.temporary { try await measureLoads(on: $0, progress) }

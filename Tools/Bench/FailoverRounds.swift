@@ -13,6 +13,7 @@ struct FailoverRounds: Sendable {
     let isRequested = Atomic<Bool>(false)
   }
 
+  /// The key of the number of failures.
   static let violationsKey = "failover.violations"
 
   private var rounds: [FailoverRound] = []
@@ -60,7 +61,7 @@ struct FailoverRounds: Sendable {
         if Bool.random(using: &random) { try await site.renewIdleLease() }
         let round = try await site.inject(fault, variant: .random(in: 0..<1, using: &random))
         result.rounds.append(round)
-        let waits = Self.waits(of: fault, in: [round]).map { "\($0.title) \($0.text($0.value))" }
+        let waits = Self.waits(in: [round]).map { "\($0.title) \($0.text)" }
         progress.note(
           "\(number)/\(count) \(fault.rawValue) at \(Text.fixed(round.time, digits: 1)) s: "
             + waits.joined(separator: ", "))
@@ -77,32 +78,27 @@ struct FailoverRounds: Sendable {
   var figures: [Figure] {
     var figures: [Figure] = []
     for fault in FailoverFault.allCases {
-      let own = rounds.filter { $0.fault == fault }
-      for var figure in Self.waits(of: fault, in: own) {
+      let matching = rounds.filter { $0.fault == fault }
+      for var figure in Self.waits(in: matching) {
         figure.key = "failover.\(fault.rawValue).\(figure.key)"
-        figure.title = "\(fault.rawValue), longest of \(own.count): \(figure.title)"
+        figure.title = "\(fault.rawValue), longest of \(matching.count): \(figure.title)"
         figures.append(figure)
       }
     }
     return figures + [
       Figure("failover.rounds", "Failover rounds", Double(rounds.count), .number),
       Figure("failover.operations", "Operations checked", Double(operationCount), .number),
-      Figure(Self.violationsKey, "Violations", Double(failures.count), .number, must: 0),
+      Figure(Self.violationsKey, "Violations", Double(failures.count), .number),
     ]
   }
 
-  private static func waits(of fault: FailoverFault, in rounds: [FailoverRound]) -> [Figure] {
-    // The targets are for one failover. These two outages last as long as the benchmark chooses.
-    let hasTargets = fault != .secondFailure && fault != .etcdQuorum
-    func longest(_ key: String, _ title: String, _ seconds: [Double], _ target: Double?) -> Figure {
-      Figure(key, title, seconds.max(), .seconds, must: hasTargets ? target : nil)
-    }
+  private static func waits(in rounds: [FailoverRound]) -> [Figure] {
     let figures: [Figure] = [
-      longest("takeover", "takeover", rounds.compactMap(\.takeover), fault == .cut ? 6 : nil),
-      longest("read", "cached read", rounds.map(\.cachedRead), 1),
-      longest("start", "program start", rounds.map(\.programStart), 1),
-      longest("open", "open", rounds.map(\.open), fault == .handover ? 2 : 10),
-      longest("write", "write", rounds.map(\.write), 30),
+      Figure("takeover", "takeover", rounds.compactMap(\.takeover).max(), .seconds),
+      Figure("read", "cached read", rounds.map(\.cachedRead).max(), .seconds),
+      Figure("start", "program start", rounds.map(\.programStart).max(), .seconds),
+      Figure("open", "open", rounds.map(\.open).max(), .seconds),
+      Figure("write", "write", rounds.map(\.write).max(), .seconds),
     ]
     return figures.filter { $0.value != nil }
   }

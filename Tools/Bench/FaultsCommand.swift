@@ -54,7 +54,7 @@ struct FaultsCommand: AsyncParsableCommand {
     let (only, blocks, rounds) = (only, blocks, rounds)
     let faults = self.faults.isEmpty ? FailoverFault.allCases : self.faults
     let seed = self.seed ?? UInt64.random(in: 0..<1_000_000)
-    let results = try await report("faults", json: json, progress) {
+    let results = try await report(json: json) {
       var figures: [Figure] = []
       if only == nil || only == .clients {
         figures += try await Network.temporary { network in
@@ -73,8 +73,7 @@ struct FaultsCommand: AsyncParsableCommand {
       }
       return figures
     }
-    if results.contains(where: { $0.key == FailoverRounds.violationsKey && $0.isReached == false })
-    {
+    if results.contains(where: { $0.key == FailoverRounds.violationsKey && $0.value != 0 }) {
       throw ExitCode(1)
     }
   }

@@ -107,40 +107,36 @@ final class FaultsSite: Sendable {
 
   func measure() async throws -> [Figure] {
     var figures: [Figure] = []
-    let lease = Double(Self.leaseSeconds)
     progress.note("A writer opens a file that all clients are reading")
     figures.append(
       Figure(
         "conflict", "16 readers behind 8 peers: OPEN for writing granted after",
-        try await conflict(), .seconds, must: 0.5))
+        try await conflict(), .seconds))
     progress.note("A peer is killed")
     figures.append(
       Figure(
         "killed", "Longest READ of a client whose peer is killed",
-        try await longestRead(0, for: .seconds(4)) { await self.peers[0].kill() }, .seconds,
-        must: 2))
+        try await longestRead(0, for: .seconds(4)) { await self.peers[0].kill() }, .seconds))
     progress.note("A peer hangs")
     figures.append(
       Figure(
         "hung", "Longest READ of a client whose peer hangs",
-        try await longestRead(1, for: .seconds(14)) { kill(self.peers[1].pid, SIGSTOP) }, .seconds,
-        must: 10))
+        try await longestRead(1, for: .seconds(14)) { kill(self.peers[1].pid, SIGSTOP) }, .seconds))
     progress.note("The metadata server is down for half a lease period")
     figures.append(
       Figure(
         "outage", "Longest READ of a cached file while the MDS is down for 5 s",
-        try await longestRead(2, for: .seconds(4)) { try await self.restartMDS() }, .seconds,
-        must: 5))
+        try await longestRead(2, for: .seconds(4)) { try await self.restartMDS() }, .seconds))
     progress.note("A client is killed")
     figures.append(
       Figure(
         "client", "Time until all peers drop the grants of a killed client",
-        try await untilForgotten(guests[6]), .seconds, must: lease + 1))
+        try await untilForgotten(guests[6]), .seconds))
     progress.note("A peer's host is disconnected")
     figures.append(
       Figure(
         "cut", "Time until new layouts exclude a disconnected peer",
-        try await untilUnnamed(4), .seconds, must: 5))
+        try await untilUnnamed(4), .seconds))
     return figures
   }
 

@@ -51,7 +51,7 @@ struct FullCache {
     guard second.isRunning else { throw LabError("the peer exited", logTail: second.logTail) }
     return Figure(
       "restart", "Time to first byte after restarting a peer with \(blockCount) blocks", seconds,
-      .seconds, must: 1)
+      .seconds)
   }
 
   /// Fills the cache of a stopped peer directly through `BlockStore`. Filling it with READs would

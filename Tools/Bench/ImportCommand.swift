@@ -68,23 +68,13 @@ struct ImportCommand: AsyncParsableCommand {
 
   func run() async throws {
     try OutputFile.check(json, record)
-    let progress = ProgressLine()
-    let work = Task { [self] in try await measure(progress) }
-    let interrupt = Interrupt { work.cancel() }
-    let result = await work.result
-    if interrupt.hasFired { throw ExitCode(130) }
-    let report = try result.get()
+    let report = try await interruptible { try await measure(ProgressLine()) }
     print(report.lines(isDetailed: true).joined(separator: "\n"))
-    if let json {
-      let encoder = JSONEncoder()
-      encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
-      try encoder.encode(report).write(to: URL(filePath: json))
-    }
+    try writeJSON(report, to: json)
     guard report.failures.isEmpty else { throw ExitCode(1) }
   }
 
   private func measure(_ progress: ProgressLine) async throws -> ImportReport {
-    await Network.removeLeftovers()
     var plan = ImportPlan(workloads: [], modes: ImportMode.allCases.filter(modes.contains))
     plan.stages = plan.stages.filter(stages.contains)
     plan.mountOptions = mountOptions
@@ -98,11 +88,8 @@ struct ImportCommand: AsyncParsableCommand {
       plan.workloads = try workloads.map { try ImportWorkload(named: $0) }
     }
     return try await plan.run(progress) { [root = plan.workloads[0].root] run, calls, mds in
-      guard let record, run.mode == .plain, run.stage == .cold else { return }
-      let encoder = JSONEncoder()
-      encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-      let trace = try await ImportTrace(calls, root: root, mds: mds)
-      try encoder.encode(trace).write(to: URL(filePath: record))
+      guard record != nil, run.mode == .plain, run.stage == .cold else { return }
+      try writeJSON(try await ImportTrace(calls, root: root, mds: mds), to: record)
     }
   }
 }

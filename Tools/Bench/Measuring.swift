@@ -2,32 +2,44 @@ import ArgumentParser
 import Benchmarks
 import Commands
 import Foundation
-import Terminal
+import Lab
 
 extension AsyncParsableCommand {
-  /// Runs a benchmark and prints its results or its error. Ctrl-C cancels it.
-  /// - Parameter json: a file to which the results are also written.
-  /// - Throws: exit status 130 after Ctrl-C, even if the benchmark has delivered partial results.
+  /// Runs a benchmark, which Ctrl-C cancels.
+  /// - Parameter publish: receives the results, even partial ones that follow Ctrl-C.
+  /// - Throws: exit status 130 after Ctrl-C, and otherwise the benchmark's error.
   @discardableResult
-  func report(
-    _ name: String, json: String?, _ progress: ProgressLine,
-    _ measure: @escaping @Sendable () async throws -> [Figure]
-  ) async throws -> [Figure] {
-    try OutputFile.check(json)
+  func interruptible<Results: Sendable>(
+    _ measure: @escaping @Sendable () async throws -> Results,
+    publish: (Results) throws -> Void = { _ in }
+  ) async throws -> Results {
+    await Network.removeLeftovers()
     let work = Task(operation: measure)
     let interrupt = Interrupt { work.cancel() }
     let result = await work.result
-    if interrupt.hasFired, case .failure = result { throw ExitCode(130) }
-    let figures: [Figure]
-    do {
-      figures = try result.get()
-      print(Figure.table(figures).joined(separator: "\n"))
-      if let json { try JSONEncoder().encode(figures).write(to: URL(filePath: json)) }
-    } catch {
-      progress.note("\(name): \(error)")
-      throw ExitCode(1)
-    }
+    if case .success(let results) = result { try publish(results) }
     if interrupt.hasFired { throw ExitCode(130) }
-    return figures
+    return try result.get()
+  }
+
+  /// Runs a benchmark and prints its results as a table.
+  /// - Parameter json: a file to which the results are also written.
+  @discardableResult
+  func report(
+    json: String?, _ measure: @escaping @Sendable () async throws -> [Figure]
+  ) async throws -> [Figure] {
+    try OutputFile.check(json)
+    return try await interruptible(measure) { figures in
+      print(Figure.table(figures).joined(separator: "\n"))
+      try writeJSON(figures, to: json)
+    }
+  }
+
+  /// Writes results to a file as one line of JSON. Does nothing if `path` is nil.
+  func writeJSON(_ results: some Encodable, to path: String?) throws {
+    guard let path else { return }
+    let encoder = JSONEncoder()
+    encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+    try (encoder.encode(results) + Data("\n".utf8)).write(to: URL(filePath: path))
   }
 }

@@ -78,11 +78,9 @@ struct ModelCommand: AsyncParsableCommand {
 
   func run() async throws {
     try OutputFile.check(json)
-    let work = Task { [self] in try await Network.temporary { try await measure(on: $0) } }
-    let interrupt = Interrupt { work.cancel() }
-    let result = await work.result
-    if interrupt.hasFired { throw ExitCode(130) }
-    let loads = try result.get()
+    let loads = try await interruptible {
+      try await Network.temporary { try await measure(on: $0) }
+    }
     let header = [
       "", "read_ahead_kb", "nconnect", "time", "range", "READs", "asked/size", "fetched/asked",
       "MDS egress/size",
@@ -91,7 +89,7 @@ struct ModelCommand: AsyncParsableCommand {
       let table = [header] + loads.filter { $0.model == model }.flatMap { rows(of: $0) }
       print((["", model] + TextTable.lines(table)).joined(separator: "\n"))
     }
-    if let json { try JSONEncoder().encode(loads).write(to: URL(filePath: json)) }
+    try writeJSON(loads, to: json)
   }
 
   private func rows(of load: Load) -> [[String]] {

@@ -2,7 +2,6 @@ import ArgumentParser
 import Commands
 import Foundation
 import Lab
-import Synchronization
 import Terminal
 
 /// Checks that the daemons' state and cost stay flat under a long run of ordinary jobs.
@@ -18,7 +17,7 @@ struct SoakCommand: AsyncParsableCommand {
       peer is restarted in every second part. All data that is read is verified.
 
       The last tenth must be within 10% of the second, and state must fall back when the clients \
-      leave. The exit status is 1 if a criterion is missed. The full run needs 1.3 GB in TMPDIR.
+      leave. The exit status is 1 if a check fails. The full run needs 1.3 GB in TMPDIR.
       """)
 
   @Flag(
@@ -53,18 +52,13 @@ struct SoakCommand: AsyncParsableCommand {
       files: files ?? (short ? 6000 : 300_000),
       revocations: revocations ?? (short ? 2000 : 100_000),
       descriptors: descriptors, isShort: short)
-    let missed = Mutex<[String]>([])
-    try await report("soak", json: json, progress) {
-      let figures = try await Network.temporary { network in
-        try await SoakSite.start(plan, on: network, progress).run()
-      }
-      missed.withLock { $0 = SoakVerdict.missed(figures) }
-      return figures
+    try OutputFile.check(json)
+    let checks = try await interruptible {
+      try await Network.temporary { try await SoakSite.start(plan, on: $0, progress).run() }
     }
-    let keys = missed.withLock { $0 }
-    guard keys.isEmpty else {
-      progress.note("soak: criteria missed: \(keys.joined(separator: ", "))")
-      throw ExitCode(1)
-    }
+    let rows = [["", "measured", "limit"]] + checks.map(\.row)
+    print(TextTable.lines(rows).joined(separator: "\n"))
+    try writeJSON(checks, to: json)
+    guard checks.allSatisfy(\.passes) else { throw ExitCode(1) }
   }
 }

@@ -89,7 +89,7 @@ final class SoakSite: Sendable {
 
   // MARK: The run
 
-  func run() async throws -> [Figure] {
+  func run() async throws -> [SoakCheck] {
     let initial = try await SoakSample(of: mds)
     let longLived = try await mount(Self.steady)
     var verdicts: [SoakVerdict] = []
@@ -101,39 +101,39 @@ final class SoakSite: Sendable {
         SoakVerdict(role: $0, isShort: plan.isShort, second: $1)
       }
     }
-    var figures = totals(last[0].end)
-    figures += try await figuresOnceMet { samples in
+    var checks = totals(last[0].end)
+    checks += try await checksOnceMet { samples in
       zip(verdicts, samples).flatMap { $0.countGrowth($1) }
     }
-    figures += zip(verdicts, last).flatMap { $0.costGrowth($1) }
+    checks += zip(verdicts, last).flatMap { $0.costGrowth($1) }
     progress.note("The last client unmounts")
     await longLived.unmount()
-    figures += try await figuresOnceMet { samples in
+    checks += try await checksOnceMet { samples in
       verdicts[0].fallback(samples[0], initial: initial)
         + verdicts[1].fallback(samples[1], initial: nil)
     }
     for loop in loops { try await loop.group.shutdownGracefully() }
-    return figures
+    return checks
   }
 
-  private func totals(_ sample: SoakSample) -> [Figure] {
+  private func totals(_ sample: SoakSample) -> [SoakCheck] {
     let (counts, revocations) = (tally.counts, sample.revocations)
     return [
-      Figure("files", "distinct files read", Double(plan.totalFiles), .number),
-      Figure("revocations", "revocations", Double(revocations), .number),
-      Figure(
-        "revocations_missing", "revocations short of the target",
-        Double(max(0, plan.revocations - revocations)), .number, must: 0),
-      Figure(
+      SoakCheck("files", "distinct files read", Double(plan.totalFiles), .number),
+      SoakCheck("revocations", "revocations", Double(revocations), .number),
+      SoakCheck(
+        "revocations_missing", "revocations short of the planned number",
+        Double(max(0, plan.revocations - revocations)), .number, limit: 0),
+      SoakCheck(
         "limit_reports", "reports that descriptors limit delegations", Double(sample.limitReports),
         .number),
-      Figure(
+      SoakCheck(
         "longest", "longest open, read and close", counts.longest / .seconds(1), .seconds,
-        must: Self.stallSeconds),
-      Figure(
+        limit: Self.stallSeconds),
+      SoakCheck(
         "mds_share", "reads served by the MDS instead of a peer",
         Double(counts.servedByMDS) / Double(counts.total), .share,
-        must: plan.isShort ? 0.25 : 0.05),
+        limit: plan.isShort ? 0.25 : 0.05),
     ]
   }
 
@@ -203,11 +203,11 @@ final class SoakSite: Sendable {
 
   /// Samples until all results meet their criteria. A full run also checks caches, whose entries
   /// take up to a minute to expire.
-  private func figuresOnceMet(_ judge: ([SoakSample]) -> [Figure]) async throws -> [Figure] {
+  private func checksOnceMet(_ judge: ([SoakSample]) -> [SoakCheck]) async throws -> [SoakCheck] {
     let deadline = ContinuousClock.now + .seconds(plan.isShort ? 20 : 75)
     while true {
-      let figures = judge(try await sample())
-      if SoakVerdict.missed(figures).isEmpty || ContinuousClock.now > deadline { return figures }
+      let checks = judge(try await sample())
+      if checks.allSatisfy(\.passes) || ContinuousClock.now > deadline { return checks }
       try await Task.sleep(for: .milliseconds(500))
     }
   }

@@ -54,6 +54,27 @@ struct SoakTenth: Sendable {
   var cpuMicrosecondsPerVisit: Double
 }
 
+/// One result of a soak, and the highest value with which the run passes.
+struct SoakCheck: Encodable, Sendable {
+  let key: String
+  let title: String
+  let value: Double
+  let unit: Figure.Unit
+  /// Nil if the value is only reported.
+  let limit: Double?
+
+  init(_ key: String, _ title: String, _ value: Double, _ unit: Figure.Unit, limit: Double? = nil) {
+    (self.key, self.title, self.value, self.unit, self.limit) = (key, title, value, unit, limit)
+  }
+
+  var passes: Bool { limit.map { value <= $0 } ?? true }
+
+  /// The cells of this result's row in the report.
+  var row: [String] {
+    [title, unit.text(value)] + (limit.map { [unit.text($0), passes ? "ok" : "FAILED"] } ?? [])
+  }
+}
+
 /// Turns the measurements of one daemon into results with pass criteria.
 struct SoakVerdict: Sendable {
   /// Allowed on top of 10%, so that counts near zero do not fail because of a few entries.
@@ -64,22 +85,19 @@ struct SoakVerdict: Sendable {
   let isShort: Bool
   let second: SoakTenth
 
-  /// Returns the keys of the results that miss their criterion.
-  static func missed(_ figures: [Figure]) -> [String] {
-    figures.filter { $0.must != nil && $0.isReached != true }.map(\.key)
-  }
-
   private static func allowed(_ count: Int, slack: Int = Self.slack.descriptors) -> Int {
     count + count / 10 + slack
   }
 
-  private func count(_ key: String, _ title: String, _ value: Int, atMost limit: Int?) -> Figure {
-    Figure(
-      "\(role)_\(key)", "\(role): \(title)", Double(value), .number, must: limit.map { Double($0) })
+  private func count(_ key: String, _ title: String, _ value: Int, atMost limit: Int?) -> SoakCheck
+  {
+    SoakCheck(
+      "\(role)_\(key)", "\(role): \(title)", Double(value), .number, limit: limit.map { Double($0) }
+    )
   }
 
   /// Compares the counts at the end of the last tenth with the second tenth.
-  func countGrowth(_ last: SoakSample) -> [Figure] {
+  func countGrowth(_ last: SoakSample) -> [SoakCheck] {
     let before = second.end.descriptors
     let descriptors = count(
       "descriptors", "descriptors (second tenth: \(before))", last.descriptors,
@@ -95,29 +113,29 @@ struct SoakVerdict: Sendable {
   }
 
   /// Compares memory and CPU time of the last tenth with the second tenth.
-  func costGrowth(_ last: SoakTenth) -> [Figure] {
+  func costGrowth(_ last: SoakTenth) -> [SoakCheck] {
     let cpu = second.cpuMicrosecondsPerVisit
     return [
       memory("memory", "resident memory", last.end),
-      Figure(
+      SoakCheck(
         "\(role)_cpu", "\(role): CPU microseconds per file read (second tenth: \(Int(cpu)))",
-        last.cpuMicrosecondsPerVisit, .number, must: isShort ? nil : 1.1 * cpu),
+        last.cpuMicrosecondsPerVisit, .number, limit: isShort ? nil : 1.1 * cpu),
     ]
   }
 
   private func memory(
     _ key: String, _ title: String, _ sample: SoakSample, factor: Double = 1.1
-  ) -> Figure {
+  ) -> SoakCheck {
     let before = second.end.residentBytes
-    return Figure(
+    return SoakCheck(
       "\(role)_\(key)", "\(role): \(title) (second tenth: \(Quantity.bytes(before)))",
-      Double(sample.residentBytes), .bytes, must: isShort ? nil : factor * Double(before))
+      Double(sample.residentBytes), .bytes, limit: isShort ? nil : factor * Double(before))
   }
 
   /// Checks that resources fell back after all clients left.
   /// - Parameter initial: the daemon before the first client came; nil for a peer, which keeps the
   ///   files of its cache open and their index in memory.
-  func fallback(_ idle: SoakSample, initial: SoakSample?) -> [Figure] {
+  func fallback(_ idle: SoakSample, initial: SoakSample?) -> [SoakCheck] {
     let limit =
       initial.map { $0.descriptors + Self.slack.descriptors }
       ?? (isShort ? nil : Self.allowed(second.end.descriptors))

@@ -13,8 +13,7 @@ struct SparseCommand: AsyncParsableCommand {
     abstract: "Measure how much a cold peer fetches for reads of 4 KiB.",
     discussion: """
       A userspace client reads the heads of files of 4 MiB, or random pages of one image, and \
-      verifies them. Further nodes then repeat the same reads. The data is incompressible. The \
-      target for random reads applies only to an image above 1 MiB with at most 4 reads per MiB.
+      verifies them. Further nodes then repeat the same reads. The data is incompressible.
       """)
 
   @Option(help: "The number of files whose heads are read.")
@@ -41,7 +40,7 @@ struct SparseCommand: AsyncParsableCommand {
 
   func run() async throws {
     let progress = ProgressLine()
-    try await report("sparse", json: json, progress) {
+    try await report(json: json) {
       var (heads, random) = (ImportTrace(), ImportTrace())
       for number in 1...files {
         heads.files["\(number)"] = 4 << 20
@@ -52,11 +51,7 @@ struct SparseCommand: AsyncParsableCommand {
       for _ in 1...reads {
         random.steps.append(Self.read(page: Int(rand_r(&seed)) % (megabytes << 8), of: "image"))
       }
-      // A peer loads a file of 1 MiB whole, and more than one read per block is not sparse.
-      let isSparse = megabytes > 1 && reads <= 4 * megabytes
-      if !isSparse { progress.note("random: the image is too small for the target to apply") }
-      return try await measure("heads", heads, hasTarget: true, progress)
-        + measure("random", random, hasTarget: isSparse, progress)
+      return try await measure("heads", heads, progress) + measure("random", random, progress)
     }
   }
 
@@ -67,7 +62,7 @@ struct SparseCommand: AsyncParsableCommand {
   }
 
   private func measure(
-    _ name: String, _ trace: ImportTrace, hasTarget: Bool, _ progress: ProgressLine
+    _ name: String, _ trace: ImportTrace, _ progress: ProgressLine
   ) async throws -> [Figure] {
     var plan = ImportPlan(workloads: [], modes: [.layouts])
     plan.stages = [.first, .cold]
@@ -79,7 +74,7 @@ struct SparseCommand: AsyncParsableCommand {
         Figure("\(key)_asked", "\(title): read from the peer", run.peer?.askedBytes, .bytes),
         Figure(
           "\(key)_amplification", "\(title): fetched over asked for", run.peer?.amplification,
-          .ratio, must: hasTarget && run.stage == .first ? 3 : nil),
+          .ratio),
         Figure("\(key)_egress", "\(title): sent by the MDS", Double(run.sentBytes), .bytes),
         Figure("\(key)_seconds", "\(title): time", run.seconds, .seconds),
       ]

@@ -38,27 +38,11 @@ struct StormCommand: AsyncParsableCommand {
 
   func run() async throws {
     try OutputFile.check(json == "-" ? nil : json, svg)
-    let progress = ProgressLine()
-    let work = Task { try await measure(progress) }
-    let interrupt = Interrupt { work.cancel() }
-    let result = await work.result
-    if interrupt.hasFired {
-      progress.note("Interrupted; cleanup is complete.")
-      throw ExitCode(130)
-    }
-    do {
-      let report = try result.get()
-      if !report.isComplete { throw ExitCode(1) }
-    } catch let error as ExitCode {
-      throw error
-    } catch {
-      progress.note("storm: \(error)")
-      throw ExitCode(1)
-    }
+    let report = try await interruptible { try await measure(ProgressLine()) }
+    guard report.isComplete else { throw ExitCode(1) }
   }
 
   private func measure(_ progress: ProgressLine) async throws -> StormReport {
-    await Network.removeLeftovers()
     var setup: StormSetup?
     var runs: [StormMeasurement] = []
     for number in 1...`repeat` {

@@ -9,7 +9,7 @@ extension ProcessTests {
     private struct Figure: Decodable {
       var key: String
       var value: Double?
-      var must: Double?
+      var limit: Double?
     }
 
     @Test("with 1,024 descriptors, jobs read 6,000 files through peers and leave no state behind")
@@ -32,7 +32,7 @@ extension ProcessTests {
         "mds_table_grants",
       ] {
         let figure = try #require(figures.first { $0.key == key }, "\(key)")
-        let (value, limit) = (try #require(figure.value), try #require(figure.must))
+        let (value, limit) = (try #require(figure.value), try #require(figure.limit))
         #expect(value <= limit, "\(key)")
       }
     }

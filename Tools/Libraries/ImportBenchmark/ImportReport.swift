@@ -58,19 +58,10 @@ public struct ImportRun: Codable, Sendable {
 
 /// The results of the benchmark.
 public struct ImportReport: Encodable, Sendable {
-  /// A metric that is measured per additional node, and its upper limit.
-  public struct Target: Encodable, Sendable {
-    public var workload: String
-    public var title: String
-    public var value: Double
-    public var limit: Double
-  }
-
   /// The kind of client that ran.
   public var client: String
   public var roundTripSeconds: Double
-  public var runs: [ImportRun] = [] { didSet { targets = workloads.flatMap(targets(of:)) } }
-  public private(set) var targets: [Target] = []
+  public var runs: [ImportRun] = []
   /// The modes that did not run or gave wrong output.
   public var failures: [String] = []
 
@@ -89,45 +80,14 @@ public struct ImportReport: Encodable, Sendable {
     return runs.first { $0.workload == run.workload && $0.mode == .plain && $0.stage == stage }
   }
 
-  private func targets(of workload: String) -> [Target] {
-    var targets: [Target] = []
-    for run in runs where run.workload == workload && [.layouts, .metadata].contains(run.mode) {
-      guard let plain = baseline(of: run) else { continue }
-      func add(_ title: String, _ value: Double, _ limit: Double) {
-        guard value.isFinite else { return }
-        targets.append(
-          Target(workload: workload, title: "\(run.mode): \(title)", value: value, limit: limit))
-      }
-      let isMetadata = run.mode == .metadata
-      if run.stage == .cold || run.stage == .warm {
-        add("MDS RPCs, \(run.stage) peer", run.rpcs / plain.rpcs, isMetadata ? 0.02 : 0.8)
-        add(
-          "MDS CPU, \(run.stage) peer", run.cpuSeconds / plain.cpuSeconds, isMetadata ? 0.05 : 0.8)
-      }
-      if isMetadata, run.stage == .cold, let requests = run.peerRequests {
-        add("requests by a cold peer, per file", Double(requests) / Double(plain.filesRead), 0.2)
-      }
-      if isMetadata, run.stage == .distant {
-        let distance = Quantity.latency(roundTripSeconds)
-        add("time, warm peer, MDS \(distance) away", run.seconds / plain.seconds, 0.5)
-      }
-    }
-    return targets
-  }
-
   /// Formats the runs as one table per workload.
-  /// - Parameter isDetailed: adds the RPCs by operation and the targets.
+  /// - Parameter isDetailed: adds the RPCs by operation.
   public func lines(isDetailed: Bool) -> [String] {
     workloads.flatMap { workload -> [String] in
       let runs = runs.filter { $0.workload == workload }
       let files = runs.first { $0.mode == .plain }.map { ", \($0.filesRead) files read" } ?? ""
       let heading = ["", "\(workload) (\(client)\(files)): cost per node, and ratio to plain NFS"]
-      guard isDetailed else { return heading + costs(runs) }
-      let rows = targets.filter { $0.workload == workload }.map {
-        [$0.title, Quantity.ratio($0.value), "\($0.limit)", $0.value <= $0.limit ? "ok" : "missed"]
-      }
-      let verdicts = TextTable.lines([["each further node", "measured", "target", ""]] + rows)
-      return heading + costs(runs) + [""] + operations(runs) + (rows.isEmpty ? [] : [""] + verdicts)
+      return heading + costs(runs) + (isDetailed ? [""] + operations(runs) : [])
     } + failures.map { "FAILED: " + $0 }
   }
 

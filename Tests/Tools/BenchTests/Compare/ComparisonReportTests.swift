@@ -1,3 +1,4 @@
+import Foundation
 import Testing
 
 @testable import Benchmarks
@@ -56,8 +57,10 @@ import Testing
 
   @Test("the JSON has every run of every server")
   func json() throws {
-    let text = String(
-      decoding: try Self.report(ours: [1, 2], other: [3, 4]).json(), as: UTF8.self)
+    let encoder = JSONEncoder()
+    encoder.outputFormatting = .sortedKeys
+    let data = try encoder.encode(Self.report(ours: [1, 2], other: [3, 4]))
+    let text = String(decoding: data, as: UTF8.self)
     #expect(text.hasPrefix(#"{"benchmark":"compare","coreCount":2,"details":[],"figures":[{"#))
     #expect(text.ranges(of: #""turnsPerSecond":"#).count == 4)
   }

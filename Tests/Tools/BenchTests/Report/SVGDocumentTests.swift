@@ -57,11 +57,8 @@ private final class ElementCounter: NSObject, XMLParserDelegate {
     ])
     let svg = StormChart(Sample.setup(), run).svg
     let counter = try #require(ElementCounter.count(svg))
-    // The background, two legend keys, two completion bars, three upload bars, and one bar per
-    // result with a limit.
-    let required = StormFigures(Sample.setup(), run).all.filter { $0.must != nil }
-    #expect(counter.counts["rect"] == 8 + required.count)
-    #expect(svg.contains("duplicate data per peer"))
+    // The background, two legend keys, two completion bars and three upload bars.
+    #expect(counter.counts["rect"] == 8)
     #expect(counter.counts["polyline"] == 2)
   }
 

@@ -6,10 +6,10 @@ import Testing
 
 /// A storm of four peers on 8 Mbit/s links, which carry a million bytes per second.
 enum Sample {
-  static func setup(files: String = "random", rackCount: Int = 1) -> StormSetup {
+  static func setup(rackCount: Int = 1) -> StormSetup {
     StormSetup(
       peerCount: 4, linkRate: 8_000_000, rackCount: rackCount, rackRate: 4_000_000,
-      pattern: "barrier", files: files, fileCount: 2, plainBytes: 2_000_000,
+      pattern: "barrier", files: "random", fileCount: 2, plainBytes: 2_000_000,
       storedBytes: 1_000_000, blockBytes: 1 << 18, readBytes: 1 << 17, readAhead: 4, seed: 1)
   }
 
@@ -81,16 +81,6 @@ enum Sample {
     #expect(isNear(all["bound_seconds"]?.value, 1))
     #expect(isNear(all["makespan_to_bound"]?.value, 2))
     #expect(isNear(all["makespan_to_plain_bound"]?.value, 1))
-    #expect(all["makespan_to_bound"]?.isReached == false)
-    #expect(all["makespan_to_plain_bound"]?.must == nil)
-  }
-
-  @Test("libraries have a goal relative to the uncompressed bound, and no required makespan")
-  func libraries() {
-    let all = figures([Sample.peer(1)], Sample.setup(files: "library"))
-    #expect(all["makespan_to_plain_bound"]?.aim == 0.5)
-    #expect(all["makespan_to_plain_bound"]?.must == nil)
-    #expect(all["makespan_to_bound"]?.must == nil)
   }
 
   @Test("staggered readers raise the bound and are timed from their own start")
@@ -115,7 +105,6 @@ enum Sample {
   func egress() {
     let all = figures([Sample.peer(1)])
     #expect(isNear(all["mds_egress_ratio"]?.value, 1.2))
-    #expect(all["mds_egress_ratio"]?.isReached == false)
     #expect(isNear(all["mds_daemon_ratio"]?.value, 1.05))
     let unknown = figures([Sample.peer(1)]) { $0.mds.counters = [:] }
     #expect(unknown["mds_daemon_ratio"]?.value == nil)
@@ -134,12 +123,10 @@ enum Sample {
       Sample.peer(2, counters: ["received_block_bytes": 1_100_000]),
     ])
     #expect(isNear(received["received_block_ratio"]?.value, 1.05))
-    #expect(counted["duplicate_share"]?.isReached == false)
     let partly = figures([
       Sample.peer(1, counters: ["duplicate_block_bytes": 1000]), Sample.peer(2),
     ])
     #expect(partly["duplicate_share"]?.value == nil)
-    #expect(partly["duplicate_share"]?.isReached == nil)
   }
 
   @Test("receive overhead and upload balance are computed from link counters")
@@ -163,11 +150,9 @@ enum Sample {
     #expect(isNear(all["makespan_seconds"]?.value, 1))
     #expect(isNear(all["excess_share"]?.value, 0))
     #expect(isNear(all["read_longest_seconds"]?.value, 0.4))
-    #expect(all["read_longest_seconds"]?.isReached == true)
     #expect(isNear(all["peer2_killed_seconds"]?.value, 9))
     #expect(isNear(all["peer3_slow_seconds"]?.value, 5))
     #expect(all["peer4_stopped_seconds"]?.value == nil)
-    #expect(figures([Sample.peer(1)])["read_longest_seconds"]?.must == nil)
   }
 
   @Test("there is no makespan if a reader did not finish")
@@ -191,13 +176,12 @@ enum Sample {
     #expect(isNear(all["cpu_share"]?.value, 1.4 / 2))
   }
 
-  @Test("memory is judged by the peer that used the most")
+  @Test("memory is reported for the peer that used the most")
   func memory() {
     var peers = [Sample.peer(1), Sample.peer(2)]
-    peers[0].overheadBytes = 64 << 20
-    #expect(figures(peers)["peer_overhead_bytes"]?.isReached == true)
-    peers[1].overheadBytes = 65 << 20
-    #expect(figures(peers)["peer_overhead_bytes"]?.isReached == false)
+    peers[0].overheadBytes = 100
+    peers[1].overheadBytes = 200
+    #expect(figures(peers)["peer_overhead_bytes"]?.value == 200)
   }
 
   @Test("percentiles use the nearest-rank method")
@@ -212,25 +196,21 @@ enum Sample {
 @Suite struct FigureTests {
   @Test("medians across runs ignore unknown values")
   func medians() {
-    func run(_ value: Double?) -> [Figure] { [Figure("a", "A", value, .ratio, must: 2)] }
+    func run(_ value: Double?) -> [Figure] { [Figure("a", "A", value, .ratio)] }
     #expect(Figure.medians([run(3), run(1), run(2)])[0].value == 2)
     #expect(Figure.medians([run(3), run(nil), run(2)])[0].value == 2.5)
     #expect(Figure.medians([run(nil)])[0].value == nil)
     #expect(Figure.medians([]).isEmpty)
   }
 
-  @Test("the table shows which targets were met")
+  @Test("the table shows each value in its unit")
   func table() {
     let lines = Figure.table([
-      Figure("a", "ratio", 1.05, .ratio, must: 1.1, aim: 1.02),
-      Figure("b", "share", 0.5, .share, must: 0.02), Figure("c", "unknown", nil, .bytes),
-      Figure("d", "infinite", .infinity, .seconds),
+      Figure("a", "a", 1.05, .ratio), Figure("b", "b", 0.5, .share), Figure("c", "c", nil, .bytes),
+      Figure("d", "d", .infinity, .seconds),
     ])
-    #expect(lines.count == 5)
-    #expect(lines[1].split(separator: " ") == ["ratio", "1.05", "1.10", "1.02", "ok"])
-    #expect(lines[2].hasSuffix("missed"))
-    #expect(lines[3].contains("unknown"))
-    #expect(lines[4].hasSuffix("unknown"))
+    #expect(
+      lines.map { $0.split(separator: " ").last } == ["1.05", "50.00%", "unknown", "unknown"])
   }
 }
 

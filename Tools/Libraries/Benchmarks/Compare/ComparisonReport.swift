@@ -1,4 +1,3 @@
-import FoundationEssentials
 import LoadGenerator
 import Terminal
 
@@ -12,14 +11,6 @@ public struct ComparisonReport: Encodable, Sendable {
   public var details: [Figure] = []
 
   public init(coreCount: Int) { self.coreCount = coreCount }
-
-  /// Returns the report as one line of JSON.
-  /// - Throws: `EncodingError` if a value is not finite.
-  public func json() throws -> [UInt8] {
-    let encoder = JSONEncoder()
-    encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-    return Array(try encoder.encode(self)) + [UInt8(ascii: "\n")]
-  }
 
   /// The report as text: a table of each server's results, followed by the details.
   public var text: String {

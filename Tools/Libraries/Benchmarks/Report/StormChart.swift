@@ -1,7 +1,6 @@
 import Terminal
 
-/// Charts a storm: completion times, throughput over time, upload volume per peer, and the results
-/// against their limits.
+/// Charts a storm: completion times, throughput over time and upload volume per peer.
 public struct StormChart: Sendable {
   private let setup: StormSetup
   private let run: StormMeasurement
@@ -10,7 +9,6 @@ public struct StormChart: Sendable {
   private static let left = 70.0
   private static let right = 900.0
   private static let panelHeight = 170.0
-  private static let rowHeight = 22.0
 
   /// The position and scale of one panel.
   private struct Panel {
@@ -31,14 +29,11 @@ public struct StormChart: Sendable {
 
   /// The chart as an SVG document.
   public var svg: String {
-    let required = StormFigures(setup, run).all.filter { $0.must != nil }
-    let height = 830 + Self.rowHeight * Double(required.count)
-    var document = SVGDocument(width: Self.width, height: height)
+    var document = SVGDocument(width: Self.width, height: 790)
     document.text(setup.summary, 20, 26, .title)
     drawFinish(&document, top: 70)
     drawEgress(&document, top: 320)
     drawUploads(&document, top: 570)
-    draw(required, &document, top: 820)
     return document.text(title: setup.summary)
   }
 
@@ -152,22 +147,5 @@ public struct StormChart: Sendable {
     bars(&document, panel, uploads.map { ($0.peer, $0.value / 1_048_576) }) {
       Quantity.bytes(Int($0 * 1_048_576))
     }
-  }
-
-  /// Draws one bar per result, scaled so that all limits fall on the same line.
-  private func draw(_ figures: [Figure], _ document: inout SVGDocument, top: Double) {
-    let (zero, limit, end) = (340.0, 600.0, 760.0)
-    document.text("Results and their upper limits", 20, top - 14, .title)
-    for (row, figure) in figures.enumerated() {
-      guard let must = figure.must else { continue }
-      let y = top + Self.rowHeight * Double(row)
-      let text = "\(figure.text(figure.value)) of \(figure.text(must))"
-      document.text(figure.title, zero - 8, y + 12, .label, anchor: .end)
-      document.bar(
-        zero, y, width: min(end - zero, (limit - zero) * (figure.value ?? 0) / must), height: 15,
-        figure.isReached == false ? .harmed : .peers, tip: "\(figure.title): \(text)")
-      document.text(text, Self.right, y + 12, .label, anchor: .end)
-    }
-    document.line(limit, top - 4, limit, top + Self.rowHeight * Double(figures.count), .bound)
   }
 }

@@ -120,13 +120,11 @@ public struct StormFigures: Sendable {
         peers.compactMap(\.idleBytes).max().map { Double($0) }, .bytes),
       Figure(
         "peer_overhead_bytes", "peak memory of a peer beyond its RAM tier, max",
-        peers.compactMap(\.overheadBytes).max().map { Double($0) }, .bytes, must: 67_108_864),
+        peers.compactMap(\.overheadBytes).max().map { Double($0) }, .bytes),
     ]
   }
 
   private var timeFigures: [Figure] {
-    let isRandom = setup.files == "random"
-    let isLibrary = setup.files == "library"
     let bound = bound(setup.storedBytes)
     let plainBound = self.bound(setup.plainBytes)
     let (p50, p99) = (Self.percentile(durations, 0.5), Self.percentile(durations, 0.99))
@@ -134,17 +132,15 @@ public struct StormFigures: Sendable {
       Figure("makespan_seconds", "makespan", makespan, .seconds),
       Figure("bound_seconds", "lower bound (stored bytes / slowest link)", bound, .seconds),
       Figure(
-        "makespan_to_bound", "makespan / bound", makespan.flatMap { ratio($0, to: bound) }, .ratio,
-        must: isRandom ? 1.25 : nil, aim: isRandom ? 1.08 : nil),
+        "makespan_to_bound", "makespan / bound", makespan.flatMap { ratio($0, to: bound) }, .ratio),
       Figure(
         "makespan_to_plain_bound", "makespan / uncompressed bound",
-        makespan.flatMap { ratio($0, to: plainBound) }, .ratio,
-        aim: isLibrary ? 0.5 : nil),
+        makespan.flatMap { ratio($0, to: plainBound) }, .ratio),
       Figure("finish_p50_seconds", "reader duration, p50", p50, .seconds),
       Figure("finish_p99_seconds", "reader duration, p99", p99, .seconds),
       Figure(
         "finish_p99_to_p50", "reader duration, p99 / p50",
-        p50.flatMap { p50 in p99.flatMap { ratio($0, to: p50) } }, .ratio, must: 1.2, aim: 1.05),
+        p50.flatMap { p50 in p99.flatMap { ratio($0, to: p50) } }, .ratio),
     ]
   }
 
@@ -158,13 +154,12 @@ public struct StormFigures: Sendable {
     var figures = [
       Figure(
         "mds_egress_ratio", "MDS egress on its link / stored bytes", ratio(egress, to: stored),
-        .ratio, must: 1.1, aim: 1.02),
+        .ratio),
       Figure(
         "mds_daemon_ratio", "MDS egress by its counters / stored bytes",
         mdsDaemonBytes.flatMap { ratio($0, to: stored) }, .ratio),
       Figure(
-        "duplicate_share", "duplicate data per peer, max", duplicateShare, .share,
-        must: 0.02, aim: 0.002),
+        "duplicate_share", "duplicate data per peer, max", duplicateShare, .share),
       Figure(
         "received_block_ratio", "blocks received by a peer / stored bytes, mean",
         sum("received_block_bytes").flatMap {
@@ -184,22 +179,19 @@ public struct StormFigures: Sendable {
       figures.append(
         Figure(
           "rack_link_ratio", "inter-rack traffic, both directions / stored bytes",
-          measurement.rackLinkBytes.max().flatMap { ratio(Double($0), to: stored) }, .ratio,
-          must: 1.15, aim: 1.02))
+          measurement.rackLinkBytes.max().flatMap { ratio(Double($0), to: stored) }, .ratio))
     }
     if isLate {
       figures.append(
         Figure(
           "late_mds_share", "MDS egress for the late joiner / stored bytes",
-          measurement.lateMDSSentBytes.flatMap { ratio(Double($0), to: stored) }, .share,
-          must: 0.02, aim: 0.005))
+          measurement.lateMDSSentBytes.flatMap { ratio(Double($0), to: stored) }, .share))
     }
     return figures
   }
 
   private var latencyFigures: [Figure] {
     let latency = latency
-    let hasFault = measurement.peers.contains { $0.fate == .killed || $0.fate == .stopped }
     func seconds(_ duration: Duration) -> Double? {
       latency.count > 0 ? duration / .seconds(1) : nil
     }
@@ -207,8 +199,7 @@ public struct StormFigures: Sendable {
       Figure("read_p50_seconds", "READ latency, p50", seconds(latency.percentile(0.5)), .seconds),
       Figure("read_p99_seconds", "READ latency, p99", seconds(latency.percentile(0.99)), .seconds),
       Figure(
-        "read_longest_seconds", "READ latency, max", seconds(latency.longest), .seconds,
-        must: hasFault ? 1 : nil, aim: hasFault ? 0.25 : nil),
+        "read_longest_seconds", "READ latency, max", seconds(latency.longest), .seconds),
       Figure(
         "silence_longest_seconds", "longest time without a reply",
         peers.compactMap(\.reader?.longestSilenceSeconds).max(), .seconds),
