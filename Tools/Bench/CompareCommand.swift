@@ -70,7 +70,7 @@ struct CompareCommand: AsyncParsableCommand {
   private func measure(_ progress: ProgressLine) async throws -> ComparisonReport {
     var report = ComparisonReport(coreCount: ProcessInfo.processInfo.activeProcessorCount)
     if only != ["paths"] {
-      report.figures = try await Network.temporary { try await measureLoads(on: $0, progress) }
+      report.metrics = try await Network.temporary { try await measureLoads(on: $0, progress) }
     }
     guard isWanted("paths") else { return report }
     try await Network.temporary { network in
@@ -83,22 +83,22 @@ struct CompareCommand: AsyncParsableCommand {
 
   private func measureLoads(
     on network: Network, _ progress: ProgressLine
-  ) async throws -> [ComparedFigure] {
-    let site = try await CompareSite.prepare(
+  ) async throws -> [ComparedMetric] {
+    let testBed = try await CompareTestBed.prepare(
       on: network, megabytes: megabytes, memory: memory, progress)
-    if site.ganesha == nil {
+    if testBed.ganesha == nil {
       progress.note("nfs-ganesha is not available; skipping it. Tools/bench downloads it")
     }
     let verifier = UInt64.random(in: 1...(.max))
-    var figures: [ComparedFigure] = []
-    for item in CompareSuite(site: site, seconds: seconds).cases where isWanted(item.key) {
+    var metrics: [ComparedMetric] = []
+    for item in CompareSuite(testBed: testBed, seconds: seconds).cases where isWanted(item.key) {
       try Task.checkCancellation()
       progress.note(item.title)
-      figures.append(
-        try await site.node.inside { [rounds] in
+      metrics.append(
+        try await testBed.node.inside { [rounds] in
           try item.measure(rounds: rounds, verifier: verifier)
         })
     }
-    return figures
+    return metrics
   }
 }

@@ -61,34 +61,36 @@ struct ComparePaths {
       for name in round % 2 == 1 ? names : names.reversed() {
         progress.note("Data paths, round \(round) of \(rounds): \(name)")
         let passes = try await Network.temporary {
-          try await PathSite(self, on: $0, program: name == "p2pnfs" ? nil : other, memory: memory)
-            .measure()
+          try await PathTestBed(
+            self, on: $0, program: name == "p2pnfs" ? nil : other, memory: memory
+          )
+          .measure()
         }
         results[name, default: []].append(passes)
       }
     }
     for (index, path) in DataPath.allCases.enumerated() {
-      var figure = ComparedFigure("paths-\(path)", path.title, .bytesPerSecond, servers: [])
+      var metric = ComparedMetric("paths-\(path)", path.title, .bytesPerSecond, servers: [])
       for name in names {
         let passes = results[name, default: []].map { $0[index] }
         let runs = passes.map {
           ComparedRun(byteCount: byteCount, seconds: $0.seconds, serverCPUSeconds: $0.cpuSeconds)
         }
-        figure.servers.append(ComparedFigure.Server(name: name, runs: runs))
-        report.details += Figure.medians(passes.map { details($0, path, name) })
+        metric.servers.append(ComparedMetric.Server(name: name, runs: runs))
+        report.details += Metric.medians(passes.map { details($0, path, name) })
       }
-      report.figures.append(figure)
+      report.metrics.append(metric)
     }
   }
 
-  private func details(_ pass: Pass, _ path: DataPath, _ name: String) -> [Figure] {
+  private func details(_ pass: Pass, _ path: DataPath, _ name: String) -> [Metric] {
     let key = "\(path)_\(name.lowercased().replacing(" ", with: "_"))"
     let title = "\(path.title), \(name)"
     let gibibytes = Double(byteCount) / 1_073_741_824
     return [
-      Figure("\(key)_cpu", "\(title): CPU seconds per GiB", pass.cpuSeconds / gibibytes, .ratio),
-      Figure("\(key)_stray", "\(title): from other sources", pass.strayShare, .share),
-      Figure("\(key)_unwritten", "\(title): not written to disk", pass.unwrittenShare, .share),
+      Metric("\(key)_cpu", "\(title): CPU seconds per GiB", pass.cpuSeconds / gibibytes, .ratio),
+      Metric("\(key)_stray", "\(title): from other sources", pass.strayShare, .share),
+      Metric("\(key)_unwritten", "\(title): not written to disk", pass.unwrittenShare, .share),
     ].filter { $0.value != nil }
   }
 }
@@ -96,7 +98,7 @@ struct ComparePaths {
 /// A new MDS and two empty peers, each on its own node, without rate limits.
 ///
 /// The origin of the data is checked with the kernel's counters, which every build shares.
-private struct PathSite {
+private struct PathTestBed {
   private let paths: ComparePaths
   private let configuration: StormConfiguration
   private let mds: Daemon
@@ -117,7 +119,7 @@ private struct PathSite {
       let daemon = try await Daemon.start(
         peer.name, on: node, configuration: tree.yaml, program: program)
       peers.append(daemon)
-      try await CompareSite.untilRegistered(daemon, at: mds, count: peers.count)
+      try await CompareTestBed.untilRegistered(daemon, at: mds, count: peers.count)
     }
     // The peers learn of each other by gossip.
     try await Task.sleep(until: max(paths.settled, .now + .seconds(1)))

@@ -2,9 +2,9 @@ import Benchmarks
 import Lab
 import LoadGenerator
 
-/// The benchmark cases for a site.
+/// The benchmark cases for a test bed.
 struct CompareSuite {
-  let site: CompareSite
+  let testBed: CompareTestBed
   let seconds: Double
 
   var cases: [ComparisonCase] {
@@ -21,7 +21,7 @@ struct CompareSuite {
     ]
   }
 
-  private var address: String { site.node.address }
+  private var address: String { testBed.node.address }
 
   private func contestant(
     _ name: String, _ daemon: Daemon, port: Int, _ way: ComparisonCase.Way
@@ -33,7 +33,7 @@ struct CompareSuite {
 
   /// Returns the load of READs that suits a measure.
   private func read(
-    _ key: String, _ title: String, _ measure: ComparedFigure.Measure, _ route: ReadLoad.Route
+    _ key: String, _ title: String, _ measure: ComparedMetric.Measure, _ route: ReadLoad.Route
   ) -> ComparisonCase {
     let (bytes, connections, slots) =
       switch measure {
@@ -43,30 +43,30 @@ struct CompareSuite {
       }
     let load = { (route: ReadLoad.Route) in
       ReadLoad(
-        path: CompareSite.exportPath + "/big", route: route, readBytes: bytes,
+        path: CompareTestBed.exportPath + "/big", route: route, readBytes: bytes,
         access: measure == .bytesPerSecond ? .sequential : .random, connectionCount: connections,
         slotCount: slots, seconds: seconds)
     }
     var contestants = [
       route == .direct
-        ? contestant("mds", site.mds, port: 2049, .read(load(.direct)))
-        : contestant("peer", site.peer, port: 2049, .read(load(.layout)))
+        ? contestant("mds", testBed.mds, port: 2049, .read(load(.direct)))
+        : contestant("peer", testBed.peer, port: 2049, .read(load(.layout)))
     ]
-    if let ganesha = site.ganesha {
+    if let ganesha = testBed.ganesha {
       contestants.append(contestant("ganesha", ganesha, port: 2051, .read(load(.direct))))
     }
     return ComparisonCase(
-      key, title, measure, contestants: contestants, copyPath: site.root + "/big")
+      key, title, measure, contestants: contestants, copyPath: testBed.root + "/big")
   }
 
   private func meta(_ key: String, _ title: String, _ kind: MetaLoad.Kind) -> ComparisonCase {
     let load = { (kind: MetaLoad.Kind) in
       MetaLoad(
-        kind: kind, path: CompareSite.exportPath + "/small",
+        kind: kind, path: CompareTestBed.exportPath + "/small",
         connectionCount: 2, slotCount: 16, seconds: seconds)
     }
-    var contestants = [contestant("mds", site.mds, port: 2049, .meta(load(kind)))]
-    if let ganesha = site.ganesha {
+    var contestants = [contestant("mds", testBed.mds, port: 2049, .meta(load(kind)))]
+    if let ganesha = testBed.ganesha {
       // nfs-ganesha offers no layouts on this file system, so compare with its plain OPEN.
       contestants.append(
         contestant(

@@ -18,7 +18,7 @@ struct FailoverRounds: Sendable {
 
   private var rounds: [FailoverRound] = []
   private var operationCount = 0
-  /// The violations in the history, and the error if the site did not recover.
+  /// The violations in the history, and the error if the test bed did not recover.
   private(set) var failures: [String] = []
 
   /// Runs until the last round or the first failure. Each fault is used equally often. After
@@ -45,61 +45,63 @@ struct FailoverRounds: Sendable {
     _ progress: ProgressLine, _ stop: Stop
   ) async throws -> FailoverRounds {
     progress.note("Starting etcd, two metadata servers, two peers and three clients")
-    let site = try await FailoverSite(on: network)
+    let testBed = try await FailoverSite(on: network)
     progress.note("Seed \(seed); logs in \(network.directory) (set LAB_KEEP=1 to keep them)")
     var result = FailoverRounds()
     var random = SplitMix64(seed: seed)
     var pending: [FailoverFault] = []
     do {
       for number in 1...count {
-        if stop.isRequested.load(ordering: .relaxed) || !site.history.violations().isEmpty { break }
+        if stop.isRequested.load(ordering: .relaxed) || !testBed.history.violations().isEmpty {
+          break
+        }
         if pending.isEmpty { pending = faults.shuffled(using: &random) }
         let fault = pending.removeLast()
         try await Task.sleep(for: .milliseconds(Int.random(in: 0..<4000, using: &random)))
         // Random renewals keep the faults from always hitting the same point of the idle client's
         // lease period.
-        if Bool.random(using: &random) { try await site.renewIdleLease() }
-        let round = try await site.inject(fault, variant: .random(in: 0..<1, using: &random))
+        if Bool.random(using: &random) { try await testBed.renewIdleLease() }
+        let round = try await testBed.inject(fault, variant: .random(in: 0..<1, using: &random))
         result.rounds.append(round)
         let waits = Self.waits(in: [round]).map { "\($0.title) \($0.text)" }
         progress.note(
           "\(number)/\(count) \(fault.rawValue) at \(Text.fixed(round.time, digits: 1)) s: "
             + waits.joined(separator: ", "))
       }
-      result.failures = try await site.finish()
+      result.failures = try await testBed.finish()
     } catch {
       result.failures = ["after \(result.rounds.count) rounds: \(error)"]
     }
-    result.operationCount = site.history.operations.count { $0.kind != .lead }
+    result.operationCount = testBed.history.operations.count { $0.kind != .lead }
     return result
   }
 
   /// The longest waits for each fault, followed by the totals.
-  var figures: [Figure] {
-    var figures: [Figure] = []
+  var metrics: [Metric] {
+    var metrics: [Metric] = []
     for fault in FailoverFault.allCases {
       let matching = rounds.filter { $0.fault == fault }
-      for var figure in Self.waits(in: matching) {
-        figure.key = "failover.\(fault.rawValue).\(figure.key)"
-        figure.title = "\(fault.rawValue), longest of \(matching.count): \(figure.title)"
-        figures.append(figure)
+      for var metric in Self.waits(in: matching) {
+        metric.key = "failover.\(fault.rawValue).\(metric.key)"
+        metric.title = "\(fault.rawValue), longest of \(matching.count): \(metric.title)"
+        metrics.append(metric)
       }
     }
-    return figures + [
-      Figure("failover.rounds", "Failover rounds", Double(rounds.count), .number),
-      Figure("failover.operations", "Operations checked", Double(operationCount), .number),
-      Figure(Self.violationsKey, "Violations", Double(failures.count), .number),
+    return metrics + [
+      Metric("failover.rounds", "Failover rounds", Double(rounds.count), .number),
+      Metric("failover.operations", "Operations checked", Double(operationCount), .number),
+      Metric(Self.violationsKey, "Violations", Double(failures.count), .number),
     ]
   }
 
-  private static func waits(in rounds: [FailoverRound]) -> [Figure] {
-    let figures: [Figure] = [
-      Figure("takeover", "takeover", rounds.compactMap(\.takeover).max(), .seconds),
-      Figure("read", "cached read", rounds.map(\.cachedRead).max(), .seconds),
-      Figure("start", "program start", rounds.map(\.programStart).max(), .seconds),
-      Figure("open", "open", rounds.map(\.open).max(), .seconds),
-      Figure("write", "write", rounds.map(\.write).max(), .seconds),
+  private static func waits(in rounds: [FailoverRound]) -> [Metric] {
+    let metrics: [Metric] = [
+      Metric("takeover", "takeover", rounds.compactMap(\.takeover).max(), .seconds),
+      Metric("read", "cached read", rounds.map(\.cachedRead).max(), .seconds),
+      Metric("start", "program start", rounds.map(\.programStart).max(), .seconds),
+      Metric("open", "open", rounds.map(\.open).max(), .seconds),
+      Metric("write", "write", rounds.map(\.write).max(), .seconds),
     ]
-    return figures.filter { $0.value != nil }
+    return metrics.filter { $0.value != nil }
   }
 }

@@ -55,23 +55,23 @@ struct FaultsCommand: AsyncParsableCommand {
     let faults = self.faults.isEmpty ? FailoverFault.allCases : self.faults
     let seed = self.seed ?? UInt64.random(in: 0..<1_000_000)
     let results = try await report(json: json) {
-      var figures: [Figure] = []
+      var metrics: [Metric] = []
       if only == nil || only == .clients {
-        figures += try await Network.temporary { network in
-          try await FaultsSite.start(on: network, progress).measure()
+        metrics += try await Network.temporary { network in
+          try await FaultsTestBed.start(on: network, progress).measure()
         }
       }
       if only == nil || only == .cache {
-        figures += try await Network.temporary { network in
+        metrics += try await Network.temporary { network in
           [try await FullCache.restart(on: network, blockCount: blocks, progress)]
         }
       }
       if only == nil || only == .failover {
         let result = try await FailoverRounds.run(rounds, of: faults, seed: seed, progress)
         for failure in result.failures.prefix(20) { progress.note(failure) }
-        figures += result.figures
+        metrics += result.metrics
       }
-      return figures
+      return metrics
     }
     if results.contains(where: { $0.key == FailoverRounds.violationsKey && $0.value != 0 }) {
       throw ExitCode(1)

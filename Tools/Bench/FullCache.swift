@@ -22,7 +22,7 @@ struct FullCache {
   /// the first byte of a cached file from it.
   static func restart(
     on network: Network, blockCount: Int, _ progress: ProgressLine
-  ) async throws -> Figure {
+  ) async throws -> Metric {
     let origin = try await network.node("origin")
     let node = try await network.node("full")
     let root = network.directory + "/export"
@@ -30,12 +30,12 @@ struct FullCache {
     try Data(repeating: 7, count: 1 << 20).write(to: URL(filePath: root + "/file"))
     let key = try network.makeKey()
     let mds = try await Daemon.start(
-      "mds", on: origin, configuration: CompareSite.mds(origin, key: key).yaml)
+      "mds", on: origin, configuration: CompareTestBed.mds(origin, key: key).yaml)
     let quotaBytes = max(64 << 20, 3 * blockCount * blockBytes)
-    var tree = CompareSite.peer(node, key: key, megabytes: 64, memory: "64MiB", mds: origin)
+    var tree = CompareTestBed.peer(node, key: key, megabytes: 64, memory: "64MiB", mds: origin)
     tree.set("cache.bytes", "\(quotaBytes)")
     let first = try await Daemon.start("full", on: node, configuration: tree.yaml)
-    try await CompareSite.untilRegistered(first, at: mds)
+    try await CompareTestBed.untilRegistered(first, at: mds)
     let server = ServerAddress(host: origin.address)
     _ = try await node.inside { try readFirstByte(server) }
     _ = try await first.terminate()
@@ -49,7 +49,7 @@ struct FullCache {
       return (ContinuousClock.now - start) / .seconds(1)
     }
     guard second.isRunning else { throw LabError("the peer exited", logTail: second.logTail) }
-    return Figure(
+    return Metric(
       "restart", "Time to first byte after restarting a peer with \(blockCount) blocks", seconds,
       .seconds)
   }
@@ -84,7 +84,7 @@ struct FullCache {
   private static func readFirstByte(_ server: ServerAddress) throws {
     let identity = ClientIdentity(name: "first", verifier: 1)
     let session = try PlainClient(server, as: identity).session(slotCount: 1)
-    let file = try session.open("file", in: try session.lookup(CompareSite.exportPath))
+    let file = try session.open("file", in: try session.lookup(CompareTestBed.exportPath))
     // Poll until the MDS hands out a layout that names the peer.
     var known: (server: ServerAddress, handle: NfsFh4)?
     while known == nil {

@@ -26,12 +26,12 @@ extension AsyncParsableCommand {
   /// - Parameter json: a file to which the results are also written.
   @discardableResult
   func report(
-    json: String?, _ measure: @escaping @Sendable () async throws -> [Figure]
-  ) async throws -> [Figure] {
+    json: String?, _ measure: @escaping @Sendable () async throws -> [Metric]
+  ) async throws -> [Metric] {
     try OutputFile.check(json)
-    return try await interruptible(measure) { figures in
-      print(Figure.table(figures).joined(separator: "\n"))
-      try writeJSON(figures, to: json)
+    return try await interruptible(measure) { metrics in
+      print(Metric.table(metrics).joined(separator: "\n"))
+      try writeJSON(metrics, to: json)
     }
   }
 

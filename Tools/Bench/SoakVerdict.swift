@@ -59,11 +59,11 @@ struct SoakCheck: Encodable, Sendable {
   let key: String
   let title: String
   let value: Double
-  let unit: Figure.Unit
+  let unit: Metric.Unit
   /// Nil if the value is only reported.
   let limit: Double?
 
-  init(_ key: String, _ title: String, _ value: Double, _ unit: Figure.Unit, limit: Double? = nil) {
+  init(_ key: String, _ title: String, _ value: Double, _ unit: Metric.Unit, limit: Double? = nil) {
     (self.key, self.title, self.value, self.unit, self.limit) = (key, title, value, unit, limit)
   }
 

@@ -63,20 +63,20 @@ struct SparseCommand: AsyncParsableCommand {
 
   private func measure(
     _ name: String, _ trace: ImportTrace, _ progress: ProgressLine
-  ) async throws -> [Figure] {
+  ) async throws -> [Metric] {
     var plan = ImportPlan(workloads: [], modes: [.layouts])
     plan.stages = [.first, .cold]
     let result = try await plan.replay(trace, named: name, clientCount: clients, progress)
     if let failure = result.failures.first { throw LabError(failure) }
-    return result.runs.flatMap { run -> [Figure] in
+    return result.runs.flatMap { run -> [Metric] in
       let (key, title) = ("\(name)_\(run.stage)", "\(name), \(run.stage)")
       return [
-        Figure("\(key)_asked", "\(title): read from the peer", run.peer?.askedBytes, .bytes),
-        Figure(
+        Metric("\(key)_asked", "\(title): read from the peer", run.peer?.askedBytes, .bytes),
+        Metric(
           "\(key)_amplification", "\(title): fetched over asked for", run.peer?.amplification,
           .ratio),
-        Figure("\(key)_egress", "\(title): sent by the MDS", Double(run.sentBytes), .bytes),
-        Figure("\(key)_seconds", "\(title): time", run.seconds, .seconds),
+        Metric("\(key)_egress", "\(title): sent by the MDS", Double(run.sentBytes), .bytes),
+        Metric("\(key)_seconds", "\(title): time", run.seconds, .seconds),
       ]
     }
   }

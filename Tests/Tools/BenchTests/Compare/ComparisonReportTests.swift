@@ -5,8 +5,8 @@ import Testing
 @testable import LoadGenerator
 
 @Suite struct ComparisonReportTests {
-  private static func server(_ name: String, _ turnsPerSecond: [Double]) -> ComparedFigure.Server {
-    ComparedFigure.Server(
+  private static func server(_ name: String, _ turnsPerSecond: [Double]) -> ComparedMetric.Server {
+    ComparedMetric.Server(
       name: name,
       runs: turnsPerSecond.map { value in
         var run = ComparedRun(
@@ -21,8 +21,8 @@ import Testing
 
   private static func report(ours: [Double], other: [Double]) -> ComparisonReport {
     var report = ComparisonReport(coreCount: 2)
-    report.figures = [
-      ComparedFigure(
+    report.metrics = [
+      ComparedMetric(
         "lookup", "LOOKUP <fast>", .turnsPerSecond,
         servers: [server("mds", ours), server("other", other)])
     ]
@@ -31,20 +31,20 @@ import Testing
 
   @Test("a ratio is the median of the per-round ratios, not the ratio of medians")
   func ratio() {
-    let figure = Self.report(ours: [100, 300, 1000], other: [100, 100, 1000]).figures[0]
-    #expect(figure.ratio(of: { $0.turnsPerSecond }, over: figure.servers[1])?.median == 1)
+    let metric = Self.report(ours: [100, 300, 1000], other: [100, 100, 1000]).metrics[0]
+    #expect(metric.ratio(of: { $0.turnsPerSecond }, over: metric.servers[1])?.median == 1)
   }
 
   @Test("a server without a result has no ratio")
   func missing() {
-    let figure = Self.report(ours: [1], other: [0]).figures[0]
-    #expect(figure.ratio(of: { $0.turnsPerSecond }, over: figure.servers[1]) == nil)
+    let metric = Self.report(ours: [1], other: [0]).metrics[0]
+    #expect(metric.ratio(of: { $0.turnsPerSecond }, over: metric.servers[1]) == nil)
   }
 
   @Test("the text has the ratios of the compared quantity and of CPU time")
   func text() {
     var report = Self.report(ours: [700], other: [100])
-    report.figures[0].servers[0].runs[0].serverCPUSeconds = 1.5
+    report.metrics[0].servers[0].runs[0].serverCPUSeconds = 1.5
     #expect(report.text.contains("7.00 ±0%") && report.text.contains("3.00 ±0%"))
   }
 

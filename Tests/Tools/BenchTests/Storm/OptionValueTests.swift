@@ -17,7 +17,7 @@ import Testing
   }
 
   @Test("a link's burst is 10 ms of traffic, but at least one segment")
-  func figures() {
+  func metrics() {
     #expect(LinkRate(bitsPerSecond: 8_000_000).seconds(for: 2_000_000) == 2)
     #expect(LinkRate(bitsPerSecond: 1_000_000_000).burstBytes == 1_250_000)
     #expect(LinkRate(bitsPerSecond: 1_000_000).burstBytes == 73_728)

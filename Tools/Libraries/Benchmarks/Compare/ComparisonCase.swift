@@ -26,14 +26,14 @@ public struct ComparisonCase: Sendable {
 
   public var key: String
   public var title: String
-  public var measure: ComparedFigure.Measure
+  public var measure: ComparedMetric.Measure
   /// The servers, with p2pnfs first.
   public var contestants: [Contestant]
   /// A local copy of the file that is read.
   public var copyPath: String?
 
   public init(
-    _ key: String, _ title: String, _ measure: ComparedFigure.Measure,
+    _ key: String, _ title: String, _ measure: ComparedMetric.Measure,
     contestants: [Contestant], copyPath: String? = nil
   ) {
     self.key = key
@@ -47,7 +47,7 @@ public struct ComparisonCase: Sendable {
   /// reverses each round, so that drift in the machine's speed affects all servers equally.
   /// - Parameter verifier: a client verifier that is unique to this run of the program.
   /// - Throws: `ClientError` if a server fails a request or returns wrong data.
-  public func measure(rounds: Int, verifier: UInt64) throws -> ComparedFigure {
+  public func measure(rounds: Int, verifier: UInt64) throws -> ComparedMetric {
     let copy = try copyPath.map { try FileCopy(path: $0) }
     let loads = try contestants.map { contestant in
       let identity = ClientIdentity(name: "\(contestant.name)-\(key)", verifier: verifier)
@@ -55,8 +55,8 @@ public struct ComparisonCase: Sendable {
       try Self.warm(load)
       return load
     }
-    var figure = ComparedFigure(
-      key, title, measure, servers: contestants.map { ComparedFigure.Server(name: $0.name) })
+    var metric = ComparedMetric(
+      key, title, measure, servers: contestants.map { ComparedMetric.Server(name: $0.name) })
     for round in 0..<rounds {
       let order = Array(loads.indices)
       for index in round % 2 == 0 ? order : order.reversed() {
@@ -64,12 +64,12 @@ public struct ComparisonCase: Sendable {
         process.resetPeak()
         let before = process.cpuSeconds
         let result = try loads[index].run()
-        figure.servers[index].runs.append(
+        metric.servers[index].runs.append(
           ComparedRun(
             result, serverCPUSeconds: process.cpuSeconds - before, peakBytes: process.peakBytes))
       }
     }
-    return figure
+    return metric
   }
 
   private static func load(

@@ -9,8 +9,8 @@ public struct ComparisonPage {
   private static let rowHeight = 24.0
 
   public var html: String {
-    let plots = report.figures.map { figure in
-      "<figure>\n\(plot(figure))</figure>\n"
+    let plots = report.metrics.map { metric in
+      "<figure>\n\(plot(metric))</figure>\n"
     }.joined()
     return """
       <!doctype html>
@@ -34,17 +34,17 @@ public struct ComparisonPage {
       """
   }
 
-  private func plot(_ figure: ComparedFigure) -> String {
-    let rows = Double(figure.servers.count)
+  private func plot(_ metric: ComparedMetric) -> String {
+    let rows = Double(metric.servers.count)
     var document = SVGDocument(width: Self.width, height: 34 + rows * Self.rowHeight)
-    document.text(figure.title, 4, 18, .title)
-    let most = figure.servers.flatMap { figure.values($0) }.max() ?? 0
+    document.text(metric.title, 4, 18, .title)
+    let most = metric.servers.flatMap { metric.values($0) }.max() ?? 0
     let scale = most > 0 ? (Self.width - Self.labelWidth - 90) / most : 0
-    for (index, server) in figure.servers.enumerated() {
+    for (index, server) in metric.servers.enumerated() {
       let top = 30 + Double(index) * Self.rowHeight
-      let values = figure.values(server)
+      let values = metric.values(server)
       guard let spread = Spread(values) else { continue }
-      let label = figure.measure.text(spread.median)
+      let label = metric.measure.text(spread.median)
       document.text(server.name, Self.labelWidth - 8, top + 13, .label, anchor: .end)
       document.bar(
         Self.labelWidth, top, width: spread.median * scale, height: Self.rowHeight - 6,
@@ -52,12 +52,12 @@ public struct ComparisonPage {
       for value in values {
         document.bar(
           Self.labelWidth + value * scale - 1.5, top + 7, width: 3, height: 3, .mds,
-          tip: figure.measure.text(value))
+          tip: metric.measure.text(value))
       }
       document.text(
         label, Self.labelWidth + (values.max() ?? 0) * scale + 8, top + 13, .faint)
     }
-    return document.text(title: figure.title)
+    return document.text(title: metric.title)
       .split(separator: "\n", omittingEmptySubsequences: false).dropFirst()
       .joined(separator: "\n")
   }

@@ -6,9 +6,14 @@ public struct ComparisonReport: Encodable, Sendable {
   private let benchmark = "compare"
   /// The number of CPUs. Ratios are comparable between machines; absolute values are not.
   public var coreCount: Int
-  public var figures: [ComparedFigure] = []
+  public var metrics: [ComparedMetric] = []
   /// Values that explain the results.
-  public var details: [Figure] = []
+  public var details: [Metric] = []
+
+  private enum CodingKeys: String, CodingKey {
+    case benchmark, coreCount, details
+    case metrics = "figures"
+  }
 
   public init(coreCount: Int) { self.coreCount = coreCount }
 
@@ -20,23 +25,23 @@ public struct ComparisonReport: Encodable, Sendable {
         "peak",
       ]
     ]
-    for figure in figures {
-      for (index, server) in figure.servers.enumerated() {
-        let cells = Self.cells(figure, server, hasRatios: index > 0)
-        rows.append([index == 0 ? figure.title : "", server.name] + cells)
+    for metric in metrics {
+      for (index, server) in metric.servers.enumerated() {
+        let cells = Self.cells(metric, server, hasRatios: index > 0)
+        rows.append([index == 0 ? metric.title : "", server.name] + cells)
       }
     }
     var lines = TextTable.lines(rows)
-    if figures.contains(where: { $0.servers.count > 1 }) {
+    if metrics.contains(where: { $0.servers.count > 1 }) {
       lines.append(
         "A ratio is the first server's value over that row's, ± the noise of the rounds.")
     }
-    if !details.isEmpty { lines += [""] + Figure.table(details) }
+    if !details.isEmpty { lines += [""] + Metric.table(details) }
     return lines.joined(separator: "\n")
   }
 
   private static func cells(
-    _ figure: ComparedFigure, _ server: ComparedFigure.Server, hasRatios: Bool
+    _ metric: ComparedMetric, _ server: ComparedMetric.Server, hasRatios: Bool
   ) -> [String] {
     func median(_ value: (ComparedRun) -> Double, _ format: (Double) -> String) -> String {
       Spread(server.runs.map(value).filter { $0 > 0 }).map { format($0.median) } ?? ""
@@ -45,13 +50,13 @@ public struct ComparisonReport: Encodable, Sendable {
       median(value) { Text.microseconds($0) }
     }
     func ratio(_ value: (ComparedRun) -> Double) -> String {
-      guard hasRatios, let spread = figure.ratio(of: value, over: server) else { return "" }
+      guard hasRatios, let spread = metric.ratio(of: value, over: server) else { return "" }
       return
         "\(Text.fixed(spread.median, digits: 2)) ±\(Text.fixed(spread.noise * 100, digits: 0))%"
     }
     let peak = server.runs.map(\.peakBytes).max() ?? 0
     return [
-      median(figure.measure.value(of:), figure.measure.text), ratio(figure.measure.value(of:)),
+      median(metric.measure.value(of:), metric.measure.text), ratio(metric.measure.value(of:)),
       latency(\.p50), latency(\.p99), latency(\.p999),
       median(\.serverCPUSeconds) { Text.fixed($0, digits: 2) }, ratio(\.serverCPUSeconds),
       peak > 0 ? Quantity.bytes(peak) : "",

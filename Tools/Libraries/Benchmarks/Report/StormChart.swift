@@ -85,7 +85,7 @@ public struct StormChart: Sendable {
     let times = run.peers.enumerated().compactMap { index, peer in
       peer.reader.map { (peer: index, value: peer.startSeconds + $0.seconds) }
     }
-    let bound = StormFigures(setup, run).bound(setup.storedBytes)
+    let bound = StormMetrics(setup, run).bound(setup.storedBytes)
     let panel = panel(
       &document, top: top, title: "Completion time per peer (seconds since the first start)",
       limit: max(bound, times.map(\.value).max() ?? 0)

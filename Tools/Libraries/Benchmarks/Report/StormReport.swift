@@ -5,13 +5,13 @@ public struct StormReport: Sendable {
   public let setup: StormSetup
   public let runs: [StormMeasurement]
   /// The median of each result over the runs.
-  public let figures: [Figure]
+  public let metrics: [Metric]
 
   /// - Parameter runs: at least one.
   public init(setup: StormSetup, runs: [StormMeasurement]) {
     self.setup = setup
     self.runs = runs
-    figures = Figure.medians(runs.map { StormFigures(setup, $0).all })
+    metrics = Metric.medians(runs.map { StormMetrics(setup, $0).all })
   }
 
   /// Whether every reader, except those of paused peers, read and verified all files.
@@ -23,19 +23,20 @@ public struct StormReport: Sendable {
   public var text: String {
     var lines = [setup.summary]
     if runs.count > 1 { lines.append("medians of \(runs.count) runs") }
-    lines += Figure.table(figures)
+    lines += Metric.table(metrics)
     let refusals = runs.flatMap(\.peers).compactMap(\.reader?.counters.refusals)
       .reduce(into: [String: Int]()) { $0.merge($1) { $0 + $1 } }
     if !refusals.isEmpty {
       let words = refusals.sorted { $0.value > $1.value }.map { "\($0.key) \($0.value)" }
       lines.append("READs that peers did not serve: " + words.joined(separator: ", "))
     }
-    if let share = figures.first(where: { $0.key == "cpu_share" })?.value, share > 0.9 {
+    if let share = metrics.first(where: { $0.key == "cpu_share" })?.value, share > 0.9 {
       lines.append("The CPUs were saturated; the results may reflect this machine, not the links.")
     }
     return lines.joined(separator: "\n")
   }
 
+  /// The JSON format. It has the metrics under the key `figures`.
   private struct Document: Encodable {
     struct Run: Encodable {
       var figures: [String: Double]
@@ -48,8 +49,8 @@ public struct StormReport: Sendable {
     var runs: [Run]
   }
 
-  private static func values(_ figures: [Figure]) -> [String: Double] {
-    figures.reduce(into: [:]) { $0[$1.key] = $1.value }
+  private static func values(_ metrics: [Metric]) -> [String: Double] {
+    metrics.reduce(into: [:]) { $0[$1.key] = $1.value }
   }
 
   /// Returns the report as JSON: the results by key, and the raw measurements of every run.
@@ -57,9 +58,9 @@ public struct StormReport: Sendable {
     let encoder = JSONEncoder()
     encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
     let document = Document(
-      setup: setup, figures: Self.values(figures),
+      setup: setup, figures: Self.values(metrics),
       runs: runs.map {
-        Document.Run(figures: Self.values(StormFigures(setup, $0).all), measurement: $0)
+        Document.Run(figures: Self.values(StormMetrics(setup, $0).all), measurement: $0)
       })
     return Array(try encoder.encode(document)) + [UInt8(ascii: "\n")]
   }

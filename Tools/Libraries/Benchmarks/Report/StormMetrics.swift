@@ -1,5 +1,5 @@
 /// Derives a storm's results from its raw measurements.
-public struct StormFigures: Sendable {
+public struct StormMetrics: Sendable {
   private let setup: StormSetup
   private let measurement: StormMeasurement
 
@@ -108,107 +108,107 @@ public struct StormFigures: Sendable {
   // MARK: Results
 
   /// All results, in display order.
-  public var all: [Figure] {
-    timeFigures + byteFigures + latencyFigures + faultFigures + resourceFigures
+  public var all: [Metric] {
+    timeMetrics + byteMetrics + latencyMetrics + faultMetrics + resourceMetrics
   }
 
-  private var resourceFigures: [Figure] {
+  private var resourceMetrics: [Metric] {
     [
-      Figure("cpu_share", "CPU utilization", processorShare, .share),
-      Figure(
+      Metric("cpu_share", "CPU utilization", processorShare, .share),
+      Metric(
         "peer_idle_bytes", "resident memory of a peer before the storm, max",
         peers.compactMap(\.idleBytes).max().map { Double($0) }, .bytes),
-      Figure(
+      Metric(
         "peer_overhead_bytes", "peak memory of a peer beyond its RAM tier, max",
         peers.compactMap(\.overheadBytes).max().map { Double($0) }, .bytes),
     ]
   }
 
-  private var timeFigures: [Figure] {
+  private var timeMetrics: [Metric] {
     let bound = bound(setup.storedBytes)
     let plainBound = self.bound(setup.plainBytes)
     let (p50, p99) = (Self.percentile(durations, 0.5), Self.percentile(durations, 0.99))
     return [
-      Figure("makespan_seconds", "makespan", makespan, .seconds),
-      Figure("bound_seconds", "lower bound (stored bytes / slowest link)", bound, .seconds),
-      Figure(
+      Metric("makespan_seconds", "makespan", makespan, .seconds),
+      Metric("bound_seconds", "lower bound (stored bytes / slowest link)", bound, .seconds),
+      Metric(
         "makespan_to_bound", "makespan / bound", makespan.flatMap { ratio($0, to: bound) }, .ratio),
-      Figure(
+      Metric(
         "makespan_to_plain_bound", "makespan / uncompressed bound",
         makespan.flatMap { ratio($0, to: plainBound) }, .ratio),
-      Figure("finish_p50_seconds", "reader duration, p50", p50, .seconds),
-      Figure("finish_p99_seconds", "reader duration, p99", p99, .seconds),
-      Figure(
+      Metric("finish_p50_seconds", "reader duration, p50", p50, .seconds),
+      Metric("finish_p99_seconds", "reader duration, p99", p99, .seconds),
+      Metric(
         "finish_p99_to_p50", "reader duration, p99 / p50",
         p50.flatMap { p50 in p99.flatMap { ratio($0, to: p50) } }, .ratio),
     ]
   }
 
-  private var byteFigures: [Figure] {
+  private var byteMetrics: [Metric] {
     let egress = Double(measurement.mds.interface.sentBytes)
     let isLate = measurement.lateMDSSentBytes != nil
     let mean = ratio(uploads.reduce(0, +), to: Double(uploads.count))
     let readers = measurement.peers.compactMap(\.reader?.counters)
     let fromServers = readers.reduce(0) { $0 + $1.dataServerBytes }
     let fromMDS = readers.reduce(0) { $0 + $1.metadataServerBytes }
-    var figures = [
-      Figure(
+    var metrics = [
+      Metric(
         "mds_egress_ratio", "MDS egress on its link / stored bytes", ratio(egress, to: stored),
         .ratio),
-      Figure(
+      Metric(
         "mds_daemon_ratio", "MDS egress by its counters / stored bytes",
         mdsDaemonBytes.flatMap { ratio($0, to: stored) }, .ratio),
-      Figure(
+      Metric(
         "duplicate_share", "duplicate data per peer, max", duplicateShare, .share),
-      Figure(
+      Metric(
         "received_block_ratio", "blocks received by a peer / stored bytes, mean",
         sum("received_block_bytes").flatMap {
           ratio($0, to: stored * Double(peers.count))
         }, .ratio),
-      Figure("excess_share", "receive overhead per peer, mean", excessShare, .share),
-      Figure(
+      Metric("excess_share", "receive overhead per peer, mean", excessShare, .share),
+      Metric(
         "upload_max_to_mean", "upload per peer, max / mean",
         mean.flatMap { ratio(uploads.max() ?? 0, to: $0) }, .ratio),
-      Figure("upload_mean_bytes", "upload per peer, mean", mean, .bytes),
-      Figure("sent_block_bytes", "blocks sent by peers", sum("sent_block_bytes"), .bytes),
-      Figure(
+      Metric("upload_mean_bytes", "upload per peer, mean", mean, .bytes),
+      Metric("sent_block_bytes", "blocks sent by peers", sum("sent_block_bytes"), .bytes),
+      Metric(
         "data_server_share", "read from peers rather than the MDS",
         ratio(Double(fromServers), to: Double(fromServers + fromMDS)), .share),
     ]
     if setup.rackCount > 1 {
-      figures.append(
-        Figure(
+      metrics.append(
+        Metric(
           "rack_link_ratio", "inter-rack traffic, both directions / stored bytes",
           measurement.rackLinkBytes.max().flatMap { ratio(Double($0), to: stored) }, .ratio))
     }
     if isLate {
-      figures.append(
-        Figure(
+      metrics.append(
+        Metric(
           "late_mds_share", "MDS egress for the late joiner / stored bytes",
           measurement.lateMDSSentBytes.flatMap { ratio(Double($0), to: stored) }, .share))
     }
-    return figures
+    return metrics
   }
 
-  private var latencyFigures: [Figure] {
+  private var latencyMetrics: [Metric] {
     let latency = latency
     func seconds(_ duration: Duration) -> Double? {
       latency.count > 0 ? duration / .seconds(1) : nil
     }
     return [
-      Figure("read_p50_seconds", "READ latency, p50", seconds(latency.percentile(0.5)), .seconds),
-      Figure("read_p99_seconds", "READ latency, p99", seconds(latency.percentile(0.99)), .seconds),
-      Figure(
+      Metric("read_p50_seconds", "READ latency, p50", seconds(latency.percentile(0.5)), .seconds),
+      Metric("read_p99_seconds", "READ latency, p99", seconds(latency.percentile(0.99)), .seconds),
+      Metric(
         "read_longest_seconds", "READ latency, max", seconds(latency.longest), .seconds),
-      Figure(
+      Metric(
         "silence_longest_seconds", "longest time without a reply",
         peers.compactMap(\.reader?.longestSilenceSeconds).max(), .seconds),
     ]
   }
 
-  private var faultFigures: [Figure] {
+  private var faultMetrics: [Metric] {
     measurement.peers.filter { $0.fate != .unharmed }.map { peer in
-      Figure(
+      Metric(
         "\(peer.name)_\(peer.fate.rawValue)_seconds", "\(peer.name), \(peer.fate.rawValue)",
         peer.reader?.seconds, .seconds)
     }

@@ -2,7 +2,7 @@ import LoadGenerator
 import Terminal
 
 /// The results of running the same load against several servers.
-public struct ComparedFigure: Encodable, Sendable {
+public struct ComparedMetric: Encodable, Sendable {
   /// The quantity that is compared.
   public enum Measure: String, Encodable, Sendable {
     case bytesPerSecond

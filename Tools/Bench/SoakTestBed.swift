@@ -11,7 +11,7 @@ import Terminal
 /// On the steady node, the peer and the userspace mount last for the whole run, so that anything
 /// that accumulates shows there. On the other node, each tenth has a new mount and the peer is
 /// restarted under load.
-final class SoakSite: Sendable {
+final class SoakTestBed: Sendable {
   private static let steady = 0
   private static let restarting = 1
   private static let roles = ["mds", "peer"]
@@ -32,7 +32,7 @@ final class SoakSite: Sendable {
 
   static func start(
     _ plan: SoakPlan, on network: Network, _ progress: ProgressLine
-  ) async throws -> SoakSite {
+  ) async throws -> SoakTestBed {
     let origin = try await network.node("mds")
     let nodes = [try await network.node("node1"), try await network.node("node2")]
     progress.note("Creating \(plan.totalFiles) files")
@@ -41,7 +41,7 @@ final class SoakSite: Sendable {
     let settled = ContinuousClock.now + .seconds(3)
     progress.note(
       "Starting an MDS with \(plan.descriptors) descriptors, 2 peers and 2 stock clients")
-    var configuration = CompareSite.mds(origin, key: try network.makeKey())
+    var configuration = CompareTestBed.mds(origin, key: try network.makeKey())
     let clients = nodes.map { "\($0.address)/32" }.joined(separator: ", ")
     configuration.set(
       "exports",
@@ -58,7 +58,7 @@ final class SoakSite: Sendable {
       loops.append(try await NodeLoop(on: node))
     }
     try await Task.sleep(until: settled)
-    return SoakSite(
+    return SoakTestBed(
       plan: plan, nodes: nodes, loops: loops, guests: guests, mds: mds, peers: peers, progress)
   }
 
@@ -79,7 +79,7 @@ final class SoakSite: Sendable {
   /// The caches are small, so that they are full before the second tenth of a full run.
   private static func startPeer(on node: Node, mds: Node) async throws -> Daemon {
     let directory = node.network.directory
-    var tree = CompareSite.peer(
+    var tree = CompareTestBed.peer(
       node, key: directory + "/key", megabytes: 0, memory: "256KiB", mds: mds)
     tree.set("cache.path", "\"\(directory)/cache-\(node.name)\"")
     tree.set("locality.node", node.name)

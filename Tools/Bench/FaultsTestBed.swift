@@ -9,7 +9,7 @@ import Terminal
 
 /// An MDS and eight nodes, each with a peer and two stock Linux clients. All clients read the same
 /// file.
-final class FaultsSite: Sendable {
+final class FaultsTestBed: Sendable {
   private static let leaseSeconds = 10
   private static let nodeCount = 8
   private static let fileBytes = 16 << 20
@@ -26,7 +26,7 @@ final class FaultsSite: Sendable {
 
   // MARK: Setup
 
-  static func start(on network: Network, _ progress: ProgressLine) async throws -> FaultsSite {
+  static func start(on network: Network, _ progress: ProgressLine) async throws -> FaultsTestBed {
     let origin = try await network.node("mds")
     var nodes: [Node] = []
     var localities: [String] = []
@@ -47,7 +47,7 @@ final class FaultsSite: Sendable {
     let settled = ContinuousClock.now + .seconds(4)
     progress.note("Starting a metadata server, \(nodeCount) peers and \(addresses.count) clients")
     let key = try network.makeKey()
-    var configuration = CompareSite.mds(origin, key: key)
+    var configuration = CompareTestBed.mds(origin, key: key)
     configuration.set("lease_seconds", "\(leaseSeconds)")
     configuration.set(
       "exports",
@@ -78,7 +78,7 @@ final class FaultsSite: Sendable {
       try await guest.mount(origin.address, path: "/export", at: mountPoint)
     }
     try await Task.sleep(until: settled)
-    return FaultsSite(
+    return FaultsTestBed(
       network: network, origin: origin, nodes: nodes, peers: peers, guests: guests,
       programs: programs, mds: mds, progress: progress)
   }
@@ -98,46 +98,46 @@ final class FaultsSite: Sendable {
   }
 
   private static func peer(_ node: Node, key: String, mds: Node) -> String {
-    var tree = CompareSite.peer(node, key: key, megabytes: 256, memory: "64MiB", mds: mds)
+    var tree = CompareTestBed.peer(node, key: key, megabytes: 256, memory: "64MiB", mds: mds)
     tree.set("cache.path", "\"\(node.network.directory)/cache-\(node.name)\"")
     return tree.yaml
   }
 
   // MARK: Measuring
 
-  func measure() async throws -> [Figure] {
-    var figures: [Figure] = []
+  func measure() async throws -> [Metric] {
+    var metrics: [Metric] = []
     progress.note("A writer opens a file that all clients are reading")
-    figures.append(
-      Figure(
+    metrics.append(
+      Metric(
         "conflict", "16 readers behind 8 peers: OPEN for writing granted after",
         try await conflict(), .seconds))
     progress.note("A peer is killed")
-    figures.append(
-      Figure(
+    metrics.append(
+      Metric(
         "killed", "Longest READ of a client whose peer is killed",
         try await longestRead(0, for: .seconds(4)) { await self.peers[0].kill() }, .seconds))
     progress.note("A peer hangs")
-    figures.append(
-      Figure(
+    metrics.append(
+      Metric(
         "hung", "Longest READ of a client whose peer hangs",
         try await longestRead(1, for: .seconds(14)) { kill(self.peers[1].pid, SIGSTOP) }, .seconds))
     progress.note("The metadata server is down for half a lease period")
-    figures.append(
-      Figure(
+    metrics.append(
+      Metric(
         "outage", "Longest READ of a cached file while the MDS is down for 5 s",
         try await longestRead(2, for: .seconds(4)) { try await self.restartMDS() }, .seconds))
     progress.note("A client is killed")
-    figures.append(
-      Figure(
+    metrics.append(
+      Metric(
         "client", "Time until all peers drop the grants of a killed client",
         try await untilForgotten(guests[6]), .seconds))
     progress.note("A peer's host is disconnected")
-    figures.append(
-      Figure(
+    metrics.append(
+      Metric(
         "cut", "Time until new layouts exclude a disconnected peer",
         try await untilUnnamed(4), .seconds))
-    return figures
+    return metrics
   }
 
   private func file(_ number: Int) -> String { "\(Self.mountPoint)/d0/f\(number)" }

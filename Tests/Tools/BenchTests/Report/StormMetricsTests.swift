@@ -59,15 +59,15 @@ enum Sample {
   }
 }
 
-@Suite struct StormFiguresTests {
-  private func figures(
+@Suite struct StormMetricsTests {
+  private func metrics(
     _ peers: [StormMeasurement.Peer], _ setup: StormSetup = Sample.setup(),
     _ change: (inout StormMeasurement) -> Void = { _ in }
-  ) -> [String: Figure] {
+  ) -> [String: Metric] {
     var measurement = Sample.measurement(peers)
     change(&measurement)
     return Dictionary(
-      uniqueKeysWithValues: StormFigures(setup, measurement).all.map { ($0.key, $0) })
+      uniqueKeysWithValues: StormMetrics(setup, measurement).all.map { ($0.key, $0) })
   }
 
   private func isNear(_ value: Double?, _ expected: Double) -> Bool {
@@ -76,7 +76,7 @@ enum Sample {
 
   @Test("the makespan is the last finish time, and the bound is stored bytes over bandwidth")
   func makespan() {
-    let all = figures([1, 1.5, 2, 1].enumerated().map { Sample.peer($0 + 1, seconds: $1) })
+    let all = metrics([1, 1.5, 2, 1].enumerated().map { Sample.peer($0 + 1, seconds: $1) })
     #expect(isNear(all["makespan_seconds"]?.value, 2))
     #expect(isNear(all["bound_seconds"]?.value, 1))
     #expect(isNear(all["makespan_to_bound"]?.value, 2))
@@ -85,7 +85,7 @@ enum Sample {
 
   @Test("staggered readers raise the bound and are timed from their own start")
   func stagger() {
-    let all = figures([Sample.peer(1), Sample.peer(2, seconds: 1.1, start: 3)])
+    let all = metrics([Sample.peer(1), Sample.peer(2, seconds: 1.1, start: 3)])
     #expect(isNear(all["makespan_seconds"]?.value, 4.1))
     #expect(isNear(all["bound_seconds"]?.value, 4))
     #expect(isNear(all["finish_p99_to_p50"]?.value, 1.1))
@@ -93,37 +93,37 @@ enum Sample {
 
   @Test("a low-bandwidth link between racks sets the bound")
   func racks() {
-    let all = figures([Sample.peer(1)], Sample.setup(rackCount: 2)) {
+    let all = metrics([Sample.peer(1)], Sample.setup(rackCount: 2)) {
       $0.rackLinkBytes = [1_100_000]
     }
     #expect(isNear(all["bound_seconds"]?.value, 2))
     #expect(isNear(all["rack_link_ratio"]?.value, 1.1))
-    #expect(figures([Sample.peer(1)])["rack_link_ratio"] == nil)
+    #expect(metrics([Sample.peer(1)])["rack_link_ratio"] == nil)
   }
 
   @Test("egress is reported from both the link's and the server's counters")
   func egress() {
-    let all = figures([Sample.peer(1)])
+    let all = metrics([Sample.peer(1)])
     #expect(isNear(all["mds_egress_ratio"]?.value, 1.2))
     #expect(isNear(all["mds_daemon_ratio"]?.value, 1.05))
-    let unknown = figures([Sample.peer(1)]) { $0.mds.counters = [:] }
+    let unknown = metrics([Sample.peer(1)]) { $0.mds.counters = [:] }
     #expect(unknown["mds_daemon_ratio"]?.value == nil)
   }
 
   @Test("duplicates are reported for the worst peer, and only if every peer counts them")
   func duplicates() {
-    let counted = figures([
+    let counted = metrics([
       Sample.peer(1, counters: ["duplicate_block_bytes": 1000]),
       Sample.peer(2, counters: ["duplicate_block_bytes": 30_000]),
     ])
     #expect(isNear(counted["duplicate_share"]?.value, 0.03))
     #expect(counted["received_block_ratio"]?.value == nil)
-    let received = figures([
+    let received = metrics([
       Sample.peer(1, counters: ["received_block_bytes": 1_000_000]),
       Sample.peer(2, counters: ["received_block_bytes": 1_100_000]),
     ])
     #expect(isNear(received["received_block_ratio"]?.value, 1.05))
-    let partly = figures([
+    let partly = metrics([
       Sample.peer(1, counters: ["duplicate_block_bytes": 1000]), Sample.peer(2),
     ])
     #expect(partly["duplicate_share"]?.value == nil)
@@ -131,7 +131,7 @@ enum Sample {
 
   @Test("receive overhead and upload balance are computed from link counters")
   func links() {
-    let all = figures([
+    let all = metrics([
       Sample.peer(1, received: 1_100_000, sent: 500_000),
       Sample.peer(2, received: 1_300_000, sent: 1_500_000),
     ])
@@ -142,7 +142,7 @@ enum Sample {
 
   @Test("faulty peers are excluded from the aggregates and reported separately")
   func faults() {
-    let all = figures([
+    let all = metrics([
       Sample.peer(1, longestMilliseconds: 400),
       Sample.peer(2, seconds: 9, fate: .killed, received: 9_000_000, longestMilliseconds: 8000),
       Sample.peer(3, seconds: 5, fate: .slow), Sample.peer(4, seconds: nil, fate: .stopped),
@@ -157,13 +157,13 @@ enum Sample {
 
   @Test("there is no makespan if a reader did not finish")
   func unfinished() {
-    let all = figures([Sample.peer(1), Sample.peer(2, seconds: nil)])
+    let all = metrics([Sample.peer(1), Sample.peer(2, seconds: nil)])
     #expect(all["makespan_seconds"]?.value == nil)
   }
 
   @Test("the MDS egress for a late joiner is reported")
   func late() {
-    let all = figures([Sample.peer(1), Sample.peer(2, start: 5, fate: .late)]) {
+    let all = metrics([Sample.peer(1), Sample.peer(2, start: 5, fate: .late)]) {
       $0.lateMDSSentBytes = 10_000
     }
     #expect(isNear(all["late_mds_share"]?.value, 0.01))
@@ -172,7 +172,7 @@ enum Sample {
 
   @Test("CPU utilization covers all programs")
   func processors() {
-    let all = figures([Sample.peer(1), Sample.peer(2)])
+    let all = metrics([Sample.peer(1), Sample.peer(2)])
     #expect(isNear(all["cpu_share"]?.value, 1.4 / 2))
   }
 
@@ -181,33 +181,33 @@ enum Sample {
     var peers = [Sample.peer(1), Sample.peer(2)]
     peers[0].overheadBytes = 100
     peers[1].overheadBytes = 200
-    #expect(figures(peers)["peer_overhead_bytes"]?.value == 200)
+    #expect(metrics(peers)["peer_overhead_bytes"]?.value == 200)
   }
 
   @Test("percentiles use the nearest-rank method")
   func percentile() {
-    #expect(StormFigures.percentile([], 0.5) == nil)
-    #expect(StormFigures.percentile([3], 0.99) == 3)
-    #expect(StormFigures.percentile([1, 2, 3, 4], 0.5) == 2)
-    #expect(StormFigures.percentile([1, 2, 3, 4], 0.99) == 4)
+    #expect(StormMetrics.percentile([], 0.5) == nil)
+    #expect(StormMetrics.percentile([3], 0.99) == 3)
+    #expect(StormMetrics.percentile([1, 2, 3, 4], 0.5) == 2)
+    #expect(StormMetrics.percentile([1, 2, 3, 4], 0.99) == 4)
   }
 }
 
-@Suite struct FigureTests {
+@Suite struct MetricTests {
   @Test("medians across runs ignore unknown values")
   func medians() {
-    func run(_ value: Double?) -> [Figure] { [Figure("a", "A", value, .ratio)] }
-    #expect(Figure.medians([run(3), run(1), run(2)])[0].value == 2)
-    #expect(Figure.medians([run(3), run(nil), run(2)])[0].value == 2.5)
-    #expect(Figure.medians([run(nil)])[0].value == nil)
-    #expect(Figure.medians([]).isEmpty)
+    func run(_ value: Double?) -> [Metric] { [Metric("a", "A", value, .ratio)] }
+    #expect(Metric.medians([run(3), run(1), run(2)])[0].value == 2)
+    #expect(Metric.medians([run(3), run(nil), run(2)])[0].value == 2.5)
+    #expect(Metric.medians([run(nil)])[0].value == nil)
+    #expect(Metric.medians([]).isEmpty)
   }
 
   @Test("the table shows each value in its unit")
   func table() {
-    let lines = Figure.table([
-      Figure("a", "a", 1.05, .ratio), Figure("b", "b", 0.5, .share), Figure("c", "c", nil, .bytes),
-      Figure("d", "d", .infinity, .seconds),
+    let lines = Metric.table([
+      Metric("a", "a", 1.05, .ratio), Metric("b", "b", 0.5, .share), Metric("c", "c", nil, .bytes),
+      Metric("d", "d", .infinity, .seconds),
     ])
     #expect(
       lines.map { $0.split(separator: " ").last } == ["1.05", "50.00%", "unknown", "unknown"])
@@ -229,9 +229,9 @@ enum Sample {
     let document = try #require(
       try JSONSerialization.jsonObject(with: Data(bytes)) as? [String: Any])
     #expect(document["benchmark"] as? String == "storm")
-    let figures = try #require(document["figures"] as? [String: Double])
-    #expect(figures["makespan_seconds"] == 2)
-    #expect(figures["duplicate_share"] == nil)
+    let metrics = try #require(document["figures"] as? [String: Double])
+    #expect(metrics["makespan_seconds"] == 2)
+    #expect(metrics["duplicate_share"] == nil)
     let runs = try #require(document["runs"] as? [[String: Any]])
     #expect(runs.count == 2)
     let measurement = try #require(runs[1]["measurement"] as? [String: Any])

@@ -1,7 +1,7 @@
 import Terminal
 
 /// One benchmark result.
-public struct Figure: Encodable, Sendable {
+public struct Metric: Encodable, Sendable {
   /// The unit in which a value is formatted.
   public enum Unit: String, Encodable, Sendable {
     case ratio
@@ -43,15 +43,15 @@ public struct Figure: Encodable, Sendable {
   public var text: String { unit.text(value) }
 
   /// Combines the results of several runs into their medians, ignoring unknown values.
-  public static func medians(_ runs: [[Figure]]) -> [Figure] {
-    (runs.first ?? []).map { figure in
-      let values = runs.joined().filter { $0.key == figure.key }.compactMap(\.value)
-      return Figure(figure.key, figure.title, Spread(values)?.median, figure.unit)
+  public static func medians(_ runs: [[Metric]]) -> [Metric] {
+    (runs.first ?? []).map { metric in
+      let values = runs.joined().filter { $0.key == metric.key }.compactMap(\.value)
+      return Metric(metric.key, metric.title, Spread(values)?.median, metric.unit)
     }
   }
 
   /// Formats results as the lines of a text table.
-  public static func table(_ figures: [Figure]) -> [String] {
-    TextTable.lines(figures.map { [$0.title, $0.text] })
+  public static func table(_ metrics: [Metric]) -> [String] {
+    TextTable.lines(metrics.map { [$0.title, $0.text] })
   }
 }

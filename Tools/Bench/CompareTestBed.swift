@@ -5,7 +5,7 @@ import Terminal
 
 /// The servers under comparison. They run on one node of a private network and serve the same
 /// files.
-struct CompareSite {
+struct CompareTestBed {
   /// The path at which clients see the export.
   static let exportPath = "export"
 
@@ -26,7 +26,7 @@ struct CompareSite {
   ///   - memory: the value of the peer's `cache.memory_bytes`.
   static func prepare(
     on network: Network, megabytes: Int, memory: String, _ progress: ProgressLine
-  ) async throws -> CompareSite {
+  ) async throws -> CompareTestBed {
     let node = try await network.node("bench")
     let root = root(node)
     progress.note("Creating files")
@@ -38,10 +38,11 @@ struct CompareSite {
     let peer = try await Daemon.start(
       "peer", on: node,
       configuration: peer(node, key: key, megabytes: megabytes, memory: memory).yaml)
-    let site = CompareSite(node: node, mds: mds, peer: peer, ganesha: try await startGanesha(node))
-    try await site.untilRegistered()
+    let testBed = CompareTestBed(
+      node: node, mds: mds, peer: peer, ganesha: try await startGanesha(node))
+    try await testBed.untilRegistered()
     try await Task.sleep(until: settled)
-    return site
+    return testBed
   }
 
   private static func makeFiles(_ root: String, megabytes: Int) throws {
