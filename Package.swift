@@ -343,6 +343,12 @@ let package = Package(
     library(
       .testSupport, "RawNFS",
       ["ClusterWire", "NFSClient", "NFSv4", "ONCRPC", "RPC", "XDR", nioCore, nioPosix, nioSSL]),
+    library(
+      .testSupport, "ScriptedPNFS",
+      [
+        "LoadGenerator", "NFSServer", "NFSSessions", "NFSv4", "ONCRPC", "RPC", "Support", "VFS",
+        "XDR", logging, nioCore, nioPosix,
+      ]),
     library(.testSupport, "TestPKI", ["NodeIdentity", "Support"]),
     tests(
       .daemon, "AdminTests",
@@ -352,12 +358,14 @@ let package = Package(
         logging, nioCore, nioEmbedded, nioHTTPTypes, nioPosix,
       ]),
     tests(
-      .tools, "BenchTests",
+      .tools, "BenchmarksTests",
       [
-        "Benchmarks", "BlockCache", "LoadGenerator", "NFSClient", "NFSServer", "NFSSessions",
-        "NFSv4", "ONCRPC", "RPC", "Settings", "Simulation", "Support", "Terminal", "VFS", "XDR",
-        logging, nioCore, nioPosix,
+        "Benchmarks", "LoadGenerator", "NFSv4", "ScriptedPNFS", "Settings", "Simulation", "Support",
+        "Terminal", nioCore,
       ]),
+    tests(
+      .tools, "LoadGeneratorTests",
+      ["LoadGenerator", "NFSClient", "NFSv4", "ScriptedPNFS", nioCore]),
     tests(.cluster, "BlockCacheTests", ["BlockCache", "Support", nioCore]),
     tests(
       .cluster, "ClusterNodeTests",

@@ -1,7 +1,6 @@
 import Logging
 import NIOCore
 import NIOPosix
-import Testing
 
 @testable import LoadGenerator
 
@@ -60,15 +59,6 @@ struct Pair: Sendable {
         continuation.resume(with: result)
       }
     }
-  }
-
-  /// Sends one READ and verifies its data.
-  func readRight(
-    _ file: PnfsClient.OpenFile, at offset: Int = 0, count: Int = 1000
-  ) async throws -> PnfsClient.ReadReply {
-    let reply = try await read(file, at: offset, count: count)
-    #expect(Array(reply.data.readableBytesView) == Array(Self.content[offset..<offset + count]))
-    return reply
   }
 
   /// Polls until a condition is true.

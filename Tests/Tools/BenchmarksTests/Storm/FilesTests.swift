@@ -2,6 +2,7 @@ import Foundation
 import Testing
 
 @testable import Benchmarks
+@testable import ScriptedPNFS
 
 @Suite struct FileChoiceTests {
   private func folder() throws -> Folder {

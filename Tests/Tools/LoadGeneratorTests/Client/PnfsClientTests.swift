@@ -5,6 +5,7 @@ import NIOCore
 import Testing
 
 @testable import LoadGenerator
+@testable import ScriptedPNFS
 
 @Suite(.timeLimit(.minutes(1))) struct PnfsClientTests {
   @Test("a READ follows the layout to the data server, with the open stateid and seqid 0")
@@ -308,5 +309,16 @@ import Testing
       await pair.client.unmount()
       await #expect(throws: ClientError.closed) { try await pair.read(file) }
     }
+  }
+}
+
+extension Pair {
+  /// Sends one READ and verifies its data.
+  fileprivate func readRight(
+    _ file: PnfsClient.OpenFile, at offset: Int = 0, count: Int = 1000
+  ) async throws -> PnfsClient.ReadReply {
+    let reply = try await read(file, at: offset, count: count)
+    #expect(Array(reply.data.readableBytesView) == Array(Self.content[offset..<offset + count]))
+    return reply
   }
 }

@@ -3,6 +3,7 @@ import NIOCore
 import Testing
 
 @testable import Benchmarks
+@testable import ScriptedPNFS
 import Support
 
 @Suite struct ManifestTests {

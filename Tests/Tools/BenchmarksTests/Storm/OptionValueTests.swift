@@ -2,7 +2,6 @@ import Terminal
 import Testing
 
 @testable import Benchmarks
-@testable import LoadGenerator
 
 @Suite struct LinkRateTests {
   @Test(
@@ -93,17 +92,6 @@ import Testing
     let pieces = [16, 16, 8].map { $0 << 20 }
     #expect(FileSizes(total: 40 << 20).bytes == pieces)
     #expect(FileSizes(total: 0).bytes == [1])
-  }
-}
-
-@Suite struct ProcessTimesTests {
-  @Test("the program name may contain spaces and parentheses")
-  func parse() {
-    let rest = (3...52).map { "\($0)" }.joined(separator: " ")
-    // Each field contains its own number, so the CPU time is 14 + 15 ticks.
-    #expect(ProcessTimes.cpuSeconds("42 (a b) (c)) \(rest)") == 0.29)
-    #expect(ProcessTimes.cpuSeconds("42 (name) S 1 2") == nil)
-    #expect(ProcessTimes.cpuSeconds("") == nil)
   }
 }
 

@@ -5,6 +5,7 @@ import NIOCore
 import Testing
 
 @testable import LoadGenerator
+@testable import ScriptedPNFS
 
 @Suite(.timeLimit(.minutes(1))) struct LoadTests {
   private static func read(_ route: ReadLoad.Route = .layout) -> ReadLoad {
