@@ -360,7 +360,7 @@ let package = Package(
     tests(
       .tools, "BenchmarksTests",
       [
-        "Benchmarks", "LoadGenerator", "NFSv4", "ScriptedPNFS", "Settings", "Simulation", "Support",
+        "Benchmarks", "LoadGenerator", "NFSv4", "ScriptedPNFS", "Simulation", "Support",
         "Terminal", nioCore,
       ]),
     tests(

@@ -37,7 +37,7 @@ struct CompareCommand: AsyncParsableCommand {
   var otherDaemon: String?
 
   @Option(help: "The size of the peer's memory cache of decompressed blocks.")
-  var memory = "256MiB"
+  var memory = ByteCount(256 << 20)
 
   @Option(help: "Write the results as JSON to this file.")
   var json: String?
@@ -76,7 +76,7 @@ struct CompareCommand: AsyncParsableCommand {
     try await Network.temporary { network in
       try await ComparePaths(
         root: network.directory, megabytes: pathMegabytes, rounds: rounds, progress
-      ).measure(other: otherDaemon, memory: memory, into: &report)
+      ).measure(other: otherDaemon, memoryBytes: memory.bytes, into: &report)
     }
     return report
   }
@@ -84,14 +84,11 @@ struct CompareCommand: AsyncParsableCommand {
   private func measureLoads(
     on network: Network, _ progress: ProgressLine
   ) async throws -> [ComparedMetric] {
-    let testBed = try await CompareTestBed.prepare(
-      on: network, megabytes: megabytes, memory: memory, progress)
-    if testBed.ganesha == nil {
-      progress.note("nfs-ganesha is not available; skipping it. Tools/bench downloads it")
-    }
+    let testBed = try await CompareTestBed(
+      on: network, megabytes: megabytes, memoryBytes: memory.bytes, other: otherDaemon, progress)
     let verifier = UInt64.random(in: 1...(.max))
     var metrics: [ComparedMetric] = []
-    for item in CompareSuite(testBed: testBed, seconds: seconds).cases where isWanted(item.key) {
+    for item in testBed.cases(seconds: seconds) where isWanted(item.key) {
       try Task.checkCancellation()
       progress.note(item.title)
       metrics.append(

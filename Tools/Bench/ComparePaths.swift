@@ -46,15 +46,15 @@ struct ComparePaths {
     self.progress = progress
     byteCount = megabytes << 20
     try RandomFiles.make([byteCount], seed: 3, in: root)
-    settled = .now + .seconds(4)
+    settled = .now + Cluster.settlingTime
     // Otherwise the file would be written back during a measurement.
     try FileHandle(forWritingTo: URL(filePath: file)).synchronize()
   }
 
   /// - Parameters:
   ///   - other: the `p2pnfsd` of another build.
-  ///   - memory: the value of the peers' `cache.memory_bytes`.
-  func measure(other: String?, memory: String, into report: inout ComparisonReport) async throws {
+  ///   - memoryBytes: the value of the peers' `cache.memory_bytes`.
+  func measure(other: String?, memoryBytes: Int, into report: inout ComparisonReport) async throws {
     let names = other == nil ? ["p2pnfs"] : ["p2pnfs", "other build"]
     var results: [String: [[Pass]]] = [:]
     for round in 1...rounds {
@@ -62,9 +62,8 @@ struct ComparePaths {
         progress.note("Data paths, round \(round) of \(rounds): \(name)")
         let passes = try await Network.temporary {
           try await PathTestBed(
-            self, on: $0, program: name == "p2pnfs" ? nil : other, memory: memory
-          )
-          .measure()
+            self, on: $0, program: name == "p2pnfs" ? nil : other, memoryBytes: memoryBytes
+          ).measure()
         }
         results[name, default: []].append(passes)
       }
@@ -100,27 +99,23 @@ struct ComparePaths {
 /// The origin of the data is checked with the kernel's counters, which every build shares.
 private struct PathTestBed {
   private let paths: ComparePaths
-  private let configuration: StormConfiguration
+  private let cluster: Cluster
   private let mds: Daemon
-  private var peers: [Daemon] = []
+  private let peers: [Daemon]
 
-  init(_ paths: ComparePaths, on network: Network, program: String?, memory: String) async throws {
+  init(_ paths: ComparePaths, on network: Network, program: String?, memoryBytes: Int) async throws
+  {
     self.paths = paths
-    let origin = try await network.node("mds")
-    let nodes = [try await network.node("peer1"), try await network.node("peer2")]
-    configuration = StormConfiguration(
-      mdsAddress: origin.address, directory: network.directory, root: paths.root,
-      plainBytes: paths.byteCount,
-      peers: nodes.map { StormConfiguration.Peer(name: $0.name, address: $0.address, rack: nil) })
-    mds = try await StormRun.startMDS(configuration, on: origin, program: program)
-    for (node, peer) in zip(nodes, configuration.peers) {
-      var tree = configuration.peer(peer)
-      tree.set("cache.memory_bytes", memory)
-      let daemon = try await Daemon.start(
-        peer.name, on: node, configuration: tree.yaml, program: program)
-      peers.append(daemon)
-      try await CompareTestBed.untilRegistered(daemon, at: mds, count: peers.count)
+    cluster = try await Cluster(on: network, nodeCount: 2)
+    cluster.mds.program = program
+    mds = try await cluster.mds.start { $0.exports[0].path = paths.root }
+    for peer in cluster.peers {
+      peer.program = program
+      peer.configuration.cache.bytes = 2 * paths.byteCount + (64 << 20)
+      peer.configuration.cache.memoryBytes = memoryBytes
     }
+    try await cluster.startPeers()
+    peers = try cluster.peers.map { try $0.daemon }
     // The peers learn of each other by gossip.
     try await Task.sleep(until: max(paths.settled, .now + .seconds(1)))
   }
@@ -138,7 +133,7 @@ private struct PathTestBed {
       passes.append(pass)
       // A peer skips cache writes when its disk falls behind, but the next path needs them.
       for _ in 0..<3 where unwritten() > 0.01 { _ = try await read(at: peer, .layout) }
-      try evictFromPageCache(configuration.cachePath(configuration.peers[index]))
+      try evictFromPageCache(cluster.peers[index].configuration.cache.path)
     }
     let process = ServerProcess(pid: peers[1].pid)
     let before = process.diskBytes.read
@@ -158,7 +153,7 @@ private struct PathTestBed {
     let before = try cpuSeconds()
     let seconds: Double = try await peer.node.inside {
       let load = try ReadLoad(
-        path: StormConfiguration.exportPath + "/d0/f0", route: route, readBytes: 1 << 20,
+        path: "/export/d0/f0", route: route, readBytes: 1 << 20,
         access: .sequential, connectionCount: 1, slotCount: 8, seconds: 86_400
       ).prepare(
         server, as: ClientIdentity(name: UUID().uuidString, verifier: 1), copy: FileCopy(path: file)

@@ -1,48 +1,76 @@
+import AdminAPI
 import Benchmarks
 import Foundation
 import Lab
+import LoadGenerator
 import Terminal
 
-/// The servers under comparison. They run on one node of a private network and serve the same
-/// files.
+/// The servers under comparison, and the loads for them. All servers run on one node of a private
+/// network and serve the same files.
 struct CompareTestBed {
-  /// The path at which clients see the export.
-  static let exportPath = "export"
+  /// The daemons of one build of p2pnfs.
+  private struct Build {
+    var name: String
+    var mds: Daemon
+    var peer: Daemon
+  }
 
   let node: Node
-  let mds: Daemon
-  let peer: Daemon
+  private let root: String
+  private var builds: [Build] = []
   /// Nil if nfs-ganesha is not available.
-  let ganesha: Daemon?
+  private let ganesha: Daemon?
 
-  private static let settlingSeconds = 4
-
-  var root: String { Self.root(node) }
-  private static func root(_ node: Node) -> String { node.network.directory + "/export" }
+  // MARK: Setup
 
   /// Creates the files and starts the servers.
   /// - Parameters:
   ///   - megabytes: the size of the file that is read, in MiB.
-  ///   - memory: the value of the peer's `cache.memory_bytes`.
-  static func prepare(
-    on network: Network, megabytes: Int, memory: String, _ progress: ProgressLine
-  ) async throws -> CompareTestBed {
-    let node = try await network.node("bench")
-    let root = root(node)
+  ///   - memoryBytes: the value of a peer's `cache.memory_bytes`.
+  ///   - other: the `p2pnfsd` of another build.
+  init(
+    on network: Network, megabytes: Int, memoryBytes: Int, other: String?, _ progress: ProgressLine
+  ) async throws {
+    node = try await network.node("bench")
+    let cluster = try Cluster(mdsNode: node, nodes: [])
+    root = cluster.exportPath
     progress.note("Creating files")
-    try makeFiles(root, megabytes: megabytes)
-    let settled = ContinuousClock.now + .seconds(settlingSeconds)
+    try Self.makeFiles(root, megabytes: megabytes)
+    let settled = ContinuousClock.now + Cluster.settlingTime
     progress.note("Starting servers")
-    let key = try network.makeKey()
-    let mds = try await Daemon.start("mds", on: node, configuration: mds(node, key: key).yaml)
-    let peer = try await Daemon.start(
-      "peer", on: node,
-      configuration: peer(node, key: key, megabytes: megabytes, memory: memory).yaml)
-    let testBed = CompareTestBed(
-      node: node, mds: mds, peer: peer, ganesha: try await startGanesha(node))
-    try await testBed.untilRegistered()
+    ganesha = try await Self.startGanesha(on: node, root: root)
+    if ganesha == nil {
+      progress.note("nfs-ganesha is not available; skipping it. Tools/bench downloads it")
+    }
+    let host = node.address
+    for index in 0..<(other == nil ? 1 : 2) {
+      let program: String? = index == 0 ? nil : other
+      let mds = cluster.makeMDS("mds\(index)", on: node)
+      let peer = cluster.makePeer("peer\(index)", on: node)
+      (mds.program, peer.program) = (program, program)
+      // The daemons share an address, so each needs its own ports.
+      let port = 2100 + 10 * index
+      let mdsDaemon = try await mds.start {
+        ($0.listen, $0.gossip.listen) = ("\(host):\(port)", "\(host):\(port + 1)")
+        $0.admin.listen = "127.0.0.1:0"
+        $0.exports[0].isWritable = true
+        // The loads together open more connections than there are reserved ports.
+        $0.exports[0].isSecure = false
+      }
+      let peerDaemon = try await peer.start {
+        ($0.listen, $0.gossip.listen) = ("\(host):\(port + 2)", "\(host):\(port + 3)")
+        $0.admin.listen = "127.0.0.1:0"
+        $0.mds = [mds.configuration.listen]
+        $0.cache.bytes = (4 * megabytes + 64) << 20
+        $0.cache.memoryBytes = memoryBytes
+      }
+      try await eventually("\(peer.name) registers", within: .seconds(60)) {
+        try await !mds.status().registeredAddresses.isEmpty
+      }
+      builds.append(
+        Build(name: index == 0 ? "p2pnfs" : "other build", mds: mdsDaemon, peer: peerDaemon))
+    }
     try await Task.sleep(until: settled)
-    return testBed
   }
 
   private static func makeFiles(_ root: String, megabytes: Int) throws {
@@ -59,42 +87,7 @@ struct CompareTestBed {
     }
   }
 
-  /// - Parameter allowsAnyPort: false omits `secure`, a key that older builds reject.
-  static func mds(_ node: Node, key: String, allowsAnyPort: Bool = true) -> ConfigurationTree {
-    var tree = ConfigurationTree()
-    tree.set("role", "mds")
-    tree.set("listen", "\(node.address):2049")
-    // Some cases open more connections than there are reserved ports.
-    tree.set(
-      "exports",
-      "[{path: \"\(root(node))\", pseudo: /\(exportPath), access: rw, "
-        + (allowsAnyPort ? "secure: false, " : "") + "clients: [0.0.0.0/0, '::/0']}]")
-    tree.set("state_dir", "\"\(node.network.directory)/mds-state\"")
-    tree.set("gossip.listen", "\(node.address):7946")
-    tree.set("gossip.key_file", "\"\(key)\"")
-    tree.set("admin.listen", "127.0.0.1:0")
-    return tree
-  }
-
-  /// - Parameter mds: the node of the MDS, or nil if it is the peer's node.
-  static func peer(
-    _ node: Node, key: String, megabytes: Int, memory: String, mds: Node? = nil
-  ) -> ConfigurationTree {
-    var tree = ConfigurationTree()
-    tree.set("role", "peer")
-    tree.set("mds", "\((mds ?? node).address):2049")
-    tree.set("listen", "\(node.address):2050")
-    tree.set("cache.path", "\"\(node.network.directory)/cache\"")
-    tree.set("cache.bytes", "\(4 * megabytes + 64)MiB")
-    tree.set("cache.memory_bytes", memory)
-    tree.set("cache.free_space_floor", "64MiB")
-    tree.set("gossip.listen", "\(node.address):7947")
-    tree.set("gossip.key_file", "\"\(key)\"")
-    tree.set("admin.listen", "127.0.0.1:0")
-    return tree
-  }
-
-  private static func startGanesha(_ node: Node) async throws -> Daemon? {
+  private static func startGanesha(on node: Node, root: String) async throws -> Daemon? {
     guard let package = ProcessInfo.processInfo.environment["P2PNFS_GANESHA"] else { return nil }
     let program = package + "/usr/bin/ganesha.nfsd"
     let folder = node.network.directory + "/ganesha"
@@ -106,7 +99,7 @@ struct CompareTestBed {
       NFSV4 { Graceless = true; Minor_Versions = 1, 2; Delegations = false;
         RecoveryBackend = fs; RecoveryRoot = "\(folder)"; Only_Numeric_Owners = true; }
       DIRECTORY_SERVICES { Idmapping_Active = false; }
-      EXPORT { Export_Id = 1; Path = "\(root(node))"; Pseudo = "/\(exportPath)";
+      EXPORT { Export_Id = 1; Path = "\(root)"; Pseudo = "/export";
         Access_Type = RW; Squash = None; SecType = sys; FSAL { Name = VFS; } }
       LOG { Default_Log_Level = WARN; }
 
@@ -131,20 +124,66 @@ struct CompareTestBed {
     throw LabError("nfs-ganesha does not accept connections", logTail: ganesha.logTail)
   }
 
-  private struct Registration: Decodable, Sendable {
-    struct Peer: Decodable, Sendable { var state: String }
-    var peers: [Peer]?
+  // MARK: Loads
+
+  /// Returns all cases.
+  /// - Parameter seconds: the duration of each round.
+  func cases(seconds: Double) -> [ComparisonCase] {
+    func read(
+      _ key: String, _ title: String, _ measure: ComparedMetric.Measure, _ route: ReadLoad.Route
+    ) -> ComparisonCase {
+      let (bytes, connections, slots) =
+        switch measure {
+        case .bytesPerSecond: (1 << 20, 1, 8)
+        case .turnsPerSecond: (4096, 4, 32)
+        case .latency: (4096, 1, 1)
+        }
+      func way(_ route: ReadLoad.Route) -> ComparisonCase.Way {
+        .read(
+          ReadLoad(
+            path: "/export/big", route: route, readBytes: bytes,
+            access: measure == .bytesPerSecond ? .sequential : .random,
+            connectionCount: connections, slotCount: slots, seconds: seconds))
+      }
+      let all = contestants(way(route), atPeer: route == .layout, ganesha: way(.direct))
+      return ComparisonCase(key, title, measure, contestants: all, copyPath: root + "/big")
+    }
+    func meta(_ key: String, _ title: String, _ kind: MetaLoad.Kind) -> ComparisonCase {
+      func way(_ kind: MetaLoad.Kind) -> ComparisonCase.Way {
+        .meta(
+          MetaLoad(
+            kind: kind, path: "/export/small", connectionCount: 2, slotCount: 16, seconds: seconds))
+      }
+      // nfs-ganesha offers no layouts on this file system, so compare with its plain OPEN.
+      let all = contestants(way(kind), ganesha: way(kind == .openLayout ? .open : kind))
+      return ComparisonCase(key, title, .turnsPerSecond, contestants: all)
+    }
+    return [
+      read("ds-read-1m", "Peer, 1 MiB sequential READs from RAM", .bytesPerSecond, .layout),
+      read("ds-read-4k", "Peer, 4 KiB random READs, 4 × 32 in flight", .turnsPerSecond, .layout),
+      read("ds-latency", "Peer, 4 KiB READs one at a time", .latency, .layout),
+      read("mds-read-1m", "MDS, 1 MiB sequential READs", .bytesPerSecond, .direct),
+      read("mds-read-4k", "MDS, 4 KiB random READs, 4 × 32 in flight", .turnsPerSecond, .direct),
+      meta("lookup", "MDS, LOOKUP and GETATTR", .lookup),
+      meta("open", "MDS, OPEN and CLOSE", .open),
+      meta("readdir", "MDS, READDIR with attributes", .readdir),
+      meta("open-layout", "MDS, OPEN with LAYOUTGET", .openLayout),
+    ]
   }
 
-  private func untilRegistered() async throws { try await Self.untilRegistered(peer, at: mds) }
-
-  /// - Parameter count: the number of running peers, including `peer`.
-  static func untilRegistered(_ peer: Daemon, at mds: Daemon, count: Int = 1) async throws {
-    for _ in 0..<300 {
-      let status = try await mds.status(as: Registration.self)
-      if (status.peers ?? []).count(where: { $0.state == "registered" }) >= count { return }
-      try await Task.sleep(for: .milliseconds(100))
+  /// - Parameter atPeer: whether a build's peer is measured, instead of its MDS.
+  private func contestants(
+    _ way: ComparisonCase.Way, atPeer: Bool = false, ganesha ganeshaWay: ComparisonCase.Way
+  ) -> [ComparisonCase.Contestant] {
+    func contestant(
+      _ name: String, _ server: Daemon, measuring process: Daemon, _ way: ComparisonCase.Way
+    ) -> ComparisonCase.Contestant {
+      let address = ServerAddress(host: node.address, port: Int(server.ready.nfs?.port ?? 0))
+      return ComparisonCase.Contestant(
+        name: name, address: address, process: ServerProcess(pid: process.pid), way: way)
     }
-    throw LabError("the peer has not registered", logTail: peer.logTail)
+    var all = builds.map { contestant($0.name, $0.mds, measuring: atPeer ? $0.peer : $0.mds, way) }
+    if let ganesha { all.append(contestant("ganesha", ganesha, measuring: ganesha, ganeshaWay)) }
+    return all
   }
 }

@@ -58,7 +58,7 @@ struct FaultsCommand: AsyncParsableCommand {
       var metrics: [Metric] = []
       if only == nil || only == .clients {
         metrics += try await Network.temporary { network in
-          try await FaultsTestBed.start(on: network, progress).measure()
+          try await FaultsTestBed(on: network, progress).measure()
         }
       }
       if only == nil || only == .cache {

@@ -4,103 +4,48 @@ import Foundation
 import Glibc
 import Lab
 import LoadGenerator
-import Synchronization
 import Terminal
 
 /// An MDS and eight nodes, each with a peer and two stock Linux clients. All clients read the same
 /// file.
-final class FaultsTestBed: Sendable {
+struct FaultsTestBed: Sendable {
   private static let leaseSeconds = 10
   private static let nodeCount = 8
   private static let fileBytes = 16 << 20
   private static let mountPoint = "/mnt/nfs"
 
-  private let network: Network
-  private let origin: Node
-  private let nodes: [Node]
-  private let peers: [Daemon]
-  private let guests: [Guest]
-  private let programs: [String]
-  private let mds: Mutex<Daemon>
+  private let cluster: Cluster
+  private var guests: [Guest] = []
+  /// The path of `p2pnfs-exercise` in each guest.
+  private var programs: [String] = []
   private let progress: ProgressLine
 
-  // MARK: Setup
-
-  static func start(on network: Network, _ progress: ProgressLine) async throws -> FaultsTestBed {
-    let origin = try await network.node("mds")
-    var nodes: [Node] = []
-    var localities: [String] = []
-    var addresses: [String] = []
-    for number in 1...nodeCount {
-      let node = try await network.node("node\(number)")
-      nodes.append(node)
-      for _ in 0..<2 { addresses.append(try network.reserveAddress()) }
-      for address in [node.address] + addresses.suffix(2) {
-        localities.append("{cidr: \(address)/32, zone: one, node: \(node.name)}")
-      }
-    }
-    let root = network.directory + "/export"
-    try FileManager.default.createDirectory(atPath: root, withIntermediateDirectories: true)
-    try RandomFiles.make(Array(repeating: fileBytes, count: 6), seed: 3, in: root)
+  init(on network: Network, _ progress: ProgressLine) async throws {
+    self.progress = progress
+    cluster = try await Cluster(on: network, nodeCount: Self.nodeCount)
+    let root = cluster.exportPath
+    try RandomFiles.make(Array(repeating: Self.fileBytes, count: 6), seed: 3, in: root)
     // The writer is an unprivileged user.
     for number in 0..<6 { chmod("\(root)/d0/f\(number)", 0o666) }
-    let settled = ContinuousClock.now + .seconds(4)
-    progress.note("Starting a metadata server, \(nodeCount) peers and \(addresses.count) clients")
-    let key = try network.makeKey()
-    var configuration = CompareTestBed.mds(origin, key: key)
-    configuration.set("lease_seconds", "\(leaseSeconds)")
-    configuration.set(
-      "exports",
-      "[{path: \"\(root)\", pseudo: /export, access: rw, squash: none, "
-        + "clients: [0.0.0.0/0, '::/0']}]")
-    configuration.set("localities", "[\(localities.joined(separator: ", "))]")
-    let mds = try await Daemon.start("mds", on: origin, configuration: configuration.yaml)
-    var peers: [Daemon] = []
-    for node in nodes {
-      peers.append(
-        try await Daemon.start(
-          "peer-\(node.name)", on: node,
-          configuration: peer(node, key: key, mds: origin)))
+    let settled = ContinuousClock.now + Cluster.settlingTime
+    progress.note("Starting a metadata server, \(Self.nodeCount) peers and their clients")
+    try await cluster.mds.start {
+      $0.leaseSeconds = Self.leaseSeconds
+      $0.exports = [Export(path: root, isWritable: true, squash: .none)]
     }
-    var guests: [Guest] = []
-    for (index, address) in addresses.enumerated() {
+    try await cluster.startPeers()
+    for index in 0..<2 * Self.nodeCount {
       try Task.checkCancellation()
       progress.show("\(index) clients started")
       guests.append(
-        try await Guest.boot(
-          "client\(index + 1)", on: nodes[index / 2], address: address, userland: .whole,
-          memoryMiB: 160))
+        try await cluster.boot(
+          "client\(index + 1)", on: cluster.nodes[index / 2], userland: .whole, memoryMiB: 160))
     }
-    var programs: [String] = []
     for guest in guests {
-      programs.append(
-        try guest.put(copyOf: try Daemon.program("p2pnfs-exercise"), as: "exercise"))
-      try await guest.mount(origin.address, path: "/export", at: mountPoint)
+      programs.append(try guest.put(copyOf: try Daemon.program("p2pnfs-exercise"), as: "exercise"))
+      try await cluster.mount(on: guest, at: Self.mountPoint)
     }
     try await Task.sleep(until: settled)
-    return FaultsTestBed(
-      network: network, origin: origin, nodes: nodes, peers: peers, guests: guests,
-      programs: programs, mds: mds, progress: progress)
-  }
-
-  private init(
-    network: Network, origin: Node, nodes: [Node], peers: [Daemon], guests: [Guest],
-    programs: [String], mds: Daemon, progress: ProgressLine
-  ) {
-    self.network = network
-    self.origin = origin
-    self.nodes = nodes
-    self.peers = peers
-    self.guests = guests
-    self.programs = programs
-    self.mds = Mutex(mds)
-    self.progress = progress
-  }
-
-  private static func peer(_ node: Node, key: String, mds: Node) -> String {
-    var tree = CompareTestBed.peer(node, key: key, megabytes: 256, memory: "64MiB", mds: mds)
-    tree.set("cache.path", "\"\(node.network.directory)/cache-\(node.name)\"")
-    return tree.yaml
   }
 
   // MARK: Measuring
@@ -116,12 +61,13 @@ final class FaultsTestBed: Sendable {
     metrics.append(
       Metric(
         "killed", "Longest READ of a client whose peer is killed",
-        try await longestRead(0, for: .seconds(4)) { await self.peers[0].kill() }, .seconds))
+        try await longestRead(0, for: .seconds(4)) { await cluster.peers[0].kill() }, .seconds))
     progress.note("A peer hangs")
     metrics.append(
       Metric(
         "hung", "Longest READ of a client whose peer hangs",
-        try await longestRead(1, for: .seconds(14)) { kill(self.peers[1].pid, SIGSTOP) }, .seconds))
+        try await longestRead(1, for: .seconds(14)) { try cluster.peers[1].daemon.stop() }, .seconds
+      ))
     progress.note("The metadata server is down for half a lease period")
     metrics.append(
       Metric(
@@ -148,11 +94,12 @@ final class FaultsTestBed: Sendable {
   }
 
   private func conflict() async throws -> Double? {
+    let origin = cluster.mds.node
     var times: [Double] = []
     for number in 0..<3 {
       try await readByAll(number)
       times.append(
-        try await origin.inside { [origin] in
+        try await origin.inside {
           let client = PlainClient(
             ServerAddress(host: origin.address),
             as: ClientIdentity(name: "writer\(number)", verifier: 1))
@@ -186,12 +133,9 @@ final class FaultsTestBed: Sendable {
   }
 
   private func restartMDS() async throws {
-    await mds.withLock { $0 }.kill()
+    await cluster.mds.kill()
     try await Task.sleep(for: .seconds(5))
-    let again = try await Daemon.start(
-      "mds", on: origin,
-      configuration: String(contentsOfFile: network.directory + "/mds.yml", encoding: .utf8))
-    mds.withLock { $0 = again }
+    try await cluster.mds.start()
   }
 
   private func seconds(until isSo: () async throws -> Bool) async throws -> Double? {
@@ -206,8 +150,8 @@ final class FaultsTestBed: Sendable {
   private func untilForgotten(_ guest: Guest) async throws -> Double? {
     try await guest.check("cat \(file(4)) > /dev/null")
     let address = guest.address
-    let known = { [self] in
-      let list = try await mds.withLock { $0 }.get("/v1/clients")
+    let known = {
+      let list = try await cluster.mds.daemon.get("/v1/clients")
       return try ClientDocument.list(json: list).contains { $0.address == address && $0.grants > 0 }
     }
     guard try await known() else { throw LabError("\(guest.name) has no grant") }
@@ -216,13 +160,10 @@ final class FaultsTestBed: Sendable {
   }
 
   private func untilUnnamed(_ number: Int) async throws -> Double? {
-    let address = nodes[number].address + ":"
-    try await nodes[number].cut()
+    let peer = cluster.peers[number]
+    try await peer.node.cut()
     return try await seconds {
-      let status = try StatusDocument(json: try await self.mds.withLock { $0 }.get("/v1/status"))
-      return !status.peers.contains {
-        $0.address.hasPrefix(address) && $0.state == "registered"
-      }
+      try await !cluster.mds.status().registeredAddresses.contains(peer.configuration.listen)
     }
   }
 }

@@ -23,27 +23,21 @@ struct FullCache {
   static func restart(
     on network: Network, blockCount: Int, _ progress: ProgressLine
   ) async throws -> Metric {
-    let origin = try await network.node("origin")
-    let node = try await network.node("full")
-    let root = network.directory + "/export"
-    try FileManager.default.createDirectory(atPath: root, withIntermediateDirectories: true)
-    try Data(repeating: 7, count: 1 << 20).write(to: URL(filePath: root + "/file"))
-    let key = try network.makeKey()
-    let mds = try await Daemon.start(
-      "mds", on: origin, configuration: CompareTestBed.mds(origin, key: key).yaml)
+    let cluster = try await Cluster(on: network, nodeCount: 1)
+    let (node, peer) = (cluster.nodes[0], cluster.peers[0])
+    try Data(repeating: 7, count: 1 << 20).write(to: URL(filePath: cluster.exportPath + "/file"))
     let quotaBytes = max(64 << 20, 3 * blockCount * blockBytes)
-    var tree = CompareTestBed.peer(node, key: key, megabytes: 64, memory: "64MiB", mds: origin)
-    tree.set("cache.bytes", "\(quotaBytes)")
-    let first = try await Daemon.start("full", on: node, configuration: tree.yaml)
-    try await CompareTestBed.untilRegistered(first, at: mds)
-    let server = ServerAddress(host: origin.address)
-    _ = try await node.inside { try readFirstByte(server) }
-    _ = try await first.terminate()
+    peer.configuration.cache.bytes = quotaBytes
+    try await cluster.mds.start()
+    try await cluster.startPeers()
+    let server = ServerAddress(host: cluster.mds.node.address)
+    try await node.inside { try readFirstByte(server) }
+    try await peer.stop()
     progress.note("Filling the peer's cache with \(blockCount) blocks")
-    try fill(network.directory + "/cache", quotaBytes: quotaBytes, blockCount: blockCount)
+    try fill(peer.configuration.cache.path, quotaBytes: quotaBytes, blockCount: blockCount)
     progress.note("Restarting the peer")
     let start = ContinuousClock.now
-    let second = try await Daemon.start("full", on: node, configuration: tree.yaml)
+    let second = try await peer.start()
     let seconds = try await node.inside {
       try readFirstByte(server)
       return (ContinuousClock.now - start) / .seconds(1)
@@ -84,7 +78,7 @@ struct FullCache {
   private static func readFirstByte(_ server: ServerAddress) throws {
     let identity = ClientIdentity(name: "first", verifier: 1)
     let session = try PlainClient(server, as: identity).session(slotCount: 1)
-    let file = try session.open("file", in: try session.lookup(CompareTestBed.exportPath))
+    let file = try session.open("file", in: try session.lookup("/export"))
     // Poll until the MDS hands out a layout that names the peer.
     var known: (server: ServerAddress, handle: NfsFh4)?
     while known == nil {

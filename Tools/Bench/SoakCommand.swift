@@ -54,7 +54,7 @@ struct SoakCommand: AsyncParsableCommand {
       descriptors: descriptors, isShort: short)
     try OutputFile.check(json)
     let checks = try await interruptible {
-      try await Network.temporary { try await SoakTestBed.start(plan, on: $0, progress).run() }
+      try await Network.temporary { try await SoakTestBed(plan, on: $0, progress).run() }
     }
     let rows = [["", "measured", "limit"]] + checks.map(\.row)
     print(TextTable.lines(rows).joined(separator: "\n"))

@@ -2,6 +2,7 @@ import Benchmarks
 import Foundation
 import Lab
 import NIOPosix
+import Support
 import Synchronization
 import Terminal
 
@@ -19,78 +20,50 @@ final class SoakTestBed: Sendable {
   private static let stallSeconds = 20.0
 
   private let plan: SoakPlan
-  private let nodes: [Node]
+  private let cluster: Cluster
   private let loops: [NodeLoop]
   private let guests: [Guest]
-  private let mds: Daemon
-  private let steadyPeer: Daemon
-  private let restartingPeer: Mutex<Daemon>
   private let progress: ProgressLine
   private let tally = SoakTally()
 
   // MARK: Setup
 
-  static func start(
-    _ plan: SoakPlan, on network: Network, _ progress: ProgressLine
-  ) async throws -> SoakTestBed {
-    let origin = try await network.node("mds")
-    let nodes = [try await network.node("node1"), try await network.node("node2")]
+  init(_ plan: SoakPlan, on network: Network, _ progress: ProgressLine) async throws {
+    let cluster = try await Cluster(on: network, nodeCount: 2)
     progress.note("Creating \(plan.totalFiles) files")
-    try plan.makeFiles(in: network.directory + "/export", progress)
-    // Peers do not serve a file that changed in the last two seconds.
-    let settled = ContinuousClock.now + .seconds(3)
+    try plan.makeFiles(in: cluster.exportPath, progress)
+    let settled = ContinuousClock.now + Cluster.settlingTime
     progress.note(
       "Starting an MDS with \(plan.descriptors) descriptors, 2 peers and 2 stock clients")
-    var configuration = CompareTestBed.mds(origin, key: try network.makeKey())
-    let clients = nodes.map { "\($0.address)/32" }.joined(separator: ", ")
-    configuration.set(
-      "exports",
-      "[{path: \"\(network.directory)/export\", pseudo: /export, access: rw, squash: none, "
-        + "clients: [\(clients)]}]")
-    configuration.set("placement.first_read_bytes", "0")
-    let mds = try await Daemon.start(
-      "mds", on: origin, configuration: configuration.yaml,
-      prefix: ["prlimit", "--nofile=\(plan.descriptors):\(plan.descriptors)"])
-    var (peers, guests, loops) = ([Daemon](), [Guest](), [NodeLoop]())
-    for (index, node) in nodes.enumerated() {
-      peers.append(try await startPeer(on: node, mds: origin))
-      guests.append(try await Guest.boot("client\(index + 1)", on: node, sharesNodeAddress: true))
-      loops.append(try await NodeLoop(on: node))
+    cluster.mds.prefix = ["prlimit", "--nofile=\(plan.descriptors):\(plan.descriptors)"]
+    try await cluster.mds.start {
+      $0.exports = [Export(path: cluster.exportPath, isWritable: true, squash: .none)]
+      $0.exports[0].clients = cluster.nodes.map { $0.address + "/32" }
+      // As in a default installation, a client is matched with its peer by their address.
+      $0.localities = [:]
+      $0.merge("placement.first_read_bytes: 0")
     }
+    for peer in cluster.peers {
+      peer.configuration.locality = Locality(node: peer.node.name)
+      // The caches are small, so that they are full before the second tenth of a full run.
+      peer.configuration.cache.bytes = 32 << 20
+      peer.configuration.cache.memoryBytes = 256 << 10
+    }
+    try await cluster.startPeers()
+    guests = try await cluster.bootGuests(sharesNodeAddress: true)
+    var loops: [NodeLoop] = []
+    for node in cluster.nodes { loops.append(try await NodeLoop(on: node)) }
     try await Task.sleep(until: settled)
-    return SoakTestBed(
-      plan: plan, nodes: nodes, loops: loops, guests: guests, mds: mds, peers: peers, progress)
-  }
-
-  private init(
-    plan: SoakPlan, nodes: [Node], loops: [NodeLoop], guests: [Guest],
-    mds: Daemon, peers: [Daemon], _ progress: ProgressLine
-  ) {
     self.plan = plan
-    self.nodes = nodes
+    self.cluster = cluster
     self.loops = loops
-    self.guests = guests
-    self.mds = mds
-    steadyPeer = peers[Self.steady]
-    restartingPeer = Mutex(peers[Self.restarting])
     self.progress = progress
-  }
-
-  /// The caches are small, so that they are full before the second tenth of a full run.
-  private static func startPeer(on node: Node, mds: Node) async throws -> Daemon {
-    let directory = node.network.directory
-    var tree = CompareTestBed.peer(
-      node, key: directory + "/key", megabytes: 0, memory: "256KiB", mds: mds)
-    tree.set("cache.path", "\"\(directory)/cache-\(node.name)\"")
-    tree.set("locality.node", node.name)
-    tree.set("cache.bytes", "32MiB")
-    return try await Daemon.start("peer-\(node.name)", on: node, configuration: tree.yaml)
   }
 
   // MARK: The run
 
   func run() async throws -> [SoakCheck] {
-    let initial = try await SoakSample(of: mds)
+    let initial = try await SoakSample(of: cluster.mds.daemon)
     let longLived = try await mount(Self.steady)
     var verdicts: [SoakVerdict] = []
     var last: [SoakTenth] = []
@@ -138,14 +111,17 @@ final class SoakTestBed: Sendable {
   }
 
   private func mount(_ node: Int) async throws -> SoakClient {
-    try await SoakClient(node: node, mds: mds.node.address, loop: loops[node])
+    try await SoakClient(node: node, mds: cluster.mds.node.address, loop: loops[node])
   }
 
   // MARK: Measuring
 
   /// The MDS and the steady peer, in the order of `roles`.
   private func sample() async throws -> [SoakSample] {
-    [try await SoakSample(of: mds), try await SoakSample(of: steadyPeer)]
+    [
+      try await SoakSample(of: cluster.mds.daemon),
+      try await SoakSample(of: cluster.peers[Self.steady].daemon),
+    ]
   }
 
   private func measure(_ tenth: Int, _ longLived: SoakClient) async throws -> [SoakTenth] {
@@ -242,10 +218,9 @@ final class SoakTestBed: Sendable {
   }
 
   private func restartPeer(isKilled: Bool) async throws {
-    let peer = restartingPeer.withLock { $0 }
-    if isKilled { await peer.kill() } else { try await peer.terminate() }
-    let started = try await Self.startPeer(on: nodes[Self.restarting], mds: mds.node)
-    restartingPeer.withLock { $0 = started }
+    let peer = cluster.peers[Self.restarting]
+    if isKilled { await peer.kill() }
+    try await peer.start()
   }
 
   /// Mounts, verifies new and old files, reads one file repeatedly with O_DIRECT, reads and then
@@ -259,7 +234,7 @@ final class SoakTestBed: Sendable {
     let expected = try guest.put(content, as: "content\(tenth)")
     let output = "out/\(guest.name)"
     let previous = tenth > 0 ? "cmp \(output) /tmp/previous" : "true"
-    try await guest.mount(mds.node.address, path: "/export")
+    try await cluster.mount(on: guest)
     try await guest.check(
       """
       set -e
@@ -273,8 +248,7 @@ final class SoakTestBed: Sendable {
       cp \(expected) /tmp/previous
       """, within: .seconds(120))
     try await guest.unmount()
-    let written = FileManager.default.contents(
-      atPath: "\(mds.node.network.directory)/export/\(output)")
+    let written = FileManager.default.contents(atPath: "\(cluster.exportPath)/\(output)")
     guard written == Data(content) else {
       throw LabError("\(output) on the MDS differs from what \(guest.name) wrote")
     }

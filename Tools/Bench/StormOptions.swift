@@ -128,7 +128,6 @@ struct StormOptions: ParsableArguments {
       throw ValidationError(
         "--read-bytes: invalid value \(readBytes.bytes), expected a power of two from 4KiB to 1MiB")
     }
-    let blockBytes = StormConfiguration.blockBytes(configPeer) ?? 0
     guard blockBytes.nonzeroBitCount == 1, (64 << 10...1 << 20).contains(blockBytes) else {
       throw ValidationError(
         "--config-peer: cache.block_bytes must be a power of two from 64KiB to 1MiB")
@@ -150,6 +149,9 @@ struct StormOptions: ParsableArguments {
       throw ValidationError("--slow, --kill, --stop: at least one peer must have no fault")
     }
   }
+
+  /// The size of the peers' cache blocks, or 0 if its override is not a size.
+  var blockBytes: Int { configPeer.byteCount("cache.block_bytes", standard: 256 << 10) ?? 0 }
 
   /// Returns the fault, if any, that is injected into a peer.
   /// - Parameter number: the peer number, starting at 1.

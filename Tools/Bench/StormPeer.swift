@@ -8,7 +8,6 @@ import Terminal
 /// One node of a storm, with its peer and its reader.
 final class StormPeer: Sendable {
   private struct State {
-    var daemon: Daemon?
     var reader: Daemon?
     var startSeconds = 0.0
     var baseline: [String: Int] = [:]
@@ -16,7 +15,6 @@ final class StormPeer: Sendable {
     /// The daemon's CPU time at the last sample. It cannot be read after the daemon is killed.
     var cpuSeconds = 0.0
     var counters: [String: Int] = [:]
-    var memoryTierBytes: Int?
     var idleBytes: Int?
     var peakBytes = 0
   }
@@ -25,50 +23,37 @@ final class StormPeer: Sendable {
   let number: Int
   /// The rack number, starting at 1.
   let rack: Int
-  let node: Node
+  let server: Cluster.Server<PeerConfiguration>
   let rate: LinkRate
   let fate: StormMeasurement.Fate
-  let peerConfiguration: StormConfiguration.Peer
-  /// The wrapper command that starts the peer and the reader.
-  private let prefix: [String]
+  /// The value of `cache.memory_bytes`, or nil if its override is not a size.
+  private let memoryTierBytes: Int?
   private let state = Mutex(State())
 
-  init(
-    number: Int, rack: Int, node: Node, rate: LinkRate, fate: StormMeasurement.Fate,
-    peerConfiguration: StormConfiguration.Peer, prefix: [String]
-  ) {
-    self.prefix = prefix
+  init(_ server: Cluster.Server<PeerConfiguration>, number: Int, _ options: StormOptions) {
+    self.server = server
     self.number = number
-    self.rack = rack
-    self.node = node
-    self.rate = rate
-    self.fate = fate
-    self.peerConfiguration = peerConfiguration
+    rack = options.rack(of: number)
+    rate = options.rate(of: number)
+    fate = options.fate(of: number)
+    memoryTierBytes = options.configPeer.byteCount(
+      "cache.memory_bytes", standard: server.configuration.cache.memoryBytes)
   }
 
-  var name: String { peerConfiguration.name }
+  var node: Node { server.node }
+  var name: String { node.name }
   private var directory: String { node.network.directory }
   private var startPath: String { "\(directory)/start-\(name)" }
   private var progressPath: String { "\(directory)/progress-\(name)" }
 
-  var daemon: Daemon? { state.withLock { $0.daemon } }
+  var daemon: Daemon? { try? server.daemon }
   var reader: Daemon? { state.withLock { $0.reader } }
   var startSeconds: Double { state.withLock { $0.startSeconds } }
 
   /// Starts the peer.
-  /// - Parameter program: the `p2pnfsd` of another build, or nil for this build's.
-  func join(_ configuration: StormConfiguration, program: String?) async throws {
-    try FileManager.default.createDirectory(
-      atPath: configuration.cachePath(peerConfiguration), withIntermediateDirectories: true)
-    let tree = configuration.peer(peerConfiguration)
-    let daemon = try await Daemon.start(
-      name, on: node, configuration: tree.yaml, program: program, prefix: prefix)
-    let idleBytes = ServerProcess(pid: daemon.pid).residentBytes
-    state.withLock { state in
-      state.daemon = daemon
-      state.idleBytes = idleBytes
-      state.memoryTierBytes = tree.text("cache.memory_bytes").flatMap { Text.byteCount($0) }
-    }
+  func join() async throws {
+    let idleBytes = ServerProcess(pid: try await server.start().pid).residentBytes
+    state.withLock { $0.idleBytes = idleBytes }
   }
 
   /// Starts the reader, which mounts and waits.
@@ -79,7 +64,7 @@ final class StormPeer: Sendable {
     let path = "\(directory)/plan-\(name).json"
     try JSONEncoder().encode(plan).write(to: URL(filePath: path))
     let reader = try await Daemon.start(
-      "reader-\(name)", on: node, command: prefix + [program, "reader", path])
+      "reader-\(name)", on: node, command: server.prefix + [program, "reader", path])
     state.withLock { $0.reader = reader }
   }
 
@@ -121,7 +106,7 @@ final class StormPeer: Sendable {
   func noteBaseline() async {
     guard let daemon else { return }
     let counters = await Self.counters(of: daemon)
-    let cpuSeconds = Self.cpuSeconds(of: daemon)
+    let cpuSeconds = (try? daemon.cpuSeconds()) ?? 0
     state.withLock { state in
       state.baseline = counters
       state.baselineCPUSeconds = cpuSeconds
@@ -131,7 +116,7 @@ final class StormPeer: Sendable {
   /// Saves the daemon's final counters, unless it is dead or paused and cannot respond.
   func noteEnd() async {
     guard let daemon else { return }
-    let cpuSeconds = Self.cpuSeconds(of: daemon)
+    let cpuSeconds = (try? daemon.cpuSeconds()) ?? 0
     if cpuSeconds > 0 { state.withLock { $0.cpuSeconds = cpuSeconds } }
     let peakBytes = ServerProcess(pid: daemon.pid).peakBytes
     state.withLock { $0.peakBytes = max($0.peakBytes, peakBytes) }
@@ -149,7 +134,7 @@ final class StormPeer: Sendable {
         counters: Self.difference(state.counters, state.baseline),
         cpuSeconds: max(0, state.cpuSeconds - state.baselineCPUSeconds))
       peer.idleBytes = state.idleBytes
-      if let tierBytes = state.memoryTierBytes, state.peakBytes > 0 {
+      if let tierBytes = memoryTierBytes, state.peakBytes > 0 {
         peer.overheadBytes = max(0, state.peakBytes - tierBytes)
       }
       return peer
@@ -165,11 +150,5 @@ final class StormPeer: Sendable {
 
   static func difference(_ later: [String: Int], _ earlier: [String: Int]) -> [String: Int] {
     later.reduce(into: [:]) { $0[$1.key] = $1.value - (earlier[$1.key] ?? 0) }
-  }
-
-  static func cpuSeconds(of daemon: Daemon) -> Double {
-    guard let text = try? String(contentsOfFile: "/proc/\(daemon.pid)/stat", encoding: .utf8)
-    else { return 0 }
-    return ProcessTimes.cpuSeconds(text) ?? 0
   }
 }

@@ -3,6 +3,7 @@ import Foundation
 import Glibc
 import Lab
 import NIOCore
+import Support
 import Terminal
 
 /// One storm run: its files, nodes, daemons and measurements.
@@ -10,10 +11,9 @@ struct StormRun {
   let options: StormOptions
   let setup: StormSetup
   let topology: StormNetwork
-  let mdsNode: Node
+  let cluster: Cluster
   let mds: Daemon
   let peers: [StormPeer]
-  let configuration: StormConfiguration
   let progress: ProgressLine
   let manifestPath: String
   /// The time at which the files are old enough for their timestamps to identify a version.
@@ -36,13 +36,12 @@ struct StormRun {
     let choice = try files(options, in: network.directory, progress)
     let age = time(nil) - choice.lastChangeSeconds
     let settled = NIODeadline.now() + .seconds(Int64(max(0, min(Self.settlingSeconds - age, 60))))
-    let blockBytes = StormConfiguration.blockBytes(options.configPeer) ?? 256 << 10
     progress.note(
       "Reading and compressing \(choice.paths.count) files, \(Quantity.bytes(choice.byteCount))"
         + " below \(choice.root)")
     let manifest = try Manifest(
       root: choice.root, paths: choice.paths, readBytes: options.readBytes.bytes,
-      blockBytes: blockBytes)
+      blockBytes: options.blockBytes)
     let manifestPath = network.directory + "/manifest.json"
     try JSONEncoder().encode(manifest).write(to: URL(filePath: manifestPath))
 
@@ -53,34 +52,21 @@ struct StormRun {
       between: StormNetwork.Limit(rate: options.rackRate, queueMilliseconds: options.queue),
       congestionControl: options.congestionControl)
     let mdsNode = try await topology.node("mds", rack: 1, limit: limit)
-    var peers: [StormPeer] = []
+    var nodes: [Node] = []
     for number in 1...options.peers {
-      let rack = options.rack(of: number)
-      let node = try await topology.node(
-        "peer\(number)", rack: rack,
-        limit: StormNetwork.Limit(
-          rate: options.rate(of: number), queueMilliseconds: options.queue))
-      peers.append(
-        StormPeer(
-          number: number, rack: rack, node: node, rate: options.rate(of: number),
-          fate: options.fate(of: number),
-          peerConfiguration: StormConfiguration.Peer(
-            name: node.name, address: node.address,
-            rack: options.rackName(rack)),
-          prefix: ProcessorShare.prefix(forNode: number - 1, of: options.peers)))
+      let limit = StormNetwork.Limit(
+        rate: options.rate(of: number), queueMilliseconds: options.queue)
+      nodes.append(
+        try await topology.node("peer\(number)", rack: options.rack(of: number), limit: limit))
     }
-    let configuration = StormConfiguration(
-      mdsAddress: mdsNode.address, mdsRack: options.rackName(1),
-      directory: network.directory, root: choice.root,
-      plainBytes: manifest.plainBytes, peers: peers.map(\.peerConfiguration),
-      mdsLines: options.configMds,
-      peerLines: options.configPeer)
+    let cluster = try Cluster(mdsNode: mdsNode, nodes: nodes)
+    configure(cluster, options, exporting: choice.root, byteCount: manifest.plainBytes)
     progress.note("Starting the metadata server")
-    let mds = try await startMDS(configuration, on: mdsNode, program: options.daemon)
+    let mds = try await cluster.mds.start()
+    let peers = cluster.peers.enumerated().map { StormPeer($1, number: $0 + 1, options) }
     let run = StormRun(
-      options: options, setup: setup(options, manifest, blockBytes: blockBytes),
-      topology: topology, mdsNode: mdsNode, mds: mds, peers: peers, configuration: configuration,
-      progress: progress, manifestPath: manifestPath, settled: settled)
+      options: options, setup: setup(options, manifest), topology: topology, cluster: cluster,
+      mds: mds, peers: peers, progress: progress, manifestPath: manifestPath, settled: settled)
     if case .rolling = options.pattern { return run }
     progress.note("Starting peers")
     try await run.join(peers.filter { $0.fate != .late })
@@ -108,62 +94,45 @@ struct StormRun {
     }
   }
 
-  private static func setup(
-    _ options: StormOptions, _ manifest: Manifest, blockBytes: Int
-  ) -> StormSetup {
+  private static func setup(_ options: StormOptions, _ manifest: Manifest) -> StormSetup {
     StormSetup(
       peerCount: options.peers, linkRate: options.rate.bitsPerSecond, rackCount: options.racks,
       rackRate: options.rackRate.bitsPerSecond, pattern: options.pattern.description,
       files: options.files.description, fileCount: manifest.files.count,
       plainBytes: manifest.plainBytes, storedBytes: manifest.storedBytes,
-      blockBytes: blockBytes, readBytes: manifest.readBytes, readAhead: options.readAhead,
+      blockBytes: options.blockBytes, readBytes: manifest.readBytes, readAhead: options.readAhead,
       seed: options.seed, faults: options.faults)
   }
 
-  static func startMDS(
-    _ configuration: StormConfiguration, on node: Node, program: String?
-  ) async throws -> Daemon {
-    try FileManager.default.createDirectory(
-      atPath: configuration.mdsStatePath, withIntermediateDirectories: true)
-    var random = SystemRandomNumberGenerator()
-    let key = Data((0..<32).map { _ in UInt8.random(in: 0...255, using: &random) })
-    guard
-      FileManager.default.createFile(
-        atPath: configuration.keyPath, contents: Data((key.base64EncodedString() + "\n").utf8),
-        attributes: [.posixPermissions: 0o600])
-    else { throw LabError("\(configuration.keyPath) cannot be written") }
-    return try await Daemon.start(
-      "mds", on: node, configuration: configuration.mds.yaml, program: program)
+  /// - Parameter byteCount: the uncompressed size of the files below `root`.
+  private static func configure(
+    _ cluster: Cluster, _ options: StormOptions, exporting root: String, byteCount: Int
+  ) {
+    let mds = cluster.mds
+    mds.program = options.daemon
+    mds.configuration.exports[0].path = root
+    mds.configuration.locality = Locality(rack: options.rackName(1))
+    mds.configuration.localities = [:]
+    mds.configuration.overrides = options.configMds.map(\.yaml)
+    for (index, peer) in cluster.peers.enumerated() {
+      let rack = options.rackName(options.rack(of: index + 1))
+      let locality = Locality(rack: rack, node: peer.node.name)
+      mds.configuration.localities[peer.node.address + "/32"] = locality
+      peer.program = options.daemon
+      peer.prefix = ProcessorShare.prefix(forNode: index, of: options.peers)
+      peer.configuration.locality = locality
+      // Make the cache twice the size of the data, so that nothing is evicted during a storm.
+      peer.configuration.cache.bytes = 2 * byteCount + (64 << 20)
+      peer.configuration.overrides = options.configPeer.map(\.yaml)
+    }
   }
 
   // MARK: Joining
 
   /// Starts peers, a few at a time, and waits until they have registered with the MDS.
   private func join(_ joining: [StormPeer]) async throws {
-    try await Self.forEach(joining) { try await $0.join(configuration, program: options.daemon) }
-    let names = Set(joining.map { "\($0.node.address):2049" })
-    let end = ContinuousClock.now + .seconds(60)
-    while try await !names.isSubset(of: registered()) {
-      guard ContinuousClock.now < end else {
-        throw LabError(
-          "peers did not register with the metadata server",
-          logTail: joining.first?.daemon?.logTail ?? "")
-      }
-      try await Task.sleep(for: .milliseconds(100))
-    }
-  }
-
-  private struct Registration: Decodable, Sendable {
-    struct Peer: Decodable, Sendable {
-      var address: String
-      var state: String
-    }
-    var peers: [Peer]?
-  }
-
-  private func registered() async throws -> Set<String> {
-    let status = try await mds.status(as: Registration.self)
-    return Set((status.peers ?? []).filter { $0.state == "registered" }.map(\.address))
+    try await Self.forEach(joining) { try await $0.join() }
+    for peer in joining { try await cluster.waitUntilRegistered(peer.server) }
   }
 
   /// Starts the readers of the given peers and waits until they have mounted.
@@ -174,7 +143,7 @@ struct StormRun {
 
   private func plan(_ peer: StormPeer) -> ReaderPlan {
     ReaderPlan(
-      host: mdsNode.address, port: 2049, exportPath: StormConfiguration.exportPath,
+      host: mds.node.address, port: 2049, exportPath: "/export",
       name: peer.name, verifier: options.seed &* 1_000_003 &+ UInt64(peer.number),
       manifestPath: manifestPath, readAhead: options.readAhead, fileCount: options.openFiles,
       startPath: "", leavePath: leavePath, progressPath: "")
@@ -209,7 +178,7 @@ struct StormRun {
     if wait > .zero { try await Task.sleep(for: .nanoseconds(wait.nanoseconds)) }
     for peer in peers { await peer.noteBaseline() }
     let mdsCounters = await StormPeer.counters(of: mds)
-    let mdsCPUSeconds = StormPeer.cpuSeconds(of: mds)
+    let mdsCPUSeconds = try mds.cpuSeconds()
     let before = try await topology.counters()
     let start = NIODeadline.now() + .milliseconds(300)
     let watch = StormWatch(run: self, before: before, start: start, injectsFaults: true)
@@ -248,7 +217,7 @@ struct StormRun {
       mds: StormMeasurement.Server(
         interface: mdsInterface,
         counters: StormPeer.difference(await StormPeer.counters(of: mds), mdsCounters),
-        cpuSeconds: StormPeer.cpuSeconds(of: mds) - mdsCPUSeconds),
+        cpuSeconds: try mds.cpuSeconds() - mdsCPUSeconds),
       rackLinkBytes: zip(after.rackLinks, before.rackLinks).map { later, earlier in
         let passed = later - earlier
         return passed.sentBytes + passed.receivedBytes

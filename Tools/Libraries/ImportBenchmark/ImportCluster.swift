@@ -23,8 +23,12 @@ public struct ImportCluster: Sendable {
   /// The path that clients mount.
   public static let exportPath = "/env"
 
-  public let origin: Node
-  public let nodes: [Node]
+  /// The node of the MDS.
+  public var origin: Node { cluster.mds.node }
+  /// The nodes that have a client and a peer.
+  public var nodes: [Node] { cluster.nodes }
+
+  private let cluster: Cluster
   private let originLog = RPCLog()
   private let originLink: Wiretap?
 
@@ -32,13 +36,15 @@ public struct ImportCluster: Sendable {
   /// - Parameter hasRelay: whether the MDS's link has a relay. The relay limits throughput, but
   ///   without it the clients' RPCs are not counted and no latency is added.
   public init(on network: Network, nodeCount: Int, hasRelay: Bool = true) async throws {
-    try network.makeKey()
-    origin = try await network.node("mds")
-    var nodes: [Node] = []
-    for number in 1...nodeCount { nodes.append(try await network.node("node\(number)")) }
-    self.nodes = nodes
+    let cluster = try await Cluster(on: network, nodeCount: nodeCount)
+    self.cluster = cluster
+    for peer in cluster.peers {
+      peer.configuration.cache.bytes = 4 << 30
+      peer.configuration.cache.memoryBytes = 128 << 20
+    }
     originLink =
-      hasRelay ? try await Wiretap(on: origin) { [originLog] in originLog.observe($0) } : nil
+      hasRelay
+      ? try await Wiretap(on: cluster.mds.node) { [originLog] in originLog.observe($0) } : nil
   }
 
   /// Starts an MDS and empty peers, measures the stages in order, and stops the daemons.
@@ -51,32 +57,30 @@ public struct ImportCluster: Sendable {
     roundTrip: Duration, client: @escaping @Sendable (Int) async throws -> Duration,
     report: (ImportRun, [ObservedCall]) async throws -> Void
   ) async throws {
-    let scratch = origin.network.directory + "/daemons"
-    defer { try? FileManager.default.removeItem(atPath: scratch) }
-    var daemons: [Daemon] = []
     do {
-      let mds = try await startMDS(mode, root: root, scratch: scratch)
-      daemons.append(mds)
-      for node in nodes where mode != .plain {
-        daemons.append(try await startPeer(on: node, scratch: scratch))
+      let mds = try await cluster.mds.start {
+        $0.exports = [
+          Export(path: root, pseudo: Self.exportPath, servesMetadata: mode == .metadata)
+        ]
+        $0.grantsLayouts = mode != .plain
       }
-      try await waitUntilReady(mds, peerCount: daemons.count - 1, root: root)
+      let peers = mode == .plain ? [] : try await startPeers(root: root)
       for stage in stages {
         originLink?.setRoundTrip(stage == .distant ? roundTrip : .zero)
         defer { originLink?.setRoundTrip(.zero) }
         var run = ImportRun(workload: workload, mode: mode, stage: stage)
-        let calls = try await measure(&run, at: mds, peers: daemons.dropFirst(), client)
+        let calls = try await measure(&run, at: mds, peers: peers, client)
         try await report(run, calls)
       }
     } catch {
-      for daemon in daemons { await daemon.kill() }
+      await reset()
       throw error
     }
-    for daemon in daemons { await daemon.kill() }
+    await reset()
   }
 
   private func measure(
-    _ run: inout ImportRun, at mds: Daemon, peers: ArraySlice<Daemon>,
+    _ run: inout ImportRun, at mds: Daemon, peers: [Daemon],
     _ client: @escaping @Sendable (Int) async throws -> Duration
   ) async throws -> [ObservedCall] {
     let indices = run.stage == .first || run.stage == .again ? 0..<1 : 1..<nodes.count
@@ -141,55 +145,23 @@ public struct ImportCluster: Sendable {
     return Int(try await memberCalls(of: peer, directions: ["sent"]).values.reduce(0, +))
   }
 
-  private func startMDS(_ mode: ImportMode, root: String, scratch: String) async throws -> Daemon {
-    try FileManager.default.createDirectory(
-      atPath: scratch + "/mds", withIntermediateDirectories: true)
-    return try await Daemon.start(
-      "mds", on: origin,
-      configuration: """
-        role: mds
-        listen: \(origin.address):2049
-        exports:
-          - path: '\(root.replacing("'", with: "''"))'
-            pseudo: \(Self.exportPath)
-            access: ro
-            clients: [0.0.0.0/0]
-            \(mode == .metadata ? "serve: {metadata: true}" : "")
-        layouts: \(mode == .plain ? "none" : "files")
-        state_dir: \(scratch)/mds
-        gossip: {listen: "\(origin.address):7946", key_file: \(origin.network.directory)/key}
-        """)
-  }
-
-  private func startPeer(on node: Node, scratch: String) async throws -> Daemon {
-    let cache = scratch + "/" + node.name
-    try FileManager.default.createDirectory(atPath: cache, withIntermediateDirectories: true)
-    return try await Daemon.start(
-      "peer-\(node.name)", on: node,
-      configuration: """
-        role: peer
-        mds: \(origin.address):2049
-        listen: \(node.address):2049
-        cache: {path: \(cache), bytes: 4GiB, memory_bytes: 128MiB, free_space_floor: 64MiB}
-        gossip: {listen: "\(node.address):7946", key_file: \(node.network.directory)/key}
-        """)
-  }
-
-  private struct Status: Decodable {
-    struct Peer: Decodable { var state: String }
-    var peers: [Peer]?
-  }
-
-  private func waitUntilReady(_ mds: Daemon, peerCount: Int, root: String) async throws {
-    guard peerCount > 0 else { return }
-    try await eventually("the peers register at the MDS", within: .seconds(60)) {
-      try await Task.sleep(for: .milliseconds(100))
-      let peers = try await mds.status(as: Status.self).peers ?? []
-      return peers.count { $0.state == "registered" } == peerCount
+  /// Kills the daemons and deletes their state and caches.
+  private func reset() async {
+    await cluster.mds.kill()
+    try? FileManager.default.removeItem(atPath: cluster.mds.configuration.stateDirectory)
+    for peer in cluster.peers {
+      await peer.kill()
+      try? FileManager.default.removeItem(atPath: peer.configuration.cache.path)
     }
+  }
+
+  /// Starts the peers, and waits until they can serve the files below `root`.
+  private func startPeers(root: String) async throws -> [Daemon] {
+    try await cluster.startPeers()
     // The MDS serves recently changed files itself, and the directory may just have been filled.
     var details = stat()
     let age = stat(root, &details) == 0 ? time(nil) - details.st_ctim.tv_sec : 0
     try await Task.sleep(for: .seconds(min(5, max(1, 5 - age))))
+    return try cluster.peers.map { try $0.daemon }
   }
 }
