@@ -32,25 +32,31 @@ public struct ByteReader<Failure: ByteReaderError>: Sendable {
   /// The bytes that have not been read.
   @inlinable public var rest: ArraySlice<UInt8> { bytes[offset..<end] }
 
-  /// Throws unless all bytes have been read.
+  /// Checks that all bytes have been read.
+  /// - Throws: `trailingBytes` if any are left.
   @inlinable public func finish() throws(Failure) {
     guard isAtEnd else { throw .trailingBytes(count: remaining) }
   }
 
   /// Reads one byte.
+  /// - Throws: `truncated` at the end of the input.
   @inlinable public mutating func uint8() throws(Failure) -> UInt8 {
     let index = try skip(1).lowerBound
     return bytes[index]
   }
 
   /// Reads a big-endian 16-bit integer.
+  /// - Throws: `truncated` if fewer than 2 bytes are left.
   @inlinable public mutating func uint16() throws(Failure) -> UInt16 { try integer() }
   /// Reads a big-endian 32-bit integer.
+  /// - Throws: `truncated` if fewer than 4 bytes are left.
   @inlinable public mutating func uint32() throws(Failure) -> UInt32 { try integer() }
   /// Reads a big-endian 64-bit integer.
+  /// - Throws: `truncated` if fewer than 8 bytes are left.
   @inlinable public mutating func uint64() throws(Failure) -> UInt64 { try integer() }
 
   /// Reads an unsigned LEB128 integer. Only the shortest form is accepted.
+  /// - Throws: `truncated`, or `invalidVarint` for a longer form or a value above 64 bits.
   @inlinable public mutating func varint() throws(Failure) -> UInt64 {
     var value: UInt64 = 0
     var shift: UInt64 = 0
@@ -67,12 +73,14 @@ public struct ByteReader<Failure: ByteReaderError>: Sendable {
   }
 
   /// Reads a copy of the next `count` bytes.
+  /// - Throws: `truncated` if fewer than `count` bytes are left.
   @inlinable public mutating func bytes(_ count: Int) throws(Failure) -> [UInt8] {
     let range = try skip(count)
     return Array(bytes[range])
   }
 
   /// Skips the next `count` bytes and returns a reader of them.
+  /// - Throws: `truncated` if fewer than `count` bytes are left.
   @inlinable public mutating func part(_ count: Int) throws(Failure) -> ByteReader {
     let range = try skip(count)
     return ByteReader(bytes, range)

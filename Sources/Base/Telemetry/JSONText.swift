@@ -3,6 +3,8 @@ import FoundationEssentials
 /// Converts between `Codable` values and JSON with sorted keys. The names of properties are in
 /// snake case; the keys of dictionaries are not converted.
 public enum JSONText {
+  /// Encodes a value with sorted keys in snake case.
+  /// - Throws: `EncodingError` for a number that is not finite.
   public static func encoded(_ value: some Encodable, isPretty: Bool = false) throws -> [UInt8] {
     let encoder = JSONEncoder()
     encoder.keyEncodingStrategy = .convertToSnakeCase

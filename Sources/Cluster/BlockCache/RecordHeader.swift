@@ -82,8 +82,9 @@ public struct RecordHeader: Hashable, Sendable {
     return buffer
   }
 
-  /// Decodes a header from the first ``encodedBytes`` readable bytes. Throws unless it was written
-  /// for `segment` and all its lengths are valid.
+  /// Decodes a header from the first ``encodedBytes`` readable bytes.
+  /// - Throws: ``RecordError`` unless it is intact, was written for `segment` and has valid
+  ///   lengths.
   public init(decoding buffer: inout ByteBuffer, in segment: SegmentHeader) throws(RecordError) {
     guard buffer.readableBytes >= Self.encodedBytes,
       let covered = buffer.getSlice(at: buffer.readerIndex, length: Self.coveredBytes),
@@ -133,8 +134,9 @@ public struct RecordHeader: Hashable, Sendable {
 
 extension StoredBlock {
   /// Decodes the block `key` from a whole record read from `segment`. The block's bytes are a slice
-  /// of `record`. Throws if the record belongs to another block, is marked as removed or fails a
-  /// checksum.
+  /// of `record`.
+  /// - Throws: ``RecordError`` if the record is truncated, belongs to another block, is marked as
+  ///   removed or fails a checksum.
   public init(record: ByteBuffer, key: BlockKey, in segment: SegmentHeader) throws(RecordError) {
     var payload = record
     let header = try RecordHeader(decoding: &payload, in: segment)

@@ -93,8 +93,9 @@ public struct SegmentCheckpoint: Hashable, Sendable {
     return buffer
   }
 
-  /// Decodes a checkpoint. Throws unless it is intact, belongs to `segment` and lists only blocks
-  /// within the covered bytes.
+  /// Decodes a checkpoint.
+  /// - Throws: ``RecordError`` unless it is intact, belongs to `segment` and lists only blocks
+  ///   within the covered bytes.
   public init(decoding buffer: ByteBuffer, of segment: SegmentHeader) throws(RecordError) {
     var buffer = buffer
     guard buffer.readableBytes >= Self.fixedBytes,

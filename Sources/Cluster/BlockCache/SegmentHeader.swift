@@ -52,6 +52,7 @@ public struct SegmentHeader: Hashable, Sendable {
   }
 
   /// Reads a header from the first ``encodedBytes`` readable bytes.
+  /// - Throws: ``RecordError`` if it is truncated or corrupt, or has another format version.
   public init(decoding buffer: inout ByteBuffer) throws(RecordError) {
     guard let covered = buffer.getSlice(at: buffer.readerIndex, length: 24),
       let magic = buffer.readInteger(as: UInt32.self),

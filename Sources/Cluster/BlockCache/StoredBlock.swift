@@ -43,7 +43,8 @@ public struct StoredBlock: Hashable, Sendable {
     return StoredBlock(encoding: encoding, plainBytes: plainBytes, bytes: bytes)
   }
 
-  /// Throws if the block's lengths are invalid. Call it before allocating or writing anything.
+  /// Checks the block's lengths. Call it before allocating or writing anything.
+  /// - Throws: `plainBytesOutOfRange` or `storedBytesOutOfRange`.
   public func checkLengths() throws(BlockError) {
     guard plainBytes >= 0, plainBytes <= BlockLimits.plainBytes else {
       throw .plainBytesOutOfRange(plainBytes)
@@ -62,7 +63,7 @@ public struct StoredBlock: Hashable, Sendable {
   }
 
   /// Returns the uncompressed bytes: a new buffer or, for an uncompressed block, ``bytes`` itself.
-  /// Throws if a length or the compressed data is invalid.
+  /// - Throws: ``BlockError`` if a length or the compressed data is invalid.
   public func decompressed() throws(BlockError) -> ByteBuffer {
     try checkLengths()
     if encoding == .plain { return bytes }
@@ -71,8 +72,8 @@ public struct StoredBlock: Hashable, Sendable {
     return plain
   }
 
-  /// Appends the uncompressed bytes to `buffer`, which may come from a pool. Throws like
-  /// ``decompressed()``, and in that case leaves the readable bytes of `buffer` unchanged.
+  /// Appends the uncompressed bytes to `buffer`, which may come from a pool.
+  /// - Throws: the errors of ``decompressed()``. The readable bytes of `buffer` are then unchanged.
   public func decompress(into buffer: inout ByteBuffer) throws(BlockError) {
     try checkLengths()
     switch encoding {

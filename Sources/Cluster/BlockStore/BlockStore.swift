@@ -111,6 +111,8 @@ public final class BlockStore: Sendable {
   /// is discarded and logged. The cache's files total at most `quotaBytes` (minimum 1 MiB), and
   /// nothing is written while the file system has less than `freeSpaceFloorBytes` free. At most
   /// `queueBytes` of blocks wait in memory for the disk.
+  /// - Throws: `quotaTooSmall`, `inUse` if another process has the lock, or `refused` if a system
+  ///   call fails.
   public static func open(
     directory: String, quotaBytes: Int, freeSpaceFloorBytes: Int,
     eviction: Eviction = .s3FIFO, queueBytes: Int = 64 << 20, logger: Logger

@@ -30,6 +30,8 @@ public struct JoinClient: Sendable {
   }
 
   /// Fetches the CA certificate without TLS, and authenticates it with the cluster key.
+  /// - Throws: `JoinRefusal1.wrongKey` if the MDS has none of the keys, `JoinRefusal1.disabled` if
+  ///   it runs no CA, or the error of connecting, of the call or of decoding the reply.
   public func discoverCA() async throws -> NodeCertificate {
     let connection = try await RPCConnector.connect(
       host: host, port: port, group: group, service: NoCalls(), limits: RPCConnectionLimits(),
@@ -45,6 +47,8 @@ public struct JoinClient: Sendable {
   /// Requests a node certificate from the MDS, whose own certificate must come from `ca`.
   /// - Parameter name: characters that a name cannot have become hyphens. The MDS adds a suffix if
   ///   the name belongs to another key.
+  /// - Throws: the `JoinRefusal1` of the MDS, `HandshakeFailure` if `ca` has not certified it, or
+  ///   the error of connecting, of the call or of decoding the reply.
   public func certificate(
     for key: NodeKey, name: String, from ca: NodeCertificate, isTemporary: Bool = false
   ) async throws -> NodeCertificate {
@@ -61,6 +65,8 @@ public struct JoinClient: Sendable {
   }
 
   /// Fetches the CA and then requests a certificate, for an identity that is kept only in memory.
+  /// - Throws: the errors of ``discoverCA()`` and ``certificate(for:name:from:isTemporary:)``, or
+  ///   `CertificateError` if the issued certificate is unusable.
   public func join(
     name: String, key: NodeKey = NodeKey(), isTemporary: Bool = false
   ) async throws -> NodeCredentials {
@@ -72,6 +78,7 @@ public struct JoinClient: Sendable {
   }
 
   /// Renews the certificate with which a connection to the MDS was opened. It needs no cluster key.
+  /// - Throws: the `JoinRefusal1` of the MDS, `RPCCallError`, or the error of decoding the reply.
   public static func renew(_ key: NodeKey, on connection: RPCConnection) async throws
     -> NodeCertificate
   {
@@ -80,6 +87,7 @@ public struct JoinClient: Sendable {
   }
 
   /// Calls TRUST on a member's connection to the MDS. By default, the reply does not wait.
+  /// - Throws: `RPCCallError` if the call fails or times out, or `XDRError` for a malformed reply.
   public static func trust(
     _ arguments: TRUST1args = TRUST1args(), on connection: RPCConnection
   ) async throws -> TRUST1res {

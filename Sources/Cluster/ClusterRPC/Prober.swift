@@ -36,6 +36,7 @@ public struct Prober: Sendable {
 
   /// Asks a member for the members that it knows.
   /// - Returns: the reply, and the addresses of both ends of the connection.
+  /// - Throws: the fault that kept the connection, the handshake or the call from succeeding.
   public func members(
     at address: HostPort
   ) async throws(ConnectionFault) -> (reply: MembersReply, local: String?, remote: String?) {
@@ -53,6 +54,7 @@ public struct Prober: Sendable {
   }
 
   /// Asks a member to run ``perform(_:)``.
+  /// - Throws: the fault that kept the connection, the handshake or the call from succeeding.
   public func probe(
     _ request: ProbeRequest, from member: HostPort
   ) async throws(ConnectionFault) -> ProbeReply {
@@ -82,6 +84,7 @@ public struct Prober: Sendable {
   }
 
   /// Calls the NULL procedure of NFSv4, which any host may do, and tests large packets.
+  /// - Throws: the fault of the connection or the call, such as `largePacketsDropped`.
   public func ping(_ address: HostPort) async throws(ConnectionFault) {
     try await withConnection(to: address) { connection in
       _ = try await connection.call(

@@ -52,6 +52,7 @@ public final class UDPSocket {
   }
 
   /// Returns a duplicate descriptor, which the caller must close.
+  /// - Throws: `IOError` if the process has no free descriptor.
   public func duplicate() throws -> CInt {
     let copy = fcntl(descriptor, F_DUPFD_CLOEXEC, 0)
     guard copy >= 0 else { throw IOError(errnoCode: errno, reason: "dup") }

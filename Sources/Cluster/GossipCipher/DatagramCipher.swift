@@ -108,6 +108,7 @@ public struct DatagramCipher: Sendable {
   /// Replaces the keys. The first is used for sending, and all are accepted. To rotate without
   /// downtime, append the new key on every node, then move it to the front, then remove the old
   /// one.
+  /// - Throws: `noKeys`, or `keyLength` for a key of the wrong size. The keys are then unchanged.
   public mutating func rotate(keys: [[UInt8]]) throws(DatagramCipherError) {
     self.keys = try Self.cipherKeys(keys)
     sessionKey = self.keys[0].sessionKey(session)

@@ -17,6 +17,7 @@ public struct CertificateAuthority: Sendable {
   public let certificate: NodeCertificate
 
   /// Creates a CA that is valid for 20 years and exists only in memory.
+  /// - Throws: the error of the X.509 library if it cannot build or sign the certificate.
   public init() throws {
     let key = NodeKey()
     // The suffix distinguishes the CAs of several clusters in one trust store.
@@ -45,6 +46,7 @@ public struct CertificateAuthority: Sendable {
 
   /// Parses the text of ``pem``.
   /// - Parameter source: where the text is stored, for the error message.
+  /// - Throws: ``CertificateError`` unless the text has a key and its self-signed certificate.
   public init(pem text: String, source: String) throws {
     guard let key = try? NodeKey(pem: text),
       let certificate = try? NodeCertificate.list(pem: text).first,
@@ -66,6 +68,7 @@ public struct CertificateAuthority: Sendable {
   ///   - name: must satisfy `MemberIdentity.isValidName`.
   ///   - addresses: the addresses at which NFS clients will accept this node as a server.
   ///   - hostNames: the DNS names under which NFS clients will accept this node as a server.
+  /// - Throws: ``CertificateError`` if the name is invalid or the certificate cannot be signed.
   public func issue(
     _ request: SigningRequest, role: MemberIdentity.Role, name: String, id: MemberID,
     addresses: [HostAddress] = [], hostNames: [String] = [], lifetime: Duration
@@ -84,6 +87,7 @@ public struct CertificateAuthority: Sendable {
 
   /// Issues a certificate for `xprtsec=mtls`. Its holder can be neither a member nor a server.
   /// - Parameter name: must satisfy `MemberIdentity.isValidName`.
+  /// - Throws: ``CertificateError`` if the name is invalid or the certificate cannot be signed.
   public func issueClient(
     _ request: SigningRequest, name: String, lifetime: Duration
   ) throws -> NodeCertificate {

@@ -39,6 +39,7 @@ public final class NodeCredentials: ConnectionSecurity {
   }
 
   /// Creates the credentials of a caller that verifies servers and has no certificate itself.
+  /// - Throws: the error of the TLS library if it cannot create a context.
   public convenience init(trusting roots: [NodeCertificate]) throws {
     self.init()
     adopt(try TLSMaterial(roots: roots))

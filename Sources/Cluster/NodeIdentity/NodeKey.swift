@@ -30,6 +30,7 @@ public struct NodeKey: Sendable {
   public var digest: [UInt8] { x509.publicKey.digest }
 
   /// Returns a DER-encoded certificate signing request (RFC 2986) for this key.
+  /// - Throws: the error of the X.509 library if it cannot sign or encode the request.
   public func signingRequest() throws -> [UInt8] {
     let request = try CertificateSigningRequest(
       version: .v1, subject: DistinguishedName(), privateKey: x509,

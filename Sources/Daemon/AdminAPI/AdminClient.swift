@@ -47,6 +47,8 @@ public struct AdminClient: Sendable {
   }
 
   /// Fetches the node's status.
+  /// - Throws: the errors of ``get(_:)``, `refused` for HTTP status 401 or 403, or `unexpected` for
+  ///   any other response that is not a status document.
   public func status() async throws(Failure) -> StatusDocument {
     let response = try await get("/v1/status")
     if response.status == 401 || response.status == 403 {
@@ -64,19 +66,25 @@ public struct AdminClient: Sendable {
   }
 
   /// Sends a GET request.
+  /// - Throws: `unreachable` if no complete response arrives in time, `refused` if the node's
+  ///   identity is not accepted, or `unexpected` if the response is too large or not HTTP. An HTTP
+  ///   error status is returned, not thrown.
   public func get(_ path: String) async throws(Failure) -> Reply { try await ask(.GET, path) }
 
   /// Asks the node to perform an action.
+  /// - Throws: the errors of ``get(_:)``.
   public func perform(_ action: AdminAction) async throws(Failure) -> Reply {
     try await ask(.POST, "/v1/\(action.rawValue)")
   }
 
   /// Sends a POST request with a JSON body.
+  /// - Throws: the errors of ``get(_:)``.
   public func post(_ path: String, json: [UInt8]) async throws(Failure) -> Reply {
     try await ask(.POST, path, body: json)
   }
 
   /// Sends a DELETE request.
+  /// - Throws: the errors of ``get(_:)``.
   public func delete(_ path: String) async throws(Failure) -> Reply { try await ask(.DELETE, path) }
 
   private func ask(

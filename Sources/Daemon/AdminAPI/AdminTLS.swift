@@ -15,6 +15,8 @@ public struct AdminTLS: Sendable {
   public let context: NIOSSLContext
 
   /// Loads a server's certificate chain and private key from PEM files.
+  /// - Throws: ``AdminError`` if a file cannot be read or parsed, or the TLS library refuses the
+  ///   pair.
   public init(certificateFile: String, keyFile: String) throws(AdminError) {
     do {
       let chain = try NIOSSLCertificate.fromPEMFile(certificateFile)
@@ -31,6 +33,7 @@ public struct AdminTLS: Sendable {
   }
 
   /// Loads the CAs that a client trusts. The server's certificate must also name its host.
+  /// - Throws: ``AdminError`` if the file cannot be read or parsed.
   public init(caFile: String) throws(AdminError) {
     do {
       var configuration = TLSConfiguration.makeClientConfiguration()

@@ -127,5 +127,6 @@ public struct StatusDocument: Codable, Hashable, Sendable {
   }
 
   /// Encodes the document as indented JSON with sorted keys.
+  /// - Throws: `EncodingError` if it contains a number that is not finite.
   public func json() throws -> [UInt8] { try JSONText.encoded(self, isPretty: true) }
 }

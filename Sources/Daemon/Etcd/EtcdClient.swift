@@ -20,6 +20,8 @@ public final class EtcdClient: Sendable {
   ///   - caFile: the CAs of the members' certificates; nil for the system's.
   ///   - certFile: the client's certificate chain, if etcd requires one.
   ///   - keyFile: the unencrypted key of that certificate.
+  /// - Throws: an error of kind `configuration` if there is no endpoint, or if an endpoint or a TLS
+  ///   file is invalid.
   public init(
     endpoints: [String], caFile: String?, certFile: String?, keyFile: String?
   ) throws(EtcdError) {
@@ -35,6 +37,8 @@ public final class EtcdClient: Sendable {
   deinit { close() }
 
   /// Performs a call. Cancelling the task does not end it before `timeout`.
+  /// - Throws: an error of kind `unavailable` if no member replies in time, in which case the call
+  ///   may still be applied; `leaseNotFound` or `refused` if etcd rejects it.
   public func send<Value>(
     _ call: EtcdCall<Value>, timeout: Duration
   ) async throws(EtcdError) -> Value {
@@ -48,6 +52,8 @@ public final class EtcdClient: Sendable {
   }
 
   /// Performs a call and blocks until it ends. It must not be used on an event loop.
+  /// - Throws: an error of kind `unavailable` if no member replies in time, in which case the call
+  ///   may still be applied; `leaseNotFound` or `refused` if etcd rejects it.
   public func wait<Value>(for call: EtcdCall<Value>, timeout: Duration) throws(EtcdError) -> Value {
     let response = Result<Data, any Error> { try start(call, timeout).wait() }
     return try call.value(of: response.mapError { EtcdError(transport: $0) })

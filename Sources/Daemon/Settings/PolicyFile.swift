@@ -33,6 +33,8 @@ public struct PolicyFile: Hashable, Sendable {
   }
 
   /// Parses the contents of a file. `file` is the name used in error messages.
+  /// - Throws: every problem that was found, such as invalid YAML, an unknown key or a value out of
+  ///   range.
   public static func read(
     _ bytes: [UInt8], file: String
   ) throws(ConfigurationError) -> PolicyFile {

@@ -316,12 +316,16 @@ public final class ClientSession: Sendable {
 
 extension ClientSession {
   /// Obtains a client ID with EXCHANGE_ID.
+  /// - Throws: ``ClientError`` if the server refuses, the reply is malformed or the connection
+  ///   fails.
   public func exchangeId(on connection: RPCConnection) async throws -> EXCHANGE_ID4resok {
     let arguments = state.withLock { $0.machine.parameters.exchangeId }
     return try await callAlone(EXCHANGE_ID.self, arguments, on: connection)
   }
 
   /// Creates a session and makes it the current one. The caller then attaches the connection.
+  /// - Throws: ``ClientError`` if the server refuses, the reply is malformed or the connection
+  ///   fails.
   @discardableResult
   public func create(
     for clientid: Clientid4, sequence: UInt32, on connection: RPCConnection
@@ -338,6 +342,7 @@ extension ClientSession {
   }
 
   /// Binds a connection to the session, for calls and callbacks.
+  /// - Throws: ``ClientError`` if there is no session, the server refuses or the connection fails.
   public func bind(_ connection: RPCConnection) async throws {
     guard let arguments = state.withLock({ $0.machine.bindConnection }) else {
       throw Self.noSession
@@ -347,6 +352,7 @@ extension ClientSession {
   }
 
   /// Tells the server that the client has no more state to reclaim (RFC 8881 §18.51).
+  /// - Throws: ``ClientError``, except for NFS4ERR_COMPLETE_ALREADY, which counts as success.
   public func reclaimComplete() async throws {
     do {
       _ = try await call(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false))

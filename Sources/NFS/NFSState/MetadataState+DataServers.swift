@@ -54,6 +54,7 @@ extension MetadataState {
   }
 
   /// Handles UNREGISTER_DS. The data server keeps serving for a short time.
+  /// - Throws: NFS4ERR_BAD_STATEID unless the stateid is the client's current registration.
   public mutating func unregister(
     _ stateid: Stateid4, clientid: Clientid4, now: Duration
   ) throws(Nfsstat4) -> [MetadataDirective] {
@@ -187,6 +188,7 @@ extension MetadataState {
 
   /// Handles LAYOUTRETURN for a byte range of one file.
   /// - Returns: the layout stateid if part of the layout is still held. Otherwise its grants end.
+  /// - Throws: NFS4ERR_BAD_STATEID unless the stateid names the client's layout of that file.
   public mutating func layoutreturn(
     _ stateid: Stateid4, _ span: FileLocks.Span, file: NfsFh4, clientid: Clientid4,
     iomode: Layoutiomode4

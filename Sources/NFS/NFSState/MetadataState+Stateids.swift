@@ -40,6 +40,8 @@ extension MetadataState {
   }
 
   /// Handles CLOSE, which also ends the grants and locks under the open, and an unused layout.
+  /// - Throws: NFS4ERR_BAD_STATEID or NFS4ERR_OLD_STATEID unless the stateid is current and names
+  ///   the client's open of that file.
   public mutating func close(
     _ stateid: Stateid4, clientid: Clientid4, file: NfsFh4
   ) throws(Nfsstat4) -> (Stateid4, [MetadataDirective]) {
@@ -57,6 +59,8 @@ extension MetadataState {
 
   /// Handles DELEGRETURN. Ends the grants under the delegation and, if a data server held it, that
   /// data server's grants on the file. The layout ends too unless the client has the file open.
+  /// - Throws: NFS4ERR_DELEG_REVOKED, or NFS4ERR_BAD_STATEID or NFS4ERR_OLD_STATEID unless the
+  ///   stateid is current and names the client's delegation of that file.
   public mutating func delegreturn(
     _ stateid: Stateid4, clientid: Clientid4, file: NfsFh4
   ) throws(Nfsstat4) -> [MetadataDirective] {
@@ -168,6 +172,8 @@ extension MetadataState {
   }
 
   /// FREE_STATEID (RFC 8881 §18.38).
+  /// - Throws: NFS4ERR_LOCKS_HELD if the state is still in use, or the status that TEST_STATEID
+  ///   gives for an invalid stateid.
   public mutating func free(
     _ stateid: Stateid4, clientid: Clientid4, now: Duration
   ) throws(Nfsstat4) -> [MetadataDirective] {

@@ -55,6 +55,7 @@ extension PosixTree: FileReading {
 
   /// Reads only data that is in the page cache. Safe on event loops.
   /// - Returns: the number of bytes read, which may be short; nil if the read would block.
+  /// - Throws: NFS4ERR_OPENMODE for a file that is open for writing only, or an I/O error.
   public func readCached(
     _ file: PosixFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int? {
@@ -105,6 +106,7 @@ extension PosixTree: FileReading {
   /// count as use. When a client reads, the server reads one byte through an ordinary descriptor
   /// and the kernel updates the atime. utimensat(2) would also change the ctime, and with it the
   /// version.
+  /// - Throws: an I/O error if the file's times cannot be read.
   public func needsAccessTimeUpdate(_ file: PosixFile) throws(Nfsstat4) -> Bool {
     let backing = file.backing
     guard backing.export.updatesAccessTimes, backing.mount.recordsAccessTimes else { return false }

@@ -228,6 +228,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
 
   /// Returns, by name, the documents that a tree has left in a state directory. A tree on another
   /// store that contains them accepts the same filehandles.
+  /// - Throws: ``StateStoreError`` if a document exists but cannot be read.
   public static func documents(
     inStateDirectory directory: String
   ) throws(StateStoreError) -> [String: [UInt8]] {

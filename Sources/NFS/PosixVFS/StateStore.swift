@@ -11,15 +11,20 @@ public protocol StateStore: Sendable {
   var isShared: Bool { get }
 
   /// Returns a document, or nil if it does not exist.
+  /// - Throws: ``StateStoreError`` if it is unknown whether the document exists, or it cannot be
+  ///   read.
   func read(_ name: String) throws(StateStoreError) -> [UInt8]?
 
   /// Replaces a document atomically and durably. After an error, either version may be stored.
+  /// - Throws: ``StateStoreError`` if the store is full or unavailable.
   func replace(_ name: String, with bytes: [UInt8]) throws(StateStoreError)
 
   /// Adds bytes to an existing document. A crash may lose any suffix of the appended bytes.
+  /// - Throws: ``StateStoreError`` if the store is full or unavailable.
   func append(_ bytes: [UInt8], to name: String) throws(StateStoreError)
 
   /// Removes a document if it exists.
+  /// - Throws: ``StateStoreError`` if the store cannot be changed.
   func remove(_ name: String) throws(StateStoreError)
 }
 

@@ -79,6 +79,7 @@ public final class RPCListener: Sendable {
   }
 
   /// Lets other sockets of this user bind the listening port, if they set SO_REUSEPORT.
+  /// - Throws: the error of setsockopt(2), or `ChannelError` if the listener is closed.
   public func sharePort() async throws {
     let option = NIOBSDSocket.Option(rawValue: SO_REUSEPORT)
     try await channel.setOption(.socketOption(option), value: 1).get()
@@ -125,6 +126,8 @@ public final class RPCListener: Sendable {
 /// Opens connections to other nodes.
 public enum RPCConnector {
   /// Connects from a port below 1024 if possible. See `ReservedPort`.
+  /// - Throws: the error from resolving the name or from connect(2); ``HandshakeFailure``;
+  ///   `RPCCallError.closed` if the remote side closed the connection immediately.
   public static func connectFromReservedPort(
     host: String, port: Int, group: any EventLoopGroup, service: any RPCService,
     limits: RPCConnectionLimits, timeout: TimeAmount,

@@ -87,6 +87,7 @@ public enum ReservedPort {
   }
 
   /// Opens a blocking TCP connection to a numeric address: see ``connect(to:isWanted:prepare:)``.
+  /// - Throws: `SocketAddressError` if the address is not numeric, or `IOError`.
   public static func connect(
     toAddress address: String, port: Int, isWanted: Bool = true,
     prepare: (Int32) -> Void = { _ in }

@@ -14,6 +14,7 @@ public protocol NfsOperation {
   static func encodeRefusal(_ status: Nfsstat4, to encoder: inout XDREncoder)
 
   /// Skips the data that `encodeRefusal` writes.
+  /// - Throws: `XDRError` if that data is truncated or malformed.
   static func skipRefusal(_ status: Nfsstat4, from decoder: inout XDRDecoder) throws(XDRError)
 }
 

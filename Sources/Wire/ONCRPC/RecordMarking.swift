@@ -120,6 +120,7 @@ public struct RecordAssembler {
   }
 
   /// Returns the next complete record, or nil if more bytes are needed.
+  /// - Throws: `recordTooLong` or `tooManyFragments` if the record exceeds a limit.
   public mutating func next() throws(RecordMarkingError) -> ByteBuffer? {
     while let mark = received.getInteger(at: received.readerIndex, as: UInt32.self) {
       let isLast = mark & 0x8000_0000 != 0

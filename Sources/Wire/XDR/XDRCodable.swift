@@ -2,12 +2,15 @@ import NIOCore
 
 /// A type that can be encoded to and decoded from XDR.
 public protocol XDRCodable {
+  /// Decodes a value and advances the decoder past it.
+  /// - Throws: ``XDRError`` if the input is truncated, exceeds a limit or is not a valid value.
   init(from decoder: inout XDRDecoder) throws(XDRError)
   func encode(to encoder: inout XDREncoder)
 }
 
 extension XDRCodable {
   /// Decodes a value that must occupy the whole buffer.
+  /// - Throws: the errors of ``init(from:)``, or `trailingBytes` if input is left over.
   @inlinable public init(xdr buffer: ByteBuffer) throws(XDRError) {
     var decoder = XDRDecoder(buffer)
     try self.init(from: &decoder)

@@ -43,28 +43,34 @@ public struct XDRDecoder: Sendable {
   }
 
   /// Decodes an unsigned integer (RFC 4506 §4.2).
+  /// - Throws: `truncated` if fewer than 4 bytes are left.
   @inlinable public mutating func uint32() throws(XDRError) -> UInt32 { try integer() }
 
   /// Decodes two unsigned integers with a single load.
+  /// - Throws: `truncated` if fewer than 8 bytes are left.
   @inlinable public mutating func uint32s() throws(XDRError) -> (UInt32, UInt32) {
     let both = try uint64()
     return (UInt32(truncatingIfNeeded: both >> 32), UInt32(truncatingIfNeeded: both))
   }
 
   /// Decodes a signed integer (RFC 4506 §4.1).
+  /// - Throws: `truncated` if fewer than 4 bytes are left.
   @inlinable public mutating func int32() throws(XDRError) -> Int32 {
     Int32(bitPattern: try uint32())
   }
 
   /// Decodes an unsigned hyper integer (RFC 4506 §4.5).
+  /// - Throws: `truncated` if fewer than 8 bytes are left.
   @inlinable public mutating func uint64() throws(XDRError) -> UInt64 { try integer() }
 
   /// Decodes a signed hyper integer (RFC 4506 §4.5).
+  /// - Throws: `truncated` if fewer than 8 bytes are left.
   @inlinable public mutating func int64() throws(XDRError) -> Int64 {
     Int64(bitPattern: try uint64())
   }
 
   /// Decodes a Boolean (RFC 4506 §4.4).
+  /// - Throws: `truncated`, or `badBoolean` for a value other than 0 or 1.
   @inlinable public mutating func bool() throws(XDRError) -> Bool {
     switch try uint32() {
     case 0: return false
@@ -74,6 +80,7 @@ public struct XDRDecoder: Sendable {
   }
 
   /// Decodes fixed-length opaque data as a slice, and skips its padding (RFC 4506 §4.9).
+  /// - Throws: `truncated` or `nonZeroPadding`.
   @inlinable public mutating func fixedOpaque(_ byteCount: Int) throws(XDRError) -> ByteBuffer {
     guard byteCount <= buffer.readableBytes, let bytes = buffer.readSlice(length: byteCount) else {
       throw .truncated
@@ -84,11 +91,13 @@ public struct XDRDecoder: Sendable {
 
   /// Decodes variable-length opaque data as a slice (RFC 4506 §4.10).
   /// - Parameter limit: the maximum length, in bytes.
+  /// - Throws: `tooLong` if the length exceeds `limit`, `truncated` or `nonZeroPadding`.
   @inlinable public mutating func opaque(limit: Int) throws(XDRError) -> ByteBuffer {
     try fixedOpaque(try count(limit: limit))
   }
 
   /// Decodes a string as bytes, because NFS does not fix the encoding of names (RFC 4506 §4.11).
+  /// - Throws: `tooLong` if the length exceeds `limit`, `truncated` or `nonZeroPadding`.
   @inlinable public mutating func bytes(limit: Int) throws(XDRError) -> [UInt8] {
     try opaque(limit: limit).withUnsafeReadableBytes { Array($0) }
   }
@@ -99,6 +108,7 @@ public struct XDRDecoder: Sendable {
   /// The count never exceeds `limit`, or the number of elements of at least `elementBytes` each
   /// that the remaining input could hold. An allocation based on it is therefore bounded by the
   /// input size.
+  /// - Throws: `tooLong` if the count exceeds `limit`, or `truncated` if the input is too short.
   @inlinable public mutating func count(
     limit: Int, elementBytes: Int = 1
   ) throws(XDRError) -> Int {
@@ -112,6 +122,7 @@ public struct XDRDecoder: Sendable {
 
   /// Decodes a variable-length array (RFC 4506 §4.13) of at most `limit` elements, each of which
   /// occupies at least `elementBytes` on the wire.
+  /// - Throws: `tooLong` if the count exceeds `limit`, `truncated`, or the error of `element`.
   @inlinable public mutating func array<Element>(
     limit: Int, elementBytes: Int = 4,
     _ element: (inout XDRDecoder) throws(XDRError) -> Element
@@ -124,6 +135,7 @@ public struct XDRDecoder: Sendable {
   }
 
   /// Decodes optional data (RFC 4506 §4.19).
+  /// - Throws: `truncated`, `badBoolean`, or the error of `element`.
   @inlinable public mutating func optional<Element>(
     _ element: (inout XDRDecoder) throws(XDRError) -> Element
   ) throws(XDRError) -> Element? {

@@ -194,6 +194,7 @@ public struct XDREncoder: Sendable {
 
   /// Encodes variable-length opaque data in place. `fill` receives a buffer of `limit` bytes and
   /// returns the number that it wrote, which this method also returns.
+  /// - Throws: the error of `fill`.
   @inlinable public mutating func opaque<Failure: Error>(
     limit: Int, _ fill: (UnsafeMutableRawBufferPointer) throws(Failure) -> Int
   ) throws(Failure) -> Int {

@@ -35,6 +35,7 @@ public struct ImportCluster: Sendable {
   /// Creates the machines. `nodeCount` must be at least 2.
   /// - Parameter hasRelay: whether the MDS's link has a relay. The relay limits throughput, but
   ///   without it the clients' RPCs are not counted and no latency is added.
+  /// - Throws: `LabError` if a machine, the key or the relay cannot be created.
   public init(on network: Network, nodeCount: Int, hasRelay: Bool = true) async throws {
     let cluster = try await Cluster(on: network, nodeCount: nodeCount)
     self.cluster = cluster
@@ -52,6 +53,8 @@ public struct ImportCluster: Sendable {
   ///   - root: the directory to export.
   ///   - client: mounts, works and unmounts on the node with an index, and returns the time until
   ///     the work was done. All nodes but the first run it concurrently.
+  /// - Throws: `LabError` if a daemon does not start or become ready, or the error of `client` or
+  ///   `report`.
   public func measure(
     _ stages: [ImportRun.Stage], of workload: String, _ mode: ImportMode, root: String,
     roundTrip: Duration, client: @escaping @Sendable (Int) async throws -> Duration,

@@ -21,6 +21,7 @@ public struct ImportPlan: Sendable {
 
   /// Measures every workload in every mode. A mode that fails is listed in the report.
   /// - Parameter observer: receives each run, the RPCs at the MDS, and the node of the MDS.
+  /// - Throws: `LabError` if the network, a guest or a workload cannot be set up.
   public func run(
     _ progress: ProgressLine,
     observer: (ImportRun, [ObservedCall], Node) async throws -> Void = { _, _, _ in }

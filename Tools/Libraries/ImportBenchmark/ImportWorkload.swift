@@ -20,6 +20,7 @@ public struct ImportWorkload: Sendable {
   }
 
   /// Loads a workload that Tools/lib/workloads.sh has built.
+  /// - Throws: `LabError` if the workload has not been built.
   public init(named name: String) throws {
     let folder = Self.folder
     guard let command = try? String(contentsOfFile: "\(folder)/\(name)/command", encoding: .utf8)

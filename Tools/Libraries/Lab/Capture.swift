@@ -110,6 +110,7 @@ public final class Capture: Sendable {
 
   /// Decodes every packet with tshark.
   /// - Parameter ports: the TCP ports that carry RPC.
+  /// - Throws: ``LabError`` if tshark is missing, fails or runs longer than `limit`.
   public func dissection(
     ports: [UInt16] = [2049], within limit: Duration = .seconds(300)
   ) async throws -> Dissection {

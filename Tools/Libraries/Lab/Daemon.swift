@@ -58,6 +58,7 @@ public final class Daemon: Sendable {
 
   /// Returns the path of one of this package's programs. Searches the directory named by the
   /// environment variable P2PNFS_PROGRAMS, then next to the running executable.
+  /// - Throws: ``LabError`` if the program is in none of those directories.
   public static func program(_ name: String) throws -> String {
     var folders: [String] = []
     if let folder = ProcessInfo.processInfo.environment["P2PNFS_PROGRAMS"] {
@@ -200,6 +201,7 @@ public final class Daemon: Sendable {
   public func resume() { process.send(SIGCONT, toGroup: true) }
 
   /// Returns the resident memory in bytes, from /proc.
+  /// - Throws: the error of reading /proc, or ``LabError``, if the daemon has exited.
   public func residentBytes() throws -> Int {
     let status = try String(contentsOfFile: "/proc/\(pid)/status", encoding: .utf8)
     for line in status.split(separator: "\n") where line.hasPrefix("VmRSS:") {
@@ -210,6 +212,7 @@ public final class Daemon: Sendable {
   }
 
   /// Returns the CPU time of all threads since the daemon started, without rounding to clock ticks.
+  /// - Throws: ``LabError`` if the daemon has exited.
   public func cpuSeconds() throws -> Double {
     var (clock, time) = (clockid_t(), timespec())
     guard clock_getcpuclockid(pid, &clock) == 0, clock_gettime(clock, &time) == 0 else {
@@ -261,6 +264,7 @@ public final class Daemon: Sendable {
   }
 
   /// Returns the decoded body of GET /v1/status.
+  /// - Throws: ``LabError`` if the request fails or the body is not a `Status`.
   public func status<Status: Decodable>(as type: Status.Type) async throws -> Status {
     let body = try await get("/v1/status")
     do {

@@ -46,6 +46,7 @@ public final class EtcdCluster: Sendable {
 
   /// Starts members on random loopback addresses, and waits until they are healthy.
   /// - Parameter arguments: further options for etcd.
+  /// - Throws: ``LabError`` if etcd is not installed or does not become healthy.
   public static func start(members: Int = 3, arguments: [String] = []) async throws -> EtcdCluster {
     let subnet = "127.\(Int.random(in: 1...254)).\(Int.random(in: 0...255))"
     let all = (1...members).map { Member(node: nil, address: "\(subnet).\($0)", port: 2379) }
@@ -53,6 +54,7 @@ public final class EtcdCluster: Sendable {
   }
 
   /// Starts one member for each element of `nodes`, and waits until they are healthy.
+  /// - Throws: ``LabError`` if etcd is not installed or does not become healthy.
   public static func start(on nodes: [Node], arguments: [String] = []) async throws -> EtcdCluster {
     let all = nodes.enumerated().map { index, node in
       let earlier = nodes[..<index].filter { $0 === node }.count
@@ -118,6 +120,7 @@ public final class EtcdCluster: Sendable {
   public func thaw(_ member: Int) { processes.withLock { $0[member] }?.send(SIGCONT) }
 
   /// Waits until every member that was not killed serves linearizable reads.
+  /// - Throws: ``LabError`` with a member's log after 60 s.
   public func waitUntilHealthy() async throws {
     do {
       try await eventually("etcd is healthy", within: .seconds(60)) {
@@ -129,6 +132,7 @@ public final class EtcdCluster: Sendable {
   }
 
   /// Returns the member that is etcd's own leader. No member may be frozen or cut off.
+  /// - Throws: ``LabError`` if etcdctl fails or no leader is elected in time.
   public func leader() async throws -> Int {
     var found: Int?
     try await eventually("etcd has a leader") {
@@ -141,6 +145,7 @@ public final class EtcdCluster: Sendable {
   }
 
   /// Runs etcdctl against the members that were not killed, and returns its output.
+  /// - Throws: ``LabError`` if etcdctl fails.
   @discardableResult
   public func control(_ arguments: [String]) async throws -> String {
     let live = running.map { members[$0] }

@@ -290,6 +290,7 @@ public final class Guest: Sendable {
   }
 
   /// Starts a shell command. Several commands may run concurrently.
+  /// - Throws: ``LabError`` if the guest is off, or the error of writing the script.
   public func start(_ command: String, as user: User? = nil) throws -> Job {
     let end = Eventual<JobEnd>()
     let number = state.mutex.withLock { state -> Int? in
@@ -338,6 +339,7 @@ public final class Guest: Sendable {
   /// Creates a file in the guest.
   /// - Parameter name: letters and digits. Each name can be used only once.
   /// - Returns: the file's path in the guest.
+  /// - Throws: the error of writing the file on the host.
   public func put(_ bytes: [UInt8], as name: String) throws -> String {
     try Data(bytes).write(to: URL(fileURLWithPath: directory + "/jobs/file-" + name))
     return "/run/lab/file-" + name
@@ -346,6 +348,7 @@ public final class Guest: Sendable {
   /// Copies a file or directory from the host into the guest, which cannot see the host's /tmp.
   /// - Parameter name: letters and digits. Each name can be used only once.
   /// - Returns: its path in the guest.
+  /// - Throws: the error of copying, as when the name is already in use.
   public func put(copyOf path: String, as name: String) throws -> String {
     try FileManager.default.copyItem(atPath: path, toPath: directory + "/jobs/file-" + name)
     return "/run/lab/file-" + name
@@ -363,6 +366,7 @@ public final class Guest: Sendable {
   /// - Parameters:
   ///   - options: as for mount(8). The address options are added automatically.
   ///   - directory: the mount point, below /mnt or /tmp. It is created if necessary.
+  /// - Throws: ``LabError`` if the command fails or runs longer than `limit`.
   public func mount(
     _ server: String, path: String = "/", at directory: String = "/mnt/nfs",
     options: String = "vers=4.2", port: UInt16 = 2049, within limit: Duration = .seconds(60)
@@ -396,6 +400,7 @@ public final class Guest: Sendable {
   }
 
   /// Unmounts what ``mount(_:path:at:options:port:within:)`` mounted.
+  /// - Throws: ``LabError`` if the command fails or runs longer than `limit`.
   public func unmount(_ directory: String = "/mnt/nfs", within limit: Duration = .seconds(60))
     async throws
   {
@@ -403,11 +408,13 @@ public final class Guest: Sendable {
   }
 
   /// Empties the guest's page, dentry and inode caches.
+  /// - Throws: ``LabError`` if the command fails in the guest or the guest has died.
   public func dropCaches() async throws {
     try await check("sync; echo 3 > /proc/sys/vm/drop_caches")
   }
 
   /// Returns how often the client has sent each operation on a mount.
+  /// - Throws: ``LabError`` if the command fails in the guest or the guest has died.
   public func operationCounts(at directory: String = "/mnt/nfs") async throws -> [String: Int] {
     let statistics = try await check("cat /proc/self/mountstats")
     var counts: [String: Int] = [:]
@@ -429,6 +436,7 @@ public final class Guest: Sendable {
 
   /// Returns how many seconds the guest's clock is ahead of the host's, using the fastest of ten
   /// samples.
+  /// - Throws: ``LabError`` if the guest does not report its time.
   public func clockLead() async throws -> Double {
     func now() -> Double { Date().timeIntervalSince1970 }
     var best = (wait: Double.infinity, lead: 0.0)
@@ -445,6 +453,7 @@ public final class Guest: Sendable {
   }
 
   /// Returns the traffic counters of the guest's interface.
+  /// - Throws: ``LabError`` if the interface's counters cannot be read.
   public func counters() async throws -> InterfaceCounters {
     // The node's end of the link counts in the opposite direction.
     let seen = try await InterfaceCounters.read(interface, in: namespace)

@@ -58,6 +58,7 @@ public final class Keepalived: Sendable {
   }
 
   /// Returns whether the node has the service address now.
+  /// - Throws: ``LabError`` if ip(8) fails.
   public func hasAddress() async throws -> Bool {
     try await node.run(["ip", "-o", "address", "show"]).contains(" \(serviceAddress)/")
   }

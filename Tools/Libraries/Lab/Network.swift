@@ -87,6 +87,7 @@ public final class Network: Sendable {
   }
 
   /// Creates a network for the duration of `body`, then removes it and everything that runs on it.
+  /// - Throws: the error of creating the network, or of `body`.
   public static func temporary<Value>(
     _ kind: Kind = .namespaces, _ body: (Network) async throws -> Value
   ) async throws -> Value {
@@ -102,6 +103,7 @@ public final class Network: Sendable {
   }
 
   /// Writes a new cluster key or token to a file in ``directory``, and returns the file's path.
+  /// - Throws: ``LabError`` if the file cannot be written.
   @discardableResult
   public func makeKey(_ name: String = "key") throws -> String {
     let path = directory + "/" + name
@@ -115,6 +117,7 @@ public final class Network: Sendable {
 
   /// Adds a node with an address of its own.
   /// - Parameter name: letters and digits, unique in this network.
+  /// - Throws: ``LabError`` if no address is left or ip(8) fails, as for a name that is in use.
   public func node(_ name: String) async throws -> Node {
     let number = state.withLock { state -> Int in
       state.hostCount += 1
@@ -140,6 +143,7 @@ public final class Network: Sendable {
   }
 
   /// Adds `count` nodes whose names are `name` and a number, starting at 1.
+  /// - Throws: the errors of ``node(_:)``.
   public func nodes(_ name: String, _ count: Int) async throws -> [Node] {
     var nodes: [Node] = []
     for index in 0..<count { nodes.append(try await node("\(name)\(index + 1)")) }

@@ -4,6 +4,7 @@ extension Node {
   ///   - input: nftables rules for packets to the node, such as `udp dport 7946 drop`.
   ///   - output: rules for packets from it.
   ///   - forward: rules for the packets of guests that share its address.
+  /// - Throws: ``LabError`` if nft(8) is missing or rejects a rule.
   public func setFirewall(
     input: [String] = [], output: [String] = [], forward: [String] = []
   ) async throws {

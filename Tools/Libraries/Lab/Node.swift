@@ -45,22 +45,26 @@ public final class Node: Sendable {
   }
 
   /// Returns the kernel's traffic counters for the node's link.
+  /// - Throws: ``LabError`` if the interface's counters cannot be read.
   public func counters() async throws -> InterfaceCounters {
     try await InterfaceCounters.read("eth0", in: requireNamespace())
   }
 
   /// Takes the node's link down at the switch. No RST or FIN is sent.
+  /// - Throws: ``LabError`` if ip(8) fails.
   public func cut() async throws {
     try await network.ip(network.switchNamespace, "link set \(port) down")
   }
 
   /// Brings the node's link up again.
+  /// - Throws: ``LabError`` if ip(8) fails.
   public func restore() async throws {
     try await network.ip(network.switchNamespace, "link set \(port) up")
   }
 
   /// Limits the link's bandwidth in each direction.
   /// - Parameter megabitsPerSecond: at least 1.
+  /// - Throws: ``LabError`` if tc(8) fails.
   public func limit(megabitsPerSecond: Int) async throws {
     for (namespace, interface) in [
       (try requireNamespace(), "eth0"), (network.switchNamespace, port),
@@ -116,6 +120,7 @@ public final class Node: Sendable {
 
   /// Runs `body` on a new thread in this node's namespace. Sockets that it opens belong to the
   /// node.
+  /// - Throws: the error of `body`, or ``LabError`` if the thread cannot enter the namespace.
   public func inside<Value: Sendable>(
     _ body: @escaping @Sendable () throws -> Value
   ) async throws -> Value {
@@ -127,6 +132,7 @@ public final class Node: Sendable {
   /// - Parameter fromReservedPort: whether to use a source port below 1024, as a kernel does.
   /// - Returns: a blocking stream socket with send and receive timeouts of 30 s; the caller closes
   ///   it.
+  /// - Throws: ``LabError`` if the connection fails.
   public func connect(
     to address: String, port: UInt16, fromReservedPort: Bool = true
   ) async throws -> Int32 {
@@ -139,6 +145,7 @@ public final class Node: Sendable {
   /// - Parameters:
   ///   - seconds: the send and receive timeout; 0 for none.
   ///   - receiveBytes: the size of the receive buffer, if it matters.
+  /// - Throws: ``LabError`` if the connection fails.
   public static func connectHere(
     to address: String, port: UInt16, fromReservedPort: Bool = true, seconds: Int = 30,
     receiveBytes: Int32? = nil

@@ -4,6 +4,7 @@ import Foundation
 /// optimization.
 public enum Noise {
   /// Writes a file; the same seed gives the same bytes.
+  /// - Throws: ``LabError`` if the file cannot be created, or the error of writing to it.
   public static func write(_ byteCount: Int, seed: UInt64, to path: String) throws {
     guard FileManager.default.createFile(atPath: path, contents: nil),
       let file = FileHandle(forWritingAtPath: path)

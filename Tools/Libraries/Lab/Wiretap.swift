@@ -36,6 +36,7 @@ public final class Wiretap: Sendable {
 
   /// Inserts the relay. Do this before the node sends anything, and only once.
   /// - Parameter observer: called with each frame, on one thread per direction.
+  /// - Throws: ``LabError`` if the tap devices cannot be created or linked.
   public init(on node: Node, observer: @escaping @Sendable (ArraySlice<UInt8>) -> Void) async throws
   {
     let (namespace, port) = (node.network.switchNamespace, node.port)

@@ -194,6 +194,7 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
   public init(json: [UInt8]) throws { self = try JSONText.decoded(Self.self, from: json) }
 
   /// Encodes the document as JSON.
+  /// - Throws: `EncodingError` if it contains a number that is not finite.
   public func json() throws -> [UInt8] { try JSONText.encoded(self) }
 }
 

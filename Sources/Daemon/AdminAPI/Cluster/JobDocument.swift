@@ -59,6 +59,7 @@ public struct JobDocument: Codable, Hashable, Sendable {
   }
 
   /// Encodes the document as indented JSON.
+  /// - Throws: `EncodingError` if it contains a number that is not finite.
   public func json() throws -> [UInt8] { try JSONText.encoded(self, isPretty: true) }
 
   /// Creates the document.

@@ -25,5 +25,6 @@ public struct JobRequest: Codable, Hashable, Sendable {
   public init(json: [UInt8]) throws { self = try JSONText.decoded(Self.self, from: json) }
 
   /// Encodes the request as JSON.
+  /// - Throws: `EncodingError` if it contains a number that is not finite.
   public func json() throws -> [UInt8] { try JSONText.encoded(self) }
 }

@@ -140,6 +140,7 @@ public struct PeerReport: Codable, Hashable, Sendable {
   public init(json: [UInt8]) throws { self = try JSONText.decoded(Self.self, from: json) }
 
   /// Encodes the report as JSON.
+  /// - Throws: `EncodingError` if it contains a number that is not finite.
   public func json() throws -> [UInt8] { try JSONText.encoded(self) }
 }
 
@@ -195,6 +196,7 @@ public struct ReportReply: Codable, Hashable, Sendable {
   public init(json: [UInt8]) throws { self = try JSONText.decoded(Self.self, from: json) }
 
   /// Encodes the reply as JSON.
+  /// - Throws: `EncodingError` if it contains a number that is not finite.
   public func json() throws -> [UInt8] { try JSONText.encoded(self) }
 }
 

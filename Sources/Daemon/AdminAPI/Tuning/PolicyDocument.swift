@@ -70,6 +70,7 @@ public struct PolicyDocument: Codable, Hashable, Sendable {
   public init(json: [UInt8]) throws { self = try JSONText.decoded(Self.self, from: json) }
 
   /// Encodes the document as indented JSON.
+  /// - Throws: `EncodingError` if it contains a number that is not finite.
   public func json() throws -> [UInt8] { try JSONText.encoded(self, isPretty: true) }
 }
 
@@ -102,6 +103,7 @@ public struct PolicyRequest: Codable, Hashable, Sendable {
   public init(json: [UInt8]) throws { self = try JSONText.decoded(Self.self, from: json) }
 
   /// Encodes the request as JSON.
+  /// - Throws: `EncodingError` if it contains a number that is not finite.
   public func json() throws -> [UInt8] { try JSONText.encoded(self) }
 }
 

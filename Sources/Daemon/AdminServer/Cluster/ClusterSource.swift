@@ -32,17 +32,28 @@ public protocol ClusterSource: TuningSource {
   /// Handles `GET /v1/cluster`.
   func cluster() async -> ClusterDocument
   /// Handles `GET /v1/map`: returns which peers cache which blocks of a file.
+  /// - Throws: `invalid` unless the path is absolute and names a regular file, or `absent` if it
+  ///   cannot be resolved.
   func map(_ path: String) async throws(AdminRefusal) -> FileMapDocument
   /// Handles `GET /v1/why`: returns the data server that a client would use for a file, and why.
+  /// - Throws: `invalid` for a malformed path or address, or `absent` if the path cannot be
+  ///   resolved.
   func why(_ path: String, client: String) async throws(AdminRefusal) -> ChoiceDocument
   /// Handles `GET /v1/clients`.
   func clients() -> [ClientDocument]
   /// Handles `DELETE /v1/clients/ADDRESS`: revokes all state of the clients at that address.
+  /// - Throws: `invalid` if `client` is not an IP address, or `absent` if no client has it.
   func expire(client: String) throws(AdminRefusal)
   /// Handles `POST /v1/jobs`: starts a job.
+  /// - Throws: `invalid` for a malformed request, `absent` if it matches no file or peer, or
+  ///   `conflict` if no peer reports, there are too many files or jobs, or the job cannot be
+  ///   stored.
   func issue(_ request: JobRequest) async throws(AdminRefusal) -> JobDocument
   /// Handles `GET /v1/jobs`: returns all jobs, newest first.
+  /// - Throws: `conflict` if the stored jobs cannot be read.
   func jobs() async throws(AdminRefusal) -> [JobDocument]
   /// Handles `DELETE /v1/jobs/ID`: cancels a job.
+  /// - Throws: `absent` if no running job has this ID, or `conflict` if the stored jobs cannot be
+  ///   read or written.
   func cancel(_ id: String) async throws(AdminRefusal) -> JobDocument
 }

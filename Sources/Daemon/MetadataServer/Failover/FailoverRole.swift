@@ -70,7 +70,8 @@ public struct FailoverRole: Service {
     live.onChange(of: ["exports", "localities", "tls"]) { _ in }
   }
 
-  /// Loads the TLS files for etcd without contacting it, and throws if they are unusable.
+  /// Loads the TLS files for etcd without contacting it.
+  /// - Throws: `EtcdError` if the files or the endpoints are unusable.
   public static func validate(_ settings: FailoverSettings) throws {
     try EtcdClient.make(settings).close()
   }

@@ -11,7 +11,8 @@ public struct Resignation: Sendable {
   private let client: EtcdClient
   private let keys: ElectionKeys
 
-  /// Loads the TLS files without contacting etcd, and throws if they are unusable.
+  /// Loads the TLS files without contacting etcd.
+  /// - Throws: `EtcdError` if the files or the endpoints are unusable.
   public init(_ settings: FailoverSettings) throws {
     client = try EtcdClient.make(settings)
     keys = ElectionKeys(settings)

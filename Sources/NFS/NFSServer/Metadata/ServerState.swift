@@ -54,6 +54,7 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
   }
 
   /// Calls `body` with the state locked. The closure must neither block nor call out.
+  /// - Throws: the error of `body`. Changes that it has made are kept.
   public func withState<Value: Sendable>(
     _ body: (inout State) throws(Nfsstat4) -> Value
   ) throws(Nfsstat4) -> Value {
@@ -214,6 +215,7 @@ extension StateAccess {
   typealias Context = CompoundContext<FileSystem>
 
   /// See `ServerState.withState`.
+  /// - Throws: the error of `body`. Changes that it has made are kept.
   @inline(__always)
   public func withState<Value: Sendable>(
     _ body: (inout State) throws(Nfsstat4) -> Value

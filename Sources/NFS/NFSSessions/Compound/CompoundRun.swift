@@ -196,6 +196,7 @@ public struct OperationFailure: Error {
 
 extension CompoundRun {
   /// Decodes an operation's arguments, executes it by calling `meaning`, and encodes its results.
+  /// - Throws: NFS4ERR_BADXDR for malformed arguments, or the status that `meaning` throws.
   @inline(__always)
   public mutating func run<Op: NfsOperation>(
     _ operation: Op.Type, _ encoder: inout XDREncoder,
@@ -210,6 +211,7 @@ extension CompoundRun {
   }
 
   /// Like `run`, for operations that encode their own results.
+  /// - Throws: NFS4ERR_BADXDR for malformed arguments, or the status that `meaning` throws.
   public mutating func runEncoding<Op: NfsOperation>(
     _ operation: Op.Type, _ encoder: inout XDREncoder,
     _ meaning: (Op.Arguments, inout XDREncoder) throws(Nfsstat4) -> Void

@@ -258,6 +258,7 @@ public final class SessionService: Sendable {
 
   /// Runs an operation on clients or sessions, inside or outside a session.
   /// - Returns: false if `opnum` is not such an operation.
+  /// - Throws: the status with which the operation fails; NFS4ERR_SEQUENCE_POS for SEQUENCE.
   @discardableResult
   public func performSessionOperation(
     _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ encoder: inout XDREncoder

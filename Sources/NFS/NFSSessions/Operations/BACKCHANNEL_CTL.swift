@@ -3,6 +3,7 @@ import NFSv4
 extension SessionTable {
   /// BACKCHANNEL_CTL (RFC 8881 §18.33). Sets the callback program number and, if one is given, the
   /// callback credential.
+  /// - Throws: NFS4ERR_NOENT if none of the given security flavors can be used.
   public mutating func backchannelCtl(
     _ arguments: BACKCHANNEL_CTL4args, sessionid: Sessionid4
   ) throws(Nfsstat4) {

@@ -10,6 +10,9 @@ extension SessionTable {
   ///   - minorversion: the COMPOUND's minor version, which the session's callbacks also use.
   ///   - privilegedCreator: the caller's address, if the caller is privileged.
   ///   - mayReclaim: whether a returning client held state when the server restarted.
+  /// - Throws: NFS4ERR_STALE_CLIENTID, NFS4ERR_SEQ_MISORDERED, NFS4ERR_CLID_INUSE for another
+  ///   principal, NFS4ERR_INVAL or NFS4ERR_TOOSMALL for unusable arguments, or NFS4ERR_DELAY or
+  ///   NFS4ERR_NOSPC at a limit on sessions.
   public mutating func createSession(
     _ arguments: CREATE_SESSION4args, minorversion: UInt32, principal: RPCPrincipal,
     connection: ConnectionID, now: Duration, random: inout some RandomNumberGenerator,

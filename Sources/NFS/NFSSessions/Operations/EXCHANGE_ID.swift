@@ -11,6 +11,9 @@ extension SessionTable {
   ///   - hasState: whether a client holds state other than sessions; called for clients without
   ///     one.
   ///   - isNameTaken: whether another client with that name may still return after a restart.
+  /// - Throws: NFS4ERR_INVAL or NFS4ERR_ENCR_ALG_UNSUPP for unsupported arguments,
+  ///   NFS4ERR_CLID_INUSE if another client has the name, or NFS4ERR_DELAY at a limit on clients.
+  ///   An update of a record can fail with NFS4ERR_NOENT, NFS4ERR_NOT_SAME or NFS4ERR_PERM.
   public mutating func exchangeId(
     _ arguments: EXCHANGE_ID4args, principal: RPCPrincipal, address: HostAddress, now: Duration,
     isPrivileged: Bool = true, member: MemberID? = nil, transport: TransportSecurity? = nil,

@@ -2,6 +2,7 @@ import NFSv4
 
 extension SessionTable {
   /// RECLAIM_COMPLETE: the client has nothing more to reclaim (RFC 8881 §18.51).
+  /// - Throws: NFS4ERR_STALE_CLIENTID, or NFS4ERR_COMPLETE_ALREADY the second time.
   public mutating func reclaimComplete(
     _ arguments: RECLAIM_COMPLETE4args, clientid: Clientid4
   ) throws(Nfsstat4) {

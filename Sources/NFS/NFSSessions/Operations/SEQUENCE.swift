@@ -22,6 +22,9 @@ extension SessionTable {
   ///   - fingerprint: distinguishes a retry from a different request with the same sequence ID.
   ///   - operationCount: the number of operations in the COMPOUND.
   ///   - requestBytes: the size of the COMPOUND.
+  /// - Throws: NFS4ERR_BADSESSION, NFS4ERR_BADSLOT, NFS4ERR_BAD_HIGH_SLOT, NFS4ERR_SEQ_MISORDERED,
+  ///   NFS4ERR_SEQ_FALSE_RETRY, NFS4ERR_DELAY while the slot's request is running, or the status
+  ///   for a request that exceeds the session's limits.
   public mutating func sequence(
     _ arguments: SEQUENCE4args, fingerprint: UInt64, operationCount: Int, requestBytes: Int,
     connection: ConnectionID, now: Duration

@@ -171,6 +171,7 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
 
   /// Handles OPEN_DOWNGRADE (RFC 8881 §18.18). The access and deny bits must be the union of those
   /// of some earlier OPENs.
+  /// - Throws: NFS4ERR_INVAL for other bits, NFS4ERR_BAD_STATEID or NFS4ERR_OLD_STATEID.
   public mutating func downgrade(
     _ stateid: Stateid4, clientid: Clientid4, file: NfsFh4, access: UInt32, deny: UInt32,
     in index: inout StateIndex<OpenFile>

@@ -33,6 +33,7 @@ public struct PathResolver: Sendable {
   /// it returns false. Symbolic links and concurrently removed entries are skipped.
   /// - Parameter path: the path of `object`.
   /// - Returns: whether all files were visited.
+  /// - Throws: the error of `body`, or of reading a directory.
   public func walk(
     _ object: PosixObject, path: String, depth: Int = 0,
     _ body: (PosixObject, String) throws(Nfsstat4) -> Bool

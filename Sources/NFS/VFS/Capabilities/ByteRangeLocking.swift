@@ -4,9 +4,11 @@ import NFSv4
 /// host. Conflicts between NFS clients are resolved by the server.
 public protocol ByteRangeLocking<Object, OpenFile>: FileSystemTypes {
   /// Creates a lock holder for a file. It starts without locks.
+  /// - Throws: NFS4ERR_ACCESS or an I/O error if the file cannot be opened for locking.
   func makeLockHolder(on file: OpenFile) throws(Nfsstat4) -> any RangeLockHolder
 
   /// Returns a lock of any holder or local process that conflicts with the given lock, or nil.
+  /// - Throws: NFS4ERR_INVAL or NFS4ERR_BAD_RANGE for an invalid range, or an I/O error.
   func conflict(
     with range: LockRange, isExclusive: Bool, on file: OpenFile
   ) throws(Nfsstat4) -> RangeConflict?
@@ -22,9 +24,12 @@ public protocol RangeLockHolder: AnyObject, Sendable {
   func lock(_ range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict?
 
   /// Returns a lock that conflicts with the given lock, or nil. The holder's own locks are ignored.
+  /// - Throws: NFS4ERR_INVAL or NFS4ERR_BAD_RANGE for an invalid range, or an I/O error.
   func conflict(with range: LockRange, isExclusive: Bool) throws(Nfsstat4) -> RangeConflict?
 
   /// Unlocks a range, which need not be locked.
+  /// - Throws: NFS4ERR_INVAL or NFS4ERR_BAD_RANGE for an invalid range, or NFS4ERR_DELAY if the
+  ///   host has no lock available to split a range.
   func unlock(_ range: LockRange) throws(Nfsstat4)
 }
 

@@ -46,42 +46,53 @@ public struct FileSystemCapabilities<Object: FileObject, OpenFile: Sendable>: Se
   }
 
   /// For WRITE, SETATTR and opening a file for writing.
+  /// - Throws: NFS4ERR_ROFS if the file system cannot be written.
   public func writing() throws(Nfsstat4) -> any FileWriting<Object, OpenFile> {
     guard let writer else { throw .NFS4ERR_ROFS }
     return writer
   }
 
   /// For CREATE, LINK, REMOVE, RENAME and an OPEN that creates.
+  /// - Throws: NFS4ERR_ROFS if the file system cannot be written, or else NFS4ERR_NOTSUPP if it
+  ///   lacks this capability.
   public func namespace() throws(Nfsstat4) -> any NamespaceMutation<Object, OpenFile> {
     guard let namespaceMutation else { throw modificationError }
     return namespaceMutation
   }
 
   /// For ALLOCATE and DEALLOCATE.
+  /// - Throws: NFS4ERR_ROFS if the file system cannot be written, or else NFS4ERR_NOTSUPP if it
+  ///   lacks this capability.
   public func space() throws(Nfsstat4) -> any SpaceManagement<Object, OpenFile> {
     guard let spaceManagement else { throw modificationError }
     return spaceManagement
   }
 
   /// For COPY and CLONE.
+  /// - Throws: NFS4ERR_ROFS if the file system cannot be written, or else NFS4ERR_NOTSUPP if it
+  ///   lacks this capability.
   public func copying() throws(Nfsstat4) -> any ServerSideCopy<Object, OpenFile> {
     guard let serverSideCopy else { throw modificationError }
     return serverSideCopy
   }
 
   /// For SETXATTR and REMOVEXATTR.
+  /// - Throws: NFS4ERR_ROFS if the file system cannot be written, or else NFS4ERR_NOTSUPP if it
+  ///   lacks this capability.
   public func xattrWriting() throws(Nfsstat4) -> any ExtendedAttributeWriting<Object, OpenFile> {
     guard let extendedAttributeWriting else { throw modificationError }
     return extendedAttributeWriting
   }
 
   /// For GETXATTR and LISTXATTRS.
+  /// - Throws: NFS4ERR_NOTSUPP if the file system lacks this capability.
   public func xattrReading() throws(Nfsstat4) -> any ExtendedAttributeReading<Object, OpenFile> {
     guard let extendedAttributeReading else { throw .NFS4ERR_NOTSUPP }
     return extendedAttributeReading
   }
 
   /// For LOCK and LOCKT.
+  /// - Throws: NFS4ERR_NOTSUPP if the file system lacks this capability.
   public func locking() throws(Nfsstat4) -> any ByteRangeLocking<Object, OpenFile> {
     guard let byteRangeLocking else { throw .NFS4ERR_NOTSUPP }
     return byteRangeLocking

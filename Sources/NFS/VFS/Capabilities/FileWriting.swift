@@ -12,11 +12,14 @@ public protocol FileWriting<Object, OpenFile>: FileSystemTypes {
   func isReadOnly(_ object: Object, for caller: Caller) -> Bool
 
   /// Whether the caller is the object's owner or the superuser.
+  /// - Throws: NFS4ERR_STALE if the object no longer exists, or NFS4ERR_DELAY while the caller's
+  ///   groups are being looked up.
   func isOwner(_ caller: Caller, of object: Object) throws(Nfsstat4) -> Bool
 
   /// Adds access to an open file, for an OPEN by an owner that already has it open. The caller's
   /// permission is checked for `access` only, and even if the file is already open for it, because
   /// a downgraded open may be upgraded again. `file` is unchanged; the result can replace it.
+  /// - Throws: NFS4ERR_ACCESS, NFS4ERR_ROFS, or another error of opening the file for `access`.
   func upgrade(
     _ file: OpenFile, adding access: FileAccess, for caller: Caller
   ) throws(Nfsstat4) -> OpenFile

@@ -7,5 +7,7 @@ public protocol SpaceManagement<Object, OpenFile>: FileWriting {
   func allocate(_ file: OpenFile, at offset: UInt64, count: UInt64) throws(Nfsstat4)
 
   /// DEALLOCATE (RFC 7862 §15.4). Punches a hole without changing the file size.
+  /// - Throws: NFS4ERR_OPENMODE unless the file is open for writing, NFS4ERR_INVAL for 0 bytes,
+  ///   NFS4ERR_NOTSUPP if the file system does not support it, …
   func deallocate(_ file: OpenFile, at offset: UInt64, count: UInt64) throws(Nfsstat4)
 }

@@ -4,27 +4,33 @@ import NFSv4
 public protocol AttributeReading<Object, OpenFile>: FileSystemTypes {
   /// Returns at least the attributes in `mask` that the file system supports. The server adds its
   /// own (lease time, layout types, supported attributes, …).
+  /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
   func attributes(of object: Object, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes
 
   /// Returns the attributes that the object's file system supports, including write-only ones and
   /// excluding those that the server provides.
+  /// - Throws: an I/O error, if the implementation has to ask for them.
   func supportedAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4
 
   /// Returns the attributes that EXCLUSIVE4_1 can set, which exclude those that store the verifier
   /// (`suppattr_exclcreat`, RFC 8881 §5.8.1.14).
+  /// - Throws: an I/O error, if the implementation has to ask for them.
   func exclusiveCreateAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4
 
   /// ACCESS (RFC 8881 §18.1): the bits of `wanted` that are granted.
+  /// - Throws: NFS4ERR_STALE if the object no longer exists, or NFS4ERR_DELAY while the caller's
+  ///   groups are being looked up.
   func access(
     to object: Object, wanted: UInt32, for caller: Caller
   ) throws(Nfsstat4) -> UInt32
 
   /// Returns the version of a regular file's content without opening the file.
+  /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
   func version(of object: Object) throws(Nfsstat4) -> ContentVersion
 }
 
 extension AttributeReading {
-  /// The default suits a file system that cannot create files.
+  // The default suits a file system that cannot create files.
   public func exclusiveCreateAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4 { Bitmap4() }
 }
 

@@ -18,6 +18,7 @@ public protocol FileReading<Object, OpenFile>: FileSystemTypes {
 
   /// Opens a regular file for reading without a permission check. The caller must have checked
   /// permissions already.
+  /// - Throws: NFS4ERR_ISDIR, NFS4ERR_SYMLINK, NFS4ERR_WRONG_TYPE, or an I/O error.
   func openUnchecked(_ object: Object) throws(Nfsstat4) -> OpenFile
 
   /// Returns a reference that grants no access, but keeps the object's filehandle valid while it is
@@ -32,9 +33,11 @@ public protocol FileReading<Object, OpenFile>: FileSystemTypes {
   func isReplaced(_ file: OpenFile) -> Bool
 
   /// Returns the size, the change attribute and whether a further change could go unnoticed.
+  /// - Throws: NFS4ERR_STALE if the file's file system was replaced, or an I/O error.
   func version(of file: OpenFile) throws(Nfsstat4) -> ContentVersion
 
   /// Reads up to `buffer.count` bytes at `offset`, and returns the number of bytes read.
+  /// - Throws: NFS4ERR_OPENMODE for a file that is open for writing only, or an I/O error.
   func read(
     _ file: OpenFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int
@@ -42,6 +45,7 @@ public protocol FileReading<Object, OpenFile>: FileSystemTypes {
   /// Like `read`, but never blocks.
   /// - Returns: the number of bytes read, which is short if only a part is cached. The result is
   ///   nil if nothing can be read without blocking, which is the default.
+  /// - Throws: NFS4ERR_OPENMODE for a file that is open for writing only, or an I/O error.
   func readCached(
     _ file: OpenFile, at offset: UInt64, into buffer: UnsafeMutableRawBufferPointer
   ) throws(Nfsstat4) -> Int?
@@ -59,6 +63,7 @@ public protocol FileReading<Object, OpenFile>: FileSystemTypes {
 
   /// Whether a client's read, from this server or from a data server, should update the file's
   /// atime now. Never blocks.
+  /// - Throws: an I/O error if the file's times cannot be read.
   func needsAccessTimeUpdate(_ file: OpenFile) throws(Nfsstat4) -> Bool
 
   /// Updates the atime without changing the file's version. Failures are ignored, because they must
@@ -93,6 +98,7 @@ extension FileReading {
 
 extension FileReading {
   /// Opens a file for reading, without the owner override.
+  /// - Throws: the errors of ``open(_:access:ownerOverride:for:)``.
   public func open(_ object: Object, for caller: Caller) throws(Nfsstat4) -> OpenFile {
     try open(object, access: .read, ownerOverride: false, for: caller)
   }

@@ -27,6 +27,7 @@ public enum GETDEVICEINFO: NfsOperation {
   }
 
   /// Decodes `gdir_mincount`, if the error status is followed by one.
+  /// - Throws: `XDRError.truncated` if it is missing.
   public static func decodeRefusal(
     _ status: Nfsstat4, from decoder: inout XDRDecoder
   ) throws(XDRError) -> UInt32? {

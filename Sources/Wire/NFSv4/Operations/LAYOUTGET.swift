@@ -29,6 +29,7 @@ public enum LAYOUTGET: NfsOperation {
   }
 
   /// Decodes `logr_will_signal_layout_avail`, if the error status is followed by it.
+  /// - Throws: `XDRError` if it is missing or is not a Boolean.
   public static func decodeRefusal(
     _ status: Nfsstat4, from decoder: inout XDRDecoder
   ) throws(XDRError) -> Bool? {

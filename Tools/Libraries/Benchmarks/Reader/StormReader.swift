@@ -31,6 +31,7 @@ public final class StormReader: Sendable {
 
   /// Mounts the export and looks up its directory.
   /// - Parameter group: the event loops to use. One is enough.
+  /// - Throws: the error of reading or decoding the manifest, or of mounting and looking up.
   public static func mount(
     _ plan: ReaderPlan, group: any EventLoopGroup, logger: Logger
   ) async throws -> StormReader {

@@ -54,6 +54,7 @@ public struct StormReport: Sendable {
   }
 
   /// Returns the report as JSON: the results by key, and the raw measurements of every run.
+  /// - Throws: `EncodingError` if it contains a number that is not finite.
   public func json() throws -> [UInt8] {
     let encoder = JSONEncoder()
     encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]

@@ -45,6 +45,8 @@ public struct MDSConfiguration: DaemonConfiguration {
     self.stateDirectory = stateDirectory
   }
 
+  /// Returns the text of the file.
+  /// - Throws: ``LabError`` or a YAML error if an override is not a YAML mapping.
   public func yaml() throws -> String {
     let ranges = try localities.sorted { $0.key < $1.key }.map {
       try $0.value.mapping(cidr: $0.key)
@@ -84,6 +86,8 @@ public struct PeerConfiguration: DaemonConfiguration {
   public var admin: AdminConfiguration
   public var overrides: [String] = []
 
+  /// Returns the text of the file.
+  /// - Throws: ``LabError`` or a YAML error if an override is not a YAML mapping.
   public func yaml() throws -> String {
     let servers: any NodeRepresentable = mds.count == 1 ? mds[0] : mds
     let values: Values = [

@@ -100,6 +100,7 @@ public final class FailoverSite {
 
   /// Makes the idle client renew its lease. A failover that follows is the worst case: the client
   /// sends nothing for two thirds of a lease, and the grace period waits for it.
+  /// - Throws: ``LabError`` if the command fails in the guest or the guest has died.
   public func renewIdleLease() async throws {
     try await clients.idle.check("busybox stat -f /mnt/nfs")
   }

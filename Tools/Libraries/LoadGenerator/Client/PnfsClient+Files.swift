@@ -17,6 +17,7 @@ extension PnfsClient {
   /// Returns the filehandle of a directory, looking up one component at a time and caching the
   /// results.
   /// - Parameter path: the components from the root; empty for the root itself.
+  /// - Throws: `ClientError` if a lookup fails or the session is lost.
   public func directory(_ path: [Component4]) async throws -> NfsFh4 {
     if let known = state.withLock({ $0.directories.use(path) }) { return known }
     let handle: NfsFh4
@@ -73,6 +74,8 @@ extension PnfsClient {
   ///   - name: the file's name in `directory`.
   ///   - wantsLayout: whether to include LAYOUTGET.
   ///   - wantsDelegation: false declines a delegation, as Linux does for O_DIRECT.
+  /// - Throws: `ClientError` if the open fails or the session is lost. A refused layout is no
+  ///   error.
   public func open(
     _ name: Component4, in directory: NfsFh4, wantsLayout: Bool = true,
     wantsDelegation: Bool = true
@@ -133,6 +136,7 @@ extension PnfsClient {
 
   /// Closes a file, and returns its layout if the server requested return-on-close. Delegations and
   /// other layouts are kept.
+  /// - Throws: `ClientError` if the server refuses a close or the session is lost.
   public func close(_ file: OpenFile) async throws {
     let recalls = state.withLock { $0.layouts.recalledCount }
     let layout = state.withLock { state -> LayoutTable.Return? in

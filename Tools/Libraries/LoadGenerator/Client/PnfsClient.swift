@@ -100,6 +100,7 @@ public final class PnfsClient: Sendable {
 
   /// Creates a session with the MDS and queries its lease time.
   /// - Parameter socketExecutor: where all sockets are created; nil means on any thread.
+  /// - Throws: the error of connecting, or `ClientError` if the server refuses the session.
   public static func mount(
     _ server: ServerAddress, as identity: ClientIdentity, group: any EventLoopGroup,
     socketExecutor: (any TaskExecutor)? = nil, logger: Logger
@@ -231,6 +232,7 @@ extension PnfsClient: CallbackHandler {
 
 extension CompoundResultsOf where Opnum == NfsOpnum4 {
   /// Reads the result of GETATTR.
+  /// - Throws: `CompoundError` if the operation failed, or its result or attributes are malformed.
   public mutating func attributes() throws(CompoundError) -> FileAttributes {
     let fattr = try next(GETATTR.self).objAttributes
     do throws(XDRError) {

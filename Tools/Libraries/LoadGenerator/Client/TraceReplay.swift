@@ -16,6 +16,7 @@ public struct TraceReplay {
 
   /// Mounts an export, and follows a referral if there is one.
   /// - Parameter export: the name of the export in the server's root directory.
+  /// - Throws: the error of connecting, or `ClientError` if a server refuses the mount.
   public static func mount(
     _ export: String, at server: ServerAddress, as identity: ClientIdentity, usesLayouts: Bool,
     group: any EventLoopGroup, logger: Logger
@@ -86,6 +87,7 @@ public struct TraceReplay {
   }
 
   /// Closes the remaining files and unmounts.
+  /// - Throws: `ClientError` if the server refuses a close or the session is lost.
   public func unmount() async throws {
     for (file, isOpen) in files.values where isOpen { try await client.close(file) }
     await client.unmount()

@@ -149,6 +149,7 @@ extension PlainSession {
 
   /// Returns the names in a directory, in the server's order.
   /// - Parameter ofFiles: whether to return only regular files.
+  /// - Throws: `ClientError` if the server refuses or its reply is malformed, or a socket error.
   public func names(
     in directory: NfsFh4, limit: Int, ofFiles: Bool = false
   ) throws -> [Component4] {

@@ -26,6 +26,7 @@ public final class PlainClient {
 
   /// Creates a session on a new connection.
   /// - Parameter slotCount: the number of slots to request. The server may grant fewer.
+  /// - Throws: `ClientError` if the server refuses or its reply is malformed, or a socket error.
   public func session(slotCount: Int) throws -> PlainSession {
     let channel = PlainChannel(
       socket: try PlainSocket(to: server), minorversion: identity.minorversion)
@@ -64,6 +65,7 @@ public final class PlainClient {
 extension PlainClient {
   /// Makes a server drop a client's state, by simulating a client restart and then destroying the
   /// client ID.
+  /// - Throws: `ClientError` if the server refuses or its reply is malformed, or a socket error.
   public static func forget(
     _ identity: ClientIdentity, at server: ServerAddress, role: ServerRole = .metadata
   ) throws {

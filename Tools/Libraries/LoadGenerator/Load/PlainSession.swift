@@ -34,6 +34,8 @@ public final class PlainSession {
   }
 
   /// Sends one COMPOUND that starts with SEQUENCE.
+  /// - Throws: `ClientError` if an operation fails, also after 600 attempts, or if the reply is
+  ///   malformed; or a socket error.
   public func call<Value>(
     _ build: (inout CompoundBuilder) -> Void,
     read: (inout CompoundResults) throws(CompoundError) -> Value
@@ -65,6 +67,7 @@ public final class PlainSession {
   }
 
   /// Renews the lease by sending SEQUENCE alone.
+  /// - Throws: `ClientError` if the server refuses or its reply is malformed, or a socket error.
   public func renew() throws {
     try call { _ in
     } read: { _ in
@@ -73,6 +76,7 @@ public final class PlainSession {
 
   /// Returns the filehandle for a path.
   /// - Parameter path: a slash-separated path from the server's root.
+  /// - Throws: `ClientError` if a component cannot be looked up, or a socket error.
   public func lookup(_ path: String) throws -> NfsFh4 {
     let names = path.split(separator: "/").map { Component4($0.utf8) }
     var handle = try call { builder in
@@ -98,6 +102,7 @@ public final class PlainSession {
   }
 
   /// Opens a file for reading.
+  /// - Throws: `ClientError` if the server refuses the open, or a socket error.
   public func open(_ name: String, in directory: NfsFh4) throws -> OpenFile {
     try call { builder in
       builder.append(PUTFH.self, PUTFH4args(object: directory))
@@ -129,6 +134,7 @@ public final class PlainSession {
   }
 
   /// Opens a file for writing, waiting until conflicting delegations and layouts are returned.
+  /// - Throws: `ClientError` if the server refuses the open, or a socket error.
   public func openForWriting(_ name: String, in directory: NfsFh4) throws {
     var arguments = Self.open(name, owner: "writer")
     arguments.shareAccess = OPEN4.SHARE_ACCESS_WRITE

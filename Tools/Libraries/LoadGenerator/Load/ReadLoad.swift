@@ -37,6 +37,8 @@ public struct ReadLoad: Sendable {
 
   /// Opens the file and creates the sessions, blocking the calling thread.
   /// - Parameter copy: a local copy for verifying the data, or nil to skip verification.
+  /// - Throws: `ClientError.unusable` if the file is shorter than one READ or differs in size from
+  ///   `copy`, or the error of a connection or a call.
   public func prepare(
     _ server: ServerAddress, as identity: ClientIdentity, copy: FileCopy?
   ) throws -> Load {

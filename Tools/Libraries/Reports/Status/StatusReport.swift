@@ -33,6 +33,7 @@ public struct StatusReport: Sendable {
   }
 
   /// The status document with the additional key `health`.
+  /// - Throws: `EncodingError` if it contains a number that is not finite.
   public func json() throws -> [UInt8] {
     let bytes = try document.json()
     guard case .object(var members)? = JSONText.value(bytes) else { return bytes }

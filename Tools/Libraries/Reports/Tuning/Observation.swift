@@ -71,6 +71,7 @@ public struct Observation: Codable, Hashable, Sendable {
   }
 
   /// Encodes the observation as indented JSON.
+  /// - Throws: `EncodingError` if it contains a number that is not finite.
   public func json() throws -> [UInt8] { try JSONText.encoded(self, isPretty: true) }
 
   // MARK: Calculations

@@ -68,6 +68,7 @@ public struct TraceWriter: Sendable {
   /// - Parameters:
   ///   - before: the counters at the start of the recording.
   ///   - after: the counters at the end, which also define the machines.
+  /// - Throws: `EncodingError` if the header or a read cannot be encoded as JSON.
   public func text(before: CountsDocument, after: CountsDocument) throws -> [UInt8] {
     let peers = Dictionary(after.peers.enumerated().map { ($1.id, $0 + 1) }) { first, _ in first }
     let known = reads.filter { peers[$0.peer] != nil }

@@ -74,6 +74,8 @@ public struct Scenario: Hashable, Sendable {
 
   /// Parses the content of a file. `file` is used in error messages and to resolve a relative trace
   /// path.
+  /// - Throws: every problem that was found, such as invalid YAML, an unknown key or a value out of
+  ///   range.
   public static func read(
     _ bytes: [UInt8], file: String
   ) throws(ConfigurationError) -> Scenario {
