@@ -13,9 +13,10 @@ struct SimulateCommand: AsyncParsableCommand {
     abstract: "Run scenarios with the daemons' real logic on a simulated network.",
     discussion: """
       A scenario is a YAML file that describes nodes, links, files, readers and scheduled faults. \
-      The example storm-16.yml documents every key; it is in Tests/Tools/SimulationTests/Scenarios and \
-      is installed in /usr/share/doc/p2pnfs/examples/scenarios. The output of 'record' is also a \
-      scenario. The same scenario, seed and settings give identical results on any machine.
+      The example storm-16.yml documents every key; it is in \
+      Tests/Tools/SimulationTests/Scenarios and is installed in \
+      /usr/share/doc/p2pnfs/examples/scenarios. The output of 'record' is also a scenario. \
+      The same scenario, seed and settings give identical results on any machine.
 
       With --policy, each policy file gets a column next to the defaults. A policy file is either \
       a node's complete configuration, or a YAML file with only its 'placement' section and, to \
