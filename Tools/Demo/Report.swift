@@ -69,8 +69,8 @@ struct Report: Sendable {
       let time = 100 * pass.seconds / passes[0].seconds
       let bytes = 100 * Double(pass.counts.mdsEgress) / Double(max(1, passes[0].counts.mdsEgress))
       lines.append(
-        "With \(pass.kind.title), reading took \(Text.fixed(time, digits: 0))% of the time of plain "
-          + "NFS, and the server sent \(Text.fixed(bytes, digits: 1))% of the bytes.")
+        "With \(pass.kind.title), reading took \(Text.fixed(time, digits: 0))% of the time of "
+          + "plain NFS, and the server sent \(Text.fixed(bytes, digits: 1))% of the bytes.")
     }
     return (lines + verdict).joined(separator: "\n")
   }

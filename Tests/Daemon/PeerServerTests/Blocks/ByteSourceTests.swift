@@ -31,7 +31,7 @@ import VFS
   }
 
   @Test(
-    "a first pass over a file counts for the MDS despite read-ahead, and a second one does not",
+    "a first pass through a file counts for the MDS despite read-ahead, and a second one does not",
     arguments: [8192, 40_000, 262_144] as [UInt32])
   func sequential(readBytes: UInt32) async throws {
     try await RunningPeer.with(Self.script()) { peer in
