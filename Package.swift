@@ -90,6 +90,11 @@ func tests(
     exclude: exclude, swiftSettings: strict + unoptimized)
 }
 
+/// A library that test targets share. Like them, it may use `@testable import`.
+func support(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
+  library(.testSupport, name, dependencies, settings: testable + unoptimized)
+}
+
 let nioCore = Target.Dependency.product(name: "NIOCore", package: "swift-nio")
 let nioEmbedded = Target.Dependency.product(name: "NIOEmbedded", package: "swift-nio")
 let nioHTTP1 = Target.Dependency.product(name: "NIOHTTP1", package: "swift-nio")
@@ -350,6 +355,7 @@ let package = Package(
         "XDR", logging, nioCore, nioPosix,
       ]),
     library(.testSupport, "TestPKI", ["NodeIdentity", "Support"]),
+    support("TestSupport", [logging]),
     tests(
       .daemon, "AdminTests",
       [
@@ -371,12 +377,12 @@ let package = Package(
       .cluster, "ClusterNodeTests",
       [
         "BlockCache", "ClusterNode", "ClusterWire", "GossipCipher", "Membership", "Support",
-        logging, nioCore, nioPosix,
+        "TestSupport", logging, nioCore, nioPosix,
       ]),
     tests(.cluster, "ClusterRPCTests", ["ClusterRPC", "Support", nioCore]),
     tests(.cluster, "AvailabilityTests", ["Availability", "Support"]),
-    tests(.tools, "DoctorTests", ["ClusterRPC", "Doctor"]),
-    tests(.system, "HouseTests", ["Support", yams]),
+    tests(.tools, "DoctorTests", ["ClusterRPC", "Doctor", "TestSupport"]),
+    tests(.system, "HouseTests", ["Support", "TestSupport", yams]),
     tests(.daemon, "HTTPClientTests", ["HTTPClient", nioCore]),
     tests(.tools, "LabTests", ["Lab"]),
     tests(.cluster, "MembershipTests", ["GossipCipher", "Membership", "Support"]),
@@ -386,18 +392,20 @@ let package = Package(
         "AdminAPI", "Availability", "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire",
         "MetadataServer", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC",
         "Placement", "PosixVFS", "RPC", "Settings", "Support", "Swarm", "Telemetry", "TestPKI",
-        "VFS", "XDR", crypto, grdb, logging, nioCore, nioPosix,
+        "TestSupport", "VFS", "XDR", crypto, grdb, logging, nioCore, nioPosix,
       ]),
     tests(.nfs, "NFSClientTests", ["NFSClient", "NFSv4", nioCore]),
     tests(
       .nfs, "NFSServerTests",
       [
         "ClusterWire", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "ONCRPC",
-        "Placement", "RawNFS", "Support", "Telemetry", "VFS", "XDR", nioCore,
+        "Placement", "RawNFS", "Support", "Telemetry", "TestSupport", "VFS", "XDR", nioCore,
       ],
       exclude: ["Errors/README.md"]),
     tests(.wire, "NFSv4Tests", ["ClusterWire", "NFSv4", "ONCRPC", "Support", "XDR", nioCore]),
-    tests(.cluster, "NodeIdentityTests", ["NodeIdentity", "RPC", "Support", "TestPKI", nioSSL]),
+    tests(
+      .cluster, "NodeIdentityTests",
+      ["NodeIdentity", "RPC", "Support", "TestPKI", "TestSupport", nioSSL]),
     tests(.wire, "ONCRPCTests", ["ONCRPC", "XDR", nioCore]),
     tests(
       .daemon, "PeerServerTests",
@@ -405,7 +413,7 @@ let package = Package(
         "AdminAPI", "Availability", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC",
         "ClusterWire", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity",
         "ONCRPC", "PeerServer", "Placement", "RPC", "Settings", "Support", "Swarm", "TestPKI",
-        "VFS", "XDR", crypto, lifecycle, logging, nioCore, nioPosix,
+        "TestSupport", "VFS", "XDR", crypto, lifecycle, logging, nioCore, nioPosix,
       ]),
     tests(.cluster, "PlacementTests", ["Placement", "Support"]),
     tests(
@@ -421,10 +429,10 @@ let package = Package(
     tests(
       .nfs, "RPCTests",
       [
-        "CLinux", "NodeIdentity", "ONCRPC", "RPC", "Support", "TestPKI", logging, nioCore,
-        nioEmbedded, nioPosix,
+        "CLinux", "NodeIdentity", "ONCRPC", "RPC", "Support", "TestPKI", "TestSupport", logging,
+        nioCore, nioEmbedded, nioPosix,
       ]),
-    tests(.daemon, "SettingsTests", ["Placement", "Settings", "Support"]),
+    tests(.daemon, "SettingsTests", ["Placement", "Settings", "Support", "TestSupport"]),
     tests(.tools, "SetupTests", ["Settings", "Setup", "Support"]),
     tests(
       .tools, "SimulationTests",

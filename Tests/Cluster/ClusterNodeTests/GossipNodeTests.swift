@@ -6,6 +6,7 @@ import NIOCore
 import NIOPosix
 import Support
 import Synchronization
+import TestSupport
 import Testing
 
 private let key = [UInt8](repeating: 1, count: DatagramCipher.keyBytes)
@@ -34,7 +35,7 @@ private struct Running {
         id: id, name: "node \(number)", role: number == 1 ? .mds : .peer, gossip: gossip,
         service: service, flags: .serving, boot: boot),
       keys: keys, settings: settings, group: .singletonMultiThreadedEventLoopGroup,
-      logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
+      logger: quiet,
       onEvent: { source.yield($0) })
   }
 
@@ -79,7 +80,7 @@ private func send(
         record: MemberRecord(
           id: MemberID(1), name: "", role: .peer, gossip: nowhere, service: nowhere, boot: 1),
         keys: [key], group: .singletonMultiThreadedEventLoopGroup,
-        logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, onEvent: { _ in })
+        logger: quiet, onEvent: { _ in })
     }
     await #expect(throws: DatagramCipherError.keyLength(3)) {
       _ = try await Running(1, keys: [[1, 2, 3]])

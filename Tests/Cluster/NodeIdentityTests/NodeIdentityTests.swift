@@ -3,6 +3,7 @@ import NIOSSL
 import RPC
 import Support
 import TestPKI
+import TestSupport
 import Testing
 
 @testable import NodeIdentity
@@ -23,11 +24,8 @@ import Testing
     }
   }
 
-  private func makeDirectory() throws -> String {
-    let path = NSTemporaryDirectory() + "/p2pnfs-pki-\(UUID())"
-    try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
-    return path
-  }
+  private let temporary = TemporaryDirectory()
+  private var directory: String { temporary.path }
 
   @Test("a certificate carries the role, name, ID, addresses and key that it was issued for")
   func roundTrip() throws {
@@ -105,8 +103,7 @@ import Testing
 
   @Test("the clients' CA replaces the cluster's for clients and cannot issue members")
   func clientCA() async throws {
-    let (directory, other, local) = (try makeDirectory(), TestPKI(), pki.credentials())
-    defer { try? FileManager.default.removeItem(atPath: directory) }
+    let (other, local) = (TestPKI(), pki.credentials())
     try PrivateFile.write(other.authority.certificate.pem, to: directory + "/ca")
     try local.load(CertificateFiles(clientCA: directory + "/ca"))
     #expect(try await verdict(other.client(), .acceptClient, at: local) == "client")
@@ -116,8 +113,6 @@ import Testing
 
   @Test("the CA is loaded from a private file, and a corrupt file is an error")
   func storedAuthority() throws {
-    let directory = try makeDirectory()
-    defer { try? FileManager.default.removeItem(atPath: directory) }
     let (first, path) = (try CertificateAuthority(), directory + "/ca.pem")
     #expect(try CertificateAuthority(directory: directory) == nil)
     try PrivateFile.write(first.pem, to: path)
@@ -132,8 +127,6 @@ import Testing
 
   @Test("a reload with unusable files names the fault and keeps the certificate")
   func unusableFiles() throws {
-    let directory = try makeDirectory()
-    defer { try? FileManager.default.removeItem(atPath: directory) }
     try TestPKI().writeSiteFiles(in: directory, role: .peer, name: "foreign")
     try pki.writeSiteFiles(in: directory, role: .mds, name: "mds")
     for name in ["a", "b", "open"] {

@@ -13,10 +13,11 @@ import RPC
 import Support
 import Telemetry
 import TestPKI
+import TestSupport
 import Testing
 
-@testable import PosixVFS
 @testable import MetadataServer
+@testable import PosixVFS
 
 /// An export whose blocks are served over a socket, and a member that requests them.
 private struct ServedBlocks {
@@ -51,7 +52,7 @@ private struct ServedBlocks {
     options.now = { (Int64.max / 4, 0) }
     let tree = try files.tree([definition], options)
     let metrics = MetricRegistry(prefix: "test")
-    let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+    let logger = quiet
     let threads = ExportThreads(threadCount: 1) { .zero }
     let origin = BlockOrigin(
       own: MemberID(1), locality: Locality(), policy: Policy(),

@@ -4,6 +4,7 @@ import NIOCore
 import NIOPosix
 import ONCRPC
 import Synchronization
+import TestSupport
 import Testing
 import XDR
 
@@ -119,7 +120,7 @@ private final class Bench: Sendable {
     let shared = Shared()
     sender = CallbackSender(
       sessions: sessions, layoutType: .NFSV4_1_FILES, loop: loop,
-      logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
+      logger: quiet,
       // Other tests share the event loop.
       now: { shared.bench?.clock.withLock { $0 } ?? .now() }, retryDelay: .milliseconds(1),
       connection: { _ in shared.bench?.isConnected.load(ordering: .relaxed) == true ? path : nil },

@@ -3,10 +3,11 @@ import Glibc
 import Logging
 import NFSv4
 import Support
+import TestSupport
 import Testing
 
-@testable import PosixVFS
 @testable import MetadataServer
+@testable import PosixVFS
 
 @Suite struct RuleScannerTests {
   private func export(
@@ -19,7 +20,7 @@ import Testing
   }
 
   private let scanner = RuleScanner(
-    now: { .zero }, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+    now: { .zero }, logger: quiet)
 
   /// Records that peers fetched the files at `paths`, and returns their IDs.
   private func distribute(_ paths: [String], in tree: PosixTree) throws -> [FileID] {

@@ -6,6 +6,7 @@ import NodeIdentity
 import RPC
 import Support
 import TestPKI
+import TestSupport
 
 @testable import ClusterRPC
 
@@ -18,7 +19,7 @@ struct TestMember {
       host: "127.0.0.1", port: port, group: .singletonMultiThreadedEventLoopGroup,
       service: NoCalls(), limits: RPCConnectionLimits(), timeout: .seconds(60),
       security: TestPKI.shared.credentials(id: 77),
-      logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+      logger: quiet)
   }
 
   /// Calls a procedure and returns its results.

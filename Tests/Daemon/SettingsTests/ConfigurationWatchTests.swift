@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import Settings
@@ -7,9 +8,8 @@ import Testing
   @Test("a replaced key and a changed configuration are each reported once")
   func changes() throws {
     let files = FileManager.default
-    let folder = files.temporaryDirectory.path + "/watch-\(UUID().uuidString)"
-    try files.createDirectory(atPath: folder, withIntermediateDirectories: true)
-    defer { try? files.removeItem(atPath: folder) }
+    let directory = TemporaryDirectory()
+    let folder = directory.path
     let file = folder + "/peer.yml"
     let text = """
       role: peer

@@ -1,13 +1,13 @@
 import Foundation
 import Settings
+import TestSupport
 import Testing
 
 @Suite struct KeyRotationTests {
   /// Runs `body` with a new key file.
   private func withKeyFile(_ body: (String) throws -> Void) throws {
-    let path = FileManager.default.temporaryDirectory
-      .appendingPathComponent("p2pnfs-\(UUID().uuidString)").path
-    defer { try? FileManager.default.removeItem(atPath: path) }
+    let directory = TemporaryDirectory()
+    let path = directory.path + "/key"
     try KeyFile.create(file: path)
     try body(path)
   }

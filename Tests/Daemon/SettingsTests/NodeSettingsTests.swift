@@ -1,7 +1,8 @@
-import Support
 import Foundation
 import Placement
 import Settings
+import Support
+import TestSupport
 import Testing
 
 @Suite struct NodeSettingsTests {
@@ -576,10 +577,7 @@ import Testing
 
 /// The example configurations in the repository.
 enum Configs {
-  static let directory =
-    URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-    .deletingLastPathComponent().deletingLastPathComponent().appending(path: "Configs/")
-    .path(percentEncoded: false)
+  static let directory = repositoryRoot + "/Configs/"
 
   static var all: [String] {
     let files = FileManager.default.enumerator(

@@ -1,5 +1,6 @@
 import Foundation
 import Settings
+import TestSupport
 import Testing
 
 @Suite struct YAMLDocumentTests {
@@ -184,14 +185,6 @@ func loadProblem(_ file: String) -> String? {
   } catch {
     return error.description
   }
-}
-
-/// Runs `body` with a temporary directory and then deletes it.
-func withTemporaryDirectory(_ body: (String) throws -> Void) throws {
-  let directory = FileManager.default.temporaryDirectory.appending(path: "p2pnfs-\(UUID())")
-  try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-  defer { try? FileManager.default.removeItem(at: directory) }
-  try body(directory.path(percentEncoded: false))
 }
 
 /// Creates a file with the given mode and returns its path.

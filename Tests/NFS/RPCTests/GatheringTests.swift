@@ -1,6 +1,7 @@
 import NIOCore
 import NIOEmbedded
 import ONCRPC
+import TestSupport
 import Testing
 
 @testable import RPC

@@ -5,6 +5,7 @@ import ONCRPC
 import RPC
 import Support
 import Synchronization
+import TestSupport
 import Testing
 
 /// A service whose replies are supplied by the test, and which reports opened and closed
@@ -36,8 +37,6 @@ final class ScriptedService: RPCService {
   func received(_ call: RPCCall, on connection: RPCConnection) { answer(call, connection) }
   func closed(_ connection: RPCConnection) { closedSource.yield(connection.id) }
 }
-
-let quiet = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
 
 /// A listener on a free port of the loopback interface.
 struct Listening {

@@ -2,6 +2,7 @@ import NIOCore
 import NIOEmbedded
 import NIOPosix
 import ONCRPC
+import TestSupport
 import Testing
 
 @testable import RPC

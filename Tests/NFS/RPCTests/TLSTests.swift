@@ -6,6 +6,7 @@ import ONCRPC
 import Support
 import Synchronization
 import TestPKI
+import TestSupport
 import Testing
 
 @testable import RPC

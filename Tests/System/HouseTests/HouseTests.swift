@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// One Swift file of the repository.
@@ -15,9 +16,7 @@ struct SwiftFile: Sendable {
 
 /// The repository that contains these tests.
 enum Repository {
-  static let root = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
-    .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
-    .deletingLastPathComponent()
+  static let root = URL(fileURLWithPath: repositoryRoot)
 
   /// Returns all Swift files under the given folders, in sorted order.
   static func files(_ folders: String...) throws -> [SwiftFile] {

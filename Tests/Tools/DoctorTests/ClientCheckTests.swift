@@ -1,4 +1,5 @@
 import ClusterRPC
+import TestSupport
 import Testing
 
 @testable import Doctor
@@ -23,8 +24,8 @@ import Testing
 
   @Test("the shipped modprobe.d file is accepted unless it is masked or not yet in effect")
   func shippedTimeout() throws {
-    let repository = #filePath.split(separator: "/").dropLast(4).joined(separator: "/")
-    let shipped = try #require(Machine.this.read("/\(repository)/Configs/modprobe.d/p2pnfs.conf"))
+    let shipped = try #require(
+      Machine.this.read(repositoryRoot + "/Configs/modprobe.d/p2pnfs.conf"))
     let installed = ["/usr/lib/modprobe.d/p2pnfs.conf": shipped]
     func level(_ more: [String: String]) -> Finding.Level {
       ClientCheck.dataServerTimeout(machine(installed.merging(more) { $1 })).level

@@ -2,6 +2,7 @@ import AdminAPI
 import Foundation
 import PosixVFS
 import Support
+import TestSupport
 import Testing
 
 @testable import MetadataServer
@@ -9,17 +10,15 @@ import Testing
 @Suite final class JobArchiveTests {
   private static let files = (0..<600).map { JobFile(handle: "\($0)", change: .max, size: 10) }
 
-  private let directory = NSTemporaryDirectory() + "/jobs-" + UUID().uuidString
+  private let temporary = TemporaryDirectory()
+  private var directory: String { temporary.path }
   private var store: DirectoryStateStore { DirectoryStateStore(directory: directory) }
   private lazy var archive = JobArchive(store: store)
   private var table = JobTable()
 
   init() throws {
-    try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
     try table.issue(id: "x", .warm, paths: ["/a"], files: Self.files, to: [1, 2], now: .zero)
   }
-
-  deinit { try? FileManager.default.removeItem(atPath: directory) }
 
   private func save() throws { try archive.save(table, clockStart: .seconds(1000)) }
 

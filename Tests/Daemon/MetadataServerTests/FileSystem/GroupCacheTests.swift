@@ -6,6 +6,7 @@ import NIOCore
 import NIOPosix
 import Synchronization
 import Telemetry
+import TestSupport
 import Testing
 
 @testable import PosixVFS
@@ -16,7 +17,7 @@ import Testing
     let groups = Mutex<[UInt32]?>([7])
     let lookups = Atomic<Int>(0)
     let now = Mutex(Duration.zero)
-    let problems = ProblemTracker(logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+    let problems = ProblemTracker(logger: quiet)
 
     /// - Parameter gate: lookups block until it is signalled.
     func cache(users: Int = 100, gate: DispatchSemaphore? = nil) -> GroupCache {

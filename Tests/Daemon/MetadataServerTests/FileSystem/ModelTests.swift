@@ -2,6 +2,7 @@ import Foundation
 import Glibc
 import NFSServer
 import NFSv4
+import Support
 import Testing
 import VFS
 
@@ -47,7 +48,7 @@ import VFS
 private struct ModelRun {
   private var tree: PosixTree
   private let fixture: TreeFixture
-  private var random: SplitMix
+  private var random: SplitMix64
   /// The files that are open on both sides, with the paths by which they were opened.
   private var open: [(name: String, file: PosixFile, plain: Int32)] = []
   /// UTIME_OMIT.
@@ -57,7 +58,7 @@ private struct ModelRun {
   init(tree: PosixTree, fixture: TreeFixture, seed: UInt64) {
     self.tree = tree
     self.fixture = fixture
-    random = SplitMix(seed: seed)
+    random = SplitMix64(seed: seed)
   }
 
   mutating func restart(_ tree: PosixTree) {

@@ -1,5 +1,6 @@
 import Foundation
 import Logging
+import TestSupport
 import Testing
 
 @testable import PosixVFS
@@ -16,8 +17,8 @@ import Testing
 
   @Test("an entry that cannot be written is kept in memory and written later")
   func later() throws {
-    let folder = NSTemporaryDirectory() + "index-\(UUID().uuidString)"
-    defer { try? FileManager.default.removeItem(atPath: folder) }
+    let directory = TemporaryDirectory()
+    let folder = directory.path + "/missing"
     func open() -> PathIndex {
       PathIndex(path: folder + "/index.sqlite", logger: Logger(label: "test"))
     }
@@ -34,9 +35,8 @@ import Testing
 
   @Test("every name is recorded until it is removed, and the latest comes first")
   func several() throws {
-    let folder = NSTemporaryDirectory() + "index-\(UUID().uuidString)"
-    try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: false)
-    defer { try? FileManager.default.removeItem(atPath: folder) }
+    let directory = TemporaryDirectory()
+    let folder = directory.path
     func open() -> PathIndex {
       PathIndex(path: folder + "/index.sqlite", logger: Logger(label: "test"))
     }

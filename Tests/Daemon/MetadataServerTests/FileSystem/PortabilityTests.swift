@@ -3,6 +3,7 @@ import Glibc
 import Logging
 import NFSv4
 import Support
+import TestSupport
 import Testing
 
 @testable import PosixVFS
@@ -45,7 +46,7 @@ extension TreeFixture {
     let shared: SharedDirectory = store ?? SharedDirectory(self)
     return try PosixTree(
       exports: definitions(name), stateDirectory: path("state\(UInt64.random(in: 0...(.max)))"),
-      store: shared, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
+      store: shared, logger: quiet,
       options: options)
   }
 

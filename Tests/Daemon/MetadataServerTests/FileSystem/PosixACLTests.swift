@@ -1,6 +1,7 @@
 import Glibc
 import NFSServer
 import NFSv4
+import Support
 import Testing
 import VFS
 
@@ -69,7 +70,7 @@ import VFS
         #expect(access == acl)
         #expect(inherited == nil)
       }
-      var random = SplitMix(seed: UInt64(mode))
+      var random = SplitMix64(seed: UInt64(mode))
       var acl = PosixACL(mode: mode)
       acl.users = (0..<3).map { PosixACL.Named(id: 1000 + $0, rights: random.rights()) }
       acl.groups = (0..<2).map { PosixACL.Named(id: 2000 + $0, rights: random.rights()) }
@@ -129,7 +130,7 @@ import VFS
 
   @Test("translating an NFSv4 ACL to POSIX never grants additional permissions")
   func neverMore() throws {
-    var random = SplitMix(seed: 42)
+    var random = SplitMix64(seed: 42)
     let names = ["OWNER@", "1000", "1001", "GROUP@", "2000", "2001", "EVERYONE@"]
     for _ in 0..<3_000 {
       let aces = (0..<Int(random.next() % 8)).map { _ in
@@ -163,7 +164,7 @@ import VFS
 
   @Test("a POSIX ACL equals its NFSv4 translation, unless two groups' permissions combine")
   func sameMeaning() {
-    var random = SplitMix(seed: 7)
+    var random = SplitMix64(seed: 7)
     for _ in 0..<500 {
       var acl = PosixACL(mode: UInt32(random.next() % 512))
       acl.users = [PosixACL.Named(id: 1000, rights: random.rights())]
@@ -333,18 +334,6 @@ import VFS
 }
 
 /// Random numbers from a seed (SplitMix64).
-struct SplitMix: RandomNumberGenerator {
-  private var state: UInt64
-
-  init(seed: UInt64) { state = seed }
-
-  mutating func next() -> UInt64 {
-    state &+= 0x9e37_79b9_7f4a_7c15
-    var value = state
-    value = (value ^ value >> 30) &* 0xbf58_476d_1ce4_e5b9
-    value = (value ^ value >> 27) &* 0x94d0_49bb_1331_11eb
-    return value ^ value >> 31
-  }
-
+extension SplitMix64 {
   fileprivate mutating func rights() -> UInt16 { UInt16(next() % 8) }
 }

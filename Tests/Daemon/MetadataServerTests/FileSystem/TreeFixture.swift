@@ -1,4 +1,3 @@
-import Support
 import Foundation
 import Glibc
 import Logging
@@ -6,7 +5,9 @@ import NFSServer
 import NFSv4
 import NIOCore
 import ONCRPC
+import Support
 import Synchronization
+import TestSupport
 import Testing
 import VFS
 
@@ -18,27 +19,22 @@ let isRoot: Bool = if case .switching = CallerMode.probe() { true } else { false
 
 /// A temporary directory that contains an export and the tree's state directory.
 final class TreeFixture: Sendable {
-  let base: String
+  private let temporary = TemporaryDirectory()
   private let mounted: TestMount?
+  var base: String { temporary.path }
   var export: String { base + "/export" }
   var state: String { base + "/state" }
 
   /// - Parameter kind: the file system of the export.
   init(on kind: FileSystemKind = .local) throws {
-    var template = Array("/tmp/posix-tree-XXXXXX".utf8CString)
-    guard mkdtemp(&template) != nil else { throw Errno(errno) }
-    base = String(decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
-    chmod(base, 0o755)
+    let base = temporary.path
     guard mkdir(base + "/export", 0o755) == 0 else { throw Errno(errno) }
     mounted = kind == .local ? nil : TestMount(kind, on: base + "/export")
     if kind != .local, mounted == nil { throw Errno(ENODEV) }
     chmod(base + "/export", 0o755)
   }
 
-  deinit {
-    mounted?.unmount()
-    try? FileManager.default.removeItem(atPath: base)
-  }
+  deinit { mounted?.unmount() }
 
   func path(_ name: String) -> String { base + "/" + name }
 
@@ -91,7 +87,7 @@ final class TreeFixture: Sendable {
 
   func tree(
     _ exports: [ExportDefinition]? = nil, _ options: PosixTree.Options = .init(),
-    logger: Logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+    logger: Logger = quiet
   ) throws(PosixTreeError) -> PosixTree {
     try PosixTree(
       exports: exports ?? [ExportDefinition(path: export, pseudo: "/", squash: .none)],

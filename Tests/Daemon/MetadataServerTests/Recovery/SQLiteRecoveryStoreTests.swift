@@ -6,61 +6,22 @@ import NFSServer
 import NFSSessions
 import NFSState
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import MetadataServer
 
+extension TemporaryDirectory {
+  fileprivate var database: String { path + "/" + SQLiteRecoveryStore.fileName }
+
+  fileprivate func files() throws -> [String] {
+    try FileManager.default.contentsOfDirectory(atPath: path).sorted()
+  }
+}
+
 @Suite struct SQLiteRecoveryStoreTests {
-  /// A state directory that is removed when the test ends.
-  private final class Directory {
-    let path: String
-
-    init() throws {
-      path = NSTemporaryDirectory() + "recovery-\(UUID().uuidString)"
-      try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: false)
-    }
-
-    deinit {
-      chmod(path, 0o700)
-      try? FileManager.default.removeItem(atPath: path)
-    }
-
-    var database: String { path + "/" + SQLiteRecoveryStore.fileName }
-
-    func files() throws -> [String] {
-      try FileManager.default.contentsOfDirectory(atPath: path).sorted()
-    }
-  }
-
-  /// Counts warnings.
-  private final class Warnings: Sendable {
-    private let texts = Mutex<[String]>([])
-
-    var count: Int { texts.withLock { $0.count } }
-
-    var logger: Logger {
-      Logger(label: "test") { _ in Handler(warnings: self) }
-    }
-
-    private struct Handler: LogHandler {
-      let warnings: Warnings
-      var metadata = Logger.Metadata()
-      var logLevel = Logger.Level.warning
-      subscript(metadataKey key: String) -> Logger.Metadata.Value? {
-        get { metadata[key] }
-        set { metadata[key] = newValue }
-      }
-
-      func log(event: LogEvent) {
-        warnings.texts.withLock { $0.append("\(event.message)") }
-      }
-    }
-  }
-
-  private let directory: Directory
+  private let directory = TemporaryDirectory()
   private let warnings = Warnings()
-
-  init() throws { directory = try Directory() }
 
   private func open(leaseSeconds: UInt32 = 90, reservedBytes: Int = 0) -> SQLiteRecoveryStore {
     SQLiteRecoveryStore(
@@ -136,7 +97,7 @@ import Testing
     let store = open()
     for (index, record) in Self.records.enumerated() {
       #expect(store.commit([.put(record)]))
-      let copy = try Directory()
+      let copy = TemporaryDirectory()
       for suffix in ["", "-wal"] where access(directory.database + suffix, F_OK) == 0 {
         try FileManager.default.copyItem(
           atPath: directory.database + suffix, toPath: copy.database + suffix)

@@ -1,4 +1,5 @@
 import Glibc
+import TestSupport
 import Testing
 
 @testable import BlockStore
@@ -8,7 +9,7 @@ import Testing
     case removed, parentRemoved, emptied, replaced, segmentsRemoved, segmentsTruncated
   }
 
-  private let scratch = ScratchDirectory()
+  private let scratch = TemporaryDirectory()
   private var parent: String { scratch.path + "/parent" }
   private var path: String { parent + "/cache" }
 
@@ -28,11 +29,11 @@ import Testing
   }
 
   private func cause(_ loss: Loss) {
-    let files = ScratchDirectory.files(path).keys.map { path + "/" + $0 }
+    let files = TemporaryDirectory.files(path).keys.map { path + "/" + $0 }
     let segments = files.filter { $0.hasSuffix(".segment") }
     switch loss {
-    case .removed: ScratchDirectory.delete(path)
-    case .parentRemoved: ScratchDirectory.delete(parent)
+    case .removed: TemporaryDirectory.delete(path)
+    case .parentRemoved: TemporaryDirectory.delete(parent)
     case .emptied: for file in files { unlink(file) }
     case .replaced:
       rename(path, path + ".old")

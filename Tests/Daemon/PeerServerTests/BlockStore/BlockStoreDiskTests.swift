@@ -1,14 +1,15 @@
 import Glibc
 import Logging
 import NIOCore
+import TestSupport
 import Testing
 
 @testable import BlockStore
 
 @Suite struct BlockStoreDiskTests {
-  private let scratch = ScratchDirectory()
+  private let scratch = TemporaryDirectory()
   private let io = FailingBlockFileIO()
-  private let counts = CountingLogHandler.Counts()
+  private let logged = Warnings()
 
   private func open(
     floorBytes: Int = 0, retryAfter: Duration = .zero, timeLimit: Duration = .seconds(20)
@@ -20,11 +21,11 @@ import Testing
     options.segmentBytes = 64 << 10
     return try BlockStore.open(
       directory: scratch.cache, quotaBytes: 4 << 20, freeSpaceFloorBytes: floorBytes,
-      logger: Logger(label: "test") { _ in CountingLogHandler(counts: counts) },
+      logger: logged.logger,
       options: options)
   }
 
-  private var warnings: Int { counts.warnings.load(ordering: .relaxed) }
+  private var warnings: Int { logged.count }
 
   @Test(
     "a full disk logs one warning, keeps serving cached blocks and recovers",
@@ -214,7 +215,7 @@ import Testing
     options.segmentBytes = 64 << 10
     let store = try BlockStore.open(
       directory: small.path + "/cache", quotaBytes: 64 << 20, freeSpaceFloorBytes: 0,
-      logger: Logger(label: "test") { _ in CountingLogHandler(counts: counts) },
+      logger: logged.logger,
       options: options)
     // Write more than fits, so that the oldest blocks are evicted.
     for index in 0..<300 as Range<UInt32> {

@@ -1,9 +1,10 @@
+import TestSupport
 import Testing
 
 @testable import BlockStore
 
 @Suite struct BlockStorePinsTests {
-  private let scratch = ScratchDirectory()
+  private let scratch = TemporaryDirectory()
 
   private func open() throws -> BlockStore {
     try BlockStore.open(

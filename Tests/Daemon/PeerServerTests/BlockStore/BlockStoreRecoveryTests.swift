@@ -2,12 +2,13 @@ import BlockCache
 import Glibc
 import NIOCore
 import Support
+import TestSupport
 import Testing
 
 @testable import BlockStore
 
 @Suite struct BlockStoreRecoveryTests {
-  private let scratch = ScratchDirectory()
+  private let scratch = TemporaryDirectory()
 
   private func open(
     _ path: String? = nil, quotaBytes: Int = 16 << 20, segmentBytes: Int = 64 << 10,
@@ -60,8 +61,8 @@ import Testing
     #expect(killed.statistics.corrupt == 0)
     killed.close()
     let bare = scratch.snapshot("bare")
-    for name in ScratchDirectory.files(bare).keys where name.hasSuffix(".checkpoint") {
-      ScratchDirectory.delete("\(bare)/\(name)")
+    for name in TemporaryDirectory.files(bare).keys where name.hasSuffix(".checkpoint") {
+      TemporaryDirectory.delete("\(bare)/\(name)")
     }
     for verifiedBytes in [0, 1 << 20] {
       let scanned = try open(bare, verifiedBytes: verifiedBytes)
@@ -81,19 +82,19 @@ import Testing
     let store = try open()
     for key in keys { store.put(key, 20) }
     store.flush()
-    let whole = ScratchDirectory.read("\(scratch.cache)/0000000000000001.segment")
+    let whole = TemporaryDirectory.read("\(scratch.cache)/0000000000000001.segment")
     store.close()
     let path = scratch.path + "/torn"
     for withCheckpoint in [false, true] {
       for length in Array(0...recordsEnd(2) + 8) + [whole.readableBytes] {
-        ScratchDirectory.delete(path)
+        TemporaryDirectory.delete(path)
         mkdir(path, 0o700)
-        ScratchDirectory.write(
+        TemporaryDirectory.write(
           whole.getSlice(at: 0, length: length) ?? ByteBuffer(),
           to: path + "/0000000000000001.segment")
         if withCheckpoint {
-          ScratchDirectory.write(
-            ScratchDirectory.read("\(scratch.cache)/0000000000000001.checkpoint"),
+          TemporaryDirectory.write(
+            TemporaryDirectory.read("\(scratch.cache)/0000000000000001.checkpoint"),
             to: path + "/0000000000000001.checkpoint")
         }
         let opened = try open(path)
@@ -115,19 +116,19 @@ import Testing
     let store = try open()
     for key in keys { store.put(key, 20) }
     store.close()
-    let whole = ScratchDirectory.read("\(scratch.cache)/0000000000000001.segment")
-    let checkpoint = ScratchDirectory.read("\(scratch.cache)/0000000000000001.checkpoint")
+    let whole = TemporaryDirectory.read("\(scratch.cache)/0000000000000001.segment")
+    let checkpoint = TemporaryDirectory.read("\(scratch.cache)/0000000000000001.checkpoint")
     let path = scratch.path + "/flipped"
     for verifiedBytes in [0, 1 << 20] {
       for offset in 0..<recordsEnd(2) {
-        ScratchDirectory.delete(path)
+        TemporaryDirectory.delete(path)
         mkdir(path, 0o700)
         var bytes = whole
         let byte = bytes.getInteger(at: offset, as: UInt8.self) ?? 0
         bytes.setInteger(byte ^ 0x04, at: offset)
-        ScratchDirectory.write(bytes, to: path + "/0000000000000001.segment")
+        TemporaryDirectory.write(bytes, to: path + "/0000000000000001.segment")
         if hasCheckpoint {
-          ScratchDirectory.write(checkpoint, to: path + "/0000000000000001.checkpoint")
+          TemporaryDirectory.write(checkpoint, to: path + "/0000000000000001.checkpoint")
         }
         let opened = try open(path, verifiedBytes: verifiedBytes)
         #expect(try readable(opened, keys).count < keys.count)
@@ -144,12 +145,12 @@ import Testing
     for key in keys { store.put(key, 60) }
     store.close()
     let path = "\(scratch.cache)/0000000000000001.checkpoint"
-    let whole = ScratchDirectory.read(path)
+    let whole = TemporaryDirectory.read(path)
     for offset in 0..<whole.readableBytes {
       var bytes = whole
       let byte = bytes.getInteger(at: offset, as: UInt8.self) ?? 0
       bytes.setInteger(byte ^ 0x80, at: offset)
-      ScratchDirectory.write(bytes, to: path)
+      TemporaryDirectory.write(bytes, to: path)
       let opened = try open()
       #expect(try readable(opened, keys) == keys)
       opened.close()
@@ -164,10 +165,10 @@ import Testing
     store.put(key(1))
     store.flush()
     let path = "\(scratch.cache)/0000000000000001.segment"
-    var bytes = ScratchDirectory.read(path)
+    var bytes = TemporaryDirectory.read(path)
     let byte = bytes.getInteger(at: 5_000, as: UInt8.self) ?? 0
     bytes.setInteger(~byte, at: 5_000)
-    ScratchDirectory.write(bytes, to: path)
+    TemporaryDirectory.write(bytes, to: path)
     #expect(isReadPlain ? store.readPlain(key(1)) == nil : store.read(key(1)) == nil)
     #expect(!store.contains(key(1)) && store.statistics.corrupt == 1)
     store.put(key(1))
@@ -185,9 +186,9 @@ import Testing
     store.close()
     let one = "\(scratch.cache)/0000000000000001.segment"
     let two = "\(scratch.cache)/0000000000000002.segment"
-    let (first, second) = (ScratchDirectory.read(one), ScratchDirectory.read(two))
-    ScratchDirectory.write(second, to: one)
-    ScratchDirectory.write(first, to: two)
+    let (first, second) = (TemporaryDirectory.read(one), TemporaryDirectory.read(two))
+    TemporaryDirectory.write(second, to: one)
+    TemporaryDirectory.write(first, to: two)
     let opened = try open()
     #expect(opened.read(key(1)) == nil && opened.read(key(3)) == nil)
     #expect(opened.statistics.corrupt == 2)
@@ -198,10 +199,10 @@ import Testing
   func leftovers() throws {
     try open().close()
     for name in ["0000000000000009.new", "0000000000000009.checkpoint", "notes.txt"] {
-      ScratchDirectory.write(ByteBuffer(string: "x"), to: "\(scratch.cache)/\(name)")
+      TemporaryDirectory.write(ByteBuffer(string: "x"), to: "\(scratch.cache)/\(name)")
     }
     try open().close()
-    #expect(Set(ScratchDirectory.files(scratch.cache).keys) == ["lock", "notes.txt"])
+    #expect(Set(TemporaryDirectory.files(scratch.cache).keys) == ["lock", "notes.txt"])
   }
 
   @Test("a cache reopened with a smaller quota shrinks to fit it")
@@ -211,7 +212,7 @@ import Testing
     store.close()
     let opened = try open(quotaBytes: 1 << 20)
     #expect(opened.statistics.bytes <= 1 << 20 && opened.statistics.blocks > 0)
-    let bytes = ScratchDirectory.files(scratch.cache).values.reduce(0, +)
+    let bytes = TemporaryDirectory.files(scratch.cache).values.reduce(0, +)
     #expect(bytes <= 1 << 20)
     opened.close()
   }

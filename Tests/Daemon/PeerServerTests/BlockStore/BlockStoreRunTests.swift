@@ -2,6 +2,7 @@ import Glibc
 import NIOCore
 import Support
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import BlockStore
@@ -35,7 +36,7 @@ private final class RunNotingIO: BlockFileIO {
 }
 
 @Suite struct BlockStoreRunTests {
-  private let scratch = ScratchDirectory()
+  private let scratch = TemporaryDirectory()
   private let io = RunNotingIO()
   private let keys = (0..<6).map { key(1, $0) }
 

@@ -1,24 +1,14 @@
 import BlockCache
 import Foundation
 import Glibc
-import Logging
 import NIOCore
 import Support
 import Synchronization
+import TestSupport
 
 @testable import BlockStore
 
-/// A temporary directory that is deleted when the test releases it.
-final class ScratchDirectory: Sendable {
-  let path: String
-
-  init() {
-    var template = Array("/tmp/p2pnfs-blockstore-XXXXXX".utf8CString)
-    path = mkdtemp(&template).map { String(cString: $0) } ?? "/nonexistent"
-  }
-
-  deinit { Self.delete(path) }
-
+extension TemporaryDirectory {
   /// A path inside the directory at which a cache can be created.
   var cache: String { path + "/cache" }
 
@@ -71,40 +61,19 @@ final class ScratchDirectory: Sendable {
     try? SystemBlockFileIO().write(bytes, ByteBuffer(), to: file.descriptor, at: 0)
   }
 
-  static func delete(_ path: String) {
-    if let stream = opendir(path) {
-      while let entry = readdir(stream) {
-        let name = withUnsafeBytes(of: entry.pointee.d_name) { bytes in
-          String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
-        }
-        if name != ".", name != ".." { delete("\(path)/\(name)") }
-      }
-      closedir(stream)
-      rmdir(path)
-    } else {
-      unlink(path)
-    }
-  }
+  static func delete(_ path: String) { try? FileManager.default.removeItem(atPath: path) }
 }
 
 /// A 2 MiB file system, if this process may mount one. It is unmounted when released.
 final class SmallFileSystem: Sendable {
-  let path: String
+  private let directory = TemporaryDirectory()
+  var path: String { directory.path }
 
   init?() {
-    var template = Array("/tmp/p2pnfs-small-XXXXXX".utf8CString)
-    guard let made = mkdtemp(&template) else { return nil }
-    path = String(cString: made)
-    guard mount("tmpfs", path, "tmpfs", 0, "size=2m") == 0 else {
-      rmdir(path)
-      return nil
-    }
+    guard mount("tmpfs", path, "tmpfs", 0, "size=2m") == 0 else { return nil }
   }
 
-  deinit {
-    umount2(path, CInt(MNT_DETACH))
-    rmdir(path)
-  }
+  deinit { umount2(path, CInt(MNT_DETACH)) }
 }
 
 /// File I/O with fault injection.
@@ -186,31 +155,6 @@ struct SmallDiskIO: BlockFileIO {
     }
   }
 }
-
-/// Counts and records the warnings that are logged.
-struct CountingLogHandler: LogHandler {
-  final class Counts: Sendable {
-    let warnings = Atomic<Int>(0)
-    let texts = Mutex<[String]>([])
-  }
-
-  let counts: Counts
-  var metadata: Logger.Metadata = [:]
-  var logLevel = Logger.Level.trace
-
-  subscript(metadataKey key: String) -> Logger.Metadata.Value? {
-    get { metadata[key] }
-    set { metadata[key] = newValue }
-  }
-
-  func log(event: LogEvent) {
-    guard event.level >= .warning else { return }
-    counts.warnings.wrappingAdd(1, ordering: .relaxed)
-    counts.texts.withLock { $0.append("\(event.message)") }
-  }
-}
-
-let quiet = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
 
 /// A key of file number `file`, version `change`, block `index`.
 func key(_ file: UInt64, _ index: UInt32 = 0, change: UInt64 = 1) -> BlockKey {

@@ -1,12 +1,13 @@
 import Dispatch
 import Glibc
 import NIOCore
+import TestSupport
 import Testing
 
 @testable import BlockStore
 
 @Suite struct BlockStoreTests {
-  private let scratch = ScratchDirectory()
+  private let scratch = TemporaryDirectory()
 
   private func open(
     quotaBytes: Int = 64 << 20, _ options: BlockStore.Options = BlockStore.Options()
@@ -87,7 +88,7 @@ import Testing
     store.flush()
     var status = stat()
     #expect(stat(scratch.cache, &status) == 0 && status.st_mode & 0o777 == 0o700)
-    for name in ScratchDirectory.files(scratch.cache).keys {
+    for name in TemporaryDirectory.files(scratch.cache).keys {
       #expect(stat("\(scratch.cache)/\(name)", &status) == 0 && status.st_mode & 0o077 == 0)
     }
     store.close()
@@ -95,7 +96,7 @@ import Testing
 
   @Test("an unusable directory fails with an error that includes a remedy")
   func unusable() throws {
-    ScratchDirectory.write(ByteBuffer(string: "x"), to: scratch.path + "/file")
+    TemporaryDirectory.write(ByteBuffer(string: "x"), to: scratch.path + "/file")
     let cases = [
       ("/file", ENOTDIR, "holds nothing else"), ("/missing/cache", ENOENT, "directory above"),
     ]
@@ -179,7 +180,7 @@ import Testing
       }
       if round % 20 == 0 {
         store.checkpoint()
-        let bytes = ScratchDirectory.files(scratch.cache).values.reduce(0, +)
+        let bytes = TemporaryDirectory.files(scratch.cache).values.reduce(0, +)
         #expect(bytes <= 1 << 20)
         #expect(store.statistics.bytes <= 1 << 20)
       }

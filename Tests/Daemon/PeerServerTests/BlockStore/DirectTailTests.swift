@@ -1,11 +1,12 @@
 import Glibc
 import NIOCore
+import TestSupport
 import Testing
 
 @testable import BlockStore
 
 @Suite struct DirectTailTests {
-  private let scratch = ScratchDirectory()
+  private let scratch = TemporaryDirectory()
   private let io = SystemBlockFileIO()
 
   private func file(_ name: String = "segment") throws -> OpenFile {

@@ -1,5 +1,6 @@
 import ClusterWire
 import Support
+import TestSupport
 import Testing
 
 @testable import PeerServer

@@ -8,6 +8,7 @@ import RPC
 import Support
 import Synchronization
 import TestPKI
+import TestSupport
 import Testing
 
 @testable import ClusterRPC

@@ -7,6 +7,7 @@ import ONCRPC
 import RPC
 import Support
 import TestPKI
+import TestSupport
 import Testing
 
 @testable import ClusterRPC

@@ -11,6 +11,7 @@ import RPC
 import Support
 import Swarm
 import TestPKI
+import TestSupport
 import Testing
 
 @testable import PeerServer

@@ -9,6 +9,7 @@ import Placement
 import Support
 import Swarm
 import TestPKI
+import TestSupport
 import Testing
 
 @testable import BlockStore
@@ -34,9 +35,9 @@ struct RunningExchange {
     threads.start()
     let server = ScriptedMetadataServer(script: script)
     let origin = try await server.listen(on: group)
-    let directory = ScratchDirectory()
+    let directory = TemporaryDirectory()
     let store = try BlockStore.open(
-      directory: directory.cache, quotaBytes: 64 << 20, freeSpaceFloorBytes: 0, logger: quiet)
+      directory: directory.path, quotaBytes: 64 << 20, freeSpaceFloorBytes: 0, logger: quiet)
     let links = BlockLinks(
       own: 1, security: TestPKI.shared.credentials(id: 1), group: group, logger: quiet)
     links.setAddress(BlockExchange.originLink, ("127.0.0.1", server.port))

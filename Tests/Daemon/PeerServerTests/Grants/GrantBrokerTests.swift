@@ -6,8 +6,9 @@ import NIOCore
 import NIOPosix
 import NodeIdentity
 import ONCRPC
-import Synchronization
 import Settings
+import Synchronization
+import TestSupport
 import Testing
 
 @testable import NFSClient

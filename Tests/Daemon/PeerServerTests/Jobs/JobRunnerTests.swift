@@ -8,8 +8,9 @@ import NFSv4
 import NIOCore
 import NIOPosix
 import NodeIdentity
-import Support
 import Settings
+import Support
+import TestSupport
 import Testing
 
 @testable import BlockStore
@@ -91,7 +92,7 @@ import Testing
 
   @Test("a disk smaller than the quota is reported as full, not as failing")
   func smallDisk() async throws {
-    let scratch = ScratchDirectory()
+    let scratch = TemporaryDirectory()
     var options = BlockStore.Options()
     options.segmentBytes = 64 << 10
     options.io = SmallDiskIO(path: scratch.path, byteCount: 2 << 20)

@@ -5,9 +5,10 @@ import NIOPosix
 import NodeIdentity
 import ONCRPC
 import RPC
+import Settings
 import Synchronization
 import TestPKI
-import Settings
+import TestSupport
 import Testing
 
 @testable import PeerServer
@@ -21,7 +22,7 @@ import Testing
     let server = ScriptedMetadataServer(script: ScriptedMetadataServer.Script())
     let listener = try await server.listen(
       on: group, as: isPeer ? pki.credentials(name: "other") : TestPKI().credentials(role: .mds))
-    let counts = CountingLogHandler.Counts()
+    let warnings = Warnings()
     let own = pki.credentials()
     let client = MetadataClient(
       configuration: MetadataClient.Configuration(
@@ -29,12 +30,12 @@ import Testing
         owner: ClientOwner4(verifier: 1, ownerid: [1]),
         credential: .none, security: own, registration: nil),
       grants: GrantStore(loops: [], lease: LeaseClock()), group: group,
-      logger: Logger(label: "test") { _ in CountingLogHandler(counts: counts) },
+      logger: warnings.logger,
       onRegistered: { _, _ in })
     let running = Task { try await client.run() }
     defer { running.cancel() }
     let expected = isPeer ? "a peer listens at" : "not from this peer's CA"
-    while !counts.texts.withLock({ $0.contains { $0.contains(expected) } })
+    while !warnings.messages.contains(where: { $0.contains(expected) })
       || (!isPeer && own.failureCounts[.foreign, default: 0] < 2)
     {
       try await Task.sleep(for: .milliseconds(10))

@@ -2,29 +2,22 @@ import Foundation
 import Logging
 import NodeIdentity
 import Support
+import TestSupport
 import Testing
 
 @testable import PeerServer
 
 @Suite struct PeerIdentityTests {
-  private func withDirectory(_ body: (String) throws -> Void) throws {
-    let directory = FileManager.default.temporaryDirectory.appending(
-      path: "p2pnfs-identity-\(UUID().uuidString)", directoryHint: .isDirectory)
-    try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(at: directory) }
-    try body(directory.path)
-  }
-
   private func number(_ directory: String, machine: String) -> String {
     PeerIdentity(
       node: "node", cacheDirectory: directory, credentials: NodeCredentials(),
-      logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, machine: machine
+      logger: quiet, machine: machine
     ).member.description
   }
 
   @Test("a peer keeps its ID, but a copy of its cache on another machine gets a new one")
-  func copies() throws {
-    try withDirectory { directory in
+  func copies() {
+    withTemporaryDirectory { directory in
       let first = number(directory, machine: "one")
       #expect(first.utf8.count == 16)
       #expect(number(directory, machine: "one") == first)
@@ -36,7 +29,7 @@ import Testing
 
   @Test("a malformed identity file is replaced")
   func malformed() throws {
-    try withDirectory { directory in
+    try withTemporaryDirectory { directory in
       let file = directory + "/identity"
       for nonsense in ["", "one\n\nno key", "not sixteen digits of anything"] {
         try nonsense.write(toFile: file, atomically: false, encoding: .utf8)

@@ -8,6 +8,7 @@ import ServiceLifecycle
 import Settings
 import Support
 import TestPKI
+import TestSupport
 
 /// A running peer and its scripted MDS on the loopback interface.
 struct RunningPeer {
@@ -24,10 +25,7 @@ struct RunningPeer {
     _ script: ScriptedMetadataServer.Script, memoryBytes: Int = 64 << 20, logger: Logger = quiet,
     standby: ScriptedMetadataServer? = nil, _ body: (RunningPeer) async throws -> Void
   ) async throws {
-    let directory = FileManager.default.temporaryDirectory.appending(
-      path: "p2pnfs-peer-\(UUID().uuidString)", directoryHint: .isDirectory)
-    try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(at: directory) }
+    let directory = TemporaryDirectory()
     let tls = try TestPKI.shared.writeSiteFiles(in: directory.path, role: .peer, name: "peer")
     let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     let server = ScriptedMetadataServer(script: script)

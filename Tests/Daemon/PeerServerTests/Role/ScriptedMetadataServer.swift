@@ -16,6 +16,7 @@ import Support
 import Swarm
 import Synchronization
 import TestPKI
+import TestSupport
 import VFS
 import XDR
 

@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import Logging
+import TestSupport
 import Testing
 
 @testable import PeerServer
@@ -10,10 +11,7 @@ import Testing
   /// Supervises a shell script, in which the command `beat` sends a heartbeat.
   /// - Returns: the supervisor's exit status.
   private func run(_ script: String) throws -> Int32 {
-    let directory = FileManager.default.temporaryDirectory
-      .appending(path: "p2pnfs-supervisor-\(UUID().uuidString)", directoryHint: .isDirectory)
-    try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(at: directory) }
+    let directory = TemporaryDirectory()
     let text = """
       cd \(directory.path) || exit 99
       pipe=/proc/self/fd/${P2PNFSD_SUPERVISED%% *}
@@ -22,7 +20,7 @@ import Testing
       """
     return try Supervisor(
       program: "/bin/sh", arguments: ["sh", "-c", text], checkMilliseconds: 20,
-      logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+      logger: quiet
     ).run()
   }
 
@@ -68,7 +66,7 @@ import Testing
   func missing() {
     let supervisor = Supervisor(
       program: "/nowhere/p2pnfsd", arguments: ["p2pnfsd"],
-      logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+      logger: quiet)
     #expect(throws: SupervisorError.self) { try supervisor.run() }
   }
 }

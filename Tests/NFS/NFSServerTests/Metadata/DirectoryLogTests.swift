@@ -1,6 +1,7 @@
 import NFSState
 import NFSv4
 import Support
+import TestSupport
 import Testing
 
 /// A peer's copy of the log.

@@ -1,4 +1,5 @@
 import NFSv4
+import TestSupport
 import Testing
 
 @testable import NFSServer

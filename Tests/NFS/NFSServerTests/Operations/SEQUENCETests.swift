@@ -3,6 +3,7 @@ import NFSSessions
 import NFSv4
 import NIOCore
 import Support
+import TestSupport
 import Testing
 
 extension SEQUENCE4args {

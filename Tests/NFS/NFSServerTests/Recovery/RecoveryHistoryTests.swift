@@ -2,23 +2,12 @@ import NFSServer
 import NFSSessions
 import NFSState
 import NFSv4
+import Support
 import Testing
 
 /// Checks random histories of clients and restarts against a model that tracks what each client
 /// believes it holds, and whether it has really held that without interruption.
 @Suite struct RecoveryHistoryTests {
-  private struct SplitMix: RandomNumberGenerator {
-    var state: UInt64
-
-    mutating func next() -> UInt64 {
-      state &+= 0x9e37_79b9_7f4a_7c15
-      var value = state
-      value = (value ^ (value >> 30)) &* 0xbf58_476d_1ce4_e5b9
-      value = (value ^ (value >> 27)) &* 0x94d0_49bb_1331_11eb
-      return value ^ (value >> 31)
-    }
-  }
-
   /// The model: one file that is held exclusively or shared, clients that come and go, a server
   /// that can be killed between any two steps, and a disk whose writes sometimes fail.
   private struct World {
@@ -43,7 +32,7 @@ import Testing
       var lastSeen = Duration.zero
     }
 
-    var random: SplitMix
+    var random: SplitMix64
     var now = Duration.zero
     var clients = [Client](repeating: Client(), count: 4)
     var disk: [ReclaimKey: ReclaimRecord] = [:]
@@ -54,7 +43,7 @@ import Testing
     var failures: [String] = []
 
     init(seed: UInt64) {
-      random = SplitMix(state: seed)
+      random = SplitMix64(seed: seed)
       ledger = ReclaimLedger(history: ReclaimHistory(), leaseSeconds: 90, now: .zero)
     }
 
