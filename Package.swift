@@ -355,13 +355,26 @@ let package = Package(
         "XDR", logging, nioCore, nioPosix,
       ]),
     library(.testSupport, "TestPKI", ["NodeIdentity", "Support"]),
-    support("TestSupport", [logging]),
-    tests(
-      .daemon, "AdminTests",
+    support("TestBlocks", ["BlockCache", "BlockStore", "Support", nioCore]),
+    support(
+      "TestMember",
       [
-        "AdminAPI", "AdminServer", "MetadataServer", "Reports", "Settings", "Telemetry", "Terminal",
-        lifecycle,
-        logging, nioCore, nioEmbedded, nioHTTPTypes, nioPosix,
+        "ClusterRPC", "ClusterWire", "NodeIdentity", "ONCRPC", "RPC", "Support", "TestPKI",
+        "TestSupport", logging, nioCore, nioPosix,
+      ]),
+    support("TestReports", ["AdminAPI", "Telemetry"]),
+    support("TestSessions", ["NFSClient", "NFSSessions", "NFSv4", "ONCRPC", "Support", "VFS"]),
+    support("TestSupport", [logging]),
+    support(
+      "TestTree",
+      ["NFSv4", "ONCRPC", "PosixVFS", "Support", "TestSupport", "VFS", logging, nioCore]),
+    support("TestWire", ["NFSv4", "XDR", nioCore]),
+    tests(.daemon, "AdminAPITests", ["AdminAPI", "Telemetry", "TestReports"]),
+    tests(
+      .daemon, "AdminServerTests",
+      [
+        "AdminAPI", "AdminServer", "MetadataServer", "Settings", "Telemetry", lifecycle, logging,
+        nioCore, nioEmbedded, nioHTTPTypes, nioPosix,
       ]),
     tests(
       .tools, "BenchmarksTests",
@@ -374,14 +387,24 @@ let package = Package(
       ["LoadGenerator", "NFSClient", "NFSv4", "ScriptedPNFS", nioCore]),
     tests(.cluster, "BlockCacheTests", ["BlockCache", "Support", nioCore]),
     tests(
+      .cluster, "BlockStoreTests",
+      ["BlockCache", "BlockStore", "Support", "TestBlocks", "TestSupport", logging, nioCore]),
+    tests(
       .cluster, "ClusterNodeTests",
       [
         "BlockCache", "ClusterNode", "ClusterWire", "GossipCipher", "Membership", "Support",
         "TestSupport", logging, nioCore, nioPosix,
       ]),
-    tests(.cluster, "ClusterRPCTests", ["ClusterRPC", "Support", nioCore]),
+    tests(
+      .cluster, "ClusterRPCTests",
+      [
+        "ClusterRPC", "ClusterWire", "GossipCipher", "NFSv4", "NodeIdentity", "ONCRPC", "RPC",
+        "Support", "TestMember", "TestPKI", "TestSupport", nioCore, nioPosix,
+      ]),
     tests(.cluster, "AvailabilityTests", ["Availability", "Support"]),
+    tests(.wire, "ClusterWireTests", ["ClusterWire", "NFSv4", "TestWire", "XDR", nioCore]),
     tests(.tools, "DoctorTests", ["ClusterRPC", "Doctor", "TestSupport"]),
+    tests(.cluster, "GossipCipherTests", ["GossipCipher", "Support"]),
     tests(.system, "HouseTests", ["Support", "TestSupport", yams]),
     tests(.daemon, "HTTPClientTests", ["HTTPClient", nioCore]),
     tests(.tools, "LabTests", ["Lab"]),
@@ -391,18 +414,27 @@ let package = Package(
       [
         "AdminAPI", "Availability", "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire",
         "MetadataServer", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC",
-        "Placement", "PosixVFS", "RPC", "Settings", "Support", "Swarm", "Telemetry", "TestPKI",
-        "TestSupport", "VFS", "XDR", crypto, grdb, logging, nioCore, nioPosix,
+        "Placement", "PosixVFS", "RPC", "Settings", "Support", "Swarm", "Telemetry", "TestMember",
+        "TestPKI", "TestReports", "TestSupport", "TestTree", "VFS", "XDR", crypto, grdb, logging,
+        nioCore, nioPosix,
       ]),
     tests(.nfs, "NFSClientTests", ["NFSClient", "NFSv4", nioCore]),
     tests(
       .nfs, "NFSServerTests",
       [
         "ClusterWire", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "ONCRPC",
-        "Placement", "RawNFS", "Support", "Telemetry", "TestSupport", "VFS", "XDR", nioCore,
+        "Placement", "RawNFS", "Support", "Telemetry", "TestSessions", "TestSupport", "VFS", "XDR",
+        nioCore,
       ],
       exclude: ["Errors/README.md"]),
-    tests(.wire, "NFSv4Tests", ["ClusterWire", "NFSv4", "ONCRPC", "Support", "XDR", nioCore]),
+    tests(.nfs, "NFSSessionsTests", ["NFSSessions", "NFSv4", "ONCRPC", "TestSessions"]),
+    tests(
+      .nfs, "NFSStateTests",
+      [
+        "ClusterWire", "NFSSessions", "NFSState", "NFSv4", "Support", "TestSessions", "TestSupport",
+        nioCore, nioPosix,
+      ]),
+    tests(.wire, "NFSv4Tests", ["NFSv4", "ONCRPC", "Support", "TestWire", "XDR", nioCore]),
     tests(
       .cluster, "NodeIdentityTests",
       ["NodeIdentity", "RPC", "Support", "TestPKI", "TestSupport", nioSSL]),
@@ -412,10 +444,17 @@ let package = Package(
       [
         "AdminAPI", "Availability", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC",
         "ClusterWire", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity",
-        "ONCRPC", "PeerServer", "Placement", "RPC", "Settings", "Support", "Swarm", "TestPKI",
-        "TestSupport", "VFS", "XDR", crypto, lifecycle, logging, nioCore, nioPosix,
+        "ONCRPC", "PeerServer", "Placement", "RPC", "Settings", "Support", "Swarm", "TestBlocks",
+        "TestMember", "TestPKI", "TestSupport", "VFS", "XDR", crypto, lifecycle, logging, nioCore,
+        nioPosix,
       ]),
     tests(.cluster, "PlacementTests", ["Placement", "Support"]),
+    tests(
+      .nfs, "PosixVFSTests",
+      [
+        "NFSv4", "PosixVFS", "Support", "Telemetry", "TestSupport", "TestTree", "VFS", logging,
+        nioCore, nioPosix,
+      ]),
     tests(
       .system, "ProcessTests",
       [
@@ -432,6 +471,8 @@ let package = Package(
         "CLinux", "NodeIdentity", "ONCRPC", "RPC", "Support", "TestPKI", "TestSupport", logging,
         nioCore, nioEmbedded, nioPosix,
       ]),
+    tests(
+      .tools, "ReportsTests", ["AdminAPI", "MetadataServer", "Reports", "Telemetry", "TestReports"]),
     tests(.daemon, "SettingsTests", ["Placement", "Settings", "Support", "TestSupport"]),
     tests(.tools, "SetupTests", ["Settings", "Setup", "Support"]),
     tests(
@@ -442,9 +483,10 @@ let package = Package(
     tests(
       .system, "StockClientTests",
       ["AdminAPI", "Lab", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
-    tests(.base, "SupportTests", ["Placement", "Support"]),
+    tests(.base, "SupportTests", ["Support"]),
     tests(.cluster, "SwarmTests", ["Availability", "Membership", "Placement", "Support", "Swarm"]),
     tests(.base, "TelemetryTests", ["Telemetry", logging]),
+    tests(.tools, "TerminalTests", ["Terminal"]),
     tests(.wire, "XDRTests", ["XDR", nioCore]),
   ],
   swiftLanguageModes: [.v6]

@@ -12,8 +12,9 @@ import Telemetry
 import Testing
 import VFS
 
-@testable import PosixVFS
 @testable import MetadataServer
+@testable import PosixVFS
+@testable import TestTree
 
 @Suite struct BlockExportTests {
   private let fixture: TreeFixture

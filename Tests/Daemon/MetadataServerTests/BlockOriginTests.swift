@@ -18,6 +18,8 @@ import Testing
 
 @testable import MetadataServer
 @testable import PosixVFS
+@testable import TestMember
+@testable import TestTree
 
 /// An export whose blocks are served over a socket, and a member that requests them.
 private struct ServedBlocks {

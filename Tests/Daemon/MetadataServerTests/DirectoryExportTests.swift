@@ -17,6 +17,7 @@ import VFS
 
 @testable import MetadataServer
 @testable import PosixVFS
+@testable import TestTree
 
 /// Directory objects and bundles of a real directory, as a peer fetches them.
 @Suite struct DirectoryExportTests {

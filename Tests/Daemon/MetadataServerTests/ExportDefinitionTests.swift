@@ -1,9 +1,11 @@
-import Support
+import ClusterWire
 import Settings
+import Support
 import Testing
 
-@testable import PosixVFS
 @testable import MetadataServer
+@testable import PosixVFS
+@testable import TestTree
 
 @Suite struct ExportDefinitionTests {
   @Test("a host that may not access an export may not cache it as a peer either")
@@ -24,5 +26,16 @@ import Testing
     let allowed = exports.map { export in addresses.map { export.isPeerAllowed?($0) != false } }
     #expect(allowed == [[true, true, true], [true, true, false], [true, false, false]])
     #expect(exports[0].isPeerAllowed == nil)
+  }
+
+  @Test("peers are told if only some exports are secure")
+  func secureExports() throws {
+    let fixture = try TreeFixture()
+    var insecure = ExportDefinition(path: fixture.export, pseudo: "/insecure")
+    insecure.isSecure = false
+    let tree = try fixture.tree([
+      ExportDefinition(path: fixture.export, pseudo: "/secure"), insecure,
+    ])
+    #expect(tree.secureExports == .SECURE1_SOME)
   }
 }

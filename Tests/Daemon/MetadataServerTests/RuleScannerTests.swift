@@ -8,6 +8,7 @@ import Testing
 
 @testable import MetadataServer
 @testable import PosixVFS
+@testable import TestTree
 
 @Suite struct RuleScannerTests {
   private func export(

@@ -1,5 +1,7 @@
 import NFSv4
 import NIOCore
+// Almost every file of this target uses it.
+@_exported import TestWire
 import Testing
 import XDR
 

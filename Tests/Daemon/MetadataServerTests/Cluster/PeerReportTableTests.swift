@@ -1,6 +1,7 @@
-import Support
 import AdminAPI
+import Support
 import Telemetry
+import TestReports
 import Testing
 
 @testable import MetadataServer

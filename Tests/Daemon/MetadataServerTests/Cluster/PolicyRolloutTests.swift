@@ -1,5 +1,6 @@
-import Support
 import Placement
+import Support
+import TestReports
 import Testing
 
 @testable import AdminAPI

@@ -4,6 +4,7 @@ import TestSupport
 import Testing
 
 @testable import PeerServer
+@testable import TestBlocks
 
 @Suite(.timeLimit(.minutes(1))) struct CacheRulesTests {
   private static let file = FileID(hashing: ScriptedMetadataServer.handle.bytes)

@@ -15,6 +15,7 @@ import TestSupport
 import Testing
 
 @testable import PeerServer
+@testable import TestMember
 
 @Suite(.timeLimit(.minutes(1))) struct BlockExchangeTests {
   private static func script() -> ScriptedMetadataServer.Script {

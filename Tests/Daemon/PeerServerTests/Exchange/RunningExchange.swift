@@ -15,6 +15,7 @@ import Testing
 @testable import BlockStore
 @testable import ClusterRPC
 @testable import PeerServer
+@testable import TestMember
 
 /// A running exchange for member 1, with its cache and a scripted MDS.
 struct RunningExchange {

@@ -15,6 +15,7 @@ import Testing
 
 @testable import BlockStore
 @testable import PeerServer
+@testable import TestBlocks
 
 @Suite(.timeLimit(.minutes(1))) struct JobRunnerTests {
   private static let fileBytes = 4000
@@ -109,5 +110,33 @@ import Testing
       #expect(!store.statistics.wasFull)
     }
     store.close()
+  }
+}
+
+/// Simulates a disk that holds at most `byteCount` bytes of a directory's files. Deleted files use
+/// no space here. On a real disk they do until a just-spawned process has closed them.
+private struct SmallDiskIO: BlockFileIO {
+  let system = SystemBlockFileIO()
+  let path: String
+  let byteCount: Int
+
+  func write(
+    _ header: ByteBuffer, _ payload: ByteBuffer, to file: CInt, at offset: Int
+  ) throws(BlockFileError) { try system.write(header, payload, to: file, at: offset) }
+
+  func read(_ byteCount: Int, from file: CInt, at offset: Int) throws(BlockFileError) -> ByteBuffer
+  { try system.read(byteCount, from: file, at: offset) }
+
+  func truncate(_ file: CInt, to offset: Int) throws(BlockFileError) {
+    try system.truncate(file, to: offset)
+  }
+
+  func freeBytes(of file: CInt) throws(BlockFileError) -> Int {
+    let files = FileManager.default
+    let names = files.enumerator(atPath: path)?.compactMap { $0 as? String } ?? []
+    return names.reduce(byteCount) { free, name in
+      let size = try? files.attributesOfItem(atPath: path + "/" + name)[.size] as? Int
+      return free - (size ?? 0)
+    }
   }
 }

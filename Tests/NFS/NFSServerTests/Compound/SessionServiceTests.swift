@@ -21,6 +21,21 @@ import VFS
     return try CompoundResults(try #require(reply))
   }
 
+  @Test("every SEQUENCE renews the lease")
+  func renewal() throws {
+    let server = TestServer()
+    let client = try TestClient(server)
+    for _ in 0..<3 {
+      server.pass(.seconds(80))
+      server.sessions.expire()
+      #expect(try client.flags() == [])
+    }
+    server.pass(.seconds(91))
+    server.sessions.expire()
+    #expect(server.droppedClients == [client.clientid])
+    #expect(status { _ = try client.flags() } == .NFS4ERR_BADSESSION)
+  }
+
   @Test("a malformed COMPOUND header is rejected as garbage")
   func garbage() {
     let caller = Caller(principal: .none, address: [])

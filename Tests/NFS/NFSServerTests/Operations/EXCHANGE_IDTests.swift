@@ -6,53 +6,6 @@ import Support
 import Testing
 import VFS
 
-/// A session table with helper methods that supply default arguments.
-struct TestTable {
-  var table: SessionTable
-  var now = Duration.seconds(1000)
-  var random = SystemRandomNumberGenerator()
-
-  init(limits: SessionLimits = SessionLimits()) {
-    table = SessionTable(identity: .test(), limits: limits)
-  }
-
-  mutating func exchange(
-    _ name: String = "client", verifier: Verifier4 = 1, uid: UInt32 = 0,
-    flags: Exchgid4Flags = [], address: HostAddress = [10, 0, 0, 1],
-    hasState: (Clientid4) -> Bool = { _ in false }
-  ) throws(Nfsstat4) -> EXCHANGE_ID4resok {
-    try table.exchangeId(
-      .test(ClientOwner4(verifier: verifier, ownerid: Array(name.utf8)), flags: flags),
-      principal: sys(uid), address: address, now: now, hasState: hasState)
-  }
-
-  mutating func create(
-    _ arguments: CREATE_SESSION4args, uid: UInt32 = 0, connection: ConnectionID = 1
-  ) throws(Nfsstat4) -> CREATE_SESSION4resok {
-    try table.createSession(
-      arguments, minorversion: 1, principal: sys(uid), connection: connection, now: now,
-      random: &random)
-  }
-
-  /// Sends DESTROY_SESSION on the connection on which the session was created.
-  mutating func destroy(_ session: CREATE_SESSION4resok) throws(Nfsstat4) {
-    try table.destroySession(
-      DESTROY_SESSION4args(sessionid: session.sessionid),
-      by: Caller(principal: .none, address: []), connection: 1)
-  }
-
-  /// Creates a confirmed client with one session.
-  mutating func client(
-    _ name: String = "client", verifier: Verifier4 = 1, uid: UInt32 = 0,
-    flags: CreateSession4Flags = .CONN_BACK_CHAN, connection: ConnectionID = 1
-  ) throws(Nfsstat4) -> CREATE_SESSION4resok {
-    let identity = try exchange(name, verifier: verifier, uid: uid)
-    return try create(
-      .test(identity.clientid, sequence: identity.sequenceid, flags: flags), uid: uid,
-      connection: connection)
-  }
-}
-
 @Suite struct EXCHANGE_IDTests {
   @Test("flags that no client may send are refused")
   func badFlags() {

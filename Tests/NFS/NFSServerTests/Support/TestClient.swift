@@ -147,36 +147,6 @@ extension Netaddr4 {
   }
 }
 
-extension SessionParameters {
-  static func test(_ owner: ClientOwner4) -> SessionParameters {
-    var parameters = SessionParameters(owner: owner, minorversion: 1)
-    (parameters.exchangeFlags, parameters.sessionFlags) = ([], .CONN_BACK_CHAN)
-    parameters.foreChannel = ChannelAttrs4(
-      requestBytes: 1 << 20, replyBytes: 1 << 20, cachedBytes: 4096, operations: 8, slots: 4)
-    parameters.backChannel.maxrequests = 2
-    return parameters
-  }
-}
-
-extension EXCHANGE_ID4args {
-  static func test(_ owner: ClientOwner4, flags: Exchgid4Flags = [], member: MemberID? = nil)
-    -> EXCHANGE_ID4args
-  {
-    EXCHANGE_ID4args(clientowner: owner, flags: flags, stateProtect: .none, clientImplId: nil)
-  }
-}
-
-extension CREATE_SESSION4args {
-  static func test(
-    _ clientid: Clientid4, sequence: UInt32, flags: CreateSession4Flags = .CONN_BACK_CHAN,
-    slots: UInt32 = 4
-  ) -> CREATE_SESSION4args {
-    var parameters = SessionParameters.test(ClientOwner4(verifier: 0, ownerid: []))
-    (parameters.sessionFlags, parameters.foreChannel.maxrequests) = (flags, slots)
-    return parameters.createSession(clientid, sequence: sequence)
-  }
-}
-
 extension OPEN4args {
   static func test(
     owner: String = "owner", access: UInt32 = 1, deny: UInt32 = 0,

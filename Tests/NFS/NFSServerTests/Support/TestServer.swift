@@ -6,12 +6,14 @@ import NIOCore
 import ONCRPC
 import Support
 import Synchronization
+// Almost every file of this target uses it.
+@_exported import TestSessions
 import Testing
 import VFS
 
 /// An MDS without sockets, whose clock is advanced by the test.
 final class TestServer: MetadataEvents {
-  static let leaseSeconds: UInt32 = 90
+  static let leaseSeconds = TestTable.leaseSeconds
 
   let tree = MemoryTree()
   let operations: MetadataOperations<MemoryTree>
@@ -193,32 +195,4 @@ extension MetadataDirective {
 extension [ByteBuffer] {
   /// The concatenated buffers.
   var joined: ByteBuffer { reduce(into: ByteBuffer()) { $0.writeImmutableBuffer($1) } }
-}
-
-extension ServerIdentity {
-  static func test(instance: UInt32 = 0x0a0b_0c0d) -> ServerIdentity {
-    ServerIdentity(
-      owner: ServerOwner4(minorId: 0, majorId: [1, 2, 3]), scope: [4, 5],
-      roles: .USE_PNFS_MDS, implementation: nil, instance: instance,
-      leaseSeconds: TestServer.leaseSeconds)
-  }
-}
-
-func sys(_ uid: UInt32) -> RPCPrincipal { .sys(uid: uid, gid: uid, gids: []) }
-
-/// Runs `body` and returns the NFS status with which it ended.
-func status(
-  _ body: () throws -> Void, sourceLocation: SourceLocation = #_sourceLocation
-) -> Nfsstat4 {
-  do {
-    try body()
-    return .NFS4_OK
-  } catch let status as Nfsstat4 {
-    return status
-  } catch CompoundError.status(let status, _) {
-    return status
-  } catch {
-    Issue.record(error, sourceLocation: sourceLocation)
-    return .NFS4ERR_SERVERFAULT
-  }
 }

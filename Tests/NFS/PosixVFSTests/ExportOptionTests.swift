@@ -1,0 +1,69 @@
+import Glibc
+import NFSv4
+import Testing
+
+@testable import PosixVFS
+@testable import TestTree
+
+@Suite struct ExportOptionTests {
+  private let fixture: TreeFixture
+
+  init() throws {
+    fixture = try TreeFixture()
+    try fixture.file("export/file", "content", mode: 0o666)
+  }
+
+  @Test("a secure export refuses an unprivileged caller by name and by handle; others serve it")
+  func secure() throws {
+    var insecure = ExportDefinition(path: fixture.export, pseudo: "/insecure", squash: .none)
+    insecure.isSecure = false
+    let tree = try fixture.tree([
+      ExportDefinition(path: fixture.export, pseudo: "/secure", squash: .none), insecure,
+    ])
+    var user = rootCaller
+    user.isPrivileged = false
+    let handle = try tree.walk("secure/file").handle
+    #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.walk("secure", for: user) }
+    #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.object(handle, for: user) }
+    #expect(try tree.cachedObject(handle, for: user) == nil)
+    tree.cache.forget(handle)
+    #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.object(handle, for: user) }
+    #expect(try tree.content(tree.walk("insecure/file", for: user), for: user) == "content")
+    #expect(tree.problems.counts["unprivileged_port"] == 3)
+  }
+
+  @Test("a client in a read-only range can change nothing in a writable export")
+  func readOnlyRange() throws {
+    var export = ExportDefinition(
+      path: fixture.export, pseudo: "/", squash: .none, isWritable: true)
+    export.isWriter = { $0 == rootCaller.address }
+    let tree = try fixture.tree([export])
+    var reader = rootCaller
+    reader.address = [10, 0, 0, 1]
+    let (root, file) = (try tree.root(), try tree.walk("file"))
+    let modify = Access4.MODIFY.rawValue
+    #expect(try tree.access(to: file, wanted: modify, for: reader) == 0)
+    #expect(try tree.access(to: file, wanted: modify, for: rootCaller) == modify)
+    #expect(throws: Nfsstat4.NFS4ERR_ROFS) {
+      try tree.open(file, access: .write, ownerOverride: true, for: reader)
+    }
+    #expect(throws: Nfsstat4.NFS4ERR_ROFS) {
+      try tree.mutator.remove(bytes("file"), in: root, expecting: .object(file.handle), for: reader)
+    }
+    let change = tree.writer.setAttributes(modeOnly(0o600), of: file, through: nil, for: reader)
+    #expect(change.status == .NFS4ERR_ROFS)
+    #expect(try tree.content(file, for: reader) == "content")
+  }
+
+  @Test("manage_gids replaces the request's supplementary groups and still squashes group 0")
+  func manageGroups() throws {
+    var definition = ExportDefinition(path: fixture.export, pseudo: "/", anonymousGID: 78)
+    definition.managesGroups = true
+    let export = try #require(try fixture.tree([definition]).registry.table.exports.first)
+    var limits = GroupCache.Limits()
+    limits.wait = .seconds(60)
+    let groups = GroupCache(limits: limits, problems: try fixture.tree().problems) { _ in [0, 5] }
+    let identity = try export.identity(of: alice.principal, groups: groups)
+    #expect(identity == CallerIdentity(uid: 1000, gid: 1000, groups: [78, 5]))
+  }
+}

@@ -1,0 +1,197 @@
+import Dispatch
+import Glibc
+import Logging
+import NFSv4
+import Support
+import TestSupport
+import Testing
+
+@testable import PosixVFS
+@testable import TestTree
+
+/// A directory that several trees use as their shared store.
+private struct SharedDirectory: StateStore {
+  let files: DirectoryStateStore
+  /// Called before each read with the document's name. The read fails if it returns false.
+  var admits: @Sendable (String) -> Bool = { _ in true }
+  var location: String { "the shared directory" }
+  var isShared: Bool { true }
+
+  init(_ fixture: TreeFixture) { files = DirectoryStateStore(directory: fixture.base) }
+
+  func read(_ name: String) throws(StateStoreError) -> [UInt8]? {
+    guard admits(name) else { throw StateStoreError("\(name) cannot be read") }
+    return try files.read(name)
+  }
+
+  func replace(_ name: String, with bytes: [UInt8]) throws(StateStoreError) {
+    try files.replace(name, with: bytes)
+  }
+
+  func append(_ bytes: [UInt8], to name: String) throws(StateStoreError) {
+    try files.append(bytes, to: name)
+  }
+
+  func remove(_ name: String) throws(StateStoreError) { try files.remove(name) }
+}
+
+extension TreeFixture {
+  fileprivate func definitions(_ name: String) -> [ExportDefinition] {
+    [ExportDefinition(path: path(name), pseudo: "/data", squash: .none)]
+  }
+
+  /// Returns the tree of a new leader, which has an empty state directory.
+  fileprivate func leader(
+    of name: String = "export", options: PosixTree.Options = .init(), store: SharedDirectory? = nil
+  ) throws -> PosixTree {
+    let shared: SharedDirectory = store ?? SharedDirectory(self)
+    return try PosixTree(
+      exports: definitions(name), stateDirectory: path("state\(UInt64.random(in: 0...(.max)))"),
+      store: shared, logger: quiet,
+      options: options)
+  }
+
+  /// Checks that neither a standby nor a leader accepts a directory.
+  fileprivate func expectRefusal(
+    of name: String, options: PosixTree.Options = .init(), because reason: String
+  ) {
+    let standby = #expect(throws: PosixTreeError.self) {
+      try PosixTree.checkPortability(
+        of: self.definitions(name), store: SharedDirectory(self), options: options)
+    }
+    let elected = #expect(throws: PosixTreeError.self) {
+      _ = try self.leader(of: name, options: options)
+    }
+    let message: String = standby?.description ?? ""
+    #expect(message.contains(reason))
+    #expect(elected == standby)
+  }
+}
+
+/// Exports that another MDS takes over. `FilerFailoverTests` covers separate machines.
+@Suite(.enabled(if: isRoot), .needs(.tmpfs)) struct PortabilityTests {
+  @Test("a single MDS's handles and change attributes stay valid in a shared store")
+  func imported() throws {
+    let fixture = try TreeFixture(on: .tmpfs)
+    try fixture.file("export/f")
+    let single = try fixture.tree(fixture.definitions("export"))
+    let file = try single.walk("data/f")
+    let change = try single.change(of: file)
+    for (name, bytes) in try PosixTree.documents(inStateDirectory: fixture.state) {
+      try SharedDirectory(fixture).replace(name, with: bytes)
+    }
+    var times: [Nfstime4?] = []
+    for _ in 0..<2 {
+      let tree = try fixture.leader()
+      #expect(try tree.change(of: tree.object(file.handle, for: rootCaller)) == change)
+      times.append(try tree.attributes(of: tree.root(), mask: Bitmap4()).timeModify)
+    }
+    #expect(times[0] == times[1])
+  }
+
+  @Test("another directory is refused until the leader has reloaded with it")
+  func otherDirectory() throws {
+    let fixture = try TreeFixture(on: .tmpfs)
+    try fixture.shell("mkdir export/a; cp -a export/a export/b")
+    let leader = try fixture.leader(of: "export/a")
+    fixture.expectRefusal(of: "export/b", because: "not the directory")
+    try leader.registry.reload(fixture.definitions("export/b"))
+    fixture.expectRefusal(of: "export/a", because: "not the directory")
+    _ = try fixture.leader(of: "export/b")
+  }
+
+  @Test("a local file system is refused on another machine, and gets a new generation at a reboot")
+  func localFileSystem() throws {
+    let fixture = try TreeFixture(on: .tmpfs)
+    let first = try fixture.leader()
+    let change = try first.change(of: first.walk("data"))
+    var options = PosixTree.Options()
+    options.bootID = "another boot"
+    let rebooted = try fixture.leader(options: options)
+    #expect(try rebooted.change(of: rebooted.walk("data")) > change)
+    (options.bootID, options.hostName) = ("a third boot", "a clone")
+    fixture.expectRefusal(of: "export", options: options, because: "local file system")
+  }
+
+  @Test("the path index and unsupported types are refused, also by a reload", .needs(.ramfs))
+  func unportable() throws {
+    let (fixture, other) = (try TreeFixture(on: .tmpfs), try TreeFixture(on: .ramfs))
+    fixture.expectRefusal(of: "export", options: Mode.indexed.options, because: "index")
+    other.expectRefusal(of: "export", because: "ramfs")
+    let leader = try fixture.leader()
+    #expect(throws: PosixTreeError.self) {
+      _ = try leader.registry.reload(other.definitions("export"))
+    }
+    #expect(leader.registry.serves(fixture.definitions("export")))
+  }
+
+  @Test("a nested mount is served only as its own export")
+  func nestedMount() throws {
+    let fixture = try TreeFixture(on: .tmpfs)
+    try fixture.directory("export/below")
+    let below = try #require(TestMount("tmpfs", on: fixture.path("export/below")))
+    defer { below.unmount() }
+    let tree = try fixture.leader()
+    let status = tree.status { () throws(Nfsstat4) in try tree.walk("data/below") }
+    #expect(status == .NFS4ERR_ACCESS)
+    #expect(tree.problems.active.map(\.kind) == ["nested_mount_refused"])
+    let own = ExportDefinition(path: below.path, pseudo: "/data/below")
+    try tree.registry.reload(fixture.definitions("export") + [own])
+    _ = try tree.walk("data/below")
+  }
+
+  @Test(
+    "a document that cannot be read from a shared store is not treated as missing",
+    arguments: ["filehandle.key", "export-roots.json", "exports.json", "generations.json"])
+  func unreadable(name: String) throws {
+    let fixture = try TreeFixture(on: .tmpfs)
+    var store = SharedDirectory(fixture)
+    store.admits = { $0 != name }
+    let failing = store
+    #expect(throws: PosixTreeError.self) { _ = try fixture.leader(store: failing) }
+  }
+
+  @Test("a filehandle key that was deleted from a shared store is not replaced")
+  func deletedKey() throws {
+    let fixture = try TreeFixture(on: .tmpfs)
+    _ = try fixture.leader()
+    try SharedDirectory(fixture).remove(FilehandleKey.document)
+    #expect(throws: PosixTreeError.self) { _ = try fixture.leader() }
+  }
+
+  @Test("a leader serves while the distributed files load, and peers keep their blocks meanwhile")
+  func slowJournal() throws {
+    let fixture = try TreeFixture(on: .tmpfs)
+    func distribute(_ name: String, _ tree: PosixTree) throws -> UInt64 {
+      try fixture.file("export/" + name)
+      let object = try tree.walk("data/" + name)
+      let version = FileVersion(file: FileID(hashing: object.handle.bytes), change: 1)
+      try tree.serveRules.noteDistributed(version, of: [object])
+      return version.file.high
+    }
+    let first = try fixture.leader()
+    let old = try distribute("old", first)
+    first.serveRules.distributed.queue.sync {}
+    let gate = DispatchSemaphore(value: 0)
+    var store = SharedDirectory(fixture)
+    store.admits = { name in
+      if name == DistributedFiles.document { gate.wait() }
+      return true
+    }
+    let second = try fixture.leader(store: store)
+    let list = second.serveRules.distributed
+    let (new, position) = (try distribute("new", second), list.position)
+    #expect(list.mayKeep(old, 1))
+    #expect(list.mayIncludePrivateFiles(of: 1))
+    gate.signal()
+    list.queue.sync {}
+    #expect(list.withdrawn(since: position) == nil)
+    let next = try fixture.leader().serveRules.distributed
+    next.queue.sync {}
+    for loaded in [list, next] {
+      let kept: [UInt64] = [old, new, 7].filter { loaded.mayKeep($0, 1) }
+      #expect(kept == [old, new])
+      #expect(!loaded.mayIncludePrivateFiles(of: 1))
+    }
+  }
+}

@@ -1,0 +1,129 @@
+import Glibc
+import NFSv4
+import Support
+import Testing
+import VFS
+
+@testable import PosixVFS
+@testable import TestTree
+
+@Suite struct VisibilityTests {
+  private func served(_ paths: [String], by tree: PosixTree) throws -> [String] {
+    try paths.filter { tree.mayBeServedByPeers(try tree.walk($0)) }
+  }
+
+  @Test("a file is public only if every user may read it and search all directories above it")
+  func modes() throws {
+    let fixture = try TreeFixture()
+    try fixture.directory("export/closed", mode: 0o750)
+    try fixture.directory("export/closed/open")
+    try fixture.directory("export/unlisted", mode: 0o711)
+    try fixture.file("export/own", mode: 0o600)
+    try fixture.file("export/others", mode: 0o604)
+    let readable = ["f", "closed/open/f", "unlisted/f"]
+    for name in readable { try fixture.file("export/" + name) }
+    let tree = try fixture.writable()
+    #expect(try served(readable + ["own", "others"], by: tree) == ["f", "unlisted/f"])
+    for name in ["closed", "closed/open", "unlisted"] {
+      let directory = try tree.walk(name)
+      #expect(!tree.serveRules.isPublic(directory))
+    }
+    #expect(try tree.set(modeOnly(0o700), of: "") == .NFS4_OK)
+    #expect(try served(readable, by: tree).isEmpty)
+  }
+
+  @Test("an ACL makes a file private only if it withholds access", .enabled(if: isRoot))
+  func accessLists() throws {
+    let fixture = try TreeFixture()
+    try fixture.directory("export/d")
+    let names = ["denied", "granted", "d/f"]
+    for name in names { try fixture.file("export/" + name) }
+    let rights: [String: UInt16] = ["denied": 0, "granted": 6, "d": 4]
+    for (name, granted) in rights {
+      var acl = PosixACL(mode: 0o755)
+      (acl.users, acl.mask) = ([PosixACL.Named(id: 1000, rights: granted)], 7)
+      let call = "os.setxattr('export/\(name)', 'system.posix_acl_access', bytes(\(acl.encoded)))"
+      try fixture.shell("python3 -c \"import os; \(call)\"")
+    }
+    #expect(try served(names, by: fixture.writable()) == ["granted"])
+  }
+
+  @Test("one public name is enough, even if the file was first found under a private one")
+  func links() throws {
+    let fixture = try TreeFixture()
+    try fixture.directory("export/closed", mode: 0o700)
+    try fixture.file("export/closed/f")
+    try #require(link(fixture.path("export/closed/f"), fixture.path("export/f")) == 0)
+    #expect(try served(["closed/f", "f"], by: fixture.writable()) == ["f"])
+  }
+
+  @Test("if all users are squashed, the anonymous user's rights decide", .enabled(if: isRoot))
+  func squashed() throws {
+    let fixture = try TreeFixture()
+    try fixture.file("export/anonymous", mode: 0o600, uid: 77)
+    try fixture.file("export/root", mode: 0o600)
+    #expect(try served(["anonymous", "root"], by: fixture.writable(squash: .all)) == ["anonymous"])
+  }
+
+  private func distribute(
+    _ path: String, _ tree: PosixTree, to holder: MemberID? = nil
+  ) throws -> UInt64 {
+    let object = try tree.walk(path)
+    let version = FileVersion(file: FileID(hashing: object.handle.bytes), change: 1)
+    try tree.serveRules.noteDistributed(version, of: [object], to: holder)
+    tree.serveRules.distributed.queue.sync {}
+    return version.file.high
+  }
+
+  @Test("files that were deleted or made private while the MDS was down are withdrawn")
+  func restart() throws {
+    let fixture = try TreeFixture()
+    try fixture.directory("export/d")
+    let names = ["kept", "touched", "deleted", "closed", "d/f"]
+    for name in names { try fixture.file("export/" + name) }
+    let first = try fixture.writable()
+    let ids = try names.map { try distribute($0, first) }
+    try fixture.shell(
+      "echo torn >> state/distributed; cd export; touch touched; rm deleted; chmod 700 closed d")
+    let tree = try fixture.writable()
+    let list = tree.serveRules.distributed
+    let position = list.position
+    #expect(ids.filter { list.mayKeep($0, 1) } == ids)
+    for check in DistributionCheck.due(in: tree, now: .zero) { check.run() }
+    #expect(ids.filter { list.mayKeep($0, 1) } == Array(ids[..<2]))
+    #expect(list.withdrawn(since: position)?.sorted() == ids[2...].sorted())
+    #expect(list.withdrawn(since: position &- 1) == nil)
+  }
+
+  @Test("only its holders may keep a private file, and only while the export allows it")
+  func holders() throws {
+    let fixture = try TreeFixture()
+    try fixture.file("export/f", mode: 0o600)
+    var export = ExportDefinition(path: fixture.export, pseudo: "/", squash: .none)
+    export.servesPrivateFiles = true
+    let first = try fixture.tree([export])
+    _ = try distribute("f", first, to: 1)
+    let id = try distribute("f", first, to: 2)
+    let tree = try fixture.tree([export])
+    func keepers(at now: Duration) -> [UInt64] {
+      for check in DistributionCheck.due(in: tree, now: now) { check.run() }
+      return [1, 2, 3].filter { tree.serveRules.distributed.mayKeep(id, MemberID($0)) }
+    }
+    #expect(keepers(at: .zero) == [1, 2])
+    export.servesPrivateFiles = false
+    try tree.registry.reload([export])
+    #expect(keepers(at: .seconds(5)).isEmpty)
+    #expect(tree.serveRules.distributed.privateExports == [export.exportID])
+  }
+
+  @Test("a full list withdraws its oldest file")
+  func limit() {
+    var table = DistributionTable(limit: 2, position: .max)
+    for id in UInt64(1)...3 {
+      let source = Distributed.Source(handle: [], path: [], inode: id, changed: 0)
+      table.apply(Distributed(id: id, export: 1, sources: [source]))
+    }
+    #expect(table.weight == 2)
+    #expect(table.withdrawn(since: .max) == [1])
+  }
+}

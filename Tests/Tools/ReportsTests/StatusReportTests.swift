@@ -1,0 +1,71 @@
+import AdminAPI
+import Reports
+import Telemetry
+import TestReports
+import Testing
+
+@Suite struct StatusReportTests {
+  @Test("the summary lists sources from nearest to farthest, with their shares")
+  func summary() {
+    #expect(
+      StatusReport(StatusDocument.sample).summary == """
+        HEALTHY: mds [::1]:2049 lists no problems
+
+        listening on [::1]:2049, up 1d 1h, version 1
+        peers: 1 registered (p2pnfs peers lists them)
+
+        file data served, by source
+          disk  3.0 MiB  100.0%
+          mds       1 B    0.0%
+        """)
+    #expect(StatusReport(StatusDocument.sample).counters == "counters\n  reads  7")
+  }
+
+  @Test("problems follow the health line, with a bounded list and one remedy for each kind")
+  func problems() {
+    var document = StatusDocument.sample
+    let kind = Problem.Kind("disk", summary: "full", remedy: "free space")
+    document.problems = (1...7).map { Problem(kind, subject: "/\($0)") }
+    let text = StatusReport(document).summary
+    #expect(text.hasPrefix("DEGRADED: mds [::1]:2049 lists 7 problems\n\ndisk\n  full (/1)\n"))
+    #expect(text.contains("(/5)\n  and 2 more, which --json lists\n    remedy: free space\n"))
+  }
+
+  @Test("a node that does not serve is not ready, unless it is a standby")
+  func readiness() throws {
+    var document = StatusDocument.sample
+    let report = StatusReport(document, notReadyReason: "draining")
+    #expect(report.summary.hasPrefix("NOT READY: mds [::1]:2049: draining\n"))
+    let json = try report.json()
+    let health = JSONText.value(json)?["health"]
+    #expect(health == JSONValue.string("not_ready"))
+    #expect(try StatusDocument(json: json) == document)
+    document.role = "standby"
+    #expect(StatusReport(document, notReadyReason: "a standby").health == .healthy)
+  }
+
+  @Test("the peer table shows a dash for unknown values")
+  func peers() {
+    #expect(
+      StatusReport(StatusDocument.sample).peers == """
+        ADDRESS         STATE       ZONE  RACK  NODE  SINCE  GRANTS  LAYOUTS
+        192.0.2.7:2049  registered  a     -     -     1m 1s       2        3
+        """)
+  }
+
+  @Test("the report for a node without peers suggests the next step")
+  func noPeers() {
+    var document = StatusDocument(role: "mds", version: "1", nfs: "a:1", uptimeSeconds: 0)
+    #expect(StatusReport(document).peers.hasPrefix("No peer is registered."))
+    document.role = "peer"
+    #expect(StatusReport(document).peers.contains("p2pnfs peers --admin HOST:PORT"))
+  }
+
+  @Test("control characters of a node never reach the terminal")
+  func control() {
+    var document = StatusDocument.sample
+    document.peers[0].state = "\u{1b}[2Jx"
+    #expect(StatusReport(document).peers.contains("?[2Jx"))
+    #expect(!StatusReport(document).peers.contains("\u{1b}"))
+  }
+}
