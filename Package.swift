@@ -404,6 +404,7 @@ let package = Package(
     tests(.cluster, "AvailabilityTests", ["Availability", "Support"]),
     tests(.wire, "ClusterWireTests", ["ClusterWire", "NFSv4", "TestWire", "XDR", nioCore]),
     tests(.tools, "DoctorTests", ["ClusterRPC", "Doctor", "TestSupport"]),
+    tests(.daemon, "EtcdTests", ["Etcd"]),
     tests(.cluster, "GossipCipherTests", ["GossipCipher", "Support"]),
     tests(.system, "HouseTests", ["Support", "TestSupport", yams]),
     tests(.daemon, "HTTPClientTests", ["HTTPClient", nioCore]),
@@ -487,6 +488,8 @@ let package = Package(
     tests(.cluster, "SwarmTests", ["Availability", "Membership", "Placement", "Support", "Swarm"]),
     tests(.base, "TelemetryTests", ["Telemetry", logging]),
     tests(.tools, "TerminalTests", ["Terminal"]),
+    tests(
+      .nfs, "VFSTests", ["NFSv4", "ONCRPC", "Support", "Telemetry", "TestSupport", "VFS", nioCore]),
     tests(.wire, "XDRTests", ["XDR", nioCore]),
   ],
   swiftLanguageModes: [.v6]

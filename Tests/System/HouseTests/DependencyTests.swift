@@ -62,7 +62,8 @@ import Testing
   init() throws { libraries = try Repository.libraries() }
 
   private func imports(in folder: String) throws -> Set<String> {
-    let lines = try Repository.files(folder).flatMap(\.lines).filter { $0.hasPrefix("import ") }
+    let lines = try Repository.files(folder).flatMap(\.lines)
+      .filter { $0.hasPrefix("import ") || $0.hasPrefix("@testable import ") }
     return Set(
       lines.compactMap { $0.split(separator: " ").last?.prefix { $0 != "." } }.map(String.init))
   }
@@ -101,6 +102,26 @@ import Testing
         .filter { Set([layer(name), layer($0)]) == ["NFS", "Cluster"] }
       #expect(crossing.isEmpty, "\(name) may import \(crossing.sorted())")
     }
+  }
+
+  @Test("each Swift library in Sources has a test target in the same layer")
+  func testTargets() throws {
+    let manifest = try Repository.text("Package.swift").filter { !$0.isWhitespace }
+    for (name, folder) in libraries where folder.hasPrefix("Sources/") && name != "p2pnfsd" {
+      guard try !Repository.files(folder).isEmpty else { continue }
+      let layer = folder.split(separator: "/")[1]
+      let isDeclared = manifest.contains("tests(.\(layer.lowercased()),\"\(name)Tests\"")
+      #expect(isDeclared, "Package.swift has no target Tests/\(layer)/\(name)Tests")
+    }
+  }
+
+  @Test(
+    "the tests of a layer of Sources need no library of Tools",
+    arguments: ["Base", "Wire", "NFS", "Cluster", "Daemon", "Support"])
+  func testsWithoutTools(layer: String) throws {
+    let tools = try imports(in: "Tests/" + layer)
+      .filter { libraries[$0]?.hasPrefix("Tools/") == true }
+    #expect(tools.isEmpty, "\(tools.sorted())")
   }
 
   @Test("only AdminServer imports Hummingbird")
