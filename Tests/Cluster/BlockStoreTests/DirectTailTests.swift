@@ -79,9 +79,11 @@ import Testing
         == bytes(10, 6))
   }
 
-  @Test("an append to a full file system fails")
+  @Test(
+    "an append to a full file system fails",
+    .enabled(if: SmallFileSystem() != nil, "mounting a file system needs root"))
   func full() throws {
-    guard let small = SmallFileSystem() else { return }
+    let small = try #require(SmallFileSystem())
     let file = try OpenFile(path: "\(small.path)/segment", flags: O_RDWR | O_CREAT)
     var offset = 0
     #expect(throws: BlockFileError.self) {

@@ -53,7 +53,7 @@ import VFS
     }
   }
 
-  @Test("a file that is open for writing is reported as busy", .enabled(if: isRoot))
+  @Test("a file that is open for writing is reported as busy", .needsRoot)
   func beingWritten() throws {
     let (handle, version) = try file()
     let writer = open(fixture.path("export/file"), O_RDWR)

@@ -233,7 +233,7 @@ private struct ServedBlocks {
     }
   }
 
-  @Test("the blocks of a file that is open for writing get FETCH1_BUSY", .enabled(if: isRoot))
+  @Test("the blocks of a file that is open for writing get FETCH1_BUSY", .needsRoot)
   func busy() async throws {
     try await ServedBlocks.with { blocks in
       let writer = open(blocks.files.path("export/file"), O_RDWR)

@@ -244,7 +244,7 @@ import VFS
   }
 
   @Test(
-    "a mount and an unmount are logged, by the sweep if they go unnoticed", .enabled(if: isRoot),
+    "a mount and an unmount are logged, by the sweep if they go unnoticed", .needsRoot,
     .needs(.tmpfs), arguments: [true, false])
   func mounted(isNoticed: Bool) throws {
     func logsRoot(_ change: () throws -> Void) throws -> Bool {
@@ -273,7 +273,7 @@ import VFS
     #expect(try isLogged(after: DirectoryExport.sweepInterval))
   }
 
-  @Test("a file that is open for writing becomes stable when it is closed", .enabled(if: isRoot))
+  @Test("a file that is open for writing becomes stable when it is closed", .needsRoot)
   func beingWritten() throws {
     let writer = open(fixture.path("export/b"), O_RDWR | O_CLOEXEC)
     #expect(try entries()["b"]?.flags == [])

@@ -161,7 +161,7 @@ import Testing
 
   @Test(
     "files on a file system mounted below an export are found before any client visits it",
-    .enabled(if: isRoot), .needs(.tmpfs))
+    .needsRoot, .needs(.tmpfs))
   func mountedBelow() throws {
     let fixture = try TreeFixture()
     try fixture.directory("export/m")

@@ -3,12 +3,16 @@ import NFSState
 import NFSv4
 import NIOCore
 import TestSessions
+import TestSupport
 import Testing
 
 /// Tests with as much state as a large cluster has. A quadratic algorithm would exceed the time
-/// limit.
+/// limit at the full size.
 @Suite(.timeLimit(.minutes(1))) struct ScaleTests {
   private typealias State = MetadataState<Int>
+
+  /// The factor by which the tests are smaller than their names say.
+  private let divisor = scaled(10, full: 1)
 
   private func file(_ number: Int) -> NfsFh4 {
     var buffer = ByteBuffer()
@@ -28,7 +32,7 @@ import Testing
   @Test("1,000 clients can create and release 100,000 opens with delegations")
   func opens() throws {
     var state = State(instance: 1)
-    let (clients, each) = (1000, 100)
+    let (clients, each) = (1000, 100 / divisor)
     let count = clients * each
     for number in 0..<count {
       _ = try open(&state, file(number), by: Clientid4(number % clients + 1))
@@ -47,7 +51,7 @@ import Testing
   @Test("a dropped client's 100,000 opens and delegations are released in small batches")
   func parts() throws {
     var state = State(instance: 1)
-    let count = 100_000
+    let count = 100_000 / divisor
     for number in 0..<count {
       _ = try open(&state, file(number), by: 1)
       try #require(
@@ -69,12 +73,12 @@ import Testing
     var state = State(instance: 1)
     let shared = file(1)
     var opens: [Stateid4] = []
-    for client in 1...20_000 {
+    for client in 1...20_000 / divisor {
       opens.append(try open(&state, shared, by: Clientid4(client)))
       _ = state.delegations.delegate(shared, change: 5, to: Clientid4(client), in: &state.index)
     }
     let change = state.beginChange(shared, by: 0, now: .seconds(1))
-    #expect(!change.isReady && change.directives.count == 20_000)
+    #expect(!change.isReady && change.directives.count == opens.count)
     for (index, stateid) in opens.enumerated() {
       _ = try state.close(stateid, clientid: Clientid4(index + 1), file: shared)
     }
@@ -103,17 +107,18 @@ import Testing
       for: owner(2), clientid: 2, file: shared, opens: state.opens, delegations: state.delegations,
       in: &state.index
     ).lock.stateid.other
-    for number in 0..<65_000 as Range<UInt64> {
+    let lockCount = UInt64(65_000 / divisor)
+    for number in 0..<lockCount {
       try #require(state.locks.recordLock(try byte(2 * number), holder, in: &state.index) != nil)
     }
-    let last = try byte(2 * 64_999)
+    let last = try byte(2 * (lockCount - 1))
     for number in 0..<1024 {
       let name = withUnsafeBytes(of: number) { Array($0) }
       state.locks.recordDenial(
         last, owner: name, clientid: 2, file: shared, now: .zero, in: &state.index)
     }
     let beside = try byte(1)
-    for _ in 0..<20_000 {
+    for _ in 0..<20_000 / divisor {
       try #require(state.locks.conflict(beside, file: shared, owner: other) == nil)
       try #require(
         state.locks.recordLock(beside, other, in: &state.index) != nil

@@ -6,7 +6,7 @@ import Testing
 @testable import TestTree
 
 /// Tests how reading affects a file's timestamps.
-@Suite(.enabled(if: isRoot), .needs(.tmpfs)) struct AccessTimeTests {
+@Suite(.needsRoot, .needs(.tmpfs)) struct AccessTimeTests {
   private func tree(_ fixture: TreeFixture, relatime: Bool) throws -> PosixTree {
     var export = ExportDefinition(path: fixture.export, pseudo: "/", squash: .none)
     export.updatesAccessTimes = relatime

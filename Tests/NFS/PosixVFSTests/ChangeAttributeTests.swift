@@ -60,12 +60,9 @@ import Testing
 
   @Test(
     "a directory's change attribute shows every local change, even right after a stat",
-    arguments: FileSystemKind.available)
+    .needsFineTimestamps, arguments: FileSystemKind.fine)
   func behindTheBack(kind: FileSystemKind) throws {
     let fixture = try TreeFixture(on: kind)
-    // This cannot be detected on a file system with coarse timestamps.
-    let directory = try Linux.open(path: fixture.export, flags: Linux.pathFlags)
-    guard TimeGrain.probe(directory) == .fine else { return }
     let tree = try fixture.tree()
     let root = try tree.root()
     for round in 0..<500 {
@@ -81,11 +78,9 @@ import Testing
 
   @Test(
     "a directory's change attribute shows continuous local changes",
-    arguments: FileSystemKind.available)
+    .needsFineTimestamps, arguments: FileSystemKind.fine)
   func storm(kind: FileSystemKind) throws {
     let fixture = try TreeFixture(on: kind)
-    let directory = try Linux.open(path: fixture.export, flags: Linux.pathFlags)
-    guard TimeGrain.probe(directory) == .fine else { return }
     let tree = try fixture.tree()
     let root = try tree.root()
     let storm = Storm(fixture.path("export/d"))

@@ -148,7 +148,7 @@ import Testing
     #expect(try second.attributes(of: try second.walk("f"), mask: Bitmap4()).change == change)
   }
 
-  @Test("reading does not update the access time", .enabled(if: isRoot))
+  @Test("reading does not update the access time", .needsRoot)
   func accessTime() throws {
     let fixture = try TreeFixture()
     try fixture.file("export/f", "content", uid: 1000)

@@ -299,7 +299,8 @@ import VFS
   }
 
   @Test(
-    "the umask applies unless the directory has a default ACL (RFC 8275)", arguments: Mode.allCases)
+    "the umask applies unless the directory has a default ACL (RFC 8275)", .needsACLs,
+    arguments: Mode.allCases)
   func umask(mode: Mode) throws {
     let fixture = try TreeFixture()
     try fixture.directory("export/plain")
@@ -312,9 +313,6 @@ import VFS
     #expect(fixture.status("plain/f").st_mode & 0o7777 == 0o640)
     #expect(create(tree, "full", .guarded, modeOnly(0o777), in: "plain") == .NFS4_OK)
     #expect(fixture.status("plain/full").st_mode & 0o7777 == 0o777)
-    guard try tree.supportedAttributes(of: try tree.root()).contains(bit: FATTR4.ACL) else {
-      return
-    }
     let everyone = Nfsace4(
       type: ACE4.ACCESS_ALLOWED_ACE_TYPE,
       flag: ACE4.FILE_INHERIT_ACE | ACE4.DIRECTORY_INHERIT_ACE,
@@ -333,7 +331,7 @@ import VFS
 
   @Test(
     "new entries belong to their creator, and in a set-group-ID directory to its group",
-    .enabled(if: isRoot), arguments: Mode.allCases)
+    .needsRoot, arguments: Mode.allCases)
   func ownership(mode: Mode) throws {
     let fixture = try TreeFixture()
     try fixture.directory("export/plain", mode: 0o777)
@@ -367,7 +365,7 @@ import VFS
 
   @Test(
     "a creator can set special mode bits, except set-group-ID for a foreign group",
-    .enabled(if: isRoot), arguments: Mode.allCases)
+    .needsRoot, arguments: Mode.allCases)
   func specialBits(mode: Mode) throws {
     let fixture = try TreeFixture()
     try fixture.directory("export/mine", mode: 0o777)
@@ -387,7 +385,7 @@ import VFS
   }
 
   @Test(
-    "creating needs write and search permission on the directory", .enabled(if: isRoot),
+    "creating needs write and search permission on the directory", .needsRoot,
     arguments: Mode.allCases)
   func rights(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -405,7 +403,7 @@ import VFS
   }
 
   @Test(
-    "with all squash, files are created as the anonymous user", .enabled(if: isRoot),
+    "with all squash, files are created as the anonymous user", .needsRoot,
     arguments: Mode.allCases)
   func squashed(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -497,7 +495,7 @@ import VFS
     }
   }
 
-  @Test("only the superuser can create devices", .enabled(if: isRoot), arguments: Mode.allCases)
+  @Test("only the superuser can create devices", .needsRoot, arguments: Mode.allCases)
   func devices(mode: Mode) throws {
     let fixture = try TreeFixture()
     chmod(fixture.export, 0o777)

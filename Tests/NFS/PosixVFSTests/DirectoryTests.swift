@@ -186,7 +186,7 @@ import Testing
 
   @Test(
     "a caller with read but no search permission gets names with rdattr_error",
-    .enabled(if: isRoot),
+    .needsRoot,
     arguments: Mode.allCases)
   func unsearchable(mode: Mode) throws {
     let fixture = try TreeFixture()

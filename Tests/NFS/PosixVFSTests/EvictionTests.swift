@@ -6,7 +6,7 @@ import Testing
 @testable import TestTree
 
 /// Handles of objects that neither the server nor its kernel has cached any more.
-@Suite(.enabled(if: isRoot)) struct EvictionTests {
+@Suite(.needsRoot, .needs(.tmpfs)) struct EvictionTests {
   /// Makes the kernel drop the unused inodes of the export's file system, and of no other.
   private func evict(_ fixture: TreeFixture) throws {
     var status = statvfs()
@@ -36,7 +36,7 @@ import Testing
     return FileSystemMount.overlayIdentifier(of: root) != nil
   }()
 
-  @Test("handles of images survive eviction", arguments: ImageFormat.available)
+  @Test("handles of images survive eviction", .needsImages, arguments: ImageFormat.available)
   func images(format: ImageFormat) throws {
     let fixture = try TreeFixture()
     defer { fixture.unmount("export") }

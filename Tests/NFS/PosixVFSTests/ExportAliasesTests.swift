@@ -51,7 +51,7 @@ import Testing
     withExtendedLifetime(open) {}
   }
 
-  @Test("a file that is mounted in two places has aliases", .enabled(if: isRoot))
+  @Test("a file that is mounted in two places has aliases", .needs(.tmpfs))
   func boundMounts() throws {
     let fixture = try TreeFixture()
     for name in ["d", "again"] { try fixture.directory("export/" + name) }

@@ -6,7 +6,8 @@ import VFS
 @testable import PosixVFS
 @testable import TestTree
 
-@Suite struct ExtendedAttributeTests {
+@Suite(.enabled(if: FileSystemKind.withXattrs != nil, "no file system has extended attributes"))
+struct ExtendedAttributeTests {
   private func set(
     _ tree: PosixTree, _ name: String, _ value: [UInt8],
     _ option: SetxattrOption4 = .SETXATTR4_EITHER, of path: String = "f",
@@ -42,21 +43,16 @@ import VFS
   }
 
   /// Returns a tree with one file, on a file system that supports extended attributes.
-  private func prepared(_ mode: Mode) throws -> (TreeFixture, PosixTree)? {
-    for kind in FileSystemKind.available {
-      let fixture = try TreeFixture(on: kind)
-      let tree = try fixture.writable(mode)
-      try tree.make("f", mode: 0o666)
-      if try tree.attributes(of: try tree.root(), mask: Bitmap4()).xattrSupport == true {
-        return (fixture, tree)
-      }
-    }
-    return nil
+  private func prepared(_ mode: Mode) throws -> (TreeFixture, PosixTree) {
+    let fixture = try TreeFixture(on: try #require(FileSystemKind.withXattrs))
+    let tree = try fixture.writable(mode)
+    try tree.make("f", mode: 0o666)
+    return (fixture, tree)
   }
 
   @Test("set, get, list and remove work on files and directories", arguments: Mode.allCases)
   func roundTrip(mode: Mode) throws {
-    guard let (fixture, tree) = try prepared(mode) else { return }
+    let (fixture, tree) = try prepared(mode)
     try tree.makeDirectory("d")
     for path in ["f", "d"] {
       let object = try tree.walk(path)
@@ -84,7 +80,7 @@ import VFS
 
   @Test("CREATE and REPLACE check whether the attribute exists", arguments: Mode.allCases)
   func options(mode: Mode) throws {
-    guard let (fixture, tree) = try prepared(mode) else { return }
+    let (fixture, tree) = try prepared(mode)
     #expect(set(tree, "a", [1], .SETXATTR4_REPLACE) == .NFS4ERR_NOXATTR)
     #expect(set(tree, "a", [1], .SETXATTR4_CREATE) == .NFS4_OK)
     #expect(set(tree, "a", [2], .SETXATTR4_CREATE) == .NFS4ERR_EXIST)
@@ -105,7 +101,7 @@ import VFS
 
   @Test("invalid names and oversized values are rejected", arguments: Mode.allCases)
   func limits(mode: Mode) throws {
-    guard let (fixture, tree) = try prepared(mode) else { return }
+    let (fixture, tree) = try prepared(mode)
     #expect(set(tree, "", [1]) == .NFS4ERR_INVAL)
     #expect(set(tree, "a\0b", [1]) == .NFS4ERR_BADCHAR)
     #expect(set(tree, String(repeating: "n", count: 251), [1]) == .NFS4ERR_NAMETOOLONG)
@@ -115,10 +111,10 @@ import VFS
   }
 
   @Test(
-    "reading needs read permission, and changing needs write permission", .enabled(if: isRoot),
+    "reading needs read permission, and changing needs write permission", .needsRoot,
     arguments: Mode.allCases)
   func rights(mode: Mode) throws {
-    guard let (fixture, tree) = try prepared(mode) else { return }
+    let (fixture, tree) = try prepared(mode)
     #expect(set(tree, "a", [1]) == .NFS4_OK)
     for bits: mode_t in [0, 2, 4, 6] {
       chmod(fixture.path("export/f"), bits)
@@ -140,7 +136,7 @@ import VFS
 
   @Test("symbolic links and FIFOs have no extended attributes", arguments: Mode.allCases)
   func kinds(mode: Mode) throws {
-    guard let (fixture, tree) = try prepared(mode) else { return }
+    let (fixture, tree) = try prepared(mode)
     symlink("f", fixture.path("export/l"))
     mkfifo(fixture.path("export/p"), 0o666)
     for path in ["l", "p"] {
@@ -167,7 +163,7 @@ import VFS
 
   @Test("a listing resumes from its cookie while attributes change", arguments: Mode.allCases)
   func listing(mode: Mode) throws {
-    guard let (fixture, tree) = try prepared(mode) else { return }
+    let (fixture, tree) = try prepared(mode)
     for index in 0..<40 { #expect(set(tree, "stable\(index)", [1]) == .NFS4_OK) }
     let here = try Linux.open(path: fixture.path("export/f"), flags: O_RDONLY)
     var seen: [[UInt8]] = []

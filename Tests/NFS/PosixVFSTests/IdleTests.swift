@@ -37,7 +37,7 @@ import Testing
 
   @Test(
     "a file system below an export can be unmounted when no client has a file open on it",
-    .enabled(if: isRoot), .needs(.tmpfs))
+    .needsRoot, .needs(.tmpfs))
   func mount() throws {
     let fixture = try TreeFixture()
     try fixture.directory("export/d")

@@ -62,6 +62,11 @@ enum ImageFormat: String, CaseIterable, CustomTestStringConvertible {
 }
 
 extension Trait where Self == ConditionTrait {
+  /// Skips the test where no format can be built and mounted.
+  static var needsImages: Self {
+    .enabled(if: !ImageFormat.available.isEmpty, "this host cannot build or mount any image")
+  }
+
   /// Skips the test, with the reason, where the format cannot be built or mounted.
   static func needs(image format: ImageFormat) -> Self {
     .enabled(

@@ -1,5 +1,6 @@
 import Glibc
 import NFSv4
+import TestSupport
 import Testing
 
 @testable import PosixVFS
@@ -70,29 +71,31 @@ import Testing
     return seen
   }
 
-  @Test("each of 500,000 entries in one directory is listed once")
+  @Test("each entry of a very large directory is listed once")
   func directory() throws {
     try makeFiles()
-    try fill("export/large", 500_000, from: "export/files")
+    let count = scaled(20_000, full: 500_000)
+    try fill("export/large", count, from: "export/files")
     let tree = try fixture.tree()
-    let seen = try listed(try tree.walk("large"), of: tree, 500_000)
+    let seen = try listed(try tree.walk("large"), of: tree, count)
     #expect(seen.allSatisfy { $0 == 1 })
   }
 
-  @Test("a tree of 1,000,000 files is listed completely")
+  @Test("a very large tree is listed completely")
   func tree() throws {
+    let directories = scaled(20, full: 1000)
     try makeFiles()
-    for number in 0..<1000 {
+    for number in 0..<directories {
       try fill("export/\(number)", 1000, from: "export/files")
     }
     let tree = try fixture.tree()
     let root = try tree.root()
-    #expect(try listed(root, of: tree, 1000).allSatisfy { $0 == 1 })
+    #expect(try listed(root, of: tree, directories).allSatisfy { $0 == 1 })
     var count = 0
-    for number in 0..<1000 {
+    for number in 0..<directories {
       let directory = try tree.lookup(bytes("\(number)"), in: root, for: rootCaller)
       count += try listed(directory, of: tree, 1000).count { $0 == 1 }
     }
-    #expect(count == 1_000_000)
+    #expect(count == directories * 1000)
   }
 }

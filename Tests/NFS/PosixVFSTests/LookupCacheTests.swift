@@ -52,7 +52,7 @@ import Testing
     #expect(lookups.value(for: question("b"), changed: 0, now: Self.now) == handle("b"))
   }
 
-  @Test("a new mount is detected", .enabled(if: isRoot), .needs(.tmpfs))
+  @Test("a new mount is detected", .needsRoot, .needs(.tmpfs))
   func watch() throws {
     let fixture = try TreeFixture()
     try fixture.directory("d")

@@ -44,7 +44,7 @@ import Testing
 
   @Test(
     "lost data is counted by any call that sees the error, and reported to COMMIT",
-    .enabled(if: FileSystemKind.available.contains(.ext4)),
+    .needs(.ext4),
     arguments: ["chmod", "link", "write", "commit"])
   func counted(call: String) throws {
     let disk = try FailingDisk()
@@ -81,7 +81,7 @@ import Testing
 
   @Test(
     "data is flushed when its last open is released, or counted as lost",
-    .enabled(if: FileSystemKind.available.contains(.ext4)))
+    .needs(.ext4))
   func letGo() throws {
     let disk = try FailingDisk()
     let before = disk.tree.writer.dataLossCount

@@ -5,7 +5,7 @@ import Testing
 @testable import PosixVFS
 @testable import TestTree
 
-@Suite(.enabled(if: isRoot)) struct MountTests {
+@Suite(.needsRoot, .needs(.tmpfs)) struct MountTests {
   @Test(
     "a lookup crosses into a file system mounted below an export, which has its own fsid",
     .needs(.tmpfs), arguments: Mode.allCases)

@@ -133,7 +133,7 @@ import VFS
   }
 
   @Test(
-    "only owners can remove and rename in a sticky directory", .enabled(if: isRoot),
+    "only owners can remove and rename in a sticky directory", .needsRoot,
     arguments: Mode.allCases)
   func sticky(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -155,7 +155,7 @@ import VFS
   }
 
   @Test(
-    "removing and renaming need permission on the directories", .enabled(if: isRoot),
+    "removing and renaming need permission on the directories", .needsRoot,
     arguments: Mode.allCases)
   func rights(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -283,7 +283,7 @@ import VFS
   }
 
   @Test(
-    "linking to another user's file needs read and write permission", .enabled(if: isRoot),
+    "linking to another user's file needs read and write permission", .needsRoot,
     arguments: Mode.allCases)
   func protectedLinks(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -346,7 +346,7 @@ import VFS
   }
 
   @Test(
-    "a mount point gets NFS4ERR_FILE_OPEN, and no operation crosses it", .enabled(if: isRoot),
+    "a mount point gets NFS4ERR_FILE_OPEN, and no operation crosses it", .needsRoot,
     .needs(.tmpfs), arguments: Mode.allCases)
   func mountPoints(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -367,7 +367,7 @@ import VFS
     withExtendedLifetime(mounted) {}
   }
 
-  @Test("too many links fail with NFS4ERR_MLINK", .enabled(if: isRoot), .needs(.ext4))
+  @Test("too many links fail with NFS4ERR_MLINK", .needsRoot, .needs(.ext4))
   func manyLinks() throws {
     let fixture = try TreeFixture(on: .ext4)
     let tree = try fixture.writable()

@@ -26,7 +26,7 @@ import VFS
   }
 
   @Test(
-    "opening checks only the permission class that matches the caller", .enabled(if: isRoot),
+    "opening checks only the permission class that matches the caller", .needsRoot,
     arguments: Mode.allCases)
   func rights(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -77,7 +77,7 @@ import VFS
   }
 
   @Test(
-    "an upgrade keeps the existing access and checks only the added access", .enabled(if: isRoot),
+    "an upgrade keeps the existing access and checks only the added access", .needsRoot,
     arguments: Mode.allCases)
   func upgrade(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -101,7 +101,7 @@ import VFS
 
   @Test(
     "upgrading a downgraded open checks the current permissions and rules",
-    .enabled(if: isRoot), arguments: Mode.allCases)
+    .needsRoot, arguments: Mode.allCases)
   func widenedAgain(mode: Mode) throws {
     let fixture = try TreeFixture()
     try fixture.file("export/f", "content", mode: 0o602)
@@ -161,7 +161,7 @@ import VFS
   }
 
   @Test(
-    "ACCESS grants modify rights by the same permissions", .enabled(if: isRoot),
+    "ACCESS grants modify rights by the same permissions", .needsRoot,
     arguments: Mode.allCases)
   func access(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -196,7 +196,7 @@ import VFS
   }
 
   @Test(
-    "a local process that has a file open or mapped for writing is detected", .enabled(if: isRoot))
+    "a local process that has a file open or mapped for writing is detected", .needsRoot)
   func beingWritten() throws {
     let fixture = try TreeFixture()
     try fixture.file("export/f", "content")
@@ -214,7 +214,7 @@ import VFS
 
   @Test(
     "a file's change attribute changes when a local writable mapping ends",
-    .enabled(if: isRoot))
+    .needsRoot)
   func mapped() throws {
     let fixture = try TreeFixture()
     try fixture.file("export/f", "content")
@@ -238,7 +238,7 @@ import VFS
     #expect(try tree.change(of: file.object) == written)
   }
 
-  @Test("a local open for writing waits until the watch is released", .enabled(if: isRoot))
+  @Test("a local open for writing waits until the watch is released", .needsRoot)
   func watched() throws {
     let fixture = try TreeFixture()
     try fixture.file("export/f", "content")

@@ -69,7 +69,7 @@ extension TreeFixture {
 }
 
 /// Exports that another MDS takes over. `FilerFailoverTests` covers separate machines.
-@Suite(.enabled(if: isRoot), .needs(.tmpfs)) struct PortabilityTests {
+@Suite(.needsRoot, .needs(.tmpfs)) struct PortabilityTests {
   @Test("a single MDS's handles and change attributes stay valid in a shared store")
   func imported() throws {
     let fixture = try TreeFixture(on: .tmpfs)

@@ -221,7 +221,7 @@ import VFS
 
   @Test(
     "an ACL that is set is read back, controls access and sets the mode's group bits",
-    arguments: Mode.allCases)
+    .needsACLs, arguments: Mode.allCases)
   func files(mode: Mode) throws {
     for kind in FileSystemKind.available {
       let fixture = try TreeFixture(on: kind)
@@ -270,12 +270,11 @@ import VFS
   }
 
   @Test(
-    "a directory's inheritable entries apply to the objects created in it",
+    "a directory's inheritable entries apply to the objects created in it", .needsACLs,
     arguments: Mode.allCases)
   func inheritance(mode: Mode) throws {
     let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
-    guard try tree.attributes(of: try tree.root(), mask: Bitmap4()).aclsupport != 0 else { return }
     let directory = try tree.makeDirectory("d")
     let flags =
       ACE4.FILE_INHERIT_ACE | ACE4.DIRECTORY_INHERIT_ACE | ACE4.INHERIT_ONLY_ACE
@@ -316,11 +315,10 @@ import VFS
       ).inherited == nil)
   }
 
-  @Test("a new file can be given an ACL", arguments: Mode.allCases)
+  @Test("a new file can be given an ACL", .needsACLs, arguments: Mode.allCases)
   func creation(mode: Mode) throws {
     let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
-    guard try tree.attributes(of: try tree.root(), mask: Bitmap4()).aclsupport != 0 else { return }
     let wanted = attributesWith {
       $0.mode = 0o600
       $0.acl = [ace("OWNER@", 6), ace("1000", 6), ace("EVERYONE@", 4)]

@@ -39,7 +39,7 @@ extension PosixTree {
 }
 
 /// File systems that are replaced, restored or rebuilt under an export.
-@Suite(.enabled(if: isRoot)) struct ReplacementTests {
+@Suite(.needsRoot, .needs(.tmpfs)) struct ReplacementTests {
   private let old = ["b", "c", "d", "e"]
   private let new = ["a", "b", "c", "d", "e"]
   private static let modes: [Mode] = [.native, .indexed]
@@ -59,7 +59,7 @@ extension PosixTree {
 
   @Test(
     "a restart keeps an image's cache names, and a rebuilt image reuses none",
-    arguments: ImageFormat.available, modes)
+    .needsImages, arguments: ImageFormat.available, modes)
   func rebuilt(format: ImageFormat, mode: Mode) throws {
     let fixture = try TreeFixture()
     defer { fixture.unmount("export") }
@@ -80,7 +80,7 @@ extension PosixTree {
 
   @Test(
     "an image that replaces another in a running server reuses no cache name",
-    arguments: ImageFormat.available, ["", "below/"])
+    .needsImages, arguments: ImageFormat.available, ["", "below/"])
   func swapped(format: ImageFormat, directory: String) throws {
     let fixture = try TreeFixture()
     let point = "export/" + directory
@@ -105,7 +105,7 @@ extension PosixTree {
 
   @Test(
     "another mount of the same superblock, as in a new mount namespace, keeps the cache names",
-    arguments: ImageFormat.available)
+    .needsImages, arguments: ImageFormat.available)
   func otherMountOfImage(format: ImageFormat) throws {
     let fixture = try TreeFixture()
     defer { fixture.unmount("export") }
@@ -136,7 +136,8 @@ extension PosixTree {
 
   @Test(
     "a block-level copy has the same handles, but other change attributes and its own contents",
-    arguments: FileSystemKind.available.filter { [.ext4, .xfs].contains($0) }, ["", "below/"])
+    .needs(.ext4), arguments: FileSystemKind.available.filter { [.ext4, .xfs].contains($0) },
+    ["", "below/"])
   func cloned(kind: FileSystemKind, directory: String) throws {
     let fixture = try TreeFixture()
     let point = "export/" + directory
@@ -168,6 +169,7 @@ extension PosixTree {
 
   @Test(
     "a file system that was unmounted may have been edited, so its change attributes differ",
+    .needs(.ext4),
     arguments: FileSystemKind.available.filter { [.ext4, .xfs, .btrfs].contains($0) })
   func remounted(kind: FileSystemKind) throws {
     let fixture = try TreeFixture()

@@ -6,7 +6,7 @@ import VFS
 @testable import PosixVFS
 @testable import TestTree
 
-@Suite(.enabled(if: isRoot)) struct RightsTests {
+@Suite(.needsRoot) struct RightsTests {
   /// Checks every three-digit mode against the owner, group, supplementary group and others.
   @Test(
     "ACCESS and opening follow the mode bits of the class that matches the caller",

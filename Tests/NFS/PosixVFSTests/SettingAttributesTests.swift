@@ -58,7 +58,7 @@ import VFS
   }
 
   @Test(
-    "all attributes can be set in one request without undoing each other", .enabled(if: isRoot),
+    "all attributes can be set in one request without undoing each other", .needsRoot,
     arguments: Mode.allCases)
   func everything(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -84,7 +84,7 @@ import VFS
   }
 
   @Test(
-    "attributes set before a failure are reported", .enabled(if: isRoot), arguments: Mode.allCases)
+    "attributes set before a failure are reported", .needsRoot, arguments: Mode.allCases)
   func partial(mode: Mode) throws {
     let fixture = try TreeFixture()
     try fixture.file("export/f", "content", mode: 0o666, uid: 1001)
@@ -104,7 +104,7 @@ import VFS
 
   @Test(
     "only the owner can change mode and ownership, and only to one of its own groups",
-    .enabled(if: isRoot),
+    .needsRoot,
     arguments: Mode.allCases)
   func owners(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -130,7 +130,7 @@ import VFS
   }
 
   @Test(
-    "any user with write permission can set the times to now", .enabled(if: isRoot),
+    "any user with write permission can set the times to now", .needsRoot,
     arguments: Mode.allCases)
   func touching(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -153,7 +153,7 @@ import VFS
 
   @Test(
     "a user with write permission can truncate, which sets the time as ftruncate(2) does",
-    .enabled(if: isRoot), arguments: Mode.allCases)
+    .needsRoot, arguments: Mode.allCases)
   func truncating(mode: Mode) throws {
     let fixture = try TreeFixture()
     try fixture.file("export/f", "content", mode: 0o666, uid: 1000)
@@ -182,7 +182,7 @@ import VFS
   }
 
   @Test(
-    "set-group-ID is cleared if the caller is not in the file's group", .enabled(if: isRoot),
+    "set-group-ID is cleared if the caller is not in the file's group", .needsRoot,
     arguments: Mode.allCases)
   func setGroupID(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -195,7 +195,7 @@ import VFS
     #expect(fixture.status("f").st_mode & 0o7777 == 0o2755)
   }
 
-  @Test("changing the owner clears set-user-ID", .enabled(if: isRoot), arguments: Mode.allCases)
+  @Test("changing the owner clears set-user-ID", .needsRoot, arguments: Mode.allCases)
   func chownClears(mode: Mode) throws {
     let fixture = try TreeFixture()
     try fixture.file("export/f", mode: 0o4755)
@@ -219,7 +219,7 @@ import VFS
   }
 
   @Test(
-    "setting the size needs write permission or an open for writing", .enabled(if: isRoot),
+    "setting the size needs write permission or an open for writing", .needsRoot,
     arguments: Mode.allCases)
   func sizes(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -246,7 +246,7 @@ import VFS
   }
 
   @Test(
-    "owner names with a domain are resolved as local names", .enabled(if: isRoot),
+    "owner names with a domain are resolved as local names", .needsRoot,
     arguments: Mode.allCases)
   func names(mode: Mode) throws {
     let fixture = try TreeFixture()

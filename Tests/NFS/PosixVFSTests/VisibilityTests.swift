@@ -32,7 +32,7 @@ import VFS
     #expect(try served(readable, by: tree).isEmpty)
   }
 
-  @Test("an ACL makes a file private only if it withholds access", .enabled(if: isRoot))
+  @Test("an ACL makes a file private only if it withholds access", .needsRoot)
   func accessLists() throws {
     let fixture = try TreeFixture()
     try fixture.directory("export/d")
@@ -57,7 +57,7 @@ import VFS
     #expect(try served(["closed/f", "f"], by: fixture.writable()) == ["f"])
   }
 
-  @Test("if all users are squashed, the anonymous user's rights decide", .enabled(if: isRoot))
+  @Test("if all users are squashed, the anonymous user's rights decide", .needsRoot)
   func squashed() throws {
     let fixture = try TreeFixture()
     try fixture.file("export/anonymous", mode: 0o600, uid: 77)

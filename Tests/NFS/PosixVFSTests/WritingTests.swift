@@ -57,7 +57,7 @@ import VFS
 
   @Test(
     "writing clears set-user-ID and set-group-ID, except for the superuser",
-    .enabled(if: isRoot), arguments: Mode.allCases)
+    .needsRoot, arguments: Mode.allCases)
   func privilegedBits(mode: Mode) throws {
     let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
@@ -75,7 +75,7 @@ import VFS
 
   @Test(
     "set-group-ID without group execute survives a write or truncate by a group member",
-    .enabled(if: isRoot), arguments: Mode.allCases)
+    .needsRoot, arguments: Mode.allCases)
   func groupMark(mode: Mode) throws {
     let fixture = try TreeFixture()
     let tree = try fixture.writable(mode)
@@ -92,7 +92,7 @@ import VFS
 
   @Test(
     "a full file system returns a short write and then NFS4ERR_NOSPC",
-    .enabled(if: isRoot), .needs(.tmpfs), arguments: Mode.allCases)
+    .needsRoot, .needs(.tmpfs), arguments: Mode.allCases)
   func full(mode: Mode) throws {
     let fixture = try TreeFixture()
     try fixture.directory("export/m")
@@ -129,7 +129,7 @@ import VFS
   }
 
   @Test(
-    "other users cannot use the space reserved for the superuser", .enabled(if: isRoot),
+    "other users cannot use the space reserved for the superuser", .needsRoot,
     .needs(.ext4))
   func reserved() throws {
     let fixture = try TreeFixture(on: .ext4)
@@ -152,7 +152,7 @@ import VFS
   }
 
   @Test(
-    "a file system that is mounted read-only gets NFS4ERR_ROFS", .enabled(if: isRoot),
+    "a file system that is mounted read-only gets NFS4ERR_ROFS", .needsRoot,
     .needs(.tmpfs), arguments: Mode.allCases)
   func readOnlyMount(mode: Mode) throws {
     let fixture = try TreeFixture()
@@ -330,7 +330,7 @@ import VFS
     #expect(clone(2 << 20, 0, 1) == .NFS4ERR_INVAL)
   }
 
-  @Test("the thread's identity is restored after a write")
+  @Test("the thread's identity is restored after a write", .needsRoot)
   func restored() throws {
     let fixture = try TreeFixture()
     chmod(fixture.export, 0o777)
