@@ -355,6 +355,12 @@ let package = Package(
         "XDR", logging, nioCore, nioPosix,
       ]),
     library(.testSupport, "TestPKI", ["NodeIdentity", "Support"]),
+    support(
+      "InProcessCluster",
+      [
+        "AdminAPI", "MetadataServer", "PeerServer", "Settings", "TestSupport", lifecycle, logging,
+        nioCore, nioPosix,
+      ]),
     support("TestBlocks", ["BlockCache", "BlockStore", "Support", nioCore]),
     support(
       "TestMember",

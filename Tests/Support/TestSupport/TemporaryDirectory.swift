@@ -6,9 +6,8 @@ public final class TemporaryDirectory: Sendable {
   public let path: String
 
   /// Creates the directory, or stops the program if that is impossible.
-  public init() {
-    var template = Array(
-      (FileManager.default.temporaryDirectory.path + "/p2pnfs-XXXXXX").utf8CString)
+  public init(in parent: String = FileManager.default.temporaryDirectory.path) {
+    var template = Array((parent + "/p2pnfs-XXXXXX").utf8CString)
     precondition(mkdtemp(&template) != nil, "cannot create a temporary directory")
     path = String(decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
     chmod(path, 0o755)
