@@ -42,8 +42,10 @@ import VFS
     for (name, granted) in rights {
       var acl = PosixACL(mode: 0o755)
       (acl.users, acl.mask) = ([PosixACL.Named(id: 1000, rights: granted)], 7)
-      let call = "os.setxattr('export/\(name)', 'system.posix_acl_access', bytes(\(acl.encoded)))"
-      try fixture.shell("python3 -c \"import os; \(call)\"")
+      let file = try Linux.open(path: fixture.path("export/" + name), flags: Linux.pathFlags)
+      try acl.encoded.withUnsafeBytes {
+        try Linux.setExtendedAttribute(bytes("system.posix_acl_access"), of: file, to: $0, flags: 0)
+      }
     }
     #expect(try served(names, by: fixture.writable()) == ["granted"])
   }
