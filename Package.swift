@@ -391,7 +391,7 @@ let package = Package(
     tests(
       .tools, "LoadGeneratorTests",
       ["LoadGenerator", "NFSClient", "NFSv4", "ScriptedPNFS", nioCore]),
-    tests(.cluster, "BlockCacheTests", ["BlockCache", "Support", nioCore]),
+    tests(.cluster, "BlockCacheTests", ["BlockCache", "Support", "TestSupport", nioCore]),
     tests(
       .cluster, "BlockStoreTests",
       ["BlockCache", "BlockStore", "Support", "TestBlocks", "TestSupport", logging, nioCore]),
@@ -415,7 +415,7 @@ let package = Package(
     tests(.system, "HouseTests", ["Support", "TestSupport", yams]),
     tests(.daemon, "HTTPClientTests", ["HTTPClient", nioCore]),
     tests(.tools, "LabTests", ["Lab"]),
-    tests(.cluster, "MembershipTests", ["GossipCipher", "Membership", "Support"]),
+    tests(.cluster, "MembershipTests", ["GossipCipher", "Membership", "Support", "TestSupport"]),
     tests(
       .daemon, "MetadataServerTests",
       [
@@ -491,7 +491,8 @@ let package = Package(
       .system, "StockClientTests",
       ["AdminAPI", "Lab", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
     tests(.base, "SupportTests", ["Support"]),
-    tests(.cluster, "SwarmTests", ["Availability", "Membership", "Placement", "Support", "Swarm"]),
+    tests(
+      .cluster, "SwarmTests", ["Availability", "Placement", "Support", "Swarm", "TestSupport"]),
     tests(.base, "TelemetryTests", ["Telemetry", logging]),
     tests(.tools, "TerminalTests", ["Terminal"]),
     tests(

@@ -1,7 +1,8 @@
+import Support
+import TestSupport
 import Testing
 
 @testable import BlockCache
-import Support
 
 @Suite struct BlockIndexTests {
   @Test(
@@ -15,7 +16,7 @@ import Support
     let (seed, quotaBytes, segmentBytes) = sizes
     var generator = SplitMix64(seed: seed)
     var disk = ModelDisk(quotaBytes: quotaBytes, segmentBytes: segmentBytes, eviction: eviction)
-    for round in 0..<6_000 {
+    for round in 0..<scaled(2_500, full: 6_000) {
       // Some blocks are requested far more often than others.
       let range = Bool.random(using: &generator) ? 40 : 4_000
       let number = UInt64.random(in: 0..<UInt64(range), using: &generator)

@@ -34,9 +34,12 @@ struct ModelDisk {
   /// The disk space used by the files, rounded up to pages, including a checkpoint that may be
   /// partly written.
   var usedBytes: Int {
-    let sizes = files.values.flatMap { [$0.byteCount, $0.checkpointBytes] }
-    let pages = sizes.reduce(0) { $0 + BlockIndexLimits.roundedToPages($1) }
-    let longest = files.values.map(\.records.count).max() ?? 0
+    var (pages, longest) = (0, 0)
+    for file in files.values {
+      pages += BlockIndexLimits.roundedToPages(file.byteCount)
+      pages += BlockIndexLimits.roundedToPages(file.checkpointBytes)
+      longest = max(longest, file.records.count)
+    }
     return pages
       + BlockIndexLimits.roundedToPages(SegmentCheckpoint.encodedBytes(blockCount: longest))
   }
@@ -105,11 +108,11 @@ struct ModelDisk {
   }
 
   mutating func write(_ key: BlockKey, at location: BlockLocation) {
-    guard let file = files[location.segment] else {
+    guard let byteCount = files[location.segment]?.byteCount else {
       Issue.record("a record for a segment that is not there")
       return
     }
-    #expect(location.offset == file.byteCount, "records follow each other")
+    #expect(location.offset == byteCount, "records follow each other")
     files[location.segment]?.byteCount += location.recordBytes
     files[location.segment]?.records[location.offset] = key
     files[location.segment]?.lengths[location.offset] = location.recordBytes

@@ -10,6 +10,8 @@ import Testing
 
 @Suite struct BlockStoreRecoveryTests {
   private let scratch = TemporaryDirectory()
+  /// The distance between the offsets that a test corrupts. Each one costs several syncs.
+  private let step = scaled(37, full: 1)
 
   private func open(
     _ path: String? = nil, quotaBytes: Int = 16 << 20, segmentBytes: Int = 64 << 10,
@@ -86,8 +88,9 @@ import Testing
     let whole = TemporaryDirectory.read("\(scratch.cache)/0000000000000001.segment")
     store.close()
     let path = scratch.path + "/torn"
+    let ends = [recordsEnd(1) - 1, recordsEnd(1), whole.readableBytes]
     for withCheckpoint in [false, true] {
-      for length in Array(0...recordsEnd(2) + 8) + [whole.readableBytes] {
+      for length in Array(stride(from: 0, through: recordsEnd(2) + 8, by: step)) + ends {
         TemporaryDirectory.delete(path)
         mkdir(path, 0o700)
         TemporaryDirectory.write(
@@ -121,7 +124,7 @@ import Testing
     let checkpoint = TemporaryDirectory.read("\(scratch.cache)/0000000000000001.checkpoint")
     let path = scratch.path + "/flipped"
     for verifiedBytes in [0, 1 << 20] {
-      for offset in 0..<recordsEnd(2) {
+      for offset in stride(from: 0, to: recordsEnd(2), by: step) {
         TemporaryDirectory.delete(path)
         mkdir(path, 0o700)
         var bytes = whole

@@ -1,4 +1,5 @@
 import Membership
+import TestSupport
 import Testing
 
 @Suite struct FailureDetectionTests {
@@ -66,7 +67,7 @@ import Testing
 
   @Test(
     "ten minutes of CPU delays of up to two seconds cause no false failures",
-    arguments: [41, 42, 43, 44] as [UInt64])
+    arguments: scaled([41], full: [41, 42, 43, 44]) as [UInt64])
   func busy(seed: UInt64) {
     let cluster = VirtualCluster(8, seed: seed)
     #expect(cluster.joinAll())

@@ -1,4 +1,5 @@
 import Membership
+import TestSupport
 import Testing
 
 @Suite struct JoinTests {
@@ -32,13 +33,14 @@ import Testing
     #expect(cluster.count { if case .failed = $0 { true } else { false } } == 0)
   }
 
-  @Test("300 members converge without overloading their seed")
+  @Test("many members converge without overloading their seed")
   func many() {
     var settings = SwimSettings.lan
     settings.retransmitMultiplier = 1
-    let cluster = VirtualCluster(300, seed: 4, settings: settings)
+    let count = scaled(120, full: 300)
+    let cluster = VirtualCluster(count, seed: 4, settings: settings)
     #expect(cluster.joinAll(within: .seconds(10)))
-    let mean = cluster.nodes.map(\.sentBytes).reduce(0, +) / 300
+    let mean = cluster.nodes.map(\.sentBytes).reduce(0, +) / count
     #expect(cluster.nodes[0].sentBytes < 8 * mean)
   }
 

@@ -1,6 +1,7 @@
 import Availability
 import Placement
 import Support
+import TestSupport
 import Testing
 
 @testable import Swarm
@@ -74,7 +75,7 @@ import Testing
 
   @Test(
     "under random events with extreme values, every request gets exactly one reply",
-    arguments: UInt64(1)...12)
+    arguments: UInt64(1)...scaled(3, full: 12))
   func nonsense(seed: UInt64) {
     var random = SplitMix64(seed: seed)
     func pick<Value>(_ values: [Value]) -> Value {

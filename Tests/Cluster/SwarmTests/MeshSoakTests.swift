@@ -1,7 +1,8 @@
-import Testing
-
 import Placement
 import Support
+import TestSupport
+import Testing
+
 @testable import Swarm
 
 /// Peers that fail, lie and restart while the others read.
@@ -14,7 +15,7 @@ import Support
 
   @Test(
     "the other peers get every block despite any faults in two of eight",
-    arguments: UInt64(1)...40)
+    arguments: UInt64(1)...scaled(10, full: 40))
   func faults(seed: UInt64) {
     var random = SplitMix64(seed: seed)
     let file = exchanged(seed, blocks: 24)

@@ -1,7 +1,8 @@
-import Testing
-
 import Placement
 import Support
+import TestSupport
+import Testing
+
 @testable import Swarm
 
 @Suite struct SectionsTests {
@@ -39,7 +40,7 @@ import Support
 
   @Test(
     "the last of a thousand members is little more than a hundred hops away",
-    arguments: [40, 16, 8, nil] as [UInt64?])
+    arguments: scaled([16], full: [40, 16, 8, nil]) as [UInt64?])
   func steps(rackSize: UInt64?) {
     let peer = trackerID(1000, rackSize: rackSize)
     let parents = storm(peer, 1000)

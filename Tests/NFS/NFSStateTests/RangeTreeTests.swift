@@ -52,7 +52,7 @@ import Testing
   @Test("the tree's height is logarithmic for any insertion order")
   func height() {
     var numbers = Numbers()
-    for (count, height) in [(1000, 14), (65_536, 23)] as [(UInt64, Int)] {
+    for (count, height) in [(1000, 14), scaled((4096, 17), full: (65_536, 23))] as [(UInt64, Int)] {
       var rising = RangeTree()
       var falling = RangeTree()
       var mixed = RangeTree()

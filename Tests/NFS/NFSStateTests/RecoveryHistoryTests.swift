@@ -2,6 +2,7 @@ import NFSSessions
 import NFSState
 import NFSv4
 import Support
+import TestSupport
 import Testing
 
 /// Checks random histories of clients and restarts against a model that tracks what each client
@@ -197,17 +198,18 @@ import Testing
     }
   }
 
-  @Test("no client reclaims revoked or conflicting state in 2,000 random histories")
+  @Test("no client reclaims revoked or conflicting state in random histories")
   func histories() {
     var reclaims = 0
-    for seed in 0..<2000 {
+    let count = scaled(300, full: 2000)
+    for seed in 0..<count {
       var world = World(seed: UInt64(seed))
       for _ in 0..<150 where world.failures.isEmpty { world.step() }
       #expect(world.failures.isEmpty, "seed \(seed)")
       reclaims += world.reclaims
     }
     // Without enough reclaims, the test would prove nothing.
-    #expect(reclaims > 2000)
+    #expect(reclaims > count)
   }
 
   @Test("the model detects a disk that keeps the records of clients that never returned")

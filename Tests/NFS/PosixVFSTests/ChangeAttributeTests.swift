@@ -2,6 +2,7 @@ import Foundation
 import Glibc
 import NFSv4
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import PosixVFS
@@ -24,7 +25,7 @@ import Testing
       return seen
     }
     last = try now()
-    for round in 0..<200 {
+    for round in 0..<scaled(20, full: 200) {
       try tree.put("x", at: UInt64(round), to: file)
       var seen = try now()
       #expect(seen[1] > last[1])
@@ -87,7 +88,7 @@ import Testing
     storm.start()
     defer { storm.stop() }
     var last: (change: Changeid4, begun: Int) = (0, .max)
-    for _ in 0..<20_000 {
+    for _ in 0..<scaled(2_000, full: 20_000) {
       let ended = storm.ended.load(ordering: .sequentiallyConsistent)
       let change = try tree.change(of: root)
       // A change began after the previous sample and ended before this one.

@@ -1,5 +1,6 @@
 import Glibc
 import NFSv4
+import TestSupport
 import Testing
 
 @testable import PosixVFS
@@ -36,18 +37,19 @@ import Testing
   }
 
   @Test(
-    "listing 100,000 entries during changes returns each stable entry exactly once",
+    "listing many entries during changes returns each stable entry exactly once",
     arguments: [Mode.native, .both])
   func large(mode: Mode) throws {
     let fixture = try TreeFixture()
     let directory = open(fixture.export, O_RDONLY | O_DIRECTORY)
     defer { close(directory) }
     func touch(_ name: String) { close(openat(directory, name, O_CREAT | O_WRONLY, 0o644)) }
-    // Use hard links, because creating 100,000 inodes takes many times as long as listing them.
+    let count = scaled(10_000, full: 100_000)
+    // Use hard links, because creating that many inodes takes many times as long as listing them.
     for index in 0..<100 { try fixture.file("\(index)") }
     let base = open(fixture.base, O_RDONLY | O_DIRECTORY)
     defer { close(base) }
-    for index in 0..<100_000 {
+    for index in 0..<count {
       linkat(base, "\(index % 100)", directory, "stable-\(index)", 0)
     }
     for index in 0..<1_000 { touch("going-\(index)") }
@@ -70,7 +72,7 @@ import Testing
       if entry.cookie < 3 || entry.attributes.rdattrError != .NFS4_OK { refused += 1 }
       if entry.name.starts(with: bytes("stable-")) { stable += 1 }
     }
-    #expect(stable == 100_000)
+    #expect(stable == count)
     #expect(duplicates == 0)
     #expect(refused == 0)
     #expect(tree.cache.streams.withLock { $0.count } == 0)

@@ -2,6 +2,7 @@ import Foundation
 import Glibc
 import NFSv4
 import Support
+import TestSupport
 import Testing
 import VFS
 
@@ -12,8 +13,8 @@ import VFS
 /// directory. The results must match after each step, and the contents periodically and at the end.
 @Suite struct ModelTests {
   @Test(
-    "700 random operations have the same results as on a plain directory",
-    arguments: FileSystemKind.available, [UInt64(1), 2])
+    "random operations have the same results as on a plain directory",
+    arguments: FileSystemKind.available, scaled([1], full: [1, 2]) as [UInt64])
   func sameAsPlain(kind: FileSystemKind, seed: UInt64) throws {
     for mode in kind == .local ? Mode.allCases : [.native] {
       let fixture = try TreeFixture(on: kind)
@@ -26,7 +27,7 @@ import VFS
             path: fixture.path("export/tree"), pseudo: "/", squash: .none, isWritable: true)
         ], mode.options)
       var run = ModelRun(tree: tree, fixture: fixture, seed: seed)
-      for step in 0..<700 {
+      for step in 0..<scaled(200, full: 700) {
         let problem = try run.step()
         if step % 50 == 49 || problem != nil { #expect(try run.differences() == []) }
         #expect(problem == nil, "seed \(seed), \(mode), step \(step)")

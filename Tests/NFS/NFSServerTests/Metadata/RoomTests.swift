@@ -2,6 +2,7 @@ import NFSServer
 import NFSState
 import NFSv4
 import NIOCore
+import TestSupport
 import Testing
 import VFS
 
@@ -31,7 +32,7 @@ import VFS
     var state = state(9000)
     for clientid in 1...1000 as ClosedRange<Clientid4> {
       state.index.clients.add(clientid, from: [10, 0, 0, 1])
-      for number in 0..<100 {
+      for number in 0..<scaled(10, full: 100) {
         _ = state.delegations.delegate(file(number), change: 1, to: clientid, in: &state.index)
       }
     }
@@ -127,12 +128,15 @@ import VFS
   @Test("OPEN does not create a file if the limit on opens has been reached")
   func creation() throws {
     let server = TestServer()
+    var limits = StateLimits()
+    limits.opensPerClient = 100
+    server.operations.withState { $0 = MetadataState(instance: 0x0a0b_0c0d, limits: limits) }
     server.tree.change(try server.tree.root()) { $0.mode = 0o777 }
     let client = try TestClient(server)
     let held = server.tree.add("held")
     let file = try server.tree.open(held, for: client.caller)
     try server.operations.withState { state throws(Nfsstat4) in
-      for number in 0..<100_000 as Range<UInt64> {
+      for number in 0..<100 as Range<UInt64> {
         _ = try state.open(
           held.handle,
           owner: StateOwner4(
@@ -150,6 +154,6 @@ import VFS
     }
     #expect(status { try client.create("new", .guarded(Fattr4())) } == .NFS4_OK)
     // The slot that was reserved for the open is not counted twice.
-    #expect(server.operations.withState { $0.opens.count } == 100_000)
+    #expect(server.operations.withState { $0.opens.count } == 100)
   }
 }
