@@ -291,8 +291,8 @@ import VFS
     }
     let rest = attributesWith {
       $0.modeUmask = ModeUmask4(mode: 0o666, umask: 0o22)
-      $0.owner = .id(0)
-      $0.ownerGroup = .id(0)
+      $0.owner = .id(geteuid())
+      $0.ownerGroup = .id(getegid())
     }
     #expect(rest.present.isSubset(of: allowed))
     #expect(create(tree, "f", .exclusive(1), rest) == .NFS4_OK)

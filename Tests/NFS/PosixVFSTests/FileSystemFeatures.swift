@@ -17,6 +17,12 @@ extension FileSystemKind {
     return try tree.attributes(of: try tree.root(), mask: Bitmap4())
   }
 
+  fileprivate func hasKernelHandles() throws -> Bool {
+    let fixture = try TreeFixture(on: self)
+    guard case .file(let root) = try fixture.writable().root().backing else { return false }
+    return root.mount.handleMount != nil
+  }
+
   private func timeGrain() throws -> TimeGrain {
     let fixture = try TreeFixture(on: self)
     return TimeGrain.probe(try Linux.open(path: fixture.export, flags: Linux.pathFlags))
@@ -29,6 +35,13 @@ extension Trait where Self == ConditionTrait {
     .enabled(
       if: ((try? FileSystemKind.local.rootAttributes())?.aclsupport ?? 0) != 0,
       "the file system of the temporary directory has no ACLs")
+  }
+
+  /// Skips the test if a tree has to resolve filehandles with its index.
+  static var needsKernelHandles: Self {
+    .enabled(
+      if: (try? FileSystemKind.local.hasKernelHandles()) == true,
+      "this process cannot open files by their kernel handles")
   }
 
   /// Skips the test if all available file systems have coarse timestamps.

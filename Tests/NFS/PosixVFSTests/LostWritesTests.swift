@@ -89,7 +89,9 @@ import Testing
     #expect(disk.tree.writer.dataLossCount != before)
   }
 
-  @Test("a stable write that runs out of space, or a failed open, does not count as a loss")
+  @Test(
+    "a stable write that runs out of space, or a failed open, does not count as a loss",
+    .needs(.tmpfs))
   func nothingLost() throws {
     let fixture = try TreeFixture()
     try #require(mount("tmpfs", fixture.export, "tmpfs", 0, "size=64k") == 0)

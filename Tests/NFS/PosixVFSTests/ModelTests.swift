@@ -239,7 +239,8 @@ private struct ModelRun {
   // MARK: Attributes
 
   private mutating func attributes(_ directory: String, _ name: String) -> String? {
-    let bits = UInt32(number(0o10000))
+    // An ordinary user must keep the permissions that the comparison needs.
+    let bits = UInt32(number(0o10000)) | (isRoot ? 0 : 0o700)
     let size = number(20_000)
     let time = Int64(number(2_000_000_000))
     let kind = number(4)

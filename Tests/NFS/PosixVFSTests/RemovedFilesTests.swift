@@ -1,5 +1,6 @@
 import Foundation
 import NFSv4
+import TestSupport
 import Testing
 import VFS
 
@@ -88,8 +89,9 @@ struct RemovedFilesTests {
     let fixture = try TreeFixture()
     let former = try fixture.writable()
     let root = try former.root()
+    let count = scaled(40, full: 200)
     var open: [CreateResult<PosixObject, PosixFile>] = []
-    for index in 0..<200 {
+    for index in 0..<count {
       open.append(try former.make("f\(index)"))
       // This file has two names, which are removed concurrently.
       if index % 2 == 0 {
@@ -100,7 +102,7 @@ struct RemovedFilesTests {
     await withTaskGroup(of: Void.self) { group in
       for remover in 0..<4 {
         group.addTask {
-          for index in 0..<200 {
+          for index in 0..<count {
             for name in ["f\(index)", "g\(index)"] {
               if remover == 0 {
                 _ = try? former.make("new\(index)")
@@ -136,12 +138,19 @@ struct RemovedFilesTests {
     withExtendedLifetime(new) {}
   }
 
-  @Test("a file that is not open, or has another name, is simply removed")
-  func notKept() throws {
+  @Test("a file that is not open is simply removed")
+  func notOpen() throws {
     let fixture = try TreeFixture()
     let tree = try fixture.writable()
     try tree.make("closed")
     try remove("closed", tree)
+    #expect(try kept(fixture).isEmpty)
+  }
+
+  @Test("an open file that has another name is simply removed", .needsKernelHandles)
+  func otherName() throws {
+    let fixture = try TreeFixture()
+    let tree = try fixture.writable()
     let open = try tree.make("open")
     _ = try tree.mutator.link(open.object, as: bytes("other"), in: tree.root(), for: rootCaller)
     try remove("open", tree)

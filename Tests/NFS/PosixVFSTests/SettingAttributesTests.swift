@@ -268,7 +268,7 @@ import VFS
     let tree = try fixture.writable(mode)
     let wanted = attributesWith {
       $0.mode = 0o755
-      $0.owner = .id(0)
+      $0.owner = .id(geteuid())
       $0.timeModifySet = .clientTime(Nfstime4(seconds: 42, nseconds: 0))
     }
     let result = tree.writer.setAttributes(

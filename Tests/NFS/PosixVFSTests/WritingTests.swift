@@ -254,7 +254,10 @@ import VFS
       ExportDefinition(path: fixture.export, pseudo: "/a", squash: .none, isWritable: true),
       ExportDefinition(path: fixture.path("other"), pseudo: "/b", squash: .none, isWritable: true),
     ])
-    let content = (0..<6_000_000).map { UInt8(truncatingIfNeeded: $0 &* 7 &+ $0 >> 8) }
+    // The period is prime, so that a slice at a wrong offset differs.
+    var content = (0..<65_521).map { UInt8(truncatingIfNeeded: $0 &* 7 &+ $0 >> 8) }
+    while content.count < 6_000_000 { content += content }
+    content.removeLast(content.count - 6_000_000)
     let source = try tree.make("f", in: try tree.walk("a"))
     let from = try #require(source.file)
     try tree.put(content, at: 0, to: from)
@@ -280,7 +283,7 @@ import VFS
       defer { close(file) }
       var copy = [UInt8](repeating: 0, count: content.count + 10)
       #expect(read(file, &copy, copy.count) == content.count + 1)
-      #expect(Array(copy[1...content.count]) == content)
+      #expect(memcmp(Array(copy[1...content.count]), content, content.count) == 0)
     }
     #expect(
       tree.status { () throws(Nfsstat4) in
