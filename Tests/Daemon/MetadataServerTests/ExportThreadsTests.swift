@@ -42,6 +42,8 @@ import Testing
     threads.submit(1) { _ in answer.wait() }
     clock.seconds.store(50, ordering: .relaxed)
     #expect(await work(at: 1) == .now)
+    // The thread records its progress only after the work has returned.
+    while !threads.silent(for: .zero).isEmpty, !Task.isCancelled { await Task.yield() }
     threads.submit(2) { _ in answer.wait() }
     clock.seconds.store(100, ordering: .relaxed)
     #expect(threads.silent(for: .seconds(50)).isEmpty)
