@@ -1,6 +1,7 @@
 // swift-tools-version: 6.2
 // p2pnfs: peer-to-peer NFS. docs/design/source-map.md describes the targets, and
-// Tests/System/HouseTests/DependencyTests.swift lists the dependencies that are allowed between them.
+// Tests/System/HouseTests/DependencyTests.swift lists the dependencies that are allowed between
+// them.
 import PackageDescription
 
 let strict: [SwiftSetting] = [.treatAllWarnings(as: .error)]

@@ -7,7 +7,7 @@ import Terminal
 
 extension FailoverFault: ExpressibleByArgument {}
 
-/// Injects faults into a `FailoverSite` at random moments, and collects the clients' waits.
+/// Injects faults into a `FailoverTestBed` at random moments, and collects the clients' waits.
 struct FailoverRounds: Sendable {
   private final class Stop: Sendable {
     let isRequested = Atomic<Bool>(false)
@@ -45,7 +45,7 @@ struct FailoverRounds: Sendable {
     _ progress: ProgressLine, _ stop: Stop
   ) async throws -> FailoverRounds {
     progress.note("Starting etcd, two metadata servers, two peers and three clients")
-    let testBed = try await FailoverSite(on: network)
+    let testBed = try await FailoverTestBed(on: network)
     progress.note("Seed \(seed); logs in \(network.directory) (set LAB_KEEP=1 to keep them)")
     var result = FailoverRounds()
     var random = SplitMix64(seed: seed)

@@ -128,7 +128,7 @@ final class SoakTestBed: Sendable {
     let (start, visitsBefore) = (ContinuousClock.now, tally.counts.total)
     let before = try await sample()
     var peaks = before.map(\.tables)
-    func notePeaks(_ samples: [SoakSample]) {
+    func recordPeaks(_ samples: [SoakSample]) {
       peaks = zip(peaks, samples).map { $0.merging($1.tables) { max($0, $1) } }
     }
     try await withThrowingTaskGroup(of: Void.self) { tasks in
@@ -142,13 +142,13 @@ final class SoakTestBed: Sendable {
         try await Task.sleep(for: .milliseconds(100))
         guard ContinuousClock.now >= nextSample else { continue }
         nextSample = .now + .seconds(1)
-        notePeaks(try await sample())
+        recordPeaks(try await sample())
         progress.show("Tenth \(tenth + 1): \(tally.counts.total - visitsBefore) reads")
       }
       try await tasks.waitForAll()
     }
     let after = try await sample()
-    notePeaks(after)
+    recordPeaks(after)
     let visits = tally.counts.total - visitsBefore
     let results = after.indices.map { index in
       SoakTenth(

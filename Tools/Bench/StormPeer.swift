@@ -103,7 +103,7 @@ final class StormPeer: Sendable {
   }
 
   /// Saves the daemon's counters before the run.
-  func noteBaseline() async {
+  func recordBaseline() async {
     guard let daemon else { return }
     let counters = await Self.counters(of: daemon)
     let cpuSeconds = (try? daemon.cpuSeconds()) ?? 0
@@ -114,7 +114,7 @@ final class StormPeer: Sendable {
   }
 
   /// Saves the daemon's final counters, unless it is dead or paused and cannot respond.
-  func noteEnd() async {
+  func recordEnd() async {
     guard let daemon else { return }
     let cpuSeconds = (try? daemon.cpuSeconds()) ?? 0
     if cpuSeconds > 0 { state.withLock { $0.cpuSeconds = cpuSeconds } }

@@ -60,7 +60,7 @@ struct StormRun {
         try await topology.node("peer\(number)", rack: options.rack(of: number), limit: limit))
     }
     let cluster = try Cluster(mdsNode: mdsNode, nodes: nodes)
-    configure(cluster, options, exporting: choice.root, byteCount: manifest.plainBytes)
+    configure(cluster, options, exporting: choice.root, byteCount: manifest.uncompressedBytes)
     progress.note("Starting the metadata server")
     let mds = try await cluster.mds.start()
     let peers = cluster.peers.enumerated().map { StormPeer($1, number: $0 + 1, options) }
@@ -99,7 +99,7 @@ struct StormRun {
       peerCount: options.peers, linkRate: options.rate.bitsPerSecond, rackCount: options.racks,
       rackRate: options.rackRate.bitsPerSecond, pattern: options.pattern.description,
       files: options.files.description, fileCount: manifest.files.count,
-      plainBytes: manifest.plainBytes, storedBytes: manifest.storedBytes,
+      uncompressedBytes: manifest.uncompressedBytes, storedBytes: manifest.storedBytes,
       blockBytes: options.blockBytes, readBytes: manifest.readBytes, readAhead: options.readAhead,
       seed: options.seed, faults: options.faults)
   }
@@ -176,7 +176,7 @@ struct StormRun {
     }
     let wait = settled - .now()
     if wait > .zero { try await Task.sleep(for: .nanoseconds(wait.nanoseconds)) }
-    for peer in peers { await peer.noteBaseline() }
+    for peer in peers { await peer.recordBaseline() }
     let mdsCounters = await StormPeer.counters(of: mds)
     let mdsCPUSeconds = try mds.cpuSeconds()
     let before = try await topology.counters()
@@ -210,7 +210,7 @@ struct StormRun {
     _ mdsCounters: [String: Int], mdsCPUSeconds: Double
   ) async throws -> StormMeasurement {
     let after = try await topology.counters()
-    for peer in peers { await peer.noteEnd() }
+    for peer in peers { await peer.recordEnd() }
     let mdsInterface = after.node("mds", rack: 1) - before.node("mds", rack: 1)
     return StormMeasurement(
       peers: peers.map { $0.measurement(interface: link(of: $0, before, after)) },
@@ -266,7 +266,7 @@ struct StormRun {
     let watch = StormWatch(run: self, before: before, start: start, injectsFaults: false)
     try await watch.untilFinished([late])
     let later = try await topology.counters()
-    await late.noteEnd()
+    await late.recordEnd()
     measurement.lateMDSSentBytes =
       (later.node("mds", rack: 1) - earlier.node("mds", rack: 1)).sentBytes
     measurement.samples += watch.samples

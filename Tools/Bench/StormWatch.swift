@@ -115,7 +115,7 @@ final class StormWatch: Sendable {
 
   /// Kills or pauses the peers whose faults are due, provided that they have started reading.
   private func injectDueFaults(_ byteCount: Int, _ peers: [StormPeer]) async {
-    let all = Double(run.setup.plainBytes) * Double(peers.count)
+    let all = Double(run.setup.uncompressedBytes) * Double(peers.count)
     let reading = peers.filter { $0.progress.byteCount > 0 }.map(\.number)
     func isDue(_ fault: PeerFault) -> Bool {
       Double(byteCount) >= fault.fraction * all && reading.contains(fault.peer)
@@ -127,7 +127,7 @@ final class StormWatch: Sendable {
     for (fault, kills) in due {
       guard let peer = peers.first(where: { $0.number == fault.peer }), let daemon = peer.daemon
       else { continue }
-      await peer.noteEnd()
+      await peer.recordEnd()
       run.progress.note("\(kills ? "Killing" : "Stopping") \(peer.name)")
       if kills { await daemon.kill() } else { daemon.stop() }
     }
@@ -136,7 +136,7 @@ final class StormWatch: Sendable {
   private func show(_ byteCount: Int, _ peers: [StormPeer], _ progress: [ReaderProgress]) {
     let latest = state.withLock { $0.samples.last }
     let seconds = Double((NIODeadline.now() - start).nanoseconds) / 1e9
-    let all = run.setup.plainBytes * peers.count
+    let all = run.setup.uncompressedBytes * peers.count
     run.progress.show(
       "\(Text.fixed(max(0, seconds), digits: 1)) s   read \(Quantity.bytes(byteCount)) of"
         + " \(Quantity.bytes(all))   MDS sent \(Quantity.bytes(latest?.mdsSentBytes ?? 0))"

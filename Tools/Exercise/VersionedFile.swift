@@ -40,8 +40,8 @@ struct VersionedFile {
       return status != 0 || rename(path + ".new", path) == 0 ? status : errno
     case .removed:
       // Keep the old file open until the new one exists.
-      let former = open(path, O_RDONLY)
-      defer { close(former) }
+      let previous = open(path, O_RDONLY)
+      defer { close(previous) }
       guard unlink(path) == 0 || errno == ENOENT else { return errno }
       return Self.write(bytes, to: path, O_EXCL)
     case .mapped: return map(bytes)

@@ -74,7 +74,7 @@ final class DaemonTarget {
   private func placeholders(for client: RawClient) -> [ByteBuffer] {
     [
       ByteBuffer(integer: client.session.clientid), client.session.id.xdr,
-      ByteBuffer(integer: cluster.credentials.own?.id.rawValue ?? 0),
+      ByteBuffer(integer: cluster.credentials.local?.id.rawValue ?? 0),
     ] + fileValues
   }
 

@@ -16,14 +16,14 @@ enum FormatTargets {
   /// length byte. All recipients except the cipher get the message as plaintext, because a member
   /// with the gossip key can send them arbitrary bytes.
   static func gossip(_ input: [UInt8]) throws -> Bool {
-    guard let own = GossipEndpoint(address: [10, 0, 0, 1], port: 1),
+    guard let local = GossipEndpoint(address: [10, 0, 0, 1], port: 1),
       let sender = GossipEndpoint(address: [10, 0, 0, 2], port: 1)
     else { return false }
     var random = SplitMix64(seed: 1)
     var swim = Swim(
-      record: MemberRecord(id: 1, name: "a", role: .peer, gossip: own, service: own, boot: 1),
+      record: MemberRecord(id: 1, name: "a", role: .peer, gossip: local, service: local, boot: 1),
       settings: SwimPreset.lan.settings, now: .zero, random: &random)
-    var view = AvailabilityView(own: 1)
+    var view = AvailabilityView(local: 1)
     var pull: SyncPull?
     var (rest, now, isValid) = (ByteBuffer(bytes: input), Duration.zero, false)
     while let (recipient, length) = rest.readMultipleIntegers(as: (UInt8, UInt8).self),
@@ -80,7 +80,7 @@ enum FormatTargets {
     guard try StoredBlock.compressing(bytes).decompressed() == bytes else {
       throw FuzzError("a block changed when it was compressed and decompressed")
     }
-    let block = StoredBlock(encoding: encoding, plainBytes: Int(length), bytes: bytes)
+    let block = StoredBlock(encoding: encoding, uncompressedBytes: Int(length), bytes: bytes)
     return (try? block.decompressed()) != nil
   }
 
@@ -108,8 +108,10 @@ enum FormatTargets {
       _ = try? StoredBlock(record: record, key: block.key, in: header)
       // Decompress the payload even if its checksum is wrong.
       guard let found = try? RecordHeader(decoding: &record, in: header) else { continue }
-      _ = try? StoredBlock(encoding: found.encoding, plainBytes: found.plainBytes, bytes: record)
-        .decompressed()
+      _ = try? StoredBlock(
+        encoding: found.encoding, uncompressedBytes: found.uncompressedBytes, bytes: record
+      )
+      .decompressed()
     }
 
     var index = BlockIndex(limits: BlockIndexLimits(quotaBytes: 1 << 20, freeSpaceFloorBytes: 0))

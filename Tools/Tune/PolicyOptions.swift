@@ -38,11 +38,11 @@ struct PolicyOptions: ParsableArguments {
     if let fanoutCost, !(0...1_000_000).contains(fanoutCost) {
       throw ValidationError("--fanout-cost: invalid value \(fanoutCost), expected 0 to 1000000")
     }
-    _ = try plainBlockBytes()
+    _ = try uncompressedBlockBytes()
   }
 
   /// Returns the uncompressed block size, or nil if the option was omitted.
-  func plainBlockBytes() throws -> Int? {
+  func uncompressedBlockBytes() throws -> Int? {
     guard let blockBytes else { return nil }
     guard let bytes = ByteSize(blockBytes)?.bytes, (64 << 10...1 << 20).contains(bytes),
       bytes & (bytes - 1) == 0
@@ -66,6 +66,6 @@ struct PolicyOptions: ParsableArguments {
 
   /// Returns the options as the equivalent policy file.
   func settings() throws -> PolicyFile {
-    PolicyFile(policy: policy, blockBytes: try plainBlockBytes())
+    PolicyFile(policy: policy, blockBytes: try uncompressedBlockBytes())
   }
 }

@@ -32,11 +32,11 @@ struct FailoverCommand: AsyncParsableCommand {
     let reply = try await node.body { () throws(AdminClient.Failure) in
       try await client.perform(.failover)
     }
-    let former = try node.decoded(reply) { try JSONText.decoded(Handover.self, from: $0) }
+    let previous = try node.decoded(reply) { try JSONText.decoded(Handover.self, from: $0) }
     var lastReply = ContinuousClock.now
     while ContinuousClock.now < deadline {
       try await Task.sleep(for: .milliseconds(100))
-      // The admin API of the former leader is closed while its process is replaced.
+      // The admin API of the previous leader is closed while its process is replaced.
       guard let state = try? await client.status().failover else {
         guard ContinuousClock.now - lastReply > .seconds(15) else { continue }
         printError(
@@ -45,16 +45,18 @@ struct FailoverCommand: AsyncParsableCommand {
         throw Exit.unreachable
       }
       lastReply = .now
-      guard state.epoch > former.epoch, state.isServing, let leader = state.leader else { continue }
-      guard state.leaderId != former.leaderId else {
+      guard state.epoch > previous.epoch, state.isServing, let leader = state.leader else {
+        continue
+      }
+      guard state.leaderId != previous.leaderId else {
         printError("p2pnfs: no standby took over, so \(leader) leads again; see the standby's log")
         throw Exit.failed
       }
       let result: JSONValue = [
-        "former_leader": .string(former.leader), "leader": .string(leader),
+        "former_leader": .string(previous.leader), "leader": .string(leader),
         "epoch": JSONValue(state.epoch),
       ]
-      let text = "\(leader) has taken over from \(former.leader) (epoch \(state.epoch))"
+      let text = "\(leader) has taken over from \(previous.leader) (epoch \(state.epoch))"
       return print(
         json ? String(decoding: try JSONText.encoded(result, isPretty: true), as: UTF8.self) : text)
     }

@@ -51,7 +51,7 @@ public struct AvailabilityView: Sendable {
   private static let pauseCeiling = Duration.seconds(60)
 
   /// This node's ID. Payloads that claim to come from it are ignored.
-  public let own: MemberID
+  public let local: MemberID
   /// The memory limits.
   public let limits: AvailabilityLimits
 
@@ -63,9 +63,9 @@ public struct AvailabilityView: Sendable {
   /// The time before which no pull is due.
   private var pausedUntil = Duration.zero
 
-  /// Creates an empty view for the node `own`.
-  public init(own: MemberID, limits: AvailabilityLimits = AvailabilityLimits()) {
-    self.own = own
+  /// Creates an empty view for the node `local`.
+  public init(local: MemberID, limits: AvailabilityLimits = AvailabilityLimits()) {
+    self.local = local
     self.limits = limits
   }
 
@@ -254,10 +254,10 @@ public struct AvailabilityView: Sendable {
   /// Returns a member's slot, assigning one if necessary. Returns nil if none is available.
   private mutating func slot(adding member: MemberID) -> Int? {
     if let slot = slots[member] { return slot }
-    guard member != own, slots.count < limits.members else { return nil }
+    guard member != local, slots.count < limits.members else { return nil }
     let slot = states.firstIndex { $0 == nil } ?? states.count
     if slot == states.count { states.append(nil) }
-    var random = SplitMix64(seed: own.rawValue &* 31 &+ member.rawValue)
+    var random = SplitMix64(seed: local.rawValue &* 31 &+ member.rawValue)
     let schedule = PullSchedule(stagger: UInt8(truncatingIfNeeded: random.next()))
     states[slot] = Member(id: member, schedule: schedule)
     slots[member] = slot

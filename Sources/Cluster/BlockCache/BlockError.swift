@@ -1,7 +1,7 @@
 /// The reason a stored block failed verification.
 public enum BlockError: Error, Hashable, Sendable {
-  /// The declared uncompressed length is negative or exceeds ``BlockLimits/plainBytes``.
-  case plainBytesOutOfRange(Int)
+  /// The declared uncompressed length is negative or exceeds ``BlockLimits/uncompressedBytes``.
+  case uncompressedBytesOutOfRange(Int)
   /// The stored length is too large for the uncompressed length or, for an uncompressed block,
   /// differs from it.
   case storedBytesOutOfRange(stored: Int, plain: Int)

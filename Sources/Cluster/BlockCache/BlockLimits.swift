@@ -1,10 +1,10 @@
 /// Limits that every length is checked against before memory is allocated.
 public enum BlockLimits {
   /// The maximum uncompressed size of a block: 1 MiB, the largest configurable block size.
-  public static let plainBytes = 1 << 20
+  public static let uncompressedBytes = 1 << 20
   /// The maximum stored size of a block. A block is compressed only if it shrinks, so this equals
   /// the maximum uncompressed size.
-  public static let storedBytes = plainBytes
+  public static let storedBytes = uncompressedBytes
   /// The maximum length of a block's encoded manifest, in bytes.
   public static let manifestBytes = 328
   /// The maximum number of versions of one file in an index or memory tier. Adding another evicts

@@ -21,16 +21,17 @@ func groupBytes(
   return (layout.width == 2 ? .grouped2 : .grouped4, packed)
 }
 
-/// Decodes grouped values of `valueBytes` (2 or 4) and appends exactly `plainBytes` to `plain`.
-/// Returns false, and appends nothing, if `packed` is malformed.
+/// Decodes grouped values of `valueBytes` (2 or 4) and appends exactly `uncompressedBytes` to
+/// `plain`. Returns false, and appends nothing, if `packed` is malformed.
 func ungroupBytes(
-  _ packed: ByteBuffer, valueBytes: Int, plainBytes: Int, into plain: inout ByteBuffer
+  _ packed: ByteBuffer, valueBytes: Int, uncompressedBytes: Int, into plain: inout ByteBuffer
 ) -> Bool {
   let written = packed.withUnsafeReadableBytes { source in
-    plain.writeWithUnsafeMutableBytes(minimumWritableBytes: plainBytes) { target in
-      cgrouping_decode(valueBytes, source.baseAddress, source.count, target.baseAddress, plainBytes)
-        ? plainBytes : 0
+    plain.writeWithUnsafeMutableBytes(minimumWritableBytes: uncompressedBytes) { target in
+      cgrouping_decode(
+        valueBytes, source.baseAddress, source.count, target.baseAddress, uncompressedBytes)
+        ? uncompressedBytes : 0
     }
   }
-  return written == plainBytes
+  return written == uncompressedBytes
 }

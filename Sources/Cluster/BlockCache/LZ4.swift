@@ -22,19 +22,21 @@ func lz4Compress(_ plain: ByteBuffer, limitBytes: Int) -> ByteBuffer? {
 }
 
 /// Decompresses the LZ4 block `packed` and appends the result to `plain`. Returns false, and
-/// appends nothing, unless the result is exactly `plainBytes` long. Never writes more than
-/// `plainBytes`.
-func lz4Decompress(_ packed: ByteBuffer, plainBytes: Int, into plain: inout ByteBuffer) -> Bool {
+/// appends nothing, unless the result is exactly `uncompressedBytes` long. Never writes more than
+/// `uncompressedBytes`.
+func lz4Decompress(_ packed: ByteBuffer, uncompressedBytes: Int, into plain: inout ByteBuffer)
+  -> Bool
+{
   guard let packedCount = CInt(exactly: packed.readableBytes),
-    let plainCount = CInt(exactly: plainBytes)
+    let plainCount = CInt(exactly: uncompressedBytes)
   else { return false }
   let written = packed.withUnsafeReadableBytes { source in
-    plain.writeWithUnsafeMutableBytes(minimumWritableBytes: plainBytes) { target in
+    plain.writeWithUnsafeMutableBytes(minimumWritableBytes: uncompressedBytes) { target in
       let count = LZ4_decompress_safe(
         source.bindMemory(to: CChar.self).baseAddress,
         target.bindMemory(to: CChar.self).baseAddress, packedCount, plainCount)
-      return count == plainCount ? plainBytes : 0
+      return count == plainCount ? uncompressedBytes : 0
     }
   }
-  return written == plainBytes
+  return written == uncompressedBytes
 }

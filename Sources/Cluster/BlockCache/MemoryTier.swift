@@ -118,7 +118,7 @@ public struct MemoryTier: Sendable {
 
   /// Records that `byteCount` bytes of the block were read.
   /// - Returns: whether the block is now fully read and may be released early.
-  public mutating func noteRead(_ byteCount: Int, of key: BlockKey) -> Bool {
+  public mutating func recordRead(_ byteCount: Int, of key: BlockKey) -> Bool {
     guard let slot = directory.slot(of: key), let unread = rows[Int(slot)].unreadBytes else {
       return false
     }
@@ -128,7 +128,7 @@ public struct MemoryTier: Sendable {
 
   /// Records that `byteCount` bytes of the block were sent.
   /// - Returns: the block's bytes if it just became hot, which happens once while it is cached.
-  public mutating func noteSent(_ byteCount: Int, of key: BlockKey) -> ByteBuffer? {
+  public mutating func recordSent(_ byteCount: Int, of key: BlockKey) -> ByteBuffer? {
     guard let slot = directory.slot(of: key), rows[Int(slot)].unsentBytes > 0 else { return nil }
     rows[Int(slot)].unsentBytes -= byteCount
     return rows[Int(slot)].unsentBytes > 0 ? nil : rows[Int(slot)].buffer

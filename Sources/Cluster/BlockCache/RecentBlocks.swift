@@ -92,7 +92,7 @@ public struct RecentBlocks: Sendable {
   }
 
   /// Records that a block was sent to a peer and that further requests can be served from disk.
-  public mutating func noteSent(_ key: BlockKey) {
+  public mutating func recordSent(_ key: BlockKey) {
     guard let (_, insertion, isSent) = blocks[key], !isSent else { return }
     blocks[key]?.isSent = true
     sent.append(insertion)

@@ -33,7 +33,7 @@ public struct RecordHeader: Hashable, Sendable {
   /// How the bytes are compressed.
   public var encoding: BlockEncoding
   /// The block's uncompressed length.
-  public var plainBytes: Int
+  public var uncompressedBytes: Int
   /// The number of bytes that follow the header.
   public var storedBytes: Int
   /// The XXH3-64 checksum of the data as stored on disk.
@@ -49,7 +49,7 @@ public struct RecordHeader: Hashable, Sendable {
     guard block.manifest.count <= BlockLimits.manifestBytes else { return nil }
     self.key = key
     encoding = block.encoding
-    plainBytes = block.plainBytes
+    uncompressedBytes = block.uncompressedBytes
     storedBytes = block.bytes.readableBytes
     checksum = xxh3Hash64(block.bytes, seed: 0)
     manifest = block.manifest
@@ -71,7 +71,7 @@ public struct RecordHeader: Hashable, Sendable {
     buffer.writeInteger(key.version.file.low)
     buffer.writeInteger(key.version.change)
     buffer.writeInteger(key.index)
-    buffer.writeInteger(UInt32(clamping: plainBytes))
+    buffer.writeInteger(UInt32(clamping: uncompressedBytes))
     buffer.writeInteger(UInt32(clamping: storedBytes))
     buffer.writeInteger(UInt32(manifest.count))
     buffer.writeInteger(checksum)
@@ -97,7 +97,7 @@ public struct RecordHeader: Hashable, Sendable {
       let fileLow = buffer.readInteger(as: UInt64.self),
       let change = buffer.readInteger(as: UInt64.self),
       let index = buffer.readInteger(as: UInt32.self),
-      let plainBytes = buffer.readInteger(as: UInt32.self),
+      let uncompressedBytes = buffer.readInteger(as: UInt32.self),
       let storedBytes = buffer.readInteger(as: UInt32.self),
       let manifestBytes = buffer.readInteger(as: UInt32.self),
       let checksum = buffer.readInteger(as: UInt64.self),
@@ -112,14 +112,15 @@ public struct RecordHeader: Hashable, Sendable {
     guard segmentNumber == segment.number else { throw .otherBlock }
     guard zero == 0, let encoding = BlockEncoding(rawValue: encodingValue),
       let manifest = padded.getBytes(at: padded.readerIndex, length: Int(manifestBytes)),
-      plainBytes <= BlockLimits.plainBytes,
-      encoding == .plain ? storedBytes == plainBytes : storedBytes > 0 && storedBytes < plainBytes
+      uncompressedBytes <= BlockLimits.uncompressedBytes,
+      encoding == .plain
+        ? storedBytes == uncompressedBytes : storedBytes > 0 && storedBytes < uncompressedBytes
     else { throw .fieldOutOfRange }
     key = BlockKey(
       version: FileVersion(file: FileID(high: fileHigh, low: fileLow), change: change),
       index: index)
     self.encoding = encoding
-    self.plainBytes = Int(plainBytes)
+    self.uncompressedBytes = Int(uncompressedBytes)
     self.storedBytes = Int(storedBytes)
     self.checksum = checksum
     self.manifest = manifest
@@ -145,7 +146,7 @@ extension StoredBlock {
     guard payload.readableBytes >= header.storedBytes else { throw .truncated }
     guard header.verifies(payload) else { throw .checksumMismatch }
     self.init(
-      encoding: header.encoding, plainBytes: header.plainBytes,
+      encoding: header.encoding, uncompressedBytes: header.uncompressedBytes,
       bytes: payload, manifest: header.manifest)
   }
 }

@@ -10,7 +10,7 @@ public struct StoredBlock: Hashable, Sendable {
   /// How ``bytes`` is compressed.
   public var encoding: BlockEncoding
   /// The block's uncompressed length.
-  public var plainBytes: Int
+  public var uncompressedBytes: Int
   /// The stored data: all readable bytes of the buffer.
   public var bytes: ByteBuffer
   /// The MDS's signed manifest, with which other peers verify the block; empty if there is none. It
@@ -19,20 +19,22 @@ public struct StoredBlock: Hashable, Sendable {
 
   /// Creates a block from its fields without validating them.
   public init(
-    encoding: BlockEncoding, plainBytes: Int, bytes: ByteBuffer,
+    encoding: BlockEncoding, uncompressedBytes: Int, bytes: ByteBuffer,
     manifest: [UInt8] = []
   ) {
     self.manifest = manifest
     self.encoding = encoding
-    self.plainBytes = plainBytes
+    self.uncompressedBytes = uncompressedBytes
     self.bytes = bytes
   }
 
-  /// Compresses the readable bytes of `plain` (at most ``BlockLimits/plainBytes``) with an
+  /// Compresses the readable bytes of `plain` (at most ``BlockLimits/uncompressedBytes``) with an
   /// encoding chosen from a sample. The block is left uncompressed if that saves less than 10%.
   public static func compressing(_ plain: ByteBuffer) -> StoredBlock {
-    let plainBytes = plain.readableBytes
-    precondition(plainBytes <= BlockLimits.plainBytes, "block too large: \(plainBytes) bytes")
+    let uncompressedBytes = plain.readableBytes
+    precondition(
+      uncompressedBytes <= BlockLimits.uncompressedBytes,
+      "block too large: \(uncompressedBytes) bytes")
     let (encoding, encoded) = BlockEncoding.encode(plain)
     var bytes = encoded
     if encoding != .plain {
@@ -40,24 +42,24 @@ public struct StoredBlock: Hashable, Sendable {
       bytes = BufferPool.buffer(capacity: encoded.readableBytes)
       bytes.writeImmutableBuffer(encoded)
     }
-    return StoredBlock(encoding: encoding, plainBytes: plainBytes, bytes: bytes)
+    return StoredBlock(encoding: encoding, uncompressedBytes: uncompressedBytes, bytes: bytes)
   }
 
   /// Checks the block's lengths. Call it before allocating or writing anything.
-  /// - Throws: `plainBytesOutOfRange` or `storedBytesOutOfRange`.
+  /// - Throws: `uncompressedBytesOutOfRange` or `storedBytesOutOfRange`.
   public func checkLengths() throws(BlockError) {
-    guard plainBytes >= 0, plainBytes <= BlockLimits.plainBytes else {
-      throw .plainBytesOutOfRange(plainBytes)
+    guard uncompressedBytes >= 0, uncompressedBytes <= BlockLimits.uncompressedBytes else {
+      throw .uncompressedBytesOutOfRange(uncompressedBytes)
     }
     let stored = bytes.readableBytes
     switch encoding {
     case .plain:
-      guard stored == plainBytes else {
-        throw .storedBytesOutOfRange(stored: stored, plain: plainBytes)
+      guard stored == uncompressedBytes else {
+        throw .storedBytesOutOfRange(stored: stored, plain: uncompressedBytes)
       }
     case .lz4, .grouped2, .grouped4:
-      guard stored > 0, stored < plainBytes else {
-        throw .storedBytesOutOfRange(stored: stored, plain: plainBytes)
+      guard stored > 0, stored < uncompressedBytes else {
+        throw .storedBytesOutOfRange(stored: stored, plain: uncompressedBytes)
       }
     }
   }
@@ -67,7 +69,7 @@ public struct StoredBlock: Hashable, Sendable {
   public func decompressed() throws(BlockError) -> ByteBuffer {
     try checkLengths()
     if encoding == .plain { return bytes }
-    var plain = BufferPool.buffer(capacity: plainBytes)
+    var plain = BufferPool.buffer(capacity: uncompressedBytes)
     try decompress(into: &plain)
     return plain
   }
@@ -80,12 +82,14 @@ public struct StoredBlock: Hashable, Sendable {
     case .plain:
       buffer.writeImmutableBuffer(bytes)
     case .lz4:
-      guard lz4Decompress(bytes, plainBytes: plainBytes, into: &buffer) else {
+      guard lz4Decompress(bytes, uncompressedBytes: uncompressedBytes, into: &buffer) else {
         throw .malformedLZ4
       }
     case .grouped2, .grouped4:
       let width = encoding == .grouped2 ? 2 : 4
-      guard ungroupBytes(bytes, valueBytes: width, plainBytes: plainBytes, into: &buffer) else {
+      guard
+        ungroupBytes(bytes, valueBytes: width, uncompressedBytes: uncompressedBytes, into: &buffer)
+      else {
         throw .malformedGrouping
       }
     }

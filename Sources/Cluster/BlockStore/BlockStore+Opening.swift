@@ -29,13 +29,13 @@ extension BlockStore {
 
   /// Repeats the whole set-up after the directory was lost. Runs on the writer's queue.
   func reopen() throws(BlockStoreError) {
-    let former = directory
+    let previous = directory
     // The lock file may still be the same one.
-    former.unlock()
-    former.recreateParents()
+    previous.unlock()
+    previous.recreateParents()
     let limits = state.withLock { $0.index.limits }
     let recovery = try CacheRecovery(
-      path: former.path, limits: limits, options: options, logger: logger)
+      path: previous.path, limits: limits, options: options, logger: logger)
     writer.directory = recovery.directory
     state.withLock { state in
       state.replace(index: recovery.index, files: recovery.files)

@@ -235,7 +235,7 @@ final class SegmentWriter: Sendable {
     // Build the headers outside the lock, because each one checksums its payload.
     return run.map { key, block, target in
       guard let header = RecordHeader(of: block, key: key) else {
-        preconditionFailure("no header for a validated block of \(block.plainBytes) bytes")
+        preconditionFailure("no header for a validated block of \(block.uncompressedBytes) bytes")
       }
       return Record(header: header, payload: block.bytes, location: target)
     }
@@ -445,7 +445,7 @@ extension BlockStore.State {
   /// Records that a block was written.
   /// - Returns: false if the block was removed during the write.
   fileprivate mutating func appended(_ key: BlockKey, at location: BlockLocation) -> Bool {
-    let former = replaced.removeValue(forKey: key)
+    let previous = replaced.removeValue(forKey: key)
     // A removal during the write takes precedence.
     guard queue.block(for: key) != nil else {
       index.appendedDead(at: location)
@@ -453,7 +453,7 @@ extension BlockStore.State {
       return false
     }
     marks += index.appended(key, at: location)
-    if let former, let old = index.remove(former) { marks.append(old) }
+    if let previous, let old = index.remove(previous) { marks.append(old) }
     return true
   }
 }

@@ -125,7 +125,7 @@ public final class BlockLinks: Sendable {
     case refuse
   }
 
-  public let own: MemberID
+  public let local: MemberID
   /// This member's certificates.
   public let security: any ConnectionSecurity
   private let group: any EventLoopGroup
@@ -143,15 +143,15 @@ public final class BlockLinks: Sendable {
   }
 
   /// - Parameters:
-  ///   - own: this member's ID.
+  ///   - local: this member's ID.
   ///   - recordBytes: the maximum size of a reply.
   ///   - silenceLimit: a connection is closed if a call times out and nothing has been received for
   ///     this long.
   public init(
-    own: MemberID, security: any ConnectionSecurity, group: any EventLoopGroup,
+    local: MemberID, security: any ConnectionSecurity, group: any EventLoopGroup,
     recordBytes: Int = 2 << 20, silenceLimit: TimeAmount = BlockLinks.silenceLimit, logger: Logger
   ) {
-    self.own = own
+    self.local = local
     self.security = security
     self.group = group
     self.recordBytes = recordBytes

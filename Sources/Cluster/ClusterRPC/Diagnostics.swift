@@ -49,7 +49,7 @@ public struct MembersReply: Codable, Sendable {
 
   public var id: MemberID
   /// Nil until the callee has started to gossip.
-  public var own: Entry?
+  public var local: Entry?
   /// A random sample of the live members.
   public var members: [Entry]
 

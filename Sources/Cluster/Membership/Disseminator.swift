@@ -47,13 +47,14 @@ struct Disseminator: Sendable {
 
   /// Queues a rumor. It is piggybacked on the next datagrams, and a gossip round is scheduled soon.
   mutating func add(
-    _ rumor: [UInt8], on topic: RumorQueue.Topic, in queue: Queue, liveCount: Int, now: Duration,
+    _ rumor: [UInt8], on subject: RumorQueue.Subject, in queue: Queue, liveCount: Int,
+    now: Duration,
     random: inout some RandomNumberGenerator
   ) {
     switch queue {
-    case .claims: claims.add(rumor, on: topic)
-    case .broadcasts: broadcasts.add(rumor, on: topic)
-    case .loads: loads.add(rumor, on: topic)
+    case .claims: claims.add(rumor, on: subject)
+    case .broadcasts: broadcasts.add(rumor, on: subject)
+    case .loads: loads.add(rumor, on: subject)
     }
     guard gossipAt == nil, liveCount > 0 else { return }
     let soon = now + (settings.gossipInterval / 4).randomPart(using: &random)

@@ -125,7 +125,7 @@ public struct GossipPaths: Sendable {
     switch SwimDatagram.head(of: payload)?.head {
     case .ping(let number, _, _)?:
       sequence = number
-      noteProbe(of: target)
+      recordProbe(of: target)
     case .join?: sequence = nil
     default: return
     }
@@ -186,7 +186,7 @@ public struct GossipPaths: Sendable {
     requests.removeFirst(overdue.count)
     for request in overdue {
       suspect(request.target, now: now)
-      if request.sequence != nil, request.transport == .udp { noteProbe(of: request.target) }
+      if request.sequence != nil, request.transport == .udp { recordProbe(of: request.target) }
       actions.append(.retry(request.payload, to: request.target))
     }
     guard nextCheckAt <= now else { return }
@@ -243,7 +243,7 @@ public struct GossipPaths: Sendable {
   }
 
   /// Probes go to all members in turn, which makes them an unbiased sample of the paths.
-  private mutating func noteProbe(of target: GossipEndpoint) {
+  private mutating func recordProbe(of target: GossipEndpoint) {
     switch paths[target]?.state {
     case .suspect(let lostEchoes, let tcpReplied, _)?:
       paths[target]?.state = .suspect(

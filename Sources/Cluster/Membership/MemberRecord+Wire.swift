@@ -69,8 +69,8 @@ extension MemberRecord {
     if oneAddress {
       service = try Self.endpoint(address, &reader)
     } else {
-      let own = try Self.address(&reader, isIPv6: shape & Shape.serviceIPv6 != 0)
-      service = try Self.endpoint(own, &reader)
+      let owned = try Self.address(&reader, isIPv6: shape & Shape.serviceIPv6 != 0)
+      service = try Self.endpoint(owned, &reader)
       guard !service.hasAddress(of: gossip) else { throw .badValue }
     }
     name = try reader.text(limit: Self.textLimitBytes)

@@ -7,14 +7,14 @@ import Support
 /// It holds at most `limit` items. When it is full, the oldest of the most often sent items is
 /// dropped.
 struct RumorQueue: Sendable {
-  /// The subject of an item. A newer item on the same topic replaces the older one.
-  enum Topic: Hashable {
+  /// The subject of an item. A newer item on the same subject replaces the older one.
+  enum Subject: Hashable {
     case member(MemberID)
     case payload(MemberID, UInt64)
   }
 
   private struct Item {
-    let topic: Topic
+    let subject: Subject
     let bytes: [UInt8]
     let serial: UInt64
   }
@@ -28,7 +28,7 @@ struct RumorQueue: Sendable {
   private let limit: Int
   private var slots: [Item?] = []
   private var free: [Int] = []
-  private var slotOf: [Topic: Int] = [:]
+  private var slotOf: [Subject: Int] = [:]
   /// One queue for each transmission count.
   private var queues: [Deque<Entry>] = []
   private var serial: UInt64 = 0
@@ -40,23 +40,23 @@ struct RumorQueue: Sendable {
   var count: Int { slotOf.count }
   var isEmpty: Bool { slotOf.isEmpty }
 
-  func contains(_ topic: Topic) -> Bool { slotOf[topic] != nil }
+  func contains(_ subject: Subject) -> Bool { slotOf[subject] != nil }
 
-  /// Adds an unsent item, replacing any item on the same topic.
-  mutating func add(_ bytes: [UInt8], on topic: Topic) {
-    if let slot = slotOf[topic] { release(slot) }
+  /// Adds an unsent item, replacing any item on the same subject.
+  mutating func add(_ bytes: [UInt8], on subject: Subject) {
+    if let slot = slotOf[subject] { release(slot) }
     while slotOf.count >= limit { dropOne() }
     serial += 1
     let slot = free.popLast() ?? slots.count
-    let item = Item(topic: topic, bytes: bytes, serial: serial)
+    let item = Item(subject: subject, bytes: bytes, serial: serial)
     if slot == slots.count { slots.append(item) } else { slots[slot] = item }
-    slotOf[topic] = slot
+    slotOf[subject] = slot
     push(Entry(slot: slot, serial: serial), sent: 0)
   }
 
-  /// Removes the item on a topic.
-  mutating func remove(_ topic: Topic) {
-    if let slot = slotOf[topic] { release(slot) }
+  /// Removes the item on a subject.
+  mutating func remove(_ subject: Subject) {
+    if let slot = slotOf[subject] { release(slot) }
   }
 
   /// Writes items to a datagram while they fit.
@@ -119,7 +119,7 @@ struct RumorQueue: Sendable {
 
   private mutating func release(_ slot: Int) {
     guard let item = slots[slot] else { return }
-    slotOf[item.topic] = nil
+    slotOf[item.subject] = nil
     slots[slot] = nil
     free.append(slot)
   }

@@ -28,7 +28,7 @@ extension Swim {
     random: inout some RandomNumberGenerator
   ) throws(GossipError) -> Bool {
     if encoded.id == context.local.id {
-      try handleOwnID(encoded, incarnation: incarnation, random: &random)
+      try handleLocalID(encoded, incarnation: incarnation, random: &random)
       return false
     }
     guard !excluded.contains(encoded.id) else { return false }
@@ -239,7 +239,7 @@ extension Swim {
   }
 
   /// Handles a record with this member's ID, from this process, a previous one or a duplicate.
-  private mutating func handleOwnID(
+  private mutating func handleLocalID(
     _ encoded: EncodedRecord, incarnation claimed: UInt64,
     random: inout some RandomNumberGenerator
   ) throws(GossipError) {

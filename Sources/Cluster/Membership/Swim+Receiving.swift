@@ -17,7 +17,7 @@ extension Swim {
     guard !excluded.contains(datagram.sender) else { return }
     if datagram.sender == context.local.id {
       guard datagram.bootTag != context.local.bootTag else {
-        context.statistics.ownDatagrams += 1
+        context.statistics.localDatagrams += 1
         return
       }
       duplicateID.sent(bootTag: datagram.bootTag)

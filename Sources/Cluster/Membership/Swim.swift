@@ -273,12 +273,12 @@ public struct Swim: Sendable {
 extension Swim {
   /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
-    let own: [TableSize] = [
+    let local: [TableSize] = [
       TableSize("gossip_suspicions", suspicions.count),
       TableSize("gossip_relays", failureDetector.relayCount),
       TableSize("gossip_rumors", context.disseminator.count),
       TableSize("gossip_broadcast_windows", broadcaster.windowCount),
     ]
-    return own + context.table.tableSizes
+    return local + context.table.tableSizes
   }
 }

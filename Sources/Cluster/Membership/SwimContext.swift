@@ -31,11 +31,11 @@ struct SwimContext: Sendable {
 
   /// Queues a rumor for gossip.
   mutating func spread(
-    _ rumor: [UInt8], on topic: RumorQueue.Topic, in queue: Disseminator.Queue,
+    _ rumor: [UInt8], on subject: RumorQueue.Subject, in queue: Disseminator.Queue,
     random: inout some RandomNumberGenerator
   ) {
     disseminator.add(
-      rumor, on: topic, in: queue, liveCount: table.liveCount, now: now, random: &random)
+      rumor, on: subject, in: queue, liveCount: table.liveCount, now: now, random: &random)
   }
 
   /// Gossips this member's record.

@@ -15,7 +15,7 @@ public struct SwimStatistics: Hashable, Sendable {
   /// Claims rejected because their incarnation was too far ahead.
   public var implausible: UInt64 = 0
   /// Datagrams received that this process had sent itself.
-  public var ownDatagrams: UInt64 = 0
+  public var localDatagrams: UInt64 = 0
 
   // MARK: Broadcasts
 

@@ -46,7 +46,7 @@ public final class NodeCredentials: ConnectionSecurity {
   }
 
   /// The member that this node's certificate names; nil until the node has one.
-  public var own: MemberIdentity? { state.withLock { $0.material.own } }
+  public var local: MemberIdentity? { state.withLock { $0.material.local } }
 
   /// This node's certificate.
   public var certificate: NodeCertificate? { state.withLock { $0.material.path.first } }
@@ -76,11 +76,11 @@ public final class NodeCredentials: ConnectionSecurity {
     let clientRoots = try files.clientCA.map { path in
       try PrivateFile.load(path) { try NodeCertificate.list(pem: $0) }
     }
-    if let former = state.withLock({ $0.hasSiteCertificate }), former != (material != nil) {
+    if let previous = state.withLock({ $0.hasSiteCertificate }), previous != (material != nil) {
       throw CertificateError("adding or removing tls.cert_file requires a restart")
     }
-    if let former = own, let next = material?.own, former.uri != next.uri {
-      throw CertificateError("changing from \(former.uri) to \(next.uri) requires a restart")
+    if let previous = local, let next = material?.local, previous.uri != next.uri {
+      throw CertificateError("changing from \(previous.uri) to \(next.uri) requires a restart")
     }
     state.withLock {
       $0.clientRoots = clientRoots
@@ -113,12 +113,12 @@ public final class NodeCredentials: ConnectionSecurity {
   }
 
   private func adopt(_ material: TLSMaterial) {
-    let former = state.withLock { state in
-      let former = state.material.roots
+    let previous = state.withLock { state in
+      let previous = state.material.roots
       state.material = material
-      return former
+      return previous
     }
-    if !Set(former).isSubset(of: material.roots) { closeConnections { _ in true } }
+    if !Set(previous).isSubset(of: material.roots) { closeConnections { _ in true } }
   }
 
   private func closeConnections(where isEnded: (MemberIdentity) -> Bool) {

@@ -7,7 +7,7 @@ struct TLSMaterial: Sendable {
   private(set) var roots: [NodeCertificate] = []
   /// The node's certificate and its issuers, up to a root. Empty if the node has none.
   private(set) var path: [NodeCertificate] = []
-  private(set) var own: MemberIdentity?
+  private(set) var local: MemberIdentity?
   private(set) var accepting: NIOSSLContext?
   private(set) var calling: NIOSSLContext?
 
@@ -28,7 +28,7 @@ struct TLSMaterial: Sendable {
     }
     self.roots = roots
     path = try Self.path(from: leaf, through: chain.dropFirst(), to: roots)
-    own = leaf.member
+    local = leaf.member
     var configuration = Self.common
     configuration.certificateChain = try chain.map {
       .certificate(try NIOSSLCertificate(bytes: $0.der, format: .der))
@@ -49,7 +49,7 @@ struct TLSMaterial: Sendable {
     let roots = try PrivateFile.load(site.ca) { try NodeCertificate.list(pem: $0) }
     return try PrivateFile.load(site.certificate) { text in
       let material = try TLSMaterial(key: key, chain: NodeCertificate.list(pem: text), roots: roots)
-      guard let own = material.own, role == nil || own.role == role else {
+      guard let local = material.local, role == nil || local.role == role else {
         throw CertificateError(
           "the certificate needs exactly one subject alternative name of the form"
             + " URI:p2pnfs://\(role?.rawValue ?? "ROLE")/NAME")

@@ -91,7 +91,7 @@ public struct ExchangedFile: Hashable, Sendable {
   }
 
   /// Returns a block's uncompressed length, or 0 beyond the end of the file.
-  public func plainBytes(of index: UInt32) -> Int {
+  public func uncompressedBytes(of index: UInt32) -> Int {
     let start = UInt64(index) * UInt64(max(0, blockBytes))
     guard start < size else { return 0 }
     return Int(min(UInt64(blockBytes), size - start))

@@ -40,8 +40,8 @@ public enum AdminSocket {
     let resolved = try? SocketAddress.makeAddressResolvingHost(host, port: port)
     guard let address = resolved?.ipAddress else { return [] }
     let wildcards = ["0.0.0.0", "::"]
-    let own = ((try? System.enumerateDevices()) ?? []).compactMap { $0.address?.ipAddress }
-    guard address.hasPrefix("127.") || (own + wildcards).contains(address) else { return [] }
+    let local = ((try? System.enumerateDevices()) ?? []).compactMap { $0.address?.ipAddress }
+    guard address.hasPrefix("127.") || (local + wildcards).contains(address) else { return [] }
     let exact = host == "localhost" ? ["127.0.0.1", "::1"] : [address]
     return (exact + wildcards).map { name(address: $0, port: port) }
   }

@@ -45,7 +45,7 @@ final class ConnectionLimiter: Sendable {
 
   /// Records activity: a request started to arrive or a response was sent.
   /// - Parameter isIdle: whether the connection now has no pending request.
-  func note(_ channel: any Channel, isIdle: Bool) {
+  func record(_ channel: any Channel, isIdle: Bool) {
     connections.withLock { connections in
       connections.turn += 1
       connections.all[ObjectIdentifier(channel)]?.isIdle = isIdle

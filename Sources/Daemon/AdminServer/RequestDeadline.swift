@@ -45,7 +45,7 @@ final class RequestDeadline: ChannelDuplexHandler, RemovableChannelHandler {
     // Pipelined requests do not extend the deadline of the first one.
     switch part {
     case .head where waiting == 1:
-      limiter.note(context.channel, isIdle: false)
+      limiter.record(context.channel, isIdle: false)
       restart(arrival, context.channel)
     case .end where waiting == 1: restart(departure, context.channel)
     default: break
@@ -56,14 +56,14 @@ final class RequestDeadline: ChannelDuplexHandler, RemovableChannelHandler {
   func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
     guard case .end = unwrapOutboundIn(data) else { return context.write(data, promise: promise) }
     let written = promise ?? context.eventLoop.makePromise(of: Void.self)
-    let own = NIOLoopBound(self, eventLoop: context.eventLoop)
-    written.futureResult.whenSuccess { [channel = context.channel] in own.value.replied(channel) }
+    let local = NIOLoopBound(self, eventLoop: context.eventLoop)
+    written.futureResult.whenSuccess { [channel = context.channel] in local.value.replied(channel) }
     context.write(data, promise: written)
   }
 
   private func replied(_ channel: any Channel) {
     waiting -= 1
-    limiter.note(channel, isIdle: waiting == 0)
+    limiter.record(channel, isIdle: waiting == 0)
     if waiting > 0 { restart(departure, channel) } else { deadline?.cancel() }
   }
 

@@ -47,7 +47,8 @@ final class BlockAccess: Sendable {
   /// block.
   /// - Returns: whether they are public.
   @discardableResult
-  func admit(_ file: ExchangedFile, member: MemberID, caller: Caller) throws(BlockFailure) -> Bool {
+  func admit(_ file: ExchangedFile, member: MemberID, caller: Caller) throws(OriginFailure) -> Bool
+  {
     let handle = NfsFh4(ByteBuffer(bytes: file.handle))
     if let name = ObjectName(handle: handle.bytes, change: file.version.change) {
       try admit(name, as: file.version, caller)
@@ -57,7 +58,7 @@ final class BlockAccess: Sendable {
       return try admit(handle, as: file.version, member, caller)
     } catch {
       directories?.suspect(handle)
-      throw BlockFailure(error)
+      throw OriginFailure(error)
     }
   }
 
@@ -75,7 +76,7 @@ final class BlockAccess: Sendable {
     guard tree.mayBeServed(object, byPeerAt: caller.address) else { throw .NFS4ERR_ACCESS }
     if isPublic {
       if !distributed.isPublic(wanted.file) {
-        try tree.serveRules.noteDistributed(wanted, of: [object])
+        try tree.serveRules.recordDistributed(wanted, of: [object])
       }
     } else if !distributed.isHolder(member, of: wanted) {
       let isGranted = server(member).map { operations.hasGranted(handle, through: $0.clientid) }
@@ -86,14 +87,14 @@ final class BlockAccess: Sendable {
       }
       // A peer that has not heard of `serve.private` yet would pass the blocks on without PERMIT.
       guard announced?.contains(wanted.file.export) == true else { throw .NFS4ERR_DELAY }
-      try tree.serveRules.noteDistributed(wanted, of: [object], to: member)
+      try tree.serveRules.recordDistributed(wanted, of: [object], to: member)
     }
     return isPublic
   }
 
   private func admit(
     _ name: ObjectName, as wanted: FileVersion, _ caller: Caller
-  ) throws(BlockFailure) {
+  ) throws(OriginFailure) {
     guard let directories,
       tree.metadataExports(forPeerAt: caller.address).contains(wanted.file.export)
     else { throw .refused }
@@ -108,15 +109,15 @@ final class BlockAccess: Sendable {
       guard !distributed.isPublic(wanted.file) else { return }
       var objects: [PosixObject] = []
       for handle in sources { objects.append(try tree.object(handle, for: caller)) }
-      try tree.serveRules.noteDistributed(wanted, of: objects)
+      try tree.serveRules.recordDistributed(wanted, of: objects)
     } catch {
       // The directory's object is outdated.
       sources.forEach(directories.suspect)
-      throw BlockFailure(error) == .busy ? BlockFailure.busy : BlockFailure.gone
+      throw OriginFailure(error) == .busy ? OriginFailure.busy : OriginFailure.gone
     }
   }
 
-  private func server(_ member: MemberID) -> DataServer? {
+  private func server(_ member: MemberID) -> RegisteredDataServer? {
     operations.withState { state in state.devices.servers.values.first { $0.member == member } }
   }
 
@@ -128,15 +129,15 @@ final class BlockAccess: Sendable {
     else { return .PERMIT1_REFUSED }
     guard let wire = arguments.file else { return .PERMIT1_MEMBER }
     guard let file = ExchangedFile(wire) else { return .PERMIT1_REFUSED }
-    do throws(BlockFailure) {
+    do throws(OriginFailure) {
       let requester = Caller(principal: .none, address: address)
       if try admit(file, member: arguments.member, caller: requester) { return .PERMIT1_PUBLIC }
     } catch {
       return error == .refused ? .PERMIT1_REFUSED : .PERMIT1_UNDECIDED
     }
     // A peer that accepts a request may have to fetch the blocks itself.
-    let own = try? admit(file, member: uploader, caller: Caller(principal: .none, address: host))
-    return own == nil ? .PERMIT1_UNDECIDED : .PERMIT1_MEMBER
+    let local = try? admit(file, member: uploader, caller: Caller(principal: .none, address: host))
+    return local == nil ? .PERMIT1_UNDECIDED : .PERMIT1_MEMBER
   }
 
   /// Adds the withdrawn files and the rules for uploads to a reply to KEEP. Never blocks.

@@ -13,7 +13,7 @@ import Telemetry
 import VFS
 
 /// The reason why a block cannot be served.
-enum BlockFailure: Error, Hashable {
+enum OriginFailure: Error, Hashable {
   /// The file does not exist or has another version now.
   case gone
   /// Peers may not cache the file, or the block does not exist.
@@ -39,7 +39,7 @@ enum BlockFailure: Error, Hashable {
 /// several processors, and share a manifest that costs each peer one signature verification. If a
 /// client is waiting, only the requested blocks are prepared.
 final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
-  typealias Failure = BlockFailure
+  typealias Failure = OriginFailure
 
   private let tree: Tree
   private let signer: BlockSigner
@@ -51,7 +51,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   /// Indexed by the raw value of the encoding.
   private let encodedBlocks: [Counter]
   let blocks: Counter
-  let plainBytes: Counter
+  let uncompressedBytes: Counter
   let storedBytes: Counter
 
   init(tree: Tree, signer: BlockSigner, metrics: MetricRegistry) {
@@ -65,7 +65,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
         "blocks_encoded", "Blocks prepared for peers, by the encoding that was chosen.",
         labels: [.init("encoding", "\($0)")])
     }
-    plainBytes = metrics.counter(
+    uncompressedBytes = metrics.counter(
       "blocks_served_plain_bytes", "Uncompressed bytes of the blocks sent to peers.")
     storedBytes = metrics.counter(
       "blocks_served_stored_bytes", "Bytes of the blocks sent to peers, after compression.")
@@ -115,7 +115,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     }
     guard let wire = block.wire(index: index) else { throw .busy }
     blocks.add(1)
-    plainBytes.add(block.plainBytes)
+    uncompressedBytes.add(block.uncompressedBytes)
     return wire
   }
 
@@ -134,7 +134,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     var plain = ByteBuffer()
     try read(range.count, at: block.offset + UInt64(range.lowerBound), of: sized, into: &plain)
     try confirm(version, of: file)
-    plainBytes.add(range.count)
+    uncompressedBytes.add(range.count)
     storedBytes.add(range.count)
     return plain
   }

@@ -60,7 +60,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   private let permits: Counter
 
   init(
-    own: MemberID, locality: Locality, policy: Policy, export: BlockExport<Tree>,
+    local: MemberID, locality: Locality, policy: Policy, export: BlockExport<Tree>,
     exports: @escaping @Sendable (_ address: HostAddress) -> [UInt32],
     secureExports: @escaping @Sendable () -> SecureExports1 = { .SECURE1_ALL }, pool: NIOThreadPool,
     threads: ExportThreads, metrics: MetricRegistry, logger: Logger,
@@ -71,8 +71,8 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     state = Mutex(
       State(
         exchange: OriginExchange(
-          own: Neighbor(id: own, locality: locality, isServing: false),
-          availability: AvailabilityView(own: own), settings: settings)))
+          local: Neighbor(id: local, locality: locality, isServing: false),
+          availability: AvailabilityView(local: local), settings: settings)))
     self.export = export
     self.exports = exports
     self.secureExports = secureExports
@@ -165,7 +165,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       let file = ExchangedFile(arguments.file)
     else { return call.refuse() }
     let key = BlockKey(version: file.version, index: arguments.index)
-    carryOut(withExchange { $0.cancelRequested(by: call.member, key) })
+    apply(withExchange { $0.cancelRequested(by: call.member, key) })
     call.reply([])
   }
 
@@ -284,7 +284,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       return
     }
     let now = clock()
-    carryOut(
+    apply(
       state.withLock { state in
         let first = state.nextToken
         state.nextToken += UInt64(calls.count)
@@ -293,7 +293,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       })
   }
 
-  func carryOut(_ directives: [UploadDirective]) {
+  func apply(_ directives: [UploadDirective]) {
     for directive in directives {
       switch directive {
       case .send(let token, let key):
@@ -350,13 +350,13 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
 
   private func sent(_ token: ExchangeToken, bytes: Int) {
     let now = clock()
-    carryOut(state.withLock { $0.exchange.sent(token, bytes: bytes, now: now) })
+    apply(state.withLock { $0.exchange.sent(token, bytes: bytes, now: now) })
   }
 }
 
 extension BlockOrigin {
   var tableSizes: [TableSize] {
-    let own: [TableSize] = state.withLock { state -> [TableSize] in
+    let local: [TableSize] = state.withLock { state -> [TableSize] in
       [
         TableSize("member_calls", state.calls.count),
         TableSize("corruption_reports", state.reporters.count),
@@ -366,6 +366,6 @@ extension BlockOrigin {
       withExchange { $0.tableSizes }, export.tableSizes,
       access?.tableSizes ?? [], ranges.tableSizes,
     ]
-    return own + parts.joined()
+    return local + parts.joined()
   }
 }

@@ -131,9 +131,10 @@ final class CallbackSender: Sendable {
       var job = Job(directive: .revokeGrants(revocation), deadline: deadline)
       if case .revokeGrants(let last)? = jobs.last?.directive, let listed = last.stateids,
         let added = revocation.stateids,
-        listed.count + added.count <= ProxyRevocation.namedGrantLimit, let former = jobs.popLast()
+        listed.count + added.count <= ProxyRevocation.namedGrantLimit, let previous = jobs.popLast()
       {
-        let parts = (former.parts.isEmpty ? [former.directive] : former.parts) + [job.directive]
+        let parts =
+          (previous.parts.isEmpty ? [previous.directive] : previous.parts) + [job.directive]
         let combined = ProxyRevocation(
           id: last.id, server: last.server, reader: last.reader, stateids: listed + added)
         job = Job(directive: .revokeGrants(combined), deadline: deadline, parts: parts)
@@ -201,10 +202,10 @@ final class CallbackSender: Sendable {
 
   private func ticket(for job: Job, _ client: Clientid4) -> BackchannelTicket? {
     sessions.withTable { table in
-      guard let former = job.ticket, table.hasSession(of: former) else {
+      guard let previous = job.ticket, table.hasSession(of: previous) else {
         return table.takeBackSlot(client)
       }
-      return table.renewed(former)
+      return table.renewed(previous)
     }
   }
 

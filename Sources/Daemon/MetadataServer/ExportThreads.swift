@@ -54,8 +54,9 @@ final class ExportThreads: Sendable {
       _ work: @escaping Work, _ export: UInt64, threadCount: Int, now: Duration
     ) -> Destination {
       guard !isStopped else { return .nowhere(.never) }
-      let own = pools[export]
-      guard var crew = own ?? idle.popLast().map({ ExportPool(pool: $0, progress: now) }) else {
+      let dedicated = pools[export]
+      guard var crew = dedicated ?? idle.popLast().map({ ExportPool(pool: $0, progress: now) })
+      else {
         return .newThreads
       }
       if crew.busyCount == threadCount {

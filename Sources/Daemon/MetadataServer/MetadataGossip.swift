@@ -54,7 +54,7 @@ final class MetadataGossip: Sendable {
       return GossipRoute(member: server.member, service: endpoint)
     }
     links = BlockLinks(
-      own: member, security: security, group: group, logger: logger)
+      local: member, security: security, group: group, logger: logger)
     gossip = ClusterGossip(
       view: service.origin, links: links, host: settings.gossip.listen.host,
       port: settings.gossip.listen.port, keys: service.authority.gossipKeys,
@@ -82,12 +82,12 @@ final class MetadataGossip: Sendable {
 
   /// Joins gossip through a peer that registered on `connection` with the gossip address `peer`.
   func registered(from connection: RPCConnection?, _ peer: Netaddr4) {
-    guard let own = connection?.localAddress?.hostAddress, let address = Uaddr(peer),
+    guard let local = connection?.localAddress?.hostAddress, let address = Uaddr(peer),
       let seed = GossipEndpoint(address: address.bytes, port: address.port)
     else { return }
     Task {
       do {
-        try await announce(at: own)
+        try await announce(at: local)
         if let route = route(peer) { gossip.setRoute(route, for: seed) }
         gossip.join([seed])
       } catch {
@@ -98,9 +98,9 @@ final class MetadataGossip: Sendable {
     }
   }
 
-  private func announce(at own: HostAddress) async throws {
+  private func announce(at local: HostAddress) async throws {
     let task = starting.withLock { starting in
-      let task = starting ?? Task { try await start(at: own) }
+      let task = starting ?? Task { try await start(at: local) }
       starting = task
       return task
     }
@@ -113,26 +113,27 @@ final class MetadataGossip: Sendable {
     }
   }
 
-  private func start(at own: HostAddress) async throws {
+  private func start(at local: HostAddress) async throws {
     let listen = try? SocketAddress(
       ipAddress: settings.gossip.listen.host, port: settings.gossip.listen.port)
     let fixed = listen?.hostAddress ?? .unknown
     // With failover, `advertise` is the service address, which may still be on another host.
     let advertise = settings.failover == nil ? settings.advertise : nil
     let advertised = advertise?.address.host
-    let gossipHost = advertised ?? (fixed.isUnspecified ? own : fixed)
+    let gossipHost = advertised ?? (fixed.isUnspecified ? local : fixed)
     let servicePort = advertise?.port ?? listening?.port ?? settings.listen.port
     guard
       let endpoint = GossipEndpoint(
         address: gossipHost, port: UInt16(clamping: settings.gossip.listen.port)),
-      let service = GossipEndpoint(address: advertised ?? own, port: UInt16(clamping: servicePort))
+      let service = GossipEndpoint(
+        address: advertised ?? local, port: UInt16(clamping: servicePort))
     else { return }
     let record = MemberRecord(
       id: member, name: "mds", role: .mds, gossip: endpoint, service: service,
       zone: locality.zone, rack: locality.rack, node: locality.node, boot: boot)
     let port = try await gossip.announce(record).port
     bound.withLock { $0 = port }
-    let host = IPAddress(bytes: advertised ?? own)
+    let host = IPAddress(bytes: advertised ?? local)
     announced.withLock { $0 = host.map { Endpoint(host: "\($0)", port: servicePort).description } }
   }
 
@@ -152,7 +153,7 @@ extension BlockOrigin: ClusterView {
 
   func remove(_ id: MemberID) {
     forgetReports(about: id)
-    carryOut(withExchange { $0.remove(id) })
+    apply(withExchange { $0.remove(id) })
   }
 
   func setOrigin(_ id: MemberID, locality: Locality) {}
@@ -178,7 +179,7 @@ extension BlockOrigin: ClusterView {
     let (directives, slowDownloader) = withExchange {
       ($0.tick(now: now), $0.slowDownloader)
     }
-    carryOut(directives)
+    apply(directives)
     return MemberLoad(slowDownloader: slowDownloader)
   }
 }

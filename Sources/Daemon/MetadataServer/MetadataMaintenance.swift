@@ -159,7 +159,7 @@ final class MetadataMaintenance: Sendable {
   }
 
   /// Updates and logs which data servers have a backchannel. Layouts name only those that do.
-  private func checkConnections(of servers: [DataServer]? = nil) {
+  private func checkConnections(of servers: [RegisteredDataServer]? = nil) {
     for server in operations.selector.checkConnections(of: servers) {
       logger.notice(
         server.isReachable ? "data server is back" : "data server lost its connection",
@@ -219,16 +219,16 @@ final class MetadataMaintenance: Sendable {
 
   private func logUnresponsiveExports() {
     let names = Set(unresponsiveExports.map(\.pseudo))
-    let former = loggedUnresponsive.withLock { former in
-      defer { former = names }
-      return former
+    let previous = loggedUnresponsive.withLock { previous in
+      defer { previous = names }
+      return previous
     }
-    for name in names.subtracting(former).sorted() {
+    for name in names.subtracting(previous).sorted() {
       logger.error(
         "an export's file system is not responding; its clients are blocked",
         metadata: ["export": "\(name)"])
     }
-    for name in former.subtracting(names).sorted() {
+    for name in previous.subtracting(names).sorted() {
       logger.notice(
         "an export's file system is responding again", metadata: ["export": "\(name)"])
     }

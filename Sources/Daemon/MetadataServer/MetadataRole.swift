@@ -104,7 +104,7 @@ public struct MetadataRole: Service {
     let service = MetadataService(
       tree: tree, policy: policy(localities), identity: identity(tree), reclaims: reclaims,
       security: credentials, authority: authority,
-      cluster: (memberID, ownLocality),
+      cluster: (memberID, nodeLocality),
       placement: settings.placement.policy, pool: pool, threads: threads, copying: copying,
       clock: clock, loop: group.next(), metrics: metrics, problems: problems, logger: logger)
     let listener: RPCListener
@@ -121,7 +121,7 @@ public struct MetadataRole: Service {
       service.clientConnections.start(with: store)
     }
     let gossip = MetadataGossip(
-      settings: settings, member: memberID, locality: ownLocality,
+      settings: settings, member: memberID, locality: nodeLocality,
       security: credentials, service: service, listening: listener.localAddress,
       group: group,
       logger: logger)
@@ -140,8 +140,8 @@ public struct MetadataRole: Service {
       let exports = settings.exports.map(ExportDefinition.init)
       service.operations.fileSystem.monitor.retireReplacedMounts()
       guard isChanged || !service.operations.fileSystem.registry.serves(exports) else { return }
-      let former = applied.withLock { $0 }
-      let changed = zip(settings.exports, exports).filter { !former.contains($0.0) }
+      let previous = applied.withLock { $0 }
+      let changed = zip(settings.exports, exports).filter { !previous.contains($0.0) }
       try service.maintenance.reload(exports, changed: Set(changed.map(\.1.exportID)))
       applied.withLock { $0 = settings.exports }
     }
@@ -196,7 +196,7 @@ public struct MetadataRole: Service {
   /// The number of threads per export for asynchronous copies, enough to keep a disk busy.
   private static var copyingThreadCount: Int { 2 }
 
-  private var ownLocality: Locality {
+  private var nodeLocality: Locality {
     let configured = settings.locality
     return Locality(zone: configured.zone, rack: configured.rack, node: configured.node)
   }

@@ -39,7 +39,7 @@ final class MetadataService: RPCService {
   let prober: DataServerProber
   let diagnostics: ClientDiagnostics
   let authority: NodeAuthority
-  let clientConnections: ClientConnections
+  let clientConnections: ConnectionHandover
   private let members: BlockCalls
   private let peers: PeerDirectory
   private let callbacks: CallbackSender
@@ -67,7 +67,7 @@ final class MetadataService: RPCService {
     policy.delegatedFiles = tree.cache.budget.delegatedFiles
     blocks = BlockExport(tree: tree, signer: tree.blockSigner, metrics: metrics)
     origin = BlockOrigin(
-      own: cluster.member, locality: cluster.locality, policy: placement, export: blocks,
+      local: cluster.member, locality: cluster.locality, policy: placement, export: blocks,
       exports: { tree.registry.exportIDs(forPeerAt: $0) }, secureExports: { tree.secureExports },
       pool: pool, threads: threads,
       metrics: metrics, logger: logger, clock: { clock.now })
@@ -125,7 +125,7 @@ final class MetadataService: RPCService {
       diagnostics: diagnostics, clock: clock, problems: problems, logger: logger)
     self.authority = authority
     self.connections = connections
-    clientConnections = ClientConnections(connections, metrics: metrics, logger: logger)
+    clientConnections = ConnectionHandover(connections, metrics: metrics, logger: logger)
     self.threads = threads
     self.clock = clock
     self.problems = problems
@@ -181,7 +181,7 @@ final class MetadataService: RPCService {
   func verifiedAddresses(of member: MemberID) -> [HostAddress] {
     let servers = operations.withState { $0.devices.servers.values.filter { $0.member == member } }
     var seen = Set<HostAddress>()
-    return servers.flatMap(\.ownHosts).filter { seen.insert($0).inserted }
+    return servers.flatMap(\.confirmedHosts).filter { seen.insert($0).inserted }
   }
 
   var connectionCount: Int { connections.count }
@@ -315,7 +315,7 @@ struct MonotonicClock: Sendable {
 
 extension MetadataService {
   var tableSizes: [TableSize] {
-    let own: [TableSize] = [
+    let local: [TableSize] = [
       TableSize("connections", connections.count),
       TableSize("inherited_connections", clientConnections.inheritedCount),
       TableSize("waiting_requests", runner.waitingCount),
@@ -328,6 +328,6 @@ extension MetadataService {
       origin.tableSizes, authority.tableSizes, callbacks.tableSizes, threads.tableSizes,
       peers.gossip?.tableSizes ?? [], sessions.traffic.tableSizes,
     ]
-    return own + parts.joined()
+    return local + parts.joined()
   }
 }

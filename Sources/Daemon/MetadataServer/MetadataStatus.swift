@@ -32,7 +32,7 @@ struct MetadataStatus: AdminSource {
   let credentials: NodeCredentials
   let cluster: (any ClusterSource)?
   var identities: (any IdentitySource)? { service.authority }
-  private let ownPolicy: @Sendable () -> Policy?
+  private let localPolicy: @Sendable () -> Policy?
   private let peerProblems: @Sendable () -> [Problem]
   let tableSizes: @Sendable () -> [TableSize]
   private let live: LiveSettings
@@ -48,10 +48,10 @@ struct MetadataStatus: AdminSource {
     self.registry = metrics
     self.events = events
     self.cluster = cluster
-    ownPolicy = { cluster.ownPolicy }
+    localPolicy = { cluster.localPolicy }
     peerProblems = {
       let now = cluster.now
-      return cluster.state.withLock { $0.board.problems(now: now) }
+      return cluster.state.withLock { $0.reports.problems(now: now) }
     }
     tableSizes = { service.tableSizes + cluster.tableSizes }
     self.live = live
@@ -81,13 +81,14 @@ struct MetadataStatus: AdminSource {
       role: "mds", name: name, version: programVersion, nfs: nfs,
       uptimeSeconds: Int((ContinuousClock.now - start).components.seconds),
       bytesBySource: [
-        "reads": Int(counters.readByteCount), "blocks": Int(blocks.plainBytes.value),
+        "reads": Int(counters.readByteCount), "blocks": Int(blocks.uncompressedBytes.value),
       ],
       counters: [
         "clients": clients, "opens": state.opens, "delegations": state.delegations,
         "grants": state.grants, "reads": Int(counters.readCount),
         "read_bytes": Int(counters.readByteCount), "opens_served": Int(counters.openCount),
-        "blocks": Int(blocks.blocks.value), "blocks_plain_bytes": Int(blocks.plainBytes.value),
+        "blocks": Int(blocks.blocks.value),
+        "blocks_plain_bytes": Int(blocks.uncompressedBytes.value),
         "blocks_stored_bytes": Int(blocks.storedBytes.value), "layouts": state.layouts,
         "layouts_granted": state.granted, "layouts_recalled": state.recalled,
         "grace_seconds_left": Int(recovery.graceSecondsLeft.rounded(.up)),
@@ -108,24 +109,24 @@ struct MetadataStatus: AdminSource {
       },
       detail: [
         "gossip": JSONValue(service.gossipMetrics, without: "p2pnfs_gossip_"),
-        "policy": JSONValue(ownPolicy()),
+        "policy": JSONValue(localPolicy()),
       ])
   }
 
   /// The address at which clients reach a data server, or the first that it advertises.
-  static func text(_ server: DataServer) -> String {
+  static func text(_ server: RegisteredDataServer) -> String {
     server.addresses.dropFirst(server.usableAddressIndex ?? 0).first.flatMap { Endpoint($0) }?
       .description ?? server.name
   }
 
-  private static func state(of server: DataServer) -> String {
+  private static func state(of server: RegisteredDataServer) -> String {
     guard server.isReachable else { return "unreachable" }
     if server.usableAddressIndex != nil { return "registered" }
     return server.addressStates.contains(.unprobed) ? "probing" : "unreachable"
   }
 
   /// One line for each address of a data server that failed its probes.
-  static func probeFailures(of server: DataServer) -> [String] {
+  static func probeFailures(of server: RegisteredDataServer) -> [String] {
     server.unreachableAddresses.map {
       "TCP \(Endpoint($0.address)?.description ?? "?"): \($0.reason)"
     }

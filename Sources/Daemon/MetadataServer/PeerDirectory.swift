@@ -9,7 +9,7 @@ import Synchronization
 /// Answers the NFS server's questions about peers from their connections, the block exchange and
 /// the gossip service.
 final class PeerDirectory: ClusterQueries {
-  private let own: MemberID
+  private let local: MemberID
   private let signingKey: [UInt8]
   /// The key that authenticates grants. It is not saved, because grants end with this process.
   private let grantSecret = GrantSecret()
@@ -22,7 +22,7 @@ final class PeerDirectory: ClusterQueries {
     origin: BlockOrigin<PosixTree>, connections: Connections
   ) {
     self.connections = connections
-    self.own = member
+    self.local = member
     self.signingKey = signingKey
     self.origin = origin
   }
@@ -40,7 +40,7 @@ final class PeerDirectory: ClusterQueries {
   func grantKey(of member: MemberID) -> [UInt8] { grantSecret.derived(for: member).bytes }
 
   var identity: ClusterIdentity {
-    ClusterIdentity(member: own, gossipPort: gossip?.port ?? 0, signingKey: signingKey)
+    ClusterIdentity(member: local, gossipPort: gossip?.port ?? 0, signingKey: signingKey)
   }
 
   func member(on connection: ConnectionID) -> MemberIdentity? {

@@ -26,8 +26,8 @@ final class PreparedBlocks: Sendable {
   ///     the blocks for a prefix of them, at least one.
   func block(
     _ key: BlockKey, through last: UInt32,
-    prepare: ([BlockKey]) throws(BlockFailure) -> [StoredBlock]
-  ) throws(BlockFailure) -> StoredBlock {
+    prepare: ([BlockKey]) throws(OriginFailure) -> [StoredBlock]
+  ) throws(OriginFailure) -> StoredBlock {
     while true {
       switch step(for: key, through: last) {
       case .use(let block): return block

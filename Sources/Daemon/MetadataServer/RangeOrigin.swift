@@ -106,7 +106,7 @@ final class RangeOrigin<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     access: BlockAccess?
   ) -> FETCH_RANGE1res {
     let caller = Caller(principal: .none, address: call.address)
-    do throws(BlockFailure) {
+    do throws(OriginFailure) {
       try access?.admit(file, member: call.member, caller: caller)
       return .data(try export.readRange(arguments.range, of: file, arguments.index, for: caller))
     } catch {

@@ -51,7 +51,7 @@ final class ServerCertificate: Sendable {
       Self.copy(authority, to: settings.stateDirectory, logger: logger)
     }
     self.authority = authority
-    self.memberID = credentials.own?.id ?? memberID
+    self.memberID = credentials.local?.id ?? memberID
     started = settings
     self.live = live
     self.logger = logger
@@ -79,10 +79,10 @@ final class ServerCertificate: Sendable {
   private static func copy(_ ca: CertificateAuthority, to directory: String, logger: Logger) {
     let path = directory + "/" + documentName
     do {
-      let former = try PrivateFile.read(path)
-      guard former != ca.pem else { return }
-      if let former {
-        try PrivateFile.write(former, to: path + ".old")
+      let previous = try PrivateFile.read(path)
+      guard previous != ca.pem else { return }
+      if let previous {
+        try PrivateFile.write(previous, to: path + ".old")
         logger.warning("state_dir held another CA than etcd; it was moved to ca.pem.old")
       }
       try PrivateFile.write(ca.pem, to: path)
@@ -135,10 +135,11 @@ final class ServerCertificate: Sendable {
       lifetime: tls.lifetime)
   }
 
-  /// The host's addresses. If they cannot be listed for lack of descriptors, the former ones stay.
+  /// The host's addresses. If they cannot be listed for lack of descriptors, the previous ones
+  /// stay.
   private var interfaceAddresses: [HostAddress] {
     guard let devices = try? System.enumerateDevices() else {
-      return credentials.own?.addresses ?? []
+      return credentials.local?.addresses ?? []
     }
     let addresses = devices.compactMap { $0.address?.hostAddress }.filter { $0.scope != .linkIPv6 }
     return Array(addresses.prefix(Self.interfaceLimit))

@@ -28,7 +28,7 @@ public struct Glob: Hashable, Sendable, CustomStringConvertible {
 
     func matches(_ byte: UInt8) -> Bool {
       switch self {
-      case .byte(let own): own == byte
+      case .byte(let expected): expected == byte
       case .anyByte: true
       case .anyRun: false
       case .set(let ranges, let inverted): ranges.contains { $0.contains(byte) } != inverted

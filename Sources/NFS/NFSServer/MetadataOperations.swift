@@ -257,7 +257,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
 
   /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
-    let own: [TableSize] = [
+    let local: [TableSize] = [
       TableSize("listings", listings.withLock { $0.count }),
       TableSize("rankings", selector.rankingCount),
       TableSize("kept_files", keptFiles.count),
@@ -267,7 +267,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       withState { $0.tableSizes }, recovery.tableSizes, rangeLocks.tableSizes,
       attributeProvider.tableSizes, directories.withLog { $0.tableSizes },
     ]
-    return own + parts.joined()
+    return local + parts.joined()
   }
 
   // MARK: Checks that several operations share
@@ -278,7 +278,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     guard object.type == .NF4REG else { throw .NFS4ERR_WRONG_TYPE }
   }
 
-  /// Maps NFS4ERR_LOCKED to NFS4ERR_OPENMODE, for operations that may not return the former (RFC
+  /// Maps NFS4ERR_LOCKED to NFS4ERR_OPENMODE, for operations that may not return the previous (RFC
   /// 7862 §11.2).
   func unlocked<Value>(_ body: () throws(Nfsstat4) -> Value) throws(Nfsstat4) -> Value {
     do throws(Nfsstat4) {

@@ -19,30 +19,32 @@ extension MetadataState {
     member: MemberID = MemberID(0), boot: UInt64 = 0,
     gossip: Netaddr4 = Netaddr4(netid: Netaddr4.tcp, addr: []), awaitsProbes: Bool = false,
     now: Duration
-  ) throws(Nfsstat4) -> (DataServer, [MetadataDirective]) {
+  ) throws(Nfsstat4) -> (RegisteredDataServer, [MetadataDirective]) {
     if !awaitsProbes, let origin {
       try devices.checkAddresses(addresses, of: clientid, origin: origin)
     }
     var directives: [MetadataDirective] = []
-    if let former = index.clients[clientid]?.registration.id {
-      directives += unregister(former, now: now)
+    if let previous = index.clients[clientid]?.registration.id {
+      directives += unregister(previous, now: now)
     }
     // Advertised addresses are only claims. Only the address that the peer connects from proves
     // that an earlier process there is gone.
-    let own = zip(addresses, hosts).filter { origin == nil || $1 == origin }.map(\.0)
+    let owned = zip(addresses, hosts).filter { origin == nil || $1 == origin }.map(\.0)
     // An address can lead to only one process, so the latest registration wins.
     for server in devices.servers.values where !Set(server.addresses).isDisjoint(with: addresses) {
-      let isGone = !server.isReachable && server.addresses.contains(where: own.contains)
+      let isGone = !server.isReachable && server.addresses.contains(where: owned.contains)
       if awaitsProbes, server.member != member, !isGone { continue }
       directives += grants.revokeAll(at: server.clientid, in: &index)
       directives += unregister(server.id, now: now)
     }
-    directives += grants.takeVoidRevocations(at: own).flatMap { settled(revocation: $0, now: now) }
+    directives += grants.takeVoidRevocations(at: owned).flatMap {
+      settled(revocation: $0, now: now)
+    }
     guard devices.servers.count < index.limits.dataServers else { throw .NFS4ERR_DELAY }
     let copyCount = awaitsProbes ? devices.servers.values.count { $0.member == member } : 0
     guard copyCount < DeviceRegistry.registrationsPerMember else { throw .NFS4ERR_DELAY }
     let stateid = index.newStateid(.registration)
-    let server = DataServer(
+    let server = RegisteredDataServer(
       id: stateid.other.high & 0xff_ffff_ffff_ffff, stateid: stateid, clientid: clientid,
       name: name, addresses: addresses, hosts: hosts, origin: origin,
       addressStates: addresses.map { _ in awaitsProbes ? .unprobed : .verified },
@@ -72,7 +74,9 @@ extension MetadataState {
 
   /// Starts device retirement for the clients that have read from a data server that is about to
   /// stop.
-  private mutating func retireDevices(of server: DataServer, now: Duration) -> [MetadataDirective] {
+  private mutating func retireDevices(of server: RegisteredDataServer, now: Duration)
+    -> [MetadataDirective]
+  {
     let reachable = devices.reachableAddresses(including: server)
     let readers = index.clients.ids { $0.devices.shouldRetire(for: server, reachable: reachable) }
     var directives: [MetadataDirective] = []
@@ -182,7 +186,7 @@ extension MetadataState {
     if let held, !isLayoutStateid, !isInOpen { layouts.recordForgotten(held, now: now, in: &index) }
     let layout = try layouts.grant(
       file, to: clientid, renewing: held, ranked: ranked, now: now, in: &index)
-    devices.noteLayout(naming: layout.dataServer, now: now)
+    devices.recordLayout(naming: layout.dataServer, now: now)
     return layout
   }
 

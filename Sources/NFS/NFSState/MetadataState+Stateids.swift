@@ -33,9 +33,9 @@ extension MetadataState {
   }
 
   /// Rolls back an OPEN after a later step of it failed.
-  /// - Parameter former: the open-owner's open before the OPEN, if any.
-  public mutating func undoOpen(_ stateid: Stateid4, former: OpenState<OpenFile>?) {
-    if let former, opens.restore(stateid, to: former, in: &index) { return }
+  /// - Parameter previous: the open-owner's open before the OPEN, if any.
+  public mutating func undoOpen(_ stateid: Stateid4, previous: OpenState<OpenFile>?) {
+    if let previous, opens.restore(stateid, to: previous, in: &index) { return }
     removeOpen(stateid.other)
   }
 

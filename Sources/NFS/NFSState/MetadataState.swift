@@ -212,7 +212,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
       if index.files[file]?.awaited != nil {
         directives += delegations.recallFromDataServers(file, now: now, in: &index)
       }
-      delegations.noteIfClear(file, in: &index)
+      delegations.recordIfClear(file, in: &index)
       if grants.releaseDelegation(on: file, of: revocation) {
         delegations.removeUnused(on: file, of: revocation.server, in: &index)
       }

@@ -154,7 +154,7 @@ extension PosixTree: LocalWriterDetection {
   public func trackLocalWriter(of file: PosixFile) {
     let isOwn = cache.objects.withLock { $0.isOpenForWriting(file.object) }
     guard !isOwn, isBeingWritten(file), let reading = file.reading else { return }
-    localWriters.note(file.object.handle, reading)
+    localWriters.record(file.object.handle, reading)
   }
 }
 

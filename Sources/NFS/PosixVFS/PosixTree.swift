@@ -146,8 +146,9 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       return export
     }
     try portability.publish(table.exports)
-    generations.note(table.exports)
-    // This host's cached attributes of an NFS mount may predate changes made by the former leader.
+    generations.record(table.exports)
+    // This host's cached attributes of an NFS mount may predate changes made by the previous
+    // leader.
     for export in table.exports where store.isShared && export.rootMount.type == .nfs {
       Linux.bypassAttributeCache(forSeconds: export.rootMount.info?.attributeCacheSeconds ?? 0)
     }

@@ -39,12 +39,12 @@ final class ByteBudget: Sendable {
   }
 
   /// Records a change in one holder's usage, without enforcing the limit.
-  func change(from former: Int, to held: Int) {
-    guard former != held else { return }
-    let (before, after) = used.add(held - former, ordering: .sequentiallyConsistent)
+  func change(from previous: Int, to held: Int) {
+    guard previous != held else { return }
+    let (before, after) = used.add(held - previous, ordering: .sequentiallyConsistent)
     // A waiter registers first and then reads the usage. The opposite order here prevents a lost
     // wakeup.
-    guard held < former, waiterCount.load(ordering: .sequentiallyConsistent) > 0 else { return }
+    guard held < previous, waiterCount.load(ordering: .sequentiallyConsistent) > 0 else { return }
     wake(before: before, after: after)
   }
 

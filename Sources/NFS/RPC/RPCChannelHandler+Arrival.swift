@@ -23,11 +23,11 @@ extension RPCChannelHandler {
     _ = sockets?.setSoLinger(linger(l_onoff: 1, l_linger: 0))
   }
 
-  /// Records the topic of the reply that was written last.
+  /// Records the fence tag of the reply that was written last.
   /// - Parameter unsentBytes: see `RPCConnection.repliedInline`.
-  func didReply(on topic: UInt64, unsentBytes: Int = 0) {
+  func didReply(on fenceTag: UInt64, unsentBytes: Int = 0) {
     let end = writtenBytes + max(unsentBytes, gathered?.readableBytes ?? 0)
-    replyBoundaries.note(topic, end: end) { context.map(confirmedBytes) ?? .max }
+    replyBoundaries.record(fenceTag, end: end) { context.map(confirmedBytes) ?? .max }
     // Under TLS, the reply's position on the wire is unknown until it is flushed.
     gate?.lastReplyEnd = isEncrypted ? .max : end
   }
@@ -60,9 +60,9 @@ extension RPCChannelHandler {
 
   /// See `RPCConnection.repliesArrived`.
   func repliesArrived(
-    on topics: Set<UInt64>?, within limit: TimeAmount
+    on fenceTags: Set<UInt64>?, within limit: TimeAmount
   ) -> EventLoopFuture<Void>? {
-    guard let context, let end = replyBoundaries.last(of: topics), confirmedBytes(context) < end
+    guard let context, let end = replyBoundaries.last(of: fenceTags), confirmedBytes(context) < end
     else {
       return nil
     }

@@ -19,7 +19,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   private static var replyHeadBytes: Int { 64 }
   /// Sent replies are accounted in steps of at least this many bytes, because each step costs a
   /// promise.
-  private static var noteBytes: Int { 64 << 10 }
+  private static var accountingStepBytes: Int { 64 << 10 }
 
   /// A reply of this size is flushed immediately, while it is in the CPU cache. Batching it would
   /// save almost nothing.
@@ -99,7 +99,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   /// The value of `writtenBytes` when all bytes were last seen to be acknowledged.
   var allConfirmedBytes = 0
   /// The bytes written since the last accounting step.
-  private var unnotedBytes = 0
+  private var unrecordedBytes = 0
 
   /// - Parameters:
   ///   - budget: the budget shared with other connections; nil for none.
@@ -357,7 +357,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     if isIncomplete { watchForStall(context) }
   }
 
-  private func noteSent(_ byteCount: Int) {
+  private func recordSent(_ byteCount: Int) {
     account.sent(byteCount)
     guard let context, isPaused else { return }
     if isFlushing || isReading {
@@ -401,7 +401,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   // MARK: Sending
 
   func sendReply(
-    xid: UInt32, _ status: RPCReplyStatus, results: [ByteBuffer], on topics: [UInt64] = [],
+    xid: UInt32, _ status: RPCReplyStatus, results: [ByteBuffer], on fenceTags: [UInt64] = [],
     promise: EventLoopPromise<Void>? = nil
   ) {
     callsInFlight -= 1
@@ -424,7 +424,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
       status.encode(xid: xid, to: &encoder)
       write(headed: &encoder, payload: results, context, promise: promise)
     }
-    for topic in topics { didReply(on: topic) }
+    for fenceTag in fenceTags { didReply(on: fenceTag) }
     if !isReading || flushesImmediately, !isCorked { flushIfNeeded(context) }
     limitUnencryptedBytes(context)
     account.setCalls(callsInFlight)
@@ -460,7 +460,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     guard let buffer = gathered else { return }
     gathered = nil
     // Charge the buffer's full capacity, which stays allocated until the remote side reads it.
-    let promise = noted(buffer.readableBytes, holding: buffer.storageCapacity, nil, context)
+    let promise = recordWrite(buffer.readableBytes, holding: buffer.storageCapacity, nil, context)
     context.write(wrapOutboundOut(buffer), promise: promise)
   }
 
@@ -540,7 +540,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     var recordBytes = head.readableBytes - 4
     for piece in rest { recordBytes += piece.readableBytes }
     head.setInteger(recordMark(recordBytes: recordBytes), at: head.readerIndex)
-    let promise = noted(recordBytes + 4, holding: recordBytes + 4, promise, context)
+    let promise = recordWrite(recordBytes + 4, holding: recordBytes + 4, promise, context)
     context.write(wrapOutboundOut(head), promise: rest.isEmpty ? promise : nil)
     for (index, piece) in zip(rest.indices, rest) {
       let isLast = index == rest.endIndex - 1
@@ -552,7 +552,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   /// Charges data that is about to be written to the budget until it is sent.
   /// - Parameter holding: the bytes of memory that sending it frees.
   /// - Returns: the promise to attach to its last buffer.
-  private func noted(
+  private func recordWrite(
     _ byteCount: Int, holding heldBytes: Int, _ promise: EventLoopPromise<Void>?,
     _ context: ChannelHandlerContext
   ) -> EventLoopPromise<Void>? {
@@ -561,14 +561,14 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     }
     writtenBytes &+= byteCount
     guard account.isLimited else { return promise }
-    unnotedBytes += heldBytes
-    guard unnotedBytes >= Self.noteBytes else { return promise }
-    let bytes = unnotedBytes
-    unnotedBytes = 0
+    unrecordedBytes += heldBytes
+    guard unrecordedBytes >= Self.accountingStepBytes else { return promise }
+    let bytes = unrecordedBytes
+    unrecordedBytes = 0
     account.queued(bytes)
     let sent = context.eventLoop.makePromise(of: Void.self)
     if let promise { sent.futureResult.cascade(to: promise) }
-    sent.futureResult.assumeIsolated().whenComplete { _ in self.noteSent(bytes) }
+    sent.futureResult.assumeIsolated().whenComplete { _ in self.recordSent(bytes) }
     return sent
   }
 

@@ -110,19 +110,19 @@ public final class RPCConnection: Sendable {
   /// Sends the reply to a call. Thread-safe.
   /// - Parameters:
   ///   - results: the data after the header of a `success` reply. Large buffers are not copied.
-  ///   - topics: nonzero tags by which `repliesArrived` can wait for this reply.
+  ///   - fenceTags: nonzero tags by which `repliesArrived` can wait for this reply.
   ///   - promise: succeeds when the whole reply has been written to the socket, and fails if the
   ///     connection closes.
   public func reply(
-    xid: UInt32, _ status: RPCReplyStatus, results: [ByteBuffer] = [], on topics: [UInt64] = [],
+    xid: UInt32, _ status: RPCReplyStatus, results: [ByteBuffer] = [], on fenceTags: [UInt64] = [],
     promise: EventLoopPromise<Void>? = nil
   ) {
     if eventLoop.inEventLoop {
-      handler.value.sendReply(xid: xid, status, results: results, on: topics, promise: promise)
+      handler.value.sendReply(xid: xid, status, results: results, on: fenceTags, promise: promise)
     } else {
       eventLoop.execute {
         self.handler.value.sendReply(
-          xid: xid, status, results: results, on: topics, promise: promise)
+          xid: xid, status, results: results, on: fenceTags, promise: promise)
       }
     }
   }
@@ -140,13 +140,13 @@ public final class RPCConnection: Sendable {
   /// which the event loop's other connections wait. Always false off the event loop.
   public var isWithinTurn: Bool { eventLoop.inEventLoop && handler.value.isWithinTurn }
 
-  /// Records the topic of a reply from `RPCService.replyInline`, for `repliesArrived`. Call it on
-  /// the event loop.
+  /// Records the fence tag of a reply from `RPCService.replyInline`, for `repliesArrived`. Call it
+  /// on the event loop.
   /// - Parameters:
-  ///   - topic: any nonzero number.
+  ///   - fenceTag: any nonzero number.
   ///   - unsentBytes: the size of the service's output buffer, which ends with this reply.
-  public func repliedInline(on topic: UInt64, unsentBytes: Int) {
-    handler.value.didReply(on: topic, unsentBytes: unsentBytes)
+  public func repliedInline(on fenceTag: UInt64, unsentBytes: Int) {
+    handler.value.didReply(on: fenceTag, unsentBytes: unsentBytes)
   }
 
   /// The bytes written to the channel but not yet to the socket. Read it on the event loop.
@@ -157,22 +157,22 @@ public final class RPCConnection: Sendable {
   public var unconfirmedBytes: Int { handler.value.unconfirmedBytes() }
 
   /// Returns a future that succeeds when the remote TCP has acknowledged every reply sent so far on
-  /// these topics, or the connection has closed. The connection is reset if that takes longer than
-  /// `limit`. Call it on the event loop.
-  /// - Parameter topics: nil for all topics.
+  /// these fence tags, or the connection has closed. The connection is reset if that takes longer
+  /// than `limit`. Call it on the event loop.
+  /// - Parameter fenceTags: nil for all fence tags.
   /// - Returns: nil if all those replies are already acknowledged.
   public func repliesArrived(
-    on topics: Set<UInt64>?, within limit: TimeAmount
+    on fenceTags: Set<UInt64>?, within limit: TimeAmount
   ) -> EventLoopFuture<Void>? {
-    handler.value.repliesArrived(on: topics, within: limit)
+    handler.value.repliesArrived(on: fenceTags, within: limit)
   }
 
   /// Prevents late delivery of replies. From now on, unsent data is discarded when the connection
   /// closes, even if the process is killed. The kernel also closes the connection when the remote
   /// side accepts no data for `silence`, even if this process is stalled. Call it on the event
   /// loop.
-  /// - Parameter timeLeft: returns how much longer replies with a topic may be sent. The connection
-  ///   is closed if one would be sent later.
+  /// - Parameter timeLeft: returns how much longer replies with a fence tag may be sent. The
+  ///   connection is closed if one would be sent later.
   public func dropUnsent(after silence: TimeAmount, timeLeft: @escaping () -> TimeAmount) {
     handler.value.dropUnsent(after: silence, timeLeft: timeLeft)
   }

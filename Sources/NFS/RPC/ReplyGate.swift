@@ -110,8 +110,8 @@ final class ReplyGate: ChannelOutboundHandler {
 
   /// - Returns: the result of `send` and the number of bytes offered to it.
   private func offer(_ context: ChannelHandlerContext) -> (count: Int, offeredBytes: Int) {
-    // Replies without a topic, such as errors, have no deadline. Read the clock first, so that a
-    // stall between the two reads can only shorten the deadline.
+    // Replies without a fence tag, such as errors, have no deadline. Read the clock first, so that
+    // a stall between the two reads can only shorten the deadline.
     let now = lastReplyEnd > sentBytes ? clinux_uptime() : 0
     let deadline = now > 0 ? now + timeLeft().nanoseconds : .max
     let pieces = held.prefix(Self.maxBuffersPerWrite)
@@ -207,7 +207,7 @@ final class ReplyGate: ChannelOutboundHandler {
       }
       let piece = held.removeFirst()
       rest -= piece.bytes.readableBytes
-      if rest == 0, let own = piece.promise { promise.futureResult.cascade(to: own) }
+      if rest == 0, let local = piece.promise { promise.futureResult.cascade(to: local) }
       context.write(wrapOutboundOut(piece.bytes), promise: rest == 0 ? promise : piece.promise)
     }
   }

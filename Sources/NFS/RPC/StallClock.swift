@@ -55,10 +55,10 @@ struct StallClock {
 
   private static func move<Position>(
     _ mark: inout Mark<Position>?, to position: Position?, at now: NIODeadline,
-    isProgress: (_ former: Position, Position) -> Bool
+    isProgress: (_ previous: Position, Position) -> Bool
   ) {
     guard let position else { return mark = nil }
-    if let former = mark?.position, !isProgress(former, position) { return }
+    if let previous = mark?.position, !isProgress(previous, position) { return }
     mark = Mark(since: now, position: position)
   }
 }

@@ -68,7 +68,7 @@ public enum BlockProtocol {
   /// The maximum stored size of a block, in bytes: 1 MiB plus the overhead of an encoding.
   public static let blockLimitBytes = 1024 * 1024 + 64 * 1024
   /// The maximum uncompressed size of a block, in bytes.
-  public static let plainLimitBytes: UInt32 = 1024 * 1024
+  public static let uncompressedLimitBytes: UInt32 = 1024 * 1024
 
   /// Decodes a variable-length opaque that must be exactly `byteCount` bytes long.
   static func exactly(

@@ -83,18 +83,19 @@ public struct Block1: XDRCodable, Hashable, Sendable {
   public var index: UInt32
   public var encoding: UInt32
   /// The uncompressed length. The decoder rejects values above 1 MiB.
-  public var plainBytes: UInt32
+  public var uncompressedBytes: UInt32
   /// The manifest with the digest of the uncompressed bytes.
   public var manifest: Manifest1
   /// The stored bytes. After decoding, this is a slice of the reply's buffer.
   public var bytes: ByteBuffer
 
   public init(
-    index: UInt32, encoding: UInt32, plainBytes: UInt32, manifest: Manifest1, bytes: ByteBuffer
+    index: UInt32, encoding: UInt32, uncompressedBytes: UInt32, manifest: Manifest1,
+    bytes: ByteBuffer
   ) {
     self.index = index
     self.encoding = encoding
-    self.plainBytes = plainBytes
+    self.uncompressedBytes = uncompressedBytes
     self.manifest = manifest
     self.bytes = bytes
   }
@@ -102,9 +103,9 @@ public struct Block1: XDRCodable, Hashable, Sendable {
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     index = try decoder.uint32()
     encoding = try decoder.uint32()
-    plainBytes = try decoder.uint32()
-    guard plainBytes <= BlockProtocol.plainLimitBytes else {
-      throw .tooLong(claimed: plainBytes, limit: Int(BlockProtocol.plainLimitBytes))
+    uncompressedBytes = try decoder.uint32()
+    guard uncompressedBytes <= BlockProtocol.uncompressedLimitBytes else {
+      throw .tooLong(claimed: uncompressedBytes, limit: Int(BlockProtocol.uncompressedLimitBytes))
     }
     manifest = try Manifest1(from: &decoder)
     bytes = try decoder.opaque(limit: BlockProtocol.blockLimitBytes)
@@ -113,7 +114,7 @@ public struct Block1: XDRCodable, Hashable, Sendable {
   public func encode(to encoder: inout XDREncoder) {
     encoder.uint32(index)
     encoder.uint32(encoding)
-    encoder.uint32(plainBytes)
+    encoder.uint32(uncompressedBytes)
     manifest.encode(to: &encoder)
     encoder.opaqueSlices(CollectionOfOne(bytes))
   }

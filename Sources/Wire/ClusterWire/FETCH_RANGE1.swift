@@ -58,7 +58,7 @@ public enum FETCH_RANGE1res: XDRCodable, Hashable, Sendable {
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     switch try decoder.uint32() {
-    case 0: self = .data(try decoder.opaque(limit: Int(BlockProtocol.plainLimitBytes)))
+    case 0: self = .data(try decoder.opaque(limit: Int(BlockProtocol.uncompressedLimitBytes)))
     case 1: self = .inDemand
     case 2: self = .refused
     case let value: throw .badEnumeration(type: "range1_status", value: value)

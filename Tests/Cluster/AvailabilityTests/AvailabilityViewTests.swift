@@ -4,7 +4,7 @@ import Testing
 @testable import Availability
 
 @Suite struct AvailabilityViewTests {
-  private var view = AvailabilityView(own: us)
+  private var view = AvailabilityView(local: us)
 
   @Test("a malformed payload changes nothing")
   mutating func malformed() {

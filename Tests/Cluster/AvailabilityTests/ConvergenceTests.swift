@@ -24,7 +24,7 @@ private struct Cluster {
     self.pendingLimit = pendingLimit
     generator = SplitMix64(seed: seed)
     holdings = (0..<Self.size).map { Holdings(generation: UInt64($0), pendingLimit: pendingLimit) }
-    views = (0..<Self.size).map { AvailabilityView(own: MemberID(rawValue: UInt64($0))) }
+    views = (0..<Self.size).map { AvailabilityView(local: MemberID(rawValue: UInt64($0))) }
     truth = Array(repeating: [:], count: Self.size)
   }
 

@@ -47,7 +47,7 @@ import Testing
   @Test("after every delta of a random workload, a member that missed none is exact")
   func randomOperations() throws {
     var generator = SplitMix64(seed: 1)
-    var (holdings, view) = (Holdings(generation: 1), AvailabilityView(own: us))
+    var (holdings, view) = (Holdings(generation: 1), AvailabilityView(local: us))
     var model: Set<BlockKey> = []
     for _ in 0..<5000 {
       let block = key(
@@ -86,7 +86,7 @@ import Testing
     }
     let deltas = try drain(&holdings)
     #expect(deltas == [AvailabilityDelta(summary: holdings.summary)])
-    var view = AvailabilityView(own: us)
+    var view = AvailabilityView(local: us)
     try view.pull(alice, from: holdings)
     #expect(holdings.versions.allSatisfy { view.held($0, by: alice) == holdings.blocks(of: $0) })
   }

@@ -51,7 +51,7 @@ extension AvailabilityView {
   init(limiting change: (inout AvailabilityLimits) -> Void) {
     var limits = AvailabilityLimits()
     change(&limits)
-    self.init(own: us, limits: limits)
+    self.init(local: us, limits: limits)
   }
 
   /// Applies a delta whose digest matches no view.

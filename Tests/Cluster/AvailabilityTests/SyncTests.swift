@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct SyncTests {
   private var owner = Holdings(generation: 1)
-  private var view = AvailabilityView(own: us)
+  private var view = AvailabilityView(local: us)
 
   @Test("an exact view costs one small response, and pending changes are left to the next delta")
   mutating func equal() throws {
@@ -96,7 +96,7 @@ import Testing
 
   @Test("members stagger their pulls from the same owner over half a second")
   func stagger() throws {
-    var views = (200..<264).map { AvailabilityView(own: MemberID($0)) }
+    var views = (200..<264).map { AvailabilityView(local: MemberID($0)) }
     for index in views.indices { try views[index].hear(alice) }
     let due = [499, 750, 1000].map { (time: Int) in
       views.count(where: { !$0.needsSync(now: .milliseconds(time)).isEmpty })

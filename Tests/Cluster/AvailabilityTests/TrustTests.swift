@@ -4,7 +4,7 @@ import Testing
 @testable import Availability
 
 @Suite struct TrustTests {
-  private var view = AvailabilityView(own: us)
+  private var view = AvailabilityView(local: us)
 
   /// Alice and Bob claim blocks 0 to 9,999 of file 1.
   init() throws {

@@ -88,7 +88,7 @@ import Testing
     bytes.writeBytes(UInt8(0)..<32)
     bytes.writeRepeatingByte(0xA5, count: 16)
     bytes.writeBytes([0xBB, 0, 0, 4, 0x7F])
-    return StoredBlock(encoding: .grouped2, plainBytes: 66, bytes: bytes)
+    return StoredBlock(encoding: .grouped2, uncompressedBytes: 66, bytes: bytes)
   }
 
   @Test("the grouped format is the documented one")

@@ -105,10 +105,10 @@ import Support
   @Test("a block with invalid lengths has no record header")
   func impossibleBlock() {
     var long = block
-    long.plainBytes = BlockLimits.plainBytes + 1
+    long.uncompressedBytes = BlockLimits.uncompressedBytes + 1
     #expect(RecordHeader(of: long, key: key(1)) == nil)
     var short = block
-    short.plainBytes = 1
+    short.uncompressedBytes = 1
     #expect(RecordHeader(of: short, key: key(1)) == nil)
   }
 

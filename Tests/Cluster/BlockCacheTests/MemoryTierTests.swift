@@ -36,13 +36,13 @@ import Testing
   func readOnce() {
     var tier = MemoryTier(limitBytes: 1 << 20)
     tier.insert(noise(100), for: key(1))
-    #expect(!tier.noteRead(60, of: key(1)) && tier.noteRead(40, of: key(1)))
-    #expect(tier.noteRead(1, of: key(1)) && !tier.noteRead(100, of: key(2)))
+    #expect(!tier.recordRead(60, of: key(1)) && tier.recordRead(40, of: key(1)))
+    #expect(tier.recordRead(1, of: key(1)) && !tier.recordRead(100, of: key(2)))
     tier.passOn(key(1))
     tier.passOn(key(2))
     #expect(tier.count == 0 && tier.bytes == 0)
     for block in [key(1), key(2)] { tier.insert(noise(100), for: block) }
-    #expect(!tier.noteRead(100, of: key(1)) && tier.noteRead(100, of: key(2)))
+    #expect(!tier.recordRead(100, of: key(1)) && tier.recordRead(100, of: key(2)))
   }
 
   @Test("a slice of a large buffer does not pin the buffer")
@@ -128,22 +128,22 @@ import Testing
   func demand() {
     var tier = MemoryTier(limitBytes: 1 << 20)
     tier.insert(noise(4096, seed: 1), for: key(1))
-    let told = (0..<20).filter { _ in tier.noteSent(2048, of: key(1)) == noise(4096, seed: 1) }
+    let told = (0..<20).filter { _ in tier.recordSent(2048, of: key(1)) == noise(4096, seed: 1) }
     #expect(told == [7])
-    #expect(tier.noteSent(1 << 20, of: key(2)) == nil)
+    #expect(tier.recordSent(1 << 20, of: key(2)) == nil)
   }
 
   @Test("a copy replaces only its original buffer, and only if it uses no more memory")
   func replacement() {
     var tier = MemoryTier(limitBytes: 1 << 20)
     // Use different contents to tell which buffer is cached.
-    let (former, held, copy) = (noise(4096, seed: 1), noise(4096, seed: 2), noise(4096, seed: 3))
-    tier.replace(former, by: copy, for: key(1))
+    let (previous, held, copy) = (noise(4096, seed: 1), noise(4096, seed: 2), noise(4096, seed: 3))
+    tier.replace(previous, by: copy, for: key(1))
     #expect(!tier.contains(key(1)))
     tier.insert(held, for: key(1))
     var roomy = copy
     roomy.reserveCapacity(1 << 16)
-    tier.replace(former, by: copy, for: key(1))
+    tier.replace(previous, by: copy, for: key(1))
     tier.replace(held, by: roomy, for: key(1))
     #expect(tier.get(key(1)) == held)
     tier.replace(held, by: copy, for: key(1))

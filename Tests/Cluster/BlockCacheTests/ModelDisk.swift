@@ -64,7 +64,7 @@ struct ModelDisk {
         check()
         return nil
       case .present, .refuse, .idle: return step
-      default: carryOut(step)
+      default: apply(step)
       }
       check()
     }
@@ -78,12 +78,12 @@ struct ModelDisk {
       let step = index.step(for: nil, diskFreeBytes: diskFreeBytes)
       if case .idle = step { return }
       if case .refuse = step { return }
-      carryOut(step)
+      apply(step)
     }
     Issue.record("no end of steps")
   }
 
-  mutating func carryOut(_ step: BlockIndexStep) {
+  mutating func apply(_ step: BlockIndexStep) {
     switch step {
     case .create(let number, let queue):
       #expect(files[number] == nil)

@@ -12,7 +12,7 @@ import Support
   private func block(_ byte: UInt8) -> StoredBlock {
     let bytes = ByteBuffer(repeating: byte, count: 1 << 16)
     return StoredBlock(
-      encoding: .plain, plainBytes: 1 << 16, bytes: bytes)
+      encoding: .plain, uncompressedBytes: 1 << 16, bytes: bytes)
   }
 
   @Test("the oldest blocks are evicted to stay within the memory limit")
@@ -34,7 +34,7 @@ import Support
     for index: UInt32 in 0..<20 {
       recent.insert(block(0), for: key(index))
       // Sending to two members counts once.
-      for _ in 0..<2 where index != 5 { recent.noteSent(key(index)) }
+      for _ in 0..<2 where index != 5 { recent.recordSent(key(index)) }
     }
     #expect((0..<20).filter { recent[key($0)] != nil } == [5, 17, 18, 19])
   }
@@ -45,7 +45,7 @@ import Support
     recent.insert(block(0), for: key(0))
     for index: UInt32 in 1..<40 {
       #expect(recent.insert(block(0), for: key(index)).contains(key(0)) == (index == 32))
-      recent.noteSent(key(index))
+      recent.recordSent(key(index))
     }
   }
 

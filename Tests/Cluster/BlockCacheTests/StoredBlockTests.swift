@@ -27,7 +27,7 @@ import Support
   func roundTrip(byteCount: Int) throws {
     for plain in [noise(byteCount), prose(byteCount)] {
       let block = StoredBlock.compressing(plain)
-      #expect(block.plainBytes == byteCount)
+      #expect(block.uncompressedBytes == byteCount)
       #expect(try block.decompressed() == plain)
       var pooled = ByteBuffer(string: "before")
       try block.decompress(into: &pooled)
@@ -83,12 +83,14 @@ import Support
     arguments: [
       -1, Int.min, (1 << 20) + 1, Int(UInt32.max), Int.max,
     ])
-  func hostileLengths(plainBytes: Int) {
+  func hostileLengths(uncompressedBytes: Int) {
     for encoding in BlockEncoding.allCases {
       let block = StoredBlock(
-        encoding: encoding, plainBytes: plainBytes,
+        encoding: encoding, uncompressedBytes: uncompressedBytes,
         bytes: prose(100))
-      #expect(throws: BlockError.plainBytesOutOfRange(plainBytes)) { try block.decompressed() }
+      #expect(throws: BlockError.uncompressedBytesOutOfRange(uncompressedBytes)) {
+        try block.decompressed()
+      }
       var target = ByteBuffer()
       #expect(throws: BlockError.self) { try block.decompress(into: &target) }
       #expect(target.capacity == 0)
@@ -100,7 +102,7 @@ import Support
     for plain in [prose(1000), noise(1000)] {
       for change in [-1, 1] {
         var block = StoredBlock.compressing(plain)
-        block.plainBytes += change
+        block.uncompressedBytes += change
         #expect(throws: BlockError.self) { try block.decompressed() }
       }
     }
@@ -109,7 +111,7 @@ import Support
   @Test("a rejected block leaves a pooled buffer unchanged")
   func rejectedIntoPooled() {
     var block = StoredBlock.compressing(prose(1000))
-    block.plainBytes += 1
+    block.uncompressedBytes += 1
     var pooled = ByteBuffer(string: "before")
     #expect(throws: BlockError.self) { try block.decompress(into: &pooled) }
     #expect(pooled == ByteBuffer(string: "before"))

@@ -146,8 +146,8 @@ private func send(
     var random = SystemRandomNumberGenerator()
     var foreign = try DatagramCipher(keys: [otherKey], random: &random)
     let strange = foreign.encrypt([1, 2, 3], to: one.node.localEndpoint) ?? []
-    var own = try DatagramCipher(keys: [key], random: &random)
-    var forged = own.encrypt([1, 2, 3], to: one.node.localEndpoint) ?? []
+    var local = try DatagramCipher(keys: [key], random: &random)
+    var forged = local.encrypt([1, 2, 3], to: one.node.localEndpoint) ?? []
     forged[forged.count - 1] ^= 1
     let noise = (0..<20).map { _ in (0..<100).map { _ in UInt8.random(in: 0...255) } }
     try await send(

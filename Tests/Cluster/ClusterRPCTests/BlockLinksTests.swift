@@ -42,7 +42,8 @@ final class ScriptedCallee: RPCService {
       host: "127.0.0.1", port: 0, group: group, service: callee, limits: RPCConnectionLimits(),
       connectionLimit: 100, security: credentials, logger: quiet)
     let links = BlockLinks(
-      own: 1, security: TestPKI.shared.credentials(id: 1), group: group, silenceLimit: silenceLimit,
+      local: 1, security: TestPKI.shared.credentials(id: 1), group: group,
+      silenceLimit: silenceLimit,
       logger: quiet)
     links.setAddress(member, ("127.0.0.1", try #require(listener.localAddress?.port)))
     try await body(links, callee)

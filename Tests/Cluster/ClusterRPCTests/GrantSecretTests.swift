@@ -16,8 +16,8 @@ import Testing
 
   @Test("a member cannot make a grant for another member")
   func otherMember() {
-    let own = mds.derived(for: 1)
-    for forger in [own, own.derived(for: 2)] {
+    let local = mds.derived(for: 1)
+    for forger in [local, local.derived(for: 2)] {
       #expect(!mds.derived(for: 2).isCode(forger.code(for: [1]), for: [1]))
     }
   }

@@ -116,9 +116,9 @@ private struct PathBench {
   @Test("a member that prefers TCP sends rumors only to recently probed members")
   func newsTargets() {
     var random = SplitMix64(seed: 1)
-    var own = record(0)
-    own.flags.insert(.prefersTCP)
-    var swim = Swim(record: own, settings: .lan, now: .zero, random: &random)
+    var local = record(0)
+    local.flags.insert(.prefersTCP)
+    var swim = Swim(record: local, settings: .lan, now: .zero, random: &random)
     for index in 1...1000 {
       _ = swim.context.table.insert(record(index), incarnation: 1, random: &random)
     }

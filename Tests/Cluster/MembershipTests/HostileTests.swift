@@ -218,11 +218,11 @@ private func isFailed(_ event: SwimDirective) -> Bool {
     cluster.run(for: .seconds(2))
     let stranger = EncodedRumor.payload(
       origin: MemberID(99), bootTag: 1, sequence: 1, [1])
-    let former = EncodedRumor.payload(
+    let previous = EncodedRumor.payload(
       origin: cluster.id(1), bootTag: 9, sequence: 100, [1])
     let load = EncodedRumor.load(
       cluster.id(1), bootTag: 9, MemberLoad(egressBytesPerSecond: 1))
-    cluster.inject(datagram(of: 2, stranger, former, load), into: 0, from: 2)
+    cluster.inject(datagram(of: 2, stranger, previous, load), into: 0, from: 2)
     cluster.run(for: .seconds(1))
     #expect(cluster.nodes[0].swim.statistics.broadcastsFromUnknownMembers == 2)
     #expect(cluster.nodes[0].swim.statistics.delivered == 0)

@@ -13,7 +13,7 @@ private final class TestQueue {
   var isEmpty: Bool { queue.isEmpty }
   var dropped: UInt64 { queue.dropped }
 
-  func add(_ bytes: [UInt8], on topic: RumorQueue.Topic) { queue.add(bytes, on: topic) }
+  func add(_ bytes: [UInt8], on subject: RumorQueue.Subject) { queue.add(bytes, on: subject) }
 
   /// Takes items from the queue and returns the first byte of each.
   func take(budget: Int, copies: Int = 1, most: Int = 4) -> [UInt8] {
@@ -28,12 +28,12 @@ private final class TestQueue {
     [UInt8](repeating: number, count: count)
   }
 
-  private func topic(_ number: UInt8) -> RumorQueue.Topic { .member(MemberID(UInt64(number))) }
+  private func subject(_ number: UInt8) -> RumorQueue.Subject { .member(MemberID(UInt64(number))) }
 
   @Test("an item is sent exactly the allowed number of times")
   func limit() {
     let queue = TestQueue(limit: 10)
-    queue.add(item(1), on: topic(1))
+    queue.add(item(1), on: subject(1))
     let taken = (0..<6).map { _ in queue.take(budget: 100) }
     #expect(taken == [[1], [1], [1], [1], [], []])
     #expect(queue.isEmpty)
@@ -42,7 +42,7 @@ private final class TestQueue {
   @Test("a datagram to several members counts as that many transmissions")
   func copies() {
     let queue = TestQueue(limit: 10)
-    queue.add(item(1), on: topic(1))
+    queue.add(item(1), on: subject(1))
     let taken = (0..<3).map { _ in queue.take(budget: 100, copies: 3) }
     #expect(taken == [[1], [1], []])
   }
@@ -50,9 +50,9 @@ private final class TestQueue {
   @Test("the least often sent items come first, and ties go to the oldest")
   func order() {
     let queue = TestQueue(limit: 10)
-    for number: UInt8 in 1...3 { queue.add(item(number), on: topic(number)) }
+    for number: UInt8 in 1...3 { queue.add(item(number), on: subject(number)) }
     #expect(queue.take(budget: 40) == [1, 2])
-    queue.add(item(4), on: topic(4))
+    queue.add(item(4), on: subject(4))
     #expect(queue.take(budget: 60) == [3, 4, 1])
     #expect(queue.take(budget: 45) == [2, 3])
   }
@@ -60,18 +60,18 @@ private final class TestQueue {
   @Test("an item that does not fit waits for a larger datagram and lets smaller ones pass")
   func misfit() {
     let queue = TestQueue(limit: 10)
-    queue.add(item(1, count: 60), on: topic(1))
-    queue.add(item(2), on: topic(2))
+    queue.add(item(1, count: 60), on: subject(1))
+    queue.add(item(2), on: subject(2))
     #expect(queue.take(budget: 50) == [2])
     #expect(queue.take(budget: 80) == [1, 1, 1, 2])
   }
 
-  @Test("a newer item on a topic replaces the older one and resets its count")
+  @Test("a newer item on a subject replaces the older one and resets its count")
   func replace() {
     let queue = TestQueue(limit: 10)
-    queue.add(item(1), on: topic(1))
+    queue.add(item(1), on: subject(1))
     _ = queue.take(budget: 20)
-    queue.add(item(9), on: topic(1))
+    queue.add(item(9), on: subject(1))
     #expect(queue.count == 1)
     let taken = (0..<5).map { _ in queue.take(budget: 100) }
     #expect(taken == [[9], [9], [9], [9], []])
@@ -80,9 +80,9 @@ private final class TestQueue {
   @Test("a full queue drops the oldest of the most often sent items, and counts the drop")
   func full() {
     let queue = TestQueue(limit: 3)
-    for number: UInt8 in 1...3 { queue.add(item(number), on: topic(number)) }
+    for number: UInt8 in 1...3 { queue.add(item(number), on: subject(number)) }
     _ = queue.take(budget: 40)
-    queue.add(item(4), on: topic(4))
+    queue.add(item(4), on: subject(4))
     #expect(queue.dropped == 1 && queue.count == 3)
     #expect(queue.take(budget: 100) == [3, 4, 2])
   }
@@ -94,9 +94,9 @@ private final class TestQueue {
     for _ in 0..<5000 {
       let number = UInt8.random(in: 0..<20, using: &random)
       switch Int.random(in: 0..<4, using: &random) {
-      case 0: queue.queue.remove(topic(number))
+      case 0: queue.queue.remove(subject(number))
       case 1: _ = queue.take(budget: 60)
-      default: queue.add(item(number), on: topic(number))
+      default: queue.add(item(number), on: subject(number))
       }
       #expect(queue.count <= 8)
     }

@@ -78,7 +78,7 @@ final class VirtualCluster {
   func id(_ index: Int) -> MemberID { nodes[index].swim.record.id }
 
   func call(_ index: Int, _ body: (inout Swim, inout SplitMix64) -> [SwimDirective]) {
-    carryOut(body(&nodes[index].swim, &random), of: index)
+    apply(body(&nodes[index].swim, &random), of: index)
   }
 
   func join(_ index: Int, _ seeds: Int...) {
@@ -159,12 +159,12 @@ final class VirtualCluster {
     switch event.work {
     case .datagram(let bytes, let source):
       nodes[index].receivedBytes += bytes.count + Self.overheadBytes
-      carryOut(
+      apply(
         nodes[index].swim.receive(bytes, from: source, now: now, random: &random), of: index)
     case .tick:
       guard nodes[index].tickAt == event.at else { return }
       nodes[index].tickAt = .zero
-      carryOut(nodes[index].swim.tick(now: now, random: &random), of: index)
+      apply(nodes[index].swim.tick(now: now, random: &random), of: index)
     }
   }
 
@@ -173,7 +173,7 @@ final class VirtualCluster {
     push(now, index, .datagram(bytes, from: endpoint(source)))
   }
 
-  private func carryOut(_ directives: [SwimDirective], of index: Int) {
+  private func apply(_ directives: [SwimDirective], of index: Int) {
     for directive in directives {
       if case .send(let bytes, let target) = directive {
         send(bytes, to: target, from: index)

@@ -151,7 +151,7 @@ import Testing
       let error = #expect(throws: CertificateError.self) { try credentials.load(next, role: .peer) }
       let message = error?.description ?? ""
       #expect(message.contains(text))
-      #expect(credentials.own?.name == "a")
+      #expect(credentials.local?.name == "a")
     }
   }
 }

@@ -25,17 +25,18 @@ import Testing
     arguments: [0, 1, 255, 256, 257, 1024, 1025] as [UInt64])
   func sizes(size: UInt64) {
     let file = ExchangedFile(version: version(1), handle: [], size: size, blockBytes: 256)
-    let sizes = (0..<file.blockCount).map(file.plainBytes(of:))
+    let sizes = (0..<file.blockCount).map(file.uncompressedBytes(of:))
     #expect(sizes.reduce(0, +) == Int(size))
     #expect(sizes.allSatisfy { $0 > 0 && $0 <= 256 })
-    #expect(file.plainBytes(of: file.blockCount) == 0 && file.plainBytes(of: .max) == 0)
+    #expect(
+      file.uncompressedBytes(of: file.blockCount) == 0 && file.uncompressedBytes(of: .max) == 0)
   }
 
   @Test("extreme file sizes and block sizes do not trap")
   func absurd() {
     let huge = ExchangedFile(version: version(1), handle: [], size: .max, blockBytes: 1)
-    #expect(huge.blockCount == .max && huge.plainBytes(of: .max) == 1)
+    #expect(huge.blockCount == .max && huge.uncompressedBytes(of: .max) == 1)
     let none = ExchangedFile(version: version(1), handle: [], size: .max, blockBytes: 0)
-    #expect(none.blockCount == .max && none.plainBytes(of: 3) == 0)
+    #expect(none.blockCount == .max && none.uncompressedBytes(of: 3) == 0)
   }
 }

@@ -84,7 +84,7 @@ import Testing
     var open: Set<ExchangeToken> = []
     var active: [ExchangeToken] = []
     var calls: [ExchangeDirective] = []
-    func note(_ directives: [ExchangeDirective]) {
+    func record(_ directives: [ExchangeDirective]) {
       for directive in directives {
         switch directive {
         case .replyToLocate(let token, _), .upload(.send(let token, _)),
@@ -99,39 +99,39 @@ import Testing
     let numbers: [UInt32] = [0, 1, 2, 0x100_0001, 0xffff_fffe, .max, .max]
     let loads: [Double] = [0, 1, -1, 1e7, 1.8e19, .infinity, .nan]
     let ids = Array(UInt64(1)...8)
-    var origin = OriginExchange(own: neighbor(9000), availability: AvailabilityView(own: mds))
+    var origin = OriginExchange(local: neighbor(9000), availability: AvailabilityView(local: mds))
     for token in stride(from: UInt64(0), to: 6000, by: 4) {
       let (one, rank) = (pick(ids), pick(numbers))
       let index: UInt32 = pick([0, 1, 4, 5, 0xffff_fffc])
       var file = exchanged(pick([1, 2, 3]))
       file.size = pick([0, 1, 0x40_0000, UInt64.max, UInt64.max])
       switch Int.random(in: 0..<16, using: &random) {
-      case 0: note(peer.want([index, rank], of: file, isDemand: pick([true, false])))
-      case 1: note(peer.located(calls, at: one == 8 ? nil : one, rank: rank))
+      case 0: record(peer.want([index, rank], of: file, isDemand: pick([true, false])))
+      case 1: record(peer.located(calls, at: one == 8 ? nil : one, rank: rank))
       case 2, 3:
         let outcomes: [FetchOutcome] = [
           .arrived(bytes: 0), .arrived(bytes: blockBytes), .failed, .corrupt, .refused(.busy),
           .refused(.missing), .refused(.gone), .refused(.elsewhere(member(one), Rank(rank))),
         ]
-        if !calls.fetches.isEmpty { note(peer.fetched(pick(calls.fetches), pick(outcomes))) }
+        if !calls.fetches.isEmpty { record(peer.fetched(pick(calls.fetches), pick(outcomes))) }
       case 4, 5:
         open.insert(token)
         let turn: UInt32 = pick(numbers)
-        note(
+        record(
           peer.locateRequested(
             token, by: one, file, chunk: index / 4, rank: rank, excluded: [pick(ids)], turn: turn))
       case 6:
         for offset: UInt64 in 0..<3 { open.insert(token + offset) }
-        note(
+        record(
           peer.fetchRequested(
             token, by: one, file, index, count: 3, rank: rank, held: [pick(numbers)]))
         let request = FetchRequest(
           file: file, indices: index..<index + 3, isDemand: true, rank: Rank(rank))
         _ = origin.fetchRequested(token, by: member(one), request, now: peer.now)
-      case 7: note(peer.cancelRequested(by: one, file.key(rank)))
-      case 8: note(peer.sent(active.popLast() ?? token))
-      case 9: note(peer.statusReplied(by: one, one == 2 ? nil : rank > 2))
-      case 10: note(rank > 0 ? peer.remove(one) : peer.disconnected(from: one))
+      case 7: record(peer.cancelRequested(by: one, file.key(rank)))
+      case 8: record(peer.sent(active.popLast() ?? token))
+      case 9: record(peer.statusReplied(by: one, one == 2 ? nil : rank > 2))
+      case 10: record(rank > 0 ? peer.remove(one) : peer.disconnected(from: one))
       case 11, 12:
         let moved = neighbor(one, zone: "z\(one / 7)", rack: "r\(rank % 2)", isServing: rank > 0)
         peer.exchange.neighborhood.insert(moved)
@@ -142,12 +142,12 @@ import Testing
           slowDownloader: member(pick(ids)))
       default:
         if rank == 0 { peer.now += Timing.quarantine }
-        note(peer.wait(Timing.tick))
+        record(peer.wait(Timing.tick))
       }
     }
-    for number: UInt64 in 1...3 { note(peer.exchange.forget(version(number))) }
-    note(peer.wait(.seconds(1)))
-    while let token = active.popLast() { note(peer.sent(token)) }
+    for number: UInt64 in 1...3 { record(peer.exchange.forget(version(number))) }
+    record(peer.wait(.seconds(1)))
+    while let token = active.popLast() { record(peer.sent(token)) }
     #expect(open.isEmpty)
     #expect(peer.exchange.nextDeadline(now: peer.now) == nil)
   }

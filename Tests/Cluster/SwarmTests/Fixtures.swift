@@ -48,8 +48,8 @@ extension ExchangedFile {
 }
 
 extension Neighborhood {
-  init(own: UInt64, of members: [Neighbor]) {
-    self.init(own: members.first { $0.id == member(own) } ?? neighbor(own))
+  init(local: UInt64, of members: [Neighbor]) {
+    self.init(local: members.first { $0.id == member(local) } ?? neighbor(local))
     for member in members { insert(member) }
   }
 }

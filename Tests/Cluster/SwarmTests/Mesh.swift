@@ -59,7 +59,7 @@ final class Mesh {
   ) {
     let server = Neighbor(id: mds, locality: originLocality, isServing: false)
     origin = OriginExchange(
-      own: server, availability: AvailabilityView(own: mds), settings: originSettings)
+      local: server, availability: AvailabilityView(local: mds), settings: originSettings)
     self.settings = settings
     self.server = server
     for one in members { insert(one) }
@@ -71,7 +71,7 @@ final class Mesh {
   /// Adds a member with an empty cache to every member's view.
   func insert(_ one: Neighbor) {
     var exchange = Exchange(
-      own: one, availability: AvailabilityView(own: one.id), settings: settings)
+      local: one, availability: AvailabilityView(local: one.id), settings: settings)
     exchange.neighborhood.setOrigin(mds, locality: server.locality)
     for other in origin.neighborhood.members.values {
       exchange.neighborhood.insert(other)
@@ -176,10 +176,10 @@ final class Mesh {
     let directives = event(&peer, now)
     if let broken = peer.brokenInvariant { Issue.record("\(one) at \(now): \(broken)") }
     peers[one] = peer
-    for directive in directives { carryOut(directive, of: one) }
+    for directive in directives { apply(directive, of: one) }
   }
 
-  private func carryOut(_ directive: ExchangeDirective, of one: MemberID) {
+  private func apply(_ directive: ExchangeDirective, of one: MemberID) {
     switch directive {
     case .locate(let call, let other, let request):
       send(from: one, to: other) { mesh in

@@ -13,20 +13,20 @@ import Support
   private let flat = (1...8).map { neighbor(UInt64($0)) }
   private let chunks = (0..<200).map { chunk(1, UInt32($0)) }
 
-  private func trackerID(_ chunk: Chunk, _ members: [Neighbor], own: UInt64 = 99) -> MemberID? {
-    var view = Neighborhood(own: own, of: members + [neighbor(99, isServing: false)])
+  private func trackerID(_ chunk: Chunk, _ members: [Neighbor], local: UInt64 = 99) -> MemberID? {
+    var view = Neighborhood(local: local, of: members + [neighbor(99, isServing: false)])
     return view.trackers(of: chunk, avoiding: []).last?.trackerID
   }
 
   @Test("a lone peer is its own tracker")
   func alone() {
-    var view = Neighborhood(own: neighbor(1))
+    var view = Neighborhood(local: neighbor(1))
     #expect(view.trackers(of: chunk(1)).map(\.trackerID) == [member(1)])
   }
 
   @Test("likely parents are 16 serving members, also after membership changes")
   func likelyParents() throws {
-    var view = Neighborhood(own: 1, of: (1...40).map { neighbor($0, isServing: $0 != 2) })
+    var view = Neighborhood(local: 1, of: (1...40).map { neighbor($0, isServing: $0 != 2) })
     let likely = view.likelyParents()
     #expect(likely.count == 16 && !likely.contains(member(1)) && !likely.contains(member(2)))
     view.remove(try #require(likely.first))
@@ -36,7 +36,7 @@ import Support
 
   @Test("members of the same rack are the most likely parents")
   func likelyParentsInRack() {
-    var view = Neighborhood(own: 5, of: places)
+    var view = Neighborhood(local: 5, of: places)
     let likely = view.likelyParents()
     #expect(Set(likely.prefix(2)) == [member(4), member(6)] && likely.count == 11)
   }
@@ -46,7 +46,7 @@ import Support
     for chunk in chunks {
       let trackerID = try #require(self.trackerID(chunk, flat))
       for one in flat {
-        var view = Neighborhood(own: one.id.rawValue, of: flat.reversed())
+        var view = Neighborhood(local: one.id.rawValue, of: flat.reversed())
         let found = view.trackers(of: chunk, avoiding: [])
         #expect(found.map(\.trackerID) == [trackerID])
       }
@@ -57,7 +57,7 @@ import Support
   func tiers() throws {
     var zoneHomes: [Chunk: Set<MemberID>] = [:]
     for one in places {
-      var view = Neighborhood(own: one.id.rawValue, of: places)
+      var view = Neighborhood(local: one.id.rawValue, of: places)
       view.setOrigin(mds, locality: Locality(zone: "south"))
       for chunk in chunks {
         let path = view.trackers(of: chunk, avoiding: [])
@@ -78,7 +78,7 @@ import Support
   @Test("in the MDS's tier, the tracker is one of the members nearest to the MDS")
   func originTier() {
     for one in places {
-      var view = Neighborhood(own: one.id.rawValue, of: places)
+      var view = Neighborhood(local: one.id.rawValue, of: places)
       view.setOrigin(mds, locality: Locality(zone: "east", rack: "r1"))
       for chunk in chunks {
         let path = view.trackers(of: chunk, avoiding: [])
@@ -96,7 +96,7 @@ import Support
 
   @Test("if the MDS's rack has no peers, trackers are chosen from its zone")
   func originZone() {
-    var view = Neighborhood(own: 7, of: places)
+    var view = Neighborhood(local: 7, of: places)
     view.setOrigin(mds, locality: Locality(zone: "east", rack: "other"))
     for chunk in chunks {
       let last = view.trackers(of: chunk, avoiding: []).last
@@ -106,12 +106,12 @@ import Support
 
   @Test("only a departed member's chunks change tracker, and they return when it rejoins")
   func minimalMovement() {
-    var view = Neighborhood(own: 99, of: flat + [neighbor(99, isServing: false)])
+    var view = Neighborhood(local: 99, of: flat + [neighbor(99, isServing: false)])
     let before = chunks.map { view.trackers(of: $0, avoiding: []).first?.trackerID }
     view.remove(member(3))
-    for (chunk, former) in zip(chunks, before) {
+    for (chunk, previous) in zip(chunks, before) {
       let trackerID = view.trackers(of: chunk, avoiding: []).first?.trackerID
-      #expect(former == member(3) ? trackerID != former : trackerID == former)
+      #expect(previous == member(3) ? trackerID != previous : trackerID == previous)
     }
     view.insert(neighbor(3))
     #expect(chunks.map { view.trackers(of: $0, avoiding: []).first?.trackerID } == before)
@@ -119,7 +119,7 @@ import Support
 
   @Test("a skipped tracker is replaced without moving other chunks")
   func avoided() {
-    var view = Neighborhood(own: 99, of: flat + [neighbor(99, isServing: false)])
+    var view = Neighborhood(local: 99, of: flat + [neighbor(99, isServing: false)])
     var without = view
     without.remove(member(3))
     for chunk in chunks {
@@ -130,7 +130,7 @@ import Support
 
   @Test("a peer is its own tracker if all others are skipped")
   func allAvoided() {
-    var view = Neighborhood(own: 1, of: flat)
+    var view = Neighborhood(local: 1, of: flat)
     let others = Set(flat.map(\.id)).subtracting([member(1)])
     for chunk in chunks {
       #expect(view.trackers(of: chunk, avoiding: others).map(\.trackerID) == [member(1)])
@@ -145,7 +145,7 @@ import Support
 
   @Test("a member with an eighth of the others' capacity tracks few chunks")
   func weights() {
-    var view = Neighborhood(own: 99, of: flat + [neighbor(99, isServing: false)])
+    var view = Neighborhood(local: 99, of: flat + [neighbor(99, isServing: false)])
     for one in flat {
       view.setLoad(
         one.id, capacity: one.id == member(2) ? 1_000_000 : 10_000_000, queueSeconds: 0)
@@ -162,7 +162,7 @@ import Support
 
   @Test("small differences in capacity do not change trackers")
   func coarse() {
-    var view = Neighborhood(own: 99, of: flat + [neighbor(99, isServing: false)])
+    var view = Neighborhood(local: 99, of: flat + [neighbor(99, isServing: false)])
     let before = chunks.map { view.trackers(of: $0, avoiding: []).first?.trackerID }
     for (index, one) in flat.enumerated() {
       view.setLoad(one.id, capacity: 10_000_000 + Double(index) * 500_000, queueSeconds: 1)
@@ -174,7 +174,7 @@ import Support
     "impossible load values are clamped",
     arguments: [-1, .infinity, -.infinity, .nan, .greatestFiniteMagnitude] as [Double])
   func absurdLoad(value: Double) {
-    var view = Neighborhood(own: 99, of: flat + [neighbor(99, isServing: false)])
+    var view = Neighborhood(local: 99, of: flat + [neighbor(99, isServing: false)])
     for one in flat { view.setLoad(one.id, capacity: value, queueSeconds: value) }
     #expect(view.time(toSend: blockBytes) > Duration.zero)
     for one in view.members.values {
@@ -186,7 +186,7 @@ import Support
 
   @Test("updating a member keeps its known load")
   func loadStays() {
-    var view = Neighborhood(own: 1, of: flat)
+    var view = Neighborhood(local: 1, of: flat)
     view.setLoad(member(2), capacity: 5_000_000, queueSeconds: 3)
     view.insert(neighbor(2, rack: "r"))
     #expect(view.members[member(2)]?.capacityBytesPerSecond == 5_000_000)
@@ -196,7 +196,7 @@ import Support
 
   @Test("only a link far below the median counts as slow, in proportion to the gap")
   func slowness() throws {
-    var view = Neighborhood(own: 99, of: flat + [neighbor(99, isServing: false)])
+    var view = Neighborhood(local: 99, of: flat + [neighbor(99, isServing: false)])
     for one in flat { view.setLoad(one.id, capacity: 8_388_608, queueSeconds: 0) }
     view.setLoad(member(2), capacity: 6_000_000, queueSeconds: 0)
     view.setLoad(member(3), capacity: 524_288, queueSeconds: 0)
@@ -208,7 +208,7 @@ import Support
 
   @Test("unknown members have no load and are at the maximum distance")
   func unknown() {
-    var view = Neighborhood(own: 1, of: places)
+    var view = Neighborhood(local: 1, of: places)
     view.setLoad(member(77), capacity: 5, queueSeconds: 5)
     #expect(view.members[member(77)] == nil)
     #expect(view.distance(to: member(77)) == .elsewhere)
@@ -219,14 +219,14 @@ import Support
 
   @Test("a member cannot remove itself")
   func ownStays() {
-    var view = Neighborhood(own: 1, of: flat)
+    var view = Neighborhood(local: 1, of: flat)
     view.remove(member(1))
     #expect(view.members[member(1)] != nil)
   }
 
   @Test("a member that moves to another zone uses that zone's trackers")
   func moves() {
-    var view = Neighborhood(own: 1, of: places)
+    var view = Neighborhood(local: 1, of: places)
     view.insert(neighbor(1, zone: "west", rack: "r3"))
     #expect(view.locality == Locality(zone: "west", rack: "r3"))
     #expect(view.distance(to: member(2)) == .elsewhere)

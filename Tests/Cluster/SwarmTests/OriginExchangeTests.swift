@@ -7,7 +7,8 @@ import Testing
 
 @Suite final class OriginExchangeTests {
   private let file = exchanged(1, blocks: 256)
-  private var origin = OriginExchange(own: neighbor(9000), availability: AvailabilityView(own: mds))
+  private var origin = OriginExchange(
+    local: neighbor(9000), availability: AvailabilityView(local: mds))
 
   init() {
     for one: UInt64 in 1...100 { origin.neighborhood.insert(neighbor(one, isServing: one <= 20)) }

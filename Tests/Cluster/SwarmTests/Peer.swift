@@ -14,13 +14,14 @@ final class Peer {
   var now = Duration.zero
 
   init(
-    _ own: UInt64 = 1, among others: [UInt64] = [2, 3, 4],
+    _ local: UInt64 = 1, among others: [UInt64] = [2, 3, 4],
     _ change: (inout Exchange.Settings) -> Void = { _ in }
   ) {
     var settings = Exchange.Settings()
     change(&settings)
     exchange = Exchange(
-      own: neighbor(own), availability: AvailabilityView(own: member(own)), settings: settings)
+      local: neighbor(local), availability: AvailabilityView(local: member(local)),
+      settings: settings)
     for other in others { exchange.neighborhood.insert(neighbor(other)) }
     exchange.neighborhood.insert(Neighbor(id: mds, locality: Locality(), isServing: false))
     exchange.neighborhood.setOrigin(mds, locality: Locality())

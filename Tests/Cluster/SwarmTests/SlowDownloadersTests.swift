@@ -48,9 +48,9 @@ import Placement
 
   @Test("a report by an unknown member is not kept")
   func stranger() {
-    var view = Neighborhood(own: 1, of: [neighbor(2)])
+    var view = Neighborhood(local: 1, of: [neighbor(2)])
     view.setLoad(member(77), capacity: 0, queueSeconds: 0, slowDownloader: member(2))
-    view.noteOwnSlowness(of: member(78))
+    view.recordLocalSlowness(of: member(78))
     view.insert(neighbor(78))
     #expect(!view.isSlow(member(2)) && !view.isSlow(member(78)))
   }
@@ -70,7 +70,7 @@ import Placement
 
   @Test("a member with a normal download rate is not slow, whatever others report")
   func received() {
-    var view = Neighborhood(own: 1, of: (1...8).map { neighbor($0) })
+    var view = Neighborhood(local: 1, of: (1...8).map { neighbor($0) })
     view.setSlowDownloaders([member(7)])
     let receives = { (view: inout Neighborhood, one: UInt64, rate: Double) in
       view.setLoad(member(one), capacity: 0, received: rate, queueSeconds: 0)
@@ -87,7 +87,7 @@ import Placement
 
   @Test("a slow downloader is neither tracker nor parent, whatever capacity it reports")
   func placement() {
-    var view = Neighborhood(own: 1, of: (1...8).map { neighbor($0) })
+    var view = Neighborhood(local: 1, of: (1...8).map { neighbor($0) })
     for one: UInt64 in 1...8 { view.setLoad(member(one), capacity: 1e7, queueSeconds: 0) }
     let trackerID = { (view: inout Neighborhood) in
       (0..<200).count { number in

@@ -154,9 +154,9 @@ import Testing
     var assigned: [UInt64: (parent: UInt64, rank: Rank)] = [:]
     for _ in 0..<100 {
       let one = UInt64.random(in: 2...20, using: &random)
-      let former: UInt64 = assigned.removeValue(forKey: one)?.parent ?? 0
+      let previous: UInt64 = assigned.removeValue(forKey: one)?.parent ?? 0
       let replies = peer.locateRequested(
-        1, by: one, file, excluded: Bool.random(using: &random) ? [former] : [])
+        1, by: one, file, excluded: Bool.random(using: &random) ? [previous] : [])
       for case .replyToLocate(_, .parent(let parent, let rank)) in replies {
         assigned[one] = (parent.rawValue, rank)
       }

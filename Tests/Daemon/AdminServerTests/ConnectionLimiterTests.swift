@@ -16,9 +16,9 @@ import Testing
   func idle() throws {
     let limiter = ConnectionLimiter(limit: 3)
     let channels = try (0..<3).map { _ in try channel(in: limiter) }
-    limiter.note(channels[0], isIdle: false)
-    limiter.note(channels[1], isIdle: false)
-    limiter.note(channels[1], isIdle: true)
+    limiter.record(channels[0], isIdle: false)
+    limiter.record(channels[1], isIdle: false)
+    limiter.record(channels[1], isIdle: true)
     let late = try channel(in: limiter)
     #expect(channels.map(\.isActive) == [true, true, false])
     #expect(late.isActive)
@@ -31,8 +31,8 @@ import Testing
   func busy() throws {
     let limiter = ConnectionLimiter(limit: 3)
     let channels = try (0..<3).map { _ in try channel(in: limiter) }
-    for channel in channels { limiter.note(channel, isIdle: false) }
-    limiter.note(channels[0], isIdle: false)
+    for channel in channels { limiter.record(channel, isIdle: false) }
+    limiter.record(channels[0], isIdle: false)
     let late = try channel(in: limiter)
     #expect(channels.map(\.isActive) == [true, false, true])
     #expect(late.isActive)

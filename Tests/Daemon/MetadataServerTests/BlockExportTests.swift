@@ -61,7 +61,8 @@ import VFS
       try export.read(named(handle, version.change), 0, for: rootCaller)
     }
     close(writer)
-    #expect(try export.read(named(handle, version.change), 0, for: rootCaller).plainBytes == 65536)
+    #expect(
+      try export.read(named(handle, version.change), 0, for: rootCaller).uncompressedBytes == 65536)
   }
 
   @Test("a directory is refused, and an unknown filehandle is reported as gone")
@@ -134,9 +135,9 @@ import VFS
   func failedPreparation() throws {
     let prepared = PreparedBlocks()
     let version = FileVersion(file: FileID(high: 1, low: 2), change: 3)
-    func fail(_ keys: [BlockKey]) throws(BlockFailure) -> [StoredBlock] { throw .busy }
+    func fail(_ keys: [BlockKey]) throws(OriginFailure) -> [StoredBlock] { throw .busy }
     for index in [.max - 1, .max] as [UInt32] {
-      #expect(throws: BlockFailure.busy) {
+      #expect(throws: OriginFailure.busy) {
         try prepared.block(BlockKey(version: version, index: index), through: .max, prepare: fail)
       }
     }
@@ -147,19 +148,19 @@ import VFS
     let (handle, version) = try file()
     let named = named(handle, version.change)
     let verifier = try #require(BlockVerifier(publicKey: export.signingKey))
-    for (index, plainBytes) in [(3, 200_000 - 3 * 65536), (0, 65536)] as [(UInt32, UInt32)] {
+    for (index, uncompressedBytes) in [(3, 200_000 - 3 * 65536), (0, 65536)] as [(UInt32, UInt32)] {
       let block = try export.read(named, index, for: rootCaller)
       #expect(block.index == index)
-      #expect(block.plainBytes == plainBytes)
+      #expect(block.uncompressedBytes == uncompressedBytes)
       // The block is compressed, because this content compresses well.
-      #expect(block.bytes.readableBytes < Int(plainBytes))
+      #expect(block.bytes.readableBytes < Int(uncompressedBytes))
       let key = BlockKey(version: named.version, index: index)
       let stored = try #require(verifier.open(block, as: key)).block
       #expect(verifier.open(block, as: BlockKey(version: named.version, index: index + 1)) == nil)
       let start = Int(index) * 65536
       #expect(
         Array(try stored.decompressed().readableBytesView)
-          == Array(content[start..<start + Int(plainBytes)]))
+          == Array(content[start..<start + Int(uncompressedBytes)]))
       #expect(try export.read(named, index, for: rootCaller) == block)
     }
     for index in [4, .max] as [UInt32] {
@@ -168,6 +169,6 @@ import VFS
       }
     }
     #expect(export.blocks.value == 4)
-    #expect(export.plainBytes.value == 2 * (65536 + 200_000 - 3 * 65536))
+    #expect(export.uncompressedBytes.value == 2 * (65536 + 200_000 - 3 * 65536))
   }
 }

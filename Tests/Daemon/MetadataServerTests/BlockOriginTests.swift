@@ -57,7 +57,7 @@ private struct ServedBlocks {
     let logger = quiet
     let threads = ExportThreads(threadCount: 1) { .zero }
     let origin = BlockOrigin(
-      own: MemberID(1), locality: Locality(), policy: Policy(),
+      local: MemberID(1), locality: Locality(), policy: Policy(),
       export: BlockExport(tree: tree, signer: tree.blockSigner, metrics: metrics),
       exports: { tree.registry.exportIDs(forPeerAt: $0) }, pool: .singleton, threads: threads,
       metrics: metrics, logger: logger, clock: { .zero })
@@ -156,7 +156,7 @@ private struct ServedBlocks {
       var arguments = FETCH1args(file: file, index: 1, count: 3, isDemand: false, rank: 0)
       arguments.held = [[UInt8](repeating: 0, count: 32), digest]
       let links = BlockLinks(
-        own: 5, security: TestPKI.shared.credentials(id: 5),
+        local: 5, security: TestPKI.shared.credentials(id: 5),
         group: MultiThreadedEventLoopGroup.singleton, logger: Logger(label: "test"))
       defer { links.close() }
       links.setAddress(BlockLinks.originLink, ("127.0.0.1", blocks.port))
@@ -204,7 +204,7 @@ private struct ServedBlocks {
         Issue.record("no block")
         return
       }
-      #expect(block.index == 3 && block.plainBytes == 200_000 - 3 * 65_536)
+      #expect(block.index == 3 && block.uncompressedBytes == 200_000 - 3 * 65_536)
       var other = file
       other.change &+= 1
       #expect(try await blocks.take(other) == .gone)

@@ -172,14 +172,14 @@ import VFS
   func changedBundle() throws {
     let bundle = try bundle()
     try change("a") { try fixture.file("outside", "other") }
-    #expect(throws: BlockFailure.gone) { try fetch(bundle) }
+    #expect(throws: OriginFailure.gone) { try fetch(bundle) }
     #expect(try isLogged())
   }
 
   @Test("a directory that some users may not read is refused")
   func closed() throws {
     let name = try name("closed")
-    #expect(throws: BlockFailure.refused) { try fetch(name) }
+    #expect(throws: OriginFailure.refused) { try fetch(name) }
   }
 
   @Test("a full table replaces an eighth of its objects per interval, and declines the others")
@@ -208,9 +208,9 @@ import VFS
       try #require(link(fixture.path("export/b"), fixture.path("export/sub/\(number)")) == 0)
     }
     let name = try name("sub")
-    #expect(throws: BlockFailure.refused) { try fetch(name) }
+    #expect(throws: OriginFailure.refused) { try fetch(name) }
     unlink(fixture.path("export/sub/0"))
-    #expect(throws: BlockFailure.refused) { try fetch(name) }
+    #expect(throws: OriginFailure.refused) { try fetch(name) }
   }
 
   @Test("only the current name is served, and it keeps its content")
@@ -221,7 +221,7 @@ import VFS
     #expect(try directories.object(name, for: peer) == first)
     name.low += 1
     let next = name
-    #expect(throws: BlockFailure.gone) { try fetch(next) }
+    #expect(throws: OriginFailure.gone) { try fetch(next) }
   }
 
   @Test("an unchanged directory is not logged")
@@ -232,14 +232,14 @@ import VFS
 
   @Test("a change on the server is logged without a sweep", arguments: ["", "b", "sub"])
   func watched(path: String) throws {
-    let former = try name()
-    _ = try fetch(former)
+    let previous = try name()
+    _ = try fetch(previous)
     try change(path) {
       try fixture.file(path == "b" ? "export/b" : "export/\(path)/new", "text")
       unlink(fixture.path("export/\(path)/new"))
     }
     #expect(try isLogged())
-    #expect(throws: BlockFailure.gone) { try fetch(former) }
+    #expect(throws: OriginFailure.gone) { try fetch(previous) }
     #expect(try entries().count == 7)
   }
 
@@ -248,15 +248,15 @@ import VFS
     .needs(.tmpfs), arguments: [true, false])
   func mounted(isNoticed: Bool) throws {
     func logsRoot(_ change: () throws -> Void) throws -> Bool {
-      let former = try name()
-      _ = try fetch(former)
+      let previous = try name()
+      _ = try fetch(previous)
       try change()
       if !isNoticed {
         _ = tree.monitor.takeExportsWithChangedMounts()
         host.clock.withLock { $0 += DirectoryExport.sweepInterval }
       }
       directories.tick()
-      return try name().low > former.low
+      return try name().low > previous.low
     }
     var mount: TestMount?
     let afterMount = try logsRoot { mount = TestMount("tmpfs", on: fixture.path("export/sub")) }

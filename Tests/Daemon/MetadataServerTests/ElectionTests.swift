@@ -195,15 +195,15 @@ private struct ElectionModel {
     #expect(action.milliseconds == 6000)
   }
 
-  @Test("only the former leader lets another standby go first")
+  @Test("only the previous leader lets another standby go first")
   func yielding() {
     var view = Election.View(term: term, hasOtherStandby: true)
     view.term?.hasEnded = true
     let other = firstAction(of: "b") { _ in view }
-    let former = firstAction(of: "a") { _ in view }
+    let previous = firstAction(of: "a") { _ in view }
     view.hasOtherStandby = false
     let alone = firstAction(of: "a") { _ in view }
-    let times: [Int] = [other.milliseconds, former.milliseconds, alone.milliseconds]
+    let times: [Int] = [other.milliseconds, previous.milliseconds, alone.milliseconds]
     #expect(times == [0, 5000, 0])
   }
 

@@ -34,7 +34,7 @@ import Testing
   }
 
   @Test("a session from before a restart of the MDS gets NFS4ERR_BADSESSION")
-  func formerSession() {
+  func previousSession() {
     #expect(reply(ServerInstance.forMetadataServer()) == results(.NFS4ERR_BADSESSION))
   }
 }

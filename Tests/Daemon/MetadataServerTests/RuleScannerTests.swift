@@ -28,7 +28,7 @@ import Testing
     try paths.map { path in
       let object = try tree.walk(path)
       let file = FileID(hashing: object.handle.bytes)
-      try tree.serveRules.noteDistributed(FileVersion(file: file, change: 1), of: [object])
+      try tree.serveRules.recordDistributed(FileVersion(file: file, change: 1), of: [object])
       tree.serveRules.distributed.queue.sync {}
       return file
     }
@@ -77,7 +77,7 @@ import Testing
     let ids = [FileID(high: 1, low: 0), FileID(high: 2, low: 0)]
     for (id, names) in zip(ids, [["a", "b"], ["a", "key"]]) {
       let objects = try names.map { try tree.walk($0) }
-      try tree.serveRules.noteDistributed(FileVersion(file: id, change: 1), of: objects)
+      try tree.serveRules.recordDistributed(FileVersion(file: id, change: 1), of: objects)
     }
     scanner.walk(tree)
     #expect(refused(ids, in: tree) == [ids[1]])

@@ -32,11 +32,11 @@ import Testing
 
   @Test("a reload callback runs on every reload and learns whether its keys changed")
   func reviews() throws {
-    let former = try Self.settings("exports: [{path: /a, clients: 10.0.0.1}]")
-    let live = LiveSettings(former)
+    let previous = try Self.settings("exports: [{path: /a, clients: 10.0.0.1}]")
+    let live = LiveSettings(previous)
     let told = Mutex<[Bool]>([])
     live.onReload(of: ["exports"]) { _, isChanged in told.withLock { $0.append(isChanged) } }
-    #expect(try live.replace(with: former) == ([], []))
+    #expect(try live.replace(with: previous) == ([], []))
     #expect(
       try live.replace(with: try Self.settings("exports: [{path: /b, clients: 10.0.0.1}]")) == (
         ["exports"], []
@@ -46,15 +46,15 @@ import Testing
 
   @Test("a change that fails to apply keeps the old settings and is retried")
   func refused() throws {
-    let former = try Self.settings("exports: [{path: /a, clients: 10.0.0.1}]")
-    let live = LiveSettings(former)
+    let previous = try Self.settings("exports: [{path: /a, clients: 10.0.0.1}]")
+    let live = LiveSettings(previous)
     let isGood = Atomic(false)
     live.onChange(of: ["exports"]) { _ in
       if !isGood.load(ordering: .relaxed) { throw Refusal() }
     }
     let next = try Self.settings("exports: [{path: /b, clients: 10.0.0.1}]")
     #expect(throws: Refusal.self) { _ = try live.replace(with: next) }
-    #expect(live.settings == former)
+    #expect(live.settings == previous)
     isGood.store(true, ordering: .relaxed)
     #expect(try live.replace(with: next) == (["exports"], []))
   }

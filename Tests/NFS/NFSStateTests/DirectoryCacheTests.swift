@@ -29,7 +29,7 @@ import Testing
     }
     let object = DirectoryObject(attributes: none, bundles: [], entries: entries)
     cache.insert(Directory(object, handle: name.directory, version: 0), named: name, now: now)
-    for entry in entries { cache.note(1, of: entry.handle, now: now) }
+    for entry in entries { cache.record(1, of: entry.handle, now: now) }
     return true
   }
 
@@ -55,8 +55,8 @@ import Testing
   @Test("a version that a client has seen is not replaced by an older one after its eviction")
   mutating func forgottenVersion() {
     let (file, later) = (Self.handle(0), DirectoryCache.changeHorizon)
-    cache.note(2, of: file, now: .zero)
-    for number in 1...100 { cache.note(1, of: Self.handle(number), now: .zero) }
+    cache.record(2, of: file, now: .zero)
+    for number in 1...100 { cache.record(1, of: Self.handle(number), now: .zero) }
     let results = [
       cache.accepts(1, of: file, now: .seconds(1)),
       cache.accepts(1, of: Self.handle(100), now: .seconds(1)),

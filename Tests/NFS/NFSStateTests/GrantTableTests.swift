@@ -93,13 +93,15 @@ import Testing
     #expect(table.grant(for: Self.key(stateid: 1), now: .zero) == nil)
   }
 
-  @Test("a revocation returns the topics of replies in flight, including earlier grants")
-  func topics() throws {
+  @Test("a revocation returns the fence tags of replies in flight, including earlier grants")
+  func fenceTags() throws {
     var table = GrantTable()
     _ = insert(Self.key(stateid: 1), into: &table, file: "a", clientid: 70, proxy: 1)
     _ = insert(Self.key(stateid: 2), into: &table, file: "a", clientid: 71, proxy: 2)
     _ = insert(Self.key(stateid: 3), into: &table, file: "b", clientid: 71, proxy: 3)
-    let (first, second, third) = (Self.proxy(1).topic, Self.proxy(2).topic, Self.proxy(3).topic)
+    let (first, second, third) = (
+      Self.proxy(1).fenceTag, Self.proxy(2).fenceTag, Self.proxy(3).fenceTag
+    )
     #expect(table.revoke(.proxyStateid(Self.proxy(1))) == [first])
     #expect(table.revoke(.file(Self.file("a").id)) == [first, second])
     #expect(table.revoke(.client(71)) == [second, third])
@@ -159,7 +161,7 @@ import Testing
     var table = GrantTable()
     _ = insert(Self.key(client: 1), into: &table)
     _ = insert(Self.key(client: 2), into: &table)
-    table.drop(ownClient: 1)
+    table.drop(localClient: 1)
     #expect(table.grant(for: Self.key(client: 1), now: .zero) == nil)
     #expect(table.count == 1)
   }

@@ -10,10 +10,10 @@ import Testing
   private let two = ReclaimKey(ownerid: [2], uid: nil)
 
   private func ledger(
-    _ records: [ReclaimRecord] = [], former: UInt32? = nil, lease: UInt32 = 90
+    _ records: [ReclaimRecord] = [], previous: UInt32? = nil, lease: UInt32 = 90
   ) -> ReclaimLedger {
     ReclaimLedger(
-      history: ReclaimHistory(records: records, leaseSeconds: former), leaseSeconds: lease,
+      history: ReclaimHistory(records: records, leaseSeconds: previous), leaseSeconds: lease,
       now: .zero)
   }
 
@@ -184,8 +184,8 @@ import Testing
   @Test("the grace period is the longer of the old and the new lease")
   func lease() {
     let records = [ReclaimRecord(key: one)]
-    #expect(ledger(records, former: 300).grace.end == .seconds(300))
-    #expect(ledger(records, former: 10).grace.end == .seconds(90))
+    #expect(ledger(records, previous: 300).grace.end == .seconds(300))
+    #expect(ledger(records, previous: 10).grace.end == .seconds(90))
   }
 
   @Test("an idle client without state is removed from the record without delaying others")
@@ -206,7 +206,7 @@ import Testing
 
   @Test("an idle client stays on record if it may still reclaim or has revoked state")
   func awaited() {
-    var ledger = ledger([ReclaimRecord(key: one), ReclaimRecord(key: two)], former: 90)
+    var ledger = ledger([ReclaimRecord(key: one), ReclaimRecord(key: two)], previous: 90)
     _ = ledger.takeQuiet()
     #expect(ledger.takeQuiet().isEmpty)
     _ = ledger.hold(one, excludes: .nothing)

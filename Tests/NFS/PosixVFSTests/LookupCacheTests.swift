@@ -20,7 +20,7 @@ import Testing
 
   private func handle(_ name: String) -> NfsFh4 { NfsFh4(ByteBuffer(string: name)) }
 
-  private func note(_ name: String, in lookups: inout LookupCache, at now: Int64) {
+  private func record(_ name: String, in lookups: inout LookupCache, at now: Int64) {
     let began = lookups.begin(mountsHaveChanged: false)
     lookups.insert(handle(name), for: question(name), changed: 0, now: now, since: began)
   }
@@ -28,22 +28,22 @@ import Testing
   @Test("names stay cached while their directory is looked up at least once a second")
   func visits() {
     var lookups = LookupCache(limit: 10)
-    note("a", in: &lookups, at: Self.now)
-    note("b", in: &lookups, at: Self.now + Self.second / 2)
+    record("a", in: &lookups, at: Self.now)
+    record("b", in: &lookups, at: Self.now + Self.second / 2)
     let later = Self.now + Self.second + 1
     #expect(lookups.value(for: question("a"), changed: 0, now: later) == handle("a"))
     #expect(lookups.value(for: question("a", uid: 2), changed: 0, now: later) == nil)
     #expect(lookups.value(for: question("a"), changed: 1, now: later) == nil)
     #expect(lookups.value(for: question("c"), changed: 0, now: later) == nil)
     #expect(lookups.value(for: question("a"), changed: 0, now: later + Self.second) == nil)
-    note("c", in: &lookups, at: later + Self.second)
+    record("c", in: &lookups, at: later + Self.second)
     #expect(lookups.value(for: question("a"), changed: 0, now: later + Self.second) != nil)
   }
 
   @Test("a mount invalidates all cached names, including lookups in progress")
   func mounted() {
     var lookups = LookupCache(limit: 10)
-    note("a", in: &lookups, at: Self.now)
+    record("a", in: &lookups, at: Self.now)
     let before = lookups.begin(mountsHaveChanged: false)
     let began = lookups.begin(mountsHaveChanged: true)
     lookups.insert(handle("a"), for: question("a"), changed: 0, now: Self.now, since: before)

@@ -135,8 +135,8 @@ extension TreeFixture {
     let status = tree.status { () throws(Nfsstat4) in try tree.walk("data/below") }
     #expect(status == .NFS4ERR_ACCESS)
     #expect(tree.problems.active.map(\.kind) == ["nested_mount_refused"])
-    let own = ExportDefinition(path: below.path, pseudo: "/data/below")
-    try tree.registry.reload(fixture.definitions("export") + [own])
+    let local = ExportDefinition(path: below.path, pseudo: "/data/below")
+    try tree.registry.reload(fixture.definitions("export") + [local])
     _ = try tree.walk("data/below")
   }
 
@@ -166,7 +166,7 @@ extension TreeFixture {
       try fixture.file("export/" + name)
       let object = try tree.walk("data/" + name)
       let version = FileVersion(file: FileID(hashing: object.handle.bytes), change: 1)
-      try tree.serveRules.noteDistributed(version, of: [object])
+      try tree.serveRules.recordDistributed(version, of: [object])
       return version.file.high
     }
     let first = try fixture.leader()

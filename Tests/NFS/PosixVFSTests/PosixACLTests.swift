@@ -282,10 +282,10 @@ import VFS
     var inherited = PosixACL(mode: 0o750)
     inherited.users = [PosixACL.Named(id: 1000, rights: 7)]
     inherited.mask = 7
-    let own = PosixACL(mode: 0o700)
+    let local = PosixACL(mode: 0o700)
     let wanted = attributesWith {
       $0.acl =
-        own.aces(isDirectory: true) + inherited.aces(isDirectory: true, isDefault: true)
+        local.aces(isDirectory: true) + inherited.aces(isDirectory: true, isDefault: true)
     }
     #expect(
       tree.writer.setAttributes(wanted, of: directory, through: nil, for: rootCaller).status
@@ -294,7 +294,7 @@ import VFS
     let read = try #require(try tree.attributes(of: directory, mask: mask).acl)
     #expect(read.contains { $0.flag & flags == flags })
     let both = try PosixACL.translate(read, isDirectory: true)
-    #expect(both.access == own)
+    #expect(both.access == local)
     #expect(both.inherited == inherited)
     let file = try tree.make("f", mode: 0o666, in: directory)
     let below = try tree.makeDirectory("e", mode: 0o777, in: directory)
@@ -305,7 +305,7 @@ import VFS
       #expect((translated.inherited == nil) == (object.type == .NF4REG))
     }
     // Once the inheritable entries are removed, nothing is inherited.
-    let plain = attributesWith { $0.acl = own.aces(isDirectory: true) }
+    let plain = attributesWith { $0.acl = local.aces(isDirectory: true) }
     #expect(
       tree.writer.setAttributes(plain, of: directory, through: nil, for: rootCaller).status
         == .NFS4_OK)

@@ -102,7 +102,7 @@ import Testing
     }
     let new = try tree.walk("b").handle
     #expect(try later.walk("b").handle == new)
-    // This also holds when the former directory is exported again: excluded clients must not be
+    // This also holds when the previous directory is exported again: excluded clients must not be
     // able to wait for that.
     try later.registry.reload([export("/b", "other")])
     #expect(try later.content(try later.walk("b/inside")) == "theirs")

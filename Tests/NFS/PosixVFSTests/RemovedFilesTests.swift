@@ -32,16 +32,16 @@ struct RemovedFilesTests {
     arguments: Mode.allCases)
   func reclaimed(mode: Mode) throws {
     let fixture = try TreeFixture()
-    let former = try fixture.writable(mode)
-    let removed = try former.make("removed", "one")
-    let replaced = try former.make("replaced", "two")
-    try remove("removed", former)
-    try former.make("other")
-    let root = try former.root()
-    _ = try former.mutator.rename(
+    let previous = try fixture.writable(mode)
+    let removed = try previous.make("removed", "one")
+    let replaced = try previous.make("replaced", "two")
+    try remove("removed", previous)
+    try previous.make("other")
+    let root = try previous.root()
+    _ = try previous.mutator.rename(
       bytes("other"), in: root, to: bytes("replaced"), in: root, expecting: .anything,
       replacing: .anything, for: rootCaller)
-    #expect(try former.names(root) == ["replaced"])
+    #expect(try previous.names(root) == ["replaced"])
     #expect(try kept(fixture).count == 2)
 
     // Simulate kill -9: the previous run's descriptors are closed without any cleanup.
@@ -87,15 +87,15 @@ struct RemovedFilesTests {
   @Test("open files are preserved under concurrent removes and renames")
   func contended() async throws {
     let fixture = try TreeFixture()
-    let former = try fixture.writable()
-    let root = try former.root()
+    let previous = try fixture.writable()
+    let root = try previous.root()
     let count = scaled(40, full: 200)
     var open: [CreateResult<PosixObject, PosixFile>] = []
     for index in 0..<count {
-      open.append(try former.make("f\(index)"))
+      open.append(try previous.make("f\(index)"))
       // This file has two names, which are removed concurrently.
       if index % 2 == 0 {
-        _ = try former.mutator.link(
+        _ = try previous.mutator.link(
           try #require(open.last).object, as: bytes("g\(index)"), in: root, for: rootCaller)
       }
     }
@@ -105,12 +105,12 @@ struct RemovedFilesTests {
           for index in 0..<count {
             for name in ["f\(index)", "g\(index)"] {
               if remover == 0 {
-                _ = try? former.make("new\(index)")
-                _ = try? former.mutator.rename(
+                _ = try? previous.make("new\(index)")
+                _ = try? previous.mutator.rename(
                   bytes("new\(index)"), in: root, to: bytes(name), in: root,
                   expecting: .anything, replacing: .anything, for: rootCaller)
               }
-              try? remove(name, former)
+              try? remove(name, previous)
             }
           }
         }
@@ -126,9 +126,9 @@ struct RemovedFilesTests {
   @Test("unreclaimed files are deleted when the grace period ends", arguments: Mode.allCases)
   func abandoned(mode: Mode) throws {
     let fixture = try TreeFixture()
-    let former = try fixture.writable(mode)
-    let new = try former.make("f", "content")
-    try remove("f", former)
+    let previous = try fixture.writable(mode)
+    let new = try previous.make("f", "content")
+    try remove("f", previous)
     let tree = try fixture.writable(mode, isInGrace: true)
     endGrace(tree)
     #expect(try kept(fixture).isEmpty)

@@ -99,7 +99,7 @@ import VFS
     let fixture = try TreeFixture()
     try fixture.directory("export/d", mode: 0o700)
     let tree = try fixture.tree()
-    guard case .switching(let own) = tree.host.callers else { return }
+    guard case .switching(let local) = tree.host.callers else { return }
     let directory = try tree.walk("d")
     for _ in 0..<100 {
       _ = tree.status { () throws(Nfsstat4) in
@@ -107,7 +107,7 @@ import VFS
       }
       _ = tree.status { () throws(Nfsstat4) in try tree.list(directory, for: caller(5, 5)) }
     }
-    #expect(CallerMode.currentIdentity() == own)
+    #expect(CallerMode.currentIdentity() == local)
   }
 
   @Test(

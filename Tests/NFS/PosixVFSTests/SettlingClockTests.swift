@@ -11,14 +11,14 @@ import Testing
     ])
   func setBack(changed: Int64, isSettled: Bool) {
     let clock = SettlingClock()
-    clock.note((10_000, 0), uptime: 50)
+    clock.record((10_000, 0), uptime: 50)
     #expect(clock.isSettled((changed, 0), isLocal: true, now: (6_410, 0), uptime: 60) == isSettled)
   }
 
   @Test("a file with a future timestamp from another machine is not settled")
   func future() {
     let clock = SettlingClock()
-    clock.note((13_600, 0), uptime: 0)
+    clock.record((13_600, 0), uptime: 0)
     #expect(!clock.isSettled((10_060, 0), isLocal: false, now: (10_000, 0), uptime: 50))
   }
 }

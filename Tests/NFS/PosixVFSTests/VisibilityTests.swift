@@ -72,7 +72,7 @@ import VFS
   ) throws -> UInt64 {
     let object = try tree.walk(path)
     let version = FileVersion(file: FileID(hashing: object.handle.bytes), change: 1)
-    try tree.serveRules.noteDistributed(version, of: [object], to: holder)
+    try tree.serveRules.recordDistributed(version, of: [object], to: holder)
     tree.serveRules.distributed.queue.sync {}
     return version.file.high
   }

@@ -338,7 +338,7 @@ import VFS
     let fixture = try TreeFixture()
     chmod(fixture.export, 0o777)
     let tree = try fixture.writable()
-    guard case .switching(let own) = tree.host.callers else { return }
+    guard case .switching(let local) = tree.host.callers else { return }
     for index in 0..<50 {
       let new = try tree.make("f\(index)", "content", for: alice)
       let file = try #require(new.file)
@@ -346,6 +346,6 @@ import VFS
       _ = tree.status { () throws(Nfsstat4) in try tree.make("f\(index)", for: bob) }
       _ = try tree.set(modeOnly(0), of: "f\(index)", for: bob)
     }
-    #expect(CallerMode.currentIdentity() == own)
+    #expect(CallerMode.currentIdentity() == local)
   }
 }

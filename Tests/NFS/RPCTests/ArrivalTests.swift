@@ -9,8 +9,8 @@ import Testing
 @Suite(.timeLimit(.minutes(2))) struct ArrivalTests {
   private static let replyBytes = 3 << 20
 
-  /// Starts a server that sends one long reply on topic 5, and returns it with its connection once
-  /// the reply is sent.
+  /// Starts a server that sends one long reply on fence tag 5, and returns it with its connection
+  /// once the reply is sent.
   private func replied(
     _ ask: (SocketAddress) throws -> Void
   ) async throws -> (server: Listening, connection: RPCConnection) {
@@ -29,10 +29,10 @@ import Testing
 
   /// - Returns: nil if there is no undelivered reply to wait for.
   private func arrival(
-    _ connection: RPCConnection, of topics: Set<UInt64>, within limit: TimeAmount
+    _ connection: RPCConnection, of fenceTags: Set<UInt64>, within limit: TimeAmount
   ) async throws -> EventLoopFuture<Void>? {
     try await connection.eventLoop.submit {
-      connection.repliesArrived(on: topics, within: limit)
+      connection.repliesArrived(on: fenceTags, within: limit)
     }.get()
   }
 
@@ -87,17 +87,19 @@ import Testing
     await server.listener.close()
   }
 
-  @Test("the end offset of each topic's last reply is kept until it is acknowledged")
+  @Test("the end offset of each fence tag's last reply is kept until it is acknowledged")
   func ends() {
     var ends = ReplyBoundaries()
-    for (topic, end) in [(1, 10), (1, 20), (2, 30), (1, 40), (3, 50)] {
-      ends.note(UInt64(topic), end: end) { 0 }
+    for (fenceTag, end) in [(1, 10), (1, 20), (2, 30), (1, 40), (3, 50)] {
+      ends.record(UInt64(fenceTag), end: end) { 0 }
     }
     #expect(ends.last(of: [1]) == 40)
     #expect(ends.last(of: [1, 2]) == 40)
     #expect(ends.last(of: [3]) == 50)
     #expect(ends.last(of: [4]) == nil)
-    for topic in 10..<1000 { ends.note(UInt64(topic), end: topic * 10) { topic * 10 - 50 } }
+    for fenceTag in 10..<1000 {
+      ends.record(UInt64(fenceTag), end: fenceTag * 10) { fenceTag * 10 - 50 }
+    }
     #expect(ends.last(of: [1, 2, 3]) == nil)
     #expect(ends.last(of: Set(1...995)) == 9950)
   }

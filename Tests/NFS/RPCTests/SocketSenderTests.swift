@@ -43,30 +43,30 @@ import Testing
     }
   }
 
-  private func lent(_ byteCount: Int, seed: UInt32) throws -> ByteBuffer {
+  private func zeroCopy(_ byteCount: Int, seed: UInt32) throws -> ByteBuffer {
     try #require(ZeroCopyPages.copy(of: pages(byteCount, seed: seed)))
   }
 
   @Test("a zero-copy send after its deadline sends nothing, even with the next reply")
   func late() throws {
     let ends = try Ends()
-    #expect(send([try lent(64 << 10, seed: 1)], to: ends, before: 1) == -Int(ETIME))
-    #expect(send([try lent(64 << 10, seed: 2)], to: ends) == 64 << 10)
+    #expect(send([try zeroCopy(64 << 10, seed: 1)], to: ends, before: 1) == -Int(ETIME))
+    #expect(send([try zeroCopy(64 << 10, seed: 2)], to: ends) == 64 << 10)
     #expect(ends.receive() == pages(64 << 10, seed: 2))
   }
 
   @Test("bytes that a full socket did not accept never reach another socket")
   func leftOver() throws {
     let (full, other) = (try Ends(), try Ends())
-    let long = try lent(1 << 20, seed: 1)
+    let long = try zeroCopy(1 << 20, seed: 1)
     while send([long], to: full) > 0 {}
-    #expect(send([try lent(64 << 10, seed: 2)], to: other) == 64 << 10)
+    #expect(send([try zeroCopy(64 << 10, seed: 2)], to: other) == 64 << 10)
     #expect(other.receive() == pages(64 << 10, seed: 2))
   }
 
   @Test("an unaligned megabyte that spans one page more than a pipe is still zero-copy")
   func unaligned() throws {
-    let (first, second) = (try lent(512 << 10, seed: 1), try lent(1 << 20, seed: 2))
+    let (first, second) = (try zeroCopy(512 << 10, seed: 1), try zeroCopy(1 << 20, seed: 2))
     let pieces = [
       first.getSlice(at: 100, length: (512 << 10) - 100),
       second.getSlice(at: 0, length: (512 << 10) + 100),
@@ -78,10 +78,10 @@ import Testing
   @Test("data sent with zero copy is unchanged when its memory is reused")
   func outlived() throws {
     let ends = try Ends()
-    #expect(send([try lent(64 << 10, seed: 1)], to: ends) == 64 << 10)
+    #expect(send([try zeroCopy(64 << 10, seed: 1)], to: ends) == 64 << 10)
     ZeroCopyPages.maintenance.sync {}
     // Allocate many buffers, because other tests also use the pool's slots.
-    let later = try (2..<40).map { try lent(64 << 10, seed: $0) }
+    let later = try (2..<40).map { try zeroCopy(64 << 10, seed: $0) }
     #expect(ends.receive() == pages(64 << 10, seed: 1))
     withExtendedLifetime(later) {}
   }
@@ -89,7 +89,7 @@ import Testing
   @Test("copied and zero-copy pieces arrive once and in order despite partial writes")
   func order() async throws {
     let results = try (0..<24).map { (seed: UInt32) in
-      let (whole, start) = (try lent(512 << 10, seed: seed), Int(seed) * 1000)
+      let (whole, start) = (try zeroCopy(512 << 10, seed: seed), Int(seed) * 1000)
       return seed % 5 == 0
         ? pages(5000 + start, seed: seed)
         : try #require(whole.getSlice(at: start, length: (512 << 10) - start))

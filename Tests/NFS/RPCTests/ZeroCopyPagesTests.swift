@@ -33,20 +33,20 @@ extension ByteBuffer {
   @Test("only long slices of zero-copy pages are sent without copying")
   func pieces() throws {
     let usual = pages(256 << 10, seed: 1)
-    let lent = try #require(ZeroCopyPages.copy(of: usual))
-    #expect(lent == usual)
+    let zeroCopy = try #require(ZeroCopyPages.copy(of: usual))
+    #expect(zeroCopy == usual)
     #expect(!ZeroCopyPages.wantsZeroCopy(usual.piece))
-    let slices = [100 << 10, 4096].compactMap { lent.getSlice(at: 12, length: $0) }
+    let slices = [100 << 10, 4096].compactMap { zeroCopy.getSlice(at: 12, length: $0) }
     #expect(slices.map { ZeroCopyPages.wantsZeroCopy($0.piece) } == [true, false])
   }
 
   @Test("modifying a shared buffer modifies a copy in ordinary memory")
   func changed() throws {
-    let lent = try #require(ZeroCopyPages.copy(of: pages(64 << 10, seed: 1)))
-    var changed = lent
+    let zeroCopy = try #require(ZeroCopyPages.copy(of: pages(64 << 10, seed: 1)))
+    var changed = zeroCopy
     changed.setInteger(UInt64.max, at: 0)
     changed.writeRepeatingByte(1, count: 1 << 20)
     #expect(!ZeroCopyPages.wantsZeroCopy(changed.piece))
-    #expect(lent == pages(64 << 10, seed: 1))
+    #expect(zeroCopy == pages(64 << 10, seed: 1))
   }
 }

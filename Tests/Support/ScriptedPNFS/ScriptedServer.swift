@@ -145,7 +145,7 @@ final class ScriptedServer: RPCService {
 
   func received(_ call: RPCCall, on connection: RPCConnection) {
     let sessions = sessions.withLock { $0 }
-    note(call.arguments)
+    record(call.arguments)
     let caller = Caller(principal: .sys(uid: 0, gid: 0, gids: []), address: [127, 0, 0, 1])
     switch sessions.open(call.arguments, caller: caller, connection: connection.id) {
     case .reply(let results): connection.reply(xid: call.xid, .success, results: results)
@@ -166,7 +166,7 @@ final class ScriptedServer: RPCService {
   }
 
   /// Records sessionless operations, which never reach `run`.
-  private func note(_ arguments: ByteBuffer) {
+  private func record(_ arguments: ByteBuffer) {
     var decoder = XDRDecoder(arguments)
     guard (try? CompoundArguments(from: &decoder)) != nil,
       let opnum = (try? decoder.uint32()).flatMap({ NfsOpnum4(rawValue: $0) })

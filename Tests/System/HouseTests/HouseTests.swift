@@ -61,10 +61,10 @@ enum Repository {
 /// The style rules that can be checked automatically.
 @Suite struct HouseTests {
   /// This file is exempt because it spells out the forbidden words.
-  private static let own = "Tests/System/HouseTests/HouseTests.swift"
+  private static let local = "Tests/System/HouseTests/HouseTests.swift"
 
   private func others() throws -> [SwiftFile] {
-    try Repository.files("Sources", "Tests", "Tools").filter { $0.path != Self.own }
+    try Repository.files("Sources", "Tests", "Tools").filter { $0.path != Self.local }
   }
 
   @Test("no code uses constructs that trap", arguments: ["try!", "as!", "fatalError("])

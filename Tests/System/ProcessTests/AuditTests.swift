@@ -30,18 +30,18 @@ extension ServiceTests {
     @Test("both roles record mounts and refusals, whatever the log level and despite a flood")
     func records() async throws {
       let cluster = try await Cluster.create()
-      let (own, stranger) = (cluster.peerNode, cluster.stranger)
+      let (local, stranger) = (cluster.peerNode, cluster.stranger)
       try cluster.writeKeys([1], to: cluster.exportPath + "/secret", mode: 0)
       let mds = try await cluster.mds.start {
         $0.merge("log_level: error")
         $0.export = Export(path: cluster.exportPath, pseudo: "/data", servesMetadata: true)
-        $0.export.clients = [own.address + "/32"]
+        $0.export.clients = [local.address + "/32"]
       }
       try await Self.refuse(stranger, at: cluster.mdsNode, times: 100)
-      let caller = "caller=\(own.address) "
+      let caller = "caller=\(local.address) "
       func use(_ daemon: Daemon) async throws {
-        try await Self.refuse(own, at: daemon.node, times: 2)
-        try await Self.refuse(own, at: daemon.node, fromReservedPort: false)
+        try await Self.refuse(local, at: daemon.node, times: 2)
+        try await Self.refuse(local, at: daemon.node, fromReservedPort: false)
         #expect(daemon.logCount("audit=mount ", caller, "data") == 1, "\(daemon.logTail)")
         #expect(daemon.logCount("audit=open_refused ", caller, "/secret uid=") == 2)
       }
@@ -49,7 +49,7 @@ extension ServiceTests {
       try await use(mds)
       let peer = try await cluster.peer.start()
       try await use(peer)
-      try await Self.refuse(stranger, at: own)
+      try await Self.refuse(stranger, at: local)
       #expect(peer.logCount("audit=host_refused ", "caller=\(stranger.address) ") == 1)
       #expect(mds.logCount("audit=open_refused ", "object=/data/secret ") >= 2)
       #expect(mds.logCount("audit=port_refused ", caller, "object=export /data") >= 2)

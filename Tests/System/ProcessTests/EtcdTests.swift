@@ -212,7 +212,7 @@ extension ServiceTests {
       }
     }
 
-    @Test("neither a late write nor a former leader changes anything")
+    @Test("neither a late write nor a previous leader changes anything")
     func fencing() async throws {
       try await EtcdFixture.run { site in
         let old = try site.elect()

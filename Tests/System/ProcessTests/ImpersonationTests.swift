@@ -103,8 +103,8 @@ extension ProcessTests {
         #expect(reply.zone.isEmpty && reply.rack.isEmpty && reply.node.isEmpty)
 
         try blockUntil("the MDS has probed the address") { accomplice.endedTLSCount > 0 }
-        let own = try RawClient(to: address, owner: "own")
-        try blockUntil("its own client gets a layout") { try Self.hasLayout(own) }
+        let local = try RawClient(to: address, owner: "own")
+        try blockUntil("its own client gets a layout") { try Self.hasLayout(local) }
         let other = try RawClient(
           RawConnection(descriptor: socket, address: address), owner: "other")
         #expect(try !Self.hasLayout(other))

@@ -51,17 +51,17 @@ extension ServiceTests {
     @Test("a hung peer is killed, which resets its connections, and restarts automatically")
     func hanging() async throws {
       let (cluster, mds, peer) = try await Cluster.start()
-      let former = peer.pid
+      let previous = peer.pid
       try await cluster.stranger.inside {
         let connection = try RawConnection(to: cluster.peerNode.address)
         _ = try PeerReader(cluster, owner: "reader").read()
-        kill(former, SIGSTOP)
+        kill(previous, SIGSTOP)
         #expect(try connection.isClosedByOtherSide())
       }
       try await eventually("the peer has registered again") {
         (try? await peer.peerDetail().registered) ?? false
       }
-      #expect(peer.pid != former && peer.isRunning)
+      #expect(peer.pid != previous && peer.isRunning)
       #expect(peer.logTail.contains("stopped sending heartbeats"))
       try await cluster.stranger.inside {
         let read = try PeerReader(cluster, owner: "reader").read()

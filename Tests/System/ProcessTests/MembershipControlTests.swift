@@ -87,9 +87,9 @@ extension ProcessTests {
       _ = try await good.terminate()
       await mds.kill()
       async let restarted = cluster.peer.start()
-      let former = good
-      try await waitUntil("the peer listens") { (try? await former.get("/metrics")) != nil }
-      #expect(try await stolen.isAccepted(by: former) == false, "while the MDS is down")
+      let previous = good
+      try await waitUntil("the peer listens") { (try? await previous.get("/metrics")) != nil }
+      #expect(try await stolen.isAccepted(by: previous) == false, "while the MDS is down")
       mds = try await cluster.mds.start()
       good = try await restarted
       #expect(try await stolen.isAccepted(by: mds) == false)

@@ -12,7 +12,7 @@ extension ServiceTests {
   struct PeerFailoverTests {
     @Test("writers wait for a lease holder across two failovers, and a new lease waits for writers")
     func waitsForLeaseHolder() async throws {
-      let site = try await PeerSite.start()
+      let site = try await PeerTestBed.start()
       site.peer.stop()
       var leader = try await site.leader()
       for _ in 0..<2 {
@@ -40,12 +40,12 @@ extension ServiceTests {
 
     @Test("a peer leaves a leader that is cut off, and keeps its cache, its locks and gossip")
     func followsLeader() async throws {
-      let site = try await PeerSite.start()
+      let site = try await PeerTestBed.start()
       #expect(try await site.doctor().contains("as a standby does"))
       try await site.atPeer("holder") { try $0.lock($0.open("env/small"), .READ_LT) }
-      let former = try await site.leader()
-      try await former.daemon.node.cut()
-      let (server, epoch) = try await site.leader(after: former.epoch)
+      let previous = try await site.leader()
+      try await previous.daemon.node.cut()
+      let (server, epoch) = try await site.leader(after: previous.epoch)
       try await eventually("the grace period ends") {
         try await site.openForWriting(at: server) == .NFS4_OK
       }
@@ -60,17 +60,17 @@ extension ServiceTests {
       let after = try await site.fetchedBytes()
       // Only directory objects are fetched again.
       #expect(after - before < 65_536 && before > 65_536)
-      try await eventually("gossip replaces the former leader") {
+      try await eventually("gossip replaces the previous leader") {
         let metrics = try await site.peer.text("/metrics")
         return metrics.contains(#"gossip_members{state="alive"} 1"#)
           && !metrics.contains(#"gossip_members_gone_total{how="failed"} 0"#)
       }
-      #expect(try await site.migrationTarget() == [PeerSite.serviceAddress])
+      #expect(try await site.migrationTarget() == [PeerTestBed.serviceAddress])
     }
   }
 }
 
-private struct PeerSite: Sendable {
+private struct PeerTestBed: Sendable {
   static let serviceAddress = "192.0.2.9"
   private static let noise = Data((0..<300_000).map { _ in UInt8.random(in: 0...255) })
 
@@ -79,7 +79,7 @@ private struct PeerSite: Sendable {
   let peer: Daemon
 
   /// Starts the daemons, and fills the peer's cache.
-  static func start() async throws -> PeerSite {
+  static func start() async throws -> PeerTestBed {
     let cluster = try await Cluster.create()
     try noise.write(to: URL(fileURLWithPath: cluster.exportPath + "/large"))
     cluster.mds.configuration.serveMetadata()
@@ -89,7 +89,7 @@ private struct PeerSite: Sendable {
     cluster.mds.configuration.advertise = serviceAddress
     let second = try await cluster.prepareFailover().second
     let servers = [try await cluster.mds.start(), try await second.start()]
-    let site = PeerSite(cluster: cluster, servers: servers, peer: try await cluster.peer.start())
+    let site = PeerTestBed(cluster: cluster, servers: servers, peer: try await cluster.peer.start())
     try await eventually("the peer has cached the file") {
       try? await site.readLarge()
       return try await site.fetchedBytes() > 65_536

@@ -10,7 +10,7 @@ import Testing
 import XDR
 
 /// An MDS, a peer and a compromised member on the third host, which `/closed` does not admit.
-private struct PrivateSite: Sendable {
+private struct PrivateTestBed: Sendable {
   let cluster: Cluster
   let mds: Daemon
   let peer: Daemon
@@ -22,7 +22,7 @@ private struct PrivateSite: Sendable {
     "env/home/open/file",
   ]
 
-  static func start(servesPrivate: Bool) async throws -> PrivateSite {
+  static func start(servesPrivate: Bool) async throws -> PrivateTestBed {
     let cluster = try await Cluster.create(peerCount: 2)
     let base = cluster.directory
     for name in files {
@@ -51,7 +51,7 @@ private struct PrivateSite: Sendable {
     try await eventually("the peer has reported") {
       try await mds.text("/v1/cluster").contains("serving")
     }
-    return PrivateSite(
+    return PrivateTestBed(
       cluster: cluster, mds: mds, peer: peer, rogue: try await RogueMember.join(cluster))
   }
 
@@ -126,7 +126,7 @@ extension ProcessTests {
 
     @Test("by default a member gets only public files of its exports, and caches keep no others")
     func byDefault() async throws {
-      let site = try await PrivateSite.start(servesPrivate: false)
+      let site = try await PrivateTestBed.start(servesPrivate: false)
       try await site.run("warm", "/")
       #expect(try await site.sources(of: site.file("public")) == ["mds", "peer"])
       let permits = try await site.mds.metric("permit_requests")
@@ -149,7 +149,7 @@ extension ProcessTests {
       try await expectEviction(site)
     }
 
-    private func expectClosedExport(_ site: PrivateSite) async throws {
+    private func expectClosedExport(_ site: PrivateTestBed) async throws {
       let file = try await site.file("closed/file")
       #expect(try site.isOnDisk(site.content("closed/file")))
       #expect(try await site.sources(of: file).isEmpty)
@@ -170,7 +170,7 @@ extension ProcessTests {
       }
     }
 
-    private func expectNoPrivateListing(_ site: PrivateSite) async throws {
+    private func expectNoPrivateListing(_ site: PrivateTestBed) async throws {
       let epoch = try await site.cluster.stranger.inside { () throws -> UInt64 in
         try site.rogue.client(of: site.cluster.mdsNode.address)
           .perform(PROXY_SYNC.self, PROXY_SYNC4args(epoch: 0, position: 0, state: .released)).epoch
@@ -184,7 +184,7 @@ extension ProcessTests {
       }
     }
 
-    private func expectEviction(_ site: PrivateSite) async throws {
+    private func expectEviction(_ site: PrivateTestBed) async throws {
       var doomed: [(file: BlockFile1, content: Data)] = []
       for path in ["removed", "hidden", "shared/file"] {
         let content = try site.content("export/" + path)
@@ -212,7 +212,7 @@ extension ProcessTests {
     }
 
     /// A second peer gets a private file for its client without a block from the MDS.
-    private func expectSharing(_ site: PrivateSite) async throws {
+    private func expectSharing(_ site: PrivateTestBed) async throws {
       let cluster = site.cluster
       let second = try await cluster.peers[1].start()
       let node = second.node
@@ -230,7 +230,7 @@ extension ProcessTests {
 
     @Test("with serve.private, only a grant or a warm job gets a member a private file")
     func withProof() async throws {
-      let site = try await PrivateSite.start(servesPrivate: true)
+      let site = try await PrivateTestBed.start(servesPrivate: true)
       let (cluster, rogue) = (site.cluster, site.rogue)
       try await site.run("warm", "/secret2", "/home", "/public")
       #expect(try site.isOnDisk(site.content("export/secret2")))

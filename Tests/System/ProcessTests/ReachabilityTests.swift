@@ -37,11 +37,11 @@ extension ProcessTests {
     @Test("a peer is used only at addresses where it replies, and again when its port reopens")
     func firewall() async throws {
       let cluster = try await Cluster.create()
-      let (own, wrong) = (cluster.peerNode.address, cluster.stranger.address)
+      let (local, wrong) = (cluster.peerNode.address, cluster.stranger.address)
       let mds = try await cluster.mds.start()
-      let peer = try await cluster.peer.start { $0.advertise = [wrong, own] }
+      let peer = try await cluster.peer.start { $0.advertise = [wrong, local] }
       try await waitUntil("a layout") { try await !selected(cluster).isEmpty }
-      #expect(try await selected(cluster) == ["\(own).8.1"])
+      #expect(try await selected(cluster) == ["\(local).8.1"])
       #expect(try await mds.problems("peer_unreachable").map(\.subject) == ["\(wrong):2049"])
 
       try await cluster.peerNode.setFirewall(input: ["tcp dport 2049 reject with tcp reset"])
@@ -50,11 +50,11 @@ extension ProcessTests {
       #expect(try await mds.status().peers.map(\.state) == ["unreachable"])
       for words in [["status"], ["peers"], ["why", "/large", "--client", wrong]] {
         let text = try await command(words, cluster)
-        #expect(text.contains("unreachable") && text.contains("\(own):2049"), "\(text)")
+        #expect(text.contains("unreachable") && text.contains("\(local):2049"), "\(text)")
       }
 
       try await cluster.peerNode.setFirewall()
-      try await waitUntil("a layout again") { try await selected(cluster) == ["\(own).8.1"] }
+      try await waitUntil("a layout again") { try await selected(cluster) == ["\(local).8.1"] }
       try await waitUntil("one problem") { try await mds.problems("peer_unreachable").count == 1 }
       // Gossip has moved to the verified address too.
       #expect(!mds.logTail.contains("member failed") && peer.isRunning)
@@ -132,10 +132,10 @@ extension ProcessTests {
     @Test("reloaded localities and max_distance apply to a running peer, and why explains them")
     func localities() async throws {
       let cluster = try await Cluster.create()
-      let (own, client) = (cluster.peerNode.address, cluster.stranger.address)
+      let (local, client) = (cluster.peerNode.address, cluster.stranger.address)
       let mds = try await cluster.mds.start {
         $0.merge("placement.max_distance: rack")
-        $0.localities = [own: Locality(rack: "one")]
+        $0.localities = [local: Locality(rack: "one")]
       }
       let peer = try await cluster.peer.start()
       func waitUntilWhySays(_ text: String) async throws {
@@ -153,7 +153,7 @@ extension ProcessTests {
       #expect(try await mds.problems("client_outside_localities").isEmpty)
 
       try cluster.mds.reload { $0.localities = ["10.77.0.0/16": Locality(rack: "two")] }
-      try await waitUntil("a layout") { try await selected(cluster) == ["\(own).8.1"] }
+      try await waitUntil("a layout") { try await selected(cluster) == ["\(local).8.1"] }
       // This table shows the locality that the peer itself reports.
       try await waitUntil("the peer has moved") {
         try await command(["peers"], cluster).contains(" two ")

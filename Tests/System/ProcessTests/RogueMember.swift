@@ -39,7 +39,7 @@ struct RogueMember: Sendable {
   let node: Node
 
   init(_ credentials: NodeCredentials, on node: Node) throws {
-    guard let identity = credentials.own else { throw LabError("no node certificate") }
+    guard let identity = credentials.local else { throw LabError("no node certificate") }
     self.credentials = credentials
     self.identity = identity
     self.node = node

@@ -90,7 +90,7 @@ extension ServiceTests {
     }
 
     @Test("p2pnfs bench uses a reserved port, and explains the error if it cannot bind one")
-    func ownClient() async throws {
+    func localClient() async throws {
       let (cluster, mds) = try await Cluster.startMDS()
       let bench = "p2pnfs bench read \(cluster.mdsNode.address) /large --seconds 0.1"
       let privileged = try await cluster.stranger.tool(bench)

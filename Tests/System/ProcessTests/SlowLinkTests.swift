@@ -53,11 +53,11 @@ extension ProcessTests {
     /// - Throws: if a READ fails, returns wrong data, or returns old data although it was sent
     ///   after the write.
     private static func read(
-      _ cluster: Cluster, at node: Node, _ former: [UInt8], _ isRead: Flag, until isWritten: Flag
+      _ cluster: Cluster, at node: Node, _ previous: [UInt8], _ isRead: Flag, until isWritten: Flag
     ) throws {
       // A client that forgets its layouts gets no new ones for a while, so each reader is new.
       func open() throws -> PeerReader { try PeerReader(cluster, at: node) }
-      let changed = [1, 2, 3, 4] + former.dropFirst(4)
+      let changed = [1, 2, 3, 4] + previous.dropFirst(4)
       var reader = try open()
       try reader.readWhole()
       while true {
@@ -67,8 +67,8 @@ extension ProcessTests {
           continue
         }
         if bytes == changed { break }
-        guard bytes == former, !mustBeChanged else {
-          throw LabError("\(bytes == former ? "old" : "wrong") bytes at \(node.name)")
+        guard bytes == previous, !mustBeChanged else {
+          throw LabError("\(bytes == previous ? "old" : "wrong") bytes at \(node.name)")
         }
         isRead.set()
       }

@@ -49,9 +49,9 @@ extension ProcessTests {
         }
       }
       try await read(as: "a")
-      let former = try #require(identity())
+      let previous = try #require(identity())
       try FileManager.default.removeItem(atPath: cache)
-      try await eventually("the directory is set up again") { identity() == former }
+      try await eventually("the directory is set up again") { identity() == previous }
       try await eventually("the MDS knows that the blocks are gone") {
         try await mds.entries("contents_versions") == 0
       }

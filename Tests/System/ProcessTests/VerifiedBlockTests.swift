@@ -52,7 +52,7 @@ extension ProcessTests {
       var compromised = try await cluster.peer.start()
       for name in sizes.keys { try await expectContents(of: name, at: compromised, cluster) }
       try await eventually("all blocks are on disk") { try records(cluster).count == 8 }
-      let former = try records(cluster)
+      let previous = try records(cluster)
       let update = noise(Forgery.stale.blockBytes)
       try Data(update).write(to: URL(fileURLWithPath: cluster.exportPath + "/stale"))
       // The MDS notices the change when the file is opened, and serves it once it has settled.
@@ -61,7 +61,7 @@ extension ProcessTests {
         return try records(cluster).contains { Array(buffer: $0.block.bytes) == update }
       }
       await compromised.kill()
-      for record in try records(cluster) { try forge(record, from: former) }
+      for record in try records(cluster) { try forge(record, from: previous) }
       compromised = try await cluster.peer.start()
 
       // A peer skips a sender after its first wrong block, until it is restarted.
@@ -86,7 +86,7 @@ extension ProcessTests {
     }
 
     private func forge(_ record: Record, from genuine: [Record]) throws {
-      let size = record.block.plainBytes
+      let size = record.block.uncompressedBytes
       guard let kind = Forgery.allCases.first(where: { $0.blockBytes == size }) else { return }
       switch kind {
       case .altered, .rehashed:
@@ -95,7 +95,7 @@ extension ProcessTests {
         if kind == .rehashed { manifest.digests = [BlockSigner.digest(of: bytes)] }
         try record.replace(with: StoredBlock.compressing(bytes).attaching(manifest))
       case .misplaced, .otherFile, .stale:
-        let other = genuine.first { $0.block.plainBytes == size && $0.key != record.key }
+        let other = genuine.first { $0.block.uncompressedBytes == size && $0.key != record.key }
         if let other { try record.replace(with: other.block) }
       }
     }
@@ -113,7 +113,7 @@ extension ProcessTests {
         {
           guard !header.isRemoved, header.verifies(bytes) else { continue }
           let block = StoredBlock(
-            encoding: header.encoding, plainBytes: header.plainBytes,
+            encoding: header.encoding, uncompressedBytes: header.uncompressedBytes,
             bytes: bytes, manifest: header.manifest)
           let offset = rest.readerIndex - header.recordBytes
           found.append(

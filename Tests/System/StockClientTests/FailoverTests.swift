@@ -8,7 +8,7 @@ struct FailoverTests {
   @Test("no fault loses a write or a lock, serves stale data or fails an application")
   func everyFault() async throws {
     try await Network.temporary { network in
-      let site = try await FailoverSite(on: network)
+      let site = try await FailoverTestBed(on: network)
       for fault in FailoverFault.allCases {
         // The variant lets the active clients reclaim before the second failure.
         let round = try await site.inject(fault, variant: 0.3)

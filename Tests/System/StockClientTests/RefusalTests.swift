@@ -94,10 +94,10 @@ extension StockClients {
         try client.alone(DESTROY_SESSION.self, DESTROY_SESSION4args(sessionid: client.session.id))
         return outcomes
       }
-      let own = try await cluster.nodes[1].connect(to: cluster.nodes[0].address, port: 2049)
+      let local = try await cluster.nodes[1].connect(to: cluster.nodes[0].address, port: 2049)
       let stranger = try await cluster.nodes[1].inside {
         let client = try RawClient(
-          RawConnection(descriptor: own, address: "the peer"),
+          RawConnection(descriptor: local, address: "the peer"),
           owner: ClientOwner4(verifier: 1, ownerid: Array("thief".utf8)),
           flags: [.USE_PNFS_DS], minorversion: minorversion)
         return [

@@ -8,16 +8,16 @@ import Testing
 
 @Suite struct ClusterReportTests {
   private func document() -> ClusterDocument {
-    var board = PeerReportTable(address: "mds:2049", now: .zero)
+    var table = PeerReportTable(address: "mds:2049", now: .zero)
     var sick = Reports.peer("sick", uptime: 9)
     let summary = "the cache's disk is full or fails: nothing is kept"
     sick.problems = [Problem(.init("disk", summary: summary, remedy: "check it"), subject: "/a")]
-    _ = board.reported(Reports.peer("quiet", uptime: 9), by: 1, now: .seconds(10))
-    _ = board.reported(Reports.peer("busy", uptime: 9), by: 2, now: .seconds(10))
-    _ = board.reported(sick, by: 3, now: .seconds(10))
-    _ = board.reported(Reports.peer("busy", ram: 2 << 20), by: 2, now: .seconds(12))
-    board.tick(readBytes: 0, blockBytes: 1 << 20, time: 0, now: .seconds(12))
-    return board.document(time: 0, now: .seconds(12)) { _ in nil }
+    _ = table.reported(Reports.peer("quiet", uptime: 9), by: 1, now: .seconds(10))
+    _ = table.reported(Reports.peer("busy", uptime: 9), by: 2, now: .seconds(10))
+    _ = table.reported(sick, by: 3, now: .seconds(10))
+    _ = table.reported(Reports.peer("busy", ram: 2 << 20), by: 2, now: .seconds(12))
+    table.tick(readBytes: 0, blockBytes: 1 << 20, time: 0, now: .seconds(12))
+    return table.document(time: 0, now: .seconds(12)) { _ in nil }
   }
 
   @Test("peers with problems are listed first, then the busiest")
@@ -52,10 +52,10 @@ import Testing
 
   @Test("top shows the rate, the share and the files of reads that the MDS serves itself")
   func directReads() {
-    var board = PeerReportTable(address: "mds:2049", now: .zero)
-    board.servedDirectly([.init(handle: "h", bytes: 5 << 20)], now: .seconds(5))
-    board.tick(readBytes: 5 << 20, blockBytes: 0, time: 0, now: .seconds(5))
-    let lines = ClusterReport(board.document(time: 0, now: .seconds(5)) { _ in "/file" }).top()
+    var table = PeerReportTable(address: "mds:2049", now: .zero)
+    table.servedDirectly([.init(handle: "h", bytes: 5 << 20)], now: .seconds(5))
+    table.tick(readBytes: 5 << 20, blockBytes: 0, time: 0, now: .seconds(5))
+    let lines = ClusterReport(table.document(time: 0, now: .seconds(5)) { _ in "/file" }).top()
       .split(separator: "\n")
     #expect(
       lines.contains {

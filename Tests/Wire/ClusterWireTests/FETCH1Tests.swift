@@ -56,7 +56,7 @@ extension Fixture {
     expectWire(
       FETCH1res.block(
         Block1(
-          index: 7, encoding: 1, plainBytes: 5, manifest: Self.manifest,
+          index: 7, encoding: 1, uncompressedBytes: 5, manifest: Self.manifest,
           bytes: ByteBuffer(bytes: [1, 2, 3, 4, 5]))),
       Array(words.joined()),
       [
@@ -80,7 +80,7 @@ extension Fixture {
   func largeBlock() throws {
     let payload = ByteBuffer(repeating: 0x5a, count: BlockProtocol.blockLimitBytes)
     let block = Block1(
-      index: 1, encoding: 0, plainBytes: 1_048_576, manifest: Self.manifest, bytes: payload)
+      index: 1, encoding: 0, uncompressedBytes: 1_048_576, manifest: Self.manifest, bytes: payload)
     var encoder = XDREncoder()
     FETCH1res.block(block).encode(to: &encoder)
     let pieces = encoder.finish()

@@ -83,11 +83,11 @@ public struct ClusterCheck: Sendable {
     }
     if let expired = identity.expiredCertificate { return [expired] }
     let loopback = listen.host.contains(":") ? "::1" : "127.0.0.1"
-    let own = HostPort(host: listen.isEverywhere ? loopback : listen.host, port: listen.port)
+    let local = HostPort(host: listen.isEverywhere ? loopback : listen.host, port: listen.port)
     do throws(ConnectionFault) {
-      let (findings, access) = try await identity.authenticate(at: mds ?? own)
+      let (findings, access) = try await identity.authenticate(at: mds ?? local)
       guard let access else { return findings }
-      let daemon = try? await access.prober.members(at: own).reply
+      let daemon = try? await access.prober.members(at: local).reply
       guard let mds else { return await findings + examineServer(daemon, access.prober) }
       return await findings + examinePeer(daemon, mds: mds, access.prober, keys: access.gossipKeys)
     } catch {
@@ -99,11 +99,11 @@ public struct ClusterCheck: Sendable {
 
   private func examineServer(_ daemon: MembersReply?, _ prober: Prober) async -> [Finding] {
     guard let daemon else { return [Self.serverIsDown] }
-    guard let own = daemon.own, !daemon.members.isEmpty else {
+    guard let local = daemon.local, !daemon.members.isEmpty else {
       return [Finding(.good, "no peer has joined this server, so the network is not tested")]
     }
     let (findings, reached) = await testPeers(daemon.members, prober)
-    let request = ProbeRequest(tcp: [own.service], udp: own.gossip)
+    let request = ProbeRequest(tcp: [local.service], udp: local.gossip)
     return await findings
       + testInbound(request, expecting: daemon.id, from: Self.witnesses(reached), prober)
   }
@@ -130,16 +130,16 @@ public struct ClusterCheck: Sendable {
       }
     }
     guard serves else { return findings }
-    let ownHost = listen.isEverywhere ? server.local ?? listen.host : listen.host
+    let localHost = listen.isEverywhere ? server.local ?? listen.host : listen.host
     let addresses =
       advertised.isEmpty
-      ? [daemon?.own?.service ?? HostPort(host: ownHost, port: listen.port)] : advertised
+      ? [daemon?.local?.service ?? HostPort(host: localHost, port: listen.port)] : advertised
     let gossipHost = gossipListen.isEverywhere ? addresses[0].host : gossipListen.host
-    let gossip = daemon?.own?.gossip ?? HostPort(host: gossipHost, port: gossipListen.port)
+    let gossip = daemon?.local?.gossip ?? HostPort(host: gossipHost, port: gossipListen.port)
     let others = server.reply.members.filter {
       $0.id != daemon?.id && !addresses.contains($0.service)
     }
-    async let serverFindings = testServer(server.reply.own, reachedAt: server.remote, prober)
+    async let serverFindings = testServer(server.reply.local, reachedAt: server.remote, prober)
     let (peerFindings, reached) = await testPeers(others, prober)
     findings += await serverFindings
 
@@ -149,7 +149,7 @@ public struct ClusterCheck: Sendable {
       stopListening = await prober.standIn(at: HostPort(host: listen.host, port: listen.port))
     }
     var responder: (any Channel)?
-    if daemon?.own == nil, gossipListen.port != 0 {
+    if daemon?.local == nil, gossipListen.port != 0 {
       responder = try? await GossipEcho.respond(
         host: gossip.endpoint?.bindHost(configured: gossipListen.host) ?? gossipListen.host,
         port: gossipListen.port, keys: keys,

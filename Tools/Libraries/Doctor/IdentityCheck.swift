@@ -120,15 +120,16 @@ struct IdentityCheck {
   }
 
   private func access(with credentials: NodeCredentials, at mds: HostPort) async throws -> Access {
-    guard let own = credentials.own else { throw ConnectionFault.untrusted }
+    guard let local = credentials.local else { throw ConnectionFault.untrusted }
     let connection = try await RPCConnector.connect(
       to: .mds, host: mds.host, port: mds.port, security: credentials, group: group,
       timeout: .seconds(5), logger: Logger(label: "doctor") { _ in SwiftLogNoOpLogHandler() })
     defer { connection.close() }
-    let tokens = JoinKeys(keys).codes(.token, own.keyDigest)
+    let tokens = JoinKeys(keys).codes(.token, local.keyDigest)
     let trust = try await JoinClient.trust(TRUST1args(tokens: tokens), on: connection)
     return Access(
-      prober: Prober(security: credentials, gossipKeys: trust.gossipKeys, id: own.id, group: group),
+      prober: Prober(
+        security: credentials, gossipKeys: trust.gossipKeys, id: local.id, group: group),
       gossipKeys: trust.gossipKeys)
   }
 }

@@ -64,8 +64,8 @@ public final class Daemon: Sendable {
     if let folder = ProcessInfo.processInfo.environment["P2PNFS_PROGRAMS"] {
       folders.append(folder)
     }
-    if let own = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe") {
-      var folder = own
+    if let local = try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe") {
+      var folder = local
       // A test executable is either next to the other programs or in a subdirectory.
       for _ in 0..<4 {
         folder = (folder as NSString).deletingLastPathComponent
@@ -144,19 +144,19 @@ public final class Daemon: Sendable {
   /// The ID of the serving process. If the started process only supervises a child with the same
   /// executable, this is the child's ID.
   public var pid: pid_t {
-    let own = process.pid
+    let local = process.pid
     let files = FileManager.default
-    let program = try? files.destinationOfSymbolicLink(atPath: "/proc/\(own)/exe")
-    let threads = (try? files.contentsOfDirectory(atPath: "/proc/\(own)/task")) ?? []
+    let program = try? files.destinationOfSymbolicLink(atPath: "/proc/\(local)/exe")
+    let threads = (try? files.contentsOfDirectory(atPath: "/proc/\(local)/task")) ?? []
     for thread in threads {
-      let path = "/proc/\(own)/task/\(thread)/children"
+      let path = "/proc/\(local)/task/\(thread)/children"
       let children = (try? String(contentsOfFile: path, encoding: .utf8)) ?? ""
       for child in children.split(separator: " ").compactMap({ pid_t($0) })
       where (try? files.destinationOfSymbolicLink(atPath: "/proc/\(child)/exe")) == program {
         return child
       }
     }
-    return own
+    return local
   }
 
   /// Whether the daemon is still running.

@@ -91,17 +91,17 @@ public final class EtcdCluster: Sendable {
 
   /// Starts a member, without waiting for it to be healthy.
   private func launch(_ member: Int) async throws {
-    let own = members[member]
+    let local = members[member]
     let all = members.enumerated().map { "m\($0.offset)=\($0.element.peerURL)" }
     let words: [String] = [
       "etcd", "--name=m\(member)", "--data-dir=\(directory)/m\(member)", "--logger=zap",
-      "--listen-client-urls=\(own.clientURL)", "--advertise-client-urls=\(own.clientURL)",
-      "--listen-peer-urls=\(own.peerURL)", "--initial-advertise-peer-urls=\(own.peerURL)",
+      "--listen-client-urls=\(local.clientURL)", "--advertise-client-urls=\(local.clientURL)",
+      "--listen-peer-urls=\(local.peerURL)", "--initial-advertise-peer-urls=\(local.peerURL)",
       "--initial-cluster=\(all.joined(separator: ","))", "--pre-vote", "--client-cert-auth",
       "--trusted-ca-file=\(caFile)", "--cert-file=\(directory)/server.pem",
       "--key-file=\(directory)/server.key", "--auto-compaction-retention=10m",
     ]
-    let command = Command(words + arguments, in: own.node?.namespace)
+    let command = Command(words + arguments, in: local.node?.namespace)
     let process = try await ChildProcess(command, log: log(of: member))
     processes.withLock { $0[member] = process }
   }

@@ -180,17 +180,17 @@ public struct ExportsImport {
     var earlier: [CIDR] = []
     for rule in rules {
       defer { earlier += rule.ranges }
-      let (entry, own) = (rule.entry, rule.entry.options.rights)
+      let (entry, local) = (rule.entry, rule.entry.options.rights)
       var granted = shared
-      granted.flags.isWritable = own.flags.isWritable
-      let imposed = shared.sharedLines.filter { !own.sharedLines.contains($0) }
+      granted.flags.isWritable = local.flags.isWritable
+      let imposed = shared.sharedLines.filter { !local.sharedLines.contains($0) }
       let conflict = "all clients of this export share '\(imposed.joined(separator: "', '"))'"
       // The hosts of an omitted rule must not gain access through a broader one.
       let stricter = omitted.filter {
         $0.entry.options.obstacle != nil || !granted.isWithin($0.entry.options.rights)
       }
       var obstacle = rule.obstacle
-      if obstacle == nil, !granted.isWithin(own) {
+      if obstacle == nil, !granted.isWithin(local) {
         obstacle = conflict + "; add a second export with another 'pseudo'"
       } else if obstacle == nil, let unknown = stricter.first(where: { $0.ranges.isEmpty }) {
         obstacle = "it could give \(unknown.entry.client) more access; convert that entry first"
@@ -207,7 +207,7 @@ public struct ExportsImport {
         add(.note, client: entry, "it never applies, because another entry takes precedence")
         continue
       }
-      for range in ranges { export.clients.append((range, own.flags.isWritable)) }
+      for range in ranges { export.clients.append((range, local.flags.isWritable)) }
       if !imposed.isEmpty { add(.restricted, client: entry, conflict) }
       if entry.client.isEmpty {
         add(.note, client: entry, "no host is named, so all are admitted; look for a stray space")

@@ -60,8 +60,8 @@ public struct PeerSetup: Sendable {
     let authority = try await verify()
     let installed = (try? KeyFile.load(file: Self.keyFile).keys) ?? []
     let hasKeys = Set(installed).isSuperset(of: keys)
-    let former = try IdentityFile(cacheDirectory: peer.cache.path)?.issued?.ca
-    let changesCluster = former != nil && former != authority
+    let previous = try IdentityFile(cacheDirectory: peer.cache.path)?.issued?.ca
+    let changesCluster = previous != nil && previous != authority
     if !force, changesCluster || !hasKeys && !Set(keys).isSuperset(of: installed) {
       throw SetupError(
         "this node has \(changesCluster ? "a certificate of another cluster" : "another key"). "

@@ -30,7 +30,7 @@ public final class BlockVerifier: Sendable {
       isSigned(wire.manifest, for: name.version)
     else { return nil }
     let block = StoredBlock(
-      encoding: encoding, plainBytes: Int(wire.plainBytes), bytes: wire.bytes.compact)
+      encoding: encoding, uncompressedBytes: Int(wire.uncompressedBytes), bytes: wire.bytes.compact)
     guard let plain = try? block.decompressed(), BlockSigner.digest(of: plain) == digest else {
       return nil
     }

@@ -7,7 +7,8 @@ extension StoredBlock {
   public func wire(index: UInt32) -> Block1? {
     guard let decoded = try? Manifest1(xdr: ByteBuffer(bytes: manifest)) else { return nil }
     return Block1(
-      index: index, encoding: UInt32(encoding.rawValue), plainBytes: UInt32(clamping: plainBytes),
+      index: index, encoding: UInt32(encoding.rawValue),
+      uncompressedBytes: UInt32(clamping: uncompressedBytes),
       manifest: decoded, bytes: bytes)
   }
 

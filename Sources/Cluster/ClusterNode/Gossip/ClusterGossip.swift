@@ -113,7 +113,8 @@ public final class ClusterGossip: Sendable {
 
   /// Tests connectivity to addresses, as this member.
   var prober: Prober {
-    Prober(security: links.security, gossipKeys: keys.withLock { $0 }, id: links.own, group: group)
+    Prober(
+      security: links.security, gossipKeys: keys.withLock { $0 }, id: links.local, group: group)
   }
 
   /// The number of members that failed and left since the start.
@@ -294,10 +295,10 @@ public final class ClusterGossip: Sendable {
 
   private func checkNetwork() {
     links.expire()
-    guard let node, let own = node.record else { return }
+    guard let node, let local = node.record else { return }
     var withoutTCP: [(member: MemberRecord, fault: ConnectionFault)] = []
     // The metadata server probes the peers' addresses in `DataServerProber` instead.
-    if own.role == .peer {
+    if local.role == .peer {
       let failing = links.failures.failing(for: .zero, now: .now()).map(\.key)
       links.discountDowntime(of: failing.filter { node.member($0)?.state != .alive })
       links.retryFailing()
@@ -312,7 +313,7 @@ public final class ClusterGossip: Sendable {
     let withoutUDP = node.membersWithoutUDP.filter { node.member($0.id) != nil }
     // Only this repeated task uses the value, so it need not be locked while the tracker logs.
     var updated = problems.withLock { $0 }
-    updated.update(own: own, withoutUDP: withoutUDP, withoutTCP: withoutTCP, tracker: tracker)
+    updated.update(local: local, withoutUDP: withoutUDP, withoutTCP: withoutTCP, tracker: tracker)
     problems.withLock { $0 = updated }
   }
 
@@ -396,10 +397,10 @@ public final class ClusterGossip: Sendable {
 extension ClusterGossip {
   /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
-    let own: [TableSize] = [TableSize("members_to_sync", state.withLock { $0.newcomers.count })]
-    guard let node = state.withLock({ $0.node }) else { return own + links.tableSizes }
+    let local: [TableSize] = [TableSize("members_to_sync", state.withLock { $0.newcomers.count })]
+    guard let node = state.withLock({ $0.node }) else { return local + links.tableSizes }
     let (paths, routes) = node.fallbackTableSizes
     let fallback = [TableSize("gossip_paths", paths), TableSize("gossip_routes", routes)]
-    return own + links.tableSizes + node.statistics.tableSizes + fallback
+    return local + links.tableSizes + node.statistics.tableSizes + fallback
   }
 }

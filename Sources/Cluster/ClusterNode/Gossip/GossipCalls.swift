@@ -52,8 +52,8 @@ public final class GossipCalls: MemberCallHandler {
 
   private func listMembers(_ call: MemberCall) {
     guard let gossip = gossip(), call.body.readableBytes == 0 else { return call.refuse() }
-    var reply = MembersReply(id: gossip.links.own)
-    reply.own = gossip.node?.record.map { MembersReply.Entry($0) }
+    var reply = MembersReply(id: gossip.links.local)
+    reply.local = gossip.node?.record.map { MembersReply.Entry($0) }
     reply.members = gossip.members.filter { $0.state == .alive }.shuffled()
       .prefix(MembersReply.memberLimit).map { MembersReply.Entry($0.record) }
     call.reply(REPORT1(encoding: reply))

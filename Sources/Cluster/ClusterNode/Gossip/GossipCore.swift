@@ -130,7 +130,7 @@ final class GossipCore {
     switch cipher.open(datagram, from: source, now: now, random: &random) {
     case .opened(let payload):
       paths.received(payload, from: source)
-      carryOut(swim.receive(payload, from: source, now: now, random: &random))
+      apply(swim.receive(payload, from: source, now: now, random: &random))
     case .send(let reply, let target):
       // An echo proves that UDP works only if its reply never takes another transport.
       transmit(reply, to: target, by: transport)
@@ -164,7 +164,7 @@ final class GossipCore {
     setRoute(route, for: source)
     paths.arrivedOverTCP(from: source, now: now)
     process(datagram, from: source, arrivedBy: .tcp)
-    carryOut([])
+    apply([])
   }
 
   /// The record of the live member that has a gossip address.
@@ -276,11 +276,11 @@ final class GossipCore {
     _ body: (inout Swim, Duration, inout SystemRandomNumberGenerator) -> [SwimDirective]
   ) {
     guard !isClosed else { return }
-    carryOut(body(&swim, now, &random))
+    apply(body(&swim, now, &random))
     publish()
   }
 
-  private func carryOut(_ directives: [SwimDirective]) {
+  private func apply(_ directives: [SwimDirective]) {
     for directive in directives {
       switch directive {
       case .send(let payload, let target): send(payload, to: target)
@@ -306,18 +306,18 @@ final class GossipCore {
   /// Updates the shared snapshot first, so that the event's handler sees the change.
   private func publishEvent(_ event: GossipEvent, _ id: MemberID) {
     let member = swim.member(id)
-    let former = shared.state.withLock { state in
+    let previous = shared.state.withLock { state in
       defer { state.members[id] = member }
       return state.members[id]
     }
     switch event {
     case .joined(let record), .updated(let record):
       setRoute(GossipRoute(member: id, service: record.service), for: record.gossip)
-    case .failed, .left: if let former { paths.forget(former.record.gossip) }
+    case .failed, .left: if let previous { paths.forget(previous.record.gossip) }
     default: break
     }
     // A member that failed or left is no longer in the table.
-    let name = (member ?? former)?.record.name ?? ""
+    let name = (member ?? previous)?.record.name ?? ""
     switch event {
     case .joined(let record):
       logger.notice(
@@ -350,7 +350,7 @@ final class GossipCore {
     guard !isClosed else { return }
     let now = now
     if swim.nextDeadline <= now {
-      carryOut(swim.tick(now: now, random: &random))
+      apply(swim.tick(now: now, random: &random))
       if now - refreshedAt >= Self.refreshInterval { refresh(now) }
     }
     if !isClosed { tickPaths(now) }

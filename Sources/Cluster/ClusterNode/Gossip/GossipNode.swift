@@ -144,7 +144,7 @@ public final class GossipNode: Sendable {
   /// - Throws: `GossipNodeError` if the record is invalid or belongs to another member.
   public func update(record: MemberRecord) throws {
     guard record.isAcceptable else { throw GossipNodeError.unacceptableRecord }
-    if let own = self.record, own.id != record.id || own.boot != record.boot {
+    if let local = self.record, local.id != record.id || local.boot != record.boot {
       throw GossipNodeError.otherIdentity
     }
     run { $0.update(record: record) }

@@ -36,7 +36,7 @@ struct NetworkProblems: Sendable {
   ///   - withoutUDP: live members that reply over TCP only.
   ///   - withoutTCP: live peers to which connections keep failing.
   mutating func update(
-    own: MemberRecord, withoutUDP: [MemberRecord],
+    local: MemberRecord, withoutUDP: [MemberRecord],
     withoutTCP: [(member: MemberRecord, fault: ConnectionFault)], tracker: ProblemTracker
   ) {
     var current: Set<Listed> = []
@@ -53,12 +53,14 @@ struct NetworkProblems: Sendable {
     }
     list(
       .gossipBlocked,
-      withoutUDP.map { ("UDP \($0.gossip)", "no round trip between \(own.gossip) and \($0.name)") },
-      all: "UDP \(own.gossip)")
+      withoutUDP.map {
+        ("UDP \($0.gossip)", "no round trip between \(local.gossip) and \($0.name)")
+      },
+      all: "UDP \(local.gossip)")
     list(
       .peerConnectionsFail,
       withoutTCP.map { ("TCP \($0.member.service)", "\($0.member.name), \($0.fault.text)") },
-      all: "TCP from \(own.service.host)")
+      all: "TCP from \(local.service.host)")
     for gone in listed.subtracting(current) { tracker.resolve(gone.kind, subject: gone.subject) }
     listed = current
   }

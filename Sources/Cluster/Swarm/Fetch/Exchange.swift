@@ -78,9 +78,9 @@ public struct Exchange: Sendable {
   /// The directives of the current event.
   private var directives: [ExchangeDirective] = []
 
-  public init(own: Neighbor, availability: AvailabilityView, settings: Settings = Settings()) {
+  public init(local: Neighbor, availability: AvailabilityView, settings: Settings = Settings()) {
     (self.settings, self.availability) = (settings, availability)
-    neighborhood = Neighborhood(own: own)
+    neighborhood = Neighborhood(local: local)
     tracker = Tracker(settings: settings.tracker)
     uploads = UploadScheduler(settings: settings.uploads)
   }
@@ -194,10 +194,10 @@ public struct Exchange: Sendable {
     let request = LocateRequest(
       file: fetch.file, index: chunk.firstIndex + UInt32(fetch.wanted.trailingZeroBitCount),
       rank: fetch.rankLimit, excluded: excluded(for: fetch), turn: fetch.turn)
-    guard tier.trackerID == neighborhood.own else {
+    guard tier.trackerID == neighborhood.local else {
       return directives.append(.locate(call, at: tier.trackerID, request))
     }
-    locate(call.number, by: neighborhood.own, request, isHeld: false, now: now)
+    locate(call.number, by: neighborhood.local, request, isHeld: false, now: now)
   }
 
   @discardableResult
@@ -227,7 +227,7 @@ public struct Exchange: Sendable {
   }
 
   private mutating func follow(_ parent: MemberID, _ rank: Rank, for chunk: Chunk, now: Duration) {
-    guard parent != neighborhood.own else { return retry(chunk, excluding: nil, now: now) }
+    guard parent != neighborhood.local else { return retry(chunk, excluding: nil, now: now) }
     guard neighborhood.members[parent] != nil, skipped[parent] == nil,
       fetches[chunk]?.excluded.contains(parent) == false
     else { return retry(chunk, excluding: parent, now: now) }
@@ -263,7 +263,7 @@ public struct Exchange: Sendable {
 
   /// The peers whose replies are outstanding. The caller needs to call `heard` only for these.
   public var awaitedMembers: Set<MemberID> {
-    Set(fetches.values.lazy.compactMap(\.awaited)).subtracting([neighborhood.own])
+    Set(fetches.values.lazy.compactMap(\.awaited)).subtracting([neighborhood.local])
   }
 
   /// Records when data of any kind last arrived from a member, and the total bytes so far.
@@ -338,7 +338,7 @@ public struct Exchange: Sendable {
     let oldest = Dictionary(
       fetches.values.compactMap { fetch in fetch.awaited.map { ($0, fetch.since) } },
       uniquingKeysWith: min)
-    for (member, since) in oldest.sorted(by: <) where member != neighborhood.own {
+    for (member, since) in oldest.sorted(by: <) where member != neighborhood.local {
       let least = settings.hedgeAfter
       switch health[member, default: .init()].check(since: since, least: least, now: now) {
       case .wait: break
@@ -362,7 +362,7 @@ public struct Exchange: Sendable {
       }
     }
     let isSlow =
-      neighborhood.isSeenToBeSlow(neighborhood.own)
+      neighborhood.isSeenToBeSlow(neighborhood.local)
       && Neighborhood.downloaderSlowness >= settings.hysteresis
     defer { wasSlow = isSlow }
     guard isSlow, !wasSlow else { return }
@@ -370,7 +370,7 @@ public struct Exchange: Sendable {
       // The rank can rise only after the waiters have left.
       refuse(release(chunk) { _ in true }, .busy)
       fetches[chunk]?.seederWithin = nil
-      retry(chunk, excluding: neighborhood.own, now: now)
+      retry(chunk, excluding: neighborhood.local, now: now)
     }
   }
 
@@ -420,8 +420,8 @@ public struct Exchange: Sendable {
     _ token: ExchangeToken, by requester: MemberID, _ request: LocateRequest, isHeld: Bool,
     now: Duration
   ) -> [ExchangeDirective] {
-    guard !isDraining, neighborhood.isServing(neighborhood.own),
-      requester != neighborhood.own, neighborhood.members[requester] != nil,
+    guard !isDraining, neighborhood.isServing(neighborhood.local),
+      requester != neighborhood.local, neighborhood.members[requester] != nil,
       request.index < request.file.blockCount
     else { return [.replyToLocate(token, .nobody)] }
     locate(token, by: requester, request, isHeld: isHeld, now: now)
@@ -503,18 +503,18 @@ public struct Exchange: Sendable {
     _ token: ExchangeToken, by requester: MemberID, _ request: LocateRequest, isHeld: Bool,
     now: Duration
   ) {
-    neighborhood.ownBytesPerSecond = uploads.speeds.bytesPerSecond
+    neighborhood.localBytesPerSecond = uploads.speeds.bytesPerSecond
     let query = Tracker.Query(token: token, requester: requester, request: request, since: now)
-    let own = isHeld ? [neighborhood.own] : []
+    let local = isHeld ? [neighborhood.local] : []
     let replies = tracker.locate(query, in: &neighborhood) { [availability] in
-      own + availability.holders(of: request.key)
+      local + availability.holders(of: request.key)
     }
     deliver(replies, now: now)
   }
 
   private mutating func deliver(_ replies: [Tracker.Reply], now: Duration) {
     for (query, reply) in replies {
-      if query.requester == neighborhood.own {
+      if query.requester == neighborhood.local {
         let call = ExchangeCall(chunk: tracker.chunk(of: query.request.key), number: query.token)
         handle(call, reply, now: now)
       } else {
@@ -580,12 +580,12 @@ public struct Exchange: Sendable {
 
   /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
-    let own = [
+    let local = [
       TableSize("wanted_blocks", wantedCount), TableSize("wanted_chunks", fetches.count),
       TableSize("parked_requests", waiterCount), TableSize("exchange_sources", health.count),
       TableSize("skipped_members", skipped.count),
     ]
-    return own + tracker.tableSizes + neighborhood.tableSizes + uploads.tableSizes
+    return local + tracker.tableSizes + neighborhood.tableSizes + uploads.tableSizes
       + availability.tableSizes
   }
 

@@ -37,11 +37,11 @@ public struct Neighborhood: Sendable {
   /// The maximum number of members. Further ones are ignored.
   public static let limit = 20_000
 
-  public let own: MemberID
+  public let local: MemberID
   public private(set) var locality: Locality
   public private(set) var members: [MemberID: Neighbor] = [:]
   /// The measured capacity of this member's link; 0 if unknown.
-  var ownBytesPerSecond = 0.0
+  var localBytesPerSecond = 0.0
   /// Each member's rack, in a form that is quick to compare.
   private var racks: [MemberID: Section] = [:]
   /// The metadata server.
@@ -71,11 +71,11 @@ public struct Neighborhood: Sendable {
   /// The slowdown factor assumed for a slow member whose speed is unknown.
   static let downloaderSlowness = 8.0
 
-  public init(own: Neighbor) {
-    self.own = own.id
-    locality = own.locality
-    members[own.id] = own
-    racks[own.id] = Section(own.locality)
+  public init(local: Neighbor) {
+    self.local = local.id
+    locality = local.locality
+    members[local.id] = local
+    racks[local.id] = Section(local.locality)
     arrange()
   }
 
@@ -96,17 +96,19 @@ public struct Neighborhood: Sendable {
       member.receivedBytesPerSecond = known.receivedBytesPerSecond
       member.queueSeconds = known.queueSeconds
     }
-    let former = members.updateValue(member, forKey: member.id)
-    if member.id == own { locality = member.locality }
-    if former?.locality != member.locality {
+    let previous = members.updateValue(member, forKey: member.id)
+    if member.id == local { locality = member.locality }
+    if previous?.locality != member.locality {
       racks[member.id] = Section(member.locality)
     }
-    if former?.locality != member.locality || former?.isServing != member.isServing { arrange() }
+    if previous?.locality != member.locality || previous?.isServing != member.isServing {
+      arrange()
+    }
   }
 
   /// Removes a member.
   mutating func remove(_ id: MemberID) {
-    guard id != own, members.removeValue(forKey: id) != nil else { return }
+    guard id != local, members.removeValue(forKey: id) != nil else { return }
     racks[id] = nil
     _ = downloaders.set(nil, saidBy: id)
     arrange()
@@ -132,7 +134,7 @@ public struct Neighborhood: Sendable {
     guard members[id] != nil || id == origin else { return }
     if downloaders.set(slowDownloader, saidBy: id) { forgetTrackers() }
     guard var member = members[id] else { return }
-    let (former, formerMost) = (weight(of: member), mostReceived)
+    let (previous, previousMost) = (weight(of: member), mostReceived)
     member.capacityBytesPerSecond = max(0, capacity)
     member.receivedBytesPerSecond = max(0, received)
     mostReceived = max(mostReceived, member.receivedBytesPerSecond)
@@ -151,8 +153,8 @@ public struct Neighborhood: Sendable {
       }
     }
     // Whether a member counts as slow depends on the other members' download rates.
-    let isNews = mostReceived != formerMost && !downloaders.slow.isEmpty
-    if isNews || weight(of: member) != former { forgetTrackers() }
+    let isNews = mostReceived != previousMost && !downloaders.slow.isEmpty
+    if isNews || weight(of: member) != previous { forgetTrackers() }
   }
 
   /// Sets the members that this one has observed to download slowly. They get the lowest weight and
@@ -164,12 +166,12 @@ public struct Neighborhood: Sendable {
   /// Records a member's statement that others report it as slow. This lasts until its next load
   /// report, which is long enough to assign it a new position; after that only the others' reports
   /// count.
-  mutating func noteOwnSlowness(of id: MemberID) {
+  mutating func recordLocalSlowness(of id: MemberID) {
     if members[id] != nil, downloaders.set(id, saidBy: id) { forgetTrackers() }
   }
 
   /// Returns the distance to a member. Unknown members are at the maximum distance.
-  public func distance(to id: MemberID) -> Distance { distance(from: own, to: id) }
+  public func distance(to id: MemberID) -> Distance { distance(from: local, to: id) }
 
   /// Returns the distance between two members.
   public func distance(from one: MemberID, to other: MemberID) -> Distance {
@@ -186,7 +188,7 @@ public struct Neighborhood: Sendable {
   }
 
   /// Returns whether a member is known to be in another rack.
-  public func isFar(_ id: MemberID) -> Bool { areInOtherRacks(own, id) }
+  public func isFar(_ id: MemberID) -> Bool { areInOtherRacks(local, id) }
 
   /// Returns the trackers to ask about a chunk, in order, before the MDS. A member that tracks it
   /// in several tiers appears once, with the widest.
@@ -198,8 +200,8 @@ public struct Neighborhood: Sendable {
     for (tier, usual) in trackerIDs(of: chunk).enumerated() {
       let trackerID =
         avoided.contains(usual)
-        ? best(tiers[tier].members, chunk.region) { !avoided.contains($0) } ?? own : usual
-      result.removeAll { $0.trackerID == trackerID || trackerID == own }
+        ? best(tiers[tier].members, chunk.region) { !avoided.contains($0) } ?? local : usual
+      result.removeAll { $0.trackerID == trackerID || trackerID == local }
       result.append(TierTracker(trackerID: trackerID, reach: tiers[tier].reach))
     }
     return result
@@ -209,8 +211,8 @@ public struct Neighborhood: Sendable {
   public mutating func likelyParents() -> [MemberID] {
     let likely =
       knownLikelyParents
-      ?? members.values.filter { $0.isServing && $0.id != own }
-      .map { (isFar($0.id) ? 1 : 0, own.rawValue &- $0.id.rawValue, $0.id) }.sorted(by: <)
+      ?? members.values.filter { $0.isServing && $0.id != local }
+      .map { (isFar($0.id) ? 1 : 0, local.rawValue &- $0.id.rawValue, $0.id) }.sorted(by: <)
       .prefix(16).map(\.2)
     knownLikelyParents = likely
     return likely
@@ -225,7 +227,7 @@ public struct Neighborhood: Sendable {
 
   /// Returns an estimate of the time to send `bytes` over a typical link.
   func time(toSend bytes: Int) -> Duration {
-    let rate = min(1e11, max(medianCapacity, ownBytesPerSecond))
+    let rate = min(1e11, max(medianCapacity, localBytesPerSecond))
     return rate >= 1 ? .seconds(Double(bytes) / rate) : Timing.initialBlockTime
   }
 
@@ -233,7 +235,7 @@ public struct Neighborhood: Sendable {
     let chunk = chunk.region
     if let known = trackerIDs[chunk] { return known }
     findTiers()
-    let found = tiers.map { best($0.members, chunk) { _ in true } ?? own }
+    let found = tiers.map { best($0.members, chunk) { _ in true } ?? local }
     trackerIDs[chunk] = found
     return found
   }
@@ -315,7 +317,7 @@ public struct Neighborhood: Sendable {
     guard tiers.isEmpty else { return }
     let serving = members.values.filter(\.isServing)
     sections = Sections(
-      racks.filter { $0.value.zone == racks[own]?.zone && members[$0.key]?.isServing == true })
+      racks.filter { $0.value.zone == racks[local]?.zone && members[$0.key]?.isServing == true })
     let toOrigin = Distance(from: locality, to: originLocality)
     let reaches: [Distance] = locality.zone == nil ? [.elsewhere] : [.sameZone, .elsewhere]
     tiers = reaches.map { reach in

@@ -79,7 +79,7 @@ struct ChunkMembers: Sendable {
       if let parent { self[parent]?.unrecordedChildren += 1 }
       return
     }
-    if let former = entry.parent { self[former]?.children.removeAll { $0 == member } }
+    if let previous = entry.parent { self[previous]?.children.removeAll { $0 == member } }
     if let parent { self[parent]?.children.append(member) }
     (entry.parent, entry.rank, entry.strikes) = (parent, rank, 0)
     self[member] = entry

@@ -107,7 +107,7 @@ public struct Tracker: Sendable {
   {
     guard chunk.number % Chunk.regionChunks > 0, query.request.excluded.isEmpty,
       query.request.rank == .highest, chunks[chunk]?[query.requester] == nil,
-      neighborhood.origin != neighborhood.own, !settings.disabled.contains(.stableOrder),
+      neighborhood.origin != neighborhood.local, !settings.disabled.contains(.stableOrder),
       let section = neighborhood.sections[query.requester]
     else { return [] }
     var previous = chunk
@@ -126,7 +126,7 @@ public struct Tracker: Sendable {
     _ query: Query, _ chunk: Chunk, in neighborhood: inout Neighborhood, holders: () -> [MemberID]
   ) {
     let requester = query.requester
-    let isOrigin = neighborhood.origin == neighborhood.own
+    let isOrigin = neighborhood.origin == neighborhood.local
     let wider = isOrigin ? [] : neighborhood.trackers(of: chunk).dropFirst()
     // The record is removed so that it is modified in place. It may hold thousands of members.
     let empty = ChunkMembers(tier: isOrigin ? 0 : 1 + wider.count)
@@ -135,7 +135,7 @@ public struct Tracker: Sendable {
     for member in Set(query.request.excluded) { members[member]?.strikes += 1 }
     if query.request.excluded.contains(requester) {
       // The requester is slow. It has refused its children, and may move behind them.
-      neighborhood.noteOwnSlowness(of: requester)
+      neighborhood.recordLocalSlowness(of: requester)
       members.assign(nil, rank: .highest, to: requester)
     }
     if members.entries.allSatisfy({ $0.member == requester || $0.strikes > 0 }) {
@@ -202,7 +202,7 @@ public struct Tracker: Sendable {
     let readers = (chunks[first]?.entries ?? []).lazy.filter { entry in
       entry.askedAt.map { query.since - $0 < Timing.waitLimit } == true && canSeed(entry.member)
     }.map(\.member)
-    let seeder = canSeed(query.requester) ? query.requester : readers.first ?? neighborhood.own
+    let seeder = canSeed(query.requester) ? query.requester : readers.first ?? neighborhood.local
     guard offset > 0, seeder == readers.first, !neighborhood.hasUsualLink(seeder),
       !settings.disabled.contains(.seederTrial)
     else { return seeder }

@@ -34,10 +34,11 @@ public struct OriginExchange: Sendable {
   private var tracker: Tracker
   private var uploads: UploadScheduler
 
-  public init(own: Neighbor, availability: AvailabilityView, settings: Settings = Settings()) {
+  public init(local: Neighbor, availability: AvailabilityView, settings: Settings = Settings()) {
     (self.settings, self.availability) = (settings, availability)
-    neighborhood = Neighborhood(own: Neighbor(id: own.id, locality: own.locality, isServing: false))
-    neighborhood.setOrigin(own.id, locality: own.locality)
+    neighborhood = Neighborhood(
+      local: Neighbor(id: local.id, locality: local.locality, isServing: false))
+    neighborhood.setOrigin(local.id, locality: local.locality)
     tracker = Tracker(settings: settings.tracker)
     uploads = UploadScheduler(settings: settings.uploads)
   }

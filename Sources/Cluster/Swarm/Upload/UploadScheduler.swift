@@ -266,7 +266,7 @@ extension FetchRequest {
     zip(token..., keys).map { token, key in
       UploadScheduler.Upload(
         token: token, key: key, member: member, isDemand: isDemand,
-        bytes: file.plainBytes(of: key.index), isFar: isFar)
+        bytes: file.uncompressedBytes(of: key.index), isFar: isFar)
     }
   }
 }

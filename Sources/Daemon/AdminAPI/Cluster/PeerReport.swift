@@ -201,9 +201,9 @@ public struct ReportReply: Codable, Hashable, Sendable {
 }
 
 extension Int {
-  /// Returns the increase of an untrusted counter since `former`. The result is clamped to
+  /// Returns the increase of an untrusted counter since `previous`. The result is clamped to
   /// 0...2^50, so that it can be summed without overflow.
-  public func growth(since former: Int) -> Int {
-    Swift.min(Swift.max(0, subtractingReportingOverflow(former).partialValue), 1 << 50)
+  public func growth(since previous: Int) -> Int {
+    Swift.min(Swift.max(0, subtractingReportingOverflow(previous).partialValue), 1 << 50)
   }
 }

@@ -73,7 +73,7 @@ final class ClusterDocuments: Sendable {
     queue.async {
       _ = self.synchronize(cluster)
       // A job's record grows with the number of peers, and etcd keeps every version for a while.
-      let peerCount = cluster.state.withLock { $0.board.entries.count }
+      let peerCount = cluster.state.withLock { $0.reports.entries.count }
       self.due.withLock { $0 = now + .milliseconds(10 * peerCount) }
     }
   }

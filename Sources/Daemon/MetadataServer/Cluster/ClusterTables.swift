@@ -3,7 +3,7 @@ import Support
 
 /// The tables of `MetadataCluster`, which share one lock.
 struct ClusterTables: Sendable {
-  var board: PeerReportTable
+  var reports: PeerReportTable
   var jobs = JobTable()
   var policies = PolicyRollout()
   var reads = ReadTable()
@@ -15,7 +15,7 @@ struct ClusterTables: Sendable {
 
   mutating func restore(_ stored: JobTable, now: Duration) {
     (jobs, hasLoadedJobs) = (stored, true)
-    if !stored.jobs.isEmpty { awaitsPeersUntil = now + board.silence }
+    if !stored.jobs.isEmpty { awaitsPeersUntil = now + reports.silence }
   }
 
   /// Whether a peer has an unfinished job to warm a file; nil if that is not known yet.
@@ -24,25 +24,25 @@ struct ClusterTables: Sendable {
   }
 
   /// Records a peer's progress and returns the jobs and the policy that it must be sent.
-  /// - Parameter isKnown: whether the peer is in `board`.
+  /// - Parameter isKnown: whether the peer is in `reports`.
   mutating func reply(
     to report: PeerReport, by member: MemberID, isKnown: Bool, now: Duration
   ) -> ReportReply {
     let isRecording = reads.isWanted(now: now)
     let parts = isKnown && hasLoadedJobs ? jobs.reported(report.jobs, by: member) : []
-    let interval = board.intervalSeconds / (isRecording ? 2 : 1)
+    let interval = reports.intervalSeconds / (isRecording ? 2 : 1)
     return ReportReply(
-      intervalSeconds: parts.isEmpty ? interval : min(interval, board.jobIntervalSeconds),
+      intervalSeconds: parts.isEmpty ? interval : min(interval, reports.jobIntervalSeconds),
       jobs: parts, policy: policies.update(for: member, running: report.policy),
       wantsReads: isRecording ? true : nil)
   }
 
   /// Reassigns the jobs of departed peers to the peers that replaced them.
   mutating func handOverJobs(now: Duration) {
-    board.forgetUnresponsive(now: now)
+    reports.forgetUnresponsive(now: now)
     guard now >= awaitsPeersUntil else { return }
-    let board = board
+    let reports = reports
     jobs.handOver(
-      isGone: { board.name(of: $0, now: now) == nil }, reporting: board.reporting(now: now))
+      isGone: { reports.name(of: $0, now: now) == nil }, reporting: reports.reporting(now: now))
   }
 }

@@ -99,12 +99,12 @@ struct JobTable: Sendable {
   ) {
     lazy var reporting = reporting()
     for index in jobs.indices {
-      for (former, progress) in jobs[index].peers
-      where !(progress?.hasEnded ?? false) && isGone(former) {
-        guard let known = jobs[index].known[former], let peer = reporting[known.address] else {
+      for (previous, progress) in jobs[index].peers
+      where !(progress?.hasEnded ?? false) && isGone(previous) {
+        guard let known = jobs[index].known[previous], let peer = reporting[known.address] else {
           continue
         }
-        jobs[index].peers.removeValue(forKey: former)
+        jobs[index].peers.removeValue(forKey: previous)
         jobs[index].revision += 1
         guard jobs[index].known[peer] == nil else { continue }
         jobs[index].peers.updateValue(nil, forKey: peer)

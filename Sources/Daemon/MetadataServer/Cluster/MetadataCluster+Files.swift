@@ -212,7 +212,7 @@ extension MetadataCluster {
   }
 
   /// Returns the data servers by member ID.
-  private func servers() -> [MemberID: DataServer] {
+  private func servers() -> [MemberID: RegisteredDataServer] {
     let servers = service.operations.withState { Array($0.devices.servers.values) }
     return Dictionary(servers.map { ($0.member, $0) }) { first, _ in first }
   }
@@ -314,7 +314,7 @@ extension MetadataCluster {
 
   /// Returns why a peer cannot be chosen for a client; nil if it can.
   private static func exclusion(
-    of server: DataServer, isInReach: Bool, of client: IPAddress
+    of server: RegisteredDataServer, isInReach: Bool, of client: IPAddress
   ) -> String? {
     if !server.isReachable { return "its connection is down" }
     if server.usableAddressIndex == nil {

@@ -16,7 +16,7 @@ extension MetadataCluster {
       return state.policies.tick(now: now)
     }
     guard hasLapsed else { return }
-    runOwnPolicy()
+    runLocalPolicy()
     service.logger.warning(
       "the placement policy trial expired; all nodes are reverting to the previous policy")
   }
@@ -27,7 +27,7 @@ extension MetadataCluster {
     let now = now
     let locality = service.origin.withExchange { $0.neighborhood.locality }
     return state.withLock { state in
-      state.board.counts(
+      state.reports.counts(
         time: EventLog.wallClock(), now: now, zone: locality.zone, rack: locality.rack)
     }
   }
@@ -48,8 +48,8 @@ extension MetadataCluster {
 
   func decisions() async -> [DecisionDocument] {
     let decisions = await onThread { () throws(AdminRefusal) in
-      let (board, decisions) = self.state.withLock { ($0.board, $0.decisions) }
-      let names = board.distinctNames
+      let (reports, decisions) = self.state.withLock { ($0.reports, $0.decisions) }
+      let names = reports.distinctNames
       return decisions.documents(name: { names[$0] }, path: self.path)
     }
     return (try? decisions.get()) ?? []
@@ -58,11 +58,11 @@ extension MetadataCluster {
   // MARK: The policy
 
   /// The policy that overrides the MDS's configuration file, if any.
-  var ownPolicy: Policy? { state.withLock { $0.policies.own } }
+  var localPolicy: Policy? { state.withLock { $0.policies.local } }
 
   func policy() -> PolicyDocument {
     let now = now
-    return state.withLock { PolicyDocument($0.policies, $0.board, now: now) }
+    return state.withLock { PolicyDocument($0.policies, $0.reports, now: now) }
   }
 
   func run(_ request: PolicyRequest) async throws(AdminRefusal) -> PolicyDocument {
@@ -80,7 +80,7 @@ extension MetadataCluster {
     guard (1...PolicyRequest.trialLimitSeconds).contains(seconds) else {
       throw .invalid("trial_seconds must be between 1 and \(PolicyRequest.trialLimitSeconds)")
     }
-    let (peers, unknown) = state.withLock { $0.board.peers(named: names, now: now) }
+    let (peers, unknown) = state.withLock { $0.reports.peers(named: names, now: now) }
     guard unknown.isEmpty else {
       throw .absent(
         "no responsive peer matches \(unknown.joined(separator: ", ")); see 'p2pnfs peers'")
@@ -97,13 +97,13 @@ extension MetadataCluster {
     guard state.withLock({ $0.policies.endTrial() }) else {
       throw .absent("no policy trial is running")
     }
-    runOwnPolicy()
+    runLocalPolicy()
     return policy()
   }
 
   func resetPolicy() async throws(AdminRefusal) -> PolicyDocument {
     state.withLock { $0.policies.reset() }
-    runOwnPolicy()
+    runLocalPolicy()
     try await documents.savePolicy(self)
     return policy()
   }
@@ -119,14 +119,14 @@ extension MetadataCluster {
         "another policy trial is running: wait for it to finish, or end it with "
           + "'p2pnfs-tune apply --reset'")
     }
-    runOwnPolicy()
+    runLocalPolicy()
   }
 
-  func runOwnPolicy() {
+  func runLocalPolicy() {
     // Apply the policy under the state lock, so that the later of two concurrent changes wins.
     state.withLock { state in
       var settings = fileSettings
-      state.policies.own?.apply(to: &settings)
+      state.policies.local?.apply(to: &settings)
       service.origin.withExchange { $0.settings = settings }
       service.operations.withState { $0.devices.clientHysteresis = settings.clientHysteresis }
     }

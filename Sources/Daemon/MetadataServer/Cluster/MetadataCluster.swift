@@ -42,7 +42,7 @@ final class MetadataCluster: ClusterSource {
     fileSettings = service.origin.withExchange { $0.settings }
     state = Mutex(
       ClusterTables(
-        board: PeerReportTable(address: nfs, now: service.operations.currentTime),
+        reports: PeerReportTable(address: nfs, now: service.operations.currentTime),
         policies: PolicyRollout(kept: documents.initialPolicy)))
     service.origin.onReport { [weak self] member, address, json in
       self?.reported(json, by: member, at: address)
@@ -57,9 +57,9 @@ final class MetadataCluster: ClusterSource {
     service.onLeave { [weak self] member in
       guard let self else { return }
       let now = self.now
-      self.state.withLock { $0.board.left(member, now: now) }
+      self.state.withLock { $0.reports.left(member, now: now) }
     }
-    runOwnPolicy()
+    runLocalPolicy()
     documents.tick(self)
   }
 
@@ -77,12 +77,12 @@ final class MetadataCluster: ClusterSource {
         handle: Data(file.bytes.readableBytesView).base64EncodedString(), bytes: byteCount)
     }
     state.withLock { state in
-      state.board.servedDirectly(files, now: now)
-      state.board.tick(
+      state.reports.servedDirectly(files, now: now)
+      state.reports.tick(
         readBytes: readBytes, blockBytes: blockBytes, time: EventLog.wallClock(), now: now)
       state.handOverJobs(now: now)
-      let board = state.board
-      state.policies.forgetPeers { board.name(of: $0, now: now) == nil }
+      let reports = state.reports
+      state.policies.forgetPeers { reports.name(of: $0, now: now) == nil }
     }
     tickTuning(now)
     documents.tick(self)
@@ -94,7 +94,7 @@ final class MetadataCluster: ClusterSource {
     guard var report = try? PeerReport(json: json) else { return nil }
     let member = caller.id
     report.name = caller.name
-    let last = state.withLock { $0.board.entries[member]?.answer }
+    let last = state.withLock { $0.reports.entries[member]?.answer }
     let server = dataServer(of: member, formerly: last?.server)
     // Jobs select peers by name and locality, so the MDS does not rely on a peer's own claims.
     let declared = Locality(zone: report.zone, rack: report.rack, node: report.node)
@@ -122,7 +122,7 @@ final class MetadataCluster: ClusterSource {
     let reads = report.reads.take()
     let decisions = report.decisions.take()
     let work = state.withLock { state in
-      let isKnown = state.board.reported(report, by: member, now: now)
+      let isKnown = state.reports.reported(report, by: member, now: now)
       if let reads { state.reads.reported(reads, by: member, time: time, now: now) }
       if let decisions { state.decisions.reported(decisions, by: "\(member.rawValue)", time: time) }
       return state.reply(to: report, by: member, isKnown: isKnown, now: now)
@@ -132,7 +132,7 @@ final class MetadataCluster: ClusterSource {
     // Do not cache a reply with jobs or a policy: the MDS resends those until they are confirmed.
     if reply.jobs.isEmpty, reply.policy == nil {
       let answer = PeerReportTable.Answer(reply: reply, json: encoded, server: server?.id)
-      state.withLock { $0.board.entries[member]?.answer = answer }
+      state.withLock { $0.reports.entries[member]?.answer = answer }
     }
     return encoded
   }
@@ -142,8 +142,8 @@ final class MetadataCluster: ClusterSource {
   private func reportedUnchanged(by member: MemberID) -> Bool {
     let now = now
     let known = state.withLock { state -> (last: PeerReportTable.Answer, work: ReportReply)? in
-      guard let entry = state.board.entries[member], let last = entry.answer else { return nil }
-      state.board.reportedUnchanged(by: member, now: now)
+      guard let entry = state.reports.entries[member], let last = entry.answer else { return nil }
+      state.reports.reportedUnchanged(by: member, now: now)
       return (last, state.reply(to: entry.report, by: member, isKnown: true, now: now))
     }
     guard let (last, work) = known else { return false }
@@ -151,17 +151,17 @@ final class MetadataCluster: ClusterSource {
     return server?.id == last.server && addressed(work, to: server) == last.reply
   }
 
-  /// Returns a member's registration. A restarted peer has two until the former one expires.
-  private func dataServer(of member: MemberID, formerly id: UInt64?) -> DataServer? {
+  /// Returns a member's registration. A restarted peer has two until the previous one expires.
+  private func dataServer(of member: MemberID, formerly id: UInt64?) -> RegisteredDataServer? {
     service.operations.withState { state in
       if let id, let server = state.devices.servers[id], server.isReachable { return server }
-      let own = state.devices.servers.values.filter { $0.member == member }
-      return own.first(where: \.isReachable) ?? own.first
+      let owned = state.devices.servers.values.filter { $0.member == member }
+      return owned.first(where: \.isReachable) ?? owned.first
     }
   }
 
   /// Adds the peer's assignment and the address of the MDS to a reply.
-  private func addressed(_ reply: ReportReply, to server: DataServer?) -> ReportReply {
+  private func addressed(_ reply: ReportReply, to server: RegisteredDataServer?) -> ReportReply {
     var reply = reply
     reply.assignment = server.map { server in
       PeerAssignment(
@@ -179,10 +179,10 @@ final class MetadataCluster: ClusterSource {
 
   func cluster() async -> ClusterDocument {
     let document = await onThread { () throws(AdminRefusal) in
-      let (board, policy) = self.state.withLock { ($0.board, $0.policies.own) }
+      let (reports, policy) = self.state.withLock { ($0.reports, $0.policies.local) }
       let servers = self.service.operations.withState { Array($0.devices.servers.values) }
       let byMember = Dictionary(servers.map { ($0.member, $0) }) { $0.isSelectable ? $0 : $1 }
-      var document = board.document(
+      var document = reports.document(
         time: EventLog.wallClock(), now: self.now,
         standing: { byMember[$0].map(Self.standing) ?? .unregistered },
         path: { self.path($0) })
@@ -192,7 +192,7 @@ final class MetadataCluster: ClusterSource {
     return (try? document.get()) ?? ClusterDocument()
   }
 
-  private static func standing(of server: DataServer) -> PeerReportTable.Standing {
+  private static func standing(of server: RegisteredDataServer) -> PeerReportTable.Standing {
     let failures = MetadataStatus.probeFailures(of: server)
     if server.isSelectable { return failures.isEmpty ? .used : .partlyUnreachable(failures) }
     guard server.isReachable, server.usableAddressIndex == nil else { return .notUsed }
@@ -232,7 +232,7 @@ final class MetadataCluster: ClusterSource {
     let now = now
     let (peers, unknown) = state.withLock { state in
       state.handOverJobs(now: now)
-      return state.board.peers(named: request.peers ?? [], includingUnresponsive: true, now: now)
+      return state.reports.peers(named: request.peers ?? [], includingUnresponsive: true, now: now)
     }
     guard unknown.isEmpty else {
       throw .absent("no peer matches \(unknown.joined(separator: ", ")); see 'p2pnfs peers'")
@@ -252,11 +252,11 @@ final class MetadataCluster: ClusterSource {
     let id = String(UInt64.random(in: 0x1000_0000...0xffff_ffff), radix: 16)
     do throws(JobTable.Refusal) {
       try state.withLock { state throws(JobTable.Refusal) in
-        let board = state.board
+        let reports = state.reports
         try state.jobs.issue(
           id: id, request.action, paths: paths, files: files, to: peers,
           bytesPerSecond: request.bytesPerSecond, now: now,
-          peer: { board.name(of: $0, now: now) })
+          peer: { reports.name(of: $0, now: now) })
       }
     } catch {
       switch error {
@@ -282,7 +282,7 @@ final class MetadataCluster: ClusterSource {
     try await documents.load(self)
     let now = now
     return state.withLock { state in
-      state.jobs.documents(now: now) { state.board.name(of: $0, now: now) }
+      state.jobs.documents(now: now) { state.reports.name(of: $0, now: now) }
     }
   }
 
@@ -315,7 +315,7 @@ extension MetadataCluster {
   var tableSizes: [TableSize] {
     state.withLock { state -> [TableSize] in
       let parts = [
-        state.board.tableSizes, state.jobs.tableSizes, state.policies.tableSizes,
+        state.reports.tableSizes, state.jobs.tableSizes, state.policies.tableSizes,
         state.reads.tableSizes,
       ]
       return Array(parts.joined())

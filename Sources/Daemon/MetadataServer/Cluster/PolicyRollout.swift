@@ -90,7 +90,7 @@ struct PolicyRollout: Sendable {
   }
 
   /// The intended policy of the MDS, or nil if it should use its configuration file.
-  var own: Policy? {
+  var local: Policy? {
     guard let trial, trial.peers == nil else { return kept }
     return trial.policy
   }
@@ -124,25 +124,26 @@ extension PolicyRollout {
 
 extension PolicyDocument {
   /// Combines the rollout state with the policies that the peers have reported.
-  init(_ book: PolicyRollout, _ board: PeerReportTable, now: Duration) {
-    let trial = book.trial.map { trial in
+  init(_ rollout: PolicyRollout, _ reports: PeerReportTable, now: Duration) {
+    let trial = rollout.trial.map { trial in
       Trial(
         number: trial.number, policy: trial.policy, peers: trial.peers?.count,
         secondsLeft: max(0, Int((trial.ends - now) / .seconds(1))))
     }
-    var nodes = board.entries.map { id, entry in
+    var nodes = reports.entries.map { id, entry in
       let report = entry.report
       return Node(
         name: report.name, address: report.address, rack: report.rackName, policy: report.policy,
-        isCurrent: book.isCurrent(id, running: report.policy),
-        isUnresponsive: now - entry.heard > board.silence)
+        isCurrent: rollout.isCurrent(id, running: report.policy),
+        isUnresponsive: now - entry.heard > reports.silence)
     }
     nodes.sort { ($0.rack, $0.name, $0.address) < ($1.rack, $1.name, $1.address) }
     nodes.insert(
       Node(
-        name: "mds", address: board.mds.address, rack: "-", policy: book.own, isCurrent: true,
+        name: "mds", address: reports.mds.address, rack: "-", policy: rollout.local,
+        isCurrent: true,
         isUnresponsive: false),
       at: 0)
-    self.init(policy: book.kept, trial: trial, nodes: nodes)
+    self.init(policy: rollout.kept, trial: trial, nodes: nodes)
   }
 }

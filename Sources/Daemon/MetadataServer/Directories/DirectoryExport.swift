@@ -33,7 +33,7 @@ final class DirectoryExport: Sendable {
   /// How long an unsuitable directory is refused without being read again.
   private static let refusalMemory = Duration.seconds(10)
   /// The maximum number of remembered refusals, and of files reported to `suspect`.
-  private static let noteLimit = 4096
+  private static let recordLimit = 4096
 
   /// A directory object that peers may be using, with the data needed to revalidate it.
   private final class Distribution: Sendable {
@@ -65,7 +65,7 @@ final class DirectoryExport: Sendable {
     /// When each distributed directory is to be validated.
     var due: [UInt64: Duration] = [:]
     var builds: [UInt64: DispatchGroup] = [:]
-    var refusedUntil = BoundedCache<UInt64, Duration>(capacity: DirectoryExport.noteLimit)
+    var refusedUntil = BoundedCache<UInt64, Duration>(capacity: DirectoryExport.recordLimit)
     /// The hashes of the filehandles of which a peer has requested an outdated version.
     var suspects: Set<UInt64> = []
     /// The exports whose directories are being validated.
@@ -114,7 +114,7 @@ final class DirectoryExport: Sendable {
   // MARK: Serving
 
   /// Returns the framed object of a directory, and builds it on the first request. May block.
-  func object(_ name: ObjectName, for caller: Caller) throws(BlockFailure) -> ByteBuffer {
+  func object(_ name: ObjectName, for caller: Caller) throws(OriginFailure) -> ByteBuffer {
     let key = PROXY_SYNC.key(of: name.directory)
     let group = DispatchGroup()
     group.enter()
@@ -141,7 +141,7 @@ final class DirectoryExport: Sendable {
 
   /// Returns the files of a bundle.
   /// - Throws: `gone` unless the current object of its directory lists it.
-  func members(of name: ObjectName) throws(BlockFailure) -> [DirectorySnapshot.Member] {
+  func members(of name: ObjectName) throws(OriginFailure) -> [DirectorySnapshot.Member] {
     guard let snapshot = self.snapshot(of: name.directory),
       let index = snapshot.bundles.firstIndex(where: { $0.high == name.high && $0.low == name.low })
     else { throw .gone }
@@ -162,7 +162,7 @@ final class DirectoryExport: Sendable {
 
   private func build(
     _ name: ObjectName, _ key: UInt64, for caller: Caller
-  ) throws(BlockFailure) -> ByteBuffer {
+  ) throws(OriginFailure) -> ByteBuffer {
     let (directories, now) = (operations.directories, operations.currentTime)
     if let until = table.withLock({ $0.refusedUntil[key] }), until > now { throw .refused }
     guard makeRoom(now: now) else {
@@ -173,7 +173,7 @@ final class DirectoryExport: Sendable {
       directories.withLog({ $0.beginBuild(of: key, epoch: name.high, version: name.low, now: now) })
     else { throw .gone }
     let made: Distribution
-    do throws(BlockFailure) {
+    do throws(OriginFailure) {
       made = try scan(name, key, for: caller)
     } catch {
       _ = directories.withLog { $0.endBuild(of: key, describing: nil) }
@@ -183,18 +183,18 @@ final class DirectoryExport: Sendable {
     let described = made.snapshot.described
     guard directories.withLog({ $0.endBuild(of: key, describing: described) }) else { throw .gone }
     built.add(1)
-    let former = table.withLock { table -> Distribution? in
-      let former = table.distributed[key]
-      if let former { table.remove(former) }
+    let previous = table.withLock { table -> Distribution? in
+      let previous = table.distributed[key]
+      if let previous { table.remove(previous) }
       table.distributed[key] = made
       table.byteCount += made.bytes.readableBytes
       // Keep an earlier validation time, which a change event during the build may have set.
       table.due[key] = min(table.due[key] ?? now + made.interval, now + made.interval)
       table.revision = nil
-      return former
+      return previous
     }
     // Release the previous object outside the lock, because that removes its inotify watches.
-    withExtendedLifetime(former) {}
+    withExtendedLifetime(previous) {}
     return made.bytes
   }
 
@@ -226,7 +226,7 @@ final class DirectoryExport: Sendable {
 
   private func scan(
     _ name: ObjectName, _ key: UInt64, for caller: Caller
-  ) throws(BlockFailure) -> Distribution {
+  ) throws(OriginFailure) -> Distribution {
     let scanned: (object: DirectoryObject, snapshot: DirectorySnapshot)
     do throws(DirectoryScanner.Failure) {
       scanned = try DirectoryScanner(operations: operations, caller: caller)
@@ -235,7 +235,7 @@ final class DirectoryExport: Sendable {
       switch error {
       case .changing: throw .gone
       case .unsuitable: throw .refused
-      case .status(let status): throw BlockFailure(status)
+      case .status(let status): throw OriginFailure(status)
       }
     }
     let body = scanned.object.xdr
@@ -270,7 +270,7 @@ final class DirectoryExport: Sendable {
   func suspect(_ file: NfsFh4) {
     let hash = FileID(hashing: file.bytes).high
     table.withLock { table in
-      guard !table.distributed.isEmpty, table.suspects.count < Self.noteLimit else { return }
+      guard !table.distributed.isEmpty, table.suspects.count < Self.recordLimit else { return }
       table.suspects.insert(hash)
     }
   }
@@ -345,7 +345,7 @@ final class DirectoryExport: Sendable {
         .differences(of: distribution.name.directory, from: distribution.snapshot)
       if let changed { log(distribution, changed: changed) }
     } catch {
-      log(distribution, changed: [distribution.snapshot.own.fileid])
+      log(distribution, changed: [distribution.snapshot.directoryMark.fileid])
     }
   }
 

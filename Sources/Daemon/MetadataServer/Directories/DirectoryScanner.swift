@@ -39,7 +39,7 @@ struct DirectorySnapshot: Sendable {
     var size: UInt64
   }
 
-  var own: Mark
+  var directoryMark: Mark
   /// The entries in the order of READDIR.
   var entries: [Entry] = []
   var bundles: [DirectoryObject.Bundle] = []
@@ -50,11 +50,13 @@ struct DirectorySnapshot: Sendable {
 
   /// The file IDs of the objects whose attributes peers rely on.
   var described: Set<UInt64> {
-    Set(entries.filter(\.isStable).map(\.mark.fileid) + [own.fileid])
+    Set(entries.filter(\.isStable).map(\.mark.fileid) + [directoryMark.fileid])
   }
 
   /// Whether an entry lacks the `stable` flag but may qualify for it once its changes end.
-  var hasUnstableEntries: Bool { entries.contains { !$0.isStable && $0.mark.fsid == own.fsid } }
+  var hasUnstableEntries: Bool {
+    entries.contains { !$0.isStable && $0.mark.fsid == directoryMark.fsid }
+  }
 }
 
 /// Reads a directory to build its object, or to compare it with that object. May block.
@@ -97,16 +99,19 @@ struct DirectoryScanner {
     guard directory.type == .NF4DIR, !tree.containsExports(directory),
       tree.serveRules.isPublic(directory)
     else { throw .unsuitable }
-    let ownWatch = watch(directory)
+    let directoryWatch = watch(directory)
     let (attributes, version, access) = try attempt { () throws(Nfsstat4) in
       (
-        try ownAttributes(of: directory), try tree.version(of: directory),
+        try directoryAttributes(of: directory), try tree.version(of: directory),
         try commonAccess(to: directory)
       )
     }
-    guard access != nil, let own = DirectorySnapshot.Mark(attributes) else { throw .unsuitable }
+    guard access != nil, let directoryMark = DirectorySnapshot.Mark(attributes) else {
+      throw .unsuitable
+    }
     guard version.isSettled else { throw .changing }
-    var snapshot = DirectorySnapshot(own: own, watches: ownWatch.map { [$0] } ?? [])
+    var snapshot = DirectorySnapshot(
+      directoryMark: directoryMark, watches: directoryWatch.map { [$0] } ?? [])
     var object = DirectoryObject(attributes: Fattr4(attributes), bundles: [], entries: [])
     var small: [(index: Int, member: DirectorySnapshot.Member)] = []
     for listed in try list(directory, mask: Self.entryMask) {
@@ -116,7 +121,7 @@ struct DirectoryScanner {
       var entry = DirectoryObject.Entry(
         name: listed.name, cookie: listed.cookie, handle: handle,
         attributes: Fattr4(listed.attributes, mask: DirectoryObject.entryAttributes))
-      if mark.fsid == own.fsid,
+      if mark.fsid == directoryMark.fsid,
         let child = try? tree.lookup(listed.name, in: directory, for: caller),
         child.handle == handle
       {
@@ -135,7 +140,7 @@ struct DirectoryScanner {
           mark: mark, handleHash: FileID(hashing: handle.bytes).high,
           isStable: entry.flags.contains(.stable)))
     }
-    guard try mark(of: directory) == own else { throw .changing }
+    guard try mark(of: directory) == directoryMark else { throw .changing }
     guard !ignoresCase(directory, names: object.entries.map(\.name)) else { throw .unsuitable }
     snapshot.members = Self.pack(small, into: &object)
     snapshot.bundles = object.bundles
@@ -170,7 +175,7 @@ struct DirectoryScanner {
       })
   }
 
-  private func ownAttributes(of directory: PosixObject) throws(Nfsstat4) -> FileAttributes {
+  private func directoryAttributes(of directory: PosixObject) throws(Nfsstat4) -> FileAttributes {
     var attributes = try tree.attributes(
       of: directory, mask: Bitmap4(attributes: [FATTR4.MAXNAME]))
     attributes.supportedAttrs = try tree.supportedAttributes(of: directory)
@@ -283,20 +288,21 @@ struct DirectoryScanner {
     of handle: NfsFh4, from snapshot: DirectorySnapshot
   ) throws(Failure) -> [UInt64]? {
     let directory = try attempt { () throws(Nfsstat4) in try tree.object(handle, for: caller) }
-    guard try mark(of: directory) == snapshot.own, tree.serveRules.isPublic(directory) else {
-      return [snapshot.own.fileid]
+    guard try mark(of: directory) == snapshot.directoryMark, tree.serveRules.isPublic(directory)
+    else {
+      return [snapshot.directoryMark.fileid]
     }
     let listed = try list(directory, mask: DirectorySnapshot.Mark.mask)
-    guard listed.count == snapshot.entries.count else { return [snapshot.own.fileid] }
+    guard listed.count == snapshot.entries.count else { return [snapshot.directoryMark.fileid] }
     var changed: [UInt64] = []
     var isOutdated = false
-    for (current, former) in zip(listed, snapshot.entries) {
+    for (current, previous) in zip(listed, snapshot.entries) {
       let mark = DirectorySnapshot.Mark(current.attributes)
-      if former.isStable {
-        if mark != former.mark { changed.append(former.mark.fileid) }
-      } else if mark?.fileid != former.mark.fileid || mark?.fsid != former.mark.fsid {
+      if previous.isStable {
+        if mark != previous.mark { changed.append(previous.mark.fileid) }
+      } else if mark?.fileid != previous.mark.fileid || mark?.fsid != previous.mark.fsid {
         isOutdated = true
-      } else if !isOutdated, let mark, mark.fsid == snapshot.own.fsid,
+      } else if !isOutdated, let mark, mark.fsid == snapshot.directoryMark.fsid,
         let child = try? tree.lookup(current.name, in: directory, for: caller)
       {
         isOutdated = isStable(child, change: mark.change)

@@ -55,7 +55,7 @@ struct Election {
   private(set) var isLeading = false
   /// When this process stops using its lease, unless a renewal is confirmed first.
   private(set) var deadline = Duration.zero
-  private var ownLease: (id: Int64, duration: Duration)?
+  private var heldLease: (id: Int64, duration: Duration)?
   private var term: Term?
   private var highestEpoch: UInt64 = 0
   private var lastRead: Duration?
@@ -71,12 +71,12 @@ struct Election {
 
   /// Returns the lease to renew, or nil if a new one is needed. A lease is never used after its
   /// deadline, because other servers may have concluded that its holder is gone.
-  func lease(now: Duration) -> Int64? { now < deadline ? ownLease?.id : nil }
+  func lease(now: Duration) -> Int64? { now < deadline ? heldLease?.id : nil }
 
   /// Records a standby's new lease, which was requested at `sent`.
   mutating func granted(_ lease: Int64, seconds: Int, sent: Duration) {
     guard !isLeading else { return }
-    ownLease = (lease, .seconds(seconds))
+    heldLease = (lease, .seconds(seconds))
     deadline = sent + .seconds(seconds) - Self.margin
   }
 
@@ -85,8 +85,8 @@ struct Election {
   mutating func observed(
     _ view: View, renewed: Duration?, now: Duration, unixSeconds: UInt64
   ) -> Directive {
-    guard let renewed, let lease = ownLease, now < deadline else {
-      ownLease = nil
+    guard let renewed, let lease = heldLease, now < deadline else {
+      heldLease = nil
       return isLeading ? .stop : .wait
     }
     let holdsKey = view.leaderLease == lease.id && view.term?.server == server

@@ -90,9 +90,9 @@ struct Elector: Sendable {
     }
     let renewedSeconds: Int = try call(.keepAlive(lease))
     let snapshot = try node.keys.snapshot(call(node.keys.list))
-    let ownKey = node.keys.standby(node.server)
+    let localKey = node.keys.standby(node.server)
     var view = Election.View(term: snapshot.term, leaderLease: snapshot.leader?.lease)
-    view.hasOtherStandby = snapshot.standbys.contains { $0.key != ownKey }
+    view.hasOtherStandby = snapshot.standbys.contains { $0.key != localKey }
     if let other = view.leaderLease, other != lease, !election.isLeading {
       view.secondsLeft = try call(.timeToLive(other))
     }
@@ -135,7 +135,7 @@ struct Elector: Sendable {
       let isListed = snapshot.standbys.contains { $0.lease == lease }
       if isListed != isEligible, election.lease(now: KillTimer.now) != nil {
         let change: EtcdOperation =
-          isEligible ? .put(ownKey, Array(node.name.utf8), lease: lease) : .delete(ownKey)
+          isEligible ? .put(localKey, Array(node.name.utf8), lease: lease) : .delete(localKey)
         try call(EtcdCall<EtcdOutcome>.transaction(then: [change]))
       }
       let isChanging = view.secondsLeft < 1 || snapshot.isHandoverRequested

@@ -65,10 +65,10 @@ struct EtcdStorage: Sendable {
   private static func join(_ prefix: String, stateDirectory: String) throws {
     let local = DirectoryStateStore(directory: stateDirectory)
     if let marker = try local.read(markerName) {
-      let former = String(decoding: marker.dropLast(), as: UTF8.self)
-      guard former != prefix else { return }
+      let previous = String(decoding: marker.dropLast(), as: UTF8.self)
+      guard previous != prefix else { return }
       throw StateStoreError(
-        "state_dir \(stateDirectory) belongs to the cluster under \(former), not \(prefix); "
+        "state_dir \(stateDirectory) belongs to the cluster under \(previous), not \(prefix); "
           + "check failover.cluster, or empty the directory to change clusters")
     }
     guard try local.read(LeaseFile.fileName) == nil else {

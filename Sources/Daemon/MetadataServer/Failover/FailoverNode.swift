@@ -250,7 +250,7 @@ extension FailoverNode: AdminSource {
     let snapshot = state.withLock { $0.snapshot }
     let epoch: UInt64 = snapshot.term?.epoch ?? 0
     let leading = serving?.metrics()
-    let own: [MetricFamily] = [
+    let local: [MetricFamily] = [
       .single(
         "failover_leader", "1 while this MDS leads and serves.", .gauge, leading == nil ? 0 : 1),
       .single("failover_epoch", "The epoch of the latest leader.", .gauge, epoch),
@@ -258,8 +258,8 @@ extension FailoverNode: AdminSource {
       .single(
         "failover_etcd_reachable", "1 while etcd requests succeed.", .gauge, reachesEtcd ? 1 : 0),
     ]
-    if let leading { return leading + own }
-    return own + [MetricFamily(countsOf: tracker)]
+    if let leading { return leading + local }
+    return local + [MetricFamily(countsOf: tracker)]
   }
 
   func perform(_ action: AdminAction) async -> AdminOutcome {

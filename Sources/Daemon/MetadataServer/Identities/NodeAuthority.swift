@@ -134,10 +134,10 @@ final class NodeAuthority: IdentitySource {
     self.epoch = epoch
     self.problems = problems
     self.logger = logger
-    let (former, own) = (Set(saved.clusterKeys), Set(self.keys.codes(.identifier).values))
-    let isInherited = store.isShared && ca != nil && !former.isEmpty && former != own
+    let (previous, local) = (Set(saved.clusterKeys), Set(self.keys.codes(.identifier).values))
+    let isInherited = store.isShared && ca != nil && !previous.isEmpty && previous != local
     if isInherited {
-      inheritedKeys.withLock { $0 = former }
+      inheritedKeys.withLock { $0 = previous }
       live.onReload(of: []) { [self] _, _ in enqueue { self.applyKeys() } }
     }
     queue.sync {
@@ -284,7 +284,7 @@ final class NodeAuthority: IdentitySource {
     let request = try SigningRequest(der: arguments.request)
     let digest = request.keyDigest
     let id = member ?? MemberID(keyDigest: digest)
-    guard id.rawValue != 0, id.rawValue != .max, id != credentials.own?.id,
+    guard id.rawValue != 0, id.rawValue != .max, id != credentials.local?.id,
       member != nil || digest == arguments.keyDigest
     else { throw JoinRefusal1.invalid }
     let (settings, keys, address) = (live.settings.tls, self.keys, Self.address(of: connection))
@@ -315,8 +315,8 @@ final class NodeAuthority: IdentitySource {
         return (nil, nil)
       }
       guard arguments.version == state.version else { return (waiter, state.reply) }
-      let former = state.waiters.updateValue(waiter, forKey: ObjectIdentifier(waiter.connection))
-      return (former, TRUST1res(version: state.version))
+      let previous = state.waiters.updateValue(waiter, forKey: ObjectIdentifier(waiter.connection))
+      return (previous, TRUST1res(version: state.version))
     }
     guard var reply = result else { return waiter.connection.close() }
     if arguments.version == 0 {
@@ -389,7 +389,7 @@ final class NodeAuthority: IdentitySource {
       IPAddress(node) == nil
     {
       let id = given.map { MemberID($0) } ?? MemberIdentity.derivedID(name: node)
-      if id != credentials.own?.id { stranger = MemberIdentity(role: .peer, name: node, id: id) }
+      if id != credentials.local?.id { stranger = MemberIdentity(role: .peer, name: node, id: id) }
     }
     return state.withLock { [stranger] state in
       if let stranger, state.saved.table.find(node).isEmpty {
@@ -420,11 +420,11 @@ final class NodeAuthority: IdentitySource {
     problems.resolve(.clusterKeysDiffer, subject: "gossip.key_file")
     let keys = self.keys
     let identifiers = keys.codes(.identifier).values
-    let former = state.withLock { $0.saved.clusterKeys }
+    let previous = state.withLock { $0.saved.clusterKeys }
     let (before, after) = state.withLock { state in
       // Replace the gossip key whenever a cluster key is dropped, because a node whose record has
       // expired may still know the gossip key.
-      if !Set(former).isSubset(of: identifiers) {
+      if !Set(previous).isSubset(of: identifiers) {
         state.saved.gossipKey = GossipKeyRotation.newKey()
       }
       state.saved.clusterKeys = identifiers
@@ -437,15 +437,15 @@ final class NodeAuthority: IdentitySource {
         .revocation, caller: "gossip.key_file", object: after.records[id]?.name ?? "",
         details: ["id": "\(id)", "action": "key dropped"])
     }
-    if former != identifiers { commit() }
+    if previous != identifiers { commit() }
   }
 
   private func maintain() {
     let (now, instant, identifiers) = (self.now, NIODeadline.now(), keys.codes(.identifier).values)
     let hasStepped = state.withLock { state in
-      let former = state.rotation
-      state.rotation = former.step(towards: state.saved.gossipKey)
-      return state.rotation != former
+      let previous = state.rotation
+      state.rotation = previous.step(towards: state.saved.gossipKey)
+      return state.rotation != previous
     }
     if hasStepped { publish() }
     let mustCommit = state.withLock { state in
@@ -477,10 +477,10 @@ final class NodeAuthority: IdentitySource {
 
   private func enforce() {
     let hasChanged = state.withLock { state in
-      let (former, excluded) = (state.excluded, state.saved.table.excluded)
-      if !excluded.isSubset(of: former) { state.saved.gossipKey = GossipKeyRotation.newKey() }
+      let (previous, excluded) = (state.excluded, state.saved.table.excluded)
+      if !excluded.isSubset(of: previous) { state.saved.gossipKey = GossipKeyRotation.newKey() }
       state.excluded = excluded
-      return excluded != former
+      return excluded != previous
     }
     if hasChanged { publish() }
   }

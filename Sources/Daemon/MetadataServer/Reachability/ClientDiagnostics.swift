@@ -126,7 +126,7 @@ final class ClientDiagnostics: Sendable {
   func dropped(_ record: ClientRecord, connection: (ConnectionID) -> RPCConnection?) {
     // Linux purges its own state by presenting a verifier of all ones.
     guard let replacement = record.replacement,
-      !replacement.formerConnections.contains(replacement.connection),
+      !replacement.previousConnections.contains(replacement.connection),
       record.owner.verifier != .max, replacement.verifier != .max
     else { return }
     let successor = ClientOwner4(verifier: replacement.verifier, ownerid: record.owner.ownerid)
@@ -136,10 +136,10 @@ final class ClientDiagnostics: Sendable {
       return replaced.removeValue(forKey: successor)
     }
     guard earlier == nil else { return reportDuplicate(record, replacement) }
-    guard let program = replacement.formerCallbackProgram,
-      let former = replacement.formerConnections.compactMap(connection).first
+    guard let program = replacement.previousCallbackProgram,
+      let previous = replacement.previousConnections.compactMap(connection).first
     else { return }
-    former.call(
+    previous.call(
       program: program, version: NFS4.cbVersion, procedure: NFS4.CB_NULL, arguments: ByteBuffer(),
       timeout: Self.livenessTimeout
     ).whenComplete { result in
@@ -149,7 +149,7 @@ final class ClientDiagnostics: Sendable {
         // A TCP acknowledgement shows that the old host is up, unless both clients share an
         // address: then it may come from a proxy.
         case .failure(RPCCallError.timedOut):
-          former.unconfirmedBytes == 0 && record.address != replacement.address
+          previous.unconfirmedBytes == 0 && record.address != replacement.address
         case .failure: false
         }
       if isAlive { self.reportDuplicate(record, replacement) }

@@ -155,7 +155,7 @@ final class DataServerProber: Sendable {
   }
 
   private func result(
-    of outcome: AddressProbe.Outcome, for server: DataServer, at host: HostAddress
+    of outcome: AddressProbe.Outcome, for server: RegisteredDataServer, at host: HostAddress
   ) -> ProbeResult? {
     switch outcome {
     case .inconclusive: return nil

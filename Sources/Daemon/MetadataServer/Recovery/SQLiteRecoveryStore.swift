@@ -89,10 +89,10 @@ final class SQLiteRecoveryStore: RecoveryStore {
       history = ReclaimHistory(isLost: true)
     }
     let storedLease = history.leaseSeconds
-    if let former = leaseFile.seconds {
+    if let previous = leaseFile.seconds {
       // A lease file without records means that the database was deleted.
       if history.leaseSeconds == nil { history.isLost = true }
-      history.leaseSeconds = max(former, history.leaseSeconds ?? 0)
+      history.leaseSeconds = max(previous, history.leaseSeconds ?? 0)
     }
     self.history = history
     var located = logger

@@ -175,19 +175,19 @@ final class BlockReader: Sendable {
   /// Records that `byteCount` bytes of a block were served from RAM. A fully read block becomes an
   /// eviction candidate if it is also on disk. A block that is sent repeatedly is moved to
   /// zero-copy pages.
-  func noteRead(_ byteCount: Int, of index: UInt32, in file: BlockFile) {
+  func recordRead(_ byteCount: Int, of index: UInt32, in file: BlockFile) {
     let key = BlockKey(version: file.version, index: index)
     let (isRead, inDemand) = memory.withTier(of: key) { tier in
       (
-        tier.noteRead(byteCount, of: key),
-        byteCount >= ZeroCopyPages.leastBytes ? tier.noteSent(byteCount, of: key) : nil
+        tier.recordRead(byteCount, of: key),
+        byteCount >= ZeroCopyPages.leastBytes ? tier.recordSent(byteCount, of: key) : nil
       )
     }
     if isRead, store.contains(key) { return memory.withTier(of: key) { $0.passOn(key) } }
     guard let plain = inDemand else { return }
     threads.submit { [memory] _ in
-      guard let lent = ZeroCopyPages.copy(of: plain) else { return }
-      memory.withTier(of: key) { $0.replace(plain, by: lent, for: key) }
+      guard let pages = ZeroCopyPages.copy(of: plain) else { return }
+      memory.withTier(of: key) { $0.replace(plain, by: pages, for: key) }
     }
   }
 
@@ -219,7 +219,7 @@ final class BlockReader: Sendable {
 
   private func isWhole(_ plain: ByteBuffer, _ index: UInt32, of file: BlockFile) -> Bool {
     // The size of a directory object or bundle is unknown until its first block arrives.
-    plain.readableBytes == file.plainBytes(ofBlock: index, blockBytes: blockBytes)
+    plain.readableBytes == file.uncompressedBytes(ofBlock: index, blockBytes: blockBytes)
       || index == 0 && ObjectName.isObject(file.handle)
   }
 
@@ -238,14 +238,14 @@ final class BlockReader: Sendable {
         return self.fetch([key], of: file)
       }
       self.memory.insert(plain, for: key)
-      if let since { self.note(key, of: file, since: since) }
+      if let since { self.record(key, of: file, since: since) }
       self.finish(key, .success(LoadedBlock(bytes: plain, source: source)))
     }
     return true
   }
 
   /// Records a local cache hit in the read trace.
-  private func note(_ key: BlockKey, of file: BlockFile, since: Duration) {
+  private func record(_ key: BlockKey, of file: BlockFile, since: Duration) {
     let isDemand = state.withLock { $0.flights[key]?.isDemand == true }
     exchange.reads.add(
       ReadLog.Arrival(

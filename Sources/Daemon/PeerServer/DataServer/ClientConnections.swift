@@ -16,21 +16,21 @@ final class ClientConnections: @unchecked Sendable {
   func insert(_ connection: RPCConnection) { all[connection.id] = connection }
   func remove(_ connection: RPCConnection) { all[connection.id] = nil }
 
-  /// Returns a future for each connection with undelivered replies on `topics` (nil for any topic).
-  /// A future succeeds when the replies are delivered, or when `limit` expires and the connection
-  /// is closed.
-  func arriving(on topics: Set<UInt64>?, within limit: TimeAmount) -> [EventLoopFuture<Void>] {
-    all.values.compactMap { $0.repliesArrived(on: topics, within: limit) }
+  /// Returns a future for each connection with undelivered replies on `fenceTags` (nil for any
+  /// fence tag). A future succeeds when the replies are delivered, or when `limit` expires and the
+  /// connection is closed.
+  func arriving(on fenceTags: Set<UInt64>?, within limit: TimeAmount) -> [EventLoopFuture<Void>] {
+    all.values.compactMap { $0.repliesArrived(on: fenceTags, within: limit) }
   }
 
   /// Returns the change in undelivered reply bytes since the last call.
   func backlogGrowth() -> Int {
     var bytes = 0
     for connection in all.values {
-      let own = min(connection.unconfirmedBytes, Self.countedLimitBytes)
+      let local = min(connection.unconfirmedBytes, Self.countedLimitBytes)
       // Traffic to a client on this host does not use the network link.
-      if own > 0, connection.localAddress?.hostAddress != connection.remoteHost {
-        bytes += own
+      if local > 0, connection.localAddress?.hostAddress != connection.remoteHost {
+        bytes += local
       }
     }
     defer { lastBacklogBytes = bytes }

@@ -71,7 +71,7 @@ extension DataServer {
 
   private func end(_ run: Run?, on connection: RPCConnection, unsentBytes: Int) {
     guard let run, run.readCount > 0 else { return }
-    connection.repliedInline(on: run.known.grant.topic, unsentBytes: unsentBytes)
+    connection.repliedInline(on: run.known.grant.fenceTag, unsentBytes: unsentBytes)
     counters.replied(run.bytes)
     counters.read(run.bytes.total, of: run.known.grant.file.handle, readCount: run.readCount)
   }
@@ -96,7 +96,7 @@ extension DataServer {
         sequence, isEOF: frame.read.offset + UInt64(range.count) >= known.grant.file.size,
         data: UnsafeRawBufferPointer(rebasing: plain[range]), to: &replies)
     }
-    noteAccess(frame.read.offset..<frame.read.offset + UInt64(range.count), known.grant)
+    recordAccess(frame.read.offset..<frame.read.offset + UInt64(range.count), known.grant)
     return reader.deliver(range, of: index, in: known.grant.file)
   }
 

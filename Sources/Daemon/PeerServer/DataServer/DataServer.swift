@@ -73,9 +73,9 @@ final class DataServer: RPCService {
     self.limits = limits
     self.problems = problems
     self.logger = logger
-    grants.setSender { [clients] topics, isOver, arrived in
+    grants.setSender { [clients] fenceTags, isOver, arrived in
       let limit = isOver ? .zero : limits.arrival
-      let arriving = clients.currentValue?.arriving(on: topics, within: limit) ?? []
+      let arriving = clients.currentValue?.arriving(on: fenceTags, within: limit) ?? []
       guard let loop = arriving.first?.eventLoop else { return arrived() }
       EventLoopFuture.andAllComplete(arriving, on: loop).whenComplete { _ in arrived() }
     }
@@ -222,14 +222,14 @@ final class DataServer: RPCService {
     plan.blocks = range.map { reader.inMemory($0, of: grant.file) }
     let count = plan.byteCount(size: grant.file.size, limitBytes: limits.readBytes)
     let bytes = plan.arguments.offset..<plan.arguments.offset + UInt64(count)
-    plan.sparse = noteAccess(bytes, grant) ? bytes : nil
+    plan.sparse = recordAccess(bytes, grant) ? bytes : nil
     return !plan.blocks.contains { $0 == nil }
   }
 
   /// Records an access and prefetches the blocks that the reader is likely to need next.
   /// - Returns: whether the access is sparse.
   @discardableResult
-  func noteAccess(_ bytes: Range<UInt64>, _ grant: Grant) -> Bool {
+  func recordAccess(_ bytes: Range<UInt64>, _ grant: Grant) -> Bool {
     let advice = reader.advise(bytes, of: grant.file, client: grant.clientid)
     if !advice.prefetch.isEmpty {
       // Defer the prefetch so that the current reply is sent first.
@@ -294,7 +294,7 @@ final class DataServer: RPCService {
     run.meter.readBytes = readBytes
     let results = sessions.close(&run)
     connection.reply(
-      xid: xid, .success, results: results, on: plans.compactMap { $0.grant?.topic })
+      xid: xid, .success, results: results, on: plans.compactMap { $0.grant?.fenceTag })
     if reads.total > 0 { counters.took(MonotonicClock.now() - began, reads: reads) }
   }
 
@@ -314,7 +314,7 @@ final class DataServer: RPCService {
         bytes +=
           plan.parts.contains(position)
           ? SourceCounts(mds: count) : reader.deliver(start..<start + count, of: index, in: file)
-        reader.noteRead(count, of: index, in: file)
+        reader.recordRead(count, of: index, in: file)
         start = 0
       }
       readBytes += bytes.total
@@ -329,7 +329,7 @@ final class DataServer: RPCService {
 
 extension DataServer {
   var tableSizes: [TableSize] {
-    let own: [TableSize] = [
+    let local: [TableSize] = [
       TableSize("connections", connectionCount.load(ordering: .relaxed)),
       TableSize("grants", grants.count),
     ]
@@ -337,6 +337,6 @@ extension DataServer {
       sessions.withTable { $0.tableSizes }, broker.tableSizes, reader.tableSizes,
       mounts.tableSizes, sessions.traffic.tableSizes,
     ]
-    return own + parts.joined()
+    return local + parts.joined()
   }
 }

@@ -64,15 +64,15 @@ final class PendingCall: @unchecked Sendable {
       return
     }
     // Copy the filehandle, so that the long-lived key does not retain the receive buffer.
-    let ownKey = GrantKey(
+    let localKey = GrantKey(
       client: key.client, stateid: key.stateid, handle: key.handle.detached(),
       principal: key.principal, isPrivileged: key.isPrivileged)
-    plans[index].key = ownKey
+    plans[index].key = localKey
     let stateid = plans[index].arguments.stateid
     let (from, cred) = (fromAddress, credential.xdr)
     outstanding += 1
     server.broker.acquire(
-      ownKey,
+      localKey,
       asking: PROXY_OPEN4args(
         fh: handle.detached(), stateid: stateid, access: 1, client: client, cred: cred,
         from: from)

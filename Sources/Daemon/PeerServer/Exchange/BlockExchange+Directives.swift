@@ -12,7 +12,7 @@ import XDR
 
 /// Executes the directives of the `Exchange` state machine.
 extension BlockExchange {
-  func carryOut(_ directives: [ExchangeDirective]) {
+  func apply(_ directives: [ExchangeDirective]) {
     for directive in directives {
       switch directive {
       case .locate(let call, let trackerID, let request): locate(call, at: trackerID, request)
@@ -45,7 +45,7 @@ extension BlockExchange {
         case .nobody: .nobody
         case nil: nil
         }
-      self.carryOut(self.change { $0.located(call, reply, now: $1) })
+      self.apply(self.change { $0.located(call, reply, now: $1) })
     }
   }
 
@@ -53,14 +53,14 @@ extension BlockExchange {
     send(request, to: source.link) { index, fetched in
       let outcome = self.outcome(fetched, request.file, index, from: source)
       if outcome == .refused(.gone), source == .origin { self.versionGone(request.file) }
-      self.carryOut(self.change { $0.fetched(call, index, from: source, outcome, now: $1) })
+      self.apply(self.change { $0.fetched(call, index, from: source, outcome, now: $1) })
     }
   }
 
   private func askStatus(of member: MemberID) {
     links.call(member, .STATUS, Void4(), timeout: Self.locateTimeout) { result in
       let isQueued = Self.opened(result, STATUS1res.self)?.isQueued
-      self.carryOut(self.change { $0.statusReplied(by: member, isQueued: isQueued, now: $1) })
+      self.apply(self.change { $0.statusReplied(by: member, isQueued: isQueued, now: $1) })
     }
   }
 
@@ -131,7 +131,7 @@ extension BlockExchange {
     case .origin: counters.fetchedBytes.wrappingAdd(byteCount, ordering: .relaxed)
     }
     if byteCount > 0 {
-      counters.fetchedBlockBytes.wrappingAdd(block.plainBytes, ordering: .relaxed)
+      counters.fetchedBlockBytes.wrappingAdd(block.uncompressedBytes, ordering: .relaxed)
     }
     let source = sender?.blockSource ?? .disk
     // Record the source before a READ can find the block. A duplicate does not count again.

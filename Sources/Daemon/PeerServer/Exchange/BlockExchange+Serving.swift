@@ -50,7 +50,7 @@ extension BlockExchange: MemberCallHandler {
           state.tokens(for: [call]), by: call.member, request,
           isHeld: state.holdings.contains(request.key), now: MonotonicClock.now())
       }
-      carryOut(directives)
+      apply(directives)
     }
   }
 
@@ -81,7 +81,7 @@ extension BlockExchange: MemberCallHandler {
           state.tokens(for: calls), by: call.member, request, now: MonotonicClock.now(),
           isHeld: held.contains)
       }
-      carryOut(directives)
+      apply(directives)
     }
   }
 
@@ -90,7 +90,7 @@ extension BlockExchange: MemberCallHandler {
       let file = ExchangedFile(arguments.file)
     else { return call.refuse() }
     let key = BlockKey(version: file.version, index: arguments.index)
-    carryOut(state.withLock { $0.exchange.cancelRequested(by: call.member, key) })
+    apply(state.withLock { $0.exchange.cancelRequested(by: call.member, key) })
     call.reply([])
   }
 
@@ -120,7 +120,7 @@ extension BlockExchange: MemberCallHandler {
     guard let block = recentBlock(key) else {
       return threads.submit { _ in self.sendBlock(call, token, with: self.held(key), as: key) }
     }
-    if store.contains(key) { recent.withLock { $0.noteSent(key) } }
+    if store.contains(key) { recent.withLock { $0.recordSent(key) } }
     call.connection.eventLoop.execute { self.sendBlock(call, token, with: block, as: key) }
   }
 
@@ -169,7 +169,7 @@ extension BlockExchange: MemberCallHandler {
   }
 
   private func sent(_ token: ExchangeToken, bytes: Int) {
-    carryOut(change { $0.sent(token, bytes: bytes, now: $1) })
+    apply(change { $0.sent(token, bytes: bytes, now: $1) })
   }
 
   /// Removes and returns a call that awaits its reply, unless its connection has closed.

@@ -30,7 +30,7 @@ extension BlockExchange {
   var capacityBytesPerSecond: Int? {
     let capacity = state.withLock { state in
       let neighborhood = state.exchange.neighborhood
-      return neighborhood.members[neighborhood.own]?.capacityBytesPerSecond ?? 0
+      return neighborhood.members[neighborhood.local]?.capacityBytesPerSecond ?? 0
     }
     return capacity >= 1 && capacity < 1e15 ? Int(capacity) : nil
   }

@@ -29,8 +29,8 @@ extension BlockExchange {
     completion: @escaping @Sendable (_ index: UInt32, Fetched) -> Void
   ) {
     let keys = request.keys
-    let formers = keys.map { store.otherVersion(of: $0) }
-    guard formers.contains(where: { $0 != nil }) else {
+    let previousOnes = keys.map { store.otherVersion(of: $0) }
+    guard previousOnes.contains(where: { $0 != nil }) else {
       return ask(member, request.wire, mayBlock: false) {
         completion(keys[$0].index, Fetched(reply: $1))
       }
@@ -38,19 +38,19 @@ extension BlockExchange {
     threads.submit { _ in
       var arguments = request.wire
       // Zeros stand for a block without a cached version, because they match no digest.
-      arguments.held = formers.map { former in
-        former.flatMap { self.store.read($0)?.digest(at: $0.index) }
+      arguments.held = previousOnes.map { previous in
+        previous.flatMap { self.store.read($0)?.digest(at: $0.index) }
           ?? Array(repeating: 0, count: 32)
       }
       self.ask(member, arguments, mayBlock: true) { offset, reply in
         let key = keys[offset]
-        guard let former = formers[offset] else {
+        guard let previous = previousOnes[offset] else {
           return completion(key.index, Fetched(reply: reply))
         }
-        let fetched = self.completed(reply, by: former)
+        let fetched = self.completed(reply, by: previous)
         completion(key.index, fetched)
         // The old version of the block is no longer needed.
-        if case .block = fetched.reply { self.store.remove(former, replacedBy: key) }
+        if case .block = fetched.reply { self.store.remove(previous, replacedBy: key) }
       }
     }
   }
@@ -76,17 +76,17 @@ extension BlockExchange {
     }
   }
 
-  /// Fills in the data of an unchanged block from the cached version `former`.
-  private func completed(_ reply: FETCH1res?, by former: BlockKey) -> Fetched {
+  /// Fills in the data of an unchanged block from the cached version `previous`.
+  private func completed(_ reply: FETCH1res?, by previous: BlockKey) -> Fetched {
     guard case .block(var block) = reply, block.bytes.readableBytes == 0 else {
       return Fetched(reply: reply)
     }
     // The old block may have been evicted. The fetch then fails and is retried.
-    guard let held = store.read(former) else { return Fetched() }
-    let digest = held.digest(at: former.index)
-    guard digest == block.manifest.digest(of: former.index) else { return Fetched(reply: reply) }
+    guard let held = store.read(previous) else { return Fetched() }
+    let digest = held.digest(at: previous.index)
+    guard digest == block.manifest.digest(of: previous.index) else { return Fetched(reply: reply) }
     guard (try? held.decompressed()) != nil else {
-      store.drop(former)
+      store.drop(previous)
       return Fetched()
     }
     block.encoding = UInt32(held.encoding.rawValue)

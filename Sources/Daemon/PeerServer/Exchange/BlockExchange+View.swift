@@ -16,7 +16,7 @@ extension BlockExchange: ClusterView {
   }
 
   func remove(_ id: MemberID) {
-    carryOut(change { $0.remove(id, now: $1) })
+    apply(change { $0.remove(id, now: $1) })
   }
 
   func setOrigin(_ id: MemberID, locality: Locality) {
@@ -95,10 +95,10 @@ extension BlockExchange: ClusterView {
           + counters.fetchedBytes.load(ordering: .relaxed),
         steady: steady, now: now)
     }
-    let own = MemberLoad(
+    let local = MemberLoad(
       capacityBytesPerSecond: UInt64(rates.capacity),
       receivedBytesPerSecond: UInt64(rates.received))
-    state.withLock { $0.exchange.neighborhood.setLoad(own, of: $0.exchange.neighborhood.own) }
+    state.withLock { $0.exchange.neighborhood.setLoad(local, of: $0.exchange.neighborhood.local) }
     let link = rates.capacity > 0 ? rates.capacity : 12_500_000
     let forClients = backlog.withLock { backlog in
       backlog.seconds(
@@ -147,14 +147,14 @@ extension BlockExchange {
   }
 
   /// This peer's locality, as assigned by the MDS.
-  var ownLocality: Locality { state.withLock { $0.exchange.neighborhood.locality } }
+  var nodeLocality: Locality { state.withLock { $0.exchange.neighborhood.locality } }
 
   var counts: Exchange.Counts { state.withLock { $0.exchange.counts } }
 }
 
 extension BlockExchange {
   var tableSizes: [TableSize] {
-    let own: [TableSize] = state.withLock { state -> [TableSize] in
+    let local: [TableSize] = state.withLock { state -> [TableSize] in
       [
         TableSize("block_waiters", state.waiting.count),
         TableSize("member_calls", state.calls.count),
@@ -169,6 +169,6 @@ extension BlockExchange {
         TableSize("manifests", state.withLock { $0.verifier }?.manifestCount ?? 0),
       ],
     ]
-    return own + parts.joined()
+    return local + parts.joined()
   }
 }

@@ -87,11 +87,11 @@ final class BlockExchange: Sendable {
   let isComparing = Atomic<Bool>(false)
 
   /// - Parameters:
-  ///   - own: this member.
+  ///   - local: this member.
   ///   - links: the links to other members. `originLink` must have the address of the MDS.
   ///   - onVersionGone: called when the MDS reports that a file has changed or been removed.
   init(
-    own: Neighbor, links: BlockLinks, blockBytes: Int, egressBytesPerSecond: Int?, policy: Policy,
+    local: Neighbor, links: BlockLinks, blockBytes: Int, egressBytesPerSecond: Int?, policy: Policy,
     store: BlockStore, memory: MemoryShards, threads: NIOThreadPool, loop: any EventLoop,
     counters: PeerCounters, logger: Logger, onVersionGone: @escaping @Sendable (BlockFile) -> Void
   ) {
@@ -102,7 +102,7 @@ final class BlockExchange: Sendable {
     state = TableLock(
       State(
         exchange: Exchange(
-          own: own, availability: AvailabilityView(own: own.id), settings: settings),
+          local: local, availability: AvailabilityView(local: local.id), settings: settings),
         holdings: Holdings(generation: .random(in: 1...(.max)))))
     self.links = links
     gate = UploadGate(links: links, logger: logger)
@@ -169,7 +169,7 @@ final class BlockExchange: Sendable {
       return state.exchange.want(
         missing, of: wanted, isDemand: isDemand, now: now)
     }
-    carryOut(directives)
+    apply(directives)
     for key in held {
       threads.submit { _ in
         if let plain = self.decompressedHeld(key) {
@@ -193,7 +193,7 @@ final class BlockExchange: Sendable {
       return state.exchange.want(
         CollectionOfOne(index), of: wanted, isDemand: true, now: MonotonicClock.now())
     }
-    carryOut(directives)
+    apply(directives)
   }
 
   // MARK: Time
@@ -225,7 +225,7 @@ final class BlockExchange: Sendable {
       windowBytes.store(state.exchange.windowBytes, ordering: .relaxed)
       return state.exchange.tick(now: now)
     }
-    carryOut(directives)
+    apply(directives)
   }
 
   /// Keeps connections to likely parents open, ready for a burst of reads, and closes other idle
@@ -263,7 +263,7 @@ final class BlockExchange: Sendable {
 
   private func disconnected(_ member: MemberID) {
     guard member != Self.originLink else { return }
-    carryOut(change { $0.disconnected(from: member, now: $1) })
+    apply(change { $0.disconnected(from: member, now: $1) })
   }
 
   /// Sets whether the peer is draining. A draining peer is not assigned as a source.

@@ -16,14 +16,14 @@ extension BlockExchange {
 
   /// Reads a block from the disk cache and verifies it against the MDS's manifest. Blocks on disk
   /// I/O.
-  func verify(_ key: BlockKey, plainBytes: Int) -> Finding {
+  func verify(_ key: BlockKey, uncompressedBytes: Int) -> Finding {
     guard store.contains(key) else { return .absent }
     guard let verifier = state.withLock({ $0.verifier }) else { return .absent }
     guard let block = store.read(key) else {
       // Either the read dropped a corrupt record, or the block was evicted just now.
       return .corrupt
     }
-    if block.plainBytes == plainBytes, let wire = block.wire(index: key.index),
+    if block.uncompressedBytes == uncompressedBytes, let wire = block.wire(index: key.index),
       verifier.open(wire, as: key) != nil
     {
       return .good

@@ -94,7 +94,7 @@ actor JobRunner {
       "starting a job from the MDS",
       metadata: ["action": "\(part.action.rawValue)", "files": "\(part.fileCount)"])
     guard part.action.takesFiles else { return switchService(part) }
-    let pace = Pace(bytesPerSecond: part.bytesPerSecond)
+    let pace = JobThrottle(bytesPerSecond: part.bytesPerSecond)
     guard let bytes = jobs[part.id]?.bytes else { return }
     jobs[part.id]?.task = Task { await run(part.id, part.action, files, pace, bytes) }
   }
@@ -122,7 +122,7 @@ actor JobRunner {
   // MARK: Files
 
   private func run(
-    _ id: String, _ action: JobAction, _ files: AsyncStream<JobFile>, _ pace: Pace,
+    _ id: String, _ action: JobAction, _ files: AsyncStream<JobFile>, _ pace: JobThrottle,
     _ bytes: Counter
   ) async {
     let evicted = worker.store.statistics.evicted

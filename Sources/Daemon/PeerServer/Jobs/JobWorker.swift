@@ -48,7 +48,7 @@ struct JobWorker: Sendable {
   /// - Parameter done: reports progress in bytes, for blocks that are cached or that `warm`
   ///   fetches.
   func perform(
-    _ action: JobAction, _ file: BlockFile, pace: Pace,
+    _ action: JobAction, _ file: BlockFile, pace: JobThrottle,
     done: @escaping @Sendable (Int) -> Void
   ) async -> Outcome {
     switch action {
@@ -82,7 +82,7 @@ struct JobWorker: Sendable {
   }
 
   private func size(_ index: UInt32, of file: BlockFile) -> Int {
-    file.plainBytes(ofBlock: index, blockBytes: reader.blockBytes)
+    file.uncompressedBytes(ofBlock: index, blockBytes: reader.blockBytes)
   }
 
   // MARK: Warming
@@ -101,7 +101,7 @@ struct JobWorker: Sendable {
   }
 
   private func warm(
-    _ file: BlockFile, pace: Pace, done: @escaping @Sendable (Int) -> Void
+    _ file: BlockFile, pace: JobThrottle, done: @escaping @Sendable (Int) -> Void
   ) async -> Outcome {
     guard exchange.mayKeep(file.version.file) else {
       return Outcome(failure: "the export rules do not allow this peer to cache the file")
@@ -208,7 +208,9 @@ struct JobWorker: Sendable {
       let key = BlockKey(version: file.version, index: index)
       let bytes = size(index, of: file)
       // Verify one block at a time, so that client reads are not delayed.
-      let finding = try? await threads.runIfActive { exchange.verify(key, plainBytes: bytes) }
+      let finding = try? await threads.runIfActive {
+        exchange.verify(key, uncompressedBytes: bytes)
+      }
       if finding == .corrupt { outcome.blocksCorrupt += 1 }
       if finding != .absent { done(bytes) }
     }
@@ -217,7 +219,7 @@ struct JobWorker: Sendable {
 }
 
 /// Limits the rate at which a job fetches blocks.
-final class Pace: Sendable {
+final class JobThrottle: Sendable {
   /// The rate limit, or nil for no limit.
   let bytesPerSecond: Int?
   private let next = Mutex(Duration.zero)

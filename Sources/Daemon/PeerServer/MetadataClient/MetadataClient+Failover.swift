@@ -11,7 +11,7 @@ import Telemetry
 
 /// Follows the leader among several metadata servers.
 extension MetadataClient {
-  /// How long after a failover the peer serves layouts of the former leader, while clients use
+  /// How long after a failover the peer serves layouts of the previous leader, while clients use
   /// them. A client whose layout is refused must wait until it has reconnected to the MDS, and
   /// Linux repeats an unanswered SYN after 1, 3, 7 and 15 s. A longer time prolongs the grace
   /// period, because a client that only reads from peers notices the failover later.
@@ -46,14 +46,14 @@ extension MetadataClient {
       found = await search(configuration.addresses).run()
     }
     guard let leader = found else { throw CancellationError() }
-    let (former, verdict) = (address, state.withLock { $0.epoch.admit(leader.trust.epoch) })
+    let (previous, verdict) = (address, state.withLock { $0.epoch.admit(leader.trust.epoch) })
     guard verdict != .outdated else { throw reject(leader) }
     state.withLock { $0.leader = leader }
-    guard verdict == .newer || leader.address != former else { return leader }
+    guard verdict == .newer || leader.address != previous else { return leader }
     logger.notice(
       "found the leading MDS",
       metadata: ["mds": "\(leader.address)", "epoch": "\(leader.trust.epoch)"])
-    // The former leader's host may never close its connections.
+    // The previous leader's host may never close its connections.
     state.withLock { $0.lockConnection.take() }?.close()
     configuration.onLeaderChanged(leader.address)
     if verdict == .newer { sessionLost(nil, isFailover: true) }
@@ -121,7 +121,7 @@ extension MetadataClient {
     return .outdatedEpoch
   }
 
-  // MARK: Grants of the former leader
+  // MARK: Grants of the previous leader
 
   /// Keeps serving the grants of the session that has ended, if enough of its lease is left.
   func retainGrants() -> Bool {

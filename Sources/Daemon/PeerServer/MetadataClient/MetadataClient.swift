@@ -19,7 +19,7 @@ import Telemetry
 ///     serving → connection lost → reconnect immediately, same session, same registration
 ///             → session lost (BADSESSION …) → all grants end → connect and start over
 ///             → a new leader (higher epoch) → start a new session, and defer RECLAIM_COMPLETE
-///               until the former leader's grants are dropped
+///               until the previous leader's grants are dropped
 ///
 /// Requests may be submitted from any thread and complete on the connection's event loop. They are
 /// queued in order while there is no connection or free slot, and fail if `waitingLimit` requests
@@ -71,7 +71,7 @@ final class MetadataClient: Sendable {
     /// The MDS that replied while `leader` was unresponsive. The peer uses it next.
     var successor: LeaderContact?
     var lockConnection: RPCConnection?
-    /// When the grants of a former leader were retained, and when a client last used one.
+    /// When the grants of a previous leader were retained, and when a client last used one.
     var retainedAt = Duration.zero
     var retainedUsedAt = Duration.zero
   }

@@ -17,7 +17,7 @@ final class CallForwarder: Sendable {
   private let lease: DirectoryLease
   private let counters: MountCounters
   /// The addresses of this host from which clients have connected.
-  private let ownAddresses = TableLock(BoundedCache<HostAddress, Bool>(capacity: 64))
+  private let localAddresses = TableLock(BoundedCache<HostAddress, Bool>(capacity: 64))
 
   init(client: MetadataClient, counters: MountCounters) {
     (self.client, self.counters) = (client, counters)
@@ -25,11 +25,11 @@ final class CallForwarder: Sendable {
   }
 
   /// Records that an address belongs to this host.
-  func noteOwn(_ address: HostAddress) { ownAddresses.withLock { $0[address] = true } }
+  func recordLocal(_ address: HostAddress) { localAddresses.withLock { $0[address] = true } }
 
   /// Whether an address is known to belong to this host.
-  func isOwn(_ address: HostAddress) -> Bool {
-    address.scope == .host || ownAddresses.withLock { $0[address] != nil }
+  func isLocal(_ address: HostAddress) -> Bool {
+    address.scope == .host || localAddresses.withLock { $0[address] != nil }
   }
 
   var isConnected: Bool { session.connection != nil }
@@ -40,7 +40,8 @@ final class CallForwarder: Sendable {
   /// Returns the PROXY_AS arguments that make the MDS run a COMPOUND on behalf of `caller`.
   func proxyArguments(for caller: Caller) -> PROXY_AS4args {
     PROXY_AS4args(
-      address: isOwn(caller.address) ? .unknown : caller.address, isPrivileged: caller.isPrivileged,
+      address: isLocal(caller.address) ? .unknown : caller.address,
+      isPrivileged: caller.isPrivileged,
       transport: caller.transport)
   }
 

@@ -12,7 +12,7 @@ import Synchronization
 /// The MDS lets a change proceed when every peer has acknowledged it or lost its lease.
 final class DirectoryLease: Sendable {
   /// The tag that tracks the delivery of replies to clients. See `RPCConnection.repliesArrived`.
-  static let topic = UInt64.max
+  static let fenceTag = UInt64.max
 
   private struct State: Sendable {
     var follower: DirectoryFollower
@@ -211,7 +211,7 @@ final class DirectoryLease: Sendable {
 
   private func repliesDelivered() async {
     await withCheckedContinuation { continuation in
-      grants.afterReplies(on: [Self.topic]) { continuation.resume() }
+      grants.afterReplies(on: [Self.fenceTag]) { continuation.resume() }
     }
   }
 }

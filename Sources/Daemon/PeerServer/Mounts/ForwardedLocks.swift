@@ -108,7 +108,7 @@ final class ForwardedLocks: ByteRangeLocking, Sendable {
   ) throws(Nfsstat4) -> RangeConflict? {
     // Fail fast while the MDS is unreachable, to keep worker threads free for cached files.
     guard !state.withLock({ $0.isUnreachable }) else { throw .NFS4ERR_DELAY }
-    let (number, former) = (nextNumber(), self[id]?.granted ?? RangeSet())
+    let (number, previous) = (nextNumber(), self[id]?.granted ?? RangeSet())
     let outcome: Outcome? = try? waitFor(timeout: timeout) { completion in
       change(id) {
         $0?.request = Request(number: number, kind: kind, range: range, completion: completion)
@@ -117,7 +117,7 @@ final class ForwardedLocks: ByteRangeLocking, Sendable {
     if let outcome { return try outcome.get() }
     change(id) { entry in
       entry?.request = nil
-      entry?.granted.formIntersection(former)
+      entry?.granted.formIntersection(previous)
     }
     throw .NFS4ERR_DELAY
   }

@@ -32,8 +32,8 @@ final class LockRecord: Sendable {
     /// The clients in `inherited` that were allowed to reclaim a lock.
     var reclaiming: Set<Client> = []
     /// The clients whose locks this process has taken, and the end of its lease.
-    var own: Set<Client> = []
-    var ownUntil = Duration.zero
+    var local: Set<Client> = []
+    var localUntil = Duration.zero
     var lease = Duration.zero
     var isSaveQueued = false
   }
@@ -49,16 +49,16 @@ final class LockRecord: Sendable {
     let boot =
       (try? String(contentsOfFile: "/proc/sys/kernel/random/boot_id", encoding: .utf8))
       ?? UUID().uuidString
-    let former = try? JSONDecoder().decode(
+    let previous = try? JSONDecoder().decode(
       Contents.self, from: Data(contentsOf: URL(fileURLWithPath: path)))
-    state = TableLock(State(inherited: former?.boot == boot ? former?.deadlines ?? [:] : [:]))
+    state = TableLock(State(inherited: previous?.boot == boot ? previous?.deadlines ?? [:] : [:]))
     (self.path, self.boot, self.problems) = (path, boot, problems)
   }
 
   /// The lease time of the MDS; zero before the first lock.
   var lease: Duration { state.withLock { $0.lease } }
   var hasInherited: Bool { state.withLock { !$0.inherited.isEmpty } }
-  var count: Int { state.withLock { $0.inherited.count + $0.own.count } }
+  var count: Int { state.withLock { $0.inherited.count + $0.local.count } }
 
   /// Admits a reclaim if the MDS still has the locks that an earlier process took for the client.
   func admitReclaim(_ client: Client) -> Bool {
@@ -71,7 +71,7 @@ final class LockRecord: Sendable {
 
   /// Records that a client asks for a new lock.
   func add(_ client: Client) {
-    if state.withLock({ $0.own.insert(client).inserted }) { save() }
+    if state.withLock({ $0.local.insert(client).inserted }) { save() }
   }
 
   /// Records that clients have lost their state.
@@ -79,7 +79,7 @@ final class LockRecord: Sendable {
     let before = count
     state.withLock { state in
       for client in clients { state.inherited[client] = nil }
-      state.own.subtract(clients)
+      state.local.subtract(clients)
       state.reclaiming.subtract(clients)
     }
     if count != before { save() }
@@ -88,11 +88,11 @@ final class LockRecord: Sendable {
   /// Records that the MDS has renewed the lease on this process's locks.
   func renewed(sentAt: Duration, lease: Duration) {
     let start = Self.uptime - (MonotonicClock.now() - sentAt)
-    state.withLock { ($0.ownUntil, $0.lease) = (start + lease * (1 - LeaseClock.margin), lease) }
+    state.withLock { ($0.localUntil, $0.lease) = (start + lease * (1 - LeaseClock.margin), lease) }
     save()
   }
 
-  /// Moves the clients that have finished reclaiming in time from `inherited` to `own`.
+  /// Moves the clients that have finished reclaiming in time from `inherited` to `local`.
   /// - Returns: the clients that missed their deadline. The MDS may have released their locks
   ///   before they were reclaimed.
   func settle(finished: Set<Client>) -> Set<Client> {
@@ -104,7 +104,7 @@ final class LockRecord: Sendable {
         if isReclaiming, deadline <= now { late.insert(client) }
         // A reclaim that was admitted in time may still be running after the deadline.
         guard finished.contains(client) || deadline <= now && !isReclaiming else { continue }
-        if isReclaiming, now < deadline { state.own.insert(client) }
+        if isReclaiming, now < deadline { state.local.insert(client) }
         state.inherited[client] = nil
         state.reclaiming.remove(client)
       }
@@ -125,8 +125,8 @@ final class LockRecord: Sendable {
   private func write() {
     let deadlines = state.withLock { state in
       state.isSaveQueued = false
-      let until = state.ownUntil
-      return state.inherited.merging(state.own.map { ($0, until) }) { inherited, _ in inherited }
+      let until = state.localUntil
+      return state.inherited.merging(state.local.map { ($0, until) }) { inherited, _ in inherited }
     }
     do {
       try JSONEncoder().encode(Contents(boot: boot, deadlines: deadlines))

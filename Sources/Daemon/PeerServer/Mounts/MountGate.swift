@@ -30,7 +30,7 @@ final class MountGate: Sendable {
   /// Returns whether an address is on this node; nil if the caller must use `ask`. An address stays
   /// allowed until the MDS refuses it, so that mounts keep working during an MDS outage.
   func admits(_ address: HostAddress) -> Bool? {
-    if forwarder.isOwn(address) { return true }
+    if forwarder.isLocal(address) { return true }
     guard let known = state.withLock({ $0.verdicts.use(address) }) else { return nil }
     if MonotonicClock.now() < known.until { return known.isOnNode }
     guard known.isOnNode else { return nil }

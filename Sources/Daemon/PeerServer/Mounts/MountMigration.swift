@@ -140,7 +140,7 @@ final class MountMigration: Sendable {
     guard server.port == MountPort.number else {
       return "the MDS is not on port 2049, the only port to which Linux migrates"
     }
-    guard host.isMeaningful(to: caller.address) || forwarder.isOwn(caller.address) else {
+    guard host.isMeaningful(to: caller.address) || forwarder.isLocal(caller.address) else {
       return "the client cannot use the address at which this peer reaches the MDS"
     }
     do throws(Nfsstat4) {

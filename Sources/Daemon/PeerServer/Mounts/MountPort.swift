@@ -36,23 +36,24 @@ struct MountPort: Sendable {
   ///   - onSettled: called whenever the MDS has been told whether this peer accepts mounts.
   func run(main: Int32?, onSettled: () -> Void) async {
     let lease = mounts.lease
-    var own: Listening?
+    var local: Listening?
     var retryAt = Duration.zero
     // Bind at once: clients of the previous peer process may be waiting to reconnect.
-    if main == nil, keeper.isKept { own = await bind() }
-    lease.setAccepting(mayServe && (main ?? own?.socket) != nil)
+    if main == nil, keeper.isKept { local = await bind() }
+    lease.setAccepting(mayServe && (main ?? local?.socket) != nil)
     // Otherwise bind only after the MDS has replied, because an MDS on this host may need the port.
     for await _ in lease.exchanges {
       let servesMetadata = mayServe && lease.exports?.isEmpty == false
-      if servesMetadata, main == nil, own == nil, MonotonicClock.now() >= retryAt {
-        own = await bind()
+      if servesMetadata, main == nil, local == nil, MonotonicClock.now() >= retryAt {
+        local = await bind()
         retryAt = MonotonicClock.now() + .seconds(10)
-        lease.setAccepting(own != nil)
+        lease.setAccepting(local != nil)
       }
-      keeper.keep(servesMetadata || keeper.isKept && mounts.mayBeInUse ? main ?? own?.socket : nil)
+      keeper.keep(
+        servesMetadata || keeper.isKept && mounts.mayBeInUse ? main ?? local?.socket : nil)
       if lease.hasSentMode { onSettled() }
     }
-    await own?.listener.close()
+    await local?.listener.close()
   }
 
   private func bind() async -> Listening? {

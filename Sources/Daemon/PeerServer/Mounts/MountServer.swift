@@ -106,7 +106,7 @@ final class MountServer: Sendable {
   /// Runs a COMPOUND and replies. Call it on the event loop of the connection.
   func start(_ run: CompoundRun, xid: UInt32, on connection: RPCConnection) {
     if connection.localAddress?.hostAddress == connection.remoteHost {
-      operations.fileSystem.forwarder.noteOwn(connection.remoteHost)
+      operations.fileSystem.forwarder.recordLocal(connection.remoteHost)
     }
     if let isOnNode = gate.admits(connection.remoteHost) {
       return start(run, isOnNode: isOnNode, xid: xid, on: connection)
@@ -237,11 +237,11 @@ final class MountServer: Sendable {
     var work = work
     operations.dropIfGone(work)
     let results = operations.close(&work)
-    let topics = lease.isValid ? [DirectoryLease.topic] : []
+    let fenceTags = lease.isValid ? [DirectoryLease.fenceTag] : []
     // The lease lapsed during the call, so the results may be stale. Make the client resend it.
     guard lease.mayReply(to: call.leased) else { return call.connection.close() }
     call.connection.reply(
-      xid: call.xid, .success, results: results, on: topics)
+      xid: call.xid, .success, results: results, on: fenceTags)
   }
 
   /// Loads a directory's object ahead of its first use. Not every directory has one.
@@ -291,7 +291,7 @@ extension MountServer: MetadataEvents {
   func clientsDropped(_ clients: [ClientRecord]) {
     mountClients.withLock { $0.subtract(clients.map(\.clientid)) }
     migrated.remove(clients.map(\.clientid))
-    grants.drop(ownClients: clients.map(\.clientid))
+    grants.drop(localClients: clients.map(\.clientid))
     locks.reclaims.record.remove(clients.map(\.owner.ownerid))
   }
 

@@ -94,7 +94,7 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
     for entry in page.entries {
       let attributes = try Self.decode(entry.attrs)
       if let handle = attributes.filehandle {
-        lease.cache.withLock { $0.note(attributes.change, of: handle, now: MonotonicClock.now()) }
+        lease.cache.withLock { $0.record(attributes.change, of: handle, now: MonotonicClock.now()) }
       }
       let listed = DirectoryEntry(name: entry.name, cookie: entry.cookie, attributes: attributes)
       guard body(listed) else { return false }

@@ -115,7 +115,7 @@ final class ReplicaNamespace: Sendable {
   func require(_ change: Changeid4?, for node: ReplicaNode) throws(Nfsstat4) {
     guard let described = node.attributes.change, change != described else { return }
     lease.cache.withLock {
-      $0.note(change ?? ~described, of: node.handle, now: MonotonicClock.now())
+      $0.record(change ?? ~described, of: node.handle, now: MonotonicClock.now())
     }
     throw .NFS4ERR_DELAY
   }
@@ -196,7 +196,7 @@ final class ReplicaNamespace: Sendable {
     let node = ReplicaNode(
       handle, attributes, origin: .mds, access: access.rawValue, for: caller, ticket: ticket)
     lease.cache.withLock { cache in
-      cache.note(attributes.change, of: node.handle, now: MonotonicClock.now())
+      cache.record(attributes.change, of: node.handle, now: MonotonicClock.now())
       cache.admit(caller, to: node.handle, epoch: epoch)
       // No parent is known for an export's root, or for a directory that a client looked up before
       // this process started. Use the directory's own object for its attributes.

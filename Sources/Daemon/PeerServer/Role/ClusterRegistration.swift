@@ -56,13 +56,13 @@ struct ClusterRegistration: Sendable {
     let text = { (text: String?) in
       Array((text ?? "").utf8.prefix(REGISTER_DS4args.nameLimitBytes))
     }
-    let own = Uaddr(host: endpoint.address, port: endpoint.port)?.netaddr
+    let local = Uaddr(host: endpoint.address, port: endpoint.port)?.netaddr
     return REGISTER_DS4args(
       verifier: boot, flags: .READ_ONLY, addrs: addresses, serverOwner: serverOwner,
       serverScope: Array("p2pnfs".utf8), minorversions: 0b110, maxread: 1 << 20, weight: 0,
       name: text(name), zone: text(locality.zone), rack: text(locality.rack),
       node: text(locality.node),
-      member: member.rawValue, gossip: own ?? Netaddr4(netid: Netaddr4.tcp, addr: []))
+      member: member.rawValue, gossip: local ?? Netaddr4(netid: Netaddr4.tcp, addr: []))
   }
 
   /// Applies a successful registration: the key for block signatures, the seed members and this
@@ -96,10 +96,10 @@ struct ClusterRegistration: Sendable {
   func apply(_ assignment: PeerAssignment, on connection: RPCConnection) async {
     let locality = Locality(zone: assignment.zone, rack: assignment.rack, node: assignment.node)
     let hasChanged = announcement.values.withLock { values in
-      let former = values
+      let previous = values
       values.locality = locality
-      values.addressIndex = max(0, assignment.addressIndex ?? former.addressIndex)
-      return values != former
+      values.addressIndex = max(0, assignment.addressIndex ?? previous.addressIndex)
+      return values != previous
     }
     if hasChanged { await announce(locality, on: connection) }
   }

@@ -68,7 +68,7 @@ final class Enrollment: Sendable {
       let ca: NodeCertificate
       if let pinned = file.issued?.ca { ca = pinned } else { ca = try await client.discoverCA() }
       try install(await client.certificate(for: file.key, name: identity.name, from: ca), ca: ca)
-      logger.notice("joined the cluster", metadata: ["name": "\(credentials.own?.name ?? "")"])
+      logger.notice("joined the cluster", metadata: ["name": "\(credentials.local?.name ?? "")"])
     } catch let refusal as JoinRefusal1 {
       report(refusal)
       throw refusal
@@ -139,7 +139,7 @@ final class Enrollment: Sendable {
   private func keepRenewing(on connection: RPCConnection) async {
     guard !settings.tls.hasSiteCertificate else { return }
     let listening = try? SocketAddress(ipAddress: settings.listen.host, port: 0)
-    let own: [HostAddress] =
+    let local: [HostAddress] =
       settings.advertise.isEmpty
       ? [listening?.hostAddress, connection.localAddress?.hostAddress].compactMap { $0 }
       : settings.advertise.map(\.address.host)
@@ -149,7 +149,7 @@ final class Enrollment: Sendable {
       if isDue, !wasDue { pauseSeconds = 1 }
       wasDue = isDue
       waitedSeconds += 1
-      guard waitedSeconds >= pauseSeconds, isDue || lacks(own) else { continue }
+      guard waitedSeconds >= pauseSeconds, isDue || lacks(local) else { continue }
       (pauseSeconds, waitedSeconds) = (min(60, pauseSeconds * 2), 0)
       guard let reply = try? await trust(version: 0, on: connection) else { continue }
       await renewIfNeeded(addresses: reply.addresses, on: connection)
@@ -157,7 +157,7 @@ final class Enrollment: Sendable {
   }
 
   private func lacks(_ addresses: [HostAddress]) -> Bool {
-    let certified = credentials.own?.addresses ?? []
+    let certified = credentials.local?.addresses ?? []
     return addresses.contains { !$0.isUnspecified && !certified.contains($0.unmapped) }
   }
 

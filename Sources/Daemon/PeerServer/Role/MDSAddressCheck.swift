@@ -35,12 +35,12 @@ final class MDSAddressCheck: Sendable {
   /// Sets the gossip-announced address that the MDS has reported to this peer.
   func setAnnounced(_ address: String?) {
     let endpoint = address.flatMap { Endpoint($0) }
-    let former = announced.withLock { announced in
+    let previous = announced.withLock { announced in
       defer { announced = endpoint }
       return announced
     }
-    if let former, former != endpoint {
-      problems.resolve(.mdsAddressUnreachable, subject: "\(former)")
+    if let previous, previous != endpoint {
+      problems.resolve(.mdsAddressUnreachable, subject: "\(previous)")
     }
   }
 

@@ -28,7 +28,7 @@ final class PeerIdentity: Sendable {
     node: String?, cacheDirectory: String, credentials: NodeCredentials, logger: Logger,
     machine: String = PeerIdentity.machine()
   ) {
-    let site = credentials.own
+    let site = credentials.local
     var kept: IdentityFile?
     do {
       if let file = try IdentityFile(cacheDirectory: cacheDirectory) {

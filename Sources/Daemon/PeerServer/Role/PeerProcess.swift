@@ -80,7 +80,7 @@ struct PeerProcess {
   func run() async throws {
     let listening = Mutex<SocketAddress?>(nil)
     let listeningAddress = { @Sendable in listening.withLock { $0 } }
-    let links = BlockLinks(own: member, security: credentials, group: group, logger: logger)
+    let links = BlockLinks(local: member, security: credentials, group: group, logger: logger)
     links.setAddress(BlockExchange.originLink, (settings.mds[0].host, settings.mds[0].port))
     let exchange = makeExchange(links)
     let gossip = ClusterGossip(
@@ -160,13 +160,13 @@ struct PeerProcess {
 
   private func makeExchange(_ links: BlockLinks) -> BlockExchange {
     let grants = grants
-    let own = Neighbor(
+    let local = Neighbor(
       id: member,
       locality: Locality(
         zone: settings.locality.zone, rack: settings.locality.rack, node: settings.locality.node),
       isServing: settings.serve)
     return BlockExchange(
-      own: own, links: links, blockBytes: settings.cache.blockBytes,
+      local: local, links: links, blockBytes: settings.cache.blockBytes,
       egressBytesPerSecond: settings.limits.egressBytesPerSecond,
       policy: settings.placement.policy, store: store,
       memory: MemoryShards(limitBytes: settings.cache.memoryBytes), threads: threads,

@@ -146,7 +146,7 @@ extension PeerStatus {
     var report = PeerReport(
       name: name, version: programVersion, address: reachableAddress,
       admin: adminAddress.value, boot: boot)
-    let locality = exchange.ownLocality
+    let locality = exchange.nodeLocality
     (report.zone, report.rack, report.node) = (locality.zone, locality.rack, locality.node)
     report.uptimeSeconds = Int(MonotonicClock.now() / .seconds(1))
     report.state = service.reported

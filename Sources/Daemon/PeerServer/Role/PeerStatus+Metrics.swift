@@ -181,11 +181,11 @@ extension PeerStatus {
 
 extension PeerStatus {
   var tableSizes: [TableSize] {
-    let own: [TableSize] = [TableSize("mds_requests", client.session.waitingCount)]
+    let local: [TableSize] = [TableSize("mds_requests", client.session.waitingCount)]
     let parts: [[TableSize]] = [
       server.tableSizes, store.tableSizes, exchange.tableSizes, gossip.tableSizes,
       credentials.tableSizes,
     ]
-    return own + parts.joined()
+    return local + parts.joined()
   }
 }

@@ -24,7 +24,7 @@ extension Problem.Kind {
 struct PeerStatus: AdminSource {
   let settings: PeerSettings
   let requestedName: String
-  var name: String { credentials.own?.name ?? requestedName }
+  var name: String { credentials.local?.name ?? requestedName }
   let nfs: String
   let counters: PeerCounters
   let grants: GrantStore

@@ -71,9 +71,9 @@ final class SocketKeeper: Sendable {
   private static func isBound(_ socket: Int32, to address: SocketAddress) -> Bool {
     var (storage, length) = (sockaddr_storage(), socklen_t(MemoryLayout<sockaddr_storage>.size))
     return withUnsafeMutablePointer(to: &storage) { storage in
-      storage.withMemoryRebound(to: sockaddr.self, capacity: 1) { own in
-        getsockname(socket, own, &length) == 0
-          && address.withSockAddr { $1 == Int(length) && memcmp($0, own, $1) == 0 }
+      storage.withMemoryRebound(to: sockaddr.self, capacity: 1) { local in
+        getsockname(socket, local, &length) == 0
+          && address.withSockAddr { $1 == Int(length) && memcmp($0, local, $1) == 0 }
       }
     }
   }

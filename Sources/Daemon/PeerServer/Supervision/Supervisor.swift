@@ -118,7 +118,7 @@ public struct Supervisor {
 
   /// The channel to the child's `SocketKeeper`, and the socket that it has handed over, or -1.
   private final class Sockets {
-    let own: Int32
+    let local: Int32
     let child: Int32
     var kept: Int32
 
@@ -129,10 +129,10 @@ public struct Supervisor {
         throw SupervisorError(
           description: "cannot create a socket pair: \(String(cString: strerror(errno)))")
       }
-      (own, child, self.kept) = (ends[0], ends[1], kept)
+      (local, child, self.kept) = (ends[0], ends[1], kept)
     }
 
-    deinit { for descriptor in [own, child, kept] where descriptor >= 0 { close(descriptor) } }
+    deinit { for descriptor in [local, child, kept] where descriptor >= 0 { close(descriptor) } }
   }
 
   private func start(_ sockets: Sockets) throws -> Child {
@@ -184,7 +184,7 @@ public struct Supervisor {
       pollfd(fd: signals.reading, events: Int16(POLLIN), revents: 0),
       // poll(2) ignores a negative descriptor.
       pollfd(fd: child.heartbeat.descriptor, events: Int16(POLLIN), revents: 0),
-      pollfd(fd: sockets.own, events: Int16(POLLIN), revents: 0),
+      pollfd(fd: sockets.local, events: Int16(POLLIN), revents: 0),
     ]
     let count = poll(&descriptors, nfds_t(descriptors.count), checkMilliseconds)
     guard count != 0 else { return [.check] }
@@ -197,7 +197,7 @@ public struct Supervisor {
         events.append(.shuttingDown)
       }
     }
-    while let socket = DescriptorMessage.receive(on: sockets.own) {
+    while let socket = DescriptorMessage.receive(on: sockets.local) {
       if sockets.kept >= 0 { close(sockets.kept) }
       sockets.kept = socket
       onKeep(socket >= 0 ? socket : nil)

@@ -43,7 +43,7 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
     let ranked = Ranking.ranked(
       allowed ?? all, for: question.client, hysteresis: hysteresis,
       limit: RankingCache.choiceCount)
-    rankings.withLock { $0.note(ranked, to: question, at: current) }
+    rankings.withLock { $0.record(ranked, to: question, at: current) }
     return (ranked, current)
   }
 
@@ -85,7 +85,7 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
   /// need not be registered, because it forwards calls also while it drains.
   func isOnNode(_ address: HostAddress, ofPeer clientid: Clientid4, at peer: HostAddress) -> Bool {
     let server = withState { $0.devices.dataServer(of: clientid, in: $0.index.clients) }
-    return server?.ownHosts.contains(address) == true
+    return server?.confirmedHosts.contains(address) == true
       || Distance(from: policy.locality(address), to: server?.locality ?? policy.locality(peer))
         == .sameNode
   }
@@ -107,7 +107,8 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
   }
 
   /// The locality of a data server. The MDS's `localities` override what the peer declares.
-  /// - Parameter hosts: see `DataServer.ownHosts`. The first that `localities` covers applies.
+  /// - Parameter hosts: see `RegisteredDataServer.confirmedHosts`. The first that `localities` covers
+  ///   applies.
   public func locality(ofServerAt hosts: [HostAddress], declared: Locality) -> Locality {
     let configured = hosts.map(policy.locality).first { $0 != Locality() } ?? Locality()
     let declared = policy.unassignedLabels(declared)
@@ -120,7 +121,7 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
   /// would now name a different one.
   public func localitiesChanged() {
     let localities = withState { $0.devices.servers }.mapValues {
-      locality(ofServerAt: $0.ownHosts, declared: $0.declaredLocality)
+      locality(ofServerAt: $0.confirmedHosts, declared: $0.declaredLocality)
     }
     let candidates = withState { state in
       state.devices.setLocalities(localities)
@@ -155,7 +156,7 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
     guard let change else { return nil }
     issue(change.directives)
     if change.new != change.old, let server = withState({ $0.devices.servers[id] }) {
-      let current = locality(ofServerAt: server.ownHosts, declared: server.declaredLocality)
+      let current = locality(ofServerAt: server.confirmedHosts, declared: server.declaredLocality)
       if current != server.locality { withState { $0.devices.setLocalities([id: current]) } }
     }
     if change.new.isUsable, !change.old.isUsable { moveClients(nearer: id) }
@@ -165,9 +166,10 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
   /// Checks which data servers have a backchannel. Layouts name only those that do.
   /// - Parameter servers: the data servers to check; nil for all.
   /// - Returns: the updated records of those whose connection was lost or restored.
-  public func checkConnections(of servers: [DataServer]? = nil) -> [DataServer] {
+  public func checkConnections(of servers: [RegisteredDataServer]? = nil) -> [RegisteredDataServer]
+  {
     let now = now()
-    var changed: [DataServer] = []
+    var changed: [RegisteredDataServer] = []
     for var server in servers ?? withState({ Array($0.devices.servers.values) }) {
       let isReachable = sessions.withTable { $0.hasBackchannel(server.clientid) }
       guard isReachable != server.isReachable else { continue }

@@ -28,7 +28,7 @@ struct FirstReads: Sendable {
   private let limit: Int
   private var count = 0
   private var recent: [UInt64] = []
-  private var former: [UInt64] = []
+  private var previous: [UInt64] = []
 
   /// - Parameter limit: the number of file versions per filter.
   init(limit: Int = 3 << 20) { self.limit = max(1, limit) }
@@ -48,22 +48,22 @@ struct FirstReads: Sendable {
   /// - Returns: whether it is new.
   mutating func isFirst(_ file: NfsFh4, change: Changeid4) -> Bool {
     if recent.isEmpty || count >= limit {
-      former = recent
+      previous = recent
       recent = Array(repeating: 0, count: limit * Self.bitsEach / 64 + 1)
       count = 0
     }
     let id = FileID(hashing: file.bytes)
     let key = id.high ^ change &* 0x9e37_79b9_7f4a_7c15
-    var (isInRecent, isInFormer) = (true, !former.isEmpty)
+    var (isInRecent, isInPrevious) = (true, !previous.isEmpty)
     for probe in 0..<UInt64(Self.probes) {
       let index = Int((key &+ probe &* (id.low | 1)) % UInt64(64 * recent.count))
       let bit: UInt64 = 1 << (index % 64)
       isInRecent = isInRecent && recent[index / 64] & bit != 0
-      isInFormer = isInFormer && former[index / 64] & bit != 0
+      isInPrevious = isInPrevious && previous[index / 64] & bit != 0
       recent[index / 64] |= bit
     }
     if !isInRecent { count += 1 }
-    return !isInRecent && !isInFormer
+    return !isInRecent && !isInPrevious
   }
 }
 
@@ -83,6 +83,6 @@ extension ThresholdItem4 {
 
 extension FirstReads {
   var tableSizes: [TableSize] {
-    [TableSize("first_read_filters", [recent, former].count { !$0.isEmpty })]
+    [TableSize("first_read_filters", [recent, previous].count { !$0.isEmpty })]
   }
 }

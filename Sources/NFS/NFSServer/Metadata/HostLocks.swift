@@ -45,11 +45,11 @@ struct HostLocks: Sendable {
     of fileSystem: any ByteRangeLocking<Object, OpenFile>,
     held: () -> [FileLocks.Run]
   ) throws(Nfsstat4) -> RangeConflict? {
-    let former: any RangeLockHolder
-    if let locks { former = locks } else { former = try fileSystem.makeLockHolder(on: file) }
-    locks = former
+    let previous: any RangeLockHolder
+    if let locks { previous = locks } else { previous = try fileSystem.makeLockHolder(on: file) }
+    locks = previous
     do throws(Nfsstat4) {
-      return try former.lock(
+      return try previous.lock(
         request.range, isExclusive: request.isExclusive || whole == .writing)
     } catch {
       guard error == .NFS4ERR_OPENMODE, request.isExclusive else { throw error }

@@ -29,19 +29,19 @@ final class LayoutUsageMonitor<FileSystem: VirtualFileSystem>: StateAccess {
 
   /// Starts to observe a client at its first OPEN. Reclaims do not count: after a restart, Linux
   /// may go on reading an open file at the MDS without asking for a layout again.
-  func noteOpen(_ claim: OpenClaim4, by clientid: Clientid4) {
+  func recordOpen(_ claim: OpenClaim4, by clientid: Clientid4) {
     guard policy.grantsLayouts else { return }
     if case .previous = claim { return }
     withState { if $0.layoutUsage[clientid] == nil { $0.layoutUsage[clientid] = LayoutUsage() } }
   }
 
-  func noteLayoutRequest(by clientid: Clientid4) {
+  func recordLayoutRequest(by clientid: Clientid4) {
     let event = withState { $0.layoutUsage[clientid, default: LayoutUsage()].requestedLayout() }
     report(event, of: clientid)
   }
 
   /// Reports why no data server qualifies for a client, if an operator should act on the reason.
-  func noteNoDataServer(_ context: Context) {
+  func recordNoDataServer(_ context: Context) {
     let (clientid, now) = (context.clientid, now())
     let isOutside = selector.isOutsideLocalities(context.caller.address)
     let event = withState { state -> LayoutUsageEvent? in
@@ -55,7 +55,7 @@ final class LayoutUsageMonitor<FileSystem: VirtualFileSystem>: StateAccess {
   }
 
   /// Accounts for a READ or READ_PLUS that the MDS has served.
-  func noteRead(_ byteCount: UInt64, of file: NfsFh4, size: UInt64, by clientid: Clientid4) {
+  func recordRead(_ byteCount: UInt64, of file: NfsFh4, size: UInt64, by clientid: Clientid4) {
     counters.read(byteCount, of: file)
     guard policy.grantsLayouts, size >= policy.minFileBytes else { return }
     let (isSmall, now) = (size <= policy.firstReadBytes, now)
@@ -80,7 +80,7 @@ final class LayoutUsageMonitor<FileSystem: VirtualFileSystem>: StateAccess {
   }
 
   /// Records that a client has sent a READ to a data server, whether or not it will be served.
-  func noteArrival(of reader: Clientid4, at server: Clientid4, for file: NfsFh4?) {
+  func recordArrival(of reader: Clientid4, at server: Clientid4, for file: NfsFh4?) {
     let event = withState { state -> LayoutUsageEvent? in
       guard let id = state.index.clients.dataServerID(of: server) else { return nil }
       let layout = file.flatMap { state.layouts.markUsed($0, by: reader) }

@@ -53,7 +53,7 @@ struct ListingCache: Sendable {
     return listing
   }
 
-  mutating func note(_ listing: Reply, to question: Question) {
+  mutating func record(_ listing: Reply, to question: Question) {
     byteCount -= replies.removeValue(forKey: question)?.chargedBytes ?? 0
     byteCount -= replies.insert(listing, forKey: question)?.value.chargedBytes ?? 0
     byteCount += listing.chargedBytes

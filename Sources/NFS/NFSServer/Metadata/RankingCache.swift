@@ -26,7 +26,7 @@ struct RankingCache: Sendable {
     generation == self.generation ? replies[question] : nil
   }
 
-  mutating func note(_ ranked: [RankedCandidate], to question: Question, at generation: UInt64) {
+  mutating func record(_ ranked: [RankedCandidate], to question: Question, at generation: UInt64) {
     guard generation >= self.generation else { return }
     if generation > self.generation { replies.removeAll() }
     self.generation = generation

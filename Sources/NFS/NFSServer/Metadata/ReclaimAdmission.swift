@@ -128,7 +128,8 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   /// Reclaims the delegation, if any, of an OPEN with CLAIM_PREVIOUS (RFC 8881 §9.11).
   /// - Throws: NFS4ERR_RECLAIM_BAD if it cannot be granted, in which case the open is undone.
   func reclaimDelegation(
-    _ claimed: OpenDelegationType4, with stateid: Stateid4, former: OpenState<FileSystem.OpenFile>?,
+    _ claimed: OpenDelegationType4, with stateid: Stateid4,
+    previous: OpenState<FileSystem.OpenFile>?,
     on file: NfsFh4, version: ContentVersion, clientid: Clientid4, hasBackchannel: Bool,
     _ state: inout State
   ) throws(Nfsstat4) -> OpenDelegation4 {
@@ -139,7 +140,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
       recovery.countOpen()
       return delegation
     } catch {
-      state.undoOpen(stateid, former: former)
+      state.undoOpen(stateid, previous: previous)
       throw error
     }
   }

@@ -70,7 +70,7 @@ extension MetadataOperations {
   /// Returns the data servers that a device lists, and the index of the selected one.
   private func device(
     _ key: DeviceKey, for client: ClientLocation
-  ) -> (servers: [DataServer], index: Int)? {
+  ) -> (servers: [RegisteredDataServer], index: Int)? {
     let limit = policy.layoutDriver.deviceListLimit
     return withState { state in
       let named = state.devices.servers[key.dataServer]

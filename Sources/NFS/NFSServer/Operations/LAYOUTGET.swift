@@ -20,7 +20,7 @@ extension MetadataOperations {
     guard arguments.layoutType == policy.layoutDriver.type else {
       throw .NFS4ERR_UNKNOWN_LAYOUTTYPE
     }
-    layoutMonitor.noteLayoutRequest(by: context.clientid)
+    layoutMonitor.recordLayoutRequest(by: context.clientid)
     guard arguments.length != 0, arguments.length >= arguments.minlength,
       Self.isRange(arguments.offset, arguments.length),
       Self.isRange(arguments.offset, arguments.minlength)
@@ -74,7 +74,7 @@ extension MetadataOperations {
       let client = selector.location(of: context.caller.address, isRestricted: isRestricted)
       let (ranked, generation) =
         mayServe ? selector.ranked(for: object, client, at: latest) : ([], latest)
-      if mayServe, ranked.isEmpty { layoutMonitor.noteNoDataServer(context) }
+      if mayServe, ranked.isEmpty { layoutMonitor.recordNoDataServer(context) }
       let granted = try withState { state throws(Nfsstat4) -> (LayoutState, UInt32)? in
         // Rank again if the data servers or the client's restriction changed in the meantime.
         let assumed = isRestricted

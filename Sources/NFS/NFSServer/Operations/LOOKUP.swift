@@ -8,7 +8,7 @@ extension MetadataOperations {
     let directory = try context.object()
     let found = try object(named: arguments.objname, in: directory, context)
     context.set(found)
-    if found.exportID != directory.exportID { noteMount(of: found, arguments.objname, context) }
+    if found.exportID != directory.exportID { recordMount(of: found, arguments.objname, context) }
     if found.exportID != directory.exportID, !context.isProxied,
       let paths = exportPolicy.referralPaths(of: found, foundIn: directory)
     {
@@ -19,9 +19,9 @@ extension MetadataOperations {
 
   /// Reports the first time that a client enters an export, because NFSv4 has no mount operation.
   /// A peer reports the mounts for which it forwards calls.
-  func noteMount(of root: FileSystem.Object, _ name: Component4?, _ context: Context) {
+  func recordMount(of root: FileSystem.Object, _ name: Component4?, _ context: Context) {
     let (id, clientid) = (root.exportID, context.clientid)
-    guard id != 0, !context.isProxied, sessions.withTable({ $0.noteMount(of: id, by: clientid) })
+    guard id != 0, !context.isProxied, sessions.withTable({ $0.recordMount(of: id, by: clientid) })
     else { return }
     serverState.events?.mounted(export: id, named: name, by: context.caller)
   }

@@ -79,7 +79,7 @@ extension MetadataOperations {
     }
     // Persist revocations first, so that conflicting state cannot be reclaimed after a restart.
     if request.excludesReaders || found.isTruncated, !recovery.storeLosses() {
-      withState { $0.undoOpen(grant.stateid, former: grant.former) }
+      withState { $0.undoOpen(grant.stateid, previous: grant.previous) }
       throw .NFS4ERR_DELAY
     }
     var attrset = found.attributesSet
@@ -88,7 +88,7 @@ extension MetadataOperations {
       attrset.insert(bit: FATTR4.SIZE)
     }
     counters.opens.add(1, ordering: .relaxed)
-    layoutMonitor.noteOpen(arguments.claim, by: clientid)
+    layoutMonitor.recordOpen(arguments.claim, by: clientid)
     context.set(found.object)
     context.currentStateid = grant.stateid
     context.isOpenedToRead = request.access == OPEN4.SHARE_ACCESS_READ
@@ -376,7 +376,7 @@ extension MetadataOperations {
     let isOpen: Bool
     let delegation: OpenDelegation4
     /// The open-owner's previous open of the file, if any.
-    let former: OpenState<FileSystem.OpenFile>?
+    let previous: OpenState<FileSystem.OpenFile>?
     /// Whether the file is delegated and still needs a reference from `keep`.
     let isToBeKept: Bool
   }
@@ -411,7 +411,7 @@ extension MetadataOperations {
       for other in others {
         try state.index.files.checkShares(other, access: request.access, deny: request.deny)
       }
-      let former = state.opens.existing(file, owner: owner, in: &state.index)
+      let previous = state.opens.existing(file, owner: owner, in: &state.index)
       func open(_ state: inout State) throws(Nfsstat4) -> Stateid4 {
         try state.open(
           file, owner: owner, access: request.access, deny: request.deny, openFile: opened.file,
@@ -425,9 +425,10 @@ extension MetadataOperations {
       if case .previous(let claimed) = arguments.claim {
         stateid = try open(&state)
         delegation = try admission.reclaimDelegation(
-          claimed, with: stateid, former: former, on: file, version: version, clientid: clientid,
+          claimed, with: stateid, previous: previous, on: file, version: version,
+          clientid: clientid,
           hasBackchannel: hasBackchannel, &state)
-      } else if request.isReading, wanted.mayReplaceOpen, former == nil {
+      } else if request.isReading, wanted.mayReplaceOpen, previous == nil {
         // No delegation is granted while an open denies reading, so share reservations hold.
         delegation = wanted.granted(on: file, version: version, to: clientid, &state)
         if case .read(let read) = delegation {
@@ -448,7 +449,7 @@ extension MetadataOperations {
       state.delegations.recordGrantingCall(
         of: file, clientid: clientid, by: GrantingCall(context.ticket))
       return OpenGrant(
-        stateid: stateid, isOpen: isOpen, delegation: delegation, former: former,
+        stateid: stateid, isOpen: isOpen, delegation: delegation, previous: previous,
         isToBeKept: state.index.files.isToBeKept(file))
     }
   }
@@ -463,7 +464,7 @@ extension MetadataOperations {
     let change = try capabilities.writing().setAttributes(
       size, of: object, through: isWriter ? opened.file : nil, for: context.caller)
     guard change.status != .NFS4_OK else { return }
-    withState { $0.undoOpen(grant.stateid, former: grant.former) }
+    withState { $0.undoOpen(grant.stateid, previous: grant.previous) }
     throw change.status
   }
 }

@@ -21,7 +21,7 @@ extension MetadataOperations {
       table.client(owner: arguments.client).map { ($0.clientid, $0.transport) }
     }
     guard let (reader, transport) = client else { throw .NFS4ERR_BAD_STATEID }
-    layoutMonitor.noteArrival(
+    layoutMonitor.recordArrival(
       of: reader, at: server, for: try? routing.handle(routed: arguments.fh))
     var caller = try reading(arguments)
     caller.transport = transport

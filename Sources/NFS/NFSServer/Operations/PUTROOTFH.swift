@@ -4,7 +4,7 @@ extension MetadataOperations {
   /// PUTROOTFH and PUTPUBFH (RFC 8881 §18.21, §18.20). Both select the pseudo root.
   func putrootfh(_: Void4, _ context: inout Context) throws(Nfsstat4) -> Void4 {
     let root = try fileSystem.root()
-    defer { if context.current?.handle == root.handle { noteMount(of: root, nil, context) } }
+    defer { if context.current?.handle == root.handle { recordMount(of: root, nil, context) } }
     // The root may belong to a secure export, which PUTFH checks.
     guard context.caller.isPrivileged else {
       return try putfh(PUTFH4args(object: root.handle), &context)

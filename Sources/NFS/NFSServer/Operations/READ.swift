@@ -62,13 +62,13 @@ extension MetadataOperations {
       if isLarge { move(&encoder, to: ByteBuffer()) }
       throw error
     }
-    // A short read means that the file shrank or the rest is unreadable. Only the former is EOF. In
+    // A short read means that the file shrank or the rest is unreadable. Only the first is EOF. In
     // the latter case the client requests the rest and gets the error.
     let end = read < wanted ? try fileSystem.version(of: file).size : size
     let isAtEnd = arguments.offset + UInt64(read) >= end
     encoder.setUInt32(isAtEnd ? 1 : 0, at: eofIndex)
     context.readBytes += read
-    layoutMonitor.noteRead(UInt64(read), of: object.handle, size: size, by: context.clientid)
+    layoutMonitor.recordRead(UInt64(read), of: object.handle, size: size, by: context.clientid)
   }
 
   /// Updates the atime of a file that a client reads, if the file system asks for that.

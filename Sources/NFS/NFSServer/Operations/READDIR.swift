@@ -87,7 +87,7 @@ extension MetadataOperations {
     guard let question, let fileids else { return }
     let listing = ListingCache.Reply(
       bytes: encoder.copy(since: mark), fileids: fileids.sorted(), asked: asked)
-    listings.withLock { $0.note(listing, to: question) }
+    listings.withLock { $0.record(listing, to: question) }
   }
 
   // MARK: Listing cache

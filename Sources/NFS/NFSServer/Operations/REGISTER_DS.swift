@@ -72,20 +72,20 @@ extension MetadataOperations {
     context.registeredServer = server.id
     if server.isSelectable { selector.moveClients(nearer: server.id) }
     let identity = cluster.identity
-    let own = Uaddr(bytes: [0, 0, 0, 0], port: identity.gossipPort)?.netaddr
+    let local = Uaddr(bytes: [0, 0, 0, 0], port: identity.gossipPort)?.netaddr
     return REGISTER_DS4resok(
       stateid: server.stateid, cookie: routing.value, leaseTime: policy.leaseSeconds,
       deviceid: DeviceKey(instance: routing.instance, generation: 0, dataServer: server.id)
         .deviceid,
       signingKey: identity.signingKey, member: identity.member.rawValue,
-      seeds: (identity.gossipPort == 0 ? [] : [own].compactMap { $0 }) + others,
+      seeds: (identity.gossipPort == 0 ? [] : [local].compactMap { $0 }) + others,
       zone: Array((locality.zone ?? "").utf8), rack: Array((locality.rack ?? "").utf8),
       node: Array((locality.node ?? "").utf8), grantKey: cluster.grantKey(of: member.id))
   }
 
   /// Returns up to eight gossip seeds. The choice is deterministic and differs between newcomers.
   private static func seeds(
-    _ servers: some Sequence<DataServer>, for newcomer: DataServer
+    _ servers: some Sequence<RegisteredDataServer>, for newcomer: RegisteredDataServer
   ) -> [Netaddr4] {
     servers.filter { $0.id != newcomer.id && $0.isReachable && Uaddr($0.gossip) != nil }
       .sorted { ($0.id ^ newcomer.id) < ($1.id ^ newcomer.id) }

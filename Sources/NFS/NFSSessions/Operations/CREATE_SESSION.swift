@@ -56,18 +56,18 @@ extension SessionTable {
     _ clientid: Clientid4, on connection: ConnectionID, _ mayReclaim: (ClientRecord) -> Bool
   ) {
     guard let record = clients[clientid], !record.isConfirmed else { return }
-    if let former = confirmedByOwner[record.owner.ownerid] {
+    if let previous = confirmedByOwner[record.owner.ownerid] {
       // Another host may use the same owner name. The previous one then relies on its cache until
       // its lease expires.
-      let isDuplicateID = clients[former]?.address != record.address
-      clients[former]?.isDuplicateID = isDuplicateID
-      clients[former]?.isReplaced = true
-      let formerSessions = (clients[former]?.sessions ?? []).compactMap { sessions[$0] }
-      clients[former]?.replacement = ClientReplacement(
+      let isDuplicateID = clients[previous]?.address != record.address
+      clients[previous]?.isDuplicateID = isDuplicateID
+      clients[previous]?.isReplaced = true
+      let previousSessions = (clients[previous]?.sessions ?? []).compactMap { sessions[$0] }
+      clients[previous]?.replacement = ClientReplacement(
         address: record.address, verifier: record.owner.verifier, connection: connection,
-        formerConnections: formerSessions.flatMap { $0.backConnections + $0.foreConnections },
-        formerCallbackProgram: formerSessions.first?.cbProgram)
-      drop(former)
+        previousConnections: previousSessions.flatMap { $0.backConnections + $0.foreConnections },
+        previousCallbackProgram: previousSessions.first?.cbProgram)
+      drop(previous)
     }
     unconfirmedByOwner[record.owner.ownerid] = nil
     confirmedByOwner[record.owner.ownerid] = clientid

@@ -76,9 +76,9 @@ public struct ClientReplacement: Sendable {
   /// The connection on which the new client was confirmed.
   public let connection: ConnectionID
   /// The connections of the replaced client that were still open.
-  public let formerConnections: [ConnectionID]
+  public let previousConnections: [ConnectionID]
   /// The callback program of the replaced client; nil if it had no session.
-  public let formerCallbackProgram: UInt32?
+  public let previousCallbackProgram: UInt32?
 }
 
 /// The part of a principal that is compared between requests.

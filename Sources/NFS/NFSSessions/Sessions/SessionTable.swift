@@ -48,7 +48,7 @@ public struct SessionTable: Sendable {
   public func client(_ clientid: Clientid4) -> ClientRecord? { clients[clientid] }
 
   /// Records that a client has entered an export, and returns whether that was the first time.
-  public mutating func noteMount(of export: UInt32, by clientid: Clientid4) -> Bool {
+  public mutating func recordMount(of export: UInt32, by clientid: Clientid4) -> Bool {
     clients[clientid]?.mountedExports.insert(export).inserted ?? false
   }
 
@@ -149,16 +149,16 @@ public struct SessionTable: Sendable {
     _ record: ClientRecord, hasState: (Clientid4) -> Bool
   ) throws(Nfsstat4) {
     if byHost[record.host]?.count ?? 0 >= limits.clientsPerAddress {
-      let former = Self.expendable(
+      let previous = Self.expendable(
         in: &byHost[record.host, default: ClientGroup()], clients, hasState)
-      guard let former else { throw .NFS4ERR_DELAY }
-      drop(former)
+      guard let previous else { throw .NFS4ERR_DELAY }
+      drop(previous)
     }
     if clients.count >= limits.clients {
-      guard let former = Self.expendable(in: &allClients, clients, hasState) else {
+      guard let previous = Self.expendable(in: &allClients, clients, hasState) else {
         throw .NFS4ERR_DELAY
       }
-      drop(former)
+      drop(previous)
     }
     clients[record.clientid] = record
     unconfirmedByOwner[record.owner.ownerid] = record.clientid

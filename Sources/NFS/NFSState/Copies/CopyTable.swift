@@ -32,13 +32,13 @@ public struct CopyTable<OpenFile: Sendable>: Sendable {
     locks: LockTable<OpenFile>, in index: inout StateIndex<OpenFile>
   ) -> (copy: BackgroundCopy, isNew: Bool)? {
     let basis = locks[stateid.other]?.open ?? stateid.other
-    let own = copies.values.filter { $0.request.clientid == request.clientid }
-    if let same = own.first(where: {
+    let owned = copies.values.filter { $0.request.clientid == request.clientid }
+    if let same = owned.first(where: {
       $0.request == request && $0.basis == basis && $0.end == nil && !$0.isCancelled
     }) {
       return (same, false)
     }
-    guard own.count < index.limits.copiesPerClient, copies.count < index.limits.copies else {
+    guard owned.count < index.limits.copiesPerClient, copies.count < index.limits.copies else {
       return nil
     }
     let copy = BackgroundCopy(

@@ -33,15 +33,15 @@ package final class Directory: Sendable {
 
   /// Returns an entry's own attributes together with those of its file system.
   package func attributes(of entry: DirectoryObject.Entry) -> FileAttributes? {
-    guard entry.flags.contains(.stable), let own = try? FileAttributes(decoding: entry.attributes)
+    guard entry.flags.contains(.stable), let stored = try? FileAttributes(decoding: entry.attributes)
     else { return nil }
     var all = attributes
-    (all.type, all.change, all.size, all.fsid) = (own.type, own.change, own.size, own.fsid)
-    (all.fileid, all.mountedOnFileid) = (own.fileid, own.mountedOnFileid)
-    (all.mode, all.owner, all.ownerGroup) = (own.mode, own.owner, own.ownerGroup)
-    (all.numlinks, all.rawdev, all.spaceUsed) = (own.numlinks, own.rawdev, own.spaceUsed)
-    (all.timeAccess, all.timeCreate) = (own.timeAccess, own.timeCreate)
-    (all.timeMetadata, all.timeModify) = (own.timeMetadata, own.timeModify)
+    (all.type, all.change, all.size, all.fsid) = (stored.type, stored.change, stored.size, stored.fsid)
+    (all.fileid, all.mountedOnFileid) = (stored.fileid, stored.mountedOnFileid)
+    (all.mode, all.owner, all.ownerGroup) = (stored.mode, stored.owner, stored.ownerGroup)
+    (all.numlinks, all.rawdev, all.spaceUsed) = (stored.numlinks, stored.rawdev, stored.spaceUsed)
+    (all.timeAccess, all.timeCreate) = (stored.timeAccess, stored.timeCreate)
+    (all.timeMetadata, all.timeModify) = (stored.timeMetadata, stored.timeModify)
     all.filehandle = entry.handle
     return all
   }
@@ -176,7 +176,7 @@ package struct DirectoryCache: Sendable {
   }
 
   /// Records a change attribute that the MDS has just reported.
-  package mutating func note(_ change: Changeid4?, of handle: NfsFh4, now: Duration) {
+  package mutating func record(_ change: Changeid4?, of handle: NfsFh4, now: Duration) {
     let id = FileID(hashing: handle.bytes)
     guard let change, changes.use(id)?.change != change,
       let evicted = changes.insert((change, now), forKey: id)
@@ -188,13 +188,13 @@ package struct DirectoryCache: Sendable {
   /// saw the same value, or have seen none. Otherwise the peer must ask the MDS.
   ///
   /// A change on the server reaches the log late, so a client can learn of it first from a
-  /// forwarded call or another object. If it then got the former contents, it would cache them
+  /// forwarded call or another object. If it then got the previous contents, it would cache them
   /// under the new change attribute and keep them indefinitely.
   package mutating func accepts(_ change: Changeid4?, of handle: NfsFh4, now: Duration) -> Bool {
     guard let change else { return false }
     if let latest = changes.use(FileID(hashing: handle.bytes)) { return latest.change == change }
     guard now >= forgottenUntil else { return false }
-    note(change, of: handle, now: now)
+    record(change, of: handle, now: now)
     return true
   }
 

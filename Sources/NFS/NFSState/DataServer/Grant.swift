@@ -51,7 +51,7 @@ package struct BlockFile: Hashable, Sendable {
 
   /// Returns the uncompressed size of the block at `index`: a full block, the remainder of the
   /// file, or 0 beyond the end.
-  package func plainBytes(ofBlock index: UInt32, blockBytes: Int) -> Int {
+  package func uncompressedBytes(ofBlock index: UInt32, blockBytes: Int) -> Int {
     let start = UInt64(index) * UInt64(blockBytes)
     guard start < size else { return 0 }
     return Int(min(UInt64(blockBytes), size - start))
@@ -79,7 +79,7 @@ package struct Grant: Sendable {
 
   /// The tag that tracks delivery of replies sent under this grant. See
   /// `RPCConnection.repliesArrived`.
-  package var topic: UInt64 { proxyStateid.topic }
+  package var fenceTag: UInt64 { proxyStateid.fenceTag }
 
   package init(
     id: UInt64, file: BlockFile, clientid: Clientid4, proxyStateid: StateidOther,
@@ -95,5 +95,5 @@ package struct Grant: Sendable {
 
 extension StateidOther {
   /// A hash of the stateid. A collision only makes a revocation wait for more replies.
-  var topic: UInt64 { high ^ UInt64(low) << 32 }
+  var fenceTag: UInt64 { high ^ UInt64(low) << 32 }
 }

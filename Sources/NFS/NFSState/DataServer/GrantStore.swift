@@ -23,7 +23,7 @@ package final class GrantStore: Sendable {
   private let hooks = Mutex(Hooks())
   private let retained = Mutex(Retained())
 
-  /// The registrations with former leaders whose grants are still served.
+  /// The registrations with previous leaders whose grants are still served.
   private struct Retained {
     /// The maximum number of retained registrations. A failover beyond this limit drops all grants.
     static let limit = 4
@@ -32,12 +32,12 @@ package final class GrantStore: Sendable {
     var wasUsed = false
   }
 
-  /// Calls the closure once all replies that the current event loop has sent on these topics (nil:
-  /// on any topic) have reached their clients or never will. Calls it immediately if there is
-  /// nothing to wait for.
+  /// Calls the closure once all replies that the current event loop has sent on these fence tags
+  /// (nil: on any fence tag) have reached their clients or never will. Calls it immediately if
+  /// there is nothing to wait for.
   package typealias Sender =
     @Sendable (
-      _ topics: Set<UInt64>?, _ isOver: Bool, @escaping @Sendable () -> Void
+      _ fenceTags: Set<UInt64>?, _ isOver: Bool, @escaping @Sendable () -> Void
     ) -> Void
 
   /// A closure stored directly in a `Mutex` gains a wrapper on each access; a struct field does
@@ -84,7 +84,7 @@ package final class GrantStore: Sendable {
   }
 
   /// Ends the registration because a new leader has taken over, but keeps serving its grants, no
-  /// longer than the former leader's lease. That is safe until the peer sends RECLAIM_COMPLETE,
+  /// longer than the previous leader's lease. That is safe until the peer sends RECLAIM_COMPLETE,
   /// because the new leader treats it like a peer that has not noticed the failover.
   /// - Returns: false if nothing is retained. The caller must then end the lease and call `end`.
   package func retainGrants(now: Duration) -> Bool {
@@ -99,14 +99,14 @@ package final class GrantStore: Sendable {
 
   package var hasRetainedGrants: Bool { retained.withLock { !$0.cookies.isEmpty } }
 
-  /// Returns whether a client has presented a former leader's layout since the last call.
+  /// Returns whether a client has presented a previous leader's layout since the last call.
   package func takeRetainedUse() -> Bool {
     // Invalidate cached lookups, which would hide the next use.
     defer { changes.wrappingAdd(1, ordering: .releasing) }
     return retained.withLock { exchange(&$0.wasUsed, with: false) }
   }
 
-  /// Drops the grants of former leaders, if there are any.
+  /// Drops the grants of previous leaders, if there are any.
   /// - Parameter body: called once all replies have been delivered or never will be.
   package func dropRetainedGrants(_ body: @escaping @Sendable () -> Void) {
     for cookie in retained.withLock({ exchange(&$0.cookies, with: []) }) {
@@ -180,18 +180,18 @@ package final class GrantStore: Sendable {
       key.isPrivileged || !signed.needsReservedPort
     else { return nil }
     // Copy the filehandle, so that the long-lived key does not retain the receive buffer.
-    var own = key
-    own.handle = key.handle.detached()
+    var local = key
+    local.handle = key.handle.detached()
     let file = BlockFile(
       handle: signed.file, change: signed.change, size: signed.size, blockBytes: blockBytes)
     defer { changes.wrappingAdd(1, ordering: .releasing) }
     return table.withLock {
-      $0.insert(own, signed: signed, file: file, registration: registration, now: now)
+      $0.insert(local, signed: signed, file: file, registration: registration, now: now)
     }
   }
 
   /// Handles CB_PROXY_REVOKE by removing the grants that it names.
-  /// - Returns: the topics to pass to `afterReplies`.
+  /// - Returns: the fence tags to pass to `afterReplies`.
   @discardableResult
   package func revoke(_ arguments: CB_PROXY_REVOKE4args) -> Set<UInt64> {
     callbacks.wrappingAdd(1, ordering: .relaxed)
@@ -202,14 +202,14 @@ package final class GrantStore: Sendable {
 
   /// Handles CB_RECALL of this data server's delegation on a file by removing all grants on the
   /// file.
-  /// - Returns: the topics to pass to `afterReplies`.
+  /// - Returns: the fence tags to pass to `afterReplies`.
   @discardableResult
   package func recall(_ file: NfsFh4) -> Set<UInt64> {
     revoke([.file(FileID(hashing: file.bytes))])
   }
 
   /// Removes grants immediately. Replies under them may still be in progress.
-  /// - Returns: the topics to pass to `afterReplies`.
+  /// - Returns: the fence tags to pass to `afterReplies`.
   @discardableResult
   package func revoke(_ revocations: [GrantTable.Revocation]) -> Set<UInt64> {
     defer { changes.wrappingAdd(1, ordering: .releasing) }
@@ -219,9 +219,9 @@ package final class GrantStore: Sendable {
   }
 
   /// Removes the grants of clients that this data server has dropped.
-  package func drop(ownClients clients: [Clientid4]) {
+  package func drop(localClients clients: [Clientid4]) {
     table.withLock { table in
-      for client in clients { table.drop(ownClient: client) }
+      for client in clients { table.drop(localClient: client) }
     }
     changes.wrappingAdd(1, ordering: .releasing)
   }
@@ -229,16 +229,16 @@ package final class GrantStore: Sendable {
   /// Sets the function that reports when replies have been delivered.
   package func setSender(_ sender: @escaping Sender) { hooks.withLock { $0.sender = sender } }
 
-  /// Calls `body` once every reply now in progress has been sent, and those on `topics` (nil: on
-  /// any topic) have been delivered or never will be.
+  /// Calls `body` once every reply now in progress has been sent, and those on `fenceTags` (nil: on
+  /// any fence tag) have been delivered or never will be.
   /// - Parameter isOver: whether the lease has expired. Others may then modify the data that was
   ///   read, so undelivered replies must be discarded.
   package func afterReplies(
-    on topics: Set<UInt64>?, isOver: Bool = false, _ body: @escaping @Sendable () -> Void
+    on fenceTags: Set<UInt64>?, isOver: Bool = false, _ body: @escaping @Sendable () -> Void
   ) {
     let left = Countdown(loops.count, body)
     let sender = hooks.withLock { $0.sender }
-    for loop in loops { loop.execute { sender(topics, isOver) { left.step() } } }
+    for loop in loops { loop.execute { sender(fenceTags, isOver) { left.step() } } }
     if loops.isEmpty { body() }
   }
 

@@ -36,14 +36,14 @@ package struct GrantTable: Sendable {
     var grant: Grant
   }
 
-  /// The topic of a removed grant, kept in case one of its replies is still in flight.
+  /// The fence tag of a removed grant, kept in case one of its replies is still in flight.
   private struct Trace {
-    let topic: UInt64
+    let fenceTag: UInt64
     let client: Clientid4
     let file: FileID
 
     init(_ grant: Grant) {
-      topic = grant.topic
+      fenceTag = grant.fenceTag
       client = grant.clientid
       file = grant.file.id
     }
@@ -56,7 +56,7 @@ package struct GrantTable: Sendable {
   private var byClient: [Clientid4: Set<UInt64>] = [:]
   private var byProxyStateid: [StateidOther: Set<UInt64>] = [:]
   private var byFile: [FileID: Set<UInt64>] = [:]
-  private var byOwnClient: [Clientid4: Set<UInt64>] = [:]
+  private var byLocalClient: [Clientid4: Set<UInt64>] = [:]
   /// Grant IDs in creation order, including some that have been removed.
   private var order = CircularBuffer<UInt64>()
   private var nextID: UInt64 = 1
@@ -135,7 +135,7 @@ package struct GrantTable: Sendable {
       default: continue
       }
     }
-    if let former = ids[key] { remove(former) }
+    if let previous = ids[key] { remove(previous) }
     while entries.count >= limit, let oldest = order.popFirst() { remove(oldest) }
     let grant = Grant(
       id: nextID, file: file, clientid: clientid, proxyStateid: proxyStateid, expires: expires)
@@ -145,15 +145,15 @@ package struct GrantTable: Sendable {
     byClient[clientid, default: []].insert(grant.id)
     byProxyStateid[proxyStateid, default: []].insert(grant.id)
     byFile[file.id, default: []].insert(grant.id)
-    byOwnClient[key.client, default: []].insert(grant.id)
+    byLocalClient[key.client, default: []].insert(grant.id)
     order.append(grant.id)
     if order.count > 2 * entries.count + 64 { order.removeAll(where: { entries[$0] == nil }) }
     return grant
   }
 
   /// Removes grants, including those whose request is still in flight.
-  /// - Returns: the topics of replies that may have been sent under these grants or under matching
-  ///   grants that were removed recently.
+  /// - Returns: the fence tags of replies that may have been sent under these grants or under
+  ///   matching grants that were removed recently.
   @discardableResult
   package mutating func revoke(_ revocation: Revocation) -> Set<UInt64> {
     revocations.append(revocation)
@@ -164,20 +164,20 @@ package struct GrantTable: Sendable {
     switch revocation {
     case .client(let clientid):
       removeAll(byClient[clientid])
-      return topics { $0.client == clientid }
+      return fenceTags { $0.client == clientid }
     case .proxyStateid(let stateid):
       revoked.insert(stateid)
       removeAll(byProxyStateid[stateid])
-      return [stateid.topic]
+      return [stateid.fenceTag]
     case .unseen(let newest):
       revoked.insert(upTo: newest)
       return []
     case .file(let file):
       revokeAll(byFile[file])
-      return topics { $0.file == file }
+      return fenceTags { $0.file == file }
     case .version(let file, let change):
       revokeAll(byFile[file]?.filter { entries[$0]?.grant.file.version.change == change })
-      return topics { $0.file == file }
+      return fenceTags { $0.file == file }
     case .all:
       registration = nil
       for entry in entries.values { leaveTrace(of: entry.grant) }
@@ -186,14 +186,14 @@ package struct GrantTable: Sendable {
       byClient = [:]
       byProxyStateid = [:]
       byFile = [:]
-      byOwnClient = [:]
+      byLocalClient = [:]
       order = CircularBuffer()
-      return topics { _ in true }
+      return fenceTags { _ in true }
     }
   }
 
-  private func topics(where isMeant: (Trace) -> Bool) -> Set<UInt64> {
-    traces.reduce(into: []) { if isMeant($1) { $0.insert($1.topic) } }
+  private func fenceTags(where isMeant: (Trace) -> Bool) -> Set<UInt64> {
+    traces.reduce(into: []) { if isMeant($1) { $0.insert($1.fenceTag) } }
   }
 
   private mutating func leaveTrace(of grant: Grant) {
@@ -202,7 +202,7 @@ package struct GrantTable: Sendable {
   }
 
   /// Removes the grants of a client that this data server has dropped.
-  package mutating func drop(ownClient client: Clientid4) { removeAll(byOwnClient[client]) }
+  package mutating func drop(localClient client: Clientid4) { removeAll(byLocalClient[client]) }
 
   /// Removes the grants whose layout filehandles match.
   mutating func drop(handles isMeant: (NfsFh4) -> Bool) {
@@ -228,7 +228,7 @@ package struct GrantTable: Sendable {
     Self.remove(id, under: entry.grant.clientid, from: &byClient)
     Self.remove(id, under: entry.grant.proxyStateid, from: &byProxyStateid)
     Self.remove(id, under: entry.grant.file.id, from: &byFile)
-    Self.remove(id, under: entry.key.client, from: &byOwnClient)
+    Self.remove(id, under: entry.key.client, from: &byLocalClient)
   }
 
   private static func remove<Name>(

@@ -170,8 +170,10 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     in index: inout StateIndex<OpenFile>
   ) -> DelegationState? {
     if let state = index.files[file] {
-      if let own = state.delegations.writer.flatMap({ delegations[$0] }), own.clientid == clientid {
-        return own
+      if let owned = state.delegations.writer.flatMap({ delegations[$0] }),
+        owned.clientid == clientid
+      {
+        return owned
       }
       guard state.delegations.ids.isEmpty, state.layouts.ids.isEmpty, state.grants.ids.isEmpty,
         state.grants.revocations.isEmpty, state.awaited == nil,
@@ -260,7 +262,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     guard let state = index.files[file], !state.delegations.ids.isEmpty,
       state.delegations.kept == nil || isWatched && !state.delegations.isWatched
     else { return }
-    if let former = state.delegations.kept { index.events.closed.append(former) }
+    if let previous = state.delegations.kept { index.events.closed.append(previous) }
     index.files.update(file) { ($0.delegations.kept, $0.delegations.isWatched) = (kept, isWatched) }
   }
 
@@ -298,8 +300,8 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   ) -> Bool {
     guard let state = index.files[file] else { return true }
     guard state.grants.revocations.isEmpty else { return false }
-    let own = exemptDelegation(on: file, clientid, in: index) == nil ? 0 : 1
-    return state.delegations.ids.count == own
+    let owned = exemptDelegation(on: file, clientid, in: index) == nil ? 0 : 1
+    return state.delegations.ids.count == owned
   }
 
   /// Whether no other client may have cached writes of the file.
@@ -338,7 +340,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   }
 
   /// Reports the file as cleared if the last conflict of a waiting change has gone.
-  func noteIfClear(_ file: NfsFh4, in index: inout StateIndex<OpenFile>) {
+  func recordIfClear(_ file: NfsFh4, in index: inout StateIndex<OpenFile>) {
     guard let state = index.files[file], state.awaited != nil, state.grants.revocations.isEmpty,
       state.delegations.recalledCount == 0, state.delegations.ids.count <= 1
     else { return }
@@ -541,7 +543,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
       index.clients[delegation.clientid]?.exclusionCount -= 1
       index.events.cleared.append(delegation.file)
     }
-    noteIfClear(delegation.file, in: &index)
+    recordIfClear(delegation.file, in: &index)
   }
 
   /// A data server returns its delegation by acknowledging the revocation of its last grant on the

@@ -41,7 +41,7 @@ public enum ProbeResult: Hashable, Sendable {
   case wrongMember(String)
 }
 
-extension DataServer {
+extension RegisteredDataServer {
   /// The index of the first address that is in use, if there is one.
   public var usableAddressIndex: Int? { addressStates.firstIndex(where: \.isUsable) }
 

@@ -34,14 +34,14 @@ struct ClientDevices: Sendable {
 
   var count: Int { devices.count }
 
-  mutating func add(_ device: DeviceKey, choosing server: DataServer) {
+  mutating func add(_ device: DeviceKey, choosing server: RegisteredDataServer) {
     guard devices.count < Self.limit || devices[device] != nil else { return }
     devices[device] = server.addresses
   }
 
   /// Whether the client should drop its devices because a data server is stopping.
   /// - Parameter reachable: the addresses of all data servers that still reply.
-  func shouldRetire(for server: DataServer, reachable: Set<Netaddr4>) -> Bool {
+  func shouldRetire(for server: RegisteredDataServer, reachable: Set<Netaddr4>) -> Bool {
     // A client processes no callbacks while it destroys its sessions, which takes minutes if one of
     // its data servers does not respond. Such a client keeps all its devices.
     devices.values.contains { !Set(server.addresses).isDisjoint(with: $0) }
@@ -78,7 +78,9 @@ struct ClientDevices: Sendable {
 extension ClientTable {
   /// Records that a client received a device that selects a data server, and asked to be notified
   /// when the device is deleted.
-  public mutating func add(device: DeviceKey, choosing server: DataServer, of clientid: Clientid4) {
+  public mutating func add(
+    device: DeviceKey, choosing server: RegisteredDataServer, of clientid: Clientid4
+  ) {
     self[creating: clientid].devices.add(device, choosing: server)
   }
 }

@@ -16,16 +16,16 @@ struct ClientRegistration: Sendable {
 /// The registered data servers, from which layouts and devices are built.
 public struct DeviceRegistry: Sendable {
   /// The maximum number of unregistered data servers that are remembered.
-  private static var formerLimit: Int { 256 }
+  private static var previousLimit: Int { 256 }
 
   /// The maximum number of data servers with one member ID. Honest peers share an ID only if their
   /// cache directory was copied.
   static var registrationsPerMember: Int { 4 }
 
   /// The registered data servers by ID.
-  public private(set) var servers: [UInt64: DataServer] = [:]
+  public private(set) var servers: [UInt64: RegisteredDataServer] = [:]
   /// Recently unregistered data servers. Clients may just have received layouts that name them.
-  private var formerServers = Deque<UInt64>()
+  private var previousServers = Deque<UInt64>()
   /// Changes whenever the set of data servers changes. It is part of every device ID.
   public private(set) var generation: UInt32 = 1 { didSet { choiceGeneration += 1 } }
   /// Changes whenever the best data server for a client may have changed: with the set of data
@@ -43,7 +43,7 @@ public struct DeviceRegistry: Sendable {
   // MARK: Lookups
 
   /// Returns the data server that a client has registered, if any.
-  public func dataServer(of clientid: Clientid4, in clients: ClientTable) -> DataServer? {
+  public func dataServer(of clientid: Clientid4, in clients: ClientTable) -> RegisteredDataServer? {
     clients[clientid]?.registration.id.flatMap { servers[$0] }
   }
 
@@ -54,7 +54,7 @@ public struct DeviceRegistry: Sendable {
   }
 
   /// Whether a data server is among the most recently unregistered ones.
-  public func wasRegistered(_ id: UInt64) -> Bool { formerServers.contains(id) }
+  public func wasRegistered(_ id: UInt64) -> Bool { previousServers.contains(id) }
 
   /// The address of a data server that has shown no fault since the given time, otherwise nil.
   func healthyAddress(of id: UInt64, since: Duration) -> Netaddr4? {
@@ -65,7 +65,7 @@ public struct DeviceRegistry: Sendable {
   }
 
   /// The addresses of a data server that is stopping, and of all others that are reachable.
-  func reachableAddresses(including server: DataServer) -> Set<Netaddr4> {
+  func reachableAddresses(including server: RegisteredDataServer) -> Set<Netaddr4> {
     servers.values.reduce(into: Set(server.addresses)) {
       if $1.isReachable, $1.usableAddressIndex != nil { $0.formUnion($1.addresses) }
     }
@@ -88,7 +88,7 @@ public struct DeviceRegistry: Sendable {
     }
   }
 
-  mutating func add(_ server: DataServer, in clients: inout ClientTable) {
+  mutating func add(_ server: RegisteredDataServer, in clients: inout ClientTable) {
     servers[server.id] = server
     clients[creating: server.clientid].registration = ClientRegistration(
       id: server.id, hasServed: true, servedAt: server.addresses)
@@ -100,8 +100,8 @@ public struct DeviceRegistry: Sendable {
     guard let server = servers.removeValue(forKey: id) else { return false }
     clients[server.clientid]?.registration.id = nil
     generation &+= 1
-    formerServers.append(id)
-    if formerServers.count > Self.formerLimit { formerServers.removeFirst() }
+    previousServers.append(id)
+    if previousServers.count > Self.previousLimit { previousServers.removeFirst() }
     return true
   }
 
@@ -118,7 +118,7 @@ public struct DeviceRegistry: Sendable {
   // MARK: Health
 
   /// Records that a client was given a layout that names a data server.
-  mutating func noteLayout(naming id: UInt64, now: Duration) { servers[id]?.lastLayout = now }
+  mutating func recordLayout(naming id: UInt64, now: Duration) { servers[id]?.lastLayout = now }
 
   /// - Returns: whether the data server's state changed.
   mutating func setReachable(_ isReachable: Bool, of id: UInt64, now: Duration) -> Bool {
@@ -189,7 +189,7 @@ extension DeviceRegistry {
 
   /// Marks the data servers that have been busy for `overloadAfter` as overloaded.
   /// - Returns: those data servers, ordered by ID.
-  mutating func markOverloaded(now: Duration) -> [DataServer] {
+  mutating func markOverloaded(now: Duration) -> [RegisteredDataServer] {
     let overloaded = servers.values.filter { server in
       !server.isOverloaded && server.busySince.map { now - $0 >= Self.overloadAfter } == true
     }.sorted { $0.id < $1.id }

@@ -117,10 +117,10 @@ public struct DirectoryLog: Sendable {
     appendEntries(to: &reply)
     let sent = start + reply.position
     var mayRenew = peer != nil && sent == head
-    if let former = holder {
-      holder?.acknowledged = max(former.acknowledged, acknowledged ?? 0)
+    if let previous = holder {
+      holder?.acknowledged = max(previous.acknowledged, acknowledged ?? 0)
       // Renew only if the peer acknowledged the last reply, or it could delay a change forever.
-      mayRenew = mayRenew && max(former.acknowledged, acknowledged ?? 0) >= former.sent
+      mayRenew = mayRenew && max(previous.acknowledged, acknowledged ?? 0) >= previous.sent
     } else if let peer, mayRenew {
       // A new holder counts as up to date, because it applies this reply before it uses the lease.
       holder = Holder(peer: peer, acknowledged: head, sent: head, expiry: now)

@@ -252,7 +252,7 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
     takeVoidRevocations { revocation in revocation?.voidAt.map { now >= $0 } ?? true }
   }
 
-  /// Returns the revocations of former data servers at addresses where a new process now listens.
+  /// Returns the revocations of previous data servers at addresses where a new process now listens.
   /// The caller must settle them.
   mutating func takeVoidRevocations(at addresses: [Netaddr4]) -> [UInt64] {
     takeVoidRevocations { !Set($0?.addresses ?? []).isDisjoint(with: addresses) }
@@ -280,7 +280,7 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
   /// Stops a removed revocation from blocking changes to a file.
   func unblock(_ file: NfsFh4, revocation id: UInt64, in index: inout StateIndex<OpenFile>) {
     // Do this first, because the next line may remove the file's entry.
-    if index.files[file]?.grants.revocations == [id], index.files.noteServed(file) {
+    if index.files[file]?.grants.revocations == [id], index.files.recordServed(file) {
       index.events.cleared.append(file)
     }
     index.files.update(file) { $0.grants.revocations.remove(id) }

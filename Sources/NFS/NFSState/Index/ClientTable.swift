@@ -136,7 +136,7 @@ public struct ClientTable: Sendable {
   }
 
   /// How many grants a data server holds.
-  public func grantCount(of server: DataServer) -> Int {
+  public func grantCount(of server: RegisteredDataServer) -> Int {
     clients[server.clientid]?.grants.asServer.count ?? 0
   }
 

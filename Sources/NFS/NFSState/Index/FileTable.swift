@@ -173,7 +173,7 @@ public struct FileTable<OpenFile: Sendable>: Sendable {
   /// Records that data servers have acknowledged all revocations on a file, so they no longer serve
   /// an old version.
   /// - Returns: whether a reply was waiting for that.
-  mutating func noteServed(_ file: NfsFh4) -> Bool {
+  mutating func recordServed(_ file: NfsFh4) -> Bool {
     guard let state = files[file] else { return false }
     update(file) {
       $0.served = $0.delegations.change ?? $0.served

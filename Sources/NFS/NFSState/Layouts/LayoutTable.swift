@@ -113,7 +113,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
       held.returned = []
       recalledLayouts.remove(held.stateid.other)
       layouts[held.stateid.other] = held
-      noteRetirement(of: held, in: &index)
+      recordRetirement(of: held, in: &index)
       totalGranted += 1
       return held
     }
@@ -235,7 +235,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
       guard let (client, reach) = locations[layout.clientid], let distance = reach,
         let current = devices.servers[layout.dataServer]?.candidate
       else { continue }
-      if let former = Ranking.distance(from: client, to: current), distance < former {
+      if let previous = Ranking.distance(from: client, to: current), distance < previous {
         moved.append(layout.stateid.other)
       }
     }
@@ -261,7 +261,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
   /// Recalls the layouts that send remote clients to an overloaded data server, provided that its
   /// rack has another one that can take them.
   mutating func relieve(
-    _ server: DataServer, now: Duration, devices: DeviceRegistry
+    _ server: RegisteredDataServer, now: Duration, devices: DeviceRegistry
   ) -> [MetadataDirective] {
     let id = server.id
     let hasEqual = devices.servers.values.contains { other in
@@ -317,12 +317,12 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
     layoutByKey[ClientFile(clientid: layout.clientid, file: layout.file)] = nil
     index.files.update(layout.file) { $0.layouts.ids.remove(other) }
     index.clients.change(layout.clientid) { $0.layouts.ids.remove(other) }
-    noteRetirement(of: layout, in: &index)
+    recordRetirement(of: layout, in: &index)
     index.clients.chargeRecallable(-1, to: layout.clientid)
   }
 
   /// Records that a layout was removed or now names another device.
-  private func noteRetirement(of layout: LayoutState, in index: inout StateIndex<OpenFile>) {
+  private func recordRetirement(of layout: LayoutState, in index: inout StateIndex<OpenFile>) {
     let retired = index.clients[layout.clientid]?.devices.release(layout)
     if let retired, !retired.isEmpty { index.events.forgotten += retired }
   }

@@ -281,11 +281,11 @@ public struct FileLocks: Sendable {
   }
 
   private mutating func free(_ span: Span) {
-    guard let former = freed else {
+    guard let previous = freed else {
       freed = span
       return
     }
-    freed = Span(first: min(former.first, span.first), last: max(former.last, span.last))
+    freed = Span(first: min(previous.first, span.first), last: max(previous.last, span.last))
   }
 
   // MARK: Waiting

@@ -205,13 +205,13 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
     of file: NfsFh4, by clientid: Clientid4, in index: inout StateIndex<OpenFile>,
     _ change: (inout FileLocks) -> Void
   ) {
-    let former = fileLocks[file]?.heldCount ?? 0
+    let previous = fileLocks[file]?.heldCount ?? 0
     change(&fileLocks[file, default: FileLocks()])
     for waiter in fileLocks[file]?.takeReady() ?? [] {
       index.events.notices.append(
         LockNotice(clientid: waiter.clientid, file: file, owner: waiter.owner))
     }
-    let addedRanges = (fileLocks[file]?.heldCount ?? 0) - former
+    let addedRanges = (fileLocks[file]?.heldCount ?? 0) - previous
     index.clients.chargeRequired(addedRanges, of: clientid)
     index.clients[clientid]?.exclusionCount += addedRanges
     for waiter in fileLocks[file]?.takeGone() ?? [] {

@@ -96,8 +96,8 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
     guard let all = index.files[file]?.opens.ids, let any = all.first else { return nil }
     var found = opens[any]
     // Search the smaller set: the file's opens or the client's.
-    let own = index.clients[clientid]?.opens.ids ?? []
-    for other in own.count < all.count ? own : all {
+    let owned = index.clients[clientid]?.opens.ids ?? []
+    for other in owned.count < all.count ? owned : all {
       guard let open = opens[other], open.clientid == clientid, open.file == file else { continue }
       found = open
       if open.access & OPEN4.SHARE_ACCESS_WRITE != 0 { break }
@@ -157,15 +157,15 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
   }
 
   /// Reverts an upgrade.
-  /// - Returns: false if the open is gone, or is not the one that `former` is a copy of.
+  /// - Returns: false if the open is gone, or is not the one that `previous` is a copy of.
   mutating func restore(
-    _ stateid: Stateid4, to former: OpenState<OpenFile>, in index: inout StateIndex<OpenFile>
+    _ stateid: Stateid4, to previous: OpenState<OpenFile>, in index: inout StateIndex<OpenFile>
   ) -> Bool {
-    guard former.stateid.other == stateid.other, var open = opens[stateid.other] else {
+    guard previous.stateid.other == stateid.other, var open = opens[stateid.other] else {
       return false
     }
-    open.combinations = former.combinations
-    setShares(&open, access: former.access, deny: former.deny, in: &index)
+    open.combinations = previous.combinations
+    setShares(&open, access: previous.access, deny: previous.deny, in: &index)
     return true
   }
 

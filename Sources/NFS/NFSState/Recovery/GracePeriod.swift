@@ -113,7 +113,7 @@ public struct GracePeriod: Sendable {
 
   /// Records that a reclaim was admitted. Near the end this extends the grace period, because more
   /// reclaims are likely to follow (RFC 8881 §8.4.2.1).
-  public mutating func noteReclaim(now: Duration) {
+  public mutating func recordReclaim(now: Duration) {
     let extended = min(latestEnd, now + reclaimGap)
     guard !isOver, extended > end else { return }
     end = extended

@@ -86,7 +86,7 @@ public struct ReclaimLedger: Sendable {
     advance(now: now)
     try grace.admit(request, by: key)
     if request == .reclaim || request == .reclaimExclusion || request == .reclaimDenial {
-      grace.noteReclaim(now: now)
+      grace.recordReclaim(now: now)
     }
   }
 
@@ -108,8 +108,8 @@ public struct ReclaimLedger: Sendable {
       put(record)
     }
     if !grace.isOver, grace.isWaiting(for: key) { returning.insert(key) }
-    let own = unstored.isEmpty ? 0 : unstored[key] ?? 0
-    return max(own, excludes == .nothing ? lastExcludersLoss : lastLoss)
+    let owned = unstored.isEmpty ? 0 : unstored[key] ?? 0
+    return max(owned, excludes == .nothing ? lastExcludersLoss : lastLoss)
   }
 
   /// The number of the change that must be stored before modifying a file on which other clients
@@ -226,8 +226,8 @@ public struct ReclaimLedger: Sendable {
   }
 
   private mutating func put(_ record: ReclaimRecord) {
-    let former = records.updateValue(Known(record: record), forKey: record.key)
-    guard former?.record != record else { return }
+    let previous = records.updateValue(Known(record: record), forKey: record.key)
+    guard previous?.record != record else { return }
     queue(.put(record), loss: record.isRevoked ? record : nil)
   }
 

@@ -36,7 +36,7 @@ public final class DescriptorBudget: Sendable {
 
   /// Records that the kernel refused a descriptor although the caches were empty. Descriptors then
   /// count as scarce until the next `update`, whatever the estimate says.
-  func noteExhaustion() { wasExhausted.store(true, ordering: .relaxed) }
+  func recordExhaustion() { wasExhausted.store(true, ordering: .relaxed) }
 
   /// Refreshes the estimate. Call about once a second.
   /// - Returns: whether descriptors were exhausted since the last call.

@@ -83,7 +83,7 @@ public final class DescriptorCache: Sendable {
     do throws(Errno) {
       return try body()
     } catch {
-      if error.code == EMFILE || error.code == ENFILE { budget.noteExhaustion() }
+      if error.code == EMFILE || error.code == ENFILE { budget.recordExhaustion() }
       throw Nfsstat4(error)
     }
   }

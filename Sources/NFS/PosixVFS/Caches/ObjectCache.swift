@@ -62,10 +62,10 @@ struct ObjectCache {
   ) -> (object: PosixObject, displaced: PosixObject?) {
     if let known = self.object(object.handle) {
       if !replacing, known.hasExport(of: object) { return (known, nil) }
-      if let former = remove(object.handle) {
+      if let previous = remove(object.handle) {
         indices[object.handle] = slots.count
         slots.append(Slot(object: object, isUsed: false))
-        return (object, former)
+        return (object, previous)
       }
     }
     if slots.count < limit {

@@ -97,9 +97,11 @@ struct DistributionTable: Sendable {
     var entry = record
     let isPrivate = record.privateChange != nil
     if isPrivate { privateExports.insert(record.export) }
-    if let former = remove(record.id) {
-      if former.privateChange == record.privateChange { entry.holders.formUnion(former.holders) }
-      if record.sources.isEmpty || isPrivate && former.privateChange != record.privateChange {
+    if let previous = remove(record.id) {
+      if previous.privateChange == record.privateChange {
+        entry.holders.formUnion(previous.holders)
+      }
+      if record.sources.isEmpty || isPrivate && previous.privateChange != record.privateChange {
         logWithdrawal(of: record.id)
       }
     }

@@ -54,13 +54,13 @@ public struct ExcludedNames: Sendable {
   /// Records the result of a walk.
   /// - Parameters:
   ///   - files: the excluded files that it found, sorted.
-  ///   - former: a copy of this table from when the walk began.
+  ///   - previous: a copy of this table from when the walk began.
   public mutating func found(
-    _ files: [UInt64], in exports: Set<UInt32>, since former: ExcludedNames
+    _ files: [UInt64], in exports: Set<UInt32>, since previous: ExcludedNames
   ) {
     // If the result is discarded, `known` stays empty until a later walk has seen these names.
-    named.subtract(former.named)
-    guard changes == former.changes else { return }
+    named.subtract(previous.named)
+    guard changes == previous.changes else { return }
     self.files = files
     known = exports
     hasOverflowed = false

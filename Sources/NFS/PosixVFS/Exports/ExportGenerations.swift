@@ -55,19 +55,19 @@ final class ExportGenerations: Sendable {
   }
 
   /// Records that these exports are served from now on.
-  func note(_ exports: [Export]) {
+  func record(_ exports: [Export]) {
     entries.withLock { entries in
-      let former = entries
+      let previous = entries
       for export in exports { entries[export.id] = Self.next(export, after: entries[export.id]) }
-      if entries != former { write(entries.values.sorted { $0.export < $1.export }) }
+      if entries != previous { write(entries.values.sorted { $0.export < $1.export }) }
     }
   }
 
-  private static func next(_ export: Export, after former: Entry?) -> Entry {
+  private static func next(_ export: Export, after previous: Entry?) -> Entry {
     var entry = Entry(export)
-    guard let former else { return entry }
-    let isOther = former.path != entry.path && !former.isSameDirectory(as: entry)
-    entry.generation = former.generation &+ (isOther ? 1 : 0)
+    guard let previous else { return entry }
+    let isOther = previous.path != entry.path && !previous.isSameDirectory(as: entry)
+    entry.generation = previous.generation &+ (isOther ? 1 : 0)
     return entry
   }
 

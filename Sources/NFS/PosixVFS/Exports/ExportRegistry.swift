@@ -114,14 +114,16 @@ public final class ExportRegistry: Sendable {
     _ definitions: [ExportDefinition]
   ) throws(PosixTreeError) -> (added: Int, withdrawn: Int) {
     try portability.verify(definitions, against: [:])
-    let former = table
+    let previous = table
     let time = options.now()
     var now = clinux_time()
     (now.seconds, now.nanoseconds) = (time.seconds, time.nanoseconds)
     var added: [Export] = []
-    let next = try ExportTable(definitions, after: (former, now.change)) {
+    let next = try ExportTable(definitions, after: (previous, now.change)) {
       definition throws(PosixTreeError) in
-      if let same = former.export(id: definition.exportID), same.serves(definition) { return same }
+      if let same = previous.export(id: definition.exportID), same.serves(definition) {
+        return same
+      }
       let export = try Export(
         definition: definition, forcesIndex: options.forcesIndex,
         generations: fileSystemGenerations)
@@ -131,7 +133,7 @@ public final class ExportRegistry: Sendable {
       return export
     }
     try portability.publish(next.exports)
-    generations.note(added)
+    generations.record(added)
     if definitions.contains(where: \.isWritable) { Self.prepareForWriting() }
     for (export, definition) in zip(next.exports, definitions) { export.adopt(definition) }
     serveRules.excludedNames.withLock { $0.forget() }
@@ -139,7 +141,7 @@ public final class ExportRegistry: Sendable {
     serveRules.permissionsChanged(of: nil)
     for export in next.exports { removedFiles.prepare(on: export.rootMount, of: export) }
     findAliases(next.exports)
-    let withdrawn = former.exports.filter { next.node(of: $0) == nil }
+    let withdrawn = previous.exports.filter { next.node(of: $0) == nil }
     for export in withdrawn { export.withdraw() }
     logIndexed(added)
     for export in added { mountTracker.logLimitations(of: export.rootMount, in: export) }
@@ -213,16 +215,16 @@ public final class ExportRegistry: Sendable {
     let mounts = MountInfo.all()
     var subtrees: [ExportAliases.Subtree] = []
     for export in exports {
-      guard let own = mounts.first(where: { $0.kernelID == export.rootMount.kernelID }),
+      guard let local = mounts.first(where: { $0.kernelID == export.rootMount.kernelID }),
         let path = try? Linux.linkText("\(export.root.number)", in: procFD.number)
       else { continue }
-      let point = own.point == [UInt8(ascii: "/")] ? [] : own.point
+      let point = local.point == [UInt8(ascii: "/")] ? [] : local.point
       subtrees.append(
         ExportAliases.Subtree(
-          mount: ExportAliases.MountKey(exportID: export.id, mountID: 0), device: own.device,
-          path: Self.trimmed(own.root + path.dropFirst(point.count))))
+          mount: ExportAliases.MountKey(exportID: export.id, mountID: 0), device: local.device,
+          path: Self.trimmed(local.root + path.dropFirst(point.count))))
       // Filter by path first, because a host may have hundreds of exports and unrelated mounts.
-      for mount in mounts where mount.kernelID != own.kernelID && mount.point.starts(with: path) {
+      for mount in mounts where mount.kernelID != local.kernelID && mount.point.starts(with: path) {
         guard let id = mountTracker.mountID(of: mount, export) else { continue }
         subtrees.append(
           ExportAliases.Subtree(
@@ -248,8 +250,8 @@ public final class ExportRegistry: Sendable {
     guard hasAliases.load(ordering: .acquiring), case .file(let file) = object.backing else {
       return []
     }
-    let own = ExportAliases.MountKey(exportID: file.export.id, mountID: file.mount.id)
-    var (others, siblings) = aliases.withLock { ($0.others[own] ?? [], $0.siblings[own] ?? []) }
+    let local = ExportAliases.MountKey(exportID: file.export.id, mountID: file.mount.id)
+    var (others, siblings) = aliases.withLock { ($0.others[local] ?? [], $0.siblings[local] ?? []) }
     var moved: [NfsFh4] = []
     if !siblings.isEmpty, object.type == .NF4REG {
       if let status = try? Linux.status(of: file.descriptor), status.nlink > 1 {

@@ -10,15 +10,15 @@ final class ExportTable: Sendable {
   private let byID: [UInt32: (export: Int, node: Int)]
 
   /// - Parameters:
-  ///   - former: the previous table, and the time of the reload as a change attribute.
+  ///   - previous: the previous table, and the time of the reload as a change attribute.
   ///   - make: returns the export for a definition.
   /// - Throws: for invalid pseudo paths and for export IDs that collide.
   init(
-    _ definitions: [ExportDefinition], after former: (table: ExportTable, now: Changeid4)? = nil,
+    _ definitions: [ExportDefinition], after previous: (table: ExportTable, now: Changeid4)? = nil,
     make: (ExportDefinition) throws(PosixTreeError) -> Export
   ) throws(PosixTreeError) {
     var pseudo = try PseudoFileSystem(definitions)
-    if let former { pseudo.succeed(former.table.pseudo, at: former.now) }
+    if let previous { pseudo.succeed(previous.table.pseudo, at: previous.now) }
     var exports: [Export] = []
     var byID: [UInt32: (export: Int, node: Int)] = [:]
     for (index, definition) in definitions.enumerated() {

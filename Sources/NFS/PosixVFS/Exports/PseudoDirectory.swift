@@ -96,8 +96,8 @@ struct PseudoFileSystem: Sendable {
 
   /// Carries over each directory's last reload time from the previous namespace, or sets it to
   /// `now` if the directory changed.
-  mutating func succeed(_ former: PseudoFileSystem, at now: Changeid4) {
-    let before = Dictionary(uniqueKeysWithValues: former.directories.map { ($0.path, $0) })
+  mutating func succeed(_ previous: PseudoFileSystem, at now: Changeid4) {
+    let before = Dictionary(uniqueKeysWithValues: previous.directories.map { ($0.path, $0) })
     for index in directories.indices {
       let same = before[directories[index].path]
       directories[index].reloaded =

@@ -40,7 +40,7 @@ public final class ServeRules: Sendable {
   /// - Parameter holder: the member that receives a private file; nil if all objects are public.
   /// - Throws: NFS4ERR_STALE if an object was deleted, NFS4ERR_ACCESS if it should be public but
   ///   is not.
-  public func noteDistributed(
+  public func recordDistributed(
     _ version: FileVersion, of objects: [PosixObject], to holder: MemberID? = nil
   ) throws(Nfsstat4) {
     var record = Distributed(id: version.file.high, export: version.file.export, sources: [])
@@ -87,7 +87,7 @@ public final class ServeRules: Sendable {
     if status.nlink == 0 || name.map(RemovedFiles.keeps) == true { return false }
     let path = name.flatMap { $0.isEmpty ? nil : String(decoding: $0, as: UTF8.self) }
     guard definition.mayServe(path, status.size) else {
-      noteForbidden(object)
+      recordForbidden(object)
       return false
     }
     // Other names matter only if there are several and the rules depend on the path.
@@ -101,7 +101,7 @@ public final class ServeRules: Sendable {
   }
 
   /// Records that the rules exclude a file that was checked for peers.
-  private func noteForbidden(_ object: PosixObject) {
+  private func recordForbidden(_ object: PosixObject) {
     let file = FileID(hashing: object.handle.bytes)
     excludedNames.withLock { $0.insert(file) }
   }

@@ -75,8 +75,8 @@ final class FilehandleCodec: Sendable {
     do {
       return try Filehandle(handle, hmac: hmac, generation: generation)
     } catch {
-      for former in 0..<min(generation, 1024) {
-        if (try? Filehandle(handle, hmac: hmac, generation: former)) != nil {
+      for previous in 0..<min(generation, 1024) {
+        if (try? Filehandle(handle, hmac: hmac, generation: previous)) != nil {
           throw .NFS4ERR_STALE
         }
       }

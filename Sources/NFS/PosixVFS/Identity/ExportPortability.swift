@@ -32,14 +32,14 @@ struct ExportPortability: Sendable {
       } catch {
         throw PortableRoot.refusal(export, "it cannot be opened: \(error.text)")
       }
-      let own = try PortableRoot(root, of: export, options: options)
+      let local = try PortableRoot(root, of: export, options: options)
       guard let served = published[export.pseudo] else { continue }
-      if let difference = own.difference(from: served) {
+      if let difference = local.difference(from: served) {
         throw PortableRoot.refusal(
           export, difference + "; mount the same shared directory on every MDS")
       }
       // On the same machine, `MountEvidence` decides, so that a remount starts a new generation.
-      if own.isShared, own.bootID != served.bootID || own.hostName != served.hostName {
+      if local.isShared, local.bootID != served.bootID || local.hostName != served.hostName {
         inherited[export.exportID] = served.generation
       }
     }

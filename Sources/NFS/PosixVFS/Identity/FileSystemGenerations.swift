@@ -167,7 +167,7 @@ final class FileSystemGenerations: Sendable {
   }
 
   /// Stores that a generation's image was overwritten, so that a restart does not forget it.
-  func noteOverwritten(_ generation: FileSystemGeneration) {
+  func recordOverwritten(_ generation: FileSystemGeneration) {
     state.withLock { state in
       guard let index = state.stored.records.firstIndex(where: { $0.number == generation.number }),
         state.stored.records[index].isOverwritten != true

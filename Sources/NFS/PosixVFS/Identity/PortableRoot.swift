@@ -36,7 +36,7 @@ struct PortableRoot: Codable, Hashable, Sendable {
         export, "filehandles on \(name) are valid for one mount only; export an NFS mount instead")
     }
     guard !options.forcesIndex, let directory = FileSystemMount.probeHandles(root),
-      let own = try? Linux.handle(of: root, limitBytes: Filehandle.kernelLimitBytes),
+      let local = try? Linux.handle(of: root, limitBytes: Filehandle.kernelLimitBytes),
       Self.entryHandlesFit(in: directory)
     else {
       throw Self.refusal(
@@ -55,8 +55,8 @@ struct PortableRoot: Codable, Hashable, Sendable {
       fileSystem = isShared ? "\(name) with ID \(Linux.fileSystemID(of: root))" : name
     }
     self.isShared = isShared
-    handleType = own.type
-    handle = own.bytes
+    handleType = local.type
+    handle = local.bytes
     hostName = options.hostName
     bootID = options.bootID
     device = status.device

@@ -218,12 +218,12 @@ final class AttributeReader: Sendable {
     _ status: FileStatus
   ) -> UInt64 {
     guard mount.isBtrfs else { return status.device }
-    var own: Descriptor?
+    var local: Descriptor?
     // Every object except a subvolume's root is in the same subvolume as its parent.
     if let name, mount.isOtherSubvolume(status) {
-      own = try? Linux.open(name, in: descriptor, flags: Linux.pathFlags)
+      local = try? Linux.open(name, in: descriptor, flags: Linux.pathFlags)
     }
-    let id = UInt64(Linux.fileSystemID(of: own ?? descriptor))
+    let id = UInt64(Linux.fileSystemID(of: local ?? descriptor))
     return id == 0 ? status.device : id
   }
 

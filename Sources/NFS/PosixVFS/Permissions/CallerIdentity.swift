@@ -57,7 +57,7 @@ struct CallerIdentity: Hashable, Sendable {
 /// How the server enforces a caller's permissions.
 enum CallerMode: Sendable {
   /// The calling thread assumes the caller's identity, and the kernel checks permissions.
-  case switching(own: CallerIdentity)
+  case switching(process: CallerIdentity)
   /// The process may not change its identity, so the server checks mode bits itself.
   case checking
 
@@ -72,13 +72,13 @@ enum CallerMode: Sendable {
     guard count >= 0 else { return .checking }
     var groups = [UInt32](repeating: 0, count: Int(count))
     guard clinux_getgroups(count, &groups) == count else { return .checking }
-    let own = CallerIdentity(uid: geteuid(), gid: getegid(), groups: groups)
+    let process = CallerIdentity(uid: geteuid(), gid: getegid(), groups: groups)
     // Some user namespaces deny setgroups(2). Nothing has changed yet in that case.
     guard clinux_setgroups(groups.count, groups) == 0 else { return .checking }
     let nobody = CallerIdentity(uid: 65534, gid: 65534, groups: [65534])
     let isSwitched = nobody.enter()
-    own.restore()
-    return isSwitched ? .switching(own: own) : .checking
+    process.restore()
+    return isSwitched ? .switching(process: process) : .checking
   }
 
   /// Runs `body` on this thread with the file system credentials of `identity`, then restores the
@@ -90,10 +90,10 @@ enum CallerMode: Sendable {
   func attempt<R>(
     as identity: CallerIdentity?, _ body: () throws(Errno) -> R
   ) throws(Errno) -> R {
-    guard case .switching(let own) = self, let identity, identity != own else {
+    guard case .switching(let process) = self, let identity, identity != process else {
       return try body()
     }
-    defer { own.restore() }
+    defer { process.restore() }
     guard identity.enter() else { throw Errno(EACCES) }
     return try body()
   }
@@ -118,7 +118,7 @@ enum CallerMode: Sendable {
   func attemptContent<R>(
     of file: borrowing Descriptor, as identity: CallerIdentity?, _ body: () throws(Errno) -> R
   ) throws(Errno) -> R {
-    guard case .switching(let own) = self, let identity, identity.uid != own.uid else {
+    guard case .switching(let process) = self, let identity, identity.uid != process.uid else {
       return try body()
     }
     if try Linux.status(of: file).mode & 0o2010 == 0o2000 {
@@ -128,10 +128,10 @@ enum CallerMode: Sendable {
     _ = clinux_setfsgid(identity.gid)
     _ = clinux_setfsuid(identity.uid)
     defer {
-      _ = clinux_setfsuid(own.uid)
-      _ = clinux_setfsgid(own.gid)
+      _ = clinux_setfsuid(process.uid)
+      _ = clinux_setfsgid(process.gid)
       precondition(
-        clinux_setfsuid(.max) == own.uid && clinux_setfsgid(.max) == own.gid,
+        clinux_setfsuid(.max) == process.uid && clinux_setfsgid(.max) == process.gid,
         "failed to restore the thread's file system user")
     }
     guard clinux_setfsuid(.max) == identity.uid else { throw Errno(EACCES) }

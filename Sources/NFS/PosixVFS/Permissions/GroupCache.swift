@@ -120,7 +120,7 @@ public final class GroupCache: Sendable {
       if let groups {
         state.entries[uid] = Entry(
           groups: groups, refresh: now + limits.lifetime / 2, expiry: now + limits.lifetime)
-      } else if let former = state.entries[uid], now < former.expiry {
+      } else if let previous = state.entries[uid], now < previous.expiry {
         state.entries[uid]?.refresh = retry
       } else {
         state.entries[uid] = Entry(groups: [], refresh: retry, expiry: retry)

@@ -49,7 +49,7 @@ final class Visibility: Sendable {
   func invalidate() { generation.wrappingAdd(1, ordering: .releasing) }
 
   /// Returns a path below the export by which every user can read an object; nil if none is known.
-  /// - Parameter hint: a former path. The kernel may know none for a file opened by its handle.
+  /// - Parameter hint: a previous path. The kernel may know none for a file opened by its handle.
   func publicPath(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [UInt8]? {
     guard case .file(let file) = object.backing else { return nil }
     let (stamp, export) = (self.stamp, file.export)
@@ -58,8 +58,8 @@ final class Visibility: Sendable {
     if memo.stamp == stamp, memo.changed == status.changed { return memo.publicPath }
     var found: [UInt8]?
     if status.nlink > 0 {
-      let own = export.relativePath(of: file.descriptor, host.procFD)
-      for case let path? in [memo.publicPath, own, memo.otherPath, hint()] {
+      let local = export.relativePath(of: file.descriptor, host.procFD)
+      for case let path? in [memo.publicPath, local, memo.otherPath, hint()] {
         guard !RemovedFiles.keeps(path),
           try isPublic(file.descriptor, status, at: path, in: export),
           let named = try open(path, in: export),

@@ -21,7 +21,7 @@ final class ChangeTracker: Sendable {
   init(host: HostFiles, options: PosixTree.Options) {
     self.host = host
     self.options = options
-    settling.note(options.now(), uptime: HostClock.uptime)
+    settling.record(options.now(), uptime: HostClock.uptime)
   }
 
   /// How long to keep trying, once a millisecond, to advance a change attribute. A few ticks of 10

@@ -40,7 +40,7 @@ public final class ExportMonitor: Sendable {
         }
         problems += kinds.map { Problem($0, subject: subject) }
         if let image = mount.generation.checkImage() {
-          fileSystemGenerations.noteOverwritten(mount.generation)
+          fileSystemGenerations.recordOverwritten(mount.generation)
           problems.append(Problem(.imageOverwritten, subject: subject, detail: image))
         }
       }
@@ -58,9 +58,9 @@ public final class ExportMonitor: Sendable {
     for export in exports {
       current[export.id] = mounts.filter { mountTracker.mountID(of: $0, export) != nil }
     }
-    return nestedMounts.withLock { [current] former in
-      defer { former = current }
-      return Set(current.keys.filter { former[$0] != current[$0] })
+    return nestedMounts.withLock { [current] previous in
+      defer { previous = current }
+      return Set(current.keys.filter { previous[$0] != current[$0] })
     }
   }
 

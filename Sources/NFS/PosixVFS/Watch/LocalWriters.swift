@@ -33,7 +33,7 @@ public final class LocalWriters: Sendable {
   var count: Int { files.withLock { $0.count } }
 
   /// - Parameter reading: the file, open for reading only.
-  func note(_ file: NfsFh4, _ reading: Descriptor) {
+  func record(_ file: NfsFh4, _ reading: Descriptor) {
     files.withLock { if $0.count < Self.limit { $0[file] = reading } }
   }
 

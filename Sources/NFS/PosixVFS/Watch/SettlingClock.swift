@@ -19,7 +19,7 @@ public final class SettlingClock: Sendable {
 
   /// Records the wall-clock time. A backward step is detected only if this was called before it.
   /// - Parameter uptime: the monotonic time in seconds.
-  func note(_ now: Time, uptime: Int64) {
+  func record(_ now: Time, uptime: Int64) {
     if now.seconds &- uptime > lead.load(ordering: .relaxed) {
       lead.max(now.seconds &- uptime, ordering: .relaxed)
     }
@@ -27,7 +27,7 @@ public final class SettlingClock: Sendable {
 
   /// - Parameter isLocal: whether the timestamp comes from this machine's clock.
   func isSettled(_ changed: Time, isLocal: Bool, now: Time, uptime: Int64) -> Bool {
-    note(now, uptime: uptime)
+    record(now, uptime: uptime)
     let (seconds, overflow) = now.seconds.subtractingReportingOverflow(changed.seconds)
     guard !overflow else { return false }
     if seconds > 3 { return true }

@@ -117,14 +117,14 @@ public enum WriterWatch {
     DispatchQueue(label: "p2pnfs.WriterWatch").async {
       id.store(clinux_await_leases(), ordering: .releasing)
       isReady.signal()
-      while true { noteAwaited(clinux_next_awaited_lease()) }
+      while true { recordAwaited(clinux_next_awaited_lease()) }
     }
     isReady.wait()
     return id.load(ordering: .acquiring)
   }()
 
   /// - Parameter descriptor: -1 if the signal queue overflowed, so that all leases must be checked.
-  private static func noteAwaited(_ descriptor: Int32) {
+  private static func recordAwaited(_ descriptor: Int32) {
     let leases = table.withLock { table in
       let asked = descriptor >= 0 ? [descriptor] : Array(table.entries.keys)
       return asked.compactMap { table.entries[$0]?.lease }

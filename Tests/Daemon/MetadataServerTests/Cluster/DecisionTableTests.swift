@@ -13,23 +13,23 @@ import Testing
 
   @Test("member IDs and filehandles are resolved to names where available")
   func names() throws {
-    var board = DecisionTable()
-    board.reported([decision()], by: "1", time: 100)
+    var table = DecisionTable()
+    table.reported([decision()], by: "1", time: 100)
     let named = try #require(
-      board.documents(name: { $0 < 4 ? "n\($0.rawValue)" : nil }, path: { _ in "/f" }).first)
+      table.documents(name: { $0 < 4 ? "n\($0.rawValue)" : nil }, path: { _ in "/f" }).first)
     #expect((named.by, named.requester, named.parent, named.file) == ("n1", "n2", "n3", "/f"))
     #expect(named.candidates.map(\.name) == ["n3", "4"])
     #expect(named.time == 99)
-    #expect(board.documents(name: { _ in nil }, path: { _ in nil }).first?.file == nil)
+    #expect(table.documents(name: { _ in nil }, path: { _ in nil }).first?.file == nil)
   }
 
   @Test("decisions are limited per report, and the oldest are evicted")
   func bounded() {
-    var board = DecisionTable()
+    var table = DecisionTable()
     for time in 0..<1000 {
-      board.reported(Array(repeating: decision(), count: 50), by: "1", time: Double(time))
+      table.reported(Array(repeating: decision(), count: 50), by: "1", time: Double(time))
     }
-    let documents = board.documents(name: { _ in nil }, path: { _ in nil })
+    let documents = table.documents(name: { _ in nil }, path: { _ in nil })
     #expect(documents.count == DecisionTable.limit)
     #expect(documents.first?.time == 998)
   }

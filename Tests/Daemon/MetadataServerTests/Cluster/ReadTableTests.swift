@@ -21,28 +21,28 @@ import Testing
   }
 
   /// Returns a table whose recording started at 0 s.
-  private func board() -> ReadTable {
-    var board = ReadTable()
-    _ = board.reads(after: nil, now: .zero) { $0 }
-    return board
+  private func table() -> ReadTable {
+    var table = ReadTable()
+    _ = table.reads(after: nil, now: .zero) { $0 }
+    return table
   }
 
   @Test("peers report reads only while the recording is being polled")
   func wanted() {
-    var board = ReadTable()
-    #expect(!board.isWanted(now: .zero))
-    _ = board.reads(after: nil, now: .seconds(1)) { $0 }
-    #expect(board.isWanted(now: .seconds(2)))
-    #expect(!board.isWanted(now: .seconds(30)))
+    var table = ReadTable()
+    #expect(!table.isWanted(now: .zero))
+    _ = table.reads(after: nil, now: .seconds(1)) { $0 }
+    #expect(table.isWanted(now: .seconds(2)))
+    #expect(!table.isWanted(now: .seconds(30)))
   }
 
   @Test("a run is converted to a byte range and an absolute request time")
   func bytes() throws {
-    var board = board()
-    board.reported(
+    var table = table()
+    table.reported(
       report([run(first: 3, count: 2, source: 2, ago: 500_000)], size: (1 << 20) + 5), by: 9,
       time: 100, now: .zero)
-    let document = board.reads(after: 0, now: .zero) { "/\($0)" }
+    let document = table.reads(after: 0, now: .zero) { "/\($0)" }
     let read = try #require(document.reads.first)
     #expect(read.offset == 3 << 18)
     #expect(read.length == 262_149)
@@ -54,34 +54,34 @@ import Testing
 
   @Test("each poll returns only the reads since the previous one")
   func again() {
-    var board = board()
-    board.reported(report([run(), run(first: 1)]), by: 1, time: 0, now: .zero)
-    let first = board.reads(after: 0, now: .zero) { $0 }
-    board.reported(report([run(first: 2)]), by: 1, time: 0, now: .zero)
-    let second = board.reads(after: first.next, now: .zero) { $0 }
+    var table = table()
+    table.reported(report([run(), run(first: 1)]), by: 1, time: 0, now: .zero)
+    let first = table.reads(after: 0, now: .zero) { $0 }
+    table.reported(report([run(first: 2)]), by: 1, time: 0, now: .zero)
+    let second = table.reads(after: first.next, now: .zero) { $0 }
     #expect((first.reads.count, second.reads.map(\.offset)) == (2, [2 << 18]))
   }
 
   @Test("runs with invalid values are ignored")
   func liars() {
-    var board = board()
+    var table = table()
     var lie = report([
       run(first: .max), run(first: -1), run(count: .max), run(count: 0), run(source: 9),
       run(file: -1), run(first: 4), run(ago: .min),
     ])
     (lie.lost, lie.left) = (.min, .max)
-    for _ in 0..<3 { board.reported(lie, by: 1, time: 0, now: .zero) }
+    for _ in 0..<3 { table.reported(lie, by: 1, time: 0, now: .zero) }
     lie.blockBytes = 0
-    board.reported(lie, by: 2, time: 0, now: .zero)
-    #expect(board.reads(after: 0, now: .zero) { $0 }.reads.count == 3)
+    table.reported(lie, by: 2, time: 0, now: .zero)
+    #expect(table.reads(after: 0, now: .zero) { $0 }.reads.count == 3)
   }
 
   @Test("a full table drops the oldest runs and reports how many were lost")
   func bounded() {
-    var board = board()
+    var table = table()
     let many = report(Array(repeating: run(), count: 1000))
-    for _ in 0..<(ReadTable.limit / 1000 + 1) { board.reported(many, by: 1, time: 0, now: .zero) }
-    let document = board.reads(after: 0, now: .zero) { $0 }
+    for _ in 0..<(ReadTable.limit / 1000 + 1) { table.reported(many, by: 1, time: 0, now: .zero) }
+    let document = table.reads(after: 0, now: .zero) { $0 }
     #expect(document.lost > 0 && document.reads.count == ReadTable.replyLimit)
     #expect(document.next == document.lost + document.reads.count)
     #expect(document.left <= ReadTable.limit)

@@ -187,7 +187,7 @@ extension TemporaryDirectory {
   }
 
   @Test("records of schema version 1 are kept and count as privileged")
-  func formerSchema() throws {
+  func previousSchema() throws {
     let record = ReclaimRecord(key: ReclaimKey(ownerid: [1], uid: 0))
     #expect(open().commit([.put(record)]))
     let database = try DatabaseQueue(path: directory.database)

@@ -230,7 +230,7 @@ import Testing
     script.content = (0..<250_000).map { UInt8(truncatingIfNeeded: $0 / 100) }
     try await RunningExchange.with(script) { running in
       let links = BlockLinks(
-        own: 5, security: TestPKI.shared.credentials(id: 5),
+        local: 5, security: TestPKI.shared.credentials(id: 5),
         group: MultiThreadedEventLoopGroup.singleton, logger: quiet)
       defer { links.close() }
       links.setAddress(1, ("127.0.0.1", running.port))

@@ -40,10 +40,10 @@ struct RunningExchange {
     let store = try BlockStore.open(
       directory: directory.path, quotaBytes: 64 << 20, freeSpaceFloorBytes: 0, logger: quiet)
     let links = BlockLinks(
-      own: 1, security: TestPKI.shared.credentials(id: 1), group: group, logger: quiet)
+      local: 1, security: TestPKI.shared.credentials(id: 1), group: group, logger: quiet)
     links.setAddress(BlockExchange.originLink, ("127.0.0.1", server.port))
     let exchange = BlockExchange(
-      own: Neighbor(id: MemberID(1), locality: Locality()), links: links, blockBytes: blockBytes,
+      local: Neighbor(id: MemberID(1), locality: Locality()), links: links, blockBytes: blockBytes,
       egressBytesPerSecond: nil, policy: Policy(), store: store,
       memory: MemoryShards(limitBytes: 1 << 20), threads: threads, loop: group.any(),
       counters: PeerCounters(), logger: quiet, onVersionGone: { _ in })

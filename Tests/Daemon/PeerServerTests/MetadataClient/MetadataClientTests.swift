@@ -23,12 +23,12 @@ import Testing
     let listener = try await server.listen(
       on: group, as: isPeer ? pki.credentials(name: "other") : TestPKI().credentials(role: .mds))
     let warnings = Warnings()
-    let own = pki.credentials()
+    let local = pki.credentials()
     let client = MetadataClient(
       configuration: MetadataClient.Configuration(
         addresses: [Endpoint(host: "127.0.0.1", port: server.port)],
         owner: ClientOwner4(verifier: 1, ownerid: [1]),
-        credential: .none, security: own, registration: nil),
+        credential: .none, security: local, registration: nil),
       grants: GrantStore(loops: [], lease: LeaseClock()), group: group,
       logger: warnings.logger,
       onRegistered: { _, _ in })
@@ -36,7 +36,7 @@ import Testing
     defer { running.cancel() }
     let expected = isPeer ? "a peer listens at" : "not from this peer's CA"
     while !warnings.messages.contains(where: { $0.contains(expected) })
-      || (!isPeer && own.failureCounts[.foreign, default: 0] < 2)
+      || (!isPeer && local.failureCounts[.foreign, default: 0] < 2)
     {
       try await Task.sleep(for: .milliseconds(10))
     }

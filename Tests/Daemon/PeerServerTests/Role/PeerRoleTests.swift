@@ -262,12 +262,12 @@ import Testing
     try await RunningPeer.with(Self.script()) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
       #expect(try await reader.read(Self.routed, offset: 0, count: 10).status == .NFS4_OK)
-      let former = peer.server.seen.withLock { $0.connections.values.map { $0 } }
-      for connection in former where connection.id != reader.connection.id { connection.close() }
+      let previous = peer.server.seen.withLock { $0.connections.values.map { $0 } }
+      for connection in previous where connection.id != reader.connection.id { connection.close() }
       await peer.eventually {
         peer.server.seen.withLock { seen in
           seen.connections.keys.contains { id in
-            !former.contains { $0.id == id }
+            !previous.contains { $0.id == id }
               && seen.steps.contains(.init(opnum: .OP_BIND_CONN_TO_SESSION, connection: id))
           }
         }

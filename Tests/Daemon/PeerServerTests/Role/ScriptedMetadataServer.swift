@@ -316,7 +316,7 @@ final class ScriptedMetadataServer: RPCService {
     case nil: break
     case .index: block.index += 1
     case .encoding: block.encoding = 7
-    case .length: block.plainBytes -= 1
+    case .length: block.uncompressedBytes -= 1
     case .digest: block.manifest.digests[0][0] ^= 1
     case .seal: block.manifest.signature[0] ^= 1
     case .bytes:

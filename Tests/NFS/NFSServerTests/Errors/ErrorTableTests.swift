@@ -111,10 +111,12 @@ import Testing
 
       """
     for (operation, errors) in ValidErrors.all {
-      let own = errors.filter { expected[operation]?.contains($0) == true }
-      let swept = errors.filter { !own.contains($0) && Self.swept[operation]?.contains($0) == true }
-      let rest = errors.filter { !own.contains($0) && !swept.contains($0) }
-      let cells = [own, swept, rest].map { $0.joined(separator: " ") }
+      let local = errors.filter { expected[operation]?.contains($0) == true }
+      let swept = errors.filter {
+        !local.contains($0) && Self.swept[operation]?.contains($0) == true
+      }
+      let rest = errors.filter { !local.contains($0) && !swept.contains($0) }
+      let cells = [local, swept, rest].map { $0.joined(separator: " ") }
       text += "| \(operation) | \(cells.joined(separator: " | ")) |\n"
     }
     let file = Self.folder.appendingPathComponent("README.md")

@@ -8,7 +8,7 @@ enum Sweep: String, CaseIterable {
   case tooBigToCache = "the result does not fit the reply cache"
   case unsupported = "not supported"
   case unknownStateid = "a made-up stateid"
-  case formerStateid = "an open's former stateid"
+  case previousStateid = "an open's previous stateid"
   case revokedDelegation = "a revoked delegation's stateid"
   case notForReading = "a write-only open"
   case denied = "a special stateid while an open denies reading"
@@ -69,7 +69,7 @@ enum Sweep: String, CaseIterable {
       return isSupported
     case (.unsupported, "NOTSUPP"): return !isSupported
     case (.unknownStateid, "BAD_STATEID"): return isSupported && operation != "OPEN"
-    case (.formerStateid, "OLD_STATEID"): return Self.withOpens.contains(operation)
+    case (.previousStateid, "OLD_STATEID"): return Self.withOpens.contains(operation)
     case (.revokedDelegation, "DELEG_REVOKED"): return Self.withDelegations.contains(operation)
     case (.notForReading, "OPENMODE"), (.denied, "LOCKED"):
       return Self.ofReading.contains(operation)

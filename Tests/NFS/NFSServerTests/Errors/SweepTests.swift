@@ -87,8 +87,8 @@ import Testing
   }
 
   @Test("an outdated open stateid fails with NFS4ERR_OLD_STATEID")
-  func formerStateid() throws {
-    try sweep(.formerStateid) { operation in
+  func previousStateid() throws {
+    try sweep(.previousStateid) { operation in
       let stage = try Stage()
       let first = try stage.client.open(stage.file, access: 1).stateid
       #expect(try stage.client.open(stage.file, access: 3).stateid.other == first.other)

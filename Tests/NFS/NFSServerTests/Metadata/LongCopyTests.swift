@@ -33,7 +33,7 @@ import Testing
 
   @Test("data loss during a copy is detectable because it reports its initial verifier")
   func loss() throws {
-    let former = try copy.ask().response.writeverf
+    let previous = try copy.ask().response.writeverf
     server.copySlices(1)
     server.tree.losses.add(1, ordering: .relaxed)
     server.copySlices()
@@ -41,9 +41,9 @@ import Testing
       Issue.record("it failed")
       return
     }
-    #expect(response.writeverf == former)
+    #expect(response.writeverf == previous)
     let commit = COMMIT4args(offset: 0, count: 0)
-    #expect(try copy.client.run(COMMIT.self, commit, on: copy.target).writeverf != former)
+    #expect(try copy.client.run(COMMIT.self, commit, on: copy.target).writeverf != previous)
   }
 
   @Test("a client that needs a synchronous copy or has no backchannel gets a partial copy")

@@ -13,7 +13,7 @@ import VFS
     policy.mayAdvertise = { $0[0] == 10 }
   }
 
-  private func registered() throws -> DataServer {
+  private func registered() throws -> RegisteredDataServer {
     try #require(server.operations.withState { $0.devices.servers.values.first })
   }
 

@@ -21,7 +21,7 @@ import Support
   @Test("a cached ranking applies to one client, one export and one generation")
   func replies() {
     var rankings = RankingCache()
-    rankings.note(ranked, to: question(1), at: 5)
+    rankings.record(ranked, to: question(1), at: 5)
     #expect(rankings.ranking(for: question(1), at: 5) == ranked)
     #expect(rankings.ranking(for: question(2), at: 5) == nil)
     #expect(rankings.ranking(for: question(1, exportID: 2), at: 5) == nil)
@@ -32,13 +32,13 @@ import Support
   @Test("a ranking from an older generation does not replace a newer one")
   func late() {
     var rankings = RankingCache()
-    rankings.note([], to: question(1), at: 6)
-    rankings.note(ranked, to: question(1), at: 5)
-    rankings.note(ranked, to: question(2), at: 5)
+    rankings.record([], to: question(1), at: 6)
+    rankings.record(ranked, to: question(1), at: 5)
+    rankings.record(ranked, to: question(2), at: 5)
     #expect(rankings.ranking(for: question(1), at: 6) == [])
     #expect(rankings.ranking(for: question(2), at: 6) == nil)
     // A later generation invalidates all entries.
-    rankings.note(ranked, to: question(2), at: 7)
+    rankings.record(ranked, to: question(2), at: 7)
     #expect(rankings.ranking(for: question(1), at: 7) == nil)
   }
 }

@@ -199,10 +199,10 @@ import Testing
       let entries = try client.run(READDIR.self, arguments, on: server.tree.root()).entries
       return try FileAttributes(decoding: try #require(entries.first).attrs)
     }
-    let (own, others) = (try listed(writer, FATTR4.SIZE), try listed(other, FATTR4.SIZE))
-    #expect(own.size == 7 && own.rdattrError == .NFS4_OK)
+    let (local, others) = (try listed(writer, FATTR4.SIZE), try listed(other, FATTR4.SIZE))
+    #expect(local.size == 7 && local.rdattrError == .NFS4_OK)
     #expect(others.size == nil && others.rdattrError == .NFS4ERR_DELAY)
-    #expect(others.fileid == own.fileid)
+    #expect(others.fileid == local.fileid)
     #expect(try listed(other, FATTR4.MODE).rdattrError == .NFS4_OK)
     _ = server.directives()
   }

@@ -42,11 +42,11 @@ import Testing
     let open = try client.open(file)
     let layout = try client.layout(file, open.stateid)
     let routed = try layout.routed()
-    let own = try #require(open.delegationStateid)
+    let local = try #require(open.delegationStateid)
     let one = try peer.proxyOpen(routed, open.stateid, for: client)
-    let other = try peer.proxyOpen(routed, own, for: client)
+    let other = try peer.proxyOpen(routed, local, for: client)
     _ = server.directives()
-    try client.run(DELEGRETURN.self, DELEGRETURN4args(delegStateid: own), on: file)
+    try client.run(DELEGRETURN.self, DELEGRETURN4args(delegStateid: local), on: file)
     guard case .revokeGrants(let revoked) = server.directives().first else {
       Issue.record("no revocation")
       return

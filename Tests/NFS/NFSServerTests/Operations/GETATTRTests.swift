@@ -24,7 +24,7 @@ import Testing
   }
 
   @Test("unsupported attributes are omitted, and server-wide attributes are included")
-  func own() throws {
+  func local() throws {
     let client = try TestClient(server)
     let file = server.tree.add("file")
     let all = try attributes(

@@ -27,9 +27,9 @@ import Testing
     let client = try TestClient(server)
     let deviceid = try device(client)
     let gone = Deviceid4(high: deviceid.high, low: deviceid.low + 1)
-    let former = Deviceid4(high: deviceid.high ^ 1 << 32, low: deviceid.low)
+    let previous = Deviceid4(high: deviceid.high ^ 1 << 32, low: deviceid.low)
     for (arguments, expected) in [
-      (arguments(gone), Nfsstat4.NFS4ERR_NOENT), (arguments(former), .NFS4ERR_NOENT),
+      (arguments(gone), Nfsstat4.NFS4ERR_NOENT), (arguments(previous), .NFS4ERR_NOENT),
       (arguments(deviceid, type: .FLEX_FILES), .NFS4ERR_UNKNOWN_LAYOUTTYPE),
     ] {
       #expect(status { try client.run(GETDEVICEINFO.self, arguments) } == expected)

@@ -87,9 +87,9 @@ import Testing
     let server = TestServer(past: TestPast(history: history, store: disk.commit))
     let file = server.tree.add("file")
     let client = try TestClient(server)
-    let former = Stateid4(seqid: 1, other: StateidOther(high: 1, low: 1))
-    #expect(commit(client, arguments(former, reclaim: true), file) == .NFS4ERR_RECLAIM_BAD)
+    let previous = Stateid4(seqid: 1, other: StateidOther(high: 1, low: 1))
+    #expect(commit(client, arguments(previous, reclaim: true), file) == .NFS4ERR_RECLAIM_BAD)
     try client.run(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false))
-    #expect(commit(client, arguments(former, reclaim: true), file) == .NFS4ERR_NO_GRACE)
+    #expect(commit(client, arguments(previous, reclaim: true), file) == .NFS4ERR_NO_GRACE)
   }
 }

@@ -214,12 +214,12 @@ import XDR
 
   @Test("an address belongs to its latest registrant, and the previous one's readers are fenced")
   func takeover() throws {
-    let former = try TestClient(server, "former")
-    try former.register(9)
+    let previous = try TestClient(server, "previous")
+    try previous.register(9)
     let client = try TestClient(server, back: false)
     let file = server.tree.add("file")
     let open = try client.open(file).stateid
-    try former.proxyOpen(try client.layout(file, open).routed(), open, for: client)
+    try previous.proxyOpen(try client.layout(file, open).routed(), open, for: client)
     _ = server.directives()
     let latter = try TestClient(server, "latter")
     try latter.register(9)
@@ -228,7 +228,7 @@ import XDR
     )
     let revoked = server.directives().contains {
       guard case .revokeGrants(let revocation) = $0 else { return false }
-      return revocation.server == former.clientid && revocation.reader == client.clientid
+      return revocation.server == previous.clientid && revocation.reader == client.clientid
     }
     #expect(revoked)
     #expect(server.operations.withState { $0.grants.count } == 0)
@@ -236,15 +236,15 @@ import XDR
 
   @Test("a peer cannot register an address from which another data server is connected")
   func foreignAddress() throws {
-    let own = try TestClient(server, "own", address: [10, 0, 0, 9])
-    try own.register(9)
+    let local = try TestClient(server, "own", address: [10, 0, 0, 9])
+    try local.register(9)
     let other = try TestClient(server, "other", address: [10, 0, 0, 8])
     #expect(status { try other.register(9) } == .NFS4ERR_INVAL)
     #expect(status { try other.register(["10.0.0.9.8.2"]) } == .NFS4_OK, "another port")
     try other.register(8)
     #expect(server.operations.withState { $0.devices.servers.count } == 2)
     // Once that data server has disconnected, the address can be taken over.
-    server.sessions.withTable { _ = $0.connectionClosed(own.connection) }
+    server.sessions.withTable { _ = $0.connectionClosed(local.connection) }
     _ = server.operations.selector.checkConnections()
     try other.register(9)
     #expect(

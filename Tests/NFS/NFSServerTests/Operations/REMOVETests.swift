@@ -91,8 +91,8 @@ import Testing
     #expect(server.tree.named("file") != nil)
     try other.giveBack(file, held)
     #expect(throws: Never.self) { try remove("file") }
-    let own = server.tree.add("own")
-    _ = try client.open(own)
+    let local = server.tree.add("own")
+    _ = try client.open(local)
     #expect(throws: Never.self) { try remove("own") }
   }
 

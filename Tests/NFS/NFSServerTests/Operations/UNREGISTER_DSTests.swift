@@ -11,9 +11,9 @@ import Testing
     let peer = try TestClient(server, "peer")
     let other = try TestClient(server, "other")
     let stateid = try peer.register(9).stateid
-    let former = try other.register(8).stateid
+    let previous = try other.register(8).stateid
     try other.register(8)
-    for (who, stateid) in [(other, stateid), (other, former), (peer, .anonymous)] {
+    for (who, stateid) in [(other, stateid), (other, previous), (peer, .anonymous)] {
       let arguments = UNREGISTER_DS4args(stateid: stateid)
       #expect(status { try who.run(UNREGISTER_DS.self, arguments) } == .NFS4ERR_BAD_STATEID)
     }

@@ -91,7 +91,7 @@ import Testing
     #expect(status { _ = try want(.OPEN_DELEGATE_READ) } == .NFS4ERR_NO_GRACE)
   }
 
-  @Test("a former reader can neither reclaim nor newly get exclusive access during grace")
+  @Test("a previous reader can neither reclaim nor newly get exclusive access during grace")
   func reclaimMore() throws {
     let (before, file) = start()
     #expect(try TestClient(before).open(file).delegationStateid != nil)

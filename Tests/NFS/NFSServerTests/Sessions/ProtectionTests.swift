@@ -112,10 +112,10 @@ import Testing
   @Test("with secure and insecure exports, only privileged clients are protected after a restart")
   func restartWithMixedExports() throws {
     let disk = TestDisk()
-    let former = TestServer(past: TestPast(store: disk.commit))
-    let file = former.tree.add("file", mode: 0o666)
-    _ = try TestClient(former, "kernel").open(file, access: 1)
-    _ = try TestClient(former, "program", isPrivileged: false).open(file, access: 1)
+    let previous = TestServer(past: TestPast(store: disk.commit))
+    let file = previous.tree.add("file", mode: 0o666)
+    _ = try TestClient(previous, "kernel").open(file, access: 1)
+    _ = try TestClient(previous, "program", isPrivileged: false).open(file, access: 1)
     #expect(disk.records.count == 2)
 
     let history = ReclaimHistory(records: disk.records, leaseSeconds: 90)

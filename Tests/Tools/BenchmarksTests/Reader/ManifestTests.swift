@@ -16,7 +16,7 @@ import Support
       root: folder.path, paths: ["a/b"], readBytes: 128 << 10, blockBytes: 256 << 10)
     let file = try #require(manifest.files.first)
     #expect(file.size == bytes.count)
-    #expect(manifest.plainBytes == bytes.count)
+    #expect(manifest.uncompressedBytes == bytes.count)
     let step = 128 << 10
     for piece in 0..<20 {
       let part = bytes[min(piece * step, bytes.count)..<min((piece + 1) * step, bytes.count)]

@@ -9,7 +9,7 @@ enum Sample {
   static func setup(rackCount: Int = 1) -> StormSetup {
     StormSetup(
       peerCount: 4, linkRate: 8_000_000, rackCount: rackCount, rackRate: 4_000_000,
-      pattern: "barrier", files: "random", fileCount: 2, plainBytes: 2_000_000,
+      pattern: "barrier", files: "random", fileCount: 2, uncompressedBytes: 2_000_000,
       storedBytes: 1_000_000, blockBytes: 1 << 18, readBytes: 1 << 17, readAhead: 4, seed: 1)
   }
 

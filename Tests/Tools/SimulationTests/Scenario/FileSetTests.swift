@@ -17,9 +17,9 @@ import Testing
     #expect((0..<10).map { set.file(of: $0) } == [0, 0, 0, 2, 2, 2, 2, 2, 2, 3])
     #expect((0..<10).map { set.indexInFile($0) } == [0, 1, 2, 0, 1, 2, 3, 4, 5, 0])
     #expect(
-      (0..<10).map { set.plainBytes(of: $0) }
+      (0..<10).map { set.uncompressedBytes(of: $0) }
         == [400, 400, 200, 400, 400, 400, 400, 400, 48, 1])
-    #expect(set.plainBytes == 3049)
+    #expect(set.uncompressedBytes == 3049)
   }
 
   @Test("a block is stored compressed only if that saves at least 10%")

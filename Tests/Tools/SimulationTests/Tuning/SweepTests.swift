@@ -11,12 +11,12 @@ import Testing
   ]
 
   /// Returns a noise factor with one part shared by all runs of a case and one part per run.
-  private static func noise(_ run: Sweep.Run, shared: Double, own: Double) -> Double {
+  private static func noise(_ run: Sweep.Run, shared: Double, local: Double) -> Double {
     var random = SeededGenerator(seed: UInt64(run.testCase))
     let common = 1 + shared * random.unit()
     let number = run.valueIndices.reduce(run.testCase + 1) { $0 &* 31 &+ $1 }
     var others = SeededGenerator(seed: UInt64(number))
-    return common * (1 + own * (others.unit() - 0.5))
+    return common * (1 + local * (others.unit() - 0.5))
   }
 
   private func findings(
@@ -38,7 +38,7 @@ import Testing
   func bowl() async {
     let findings = await findings { values, run in
       let distance = abs(values[0] - 5) / 10 + abs(values[1] - 20) / 100
-      return Sweep.Outcome(cost: (1 + distance) * Self.noise(run, shared: 3, own: 0.02))
+      return Sweep.Outcome(cost: (1 + distance) * Self.noise(run, shared: 3, local: 0.02))
     }
     #expect(findings.valueIndices == [4, 1, 0])
     #expect(findings.isComplete)
@@ -56,7 +56,7 @@ import Testing
     let findings = await findings { _, run in
       var run = run
       run.testCase += seed * 1000
-      return Sweep.Outcome(cost: Self.noise(run, shared: 1, own: 0.2))
+      return Sweep.Outcome(cost: Self.noise(run, shared: 1, local: 0.2))
     }
     #expect(findings.valueIndices == knobs.map(\.start))
     #expect(findings.changes.isEmpty)
@@ -67,7 +67,7 @@ import Testing
   func redundant() async {
     let findings = await findings { values, run in
       let isGood = values[0] >= 4 || values[1] <= 20
-      return Sweep.Outcome(cost: (isGood ? 1 : 2) * Self.noise(run, shared: 1, own: 0.01))
+      return Sweep.Outcome(cost: (isGood ? 1 : 2) * Self.noise(run, shared: 1, local: 0.01))
     }
     #expect(findings.changes.count == 1)
   }
@@ -94,7 +94,7 @@ import Testing
   func stopped() async {
     for limit in 0..<60 {
       let findings = await findings(runLimit: limit) { values, run in
-        Sweep.Outcome(cost: values[0] * Self.noise(run, shared: 1, own: 0.01))
+        Sweep.Outcome(cost: values[0] * Self.noise(run, shared: 1, local: 0.01))
       }
       #expect(!findings.isComplete)
       #expect(findings.valueIndices == knobs.map(\.start))

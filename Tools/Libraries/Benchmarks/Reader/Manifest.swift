@@ -31,7 +31,7 @@ public struct Manifest: Codable, Hashable, Sendable {
   public var blockBytes: Int
   public var files: [File]
   /// The total uncompressed size of the files.
-  public var plainBytes: Int
+  public var uncompressedBytes: Int
   /// The total compressed size of the blocks, as they are stored and sent between nodes.
   public var storedBytes: Int
 
@@ -53,13 +53,13 @@ public struct Manifest: Codable, Hashable, Sendable {
     self.readBytes = readBytes
     self.blockBytes = blockBytes
     files = []
-    plainBytes = 0
+    uncompressedBytes = 0
     storedBytes = 0
     for path in paths {
       let file = try read(path, below: root)
       files.append(file)
-      plainBytes += file.size
-      progress(plainBytes)
+      uncompressedBytes += file.size
+      progress(uncompressedBytes)
     }
   }
 

@@ -126,7 +126,7 @@ public struct StormMetrics: Sendable {
 
   private var timeMetrics: [Metric] {
     let bound = bound(setup.storedBytes)
-    let plainBound = self.bound(setup.plainBytes)
+    let plainBound = self.bound(setup.uncompressedBytes)
     let (p50, p99) = (Self.percentile(durations, 0.5), Self.percentile(durations, 0.99))
     return [
       Metric("makespan_seconds", "makespan", makespan, .seconds),

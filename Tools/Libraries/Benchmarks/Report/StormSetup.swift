@@ -12,7 +12,7 @@ public struct StormSetup: Codable, Hashable, Sendable {
   /// `random`, `library` or a directory.
   public var files: String
   public var fileCount: Int
-  public var plainBytes: Int
+  public var uncompressedBytes: Int
   public var storedBytes: Int
   public var blockBytes: Int
   public var readBytes: Int
@@ -28,7 +28,7 @@ public struct StormSetup: Codable, Hashable, Sendable {
     case rackCount = "racks"
     case rackRate = "rack_rate"
     case fileCount = "file_count"
-    case plainBytes = "plain_bytes"
+    case uncompressedBytes = "plain_bytes"
     case storedBytes = "stored_bytes"
     case blockBytes = "block_bytes"
     case readBytes = "read_bytes"
@@ -37,7 +37,7 @@ public struct StormSetup: Codable, Hashable, Sendable {
 
   public init(
     peerCount: Int, linkRate: Int, rackCount: Int = 1, rackRate: Int = 0, pattern: String,
-    files: String, fileCount: Int, plainBytes: Int, storedBytes: Int, blockBytes: Int,
+    files: String, fileCount: Int, uncompressedBytes: Int, storedBytes: Int, blockBytes: Int,
     readBytes: Int, readAhead: Int, seed: UInt64, faults: [String] = []
   ) {
     self.peerCount = peerCount
@@ -47,7 +47,7 @@ public struct StormSetup: Codable, Hashable, Sendable {
     self.pattern = pattern
     self.files = files
     self.fileCount = fileCount
-    self.plainBytes = plainBytes
+    self.uncompressedBytes = uncompressedBytes
     self.storedBytes = storedBytes
     self.blockBytes = blockBytes
     self.readBytes = readBytes
@@ -68,7 +68,7 @@ public struct StormSetup: Codable, Hashable, Sendable {
       text += ", \(rackCount) racks with \(LinkRate(bitsPerSecond: rackRate)) between them"
     }
     for fault in faults { text += ", \(fault)" }
-    return text + "; \(files): \(fileCount) files, \(Quantity.bytes(plainBytes)),"
+    return text + "; \(files): \(fileCount) files, \(Quantity.bytes(uncompressedBytes)),"
       + " stored \(Quantity.bytes(storedBytes))"
   }
 }

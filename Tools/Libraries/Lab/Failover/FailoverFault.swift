@@ -1,5 +1,5 @@
-/// A failure that a ``FailoverSite`` can inject. It lasts until the clients have recovered, unless
-/// they cannot recover without its repair.
+/// A failure that a ``FailoverTestBed`` can inject. It lasts until the clients have recovered,
+/// unless they cannot recover without its repair.
 public enum FailoverFault: String, CaseIterable, Codable, Sendable {
   /// An operator runs `p2pnfs failover`.
   case handover

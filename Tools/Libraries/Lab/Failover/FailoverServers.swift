@@ -62,8 +62,8 @@ final class FailoverServers {
 
   /// Whether the leader has the service address, a standby and all its peers.
   func isComplete(under leader: Leader, peerCount: Int) async throws -> Bool {
-    guard let own = await status(of: leader.host), own.failover?.standbys.isEmpty == false,
-      own.registeredAddresses.count == peerCount,
+    guard let local = await status(of: leader.host), local.failover?.standbys.isEmpty == false,
+      local.registeredAddresses.count == peerCount,
       await status(of: 1 - leader.host)?.failover?.leader == nodes[leader.host].name,
       try await keepalived[leader.host].hasAddress()
     else { return false }

@@ -108,7 +108,7 @@ extension PnfsClient {
           guard case .status = error else { throw error }
         }
       }
-      note(open.delegation, layout, of: handle)
+      record(open.delegation, layout, of: handle)
       return OpenFile(
         handle: handle, size: attributes.size ?? 0, stateid: open.stateid,
         layoutBytes: attributes.layoutBytes)
@@ -116,7 +116,7 @@ extension PnfsClient {
   }
 
   /// Records the delegation and layout that came with an OPEN.
-  private func note(
+  private func record(
     _ delegation: OpenDelegation4, _ layout: LAYOUTGET4resok?, of file: NfsFh4
   ) {
     let now = NIODeadline.now()

@@ -180,7 +180,7 @@ extension PnfsClient {
     let back = state.withLock { state -> LayoutTable.Return? in
       let file = read.file.handle
       let id = target.layout.id
-      if case .failure(let error) = outcome { state.note(error) }
+      if case .failure(let error) = outcome { state.record(error) }
       let isWantedBack = state.layouts.finish(file, id: id)
       switch verdict {
       case .done:

@@ -113,7 +113,7 @@ extension PnfsClient.State {
   }
 
   /// Counts an error reply from a data server.
-  mutating func note(_ error: ClientError) {
+  mutating func record(_ error: ClientError) {
     let name =
       switch error {
       case .status(let status, operation: _): "\(status)"

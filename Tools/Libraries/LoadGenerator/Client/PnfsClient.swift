@@ -54,7 +54,7 @@ public final class PnfsClient: Sendable {
     public let isFromDataServer: Bool
   }
 
-  enum DataServer: Sendable {
+  enum LinkState: Sendable {
     case connecting
     case ready(ServerLink)
   }
@@ -69,7 +69,7 @@ public final class PnfsClient: Sendable {
   struct State: Sendable {
     var layouts = LayoutTable()
     var devices = DeviceTable()
-    var servers: [ServerAddress: DataServer] = [:]
+    var servers: [ServerAddress: LinkState] = [:]
     /// Read delegations by file.
     var delegations: [NfsFh4: Stateid4] = [:]
     var directories = BoundedCache<[Component4], NfsFh4>(capacity: PnfsClient.directoryLimit)

@@ -143,11 +143,11 @@ final class ServerLink: Sendable {
         throw ClientError.unusable("\(configuration.server) is not a data server")
       }
       var sequence = client.sequenceid
-      if let former = state.withLock({ $0.client }) {
-        if former.id != client.clientid {
+      if let previous = state.withLock({ $0.client }) {
+        if previous.id != client.clientid {
           if configuration.role == .metadata { throw ClientError.stateLost }
         } else if client.flags.contains(.CONFIRMED_R) {
-          sequence = former.createSequence
+          sequence = previous.createSequence
         }
       }
       let created = try await session.create(

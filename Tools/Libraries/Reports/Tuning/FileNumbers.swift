@@ -10,7 +10,7 @@ public struct FileNumbers: Sendable {
   }
 
   private var numbers: [Int: Int] = [:]
-  private var former: [Name: Int] = [:]
+  private var previous: [Name: Int] = [:]
   private var latest: [Name: Int] = [:]
   private var count = 0
 
@@ -20,7 +20,7 @@ public struct FileNumbers: Sendable {
   /// Discards the mapping of MDS file IDs after a failed poll, because the MDS may now reuse them.
   public mutating func resetServerIDs() {
     numbers = [:]
-    former.merge(latest) { $1 }
+    previous.merge(latest) { $1 }
     latest = [:]
   }
 
@@ -29,7 +29,7 @@ public struct FileNumbers: Sendable {
     for index in document.files.indices {
       let file = document.files[index]
       let name = file.path.map { Name(path: $0, size: file.size) }
-      let number = numbers[file.id] ?? name.flatMap { former[$0] } ?? count
+      let number = numbers[file.id] ?? name.flatMap { previous[$0] } ?? count
       if number == count { count += 1 }
       numbers[file.id] = number
       if let name { latest[name] = number }

@@ -136,8 +136,8 @@ public struct TraceWriter: Sendable {
   private func rackOfServer(_ counts: CountsDocument) -> String {
     var racks: [String] = []
     for peer in counts.peers where !racks.contains(peer.rackName) { racks.append(peer.rackName) }
-    let own = PeerReport.rackName(zone: counts.mds.zone, rack: counts.mds.rack)
-    return racks.firstIndex(of: own).map { "rack-\($0 + 1)" } ?? "own"
+    let local = PeerReport.rackName(zone: counts.mds.zone, rack: counts.mds.rack)
+    return racks.firstIndex(of: local).map { "rack-\($0 + 1)" } ?? "own"
   }
 
   private static func link(_ bytesPerSecond: Int) -> JSONValue {
@@ -172,10 +172,10 @@ public struct TraceWriter: Sendable {
       if time >= wait.to {
         wait = (time, time, wait.before + wait.to - wait.from)
       }
-      let own = wait.from - wait.before
+      let local = wait.from - wait.before
       if read.use == .waited { wait.to = max(wait.to, time + max(0, read.seconds)) }
       waits[read.peer] = wait
-      return (read, max(0, own))
+      return (read, max(0, local))
     }
   }
 }

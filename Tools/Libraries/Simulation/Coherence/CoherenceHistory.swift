@@ -18,7 +18,8 @@ public struct CoherenceHistory {
     public var stepCount = 0
     /// The number of blocks that data servers served.
     public var servedCount = 0
-    /// The number of those served under a former leader's grant by a peer that knew the new leader.
+    /// The number of those served under a previous leader's grant by a peer that knew the new
+    /// leader.
     public var retainedCount = 0
     /// The number of failovers.
     public var failoverCount = 0

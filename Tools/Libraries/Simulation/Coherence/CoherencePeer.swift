@@ -59,7 +59,7 @@ final class CoherencePeer: CoherenceParty {
   private(set) var registration: UInt64?
   /// The number of blocks that the peer served.
   private(set) var servedCount = 0
-  /// The number of those that it served under a former leader's grant, knowing the new leader.
+  /// The number of those that it served under a previous leader's grant, knowing the new leader.
   private(set) var retainedCount = 0
   private(set) var signedGrants: [SignedGrantFate: Int] = [:]
   /// The filehandles of the signed grants that the peer has accepted.
@@ -291,7 +291,7 @@ final class CoherencePeer: CoherenceParty {
 
   private func load(_ read: CoherenceRead, _ key: GrantKey, _ grant: Grant) {
     let block = BlockKey(version: grant.file.version, index: read.index)
-    let length = grant.file.plainBytes(
+    let length = grant.file.uncompressedBytes(
       ofBlock: read.index, blockBytes: CoherenceTree.blockBytes)
     guard length > 0 else { return complete(read, key, grant, ByteBuffer()) }
     if let plain = memory.get(block) ?? disk[block] { return complete(read, key, grant, plain) }

@@ -122,10 +122,10 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
   }
 
   /// Binds a connection to a session, or creates a new session.
-  func connect(_ session: CoherenceSession, former: ConnectionID, _ connection: ConnectionID)
+  func connect(_ session: CoherenceSession, previous: ConnectionID, _ connection: ConnectionID)
     -> Binding?
   {
-    sessions.connectionClosed(former)
+    sessions.connectionClosed(previous)
     let now = world.now
     if let bind = session.bindConnection {
       let isBound = sessions.withTable { table in

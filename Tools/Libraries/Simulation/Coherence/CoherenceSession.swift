@@ -125,12 +125,12 @@ final class CoherenceSession {
   /// Replaces the connection and retransmits all outstanding requests.
   func reconnect(to route: Route = .current) {
     (self.route, heldUntil) = (route, .zero)
-    let former = connection
+    let previous = connection
     connection = world.newConnection()
     isConnected = false
     let attempt = connection
     send(attempt) { [weak self] server in
-      guard let self, let made = server.connect(self, former: former, attempt) else { return }
+      guard let self, let made = server.connect(self, previous: previous, attempt) else { return }
       self.receive(attempt) { self.connected(made, epoch: server.epoch) }
     }
     world.post(after: world.duration(1000...4000), on: host) { [weak self] in

@@ -52,9 +52,9 @@ extension CoherenceTree: NamespaceMutation {
 
   /// Sets or removes a directory entry, and updates the change attributes that this affects.
   private func bind(_ name: [UInt8], in directory: UInt64, to id: UInt64?) {
-    let former = listing(of: directory)[name]
+    let previous = listing(of: directory)[name]
     listings.withLock { $0[directory, default: [:]][name] = id }
-    for case let changed? in [directory, former, id] { touch(changed) }
+    for case let changed? in [directory, previous, id] { touch(changed) }
   }
 
   /// Makes an atomic change, before and after which other threads may run.

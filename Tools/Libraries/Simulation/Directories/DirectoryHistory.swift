@@ -178,8 +178,8 @@ public struct DirectoryHistory {
     }
   }
 
-  /// Lets a peer reach a former leader whose whole host was frozen, so that nothing fenced it. That
-  /// server offers leases, but knows nothing of the changes that its successor makes.
+  /// Lets a peer reach a previous leader whose whole host was frozen, so that nothing fenced it.
+  /// That server offers leases, but knows nothing of the changes that its successor makes.
   private static func wakeDeposedLeader(_ cast: Cast) {
     let world = cast.world
     let informed = cast.peers.map(\.session).filter { $0.host.isUp && $0.epoch.highest > 0 }

@@ -19,7 +19,9 @@ final class DirectoryOracle {
 
   /// Checks that the MDS has sent no other object under this name.
   func sent(_ object: DirectoryObject, as name: ObjectName) {
-    guard let former = contents.updateValue(object, forKey: name), former != object else { return }
+    guard let previous = contents.updateValue(object, forKey: name), previous != object else {
+      return
+    }
     fail("version \(name.low) of a directory has two contents")
   }
 

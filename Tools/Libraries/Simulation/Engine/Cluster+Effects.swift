@@ -8,11 +8,11 @@ extension Cluster {
     context.wallOffsetNanoseconds = nodeStates[node].wallOffsetNanoseconds
     body(&nodes[node], &context)
     nodeStates[node].random = context.random
-    if !context.effects.isEmpty { carryOutEffects(of: node) }
+    if !context.effects.isEmpty { applyEffects(of: node) }
   }
 
   /// Executes the effects of a call in order. None of them calls a node synchronously.
-  private mutating func carryOutEffects(of node: Int) {
+  private mutating func applyEffects(of node: Int) {
     var effects: ContiguousArray<Node.Context.Effect> = []
     swap(&effects, &context.effects)
     for effect in effects {

@@ -105,7 +105,7 @@ public struct Cluster<Node: SimulatedNode> {
   /// Runs all events that are due by `limit`, and advances the clock to it.
   public mutating func run(until limit: Duration) {
     let limit = limit.wholeNanoseconds
-    while let event = queue.next(notAfter: limit) { carryOut(event) }
+    while let event = queue.next(notAfter: limit) { apply(event) }
     queue.advance(to: limit)
   }
 
@@ -122,7 +122,7 @@ public struct Cluster<Node: SimulatedNode> {
       guard now < limit else { return false }
       let end = min(limit, now + interval).wholeNanoseconds
       while let event = queue.next(notAfter: end) {
-        carryOut(event)
+        apply(event)
         count += 1
         if count % 8192 == 0 { meanwhile(self) }
       }
@@ -136,7 +136,7 @@ public struct Cluster<Node: SimulatedNode> {
   @discardableResult
   public mutating func step() -> Bool {
     guard let event = queue.next(notAfter: .max) else { return false }
-    carryOut(event)
+    apply(event)
     return true
   }
 
@@ -150,7 +150,7 @@ public struct Cluster<Node: SimulatedNode> {
 
   // MARK: - Events
 
-  private mutating func carryOut(_ event: SimulatedEvent) {
+  private mutating func apply(_ event: SimulatedEvent) {
     switch event.kind {
     case .forwarded:
       trace.record(.forwarded, at: queue.nowNanoseconds, Int64(event.a))

@@ -120,8 +120,8 @@ extension ExchangeNode {
         origin?.neighborhood.insert(member)
       case .failed(let id, _), .left(let id, _):
         abandonPull(from: Self.node(of: id), now: now)
-        carryOut(exchange?.remove(id, now: now), &context)
-        carryOut(origin?.remove(id) ?? [], &context)
+        apply(exchange?.remove(id, now: now), &context)
+        apply(origin?.remove(id) ?? [], &context)
       case .load(let id, let load): setLoad(load, of: id)
       case .delivered(let payload, let id):
         withAvailability { try? $0.apply(payload, from: id, now: now) }

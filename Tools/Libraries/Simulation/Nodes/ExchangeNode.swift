@@ -93,7 +93,7 @@ public struct ExchangeNode: SimulatedNode {
     let neighbor = { Self.neighbor($0, in: topology) }
     gossip = workload.scenario.gossip.map { Gossip(settings: $0.settings, pool: pool) }
     let known = gossip == nil ? workload.scenario.peers : 0..<0
-    let own = neighbor(node)
+    let local = neighbor(node)
     let peerCount = workload.scenario.peers.count
     others = topology.nodes.indices.filter { other in
       let isNear = topology.nodes[other].rack == topology.nodes[node].rack
@@ -103,7 +103,7 @@ public struct ExchangeNode: SimulatedNode {
     }
     if node == mds {
       var origin = OriginExchange(
-        own: own, availability: AvailabilityView(own: own.id), settings: originSettings)
+        local: local, availability: AvailabilityView(local: local.id), settings: originSettings)
       for other in known { origin.neighborhood.insert(neighbor(other)) }
       self.origin = origin
     } else {
@@ -111,7 +111,7 @@ public struct ExchangeNode: SimulatedNode {
       if workload.scenario.diskMatters(at: node) { recent = RecentArrivals() }
       peer = StormCounters.PeerState(reader: workload.reader(of: node))
       var exchange = Exchange(
-        own: own, availability: AvailabilityView(own: own.id), settings: settings)
+        local: local, availability: AvailabilityView(local: local.id), settings: settings)
       exchange.neighborhood.setOrigin(Self.id(of: mds), locality: neighbor(mds).locality)
       for other in known where other != node { exchange.neighborhood.insert(neighbor(other)) }
       self.exchange = exchange
@@ -174,18 +174,18 @@ public struct ExchangeNode: SimulatedNode {
     switch message {
     case .fetch(let call, let request):
       let token = tokens(for: request.keys, call, of: sender)
-      carryOut(
+      apply(
         origin?.fetchRequested(token, by: Self.id(of: sender), request, now: context.now) ?? [],
         &context)
     case .cancel(let key):
-      carryOut(origin?.cancelRequested(by: Self.id(of: sender), key) ?? [], &context)
+      apply(origin?.cancelRequested(by: Self.id(of: sender), key) ?? [], &context)
     case .load(let load): setLoad(load, of: Self.id(of: sender))
     case .nfsCall: context.send(.nfsReply, to: sender, channel: 1)
     default: return
     }
   }
 
-  mutating func carryOut(_ directives: [UploadDirective], _ context: inout Context) {
+  mutating func apply(_ directives: [UploadDirective], _ context: inout Context) {
     for directive in directives {
       switch directive {
       case .send(let token, let key):
@@ -223,13 +223,13 @@ public struct ExchangeNode: SimulatedNode {
     case .locate(let call, let request):
       let token = tokens(for: [request.key], call, of: sender)
       let isHeld = held[block(request.key)]
-      carryOut(
+      apply(
         exchange?.locateRequested(token, by: member, request, isHeld: isHeld, now: now), &context)
-    case .located(let call, let reply): carryOut(exchange?.located(call, reply, now: now), &context)
+    case .located(let call, let reply): apply(exchange?.located(call, reply, now: now), &context)
     case .fetch(let call, let request):
       let token = tokens(for: request.keys, call, of: sender)
       let cached = request.keys.filter { held[block($0)] }
-      carryOut(
+      apply(
         exchange?.fetchRequested(token, by: member, request, now: now, isHeld: cached.contains),
         &context)
     case .block(let call, let key, let storedBytes):
@@ -238,11 +238,11 @@ public struct ExchangeNode: SimulatedNode {
       advance(&context)
     case .refused(let call, let key, let refusal):
       fetched(call, key, from: sender, .refused(refusal), &context)
-    case .cancel(let key): carryOut(exchange?.cancelRequested(by: member, key), &context)
+    case .cancel(let key): apply(exchange?.cancelRequested(by: member, key), &context)
     case .status:
       context.send(.queued(exchange?.isQueued(for: member) == true), to: sender, channel: 1)
     case .queued(let isQueued):
-      carryOut(exchange?.statusReplied(by: member, isQueued: isQueued, now: now), &context)
+      apply(exchange?.statusReplied(by: member, isQueued: isQueued, now: now), &context)
     case .load(let load):
       if load.slowDownloader == Self.id(of: node) {
         (isReportedSlow, reportedReceived) = (true, -1)
@@ -261,7 +261,7 @@ public struct ExchangeNode: SimulatedNode {
   ) {
     if originCalls[block(key)] == call { originCalls[block(key)] = nil }
     let source = sender == mds ? FetchSource.origin : .peer(Self.id(of: sender))
-    carryOut(exchange?.fetched(call, key.index, from: source, outcome, now: context.now), &context)
+    apply(exchange?.fetched(call, key.index, from: source, outcome, now: context.now), &context)
   }
 
   private func node(of source: FetchSource) -> Int {
@@ -271,7 +271,7 @@ public struct ExchangeNode: SimulatedNode {
   /// Samples the node's throughput and returns its load.
   mutating func load(_ context: inout Context) -> MemberLoad {
     guard let steady = exchange?.steadySending else {
-      carryOut(origin?.tick(now: context.now) ?? [], &context)
+      apply(origin?.tick(now: context.now) ?? [], &context)
       return MemberLoad(slowDownloader: origin?.slowDownloader)
     }
     let (egress, capacity, received) = rates.sample(
@@ -364,7 +364,7 @@ public struct ExchangeNode: SimulatedNode {
     context.send(.block(asked.call, asked.key, storedBytes: bytes), to: asked.peer, token: token)
   }
 
-  mutating func carryOut(_ directives: [ExchangeDirective]?, _ context: inout Context) {
+  mutating func apply(_ directives: [ExchangeDirective]?, _ context: inout Context) {
     for directive in directives ?? [] {
       switch directive {
       case .locate(let call, let trackerID, let request):
@@ -379,7 +379,7 @@ public struct ExchangeNode: SimulatedNode {
       case .replyToLocate(let token, let reply):
         guard let asked = asked.removeValue(forKey: token) else { continue }
         context.send(.located(asked.call, reply), to: asked.peer, channel: 1)
-      case .upload(let upload): carryOut([upload], &context)
+      case .upload(let upload): apply([upload], &context)
       case .fail(let key, _):
         let block = block(key)
         peer?.reader.failed(block)
@@ -415,7 +415,7 @@ public struct ExchangeNode: SimulatedNode {
           from: Self.id(of: heard.node), at: heard.at, byteCount: UInt64(heard.byteCount))
       }
       if gossip == nil { sendLoad(&context) }
-      carryOut(exchange?.tick(now: context.now), &context)
+      apply(exchange?.tick(now: context.now), &context)
     }
   }
 
@@ -427,9 +427,9 @@ public struct ExchangeNode: SimulatedNode {
   /// Completes an upload. `bytes` is 0 if the upload was aborted.
   private mutating func left(_ token: ExchangeToken, bytes: Int, _ context: inout Context) {
     guard origin != nil else {
-      return carryOut(exchange?.sent(token, bytes: bytes, now: context.now), &context)
+      return apply(exchange?.sent(token, bytes: bytes, now: context.now), &context)
     }
-    carryOut(origin?.sent(token, bytes: bytes, now: context.now) ?? [], &context)
+    apply(origin?.sent(token, bytes: bytes, now: context.now) ?? [], &context)
     if gossip == nil { reportSlowDownloader(&context) }
   }
 
@@ -452,7 +452,7 @@ public struct ExchangeNode: SimulatedNode {
       }
       return
     }
-    carryOut(
+    apply(
       exchange?.disconnected(from: Self.id(of: sender), now: context.now),
       &context)
   }
@@ -490,7 +490,7 @@ public struct ExchangeNode: SimulatedNode {
       let indices = missing.prefix { $0.version == first.version }.map(\.index)
       missing = missing.dropFirst(indices.count)
       let file = exchanged(first)
-      carryOut(exchange?.want(indices, of: file, isDemand: isDemand, now: context.now), &context)
+      apply(exchange?.want(indices, of: file, isDemand: isDemand, now: context.now), &context)
     }
   }
 
@@ -503,7 +503,7 @@ public struct ExchangeNode: SimulatedNode {
     if let block = peer?.reader.neededBlock {
       let key = key(block)
       let file = exchanged(key)
-      carryOut(
+      apply(
         exchange?.want(
           CollectionOfOne(key.index), of: file, isDemand: true, now: context.now), &context)
     }

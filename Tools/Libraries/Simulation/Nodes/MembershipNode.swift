@@ -73,34 +73,34 @@ public struct MembershipNode: SimulatedNode {
   /// Joins through node 0.
   public mutating func start(_ context: inout Context) {
     member = SimulatedMember(at: locality, settings: settings, pool: pool, &context)
-    carryOut(member?.join(&context), &context)
+    apply(member?.join(&context), &context)
   }
 
   /// Hands a datagram to the state machine.
   public mutating func received(
     _ message: Message, from peer: Int, _ context: inout Context
   ) {
-    carryOut(member?.receive(message.bytes, from: peer, &context), &context)
+    apply(member?.receive(message.bytes, from: peer, &context), &context)
   }
 
   /// Advances the state machine if its deadline has passed.
   public mutating func timer(_ timer: Timer, _ context: inout Context) {
-    carryOut(member?.fire(&context), &context)
+    apply(member?.fire(&context), &context)
   }
 
   /// Broadcasts a payload to all members.
   public mutating func broadcast(_ payload: [UInt8], _ context: inout Context) {
-    carryOut(member?.swim.broadcast(payload, now: context.now, random: &context.random), &context)
+    apply(member?.swim.broadcast(payload, now: context.now, random: &context.random), &context)
   }
 
   /// Leaves the cluster gracefully.
   public mutating func leave(_ context: inout Context) {
-    carryOut(member?.swim.leave(now: context.now, random: &context.random), &context)
+    apply(member?.swim.leave(now: context.now, random: &context.random), &context)
   }
 
   // MARK: - The shell
 
-  private mutating func carryOut(_ directives: [SwimDirective]?, _ context: inout Context) {
+  private mutating func apply(_ directives: [SwimDirective]?, _ context: inout Context) {
     for directive in directives ?? [] {
       switch directive {
       case .send(let bytes, let endpoint):

@@ -28,7 +28,7 @@ struct RecentArrivals {
   /// Records that a block is being uploaded.
   /// - Returns: whether it is in RAM.
   mutating func send(_ key: BlockKey) -> Bool {
-    if !unwritten.contains(key) { blocks.noteSent(key) }
+    if !unwritten.contains(key) { blocks.recordSent(key) }
     return blocks[key] != nil
   }
 }

@@ -37,7 +37,7 @@ extension StormCounters {
     let unique = needs.reduce(into: Set<Int32>()) { $0.formUnion($1) }
     self.init(
       uniqueStoredBytes: unique.reduce(0) { $0 + files.storedBytes(of: Int($1)) },
-      uniquePlainBytes: unique.reduce(0) { $0 + files.plainBytes(of: Int($1)) })
+      uniquePlainBytes: unique.reduce(0) { $0 + files.uncompressedBytes(of: Int($1)) })
     self.mdsEgressBytes = mdsEgressBytes
     let disturbed = Self.disturbed(scenario)
     let failure = scenario.firstFailure?.wholeNanoseconds

@@ -56,7 +56,7 @@ public struct FileSet: Hashable, Sendable {
   public func indexInFile(_ block: Int) -> Int { block - firstBlocks[file(of: block)] }
 
   /// Returns the uncompressed size of a block.
-  public func plainBytes(of block: Int) -> Int {
+  public func uncompressedBytes(of block: Int) -> Int {
     let file = file(of: block)
     return min(blockBytes, files[file].bytes - (block - firstBlocks[file]) * blockBytes)
   }
@@ -64,13 +64,13 @@ public struct FileSet: Hashable, Sendable {
   /// Returns the size of a block as it is stored and sent. It stays uncompressed if compression
   /// saves less than 10%.
   public func storedBytes(of block: Int) -> Int {
-    let plain = plainBytes(of: block)
+    let plain = uncompressedBytes(of: block)
     let stored = Int(Double(plain) / files[file(of: block)].compressionRatio)
     return stored > plain - plain / 10 ? plain : max(1, stored)
   }
 
   /// The uncompressed size of all blocks.
-  public var plainBytes: Int { files.reduce(0) { $0 + $1.bytes } }
+  public var uncompressedBytes: Int { files.reduce(0) { $0 + $1.bytes } }
 
   /// The stored bytes of all blocks.
   public var storedBytes: Int { (0..<blockCount).reduce(0) { $0 + storedBytes(of: $1) } }

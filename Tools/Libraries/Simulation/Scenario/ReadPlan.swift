@@ -37,7 +37,8 @@ public struct ReadPlan: Hashable, Sendable {
     steps = order.flatMap { file in
       set.blocks(of: file).map { block in
         Step(
-          block: Int32(block), bytes: Int32(set.plainBytes(of: block)), notBeforeNanoseconds: 0)
+          block: Int32(block), bytes: Int32(set.uncompressedBytes(of: block)),
+          notBeforeNanoseconds: 0)
       }
     }
   }

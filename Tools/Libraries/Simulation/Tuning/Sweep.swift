@@ -197,20 +197,20 @@ public struct Sweep: Sendable {
       try await run([start], on: cases, for: nil, evaluate)
       repeat {
         let changed = knobs.indices.filter { best[$0] != start[$0] }
-        let former = changed.map { knob in
+        let previous = changed.map { knob in
           var valueIndices = best
           valueIndices[knob] = start[knob]
           return valueIndices
         }
-        try await run([best] + former, on: cases, for: nil, evaluate)
+        try await run([best] + previous, on: cases, for: nil, evaluate)
         // Revert one change at a time: of two redundant changes, either may help on its own.
-        let idle = former.filter { !isBetter(best, than: $0, on: cases) }
+        let idle = previous.filter { !isBetter(best, than: $0, on: cases) }
         if let least = ranked(idle, over: best, on: cases).first ?? idle.first {
           best = least
           continue
         }
-        findings.changes = zip(changed, former).compactMap { knob, former in
-          gain(of: best, over: former, on: cases).map { gain in
+        findings.changes = zip(changed, previous).compactMap { knob, previous in
+          gain(of: best, over: previous, on: cases).map { gain in
             Change(
               knob: knob, from: knobs[knob].values[start[knob]],
               to: knobs[knob].values[best[knob]], gain: gain)

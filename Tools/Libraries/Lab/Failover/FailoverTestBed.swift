@@ -12,7 +12,7 @@ import Glibc
 ///
 /// Every operation of the clients' applications goes into a ``FailoverHistory``. Both MDS hosts
 /// export the same local directory, so a failed host does not lose its page cache.
-public final class FailoverSite {
+public final class FailoverTestBed {
   private typealias Leader = FailoverServers.Leader
 
   private static let peerCount = 2

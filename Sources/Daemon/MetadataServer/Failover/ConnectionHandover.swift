@@ -13,15 +13,15 @@ import Telemetry
 /// Makes clients reconnect as soon as the service address has moved to this server.
 ///
 /// A client notices the move only with its next TCP retransmission, whose interval doubles, or with
-/// a keepalive probe if the former leader had acknowledged its request. Each leader therefore
+/// a keepalive probe if the previous leader had acknowledged its request. Each leader therefore
 /// stores the addresses of its clients' connections, and the next leader resets these connections.
 /// A client that is missing from the list still reconnects, but takes longer.
-final class ClientConnections: Sendable {
+final class ConnectionHandover: Sendable {
   /// Maps each server endpoint to the endpoints of its clients, all as `ADDRESS:PORT`.
   private typealias List = [String: Set<String>]
 
   private struct State {
-    /// The former leader's connections that have yet to be reset.
+    /// The previous leader's connections that have yet to be reset.
     var inherited = List()
     var stored = List()
     var isFailing = false
@@ -51,7 +51,7 @@ final class ClientConnections: Sendable {
   /// The number of connections that have yet to be reset.
   var inheritedCount: Int { state.withLock { $0.inherited.values.reduce(0) { $0 + $1.count } } }
 
-  /// Resets the former leader's connections, and stores this server's until the process ends.
+  /// Resets the previous leader's connections, and stores this server's until the process ends.
   /// Call `RPCListener.sharePort` first, because the resets are sent from the listening port.
   func start(with store: any StateStore) {
     self.store.withLock { $0 = store }
@@ -72,7 +72,7 @@ final class ClientConnections: Sendable {
   func waitUntilAddressLeaves() async {
     let used = Set(clients.compactMap { $0.localAddress?.hostAddress })
     let deadline = ContinuousClock.now + .milliseconds(500)
-    while !used.isEmpty, used.isSubset(of: Self.ownAddresses), ContinuousClock.now < deadline {
+    while !used.isEmpty, used.isSubset(of: Self.localAddresses), ContinuousClock.now < deadline {
       try? await Task.sleep(for: .milliseconds(10))
     }
   }
@@ -83,7 +83,7 @@ final class ClientConnections: Sendable {
     connections.all.filter { $0.identity.member == nil && $0.remoteHost.scope == .global }
   }
 
-  private static var ownAddresses: Set<HostAddress> {
+  private static var localAddresses: Set<HostAddress> {
     Set(((try? NIOCore.System.enumerateDevices()) ?? []).compactMap { $0.address?.hostAddress })
   }
 
@@ -111,15 +111,15 @@ final class ClientConnections: Sendable {
   /// Stores the list if it has changed, and returns the number of bytes written.
   private func save() -> Int {
     guard let store = store.withLock({ $0 }) else { return 0 }
-    let former = state.withLock { $0 }
+    let previous = state.withLock { $0 }
     // The inherited connections stay listed, in case this server fails before it resets them.
-    var list = former.inherited
+    var list = previous.inherited
     for client in clients {
       guard let local = Self.text(client.localAddress), let remote = Self.text(client.remoteAddress)
       else { continue }
       list[local, default: []].insert(remote)
     }
-    guard list != former.stored || former.isFailing else { return 0 }
+    guard list != previous.stored || previous.isFailing else { return 0 }
     do {
       let bytes = Array(try JSONEncoder().encode(list))
       try store.replace(Self.documentName, with: bytes)
@@ -127,7 +127,7 @@ final class ClientConnections: Sendable {
       return bytes.count
     } catch {
       state.withLock { $0.isFailing = true }
-      if !former.isFailing {
+      if !previous.isFailing {
         logger.warning(
           "cannot store the list of client connections; will retry",
           metadata: ["error": "\(error)"])
@@ -168,7 +168,7 @@ final class ClientConnections: Sendable {
       "address": "\(Self.text(local) ?? "")", "connections": "\(clients.count)",
     ]
     let deadline = ContinuousClock.now + .seconds(30)
-    while !Self.ownAddresses.contains(local.hostAddress ?? .unknown) {
+    while !Self.localAddresses.contains(local.hostAddress ?? .unknown) {
       guard ContinuousClock.now < deadline else {
         return logger.warning(
           """

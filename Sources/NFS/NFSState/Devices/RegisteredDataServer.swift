@@ -3,7 +3,7 @@ import Placement
 import Support
 
 /// A registered data server.
-public struct DataServer: Sendable {
+public struct RegisteredDataServer: Sendable {
   public let id: UInt64
   public let stateid: Stateid4
   public let clientid: Clientid4
@@ -48,7 +48,7 @@ public struct DataServer: Sendable {
 
   /// The addresses that are known to be the data server's: those of `hosts` at which it has been
   /// reached, and then `origin`. The others are only claims.
-  public var ownHosts: [HostAddress] {
+  public var confirmedHosts: [HostAddress] {
     hosts.filter { $0 == origin || reachedHosts.contains($0) } + [origin].compactMap { $0 }
   }
 
