@@ -317,10 +317,6 @@ static inline long clinux_get_processors(int32_t thread, uint64_t *words, size_t
   return clinux_result(syscall(SYS_sched_getaffinity, thread, count * sizeof *words, words));
 }
 
-static inline long clinux_set_processors(int32_t thread, const uint64_t *words, size_t count) {
-  return clinux_result(syscall(SYS_sched_setaffinity, thread, count * sizeof *words, words));
-}
-
 // ppoll(2) without a signal mask: poll(2) with a timeout in nanoseconds.
 static inline int clinux_ppoll(struct pollfd *descriptors, size_t count, int64_t nanoseconds) {
   struct timespec limit = {nanoseconds / 1000000000, nanoseconds % 1000000000};
