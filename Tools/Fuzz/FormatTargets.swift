@@ -25,7 +25,7 @@ enum FormatTargets {
       settings: SwimPreset.lan.settings, now: .zero, random: &random)
     var view = AvailabilityView(local: 1)
     var pull: SyncPull?
-    var (rest, now, isValid) = (ByteBuffer(bytes: input), Duration.zero, false)
+    var (rest, now, isValid) = (ByteBuffer(bytes: input), Instant.zero, false)
     while let (recipient, length) = rest.readMultipleIntegers(as: (UInt8, UInt8).self),
       let message = rest.readBytes(length: min(Int(length), rest.readableBytes))
     {

@@ -45,7 +45,8 @@ struct GossipCommand: ParsableCommand {
     let report = GossipReport(
       members: members, settings: preset.settings, seed: seed, rest: .seconds(rest)
     ) { now, knowing in
-      progress.show("\(now / .seconds(1)) s simulated, \(knowing) of \(members) members converged")
+      progress.show(
+        "\(now.sinceOrigin / .seconds(1)) s simulated, \(knowing) of \(members) members converged")
     }
     progress.clear()
     if json { return try printJSON(report) }

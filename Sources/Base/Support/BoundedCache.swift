@@ -117,8 +117,8 @@ public struct BoundedCache<Key: Hashable, Value> {
   /// Removes the entries that have not been used for `age`, and frees the memory of a cache that
   /// becomes empty. Call it about once a second: a use is dated to the preceding call.
   /// - Parameter now: a monotonic clock that starts near zero.
-  @inlinable public mutating func expire(unusedFor age: Duration = .seconds(30), now: Duration) {
-    clockSeconds = now.components.seconds
+  @inlinable public mutating func expire(unusedFor age: Duration = .seconds(30), now: Instant) {
+    clockSeconds = now.sinceOrigin.components.seconds
     let cutoff = clockSeconds - age.components.seconds
     while oldestIndex >= 0, nodes[oldestIndex].usedAt < cutoff { removeOldest() }
     if isEmpty { removeAll() }

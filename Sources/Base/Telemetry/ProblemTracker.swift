@@ -17,18 +17,18 @@ public final class ProblemTracker: Sendable {
 
   private struct Entry {
     var problem: Problem
-    var expiry: Duration
-    var logged: Duration?
+    var expiry: Instant
+    var logged: Instant?
   }
 
   private struct KindState {
     var entries = BoundedCache<String, Entry>(capacity: ProblemTracker.subjectLimit)
     var count = 0
-    var minuteStart = Duration.zero
+    var minuteStart = Instant.zero
     var linesInMinute = 0
 
     /// Uses up one of this minute's log lines, if any is left.
-    mutating func takeLine(now: Duration) -> Bool {
+    mutating func takeLine(now: Instant) -> Bool {
       if now - minuteStart >= .seconds(60) { (minuteStart, linesInMinute) = (now, 0) }
       guard linesInMinute < ProblemTracker.linesPerMinute else { return false }
       linesInMinute += 1
@@ -39,14 +39,14 @@ public final class ProblemTracker: Sendable {
   private let kinds = Mutex<[String: KindState]>([:])
   /// The daemon's logger.
   public let logger: Logger
-  private let now: @Sendable () -> Duration
+  private let now: @Sendable () -> Instant
 
   /// Creates a tracker without problems.
   /// - Parameter now: a monotonic clock; by default the system's.
-  public init(logger: Logger, now: (@Sendable () -> Duration)? = nil) {
-    let start = ContinuousClock.now
+  public init(logger: Logger, now: (@Sendable () -> Instant)? = nil) {
+    let clock = MonotonicClock()
     self.logger = logger
-    self.now = now ?? { ContinuousClock.now - start }
+    self.now = now ?? { clock.now }
   }
 
   /// Counts an occurrence, lists it, and logs it unless it was logged recently.

@@ -1,3 +1,5 @@
+import Support
+
 /// Rate-limits a member's broadcasts of block availability, so that the cluster's total stays
 /// within what gossip can spread.
 ///
@@ -23,7 +25,7 @@ public struct AnnouncementBudget: Sendable {
 
   private var tokens = Self.burst
   private var tickCount: UInt64 = 0
-  private var announcedAt = Duration.zero
+  private var announcedAt = Instant.zero
   /// The elapsed fraction of the interval between two turns, in 0..<1.
   private var round: Double
 
@@ -50,10 +52,10 @@ public struct AnnouncementBudget: Sendable {
 
   /// Returns whether the availability summary should be broadcast again, for members that missed
   /// the last delta.
-  public func isAnnouncementDue(memberCount: Int, now: Duration) -> Bool {
+  public func isAnnouncementDue(memberCount: Int, now: Instant) -> Bool {
     now - announcedAt >= .seconds(max(Self.announcementSeconds, memberCount))
   }
 
   /// Records that the summary was broadcast.
-  public mutating func announced(now: Duration) { announcedAt = now }
+  public mutating func announced(now: Instant) { announcedAt = now }
 }

@@ -38,7 +38,7 @@ public struct AvailabilityView: Sendable {
     }
 
     /// Schedules a pull if the claims differ from the summary, and cancels it otherwise.
-    mutating func compare(now: Duration) {
+    mutating func compare(now: Instant) {
       schedule.compared(isExact: announced == nil || announced?.digest == digest, now: now)
     }
   }
@@ -61,7 +61,7 @@ public struct AvailabilityView: Sendable {
   private var states: [Member?] = []
   private var slots: [MemberID: Int] = [:]
   /// The time before which no pull is due.
-  private var pausedUntil = Duration.zero
+  private var pausedUntil = Instant.zero
 
   /// Creates an empty view for the node `local`.
   public init(local: MemberID, limits: AvailabilityLimits = AvailabilityLimits()) {
@@ -125,7 +125,7 @@ public struct AvailabilityView: Sendable {
   /// The block is not requested from it again for 30 seconds, or until it announces the block
   /// again. After too many claims that it did not correct, the member is distrusted. Does nothing
   /// if the block is not claimed or was already disproved.
-  public mutating func disproved(_ member: MemberID, _ key: BlockKey, now: Duration) {
+  public mutating func disproved(_ member: MemberID, _ key: BlockKey, now: Instant) {
     advance(to: now)
     guard let slot = slots[member], !trust.isDenied(member, key),
       claims.blocks(of: key.version, claimedBy: slot).contains(key.index)
@@ -134,7 +134,7 @@ public struct AvailabilityView: Sendable {
   }
 
   /// Expires denials and distrust. Call it about once a second.
-  public mutating func advance(to now: Duration) { trust.advance(to: now) }
+  public mutating func advance(to now: Instant) { trust.advance(to: now) }
 
   // MARK: Gossip
 
@@ -142,7 +142,7 @@ public struct AvailabilityView: Sendable {
   /// when one dies. The claims of a restarted member remain until a pull replaces them.
   /// - Throws: ``AvailabilityError`` if the payload is malformed. The view is then unchanged.
   public mutating func apply(
-    _ payload: [UInt8], from member: MemberID, now: Duration
+    _ payload: [UInt8], from member: MemberID, now: Instant
   ) throws(AvailabilityError) {
     let delta = try AvailabilityDelta(decoding: payload)
     advance(to: now)
@@ -171,9 +171,9 @@ public struct AvailabilityView: Sendable {
 
   /// Returns up to `limit` members whose view is out of date and whose pull is due, longest waiting
   /// first.
-  public func needsSync(now: Duration, limit: Int = .max) -> [MemberID] {
+  public func needsSync(now: Instant, limit: Int = .max) -> [MemberID] {
     guard pausedUntil <= now else { return [] }
-    var due: [(since: Duration, member: MemberID)] = []
+    var due: [(since: Instant, member: MemberID)] = []
     for case let state? in states {
       if let time = state.schedule.due, time <= now { due.append((time, state.id)) }
     }
@@ -183,7 +183,7 @@ public struct AvailabilityView: Sendable {
 
   /// Starts a pull from `member`, even if no mismatch is known, which is useful for a member that
   /// just joined. Returns nil if the member limit is reached.
-  public mutating func beginPull(from member: MemberID, now: Duration) -> SyncPull? {
+  public mutating func beginPull(from member: MemberID, now: Instant) -> SyncPull? {
     guard let slot = slot(adding: member), let digest = states[slot]?.digest else { return nil }
     states[slot]?.schedule.begin(now: now)
     states[slot]?.isClipped = false
@@ -193,7 +193,7 @@ public struct AvailabilityView: Sendable {
   /// Applies the response to ``SyncPull/request``.
   /// - Throws: ``AvailabilityError`` if the page does not match the request, which ends the pull.
   public mutating func receive(
-    _ response: SyncResponse, in pull: inout SyncPull, now: Duration
+    _ response: SyncResponse, in pull: inout SyncPull, now: Instant
   ) throws(AvailabilityError) {
     guard let slot = slots[pull.member], let start = pull.request?.start,
       pull.pageCount < SyncPull.pageLimit
@@ -225,7 +225,7 @@ public struct AvailabilityView: Sendable {
 
   /// Ends a pull. Call it after a connection failure or a malformed response. The pull is retried
   /// later if the view is still out of date.
-  public mutating func end(_ pull: inout SyncPull, now: Duration) {
+  public mutating func end(_ pull: inout SyncPull, now: Instant) {
     guard pull.request.take() != nil, let slot = slots[pull.member],
       let isClipped = states[slot]?.isClipped
     else { return }
@@ -289,7 +289,7 @@ public struct AvailabilityView: Sendable {
 
   /// If the claims exceed ``AvailabilityLimits/totalBytes``, evicts versions until a sixteenth is
   /// free. Takes time proportional to all claims, but frees enough to run rarely.
-  private mutating func evict(now: Duration) {
+  private mutating func evict(now: Instant) {
     guard claims.bytes > limits.totalBytes else { return }
     for version in claims.versionsByCost() {
       guard claims.bytes > limits.totalBytes - limits.totalBytes / 16 else { break }

@@ -1,3 +1,5 @@
+import Support
+
 /// Schedules the pulls from one member.
 ///
 ///     exact → differs → (grace) → due → pulling → exact
@@ -17,25 +19,25 @@ struct PullSchedule: Sendable {
   /// The number of 256ths by which the grace period is extended.
   private let stagger: UInt8
   /// When the view began to differ from the member's summary.
-  private var differsSince: Duration?
+  private var differsSince: Instant?
   /// The earliest retry after a failed pull.
-  private var notBefore: Duration = .zero
+  private var notBefore: Instant = .zero
   /// When the current pull began.
-  private var pullingSince: Duration?
+  private var pullingSince: Instant?
   /// The number of consecutive pulls that did not produce an exact view.
   private var failures = 0
 
   init(stagger: UInt8) { self.stagger = stagger }
 
   /// When the next pull is due, or nil if none is needed.
-  var due: Duration? {
+  var due: Instant? {
     guard let differsSince else { return nil }
     let due = max(differsSince + Self.grace * (256 + Int(stagger)) / 256, notBefore)
     return pullingSince.map { max(due, $0 + Self.timeout) } ?? due
   }
 
   /// Records the result of comparing the view with the member's summary.
-  mutating func compared(isExact: Bool, now: Duration) {
+  mutating func compared(isExact: Bool, now: Instant) {
     if isExact {
       (differsSince, failures, notBefore) = (nil, 0, .zero)
     } else if differsSince == nil {
@@ -43,10 +45,10 @@ struct PullSchedule: Sendable {
     }
   }
 
-  mutating func begin(now: Duration) { pullingSince = now }
+  mutating func begin(now: Instant) { pullingSince = now }
 
   /// Records the end of a pull. Call ``compared(isExact:now:)`` first.
-  mutating func end(isClipped: Bool, now: Duration) {
+  mutating func end(isClipped: Bool, now: Instant) {
     pullingSince = nil
     guard differsSince != nil else { return }
     failures += 1

@@ -15,10 +15,10 @@ struct TrustTable: Sendable {
   struct Record: Sendable {
     /// The number of disproved claims, after decay.
     var disproofs = 0
-    var halvedAt = Duration.zero
+    var halvedAt = Instant.zero
     /// The number of times the member was distrusted.
     var offences = 0
-    var distrustedUntil = Duration.zero
+    var distrustedUntil = Instant.zero
   }
 
   /// How long a block is not requested from a member that claimed it but did not have it.
@@ -32,11 +32,11 @@ struct TrustTable: Sendable {
   private static let distrustCeiling = Duration.seconds(600)
 
   /// The end of each denial, oldest first.
-  private(set) var denials = BoundedCache<Denial, Duration>(capacity: 4096)
+  private(set) var denials = BoundedCache<Denial, Instant>(capacity: 4096)
   /// The members with a disproved claim. A record outlives its member's departure, so that leaving
   /// and rejoining does not reset it.
   private(set) var records = BoundedCache<MemberID, Record>(capacity: 2048)
-  private var now = Duration.zero
+  private var now = Instant.zero
 
   func isDenied(_ member: MemberID, _ key: BlockKey) -> Bool {
     !denials.isEmpty && denials[Denial(member: member, key: key)] != nil
@@ -47,7 +47,7 @@ struct TrustTable: Sendable {
   }
 
   /// Expires denials and distrust.
-  mutating func advance(to now: Duration) {
+  mutating func advance(to now: Instant) {
     self.now = now
     while let oldest = denials.oldest, oldest.value <= now { denials.removeOldest() }
   }

@@ -2,6 +2,7 @@ import GossipCipher
 import NIOCore
 import NIOPosix
 import Synchronization
+import Support
 
 /// Tests UDP to a gossip port with an authenticated round trip, without joining the cluster.
 public enum GossipEcho {
@@ -52,7 +53,7 @@ public enum GossipEcho {
 
     let cipher: Mutex<DatagramCipher>
     let hasReply = Atomic<Bool>(false)
-    private let start = ContinuousClock.now
+    private let clock = MonotonicClock()
 
     init(keys: [[UInt8]]) throws {
       var random = SystemRandomNumberGenerator()
@@ -62,7 +63,7 @@ public enum GossipEcho {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
       let envelope = unwrapInboundIn(data)
       guard let source = GossipEndpoint(envelope.remoteAddress) else { return }
-      let (bytes, now) = (Array(envelope.data.readableBytesView), ContinuousClock.now - start)
+      let (bytes, now) = (Array(envelope.data.readableBytesView), clock.now)
       let verdict = cipher.withLock { cipher in
         var random = SystemRandomNumberGenerator()
         return cipher.open(bytes, from: source, now: now, random: &random)

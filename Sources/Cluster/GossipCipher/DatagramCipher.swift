@@ -174,7 +174,7 @@ public struct DatagramCipher: Sendable {
 
   /// Authenticates and decrypts a datagram.
   public mutating func open(
-    _ datagram: [UInt8], from source: GossipEndpoint, now: Duration,
+    _ datagram: [UInt8], from source: GossipEndpoint, now: Instant,
     random: inout some RandomNumberGenerator
   ) -> Verdict {
     guard datagram.count >= Self.overheadBytes, datagram.count <= Self.datagramLimitBytes else {
@@ -230,7 +230,7 @@ public struct DatagramCipher: Sendable {
   /// the sender.
   private mutating func replyUnbound(
     _ datagram: [UInt8], _ header: CipherHeader, _ key: CipherKey, from source: GossipEndpoint,
-    now: Duration
+    now: Instant
   ) -> Verdict {
     guard decrypt(datagram, header, key.sessionKey(header.sender)) != nil else {
       return refuse(.forged)

@@ -28,9 +28,9 @@ package struct RateLimiter: Sendable {
 
   /// Takes `count` tokens from a source's bucket.
   /// - Returns: false, without taking any, if the bucket has too few.
-  package mutating func spend(_ count: Int = 1, of source: UInt64, now: Duration) -> Bool {
+  package mutating func spend(_ count: Int = 1, of source: UInt64, now: Instant) -> Bool {
     let slot = Int(mix64(source ^ seed) % UInt64(buckets.count))
-    let milliseconds = now.wholeMilliseconds
+    let milliseconds = now.sinceOrigin.wholeMilliseconds
     var bucket = buckets[slot]
     if milliseconds > bucket.filledMilliseconds {
       let passed = Float(milliseconds - bucket.filledMilliseconds) / 1000

@@ -9,13 +9,13 @@ import Support
 ///     A ◀───────── members(…) ─── B      B's entries that are missing or older at A
 struct AntiEntropy: Sendable {
   /// When the next comparison is due.
-  private(set) var syncAt: Duration
+  private(set) var syncAt: Instant
   /// When a member last joined.
-  private var joinedAt: Duration?
+  private var joinedAt: Instant?
   /// The member whose bucket hashes are expected.
   private var syncPartner: MemberID?
 
-  init(settings: SwimSettings, now: Duration, random: inout some RandomNumberGenerator) {
+  init(settings: SwimSettings, now: Instant, random: inout some RandomNumberGenerator) {
     syncAt = now + settings.syncInterval.randomPart(using: &random)
   }
 

@@ -17,12 +17,12 @@ struct Disseminator: Sendable {
   private var broadcasts: RumorQueue
   private var loads: RumorQueue
   /// When the next gossip round is due, if one is scheduled.
-  var gossipAt: Duration?
-  private var lastGossipAt: Duration
+  var gossipAt: Instant?
+  private var lastGossipAt: Instant
   /// The members that were probed last, at most `recentlyProbedLimit`.
   private var recentlyProbed: [MemberID] = []
 
-  init(settings: SwimSettings, now: Duration) {
+  init(settings: SwimSettings, now: Instant) {
     self.settings = settings
     claims = RumorQueue(limit: settings.memberLimit)
     broadcasts = RumorQueue(limit: settings.broadcastLimit)
@@ -48,7 +48,7 @@ struct Disseminator: Sendable {
   /// Queues a rumor. It is piggybacked on the next datagrams, and a gossip round is scheduled soon.
   mutating func add(
     _ rumor: [UInt8], on subject: RumorQueue.Subject, in queue: Queue, liveCount: Int,
-    now: Duration,
+    now: Instant,
     random: inout some RandomNumberGenerator
   ) {
     switch queue {
@@ -63,7 +63,7 @@ struct Disseminator: Sendable {
 
   /// Sends queued rumors to random members, and repeats every gossip interval while any remain.
   mutating func tick(
-    local: LocalMember, table: MemberTable, now: Duration, directives: inout [SwimDirective],
+    local: LocalMember, table: MemberTable, now: Instant, directives: inout [SwimDirective],
     random: inout some RandomNumberGenerator
   ) {
     guard hasRumors, table.liveCount > 0 else {

@@ -14,8 +14,8 @@ struct DuplicateID: Sendable {
 
   private var boot: UInt64?
   private var refutations = 0
-  private var quietUntil: Duration?
-  private var reportedAt: Duration?
+  private var quietUntil: Instant?
+  private var reportedAt: Instant?
   /// The low 32 bits of the boot of a process that sent a datagram under this member's ID.
   private var senderTag: UInt32?
 
@@ -26,7 +26,7 @@ struct DuplicateID: Sendable {
   /// - Parameter isAhead: whether its incarnation is at least this member's.
   /// - Returns: whether to refute it, and whether to report a conflict.
   mutating func saw(
-    boot: UInt64, isAhead: Bool, now: Duration
+    boot: UInt64, isAhead: Bool, now: Instant
   ) -> (refute: Bool, report: Bool) {
     if self.boot != boot {
       self.boot = boot
@@ -60,8 +60,8 @@ struct RestartMemory: Sendable {
 
   private struct Restart {
     let boot: UInt64
-    let at: Duration
-    var reportedAt: Duration?
+    let at: Instant
+    var reportedAt: Instant?
   }
 
   private var restarts: [MemberID: Restart] = [:]
@@ -70,7 +70,7 @@ struct RestartMemory: Sendable {
   /// Records that a member's boot changed.
   /// - Returns: whether to report a conflict.
   mutating func changed(
-    _ id: MemberID, from old: UInt64, to new: UInt64, now: Duration
+    _ id: MemberID, from old: UInt64, to new: UInt64, now: Instant
   ) -> Bool {
     let before = restarts[id]
     if before == nil {

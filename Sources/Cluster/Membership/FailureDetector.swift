@@ -5,22 +5,22 @@ import Support
 /// Failure detection: one direct probe at a time, and indirect probes for other members.
 struct FailureDetector: Sendable {
   private var probe: Probe?
-  private var nextProbeAt: Duration
+  private var nextProbeAt: Instant
   /// The sequence number of the last ping.
   private var sequence: UInt32
   private var relays: [UInt32: Relay] = [:]
   /// In order of their deadlines.
   private var relayOrder = Deque<UInt32>()
 
-  init(now: Duration, random: inout some RandomNumberGenerator) {
+  init(now: Instant, random: inout some RandomNumberGenerator) {
     nextProbeAt = now
     sequence = UInt32.random(in: 0...(.max), using: &random)
   }
 
   /// When the current probe must be advanced, or the next one started.
-  var probeDeadline: Duration { probe?.nextStepAt ?? nextProbeAt }
+  var probeDeadline: Instant { probe?.nextStepAt ?? nextProbeAt }
   /// When the first indirect probe must be advanced.
-  var relayDeadline: Duration? { relayOrder.first.flatMap { relays[$0]?.nextStepAt } }
+  var relayDeadline: Instant? { relayOrder.first.flatMap { relays[$0]?.nextStepAt } }
   var relayCount: Int { relays.count }
 
   // MARK: Direct probes

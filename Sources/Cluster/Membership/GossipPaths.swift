@@ -1,4 +1,5 @@
 import GossipCipher
+import Support
 
 /// Decides for each gossip address whether datagrams go there by UDP or over TCP, and finds out
 /// which members cannot be reached by UDP.
@@ -52,8 +53,8 @@ public struct GossipPaths: Sendable {
   private struct Path {
     var state: State
     /// The time of the last use or, for a working path, of the last echo.
-    var usedAt: Duration
-    var checkedAt: Duration
+    var usedAt: Instant
+    var checkedAt: Instant
   }
 
   private struct Request {
@@ -62,7 +63,7 @@ public struct GossipPaths: Sendable {
     var target: GossipEndpoint
     var payload: [UInt8]
     var transport: Transport
-    var retryAt: Duration
+    var retryAt: Instant
   }
 
   /// Whether untested paths are assumed to be blocked, because UDP is blocked to most members. A
@@ -76,7 +77,7 @@ public struct GossipPaths: Sendable {
   private var requests: [Request] = []
   /// One bit for each of the last 16 probes, set if its path was blocked.
   private var recentProbes: UInt16 = 0
-  private var nextCheckAt = Duration.zero
+  private var nextCheckAt = Instant.zero
   private var actions: [Action] = []
 
   /// Starts with UDP for all addresses.
@@ -93,7 +94,7 @@ public struct GossipPaths: Sendable {
   public var blocked: [GossipEndpoint] { paths.filter { $0.value.state == .blocked }.map(\.key) }
 
   /// When ``tick(now:isMember:)`` is due; nil while there is nothing to do.
-  public var nextDeadline: Duration? {
+  public var nextDeadline: Instant? {
     [requests.first?.retryAt, paths.isEmpty ? nil : nextCheckAt].compactMap { $0 }.min()
   }
 
@@ -108,7 +109,7 @@ public struct GossipPaths: Sendable {
   /// Chooses the transport for a datagram.
   /// - Parameter targetPrefersTCP: the target's record has ``MemberFlags/prefersTCP``.
   public mutating func transport(
-    to target: GossipEndpoint, targetPrefersTCP: Bool, now: Duration
+    to target: GossipEndpoint, targetPrefersTCP: Bool, now: Instant
   ) -> Transport {
     if paths[target] == nil, prefersTCP || targetPrefersTCP { suspect(target, now: now) }
     guard let state = paths[target]?.state, state != .working else { return .udp }
@@ -119,7 +120,7 @@ public struct GossipPaths: Sendable {
   /// Notes a payload of ``Swim`` that was sent. A ping or a join is retried once if its reply is
   /// overdue.
   public mutating func sent(
-    _ payload: [UInt8], to target: GossipEndpoint, by transport: Transport, now: Duration
+    _ payload: [UInt8], to target: GossipEndpoint, by transport: Transport, now: Instant
   ) {
     let sequence: UInt32?
     switch SwimDatagram.head(of: payload)?.head {
@@ -153,12 +154,12 @@ public struct GossipPaths: Sendable {
 
   /// Records that a datagram arrived over TCP. Its sender is not receiving UDP replies, so replies
   /// use TCP as well.
-  public mutating func arrivedOverTCP(from source: GossipEndpoint, now: Duration) {
+  public mutating func arrivedOverTCP(from source: GossipEndpoint, now: Instant) {
     suspect(source, now: now)
   }
 
   /// Records that an echo returned, which proves that UDP works in both directions.
-  public mutating func echoReturned(from target: GossipEndpoint, now: Duration) {
+  public mutating func echoReturned(from target: GossipEndpoint, now: Instant) {
     guard let state = paths[target]?.state else { return }
     if case .suspect(_, _, isProbed: true) = state { recordProbe(isBlocked: false) }
     paths[target] = Path(state: .working, usedAt: now, checkedAt: now)
@@ -181,7 +182,7 @@ public struct GossipPaths: Sendable {
 
   /// Retries overdue requests and checks paths.
   /// - Parameter isMember: whether a live member has the address. Only those become blocked.
-  public mutating func tick(now: Duration, isMember: (GossipEndpoint) -> Bool) {
+  public mutating func tick(now: Instant, isMember: (GossipEndpoint) -> Bool) {
     let overdue = Array(requests.prefix { $0.retryAt <= now })
     requests.removeFirst(overdue.count)
     for request in overdue {
@@ -196,7 +197,7 @@ public struct GossipPaths: Sendable {
       return now - path.usedAt < (path.state == .working ? Self.workingLimit : Self.idleLimit)
     }
     var undecided: [(target: GossipEndpoint, priority: Int)] = []
-    var others: [(target: GossipEndpoint, checkedAt: Duration)] = []
+    var others: [(target: GossipEndpoint, checkedAt: Instant)] = []
     for (target, path) in paths
     where path.state != .working && now - path.checkedAt >= Self.checkInterval / 2 {
       if case .suspect(let lostEchoes, _, let isProbed) = path.state, isMember(target) {
@@ -228,7 +229,7 @@ public struct GossipPaths: Sendable {
     }
   }
 
-  private mutating func suspect(_ target: GossipEndpoint, now: Duration) {
+  private mutating func suspect(_ target: GossipEndpoint, now: Instant) {
     if let state = paths[target]?.state, state != .working {
       paths[target]?.usedAt = now
     } else if paths[target] != nil || paths.count < pathLimit {
@@ -237,7 +238,7 @@ public struct GossipPaths: Sendable {
     }
   }
 
-  private mutating func echo(_ target: GossipEndpoint, now: Duration) {
+  private mutating func echo(_ target: GossipEndpoint, now: Instant) {
     paths[target]?.checkedAt = now
     actions.append(.echo(target))
   }

@@ -1,18 +1,19 @@
 import GossipCipher
+import Support
 
 /// Joining the cluster, and reconnecting after a partition.
 struct Joiner: Sendable {
   private var seeds: [GossipEndpoint] = []
   /// When the next join is due. It is nil unless a join is in progress.
-  private(set) var joinAt: Duration?
+  private(set) var joinAt: Instant?
   private var joinAttempts = 0
   /// When to contact a dead member or a lost seed next.
-  private(set) var reviveAt: Duration
+  private(set) var reviveAt: Instant
   /// Global limits for pages sent in reply to joins and for messages to dead members.
   private var pageLimiter: RateLimiter
   private var deadNoticeLimiter: RateLimiter
 
-  init(settings: SwimSettings, now: Duration, random: inout some RandomNumberGenerator) {
+  init(settings: SwimSettings, now: Instant, random: inout some RandomNumberGenerator) {
     reviveAt = now + settings.reviveInterval.randomPart(using: &random)
     pageLimiter = RateLimiter(perSecond: settings.joinPagesPerSecond, slotCount: 1, seed: 0)
     deadNoticeLimiter = RateLimiter(perSecond: settings.workPerSecond, slotCount: 1, seed: 0)

@@ -3,12 +3,12 @@ import Support
 /// Decides when to gossip this member's load, and records the loads of other members.
 struct LoadReporter: Sendable {
   /// When a changed load is due to be gossiped.
-  private(set) var announceAt: Duration?
+  private(set) var announceAt: Instant?
   /// The load that was gossiped last, and when.
   private var announced = MemberLoad()
-  private var announcedAt: Duration?
+  private var announcedAt: Instant?
   /// When another member last reported this one as a slow downloader.
-  private var reportedSlowAt: Duration?
+  private var reportedSlowAt: Instant?
 
   /// Sets this member's load, and schedules an announcement if it changed significantly.
   mutating func update(

@@ -1,3 +1,5 @@
+import Support
+
 /// A clock that does not advance while the process is stalled.
 ///
 /// A process that was suspended or starved of CPU must not conclude that other members are dead.
@@ -6,13 +8,13 @@
 /// processed first.
 struct LocalClock: Sendable {
   /// The time of the last call on the caller's clock.
-  private(set) var outer: Duration
+  private(set) var outer: Instant
   /// The time of the last call on this clock.
-  private(set) var inner: Duration
+  private(set) var inner: Instant
   /// Whether due work was deferred and no tick has been on time since.
   private var hasDeferred = false
 
-  init(now: Duration) {
+  init(now: Instant) {
     outer = now
     inner = now
   }
@@ -24,7 +26,7 @@ struct LocalClock: Sendable {
   ///   - isTick: whether this is the call that the deadline was for.
   /// - Returns: whether the call was later than tolerated.
   mutating func advance(
-    to now: Duration, due: Duration, allowed: Duration, isTick: Bool
+    to now: Instant, due: Instant, allowed: Duration, isTick: Bool
   ) -> Bool {
     guard now > outer else { return false }
     let isLate = now - max(due, outer) > allowed
@@ -40,5 +42,5 @@ struct LocalClock: Sendable {
   }
 
   /// Converts a time on this clock to the caller's clock, assuming no further stalls.
-  func outer(_ time: Duration) -> Duration { outer + (time - inner) }
+  func outer(_ time: Instant) -> Instant { outer + (time - inner) }
 }

@@ -11,9 +11,9 @@ struct LocalMember: Sendable {
   /// before.
   private var sampledIncarnation: UInt64 = 1
   private var knownIncarnation: UInt64 = 1
-  private var sampledAt: Duration
+  private var sampledAt: Instant
 
-  init(record: MemberRecord, settings: SwimSettings, now: Duration) {
+  init(record: MemberRecord, settings: SwimSettings, now: Instant) {
     self.record = record
     health = LocalHealth(maximum: settings.localHealthMaximum)
     sampledAt = now
@@ -43,7 +43,7 @@ struct LocalMember: Sendable {
   }
 
   /// Tracks the latest incarnation that all members have had time to learn.
-  mutating func sampleIncarnation(now: Duration) {
+  mutating func sampleIncarnation(now: Instant) {
     guard now - sampledAt >= .seconds(10) else { return }
     (knownIncarnation, sampledIncarnation, sampledAt) = (sampledIncarnation, incarnation, now)
   }

@@ -18,7 +18,7 @@ struct MemberTable: Sendable {
     fileprivate(set) var box: RecordBox
     fileprivate(set) var incarnation: UInt64
     /// When the member died or left. Distinguishes this death from an earlier one.
-    fileprivate var diedAt: Duration
+    fileprivate var diedAt: Instant
     /// 0 if unknown.
     var roundTripMicroseconds: UInt32
     /// The member's index in the ring; -1 if it is not live.
@@ -32,7 +32,7 @@ struct MemberTable: Sendable {
   private struct Death {
     let slot: Int
     let id: MemberID
-    let at: Duration
+    let at: Instant
   }
 
   private let limit: Int
@@ -137,7 +137,7 @@ struct MemberTable: Sendable {
   }
 
   /// Marks a live member as dead or departed.
-  mutating func markDead(slot: Int, as state: State, incarnation: UInt64, now: Duration) {
+  mutating func markDead(slot: Int, as state: State, incarnation: UInt64, now: Instant) {
     guard let row = rows[slot], row.state.isLive, !state.isLive else { return }
     leaveRing(slot)
     buckets.remove(row.record, incarnation: row.incarnation)
@@ -152,7 +152,7 @@ struct MemberTable: Sendable {
   }
 
   /// Replaces the rows of members that died before `time` with tombstones.
-  mutating func forget(diedBefore time: Duration) {
+  mutating func forget(diedBefore time: Instant) {
     while let death = deaths.first, death.at < time || !isInForce(death) {
       deaths.removeFirst()
       if isInForce(death) { forget(death) }
@@ -160,7 +160,7 @@ struct MemberTable: Sendable {
   }
 
   /// A lower bound on the time of the oldest death in the table.
-  var oldestDeath: Duration? { deaths.first?.at }
+  var oldestDeath: Instant? { deaths.first?.at }
 
   /// Returns a random member that failed rather than left, or nil if a few attempts find none.
   func randomDead(using random: inout some RandomNumberGenerator) -> Row? {

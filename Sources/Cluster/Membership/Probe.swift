@@ -8,11 +8,11 @@ import Support
 struct Probe: Sendable {
   let sequence: UInt32
   let target: MemberID
-  let sentAt: Duration
+  let sentAt: Instant
   /// When other members are asked to probe indirectly.
-  let timeoutAt: Duration
+  let timeoutAt: Instant
   /// The time at which the target becomes suspect if it has not replied, and the next probe begins.
-  let verdictAt: Duration
+  let verdictAt: Instant
   var stage = Stage.pinged
   var askedCount = 0
   /// The number of indirect probes for which no nack has arrived.
@@ -22,7 +22,7 @@ struct Probe: Sendable {
     case pinged, othersAsked, replied
   }
 
-  var nextStepAt: Duration { stage == .pinged ? timeoutAt : verdictAt }
+  var nextStepAt: Instant { stage == .pinged ? timeoutAt : verdictAt }
 }
 
 /// An indirect probe made on behalf of another member.
@@ -31,10 +31,10 @@ struct Relay: Sendable {
   let requester: GossipEndpoint
   let requesterSequence: UInt32
   /// When to send the requester a nack if no ack has arrived.
-  let nackAt: Duration
+  let nackAt: Instant
   /// When an ack would be too late to be useful.
-  let expiresAt: Duration
+  let expiresAt: Instant
   var nackSent = false
 
-  var nextStepAt: Duration { nackSent ? expiresAt : nackAt }
+  var nextStepAt: Instant { nackSent ? expiresAt : nackAt }
 }

@@ -11,8 +11,8 @@ struct Suspicion: Sendable {
   /// The incarnation that is suspected; the member refutes with a higher one.
   private(set) var incarnation: UInt64
   /// When the suspect is declared dead unless it has refuted.
-  private(set) var deadline: Duration
-  private let start: Duration
+  private(set) var deadline: Instant
+  private let start: Instant
   private let minimum: Duration
   private let maximum: Duration
   /// How many confirmations bring the timeout down to the minimum (k).
@@ -23,7 +23,7 @@ struct Suspicion: Sendable {
   /// - Parameter memberCount: the cluster size, including this member and the suspect.
   init(
     of member: MemberID, incarnation: UInt64, from reporter: MemberID, memberCount: Int,
-    settings: SwimSettings, now: Duration
+    settings: SwimSettings, now: Instant
   ) {
     self.member = member
     self.incarnation = incarnation
@@ -36,7 +36,7 @@ struct Suspicion: Sendable {
   }
 
   /// Returns whether the suspicion is old enough that it may have timed out on another member.
-  func mayBeOver(at now: Duration) -> Bool { now - start >= minimum / 2 }
+  func mayBeOver(at now: Instant) -> Bool { now - start >= minimum / 2 }
 
   /// Records another report of the suspicion.
   /// - Returns: whether it counts as a confirmation, because it is independent and more are needed.

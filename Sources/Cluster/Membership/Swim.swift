@@ -36,7 +36,7 @@ public struct Swim: Sendable {
   public var statistics: SwimStatistics { context.statistics }
   /// When ``tick(now:random:)`` is next due. It is never earlier than the last `now`, and any call
   /// may change it.
-  public private(set) var nextDeadline: Duration
+  public private(set) var nextDeadline: Instant
 
   var context: SwimContext
   var failureDetector: FailureDetector
@@ -49,7 +49,7 @@ public struct Swim: Sendable {
   var excluded: Set<MemberID> = []
   var suspicions: [Suspicion] = []
   /// A lower bound on the earliest suspicion deadline.
-  var suspicionsAt: Duration?
+  var suspicionsAt: Instant?
   /// The members that restarted recently.
   var restarts = RestartMemory()
   var duplicateID = DuplicateID()
@@ -60,13 +60,13 @@ public struct Swim: Sendable {
   var workLimiter: RateLimiter
 
   /// The current time on the local clock.
-  var now: Duration { context.now }
+  var now: Instant { context.now }
 
   /// - Parameters:
   ///   - record: this member's record, which must satisfy ``MemberRecord/isAcceptable``.
   ///   - pool: shares records with other instances in this process.
   public init(
-    record: MemberRecord, settings: SwimSettings, now: Duration,
+    record: MemberRecord, settings: SwimSettings, now: Instant,
     random: inout some RandomNumberGenerator, pool: MemberRecordPool? = nil
   ) {
     precondition(record.isAcceptable, "invalid member record: \(record)")
@@ -123,7 +123,7 @@ public struct Swim: Sendable {
   /// Requests the member list from the seeds until one replies. Seeds that are not members are
   /// retried occasionally, so that clusters started separately merge.
   public mutating func join(
-    _ seeds: [GossipEndpoint], now: Duration, random: inout some RandomNumberGenerator
+    _ seeds: [GossipEndpoint], now: Instant, random: inout some RandomNumberGenerator
   ) -> [SwimDirective] {
     advance(to: now)
     joiner.addSeeds(seeds, context: &context)
@@ -131,7 +131,7 @@ public struct Swim: Sendable {
   }
 
   /// Replaces the set of excluded members. They count as having left, and cannot refute that.
-  public mutating func exclude(_ members: Set<MemberID>, now: Duration) -> [SwimDirective] {
+  public mutating func exclude(_ members: Set<MemberID>, now: Instant) -> [SwimDirective] {
     advance(to: now)
     excluded = members
     for id in members.sorted() {
@@ -144,7 +144,7 @@ public struct Swim: Sendable {
 
   /// Handles a received datagram.
   public mutating func receive(
-    _ bytes: [UInt8], from source: GossipEndpoint, now: Duration,
+    _ bytes: [UInt8], from source: GossipEndpoint, now: Instant,
     random: inout some RandomNumberGenerator
   ) -> [SwimDirective] {
     advance(to: now)
@@ -158,7 +158,7 @@ public struct Swim: Sendable {
 
   /// Performs the work that is due. Call it at ``nextDeadline``; calling it earlier is harmless.
   public mutating func tick(
-    now: Duration, random: inout some RandomNumberGenerator
+    now: Instant, random: inout some RandomNumberGenerator
   ) -> [SwimDirective] {
     advance(to: now, isTick: true)
     context.local.sampleIncarnation(now: self.now)
@@ -182,7 +182,7 @@ public struct Swim: Sendable {
   /// Announces a change to this member's record with a new incarnation.
   /// - Parameter record: must have the same ID and boot as the current record.
   public mutating func update(
-    record: MemberRecord, now: Duration, random: inout some RandomNumberGenerator
+    record: MemberRecord, now: Instant, random: inout some RandomNumberGenerator
   ) -> [SwimDirective] {
     precondition(record.isAcceptable, "invalid member record: \(record)")
     precondition(record.id == self.record.id && record.boot == self.record.boot)
@@ -198,7 +198,7 @@ public struct Swim: Sendable {
   /// separately after a significant change (``SwimSettings/loadChange``,
   /// ``SwimSettings/loadInterval``).
   public mutating func update(
-    load: MemberLoad, now: Duration, random: inout some RandomNumberGenerator
+    load: MemberLoad, now: Instant, random: inout some RandomNumberGenerator
   ) -> [SwimDirective] {
     advance(to: now)
     loadReporter.update(load, context: &context, random: &random)
@@ -208,7 +208,7 @@ public struct Swim: Sendable {
   /// Sends a payload to all members. It may be lost on the way to some of them.
   /// - Parameter payload: at most ``broadcastLimitBytes``.
   public mutating func broadcast(
-    _ payload: [UInt8], now: Duration, random: inout some RandomNumberGenerator
+    _ payload: [UInt8], now: Instant, random: inout some RandomNumberGenerator
   ) -> [SwimDirective] {
     precondition(payload.count <= Self.broadcastLimitBytes, "\(payload.count) bytes")
     advance(to: now)
@@ -218,7 +218,7 @@ public struct Swim: Sendable {
 
   /// Announces that this member is leaving. Keep calling `tick` until ``hasLeft`` is true.
   public mutating func leave(
-    now: Duration, random: inout some RandomNumberGenerator
+    now: Instant, random: inout some RandomNumberGenerator
   ) -> [SwimDirective] {
     advance(to: now)
     if !context.local.isLeaving {
@@ -235,7 +235,7 @@ public struct Swim: Sendable {
 
   // MARK: Time
 
-  private mutating func advance(to now: Duration, isTick: Bool = false) {
+  private mutating func advance(to now: Instant, isTick: Bool = false) {
     let isLate = context.clock.advance(
       to: now, due: nextDeadline, allowed: settings.latenessAllowed, isTick: isTick)
     guard isLate else { return }
@@ -252,7 +252,7 @@ public struct Swim: Sendable {
 
   private mutating func scheduleNextDeadline() {
     var next = now + .seconds(3600)
-    func consider(_ time: Duration?) { if let time { next = min(next, time) } }
+    func consider(_ time: Instant?) { if let time { next = min(next, time) } }
     if !context.local.isLeaving {
       if context.table.liveCount > 0 {
         consider(failureDetector.probeDeadline)

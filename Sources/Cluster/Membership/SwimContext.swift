@@ -13,7 +13,7 @@ struct SwimContext: Sendable {
   /// The directives that the current call will return.
   var directives: [SwimDirective] = []
 
-  init(record: MemberRecord, settings: SwimSettings, now: Duration, pool: MemberRecordPool?) {
+  init(record: MemberRecord, settings: SwimSettings, now: Instant, pool: MemberRecordPool?) {
     self.settings = settings
     clock = LocalClock(now: now)
     local = LocalMember(record: record, settings: settings, now: now)
@@ -22,7 +22,7 @@ struct SwimContext: Sendable {
   }
 
   /// The current time on the local clock, which all deadlines use.
-  var now: Duration { clock.inner }
+  var now: Instant { clock.inner }
 
   /// The number of live members, including this one.
   var clusterSize: Int { table.liveCount + 1 }

@@ -3,7 +3,7 @@ import Support
 /// Estimates how long a new READ would wait for a data server's link, by applying Little's law to
 /// the replies that clients have not yet received.
 public struct ClientBacklog: Sendable {
-  private var last: (repliedBytes: Int, at: Duration)?
+  private var last: (repliedBytes: Int, at: Instant)?
   private var bytesPerSecond = 0.0
 
   public init() {}
@@ -14,7 +14,7 @@ public struct ClientBacklog: Sendable {
   ///   - linkBytesPerSecond: the assumed link bandwidth, which must be positive. A lower measured
   ///     rate is ignored, because one slow client does not delay the others.
   public mutating func seconds(
-    of backlogBytes: Int, repliedBytes: Int, linkBytesPerSecond: Double, now: Duration
+    of backlogBytes: Int, repliedBytes: Int, linkBytesPerSecond: Double, now: Instant
   ) -> Double {
     let since = last ?? (repliedBytes, now)
     last = since

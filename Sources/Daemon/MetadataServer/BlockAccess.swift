@@ -171,7 +171,7 @@ final class BlockAccess: Sendable {
     logger.audit(.fetchRefused, caller: caller.name, object: path ?? export)
   }
 
-  func expire(now: Duration) {
+  func expire(now: Instant) {
     state.withLock { $0.announced.expire(unusedFor: .seconds(300), now: now) }
   }
 

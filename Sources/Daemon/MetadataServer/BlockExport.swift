@@ -45,7 +45,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   private let signer: BlockSigner
   private let prepared = PreparedBlocks()
   /// The value of `blocks` when it was last seen to change, and the time of that.
-  private let lastActivity = Mutex((blocks: 0, at: Duration.zero))
+  private let lastActivity = Mutex((blocks: 0, at: Instant.zero))
   private let lateDirectories = Mutex<DirectoryExport?>(nil)
   private let objectBlocks: Counter
   /// Indexed by the raw value of the encoding.
@@ -78,7 +78,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   }
 
   /// Releases the prepared blocks when none was sent for 30 seconds. Call it about once a second.
-  func expire(now: Duration) {
+  func expire(now: Instant) {
     BufferPool.releaseIfIdle()
     let sent = Int(clamping: blocks.value)
     let isIdle = lastActivity.withLock { last in

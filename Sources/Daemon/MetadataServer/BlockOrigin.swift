@@ -49,7 +49,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   private let pool: NIOThreadPool
   private let threads: ExportThreads
   private let logger: Logger
-  let clock: @Sendable () -> Duration
+  let clock: @Sendable () -> Instant
   let ruleScanner: RuleScanner
   let ranges: RangeOrigin<Tree>
   let redirects: Counter
@@ -64,7 +64,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     exports: @escaping @Sendable (_ address: HostAddress) -> [UInt32],
     secureExports: @escaping @Sendable () -> SecureExports1 = { .SECURE1_ALL }, pool: NIOThreadPool,
     threads: ExportThreads, metrics: MetricRegistry, logger: Logger,
-    clock: @escaping @Sendable () -> Duration
+    clock: @escaping @Sendable () -> Instant
   ) {
     var settings = OriginExchange.Settings()
     policy.apply(to: &settings)

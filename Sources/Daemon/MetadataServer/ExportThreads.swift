@@ -33,7 +33,7 @@ final class ExportThreads: Sendable {
     var busyCount = 0
     var waiting = Deque<Work>()
     /// When a work item last finished, or when the first one started.
-    var progress: Duration
+    var progress: Instant
   }
 
   /// The destination of a work item.
@@ -51,7 +51,7 @@ final class ExportThreads: Sendable {
     var isStopped = false
 
     mutating func enter(
-      _ work: @escaping Work, _ export: UInt64, threadCount: Int, now: Duration
+      _ work: @escaping Work, _ export: UInt64, threadCount: Int, now: Instant
     ) -> Destination {
       guard !isStopped else { return .nowhere(.never) }
       let dedicated = pools[export]
@@ -72,7 +72,7 @@ final class ExportThreads: Sendable {
 
     /// Records that a thread finished a work item.
     /// - Returns: the thread's next work item, if any.
-    mutating func next(_ export: UInt64, now: Duration) -> Work? {
+    mutating func next(_ export: UInt64, now: Instant) -> Work? {
       guard var crew = pools[export] else { return nil }
       crew.progress = now
       let next = crew.waiting.popFirst()
@@ -83,7 +83,7 @@ final class ExportThreads: Sendable {
     }
 
     /// Removes the queued work of unresponsive exports, or of all exports if `now` is nil.
-    mutating func takeWaiting(silentAt now: Duration?) -> [Work] {
+    mutating func takeWaiting(silentAt now: Instant?) -> [Work] {
       var taken: [Work] = []
       for (export, crew) in pools {
         if let now, now - crew.progress <= ExportThreads.timeLimit { continue }
@@ -96,12 +96,12 @@ final class ExportThreads: Sendable {
 
   private let table = Mutex(Table())
   private let threadCount: Int
-  private let now: @Sendable () -> Duration
+  private let now: @Sendable () -> Instant
 
   /// - Parameters:
   ///   - threadCount: the number of threads per export.
   ///   - now: a monotonic clock.
-  init(threadCount: Int, now: @escaping @Sendable () -> Duration) {
+  init(threadCount: Int, now: @escaping @Sendable () -> Instant) {
     self.threadCount = threadCount
     self.now = now
   }

@@ -147,7 +147,7 @@ final class MetadataGossip: Sendable {
 }
 
 extension BlockOrigin: ClusterView {
-  var now: Duration { clock() }
+  var now: Instant { clock() }
 
   func insert(_ member: Neighbor) { withExchange { $0.neighborhood.insert(member) } }
 

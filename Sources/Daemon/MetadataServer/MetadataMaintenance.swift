@@ -19,7 +19,7 @@ final class MetadataMaintenance: Sendable {
   /// A gap between ticks longer than this means that the process or its host was suspended.
   private static let stallThreshold = Duration.seconds(4)
   private let isStopping = Atomic<Bool>(false)
-  private let lastTick: Mutex<Duration>
+  private let lastTick: Mutex<Instant>
   private let lastMaintenanceSeconds = Atomic<Int>(0)
   private let isInMaintenance = Atomic<Bool>(false)
   /// The exports that have been logged as unresponsive.
@@ -78,7 +78,7 @@ final class MetadataMaintenance: Sendable {
   }
 
   /// When the once-a-second maintenance last completed.
-  var lastMaintenance: Duration { .seconds(lastMaintenanceSeconds.load(ordering: .relaxed)) }
+  var lastMaintenance: Instant { .seconds(lastMaintenanceSeconds.load(ordering: .relaxed)) }
 
   /// The exports that have had pending requests but no progress for a minute, by pseudo path.
   var unresponsiveExports: [(pseudo: String, since: Duration)] {
@@ -123,7 +123,7 @@ final class MetadataMaintenance: Sendable {
     threads.rejectWorkOfUnresponsiveExports()
     logUnresponsiveExports()
     // Do this only every five seconds, because every peer then has to request its grants again.
-    if Int(now / .seconds(1)) % 5 == 0 {
+    if Int(now.sinceOrigin / .seconds(1)) % 5 == 0 {
       let moves = operations.fileSystem.serveRules.movedDirectories.load(ordering: .acquiring)
       if appliedMoves.exchange(moves, ordering: .relaxed) != moves {
         applyRules(of: [])
@@ -145,7 +145,8 @@ final class MetadataMaintenance: Sendable {
       self.blocks.directories?.tick()
       self.checkDistributedFiles(now: now)
       self.recovery.tick()
-      self.lastMaintenanceSeconds.store(Int(self.clock.now / .seconds(1)), ordering: .relaxed)
+      self.lastMaintenanceSeconds.store(
+        Int(self.clock.now.sinceOrigin / .seconds(1)), ordering: .relaxed)
     }
   }
 
@@ -208,7 +209,7 @@ final class MetadataMaintenance: Sendable {
   }
 
   /// Releases cache entries and connections that are no longer used.
-  private func expireCaches(now: Duration) {
+  private func expireCaches(now: Instant) {
     operations.expireCaches(now: now)
     operations.fileSystem.expireCaches(now: now)
     origin.withExchange { $0.expire(now: now) }
@@ -261,7 +262,7 @@ final class MetadataMaintenance: Sendable {
   }
 
   /// Withdraws files that were deleted or made private from the peers' caches.
-  private func checkDistributedFiles(now: Duration) {
+  private func checkDistributedFiles(now: Instant) {
     origin.access?.expire(now: now)
     let busy = distributionChecks.withLock { $0 }
     for check in DistributionCheck.due(in: operations.fileSystem, except: busy, now: now) {

@@ -307,12 +307,6 @@ extension MetadataService: MetadataEvents {
   }
 }
 
-/// A monotonic clock that measures the time since its creation.
-struct MonotonicClock: Sendable {
-  private let start = ContinuousClock.now
-  var now: Duration { ContinuousClock.now - start }
-}
-
 extension MetadataService {
   var tableSizes: [TableSize] {
     let local: [TableSize] = [

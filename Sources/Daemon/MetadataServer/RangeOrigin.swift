@@ -127,7 +127,7 @@ final class RangeOrigin<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   }
 
   /// Forgets blocks that no peer has asked for in five minutes. Call it about once a second.
-  func expire(now: Duration) {
+  func expire(now: Instant) {
     state.withLock { $0.demand.expire(unusedFor: .seconds(300), now: now) }
   }
 

@@ -19,14 +19,14 @@ final class RuleScanner: Sendable {
     var isWalking = false
     /// Whether the rules changed during the current walk.
     var isOutdated = false
-    var walkedAt: Duration?
+    var walkedAt: Instant?
   }
 
   private let state = Mutex(State())
-  private let now: @Sendable () -> Duration
+  private let now: @Sendable () -> Instant
   private let logger: Logger
 
-  init(now: @escaping @Sendable () -> Duration, logger: Logger) {
+  init(now: @escaping @Sendable () -> Instant, logger: Logger) {
     self.now = now
     self.logger = logger
   }

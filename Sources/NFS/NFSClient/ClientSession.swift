@@ -4,13 +4,14 @@ import ONCRPC
 import RPC
 import Synchronization
 import XDR
+import Support
 
 /// The owner of a ``ClientSession``, which decides when to connect, renew and recover.
 ///
 /// The methods are called on the connection's event loop and must not block.
 public protocol SessionDelegate: AnyObject, Sendable {
   /// A request that was sent at `sentAt` renewed the lease. Called before the request completes.
-  func leaseRenewed(sentAt: Duration)
+  func leaseRenewed(sentAt: Instant)
   /// The server reported that the connection is not bound to the session or its backchannel.
   func bindingLost(on connection: RPCConnection)
   /// The server rejected the session with `status`. Its requests stay pending until the delegate
@@ -82,13 +83,13 @@ public final class ClientSession: Sendable {
 
   let state: Mutex<State>
   let configuration: Configuration
-  private let now: @Sendable () -> Duration
+  private let now: @Sendable () -> Instant
 
   /// Creates a client that has neither a connection nor a session.
   /// - Parameter now: the monotonic clock on which the delegate measures the lease.
   public init(
     _ parameters: SessionParameters, configuration: Configuration,
-    now: @escaping @Sendable () -> Duration
+    now: @escaping @Sendable () -> Instant
   ) {
     state = Mutex(State(machine: Machine(parameters)))
     self.configuration = configuration
@@ -254,7 +255,7 @@ public final class ClientSession: Sendable {
   }
 
   private func received(
-    _ reply: Result<ByteBuffer, any Error>, to sequence: SEQUENCE4args, sentAt: Duration,
+    _ reply: Result<ByteBuffer, any Error>, to sequence: SEQUENCE4args, sentAt: Instant,
     on connection: RPCConnection
   ) {
     let (outcome, results): (CallOutcome, CompoundResults?) =

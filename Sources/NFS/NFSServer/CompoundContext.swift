@@ -12,7 +12,7 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   /// The attributes defined in the COMPOUND's minor version.
   let attributes: Bitmap4
   /// When the COMPOUND arrived.
-  let began: Duration
+  let began: Instant
   var current: FileSystem.Object?
   var saved: FileSystem.Object?
   var currentStateid: Stateid4?

@@ -60,7 +60,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     policy: MetadataPolicy,
     identity: ServerIdentity,
     sessionLimits: SessionLimits = SessionLimits(), recovery: Recovery, cluster: any ClusterQueries,
-    scheduler: any ExportScheduler, now: @escaping @Sendable () -> Duration
+    scheduler: any ExportScheduler, now: @escaping @Sendable () -> Instant
   ) {
     self.fileSystem = fileSystem
     self.policy = policy
@@ -112,7 +112,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   }
 
   /// The time on the clock that the operations use.
-  public var currentTime: Duration { now() }
+  public var currentTime: Instant { now() }
 
   /// A COMPOUND that runs in a session, with its progress.
   public struct Work: Sendable {
@@ -124,7 +124,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     /// Whether no operations remain.
     public var isDone: Bool { run.remainingOperations == 0 }
     /// When the COMPOUND arrived.
-    public var began: Duration { context.began }
+    public var began: Instant { context.began }
 
     fileprivate mutating func updateMeter() {
       run.meter.exportID = context.current?.exportID ?? 0
@@ -250,7 +250,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   }
 
   /// Releases cache entries that are no longer used. Call it about once a second.
-  public func expireCaches(now: Duration) {
+  public func expireCaches(now: Instant) {
     listings.withLock { $0.expire(now: now) }
     selector.expireRankings(now: now)
   }

@@ -1,4 +1,5 @@
 import NFSv4
+import Support
 
 /// Changes to a file on which others hold state. The guarantee: once the MDS has acknowledged an
 /// operation that changes a file's version, no data server serves bytes of the old version.
@@ -22,7 +23,7 @@ extension MetadataState {
   /// - Returns: whether no conflicts remain. If so, `endChange` must follow. Otherwise retry the
   ///   operation when the file appears in the `cleared` events.
   public mutating func beginChange(
-    _ file: NfsFh4, by clientid: Clientid4, now: Duration
+    _ file: NfsFh4, by clientid: Clientid4, now: Instant
   ) -> (isReady: Bool, directives: [MetadataDirective]) {
     guard let state = index.files[file] else {
       index.files.startChange(file)
@@ -42,7 +43,7 @@ extension MetadataState {
   /// Ends all state that allows reading a version of the file other than `change`. Layouts and
   /// grants are withdrawn first, then delegations are recalled.
   public mutating func contentChanged(
-    _ file: NfsFh4, change: Changeid4, now: Duration
+    _ file: NfsFh4, change: Changeid4, now: Instant
   ) -> [MetadataDirective] {
     guard let delegated = index.files.change(file, { $0.delegations.change }) ?? nil,
       delegated != change,
@@ -58,7 +59,7 @@ extension MetadataState {
 
   /// Handles the close of a removed file. After the last close it cannot be opened again, so the
   /// remaining state, which only pins its disk space, is recalled.
-  public mutating func recallClosed(_ file: NfsFh4, now: Duration) -> [MetadataDirective] {
+  public mutating func recallClosed(_ file: NfsFh4, now: Instant) -> [MetadataDirective] {
     guard let state = index.files[file], state.opens.ids.isEmpty else {
       index.files.setUnlinked(false, file)
       return []
@@ -70,7 +71,7 @@ extension MetadataState {
 
   /// Repeats those recalls until no state is left, because data servers return their delegations
   /// only after their grants. Call it about once a second.
-  mutating func recallClosed(now: Duration) -> [MetadataDirective] {
+  mutating func recallClosed(now: Instant) -> [MetadataDirective] {
     var directives: [MetadataDirective] = []
     for file in index.files.unlinkedFiles { directives += recallClosed(file, now: now) }
     return directives
@@ -84,7 +85,7 @@ extension MetadataState {
   /// attribute too early (see `prepareToReport`). A delegation on a stale handle cannot be
   /// returned.
   public mutating func endAll(
-    of file: NfsFh4, isStale: Bool, now: Duration
+    of file: NfsFh4, isStale: Bool, now: Instant
   ) -> [MetadataDirective] {
     guard let state = index.files[file] else { return [] }
     var directives = grants.revoke(state.grants.ids, in: &index)
@@ -104,7 +105,7 @@ extension MetadataState {
   /// Stops a client, or all clients, from reading a file through data servers.
   /// - Parameter clientid: nil if data servers may not serve the file at all.
   public mutating func withdraw(
-    _ file: NfsFh4, from clientid: Clientid4?, now: Duration
+    _ file: NfsFh4, from clientid: Clientid4?, now: Instant
   ) -> [MetadataDirective] {
     let recalled = (index.files[file]?.layouts.ids ?? []).filter {
       clientid == nil || layouts[$0]?.clientid == clientid
@@ -136,7 +137,7 @@ extension MetadataState {
   /// - Returns: the change attribute to report, or nil while data servers may serve another
   ///   version. In that case retry when the file appears in the `cleared` events.
   public mutating func prepareToReport(
-    _ change: Changeid4, of file: NfsFh4, to clientid: Clientid4, now: Duration
+    _ change: Changeid4, of file: NfsFh4, to clientid: Clientid4, now: Instant
   ) -> (reported: Changeid4?, directives: [MetadataDirective]) {
     let known = index.files.change(file) {
       ($0.served, $0.delegations.change, isHeld: !$0.delegations.ids.isEmpty)

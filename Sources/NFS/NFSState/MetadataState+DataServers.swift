@@ -18,7 +18,7 @@ extension MetadataState {
     origin: HostAddress? = nil, locality: Locality, declaredLocality: Locality = Locality(),
     member: MemberID = MemberID(0), boot: UInt64 = 0,
     gossip: Netaddr4 = Netaddr4(netid: Netaddr4.tcp, addr: []), awaitsProbes: Bool = false,
-    now: Duration
+    now: Instant
   ) throws(Nfsstat4) -> (RegisteredDataServer, [MetadataDirective]) {
     if !awaitsProbes, let origin {
       try devices.checkAddresses(addresses, of: clientid, origin: origin)
@@ -58,7 +58,7 @@ extension MetadataState {
   /// Handles UNREGISTER_DS. The data server keeps serving for a short time.
   /// - Throws: NFS4ERR_BAD_STATEID unless the stateid is the client's current registration.
   public mutating func unregister(
-    _ stateid: Stateid4, clientid: Clientid4, now: Duration
+    _ stateid: Stateid4, clientid: Clientid4, now: Instant
   ) throws(Nfsstat4) -> [MetadataDirective] {
     guard let id = index.clients[clientid]?.registration.id, let server = devices.servers[id],
       server.stateid.other == stateid.other
@@ -66,7 +66,7 @@ extension MetadataState {
     return unregister(id, now: now) + retireDevices(of: server, now: now)
   }
 
-  mutating func unregister(_ id: UInt64, now: Duration) -> [MetadataDirective] {
+  mutating func unregister(_ id: UInt64, now: Instant) -> [MetadataDirective] {
     guard devices.remove(id, in: &index.clients) else { return [] }
     // Its grants end with the layouts, so that its current readers move away cleanly.
     return layouts.recall(naming: id, now: now)
@@ -74,7 +74,7 @@ extension MetadataState {
 
   /// Starts device retirement for the clients that have read from a data server that is about to
   /// stop.
-  private mutating func retireDevices(of server: RegisteredDataServer, now: Duration)
+  private mutating func retireDevices(of server: RegisteredDataServer, now: Instant)
     -> [MetadataDirective]
   {
     let reachable = devices.reachableAddresses(including: server)
@@ -92,7 +92,7 @@ extension MetadataState {
   /// Records that a data server's connection was lost or restored. While it is down, layouts that
   /// name it are recalled and no new ones are granted.
   public mutating func setReachable(
-    _ isReachable: Bool, clientid: Clientid4, now: Duration
+    _ isReachable: Bool, clientid: Clientid4, now: Instant
   ) -> [MetadataDirective] {
     guard let id = index.clients[clientid]?.registration.id,
       devices.setReachable(isReachable, of: id, now: now)
@@ -103,7 +103,7 @@ extension MetadataState {
   /// Sets whether a member is draining because it is stopping, is untrusted or is unresponsive to
   /// gossip. Layouts that name a draining member are recalled and no new ones are granted.
   public mutating func setDraining(
-    _ isDraining: Bool, member: MemberID, now: Duration
+    _ isDraining: Bool, member: MemberID, now: Instant
   ) -> [MetadataDirective] {
     guard let id = devices.id(member: member), devices.setDraining(isDraining, of: id, now: now)
     else { return [] }
@@ -114,7 +114,7 @@ extension MetadataState {
   /// - Parameter boot: identifies the member's process. If another process has registered since,
   ///   the report is outdated and is ignored.
   public mutating func memberIsGone(
-    _ member: MemberID, boot: UInt64, now: Duration
+    _ member: MemberID, boot: UInt64, now: Instant
   ) -> [MetadataDirective] {
     guard let id = devices.id(member: member), devices.servers[id]?.boot == boot else { return [] }
     return setDraining(true, member: member, now: now)
@@ -124,7 +124,7 @@ extension MetadataState {
   /// data server are recalled, because their device may list that address.
   /// - Returns: nil if the data server has no such address or has no connection to the MDS.
   public mutating func recordProbe(
-    _ result: ProbeResult, of id: UInt64, addressIndex: Int, now: Duration
+    _ result: ProbeResult, of id: UInt64, addressIndex: Int, now: Instant
   ) -> (old: AddressState, new: AddressState, directives: [MetadataDirective])? {
     guard let (old, new) = devices.recordProbe(result, of: id, addressIndex: addressIndex, now: now)
     else { return nil }
@@ -134,14 +134,14 @@ extension MetadataState {
   /// Marks data servers as overloaded. Call it about once a second.
   /// - Returns: recalls of the layouts that name a newly overloaded data server, if an equally near
   ///   one is available.
-  public mutating func noticeOverload(now: Duration) -> [MetadataDirective] {
+  public mutating func noticeOverload(now: Instant) -> [MetadataDirective] {
     devices.markOverloaded(now: now).flatMap { layouts.relieve($0, now: now, devices: devices) }
   }
 
   /// Restricts the clients that did not reach a data server in time, and recalls their layouts for
   /// other hosts.
   public mutating func checkArrivals(
-    now: Duration
+    now: Instant
   ) -> (restricted: [(Clientid4, Netaddr4)], directives: [MetadataDirective]) {
     var restricted: [(Clientid4, Netaddr4)] = []
     var remote: [StateidOther] = []
@@ -170,7 +170,7 @@ extension MetadataState {
   ///   qualifies now, which makes the client read from the MDS and ask again at its next read.
   public mutating func layoutget(
     _ file: NfsFh4, stateid: Stateid4, clientid: Clientid4, ranked: [RankedCandidate],
-    isInOpen: Bool = false, now: Duration
+    isInOpen: Bool = false, now: Instant
   ) throws(Nfsstat4) -> LayoutState {
     let held = layouts.layout(of: file, heldBy: clientid)
     let isLayoutStateid = held?.stateid.other == stateid.other

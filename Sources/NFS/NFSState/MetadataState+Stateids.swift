@@ -1,5 +1,6 @@
 import NFSv4
 import ONCRPC
+import Support
 
 /// Operations whose stateid can belong to any of several tables, or has dependents in them.
 extension MetadataState {
@@ -175,7 +176,7 @@ extension MetadataState {
   /// - Throws: NFS4ERR_LOCKS_HELD if the state is still in use, or the status that TEST_STATEID
   ///   gives for an invalid stateid.
   public mutating func free(
-    _ stateid: Stateid4, clientid: Clientid4, now: Duration
+    _ stateid: Stateid4, clientid: Clientid4, now: Instant
   ) throws(Nfsstat4) -> [MetadataDirective] {
     if let hold = delegations.freeRevoked(stateid.other, of: clientid, in: &index) {
       return settled(revocation: hold, now: now)

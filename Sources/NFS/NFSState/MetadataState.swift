@@ -75,7 +75,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
   /// - Parameter trustsUntil: see `drop`.
   /// - Returns: whether more state may remain.
   public mutating func removeSome(
-    of clientid: Clientid4, trustsUntil: Duration? = nil, now: Duration
+    of clientid: Clientid4, trustsUntil: Instant? = nil, now: Instant
   ) -> Bool {
     index.clients[clientid]?.devices.cancelRetirement()
     // Keep no reference to the client's sets, or removing elements would copy them.
@@ -101,7 +101,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
   /// Removes a delegation of a dropped client. Changes to the file are blocked while the client may
   /// still rely on it.
   private mutating func endDelegation(
-    _ other: StateidOther, of clientid: Clientid4, trustsUntil: Duration?, now: Duration
+    _ other: StateidOther, of clientid: Clientid4, trustsUntil: Instant?, now: Instant
   ) {
     if let trustsUntil, now < trustsUntil, let file = delegations[other]?.file {
       _ = grants.blockChanges(file, for: clientid, in: &index)
@@ -116,8 +116,8 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
   ///   - trustsUntil: the time until which it may use data cached under delegations; nil if it will
   ///     not.
   public mutating func drop(
-    client clientid: Clientid4, servesUntil: Duration? = nil, trustsUntil: Duration? = nil,
-    now: Duration
+    client clientid: Clientid4, servesUntil: Instant? = nil, trustsUntil: Instant? = nil,
+    now: Instant
   ) -> [MetadataDirective] {
     copies.removeAll(of: clientid)
     layoutUsage[clientid] = nil
@@ -149,7 +149,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
   /// - Parameter heard: when each client last renewed its lease before the revocation was flagged.
   /// - Returns: the clients that lost a delegation.
   public mutating func revokeOverdue(
-    now: Duration, lease: Duration, heard: [Clientid4: Duration] = [:]
+    now: Instant, lease: Duration, heard: [Clientid4: Instant] = [:]
   ) -> (losers: Set<Clientid4>, directives: [MetadataDirective]) {
     index.clients.pressure.now = now
     var directives = grants.takeVoidRevocations(now: now).flatMap {
@@ -183,7 +183,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
 
   /// Runs a round of recalls if descriptors or memory are short. Layouts, grants and the
   /// delegations of data servers end with the client state that they depend on.
-  public mutating func recallUnderPressure(now: Duration) -> [MetadataDirective] {
+  public mutating func recallUnderPressure(now: Instant) -> [MetadataDirective] {
     let (needsDescriptors, needsMemory) = (
       index.clients.isShortOfDescriptors, index.clients.pressure.isMemoryShort
     )
@@ -204,7 +204,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
   /// Records that a data server acknowledged a revocation, so no READ under it is in progress or
   /// can start.
   /// - Returns: the delegation recalls that were waiting for readers to be fenced.
-  public mutating func settled(revocation id: UInt64, now: Duration) -> [MetadataDirective] {
+  public mutating func settled(revocation id: UInt64, now: Instant) -> [MetadataDirective] {
     guard let revocation = grants.removeRevocation(id, in: &index) else { return [] }
     var directives: [MetadataDirective] = []
     for file in revocation.files {
@@ -222,7 +222,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
 
   /// Treats a revocation as complete at `moment`, even without an acknowledgement.
   mutating func void(
-    revocation id: UInt64, at moment: Duration, now: Duration
+    revocation id: UInt64, at moment: Instant, now: Instant
   ) -> [MetadataDirective] {
     guard now < moment else { return settled(revocation: id, now: now) }
     grants.setExpiry(ofRevocation: id, to: moment)

@@ -280,7 +280,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   }
 
   /// Releases expired lookups and access checks.
-  public func expireCaches(now: Duration) {
+  public func expireCaches(now: Instant) {
     permissions.expire(now: now)
     names.expire(now: now)
     serveRules.visibility.expire(now: now)

@@ -2,9 +2,10 @@ import Logging
 import Synchronization
 import Telemetry
 import Testing
+import Support
 
 private final class Environment: Sendable {
-  let now = Mutex(Duration.zero)
+  let now = Mutex(Instant.zero)
   let lines = Mutex<[String]>([])
 }
 

@@ -16,7 +16,7 @@ private struct Cluster {
   var truth: [[FileVersion: Set<UInt32>]]
   /// The payloads in transit.
   var flying: [(from: Int, to: Int, bytes: [UInt8])] = []
-  var now = Duration.zero
+  var now = Instant.zero
   var lifetimes: UInt64 = 0
   var pulls = 0
 

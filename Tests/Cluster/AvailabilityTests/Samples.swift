@@ -57,14 +57,14 @@ extension AvailabilityView {
   /// Applies a delta whose digest matches no view.
   mutating func hear(
     _ member: MemberID, removed: [VersionBlocks] = [], added: [VersionBlocks] = [],
-    now: Duration = .zero
+    now: Instant = .zero
   ) throws {
     let delta = AvailabilityDelta(summary: mismatch, removed: removed, added: added)
     try apply(delta.encoded, from: member, now: now)
   }
 
   /// Starts a pull, which must be possible.
-  mutating func begin(_ member: MemberID, now: Duration = .zero) throws -> SyncPull {
+  mutating func begin(_ member: MemberID, now: Instant = .zero) throws -> SyncPull {
     let pull = beginPull(from: member, now: now)
     return try #require(pull)
   }
@@ -72,7 +72,7 @@ extension AvailabilityView {
   /// Runs a complete pull from `owner`, encoding and decoding every message.
   /// - Returns: the sizes of the responses.
   @discardableResult
-  mutating func pull(_ member: MemberID, from owner: Holdings, now: Duration = .zero) throws
+  mutating func pull(_ member: MemberID, from owner: Holdings, now: Instant = .zero) throws
     -> [Int]
   {
     var pull = try begin(member, now: now)

@@ -80,7 +80,7 @@ import Testing
   @Test("a pull that leaves the view out of date is retried with exponential backoff")
   mutating func backoff() throws {
     try view.hear(alice)
-    var now = Duration.seconds(1)
+    var now = Instant.seconds(1)
     for seconds in [1, 2, 4, 8, 16, 32, 60, 60] {
       var pull = try view.begin(alice, now: now)
       // An unfinished pull prevents another one for a minute.

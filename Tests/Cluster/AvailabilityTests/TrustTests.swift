@@ -34,7 +34,7 @@ import Testing
 
   @Test("a member with many wrong claims is distrusted for growing but bounded periods")
   mutating func distrusted() {
-    var now = Duration.zero
+    var now = Instant.zero
     for seconds in [30, 60, 120, 240, 480, 600, 600] {
       for index in UInt32(0)..<8 {
         #expect(isAliceTrusted)

@@ -23,7 +23,7 @@ private func words(_ number: UInt8) -> [UInt8] { [UInt8](repeating: number, coun
 private final class CipherNetwork {
   var ciphers: [DatagramCipher] = []
   var random = SplitMix64(seed: 1)
-  var now: Duration = .zero
+  var now: Instant = .zero
   /// Every datagram: sender, receiver, bytes.
   var sent: [(from: Int, to: Int, bytes: [UInt8])] = []
 

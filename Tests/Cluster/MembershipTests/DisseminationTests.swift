@@ -1,5 +1,6 @@
 import Membership
 import Testing
+import Support
 
 private func isDelivered(_ event: SwimDirective) -> Bool {
   if case .delivered = event { true } else { false }

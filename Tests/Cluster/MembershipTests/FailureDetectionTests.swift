@@ -1,6 +1,7 @@
 import Membership
 import TestSupport
 import Testing
+import Support
 
 @Suite struct FailureDetectionTests {
   @Test(

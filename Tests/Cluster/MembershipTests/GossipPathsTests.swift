@@ -7,7 +7,7 @@ import Support
 /// A member's paths on a network where each transport works or does not.
 private struct PathBench {
   var paths = GossipPaths(settings: .lan)
-  var now = Duration.zero
+  var now = Instant.zero
   var udpWorks = true
   var tcpWorks = true
   var echoCount = 0

@@ -9,10 +9,10 @@ final class VirtualCluster {
     var isUp = true
     /// The node is stalled until this time. It then gets the queued datagrams first and its ticks
     /// after them.
-    var busyUntil: Duration = .zero
-    var tickAt: Duration = .zero
+    var busyUntil: Instant = .zero
+    var tickAt: Instant = .zero
     /// The reported events and their times.
-    var events: [(at: Duration, event: SwimDirective)] = []
+    var events: [(at: Instant, event: SwimDirective)] = []
     var sentBytes = 0
     var receivedBytes = 0
     var sentDatagrams = 0
@@ -27,7 +27,7 @@ final class VirtualCluster {
   }
 
   private struct Event {
-    let at: Duration
+    let at: Instant
     let serial: Int
     let node: Int
     let work: Work
@@ -35,7 +35,7 @@ final class VirtualCluster {
     func isBefore(_ other: Event) -> Bool { (at, serial) < (other.at, other.serial) }
   }
 
-  private(set) var now: Duration = .seconds(1000)
+  private(set) var now: Instant = .seconds(1000)
   var nodes: [Node] = []
   var random: SplitMix64
   let settings: SwimSettings
@@ -99,7 +99,7 @@ final class VirtualCluster {
   }
 
   /// Returns when a node first reported a matching event.
-  func time(_ index: Int, of isMatch: (SwimDirective) -> Bool) -> Duration? {
+  func time(_ index: Int, of isMatch: (SwimDirective) -> Bool) -> Instant? {
     nodes[index].events.first { isMatch($0.event) }?.at
   }
 
@@ -207,7 +207,7 @@ final class VirtualCluster {
 
   // MARK: The heap
 
-  private func push(_ at: Duration, _ node: Int, _ work: Work) {
+  private func push(_ at: Instant, _ node: Int, _ work: Work) {
     serial += 1
     let event = Event(at: at, serial: serial, node: node, work: work)
     heap.append(event)

@@ -153,7 +153,7 @@ import Testing
       _ = try peer.fetch([0], of: file, from: 3)
       let again = peer.wait(.seconds(20), isQueued: isQueued)
       #expect(again.cancels == [member(3)])
-      #expect(peer.now == Duration.milliseconds(milliseconds))
+      #expect(peer.now == Instant.milliseconds(milliseconds))
       #expect(peer.exchange.counts.abandonedSources == 1)
       peer.exchange.expire(now: peer.now + Timing.failureBackoff)
       let isSkipped = peer.exchange.tableSizes["skipped_members"] == 1
@@ -167,7 +167,7 @@ import Testing
     #expect(peer.wait(.seconds(20), isQueued: true).cancels.isEmpty)
     _ = peer.want([0, 1], of: file) + peer.wait(.seconds(10), isQueued: true)
     _ = peer.fetched(fetch, only: 0) + peer.wait(.seconds(20), isQueued: true)
-    #expect(peer.now == Duration.seconds(45))
+    #expect(peer.now == Instant.seconds(45))
   }
 
   @Test("a source whose STATUS call fails is abandoned immediately")

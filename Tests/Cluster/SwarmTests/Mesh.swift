@@ -31,9 +31,9 @@ final class Mesh {
   var faults: [MemberID: Fault] = [:]
   /// Replaces every reply to LOCATE.
   var forgedReply: (() -> LocateReply)?
-  private(set) var now = Duration.zero
+  private(set) var now = Instant.zero
   /// Events, latest first.
-  private var events: [(at: Duration, action: (Mesh) -> Void)] = []
+  private var events: [(at: Instant, action: (Mesh) -> Void)] = []
   private var tokens: [ExchangeToken: Asked] = [:]
   private var nextToken: ExchangeToken = 1
   private let settings: Exchange.Settings
@@ -41,7 +41,7 @@ final class Mesh {
   private var held: [MemberID: Set<BlockKey>] = [:]
 
   /// When each peer received its latest block.
-  private(set) var lastArrival: [MemberID: Duration] = [:]
+  private(set) var lastArrival: [MemberID: Instant] = [:]
   /// How many times the MDS sent each block.
   private(set) var originSends: [BlockKey: Int] = [:]
   /// How many blocks each peer sent.
@@ -171,7 +171,7 @@ final class Mesh {
     return tokens.removeValue(forKey: token)
   }
 
-  private func change(_ one: MemberID, _ event: (inout Exchange, Duration) -> [ExchangeDirective]) {
+  private func change(_ one: MemberID, _ event: (inout Exchange, Instant) -> [ExchangeDirective]) {
     guard var peer = peers.removeValue(forKey: one) else { return }
     let directives = event(&peer, now)
     if let broken = peer.brokenInvariant { Issue.record("\(one) at \(now): \(broken)") }

@@ -100,7 +100,9 @@ import Testing
     mesh.run(atMost: .seconds(20), until: isDone(file, []))
     #expect(isDone(file, [])(mesh) && mesh.failures.isEmpty)
     // Allow for a burst of half a second's worth, and for one block of overdraft.
-    for sent in mesh.uploads.values { #expect(Double(sent) <= 20 * mesh.now.inSeconds + 11) }
+    for sent in mesh.uploads.values {
+      #expect(Double(sent) <= 20 * mesh.now.sinceOrigin.inSeconds + 11)
+    }
   }
 
   @Test(

@@ -5,7 +5,7 @@ import Testing
 
 @Suite final class PaceTests {
   private var pace = Pace()
-  private var now = Duration.zero
+  private var now = Instant.zero
 
   private func transfer(_ count: Int, of bytes: Int = 262_144, at rate: Double) {
     for _ in 0..<count {

@@ -11,7 +11,7 @@ typealias SentFetch = (call: ExchangeCall, from: FetchSource, request: FetchRequ
 /// checked after each event.
 final class Peer {
   var exchange: Exchange
-  var now = Duration.zero
+  var now = Instant.zero
 
   init(
     _ local: UInt64 = 1, among others: [UInt64] = [2, 3, 4],

@@ -1,5 +1,6 @@
 import Swarm
 import Testing
+import Support
 
 @Suite struct RateMeterTests {
   /// A meter with its cumulative counts, sampled every half second.
@@ -8,7 +9,7 @@ import Testing
     var sent = 0
     var received = 0
     var steady = SteadySending()
-    var now = Duration.zero
+    var now = Instant.zero
 
     /// Advances by half a second.
     /// - Parameters:
@@ -63,7 +64,7 @@ import Testing
     let received = [0, 0, 0, blockCount, blockCount].enumerated().map { look, count in
       meter.sample(
         sentBytes: 0, receivedBytes: count * blockBytes, steady: SteadySending(),
-        now: Duration.milliseconds(200) * look
+        now: .milliseconds(200 * look)
       ).received
     }
     #expect(received.last == Double(blockCount == 2 ? 1 << 19 : 1 << 22))

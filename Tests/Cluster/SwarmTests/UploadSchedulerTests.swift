@@ -7,7 +7,7 @@ import Testing
 
 @Suite final class UploadSchedulerTests {
   private var scheduler = UploadScheduler(settings: UploadScheduler.Settings())
-  private var now = Duration.zero
+  private var now = Instant.zero
   /// The uploads in progress, oldest first.
   private var active: [ExchangeToken] = []
 
@@ -196,7 +196,7 @@ import Testing
     #expect(scheduler.nextAllowed(now: now) == nil)
     add(1...3, bytes: 2000)
     finish(1, bytes: 2000)
-    #expect(scheduler.nextAllowed(now: now) == Duration.milliseconds(3_601_500))
+    #expect(scheduler.nextAllowed(now: now) == Instant.milliseconds(3_601_500))
     #expect([1499, 1].map(advance) == [0, 1])
   }
 

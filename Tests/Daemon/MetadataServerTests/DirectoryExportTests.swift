@@ -24,7 +24,7 @@ import VFS
   private final class Host: ClusterQueries, ExportScheduler, RecoveryStore {
     let identity = ClusterIdentity()
     let history = ReclaimHistory()
-    let clock = Mutex(Duration.zero)
+    let clock = Mutex(Instant.zero)
 
     func member(on connection: ConnectionID) -> MemberIdentity? {
       MemberIdentity(role: .peer, name: "peer", id: 7)
@@ -61,7 +61,7 @@ import VFS
     var export = ExportDefinition(path: fixture.export, pseudo: "/env", squash: .none)
     export.servesMetadata = true
     tree = try fixture.tree([export], options)
-    let now: @Sendable () -> Duration = { [host] in host.clock.withLock { $0 } }
+    let now: @Sendable () -> Instant = { [host] in host.clock.withLock { $0 } }
     operations = MetadataOperations(
       fileSystem: tree, exportPolicy: tree,
       policy: MetadataPolicy(leaseSeconds: 90) { _ in Locality() },

@@ -8,22 +8,22 @@ import Testing
 private struct ElectionModel {
   enum Step {
     case start
-    case renew(Int64, sent: Duration)
-    case read(Int64, renewed: Duration?)
-    case reply(Int64, renewed: Duration?, Election.View, revision: Int)
+    case renew(Int64, sent: Instant)
+    case read(Int64, renewed: Instant?)
+    case reply(Int64, renewed: Instant?, Election.View, revision: Int)
   }
 
   struct Server {
     var election: Election
     var step = Step.start
-    var wakes = Duration.zero
+    var wakes = Instant.zero
     /// When the kernel kills it; nil unless it leads.
-    var timer: Duration?
+    var timer: Instant?
   }
 
   /// A transaction on its way to etcd. Without a lease, it ends the term.
   struct Write {
-    var arrives: Duration
+    var arrives: Instant
     var revision: Int
     var term: Election.Term
     var lease: Int64?
@@ -33,9 +33,9 @@ private struct ElectionModel {
   /// Whether standbys wrongly treat a missing leader key as the end of the term.
   var trustsMissingKey = false
   var hasFaults = true
-  var now = Duration.seconds(1)
+  var now = Instant.seconds(1)
   var servers: [Server] = ["a", "b", "c"].map { Server(election: Election(server: $0)) }
-  var leases: [Int64: Duration] = [:]
+  var leases: [Int64: Instant] = [:]
   var leader: Int64?
   var term: Election.Term?
   var revision = 0
@@ -141,7 +141,7 @@ private struct ElectionModel {
     var election = Election(server: server)
     election.granted(2, seconds: 5, sent: .zero)
     for time in stride(from: 0, to: 30_000, by: 250) {
-      let now = Duration.milliseconds(time)
+      let now = Instant.milliseconds(time)
       let directive = election.observed(view(time), renewed: now, now: now, unixSeconds: 100)
       if directive != .wait { return (directive, time) }
     }

@@ -2,13 +2,14 @@ import Dispatch
 import NIOPosix
 import Synchronization
 import Testing
+import Support
 
 @testable import MetadataServer
 
 @Suite(.timeLimit(.minutes(1))) struct ExportThreadsTests {
   private final class Clock: Sendable {
     let seconds = Atomic<Int>(0)
-    var now: Duration { .seconds(seconds.load(ordering: .relaxed)) }
+    var now: Instant { .seconds(seconds.load(ordering: .relaxed)) }
   }
 
   private let clock = Clock()

@@ -1,4 +1,5 @@
 import Testing
+import Support
 
 @testable import MetadataServer
 
@@ -19,7 +20,7 @@ import Testing
     var schedule = ProbeSchedule(concurrency: 1)
     schedule.add(server: 1, addressCount: 1)
     for target in schedule.start() { schedule.finished(target, isSettled: true, now: .zero) }
-    schedule.retain(servers: [1], now: ProbeSchedule.interval)
+    schedule.retain(servers: [1], now: .zero + ProbeSchedule.interval)
     schedule.add(server: 2, addressCount: 1)
     #expect(schedule.start().map(\.server) == [2])
   }
@@ -33,7 +34,7 @@ import Testing
     }
     schedule.retain(servers: [1], now: .seconds(1))
     #expect(schedule.start().map(\.addressIndex) == [1])
-    schedule.retain(servers: [1], now: ProbeSchedule.interval)
+    schedule.retain(servers: [1], now: .zero + ProbeSchedule.interval)
     #expect(schedule.start().map(\.addressIndex) == [0])
   }
 
@@ -42,12 +43,12 @@ import Testing
     var schedule = ProbeSchedule()
     for server: UInt64 in 1...2 { schedule.add(server: server, addressCount: 1) }
     for target in schedule.start() { schedule.finished(target, isSettled: true, now: .zero) }
-    let early = ProbeSchedule.idleInterval - .seconds(1)
+    let early = Instant.zero + ProbeSchedule.idleInterval - .seconds(1)
     schedule.retain(servers: [1, 2], idle: [1, 2], now: early)
     #expect(schedule.start().isEmpty)
     schedule.retain(servers: [1, 2], idle: [2], now: early)
     #expect(schedule.start().map(\.server) == [1])
-    schedule.retain(servers: [1, 2], idle: [2], now: ProbeSchedule.idleInterval)
+    schedule.retain(servers: [1, 2], idle: [2], now: .zero + ProbeSchedule.idleInterval)
     #expect(schedule.start().map(\.server) == [2])
   }
 

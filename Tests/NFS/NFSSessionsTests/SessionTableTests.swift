@@ -2,6 +2,7 @@ import NFSSessions
 import NFSv4
 import TestSessions
 import Testing
+import Support
 
 @Suite struct SessionTableTests {
   @Test("a lease expires only after a full lease period without requests")

@@ -17,7 +17,7 @@ import Testing
 
   /// Uses a directory of 21 entries. The cache has room for four of them.
   /// - Returns: whether its object had to be loaded.
-  private mutating func use(_ number: Int, now: Duration = .zero) -> Bool {
+  private mutating func use(_ number: Int, now: Instant = .zero) -> Bool {
     guard case .missing(let name) = cache.directory(Self.handle(number), now: now) else {
       return false
     }
@@ -46,7 +46,7 @@ import Testing
   @Test("directories that do not fit together are loaded once per interval, not once per call")
   mutating func thrashing() {
     var loads: [Int] = []
-    for now in [.zero, DirectoryCache.retryInterval] {
+    for now in [Instant.zero, Instant.zero + DirectoryCache.retryInterval] {
       loads.append((0..<1000).count { use(1 + $0 % 10, now: now) })
     }
     #expect(loads == [10, 6])
@@ -54,7 +54,7 @@ import Testing
 
   @Test("a version that a client has seen is not replaced by an older one after its eviction")
   mutating func forgottenVersion() {
-    let (file, later) = (Self.handle(0), DirectoryCache.changeHorizon)
+    let (file, later) = (Self.handle(0), Instant.zero + DirectoryCache.changeHorizon)
     cache.record(2, of: file, now: .zero)
     for number in 1...100 { cache.record(1, of: Self.handle(number), now: .zero) }
     let results = [

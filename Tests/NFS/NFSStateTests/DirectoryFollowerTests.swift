@@ -1,13 +1,14 @@
 import NFSState
 import NFSv4
 import Testing
+import Support
 
 @Suite struct DirectoryFollowerTests {
   @Test("a call that began without a lease is not answered once a later lease has lapsed")
   func laterLease() {
     var (follower, cache) = (DirectoryFollower(clock: LeaseClock()), DirectoryCache())
     let call = follower.beginCall(now: .seconds(1))
-    func sync(leaseSeconds: UInt32, at now: Duration) {
+    func sync(leaseSeconds: UInt32, at now: Instant) {
       let reply = PROXY_SYNC4resok(
         epoch: 1, position: 0, leaseSeconds: leaseSeconds, exports: [1], entries: [])
       if follower.apply(reply, sentAt: now, now: now, to: &cache) { follower.acknowledge(reply) }

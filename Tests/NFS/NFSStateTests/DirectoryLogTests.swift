@@ -10,12 +10,12 @@ private struct Follower {
   var epoch: UInt64 = 0
   var position: UInt64 = 0
   var versions: [UInt64: UInt64] = [:]
-  var expiry = Duration.zero
+  var expiry = Instant.zero
 
   /// Sends a request, and applies the reply unless it is lost.
   @discardableResult
   mutating func sync(
-    _ log: inout DirectoryLog, now: Duration = .zero, isLost: Bool = false, name: UInt8? = nil
+    _ log: inout DirectoryLog, now: Instant = .zero, isLost: Bool = false, name: UInt8? = nil
   ) -> PROXY_SYNC4resok {
     let peer = DirectoryLog.Peer(owner: [name ?? UInt8(clientid)], address: [10, 0, 0, 1])
     let request = PROXY_SYNC4args(epoch: epoch, position: position, state: .accepting)
@@ -31,14 +31,14 @@ private struct Follower {
 
 extension DirectoryLog {
   fileprivate mutating func distribute(
-    _ key: UInt64, _ fileids: Set<UInt64>, version: UInt64 = 0, now: Duration = .zero
+    _ key: UInt64, _ fileids: Set<UInt64>, version: UInt64 = 0, now: Instant = .zero
   ) -> Bool {
     beginBuild(of: key, epoch: epoch, version: version, now: now)
       && endBuild(of: key, describing: fileids)
   }
 
   /// Makes a whole change if it need not wait.
-  fileprivate mutating func change(_ fileid: UInt64, now: Duration = .zero) -> Bool {
+  fileprivate mutating func change(_ fileid: UInt64, now: Instant = .zero) -> Bool {
     guard beginChange(of: [fileid], now: now) == nil else { return false }
     endChange(of: [fileid])
     return true
@@ -141,7 +141,7 @@ extension DirectoryLog {
   @Test("a logged directory has a new name, which is built only after the quiet period")
   mutating func quiet() {
     _ = log.change(11)
-    let later = DirectoryLog.quietPeriod
+    let later = Instant.zero + DirectoryLog.quietPeriod
     let results = [
       log.distribute(1, [10], version: 1), log.distribute(1, [10], version: 0, now: later),
       log.distribute(1, [10], version: 1, now: later),
@@ -186,7 +186,7 @@ private struct Model {
 
   var random: SplitMix64
   var log = DirectoryLog(epoch: 1, leaseSeconds: 10, keyLimit: 4)
-  var now = Duration.zero
+  var now = Instant.zero
   var peers = (1...3).map { Follower(clientid: $0) }
   /// The content of each file, and of the two files in each object.
   var files = [Int](repeating: 0, count: 7)

@@ -1,5 +1,6 @@
 import NFSState
 import Testing
+import Support
 
 @Suite struct LeaseClockTests {
   @Test("the lease is counted from when the renewing request was sent")
@@ -24,7 +25,7 @@ import Testing
     lease.setLease(seconds: 3600)
     lease.renewed(sentAt: .seconds(10))
     // This much time has passed on the slow clock when the server's one-hour lease ends.
-    #expect(!lease.isValid(now: .seconds(10) + .seconds(3600) * 0.999))
-    #expect(lease.isValid(now: .seconds(10) + .seconds(3600) * 0.99))
+    #expect(!lease.isValid(now: Instant.seconds(10) + Duration.seconds(3600) * 0.999))
+    #expect(lease.isValid(now: Instant.seconds(10) + Duration.seconds(3600) * 0.99))
   }
 }

@@ -29,11 +29,11 @@ import Testing
       /// Whether the client has contacted the server since its start.
       var isKnown = false
       var hasCompleted = false
-      var lastSeen = Duration.zero
+      var lastSeen = Instant.zero
     }
 
     var random: SplitMix64
-    var now = Duration.zero
+    var now = Instant.zero
     var clients = [Client](repeating: Client(), count: 4)
     var disk: [ReclaimKey: ReclaimRecord] = [:]
     /// The state that the running server has granted, by client.

@@ -5,6 +5,7 @@ import NIOCore
 import TestSessions
 import TestSupport
 import Testing
+import Support
 
 /// Tests with as much state as a large cluster has. A quadratic algorithm would exceed the time
 /// limit at the full size.

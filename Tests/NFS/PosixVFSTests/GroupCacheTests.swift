@@ -8,6 +8,7 @@ import Synchronization
 import Telemetry
 import TestSupport
 import Testing
+import Support
 
 @testable import PosixVFS
 
@@ -16,7 +17,7 @@ import Testing
   private final class NameService: Sendable {
     let groups = Mutex<[UInt32]?>([7])
     let lookups = Atomic<Int>(0)
-    let now = Mutex(Duration.zero)
+    let now = Mutex(Instant.zero)
     let problems = ProblemTracker(logger: quiet)
 
     /// - Parameter gate: lookups block until it is signalled.

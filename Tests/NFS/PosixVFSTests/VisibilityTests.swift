@@ -107,7 +107,7 @@ import VFS
     _ = try distribute("f", first, to: 1)
     let id = try distribute("f", first, to: 2)
     let tree = try fixture.tree([export])
-    func keepers(at now: Duration) -> [UInt64] {
+    func keepers(at now: Instant) -> [UInt64] {
       for check in DistributionCheck.due(in: tree, now: now) { check.run() }
       return [1, 2, 3].filter { tree.serveRules.distributed.mayKeep(id, MemberID($0)) }
     }

@@ -69,12 +69,11 @@ final class ScriptedServer: RPCService {
   }
 
   private static func service(_ roles: Exchgid4Flags, instance: UInt32) -> SessionService {
-    let start = ContinuousClock.now
     return SessionService(
       identity: ServerIdentity(
         owner: ServerOwner4(minorId: 0, majorId: [UInt8(truncatingIfNeeded: instance)]),
         scope: [1], roles: roles, implementation: nil, instance: instance, leaseSeconds: 90),
-      now: { start.duration(to: .now) }, hasState: { _ in false }, onDropped: { _ in })
+      now: { MonotonicClock.now() }, hasState: { _ in false }, onDropped: { _ in })
   }
 
   static func start(

@@ -11,7 +11,7 @@ public struct TestTable {
   public static let leaseSeconds: UInt32 = 90
 
   public var table: SessionTable
-  public var now = Duration.seconds(1000)
+  public var now = Instant.seconds(1000)
   public var random = SystemRandomNumberGenerator()
 
   public init(limits: SessionLimits = SessionLimits()) {

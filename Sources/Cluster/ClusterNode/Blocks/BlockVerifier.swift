@@ -44,7 +44,7 @@ public final class BlockVerifier: Sendable {
   public var manifestCount: Int { verified.withLock { $0.count } }
 
   /// Forgets the manifests that were not used for a minute. Call it about once a second.
-  public func expire(now: Duration) {
+  public func expire(now: Instant) {
     verified.withLock { $0.expire(unusedFor: .seconds(60), now: now) }
   }
 

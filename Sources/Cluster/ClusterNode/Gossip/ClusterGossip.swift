@@ -34,7 +34,7 @@ public protocol ClusterView: Sendable {
   /// Returns this member's load.
   func load() -> MemberLoad
   /// The current time on the clock that the availability view uses.
-  var now: Duration { get }
+  var now: Instant { get }
 }
 
 /// Connects a peer or the MDS to the cluster's gossip. It broadcasts the local block availability

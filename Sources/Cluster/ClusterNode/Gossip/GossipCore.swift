@@ -43,9 +43,9 @@ final class GossipCore {
   private var isClosed = false
   private var leaving: EventLoopPromise<Void>?
   private var timer: Scheduled<Void>?
-  private var timerAt: Duration?
-  private var refreshedAt: Duration = .zero
-  private var pathsPublishedAt: Duration = .zero
+  private var timerAt: Instant?
+  private var refreshedAt: Instant = .zero
+  private var pathsPublishedAt: Instant = .zero
 
   /// - Parameter address: the address to bind if the socket has to be reopened.
   init(
@@ -66,7 +66,7 @@ final class GossipCore {
     shared.state.withLock { $0.record = record }
   }
 
-  private var now: Duration { ContinuousClock.now - origin }
+  private var now: Instant { Instant(sinceOrigin: ContinuousClock.now - origin) }
 
   // MARK: The socket
 
@@ -207,7 +207,7 @@ final class GossipCore {
     }
   }
 
-  private func tickPaths(_ now: Duration) {
+  private func tickPaths(_ now: Instant) {
     paths.tick(now: now) { member(at: $0) != nil }
     performPathActions()
     if paths.prefersTCP != swim.record.flags.contains(.prefersTCP) { update(record: swim.record) }
@@ -273,7 +273,7 @@ final class GossipCore {
   }
 
   private func call(
-    _ body: (inout Swim, Duration, inout SystemRandomNumberGenerator) -> [SwimDirective]
+    _ body: (inout Swim, Instant, inout SystemRandomNumberGenerator) -> [SwimDirective]
   ) {
     guard !isClosed else { return }
     apply(body(&swim, now, &random))
@@ -358,7 +358,7 @@ final class GossipCore {
     schedule()
   }
 
-  private func refresh(_ now: Duration) {
+  private func refresh(_ now: Instant) {
     refreshedAt = now
     let members = Dictionary(swim.members.map { ($0.record.id, $0) }, uniquingKeysWith: { $1 })
     shared.state.withLock { $0.members = members }

@@ -7,7 +7,7 @@ struct ChunkFetch: Sendable {
     case locating(TierTracker)
     case fetching(parent: MemberID, Rank)
     case fetchingFromOrigin
-    case backingOff(until: Duration)
+    case backingOff(until: Instant)
   }
 
   /// Another peer's request for a block that has not arrived yet.
@@ -29,14 +29,14 @@ struct ChunkFetch: Sendable {
   var wanted: UInt32 = 0
   private var demanded: UInt32 = 0
   /// When a reader began to wait or last got a block.
-  private var demandedAt = Duration.zero
+  private var demandedAt = Instant.zero
   /// The number of sources that were tried and dropped.
   var attempts = 0
   var excluded: [MemberID] = []
   /// The widest tier whose tracker has made this peer its seeder.
   var seederWithin: Distance?
   /// When the state was entered.
-  private(set) var since = Duration.zero
+  private(set) var since = Instant.zero
   private(set) var state = State.backingOff(until: .zero)
   private(set) var call: ExchangeCall?
   private(set) var waiters: [Waiter] = []
@@ -73,7 +73,7 @@ struct ChunkFetch: Sendable {
   }
 
   /// Starts an attempt. A rank is lowered to `rankLimit`, whatever the tracker assigned.
-  mutating func enter(_ next: State, as call: ExchangeCall, now: Duration) {
+  mutating func enter(_ next: State, as call: ExchangeCall, now: Instant) {
     (state, self.call, since) = (next, call, now)
     if case .fetching(let parent, let rank) = next {
       state = .fetching(parent: parent, min(rank, rankLimit))
@@ -84,7 +84,7 @@ struct ChunkFetch: Sendable {
   var isMovable: Bool { attempts < Self.peerAttempts / 2 }
 
   /// Returns whether the back-off has ended, or a reader has waited too long for the parent.
-  func isDue(_ now: Duration) -> Bool {
+  func isDue(_ now: Instant) -> Bool {
     switch state {
     case .backingOff(let until): now >= until
     case .fetching, .locating: demanded != 0 && now - max(since, demandedAt) >= Timing.waitLimit
@@ -100,13 +100,13 @@ struct ChunkFetch: Sendable {
   }
 
   /// Records that a reader is waiting for blocks.
-  mutating func demand(_ bits: UInt32, now: Duration) {
+  mutating func demand(_ bits: UInt32, now: Instant) {
     if demanded == 0 { demandedAt = now }
     demanded |= bits
   }
 
   /// Removes blocks that have arrived or failed.
-  mutating func remove(_ bits: UInt32, now: Duration?) {
+  mutating func remove(_ bits: UInt32, now: Instant?) {
     (wanted, demanded, demandedAt) = (wanted & ~bits, demanded & ~bits, now ?? demandedAt)
   }
 

@@ -66,7 +66,7 @@ public struct Exchange: Sendable {
   private var fetches: [Chunk: ChunkFetch] = [:]
   private var waiterCount = 0
   private var health = BoundedCache<MemberID, SourceHealth>(capacity: 4096)
-  private var skipped: [MemberID: (fault: SourceHealth.Fault, until: Duration)] = [:]
+  private var skipped: [MemberID: (fault: SourceHealth.Fault, until: Instant)] = [:]
   private var tracker: Tracker
   private var uploads: UploadScheduler
   private var window = FetchWindow()
@@ -90,7 +90,7 @@ public struct Exchange: Sendable {
   /// Starts fetching blocks of a file that are not cached.
   /// - Parameter isDemand: whether a reader is waiting for the blocks, which may be wanted already.
   public mutating func want(
-    _ indices: some Sequence<UInt32>, of file: ExchangedFile, isDemand: Bool, now: Duration
+    _ indices: some Sequence<UInt32>, of file: ExchangedFile, isDemand: Bool, now: Instant
   ) -> [ExchangeDirective] {
     var added: [Chunk: UInt32] = [:]
     for key in indices.map({ BlockKey(version: file.version, index: $0) }) {
@@ -109,7 +109,7 @@ public struct Exchange: Sendable {
   }
 
   /// Handles a tracker's reply to LOCATE. `reply` is nil if there was none.
-  public mutating func located(_ call: ExchangeCall, _ reply: LocateReply?, now: Duration)
+  public mutating func located(_ call: ExchangeCall, _ reply: LocateReply?, now: Instant)
     -> [ExchangeDirective]
   {
     handle(call, reply, now: now)
@@ -119,7 +119,7 @@ public struct Exchange: Sendable {
   /// Handles the result of a FETCH for one block. A block is accepted even after a cancellation.
   public mutating func fetched(
     _ call: ExchangeCall, _ index: UInt32, from source: FetchSource, _ outcome: FetchOutcome,
-    now: Duration
+    now: Instant
   ) -> [ExchangeDirective] {
     let (chunk, key) = (call.chunk, BlockKey(version: call.chunk.version, index: index))
     switch (outcome, source) {
@@ -148,7 +148,7 @@ public struct Exchange: Sendable {
   /// - Returns: false if too many blocks are wanted.
   private mutating func add(
     _ key: BlockKey, of file: ExchangedFile, isDemand: Bool, to added: inout [Chunk: UInt32],
-    now: Duration
+    now: Instant
   ) -> Bool {
     let chunk = tracker.chunk(of: key)
     let bit = chunk.bit(of: key.index)
@@ -166,7 +166,7 @@ public struct Exchange: Sendable {
     return true
   }
 
-  private mutating func request(_ added: [Chunk: UInt32], now: Duration) {
+  private mutating func request(_ added: [Chunk: UInt32], now: Instant) {
     for (chunk, bits) in added.sorted(by: <) {
       guard let fetch = fetches[chunk], fetch.call != nil else {
         start(chunk, now: now)
@@ -177,7 +177,7 @@ public struct Exchange: Sendable {
   }
 
   /// Asks the next tracker for a parent or, if none is left, the MDS for the data.
-  private mutating func start(_ chunk: Chunk, now: Duration) {
+  private mutating func start(_ chunk: Chunk, now: Instant) {
     guard let fetch = fetches[chunk] else { return }
     guard fetch.attempts < ChunkFetch.attemptLimit else { return fail(chunk, .unavailable) }
     let tiers = neighborhood.trackers(of: chunk, avoiding: Set(skipped.keys))
@@ -201,7 +201,7 @@ public struct Exchange: Sendable {
   }
 
   @discardableResult
-  private mutating func enter(_ state: ChunkFetch.State, for chunk: Chunk, now: Duration)
+  private mutating func enter(_ state: ChunkFetch.State, for chunk: Chunk, now: Instant)
     -> ExchangeCall
   {
     callCount += 1
@@ -213,7 +213,7 @@ public struct Exchange: Sendable {
     return call
   }
 
-  private mutating func handle(_ call: ExchangeCall, _ reply: LocateReply?, now: Duration) {
+  private mutating func handle(_ call: ExchangeCall, _ reply: LocateReply?, now: Instant) {
     guard let fetch = fetches[call.chunk], fetch.call == call,
       case .locating(let tier) = fetch.state
     else { return }
@@ -226,7 +226,7 @@ public struct Exchange: Sendable {
     }
   }
 
-  private mutating func follow(_ parent: MemberID, _ rank: Rank, for chunk: Chunk, now: Duration) {
+  private mutating func follow(_ parent: MemberID, _ rank: Rank, for chunk: Chunk, now: Instant) {
     guard parent != neighborhood.local else { return retry(chunk, excluding: nil, now: now) }
     guard neighborhood.members[parent] != nil, skipped[parent] == nil,
       fetches[chunk]?.excluded.contains(parent) == false
@@ -235,7 +235,7 @@ public struct Exchange: Sendable {
   }
 
   private mutating func arrived(
-    _ key: BlockKey, bytes: Int, from source: FetchSource, by call: ExchangeCall, now: Duration
+    _ key: BlockKey, bytes: Int, from source: FetchSource, by call: ExchangeCall, now: Instant
   ) {
     uploads.speeds.incoming.count(bytes, now: now)
     if case .peer(let member) = source { health[member, default: .init()].progressed(at: now) }
@@ -251,7 +251,7 @@ public struct Exchange: Sendable {
   }
 
   /// Removes blocks from a fetch and returns the requests that waited for them.
-  private mutating func remove(_ bits: UInt32, from chunk: Chunk, now: Duration?) -> [Upload] {
+  private mutating func remove(_ bits: UInt32, from chunk: Chunk, now: Instant?) -> [Upload] {
     let waiting = release(chunk) { bits & chunk.bit(of: $0.key.index) != 0 }
     wantedCount -= bits.nonzeroBitCount
     fetches[chunk]?.remove(bits, now: now)
@@ -267,12 +267,12 @@ public struct Exchange: Sendable {
   }
 
   /// Records when data of any kind last arrived from a member, and the total bytes so far.
-  public mutating func heard(from member: MemberID, at time: Duration, byteCount: UInt64) {
+  public mutating func heard(from member: MemberID, at time: Instant, byteCount: UInt64) {
     health[member, default: .init()].heard(at: time, byteCount: byteCount)
   }
 
   /// Handles a reply to STATUS. `isQueued` is nil if there was none.
-  public mutating func statusReplied(by member: MemberID, isQueued: Bool?, now: Duration)
+  public mutating func statusReplied(by member: MemberID, isQueued: Bool?, now: Instant)
     -> [ExchangeDirective]
   {
     if !health[member, default: .init()].probeEnded(isQueued: isQueued, now: now) {
@@ -284,7 +284,7 @@ public struct Exchange: Sendable {
   }
 
   /// Handles the loss of the connection to a member.
-  public mutating func disconnected(from member: MemberID, now: Duration) -> [ExchangeDirective] {
+  public mutating func disconnected(from member: MemberID, now: Instant) -> [ExchangeDirective] {
     health[member] = nil
     abandon(member, .failed, now: now)
     return finish()
@@ -292,7 +292,7 @@ public struct Exchange: Sendable {
 
   /// Removes a member that failed or left. Blocks requested from it are requested elsewhere, and
   /// its own requests are refused.
-  public mutating func remove(_ id: MemberID, now: Duration) -> [ExchangeDirective] {
+  public mutating func remove(_ id: MemberID, now: Instant) -> [ExchangeDirective] {
     neighborhood.remove(id)
     availability.forget(id)
     health[id] = nil
@@ -302,14 +302,14 @@ public struct Exchange: Sendable {
   }
 
   /// Returns the latest time at which `tick` must be called, or nil if nothing is in progress.
-  public func nextDeadline(now: Duration) -> Duration? {
+  public func nextDeadline(now: Instant) -> Instant? {
     guard !fetches.isEmpty || uploads.count > 0 else { return tracker.nextDeadline }
     let regular = now + Timing.tick
     return min(regular, tracker.nextDeadline ?? regular, uploads.nextAllowed(now: now) ?? regular)
   }
 
   /// Runs the timers.
-  public mutating func tick(now: Duration) -> [ExchangeDirective] {
+  public mutating func tick(now: Instant) -> [ExchangeDirective] {
     skipped = skipped.filter { $0.value.until > now }
     emit(uploads.tick(now: now))
     deliver(tracker.tick(in: neighborhood, now: now), now: now)
@@ -326,7 +326,7 @@ public struct Exchange: Sendable {
   }
 
   /// Discards old measurements and assignments. Call it about once a second.
-  public mutating func expire(now: Duration) {
+  public mutating func expire(now: Instant) {
     skipped = skipped.filter { $0.value.until > now }
     health.expire(unusedFor: Timing.memory, now: now)
     tracker.expire(in: neighborhood, now: now)
@@ -334,7 +334,7 @@ public struct Exchange: Sendable {
     neighborhood.expire(now: now)
   }
 
-  private mutating func checkSources(now: Duration) {
+  private mutating func checkSources(now: Instant) {
     let oldest = Dictionary(
       fetches.values.compactMap { fetch in fetch.awaited.map { ($0, fetch.since) } },
       uniquingKeysWith: min)
@@ -351,7 +351,7 @@ public struct Exchange: Sendable {
 
   /// Moves slow members, including this one, to the end of their chain. Only the last member has
   /// bandwidth to spare for them.
-  private mutating func bypassSlowMembers(now: Duration) {
+  private mutating func bypassSlowMembers(now: Instant) {
     neighborhood.setSlowDownloaders(Set(uploads.speeds.slow.keys))
     let slow = awaitedMembers.filter {
       neighborhood.members[$0].map(neighborhood.slowness) ?? 1 >= settings.hysteresis
@@ -375,7 +375,7 @@ public struct Exchange: Sendable {
   }
 
   /// Skips a member for a while, and repeats the requests to it elsewhere.
-  private mutating func abandon(_ member: MemberID, _ fault: SourceHealth.Fault, now: Duration) {
+  private mutating func abandon(_ member: MemberID, _ fault: SourceHealth.Fault, now: Instant) {
     if fault >= skipped[member]?.fault ?? fault {
       skipped[member] = (fault, now + fault.backoff)
     }
@@ -385,7 +385,7 @@ public struct Exchange: Sendable {
     for chunk in chunks { retry(chunk, excluding: member, now: now) }
   }
 
-  private mutating func retry(_ chunk: Chunk, excluding member: MemberID?, now: Duration) {
+  private mutating func retry(_ chunk: Chunk, excluding member: MemberID?, now: Instant) {
     cancel(chunk)
     fetches[chunk]?.attempts += 1
     if let member { fetches[chunk]?.excluded.append(member) }
@@ -418,7 +418,7 @@ public struct Exchange: Sendable {
   /// - Parameter isHeld: whether the requested block is cached here.
   public mutating func locateRequested(
     _ token: ExchangeToken, by requester: MemberID, _ request: LocateRequest, isHeld: Bool,
-    now: Duration
+    now: Instant
   ) -> [ExchangeDirective] {
     guard !isDraining, neighborhood.isServing(neighborhood.local),
       requester != neighborhood.local, neighborhood.members[requester] != nil,
@@ -431,7 +431,7 @@ public struct Exchange: Sendable {
   /// Handles a FETCH, whose blocks have consecutive tokens from `token` on. A tracker has made this
   /// member the parent, so it fetches the blocks that it lacks.
   public mutating func fetchRequested(
-    _ token: ExchangeToken, by requester: MemberID, _ request: FetchRequest, now: Duration,
+    _ token: ExchangeToken, by requester: MemberID, _ request: FetchRequest, now: Instant,
     isHeld: (BlockKey) -> Bool
   ) -> [ExchangeDirective] {
     var added: [Chunk: UInt32] = [:]
@@ -484,12 +484,12 @@ public struct Exchange: Sendable {
   }
 
   /// Reports that a block of `bytes` has been read and is about to be sent.
-  public mutating func sending(_ token: ExchangeToken, bytes: Int, now: Duration) {
+  public mutating func sending(_ token: ExchangeToken, bytes: Int, now: Instant) {
     uploads.sending(token, bytes: bytes, now: now)
   }
 
   /// Reports that an upload has ended. `bytes` is 0 if it failed.
-  public mutating func sent(_ token: ExchangeToken, bytes: Int, now: Duration)
+  public mutating func sent(_ token: ExchangeToken, bytes: Int, now: Instant)
     -> [ExchangeDirective]
   {
     uploads.sent(token, bytes: bytes, now: now).map { .upload($0) }
@@ -501,7 +501,7 @@ public struct Exchange: Sendable {
 
   private mutating func locate(
     _ token: ExchangeToken, by requester: MemberID, _ request: LocateRequest, isHeld: Bool,
-    now: Duration
+    now: Instant
   ) {
     neighborhood.localBytesPerSecond = uploads.speeds.bytesPerSecond
     let query = Tracker.Query(token: token, requester: requester, request: request, since: now)
@@ -512,7 +512,7 @@ public struct Exchange: Sendable {
     deliver(replies, now: now)
   }
 
-  private mutating func deliver(_ replies: [Tracker.Reply], now: Duration) {
+  private mutating func deliver(_ replies: [Tracker.Reply], now: Instant) {
     for (query, reply) in replies {
       if query.requester == neighborhood.local {
         let call = ExchangeCall(chunk: tracker.chunk(of: query.request.key), number: query.token)

@@ -1,3 +1,5 @@
+import Support
+
 /// Sizes a sequential reader's window of outstanding blocks by the bandwidth-delay product.
 struct FetchWindow: Sendable {
   /// The window that keeps a chain busy while its members take turns feeding other racks. It does
@@ -6,10 +8,10 @@ struct FetchWindow: Sendable {
   private static let limits = Double(4 << 20)...Double(256 << 20)
 
   /// The shortest time from a request to its first block, in this period and in the last one.
-  private var latency: (current: Duration, last: Duration, since: Duration)?
+  private var latency: (current: Duration, last: Duration, since: Instant)?
 
   /// Records the time from a request to one of its blocks.
-  mutating func record(latency sample: Duration, now: Duration) {
+  mutating func record(latency sample: Duration, now: Instant) {
     let known = latency ?? (sample, sample, now)
     latency =
       now - known.since < Timing.memory

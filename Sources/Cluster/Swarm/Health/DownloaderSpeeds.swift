@@ -11,7 +11,7 @@ struct DownloaderSpeeds: Sendable {
 
   /// A period in which data for one member was always waiting to be sent.
   private struct Run: Sendable {
-    var since: Duration
+    var since: Instant
     var sentBytes = 0
     /// The size of the latest block, which may be nearly sent.
     var blockBytes = 0
@@ -24,7 +24,7 @@ struct DownloaderSpeeds: Sendable {
   var outgoing = Pace()
   private var runs: [MemberID: Run] = [:]
   /// When each slow member was last observed to be slow.
-  private(set) var slow: [MemberID: Duration] = [:]
+  private(set) var slow: [MemberID: Instant] = [:]
 
   /// The link's estimated capacity, or 0 if unknown. In a chain each member has one downloader, so
   /// the incoming rate is the only comparison. But if several members seem slow against it, this
@@ -36,7 +36,7 @@ struct DownloaderSpeeds: Sendable {
   /// The member that was most recently observed to be slow.
   var slowest: MemberID? { slow.max { ($0.value, $0.key) < ($1.value, $1.key) }?.key }
 
-  mutating func began(_ bytes: Int, to member: MemberID, now: Duration) {
+  mutating func began(_ bytes: Int, to member: MemberID, now: Instant) {
     runs[member, default: Run(since: now)].activeCount += 1
     runs[member]?.blockBytes = bytes
   }
@@ -49,7 +49,7 @@ struct DownloaderSpeeds: Sendable {
 
   /// Judges the members with uploads in progress.
   /// - Parameter sharerCount: the number of members whose uploads are making progress.
-  mutating func check(among sharerCount: Int, now: Duration) {
+  mutating func check(among sharerCount: Int, now: Instant) {
     let capacity = bytesPerSecond
     for (member, var run) in runs {
       run.sharerCount = max(run.sharerCount, sharerCount)
@@ -67,5 +67,5 @@ struct DownloaderSpeeds: Sendable {
     }
   }
 
-  mutating func expire(now: Duration) { slow = slow.filter { now - $0.value < Timing.memory } }
+  mutating func expire(now: Instant) { slow = slow.filter { now - $0.value < Timing.memory } }
 }

@@ -297,7 +297,7 @@ public struct Neighborhood: Sendable {
   }
 
   /// Expires the cached assignments of regions to trackers.
-  mutating func expire(now: Duration) { trackerIDs.expire(now: now) }
+  mutating func expire(now: Instant) { trackerIDs.expire(now: now) }
 
   /// Invalidates the derived state after a member joined, left or moved.
   private mutating func arrange() {

@@ -1,3 +1,5 @@
+import Support
+
 /// A lower bound on the capacity of a link in one direction: the best recent rate of transfers.
 struct Pace: Sendable {
   /// The bytes that socket buffers can absorb or release at once. They are not counted, and neither
@@ -9,11 +11,11 @@ struct Pace: Sendable {
 
   /// The rate, or 0 while it is unknown.
   private(set) var bytesPerSecond = 0.0
-  private var measuredAt = Duration.zero
-  private var sample = (since: Duration.zero, last: Duration.zero, bytes: 0)
+  private var measuredAt = Instant.zero
+  private var sample = (since: Instant.zero, last: Instant.zero, bytes: 0)
 
   /// Records a completed transfer.
-  mutating func count(_ bytes: Int, now: Duration) {
+  mutating func count(_ bytes: Int, now: Instant) {
     if now - sample.last > Timing.recentRate || sample.bytes == 0 { sample = (now, now, 0) }
     sample = (sample.since, now, sample.bytes + bytes)
     let elapsed = now - sample.since

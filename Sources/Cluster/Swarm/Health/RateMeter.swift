@@ -1,3 +1,5 @@
+import Support
+
 /// Estimates the capacity of this member's link from its traffic.
 ///
 /// There are two sources of evidence. The link is at least as fast as the download rate in any half
@@ -15,16 +17,16 @@
 public struct RateMeter: Sendable {
   private struct Mark: Sendable {
     var received: Int
-    var at: Duration
+    var at: Instant
   }
 
-  private var last: (sent: Int, at: Duration)?
+  private var last: (sent: Int, at: Instant)?
   private var steady = SteadySending()
   private var bestSent = 0.0
   private var bestReceived = 0.0
   private var latestReceived = 0.0
   /// The download rates at recent samples.
-  private var recentRates: [(rate: Double, at: Duration)] = []
+  private var recentRates: [(rate: Double, at: Instant)] = []
   private static let recentSeconds = Timing.recentRate.inSeconds
   /// The received byte counts over about the last half second.
   private var marks: [Mark] = []
@@ -49,7 +51,7 @@ public struct RateMeter: Sendable {
   ///   and the best recent download rate. The last is rounded down to a power of two, so that small
   ///   changes are not gossiped.
   public mutating func sample(
-    sentBytes: Int, receivedBytes: Int, steady: SteadySending, now: Duration
+    sentBytes: Int, receivedBytes: Int, steady: SteadySending, now: Instant
   ) -> (egress: Double, capacity: Double, received: Double) {
     takeSent(steady)
     takeReceived(Mark(received: receivedBytes, at: now))

@@ -39,30 +39,30 @@ struct SourceHealth: Sendable {
   private static let partialBlockBytes: UInt64 = 2048
 
   /// When anything last arrived, and the total bytes received by then.
-  private var heardAt = Duration.zero
+  private var heardAt = Instant.zero
   private var byteCount: UInt64 = 0
   /// When the source last delivered something, or confirmed that requests are in its queues.
-  private var progressAt = Duration.zero
+  private var progressAt = Instant.zero
   /// When the outstanding STATUS was sent.
-  private var probedAt: Duration?
+  private var probedAt: Instant?
   /// Whether the last reply to STATUS, with no progress since, was negative.
   private var isIdle = false
   /// The decaying maximum of the reply times to STATUS, which include queueing on the link.
   private var replyTime = Duration.zero
 
-  mutating func heard(at time: Duration, byteCount total: UInt64) {
+  mutating func heard(at time: Instant, byteCount total: UInt64) {
     heardAt = max(heardAt, time)
     if total &- byteCount >= Self.partialBlockBytes { progressed(at: time) }
     byteCount = total
   }
 
-  mutating func progressed(at time: Duration) {
+  mutating func progressed(at time: Instant) {
     (heardAt, progressAt, isIdle) = (max(heardAt, time), max(progressAt, time), false)
   }
 
   /// Records the end of a STATUS call. `isQueued` is nil if there was no reply.
   /// - Returns: whether anything has arrived from the source since the call was sent.
-  mutating func probeEnded(isQueued: Bool?, now: Duration) -> Bool {
+  mutating func probeEnded(isQueued: Bool?, now: Instant) -> Bool {
     guard let sentAt = probedAt.take() else { return true }
     guard let isQueued else { return heardAt > sentAt }
     replyTime = min(Timing.replyLimit, max(now - sentAt, replyTime - replyTime / 8))
@@ -74,7 +74,7 @@ struct SourceHealth: Sendable {
   /// - Parameters:
   ///   - since: when the oldest outstanding request was sent.
   ///   - least: the lower bound of the timeout.
-  mutating func check(since: Duration, least: Duration, now: Duration) -> Verdict {
+  mutating func check(since: Instant, least: Duration, now: Instant) -> Verdict {
     let timeout = max(least, min(Timing.replyLimit, replyTime * 3))
     if let probedAt {
       return now - max(since, probedAt, heardAt) > timeout * 2 / 3 ? .unresponsive : .wait

@@ -224,7 +224,7 @@ public struct ReadAhead: Sendable {
   }
 
   /// Forgets clients and files without a READ in 30 seconds. Call it about once a second.
-  public mutating func expire(now: Duration) {
+  public mutating func expire(now: Instant) {
     readers.expire(now: now)
     clients.expire(now: now)
     ledger.blocks.expire(now: now)

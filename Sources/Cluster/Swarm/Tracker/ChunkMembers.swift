@@ -9,7 +9,7 @@ struct ChunkMembers: Sendable {
     /// An upper bound on the rank of the member's fetch.
     var rank: Rank
     /// When the member requested the chunk; nil if it is known only as a holder.
-    var askedAt: Duration?
+    var askedAt: Instant?
     var parent: MemberID?
     var children: [MemberID] = []
     /// The number of children that have no entry.
@@ -26,7 +26,7 @@ struct ChunkMembers: Sendable {
     /// The rank of the first member. It exceeds all ranks in earlier chains, so its children can
     /// be assigned before its own parent is known.
     let rank: Rank
-    var grewAt = Duration.zero
+    var grewAt = Instant.zero
   }
 
   /// The number of ranks reserved for a chain, and for a tier.
@@ -58,7 +58,7 @@ struct ChunkMembers: Sendable {
 
   /// Appends a member to its section's chain. A new chain takes the free stream that is nearest to
   /// the seeder, preferably in its own rack.
-  mutating func join(_ member: MemberID, in sections: Sections, turnLength: Int?, now: Duration) {
+  mutating func join(_ member: MemberID, in sections: Sections, turnLength: Int?, now: Instant) {
     let isNew = self[member]?.askedAt == nil
     if self[member] == nil { self[member] = Entry(member: member, rank: .highest) }
     self[member]?.askedAt = now

@@ -26,7 +26,7 @@ public struct Decision: Hashable, Sendable {
   public static let candidateLimit = 5
 
   /// The time of the decision on the tracker's clock.
-  public var at: Duration
+  public var at: Instant
   public var requester: MemberID
   /// The assigned parent.
   public var parent: MemberID
@@ -45,11 +45,11 @@ struct DecisionLog: Sendable {
   static let limit = 16
 
   private var decisions: [Decision] = []
-  private var nextAt = Duration.zero
+  private var nextAt = Instant.zero
 
   /// Records a decision if one is due. Only then are the candidates evaluated.
   mutating func sample(
-    _ query: Tracker.Query, parent: MemberID, rule: Decision.Rule, now: Duration,
+    _ query: Tracker.Query, parent: MemberID, rule: Decision.Rule, now: Instant,
     candidates: () -> [Decision.Candidate]
   ) {
     guard now >= nextAt else { return }

@@ -12,7 +12,7 @@ struct ParentPolicy {
   enum Choice: Hashable {
     case parent(MemberID, Decision.Rule)
     /// The chain of this section, which will feed the requester, is still growing.
-    case wait(for: Section, until: Duration)
+    case wait(for: Section, until: Instant)
     /// No member qualifies.
     case none
   }
@@ -29,7 +29,7 @@ struct ParentPolicy {
   /// The highest rank that the requester may get. Its parent must have a lower rank, which rules
   /// out members that receive the chunk through the requester.
   let rankLimit: Rank
-  let now: Duration
+  let now: Instant
 
   private var requester: MemberID { query.requester }
   private var blockTime: Duration { neighborhood.time(toSend: query.request.file.blockBytes) }

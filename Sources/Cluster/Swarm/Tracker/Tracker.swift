@@ -35,7 +35,7 @@ public struct Tracker: Sendable {
     var token: ExchangeToken
     var requester: MemberID
     var request: LocateRequest
-    var since: Duration
+    var since: Instant
     var mayWait = false
   }
 
@@ -47,7 +47,7 @@ public struct Tracker: Sendable {
     var query: Query
     var chunk: Chunk
     var section: Section
-    var until: Duration
+    var until: Instant
   }
 
   /// The maximum number of deferred requests. Further ones get an immediate reply.
@@ -64,7 +64,7 @@ public struct Tracker: Sendable {
   }
 
   /// When the next deferred reply is due.
-  var nextDeadline: Duration? { deferred.lazy.map(\.until).min() }
+  var nextDeadline: Instant? { deferred.lazy.map(\.until).min() }
 
   var tableSizes: [TableSize] {
     [TableSize("tracker_chunks", chunks.count), TableSize("deferred_locates", deferred.count)]
@@ -156,7 +156,7 @@ public struct Tracker: Sendable {
   }
 
   /// Returns the deferred replies that are due.
-  mutating func tick(in neighborhood: Neighborhood, now: Duration) -> [Reply] {
+  mutating func tick(in neighborhood: Neighborhood, now: Instant) -> [Reply] {
     resume(in: neighborhood, now: now) { $0.until <= now }
   }
 
@@ -169,13 +169,13 @@ public struct Tracker: Sendable {
   mutating func forget(_ version: FileVersion) { chunks.removeAll { $0.key.version == version } }
 
   /// Forgets the chunks whose transfers have ended and whose holders gossip has announced.
-  mutating func expire(in neighborhood: Neighborhood, now: Duration) {
+  mutating func expire(in neighborhood: Neighborhood, now: Instant) {
     let announced = Timing.announcementSpacing * neighborhood.members.count
     chunks.expire(unusedFor: max(Timing.memory, announced), now: now)
   }
 
   private func join(
-    _ member: MemberID, _ members: inout ChunkMembers, in neighborhood: Neighborhood, now: Duration
+    _ member: MemberID, _ members: inout ChunkMembers, in neighborhood: Neighborhood, now: Instant
   ) {
     guard members.entries.count < settings.memberLimit, neighborhood.isServing(member) else {
       return
@@ -210,14 +210,14 @@ public struct Tracker: Sendable {
   }
 
   private mutating func resume(
-    in neighborhood: Neighborhood, now: Duration, where matches: (Deferred) -> Bool
+    in neighborhood: Neighborhood, now: Instant, where matches: (Deferred) -> Bool
   ) -> [Reply] {
     let due = deferred.filter(matches)
     deferred.removeAll(where: matches)
     return due.flatMap { resolve($0.query, in: neighborhood, now: now) }
   }
 
-  private mutating func resolve(_ query: Query, in neighborhood: Neighborhood, now: Duration)
+  private mutating func resolve(_ query: Query, in neighborhood: Neighborhood, now: Instant)
     -> [Reply]
   {
     let chunk = chunk(of: query.request.key)
@@ -231,7 +231,7 @@ public struct Tracker: Sendable {
   }
 
   private mutating func assign(
-    _ query: Query, _ chunk: Chunk, in neighborhood: Neighborhood, now: Duration
+    _ query: Query, _ chunk: Chunk, in neighborhood: Neighborhood, now: Instant
   ) -> (ParentPolicy.Choice, Rank) {
     let (choice, rank) = decide(query, chunk, in: neighborhood, now: now) ?? (.none, .lowest)
     let parent: MemberID? = if case .parent(let parent, _) = choice { parent } else { nil }
@@ -242,7 +242,7 @@ public struct Tracker: Sendable {
   /// Chooses the requester's parent and rank. Returns nil if the tracker no longer has a record of
   /// the chunk.
   private mutating func decide(
-    _ query: Query, _ chunk: Chunk, in neighborhood: Neighborhood, now: Duration
+    _ query: Query, _ chunk: Chunk, in neighborhood: Neighborhood, now: Instant
   ) -> (ParentPolicy.Choice, Rank)? {
     guard let members = chunks[chunk] else { return nil }
     // A rank never rises, because children may have been assigned whose requests are on their way.

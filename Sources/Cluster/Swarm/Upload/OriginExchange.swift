@@ -68,7 +68,7 @@ public struct OriginExchange: Sendable {
 
   /// Handles a FETCH, whose blocks have consecutive tokens from `token` on.
   public mutating func fetchRequested(
-    _ token: ExchangeToken, by requester: MemberID, _ request: FetchRequest, now: Duration
+    _ token: ExchangeToken, by requester: MemberID, _ request: FetchRequest, now: Instant
   ) -> [UploadDirective] {
     let blocks = request.uploads(from: token, to: requester, isFar: neighborhood.isFar(requester))
     let locate = LocateRequest(
@@ -97,21 +97,20 @@ public struct OriginExchange: Sendable {
   }
 
   /// Reports that a block of `bytes` has been read and is about to be sent.
-  public mutating func sending(_ token: ExchangeToken, bytes: Int, now: Duration) {
+  public mutating func sending(_ token: ExchangeToken, bytes: Int, now: Instant) {
     uploads.sending(token, bytes: bytes, now: now)
   }
 
   /// Reports that an upload has ended. `bytes` is 0 if it failed.
-  public mutating func sent(_ token: ExchangeToken, bytes: Int, now: Duration) -> [UploadDirective]
-  {
+  public mutating func sent(_ token: ExchangeToken, bytes: Int, now: Instant) -> [UploadDirective] {
     uploads.sent(token, bytes: bytes, now: now)
   }
 
   /// Starts further uploads if active ones have stalled. Call it several times a second.
-  public mutating func tick(now: Duration) -> [UploadDirective] { uploads.tick(now: now) }
+  public mutating func tick(now: Instant) -> [UploadDirective] { uploads.tick(now: now) }
 
   /// Forgets the holders of chunks that are no longer requested. Call it about once a second.
-  public mutating func expire(now: Duration) {
+  public mutating func expire(now: Instant) {
     tracker.expire(in: neighborhood, now: now)
     uploads.expire(now: now)
   }

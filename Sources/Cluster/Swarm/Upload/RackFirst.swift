@@ -39,7 +39,7 @@ struct RackFirst: Sendable {
     sinceFarCount < Self.nearCount && nearPosition < position(of: key) + Self.leadBlocks
   }
 
-  mutating func expire(now: Duration) { regions.expire(unusedFor: Timing.memory, now: now) }
+  mutating func expire(now: Instant) { regions.expire(unusedFor: Timing.memory, now: now) }
 
   private func position(of key: BlockKey) -> Int {
     (regions[Chunk(of: key).region] ?? streamEnd) + Int(key.index % Self.regionBlocks)

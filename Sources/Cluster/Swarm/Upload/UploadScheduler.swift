@@ -53,9 +53,9 @@ public struct UploadScheduler: Sendable {
 
   private struct Active: Sendable {
     var upload: Upload
-    var since: Duration
+    var since: Instant
     /// When the upload counts as stalled; nil while the block is being read.
-    var deadline: Duration?
+    var deadline: Instant?
   }
 
   private struct Queue: Sendable {
@@ -91,7 +91,7 @@ public struct UploadScheduler: Sendable {
   private(set) var bytes = 0
   /// The totals of back-to-back uploads within this rack.
   private(set) var steady = SteadySending()
-  private var steadySince: Duration?
+  private var steadySince: Instant?
   private var queues: [MemberID: Queue] = [:]
   private var active: [ExchangeToken: Active] = [:]
   private var startedCount = 0
@@ -101,12 +101,12 @@ public struct UploadScheduler: Sendable {
   /// How long the last successful upload took, within the rack and to another rack.
   private var sendTime = (near: Duration.zero, far: Duration.zero)
   /// When the rate limit permits the next upload.
-  private var allowedAt = Duration.zero
+  private var allowedAt = Instant.zero
 
   init(settings: Settings) { self.settings = settings }
 
   /// When the next upload may start, if the rate limit is what delays it.
-  func nextAllowed(now: Duration) -> Duration? {
+  func nextAllowed(now: Instant) -> Instant? {
     !queues.isEmpty && allowedAt > now ? allowedAt : nil
   }
 
@@ -117,7 +117,7 @@ public struct UploadScheduler: Sendable {
   }
 
   /// Queues uploads, refuses those beyond the limit, and starts as many as possible.
-  mutating func add(_ uploads: [Upload], now: Duration) -> [UploadDirective] {
+  mutating func add(_ uploads: [Upload], now: Instant) -> [UploadDirective] {
     let space = max(0, settings.limit - count)
     for upload in uploads.prefix(space) {
       (count, bytes) = (count + 1, bytes + upload.bytes)
@@ -136,7 +136,7 @@ public struct UploadScheduler: Sendable {
   }
 
   /// Records that a block of `bytes` has been read and is about to be sent.
-  mutating func sending(_ token: ExchangeToken, bytes: Int, now: Duration) {
+  mutating func sending(_ token: ExchangeToken, bytes: Int, now: Instant) {
     guard let read = active[token], read.deadline == nil else { return }
     if let limit = settings.bytesPerSecond {
       // The estimate came from the file size that the requester claimed.
@@ -151,7 +151,7 @@ public struct UploadScheduler: Sendable {
   }
 
   /// Ends an upload and starts the next. `sentBytes` is 0 if it failed.
-  mutating func sent(_ token: ExchangeToken, bytes sentBytes: Int, now: Duration)
+  mutating func sent(_ token: ExchangeToken, bytes sentBytes: Int, now: Instant)
     -> [UploadDirective]
   {
     guard let ended = active.removeValue(forKey: token) else { return [] }
@@ -175,14 +175,14 @@ public struct UploadScheduler: Sendable {
   }
 
   /// Looks for slow downloaders, and starts uploads in place of stalled ones.
-  mutating func tick(now: Duration) -> [UploadDirective] {
+  mutating func tick(now: Instant) -> [UploadDirective] {
     if !settings.disabled.contains(.slowDownloaders) {
       speeds.check(among: Set(progressing(now).map(\.member)).count, now: now)
     }
     return start(now: now)
   }
 
-  mutating func expire(now: Duration) {
+  mutating func expire(now: Instant) {
     speeds.expire(now: now)
     rackFirst.expire(now: now)
   }
@@ -197,12 +197,12 @@ public struct UploadScheduler: Sendable {
     !upload.isFar && speeds.slow[upload.member] == nil
   }
 
-  private func progressing(_ now: Duration) -> [Upload] {
+  private func progressing(_ now: Instant) -> [Upload] {
     active.values.filter { now <= $0.deadline ?? now && speeds.slow[$0.upload.member] == nil }
       .map(\.upload)
   }
 
-  private mutating func start(now: Duration) -> [UploadDirective] {
+  private mutating func start(now: Instant) -> [UploadDirective] {
     var directives: [UploadDirective] = []
     while allowedAt <= now, let member = nextMember(now),
       let upload = queues[member]?.uploads.popFirst()
@@ -221,7 +221,7 @@ public struct UploadScheduler: Sendable {
     return directives
   }
 
-  private func nextMember(_ now: Duration) -> MemberID? {
+  private func nextMember(_ now: Instant) -> MemberID? {
     guard !queues.isEmpty else { return nil }
     let extra = Int(
       min(Self.extraLimit, speeds.outgoing.bytesPerSecond * reading.seconds / reading.bytes))

@@ -2,11 +2,12 @@ import AdminAPI
 import FoundationEssentials
 import Placement
 import Swarm
+import Support
 
 extension DecisionDocument {
   /// Converts a decision to the form used in peer reports: the time is an age in seconds, peers are
   /// member IDs, and the file is a filehandle in base64.
-  public init(_ decision: Decision, now: Duration) {
+  public init(_ decision: Decision, now: Instant) {
     self.init(
       time: max(0, (now - decision.at) / .seconds(1)), by: "",
       requester: "\(decision.requester.rawValue)",

@@ -6,6 +6,7 @@ import Placement
 import PosixVFS
 import Synchronization
 import Telemetry
+import Support
 
 extension Problem.Kind {
   static let jobsNotSaved = Self(
@@ -35,7 +36,7 @@ final class ClusterDocuments: Sendable {
   /// Only the queue uses it.
   private let stored: Mutex<Stored>
   /// The time at which job progress is next saved; nil while a save is running.
-  private let due = Mutex<Duration?>(.zero)
+  private let due = Mutex<Instant?>(.zero)
 
   /// Reads the policy, and blocks meanwhile.
   init(store: any StateStore, logger: Logger) throws(StateStoreError) {
@@ -122,7 +123,7 @@ final class ClusterDocuments: Sendable {
 
   private func synchronize(_ cluster: MetadataCluster, _ stored: inout Stored) throws {
     let now = cluster.now
-    let clockStart = Duration.seconds(EventLog.wallClock()) - now
+    let clockStart = Duration.seconds(EventLog.wallClock()) - now.sinceOrigin
     if !cluster.state.withLock({ $0.hasLoadedJobs }) {
       let (jobs, corrupt) = try stored.jobs.load(clockStart: clockStart)
       cluster.state.withLock { $0.restore(jobs, now: now) }

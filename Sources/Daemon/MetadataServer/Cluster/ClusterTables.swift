@@ -11,9 +11,9 @@ struct ClusterTables: Sendable {
   /// Until the stored jobs are loaded, peers' jobs must not be cancelled as unknown.
   var hasLoadedJobs = false
   /// Until this time, a peer keeps its jobs even if it has not reported since the MDS started.
-  var awaitsPeersUntil = Duration.zero
+  var awaitsPeersUntil = Instant.zero
 
-  mutating func restore(_ stored: JobTable, now: Duration) {
+  mutating func restore(_ stored: JobTable, now: Instant) {
     (jobs, hasLoadedJobs) = (stored, true)
     if !stored.jobs.isEmpty { awaitsPeersUntil = now + reports.silence }
   }
@@ -26,7 +26,7 @@ struct ClusterTables: Sendable {
   /// Records a peer's progress and returns the jobs and the policy that it must be sent.
   /// - Parameter isKnown: whether the peer is in `reports`.
   mutating func reply(
-    to report: PeerReport, by member: MemberID, isKnown: Bool, now: Duration
+    to report: PeerReport, by member: MemberID, isKnown: Bool, now: Instant
   ) -> ReportReply {
     let isRecording = reads.isWanted(now: now)
     let parts = isKnown && hasLoadedJobs ? jobs.reported(report.jobs, by: member) : []
@@ -38,7 +38,7 @@ struct ClusterTables: Sendable {
   }
 
   /// Reassigns the jobs of departed peers to the peers that replaced them.
-  mutating func handOverJobs(now: Duration) {
+  mutating func handOverJobs(now: Instant) {
     reports.forgetUnresponsive(now: now)
     guard now >= awaitsPeersUntil else { return }
     let reports = reports

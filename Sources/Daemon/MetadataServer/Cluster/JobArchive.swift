@@ -1,6 +1,7 @@
 import AdminAPI
 import PosixVFS
 import Telemetry
+import Support
 
 /// The stored form of the `JobTable`. All methods block.
 ///

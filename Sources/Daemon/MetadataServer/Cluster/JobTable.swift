@@ -40,7 +40,7 @@ struct JobTable: Sendable {
     var warmed: Set<String>
     var totalBytes: Int
     var bytesPerSecond: Int?
-    var issued: Duration
+    var issued: Instant
     var isCancelled = false
     /// The progress of each target peer, or nil if the peer has not reported on this job yet.
     var peers: [MemberID: JobProgress?]
@@ -66,7 +66,7 @@ struct JobTable: Sendable {
   ///   - peer: looks up a peer. A job that waits only for unresponsive peers can be evicted.
   mutating func issue(
     id: String, _ action: JobAction, paths: [String] = [], files: [JobFile] = [],
-    to peers: some Collection<MemberID>, bytesPerSecond: Int? = nil, now: Duration,
+    to peers: some Collection<MemberID>, bytesPerSecond: Int? = nil, now: Instant,
     peer: (MemberID) -> Known? = { _ in ("?", "?", false) }
   ) throws(Refusal) {
     guard !peers.isEmpty else { throw .nobody }
@@ -186,7 +186,7 @@ struct JobTable: Sendable {
 
   /// Returns all jobs, newest first.
   /// - Parameter peer: looks up a peer; returns nil if the peer has been forgotten.
-  func documents(now: Duration, peer: (MemberID) -> Known?) -> [JobDocument] {
+  func documents(now: Instant, peer: (MemberID) -> Known?) -> [JobDocument] {
     jobs.reversed().map { job in
       var peers = job.peers.map { id, progress in
         let known = peer(id)
@@ -236,7 +236,7 @@ extension JobTable {
       (id, action, paths) = (job.id, job.action, job.paths)
       (fileCount, totalBytes) = (job.fileCount, job.totalBytes)
       (bytesPerSecond, isCancelled) = (job.bytesPerSecond, job.isCancelled)
-      issuedAt = UInt32(clamping: (clockStart + job.issued).components.seconds)
+      issuedAt = UInt32(clamping: (clockStart + job.issued.sinceOrigin).components.seconds)
       peers = job.peers.map { member, progress in
         let known: Known = job.known[member] ?? ("?", "?", true)
         return Peer(
@@ -253,7 +253,7 @@ extension JobTable {
       id: record.id, action: record.action, paths: record.paths, files: files,
       fileCount: record.fileCount, warmed: record.action == .warm ? Set(files.map(\.handle)) : [],
       totalBytes: record.totalBytes, bytesPerSecond: record.bytesPerSecond,
-      issued: min(.zero, Duration.seconds(record.issuedAt) - clockStart),
+      issued: Instant(sinceOrigin: min(.zero, .seconds(record.issuedAt) - clockStart)),
       isCancelled: record.isCancelled, peers: [:], known: [:])
     for peer in record.peers {
       job.peers.updateValue(peer.progress, forKey: peer.id)

@@ -4,6 +4,7 @@ import NFSServer
 import NFSState
 import Settings
 import Telemetry
+import Support
 
 /// Lists clients with their state, and evicts them.
 extension MetadataCluster {

@@ -2,10 +2,11 @@ import AdminAPI
 import AdminServer
 import Placement
 import Telemetry
+import Support
 
 /// The queries of the tuning tools, and trials of placement policies.
 extension MetadataCluster {
-  func tickTuning(_ now: Duration) {
+  func tickTuning(_ now: Instant) {
     let decisions = service.origin.withExchange { $0.takeDecisions() }.map {
       DecisionDocument($0, now: now)
     }

@@ -63,7 +63,7 @@ final class MetadataCluster: ClusterSource {
     documents.tick(self)
   }
 
-  var now: Duration { service.operations.currentTime }
+  var now: Instant { service.operations.currentTime }
 
   /// Updates statistics, jobs and policies. Call it about once a second.
   func tick() {
@@ -226,8 +226,8 @@ final class MetadataCluster: ClusterSource {
   func issue(_ request: JobRequest) async throws(AdminRefusal) -> JobDocument {
     guard request.peers != [] else { throw .emptyPeerList }
     try await documents.load(self)
-    if request.peers == nil, now < Self.returnTime {
-      try? await Task.sleep(for: Self.returnTime - now)
+    if request.peers == nil, now.sinceOrigin < Self.returnTime {
+      try? await Task.sleep(for: Self.returnTime - now.sinceOrigin)
     }
     let now = now
     let (peers, unknown) = state.withLock { state in

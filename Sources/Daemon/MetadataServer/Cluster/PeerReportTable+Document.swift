@@ -11,7 +11,7 @@ extension Problem.Kind {
 extension PeerReportTable {
   /// The problems that peers reported, and one for each peer that stopped reporting. At most
   /// `ProblemTracker.subjectLimit` of each kind are returned, ordered by kind and node.
-  func problems(now: Duration) -> [Problem] {
+  func problems(now: Instant) -> [Problem] {
     let all = entries.values.flatMap { entry -> [Problem] in
       let report = entry.report
       guard now - entry.heard > silence else { return report.problems }
@@ -45,7 +45,7 @@ extension PeerReportTable {
   ///   - standing: returns the status of a peer, given its member ID.
   ///   - path: returns the path of a file, given its filehandle in base64.
   func document(
-    time: Double, now: Duration, standing: (MemberID) -> Standing = { _ in .used },
+    time: Double, now: Instant, standing: (MemberID) -> Standing = { _ in .used },
     path: (String) -> String?
   ) -> ClusterDocument {
     var document = ClusterDocument()
@@ -95,7 +95,7 @@ extension PeerReportTable {
   }
 
   private static func peer(
-    _ entry: Entry, isUnresponsive: Bool, now: Duration
+    _ entry: Entry, isUnresponsive: Bool, now: Instant
   ) -> ClusterDocument.Peer {
     let report = entry.report
     var seen = Set<String>()
@@ -115,7 +115,7 @@ extension PeerReportTable {
   }
 
   private func hottestFiles(
-    now: Duration, path: (String) -> String?
+    now: Instant, path: (String) -> String?
   ) -> [ClusterDocument.File] {
     var uses = directFileRates.mapValues { (rate: $0, peers: 0) }
     for entry in entries.values where now - entry.heard <= silence {
@@ -149,7 +149,7 @@ extension ClusterDocument.Rates {
 extension PeerReportTable {
   /// Returns a snapshot of every node's counters.
   func counts(
-    time: Double, now: Duration, zone: String? = nil, rack: String? = nil
+    time: Double, now: Instant, zone: String? = nil, rack: String? = nil
   ) -> CountsDocument {
     let peers = entries.map { id, entry in
       CountsDocument.Peer(

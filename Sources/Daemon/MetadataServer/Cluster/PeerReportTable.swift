@@ -29,14 +29,14 @@ struct PeerReportTable: Sendable {
 
   struct Entry: Sendable {
     var report: PeerReport
-    var heard: Duration
+    var heard: Instant
     var rates = ClusterDocument.Rates()
     var readLatencies: [String: Latencies] = [:]
     var flows: [String: Double] = [:]
     var files: [PeerReport.FileUse] = []
     var seconds = 0.0
     /// The uptime in the peer's last full report, and the time at which that report arrived.
-    var uptime: (seconds: Int, at: Duration) = (0, .zero)
+    var uptime: (seconds: Int, at: Instant) = (0, .zero)
     var answer: Answer?
   }
 
@@ -54,10 +54,10 @@ struct PeerReportTable: Sendable {
     var to: String
   }
 
-  private let start: Duration
+  private let start: Instant
   var entries: [MemberID: Entry] = [:]
   /// The boot verifier of each peer that has left, and until when its reports are ignored.
-  private var departures = BoundedCache<MemberID, (boot: UInt64, until: Duration)>(
+  private var departures = BoundedCache<MemberID, (boot: UInt64, until: Instant)>(
     capacity: Self.peerLimit)
   var bytesBySource: [String: Int] = [:]
   var flowBytes = BoundedCache<RackPair, Int>(capacity: 4 * Self.peerLimit)
@@ -65,12 +65,12 @@ struct PeerReportTable: Sendable {
   var history: [ClusterDocument.Point] = []
   /// Bytes per second that clients read at the MDS, by filehandle in base64.
   private(set) var directFileRates: [String: Double] = [:]
-  private var directFilesAt: Duration
-  private var pointAt: (now: Duration, egress: Int, withoutPeers: Int, read: Int)
+  private var directFilesAt: Instant
+  private var pointAt: (now: Instant, egress: Int, withoutPeers: Int, read: Int)
 
   /// Creates an empty table when the MDS starts.
   /// - Parameter address: the NFS address of the MDS.
-  init(address: String, now: Duration) {
+  init(address: String, now: Instant) {
     start = now
     mds.address = address
     directFilesAt = now
@@ -93,7 +93,7 @@ struct PeerReportTable: Sendable {
 
   /// Records a report.
   /// - Returns: false if the table is full or the peer has just left.
-  mutating func reported(_ report: PeerReport, by peer: MemberID, now: Duration) -> Bool {
+  mutating func reported(_ report: PeerReport, by peer: MemberID, now: Instant) -> Bool {
     if let departure = departures[peer], departure.boot == report.boot, now < departure.until {
       return false
     }
@@ -131,7 +131,7 @@ struct PeerReportTable: Sendable {
   }
 
   /// Records that a peer's status is unchanged, which means that its traffic rates are zero.
-  mutating func reportedUnchanged(by peer: MemberID, now: Duration) {
+  mutating func reportedUnchanged(by peer: MemberID, now: Instant) {
     guard let known = entries[peer] else { return }
     var entry = Entry(report: known.report, heard: now, uptime: known.uptime, answer: known.answer)
     entry.report.uptimeSeconds = Self.sum(
@@ -141,13 +141,13 @@ struct PeerReportTable: Sendable {
 
   /// Forgets a peer that has announced its shutdown. It keeps reporting until its process exits,
   /// and such a report must not add it again, or it would be listed as unresponsive.
-  mutating func left(_ peer: MemberID, now: Duration) {
+  mutating func left(_ peer: MemberID, now: Instant) {
     guard let entry = entries.removeValue(forKey: peer) else { return }
     departures[peer] = (entry.report.boot, now + .seconds(10))
   }
 
   /// Records the files that clients have read at the MDS since the last call.
-  mutating func servedDirectly(_ files: [PeerReport.FileUse], now: Duration) {
+  mutating func servedDirectly(_ files: [PeerReport.FileUse], now: Instant) {
     let seconds = max(0.2, (now - directFilesAt) / .seconds(1))
     directFileRates = Dictionary(files.map { ($0.handle, Double($0.bytes) / seconds) }) { $0 + $1 }
     directFilesAt = now
@@ -158,7 +158,7 @@ struct PeerReportTable: Sendable {
   ///   - readBytes: the total bytes that clients have read directly from the MDS.
   ///   - blockBytes: the total compressed bytes that the MDS has sent to peers.
   ///   - time: seconds since 1970.
-  mutating func tick(readBytes: Int, blockBytes: Int, time: Double, now: Duration) {
+  mutating func tick(readBytes: Int, blockBytes: Int, time: Double, now: Instant) {
     mds.uptimeSeconds = Int((now - start) / .seconds(1))
     mds.readBytes = readBytes
     mds.egressBytes = Self.sum(readBytes, blockBytes)
@@ -180,7 +180,7 @@ struct PeerReportTable: Sendable {
 
   /// Removes unresponsive peers that have expired or whose address another peer now uses. A
   /// reinstalled node is a new member at the same address.
-  mutating func forgetUnresponsive(now: Duration) {
+  mutating func forgetUnresponsive(now: Instant) {
     let silence = silence
     guard entries.values.contains(where: { now - $0.heard > silence }) else { return }
     let reporting = Set(
@@ -192,12 +192,12 @@ struct PeerReportTable: Sendable {
   }
 
   /// Returns a peer's name and address and whether it is unresponsive, or nil if it is unknown.
-  func name(of peer: MemberID, now: Duration) -> JobTable.Known? {
+  func name(of peer: MemberID, now: Instant) -> JobTable.Known? {
     entries[peer].map { ($0.report.name, $0.report.address, now - $0.heard > silence) }
   }
 
   /// Returns the peers that are reporting, by address.
-  func reporting(now: Duration) -> [String: MemberID] {
+  func reporting(now: Instant) -> [String: MemberID] {
     let alive = entries.lazy.filter { now - $0.value.heard <= silence }
     return Dictionary(alive.map { ($0.value.report.address, $0.key) }) { first, _ in first }
   }
@@ -213,7 +213,7 @@ struct PeerReportTable: Sendable {
   /// - Parameter includingUnresponsive: whether to include unresponsive peers.
   /// - Returns: the selected peers, and the names that matched no peer.
   func peers(
-    named names: [String], includingUnresponsive: Bool = false, now: Duration
+    named names: [String], includingUnresponsive: Bool = false, now: Instant
   ) -> (peers: [MemberID], unknown: [String]) {
     let known = entries.filter { includingUnresponsive || now - $0.value.heard <= silence }
     guard !names.isEmpty else { return (known.keys.sorted(), []) }

@@ -19,7 +19,7 @@ struct PolicyRollout: Sendable {
     /// The peers in the trial, or nil for all nodes including the MDS.
     var peers: Set<MemberID>?
     /// The time at which the trial expires.
-    var ends: Duration
+    var ends: Instant
   }
 
   /// The cluster-wide policy, or nil if nodes use their configuration files.
@@ -43,7 +43,7 @@ struct PolicyRollout: Sendable {
   /// - Parameter number: the number of the trial to continue.
   /// - Returns: false if another policy is on trial or that trial has ended.
   mutating func tryOut(
-    _ policy: Policy, on peers: Set<MemberID>?, until ends: Duration, trial number: Int? = nil
+    _ policy: Policy, on peers: Set<MemberID>?, until ends: Instant, trial number: Int? = nil
   ) -> Bool {
     guard allows(policy, of: number) else { return false }
     if trial == nil { trialCount += 1 }
@@ -77,7 +77,7 @@ struct PolicyRollout: Sendable {
 
   /// Ends the trial if it has expired. Call it about once per second.
   /// - Returns: whether a trial expired.
-  mutating func tick(now: Duration) -> Bool {
+  mutating func tick(now: Instant) -> Bool {
     guard let trial, now >= trial.ends else { return false }
     self.trial = nil
     return true
@@ -124,7 +124,7 @@ extension PolicyRollout {
 
 extension PolicyDocument {
   /// Combines the rollout state with the policies that the peers have reported.
-  init(_ rollout: PolicyRollout, _ reports: PeerReportTable, now: Duration) {
+  init(_ rollout: PolicyRollout, _ reports: PeerReportTable, now: Instant) {
     let trial = rollout.trial.map { trial in
       Trial(
         number: trial.number, policy: trial.policy, peers: trial.peers?.count,

@@ -59,18 +59,18 @@ struct ReadTable: Sendable {
   private var lost = 0
   private var left: [MemberID: Int] = [:]
   private var blockBytes = 256 << 10
-  private var askedAt: Duration?
+  private var askedAt: Instant?
 
   /// Creates a table that is not recording.
   init() {}
 
   /// Whether a recording is active, so that peers should report their reads.
-  func isWanted(now: Duration) -> Bool {
+  func isWanted(now: Instant) -> Bool {
     askedAt.map { now - $0 < Self.memory } ?? false
   }
 
   /// Discards the data of an expired recording. Call it about once per second.
-  mutating func tick(now: Duration) {
+  mutating func tick(now: Instant) {
     guard askedAt != nil, !isWanted(now: now) else { return }
     let next = firstNumber + runs.count
     self = ReadTable()
@@ -80,7 +80,7 @@ struct ReadTable: Sendable {
   /// Records the reads that a peer reported.
   /// - Parameter time: the current time in seconds since 1970.
   mutating func reported(
-    _ report: ReadReport, by peer: MemberID, time: Double, now: Duration
+    _ report: ReadReport, by peer: MemberID, time: Double, now: Instant
   ) {
     guard isWanted(now: now), (1...1 << 30).contains(report.blockBytes) else { return }
     blockBytes = report.blockBytes
@@ -126,7 +126,7 @@ struct ReadTable: Sendable {
   /// Returns the reads from sequence number `number` on. Passing nil starts a recording.
   /// - Parameter path: returns the path of a file, given its filehandle in base64.
   mutating func reads(
-    after number: Int?, now: Duration, path: (String) -> String?
+    after number: Int?, now: Instant, path: (String) -> String?
   ) -> ReadsDocument {
     askedAt = now
     let end = firstNumber + runs.count

@@ -63,16 +63,16 @@ final class DirectoryExport: Sendable {
     var distributed = BoundedCache<UInt64, Distribution>(capacity: .max)
     var byteCount = 0
     /// When each distributed directory is to be validated.
-    var due: [UInt64: Duration] = [:]
+    var due: [UInt64: Instant] = [:]
     var builds: [UInt64: DispatchGroup] = [:]
-    var refusedUntil = BoundedCache<UInt64, Duration>(capacity: DirectoryExport.recordLimit)
+    var refusedUntil = BoundedCache<UInt64, Instant>(capacity: DirectoryExport.recordLimit)
     /// The hashes of the filehandles of which a peer has requested an outdated version.
     var suspects: Set<UInt64> = []
     /// The exports whose directories are being validated.
     var validating: Set<UInt32> = []
     /// The value of `DirectoryLog.revision` when invalidated objects were last released.
     var revision: UInt64?
-    var nextEviction = Duration.zero
+    var nextEviction = Instant.zero
 
     mutating func remove(_ distribution: Distribution) {
       guard distributed[distribution.key] === distribution else { return }
@@ -200,7 +200,7 @@ final class DirectoryExport: Sendable {
 
   /// Evicts the least recently used objects if the table is full and `evictionInterval` has passed.
   /// - Returns: whether an object may be built. The running builds can exceed the limits.
-  private func makeRoom(now: Duration) -> Bool {
+  private func makeRoom(now: Instant) -> Bool {
     let excess = table.withLock { table -> [Distribution]? in
       func isFilled(eighths: Int) -> Bool {
         table.byteCount * 8 >= Self.limitBytes * eighths

@@ -1,3 +1,5 @@
+import Support
+
 /// Decides when one process may lead, from what it reads in etcd. It does no I/O: `Elector` renews
 /// the lease, reads the keys and carries out the directives.
 ///
@@ -40,7 +42,7 @@ struct Election {
     /// Mark the term as ended and delete the leader key, if the term is unchanged.
     case endTerm
     /// Serve, and make sure that the process does not outlive this time.
-    case lead(until: Duration)
+    case lead(until: Instant)
     /// End the process.
     case stop
   }
@@ -54,27 +56,27 @@ struct Election {
   let server: String
   private(set) var isLeading = false
   /// When this process stops using its lease, unless a renewal is confirmed first.
-  private(set) var deadline = Duration.zero
+  private(set) var deadline = Instant.zero
   private var heldLease: (id: Int64, duration: Duration)?
   private var term: Term?
   private var highestEpoch: UInt64 = 0
-  private var lastRead: Duration?
+  private var lastRead: Instant?
   /// The latest of all estimates of when the lease of `term` expires.
-  private var expiry = Duration.zero
+  private var expiry = Instant.zero
   /// Whether the leader of `term` is known to be gone by `expiry`.
   private var isExpiryFinal = false
   /// If etcd lost or rolled back a term's record, the time by which that leader must have exited.
-  private var lostTermExpiry = Duration.zero
-  private var vacantSince: Duration?
+  private var lostTermExpiry = Instant.zero
+  private var vacantSince: Instant?
 
   init(server: String) { self.server = server }
 
   /// Returns the lease to renew, or nil if a new one is needed. A lease is never used after its
   /// deadline, because other servers may have concluded that its holder is gone.
-  func lease(now: Duration) -> Int64? { now < deadline ? heldLease?.id : nil }
+  func lease(now: Instant) -> Int64? { now < deadline ? heldLease?.id : nil }
 
   /// Records a standby's new lease, which was requested at `sent`.
-  mutating func granted(_ lease: Int64, seconds: Int, sent: Duration) {
+  mutating func granted(_ lease: Int64, seconds: Int, sent: Instant) {
     guard !isLeading else { return }
     heldLease = (lease, .seconds(seconds))
     deadline = sent + .seconds(seconds) - Self.margin
@@ -83,7 +85,7 @@ struct Election {
   /// Handles a read that followed an attempt to renew the lease.
   /// - Parameter renewed: when the renewal was sent; nil if etcd replied that the lease is gone.
   mutating func observed(
-    _ view: View, renewed: Duration?, now: Duration, unixSeconds: UInt64
+    _ view: View, renewed: Instant?, now: Instant, unixSeconds: UInt64
   ) -> Directive {
     guard let renewed, let lease = heldLease, now < deadline else {
       heldLease = nil
@@ -109,7 +111,7 @@ struct Election {
   }
 
   /// Updates what is known about the end of the current term.
-  private mutating func follow(_ view: View, now: Duration) {
+  private mutating func follow(_ view: View, now: Instant) {
     if view.term?.epoch != term?.epoch || view.term?.server != term?.server {
       if let term, (view.term?.epoch ?? 0) <= term.epoch {
         lostTermExpiry = now + .seconds(term.leaseSeconds)

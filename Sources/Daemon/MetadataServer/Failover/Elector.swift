@@ -3,6 +3,7 @@ import Etcd
 import Glibc
 import Logging
 import Telemetry
+import Support
 
 /// Runs an `Election` against etcd. It blocks a thread of its own, so that a busy server does not
 /// delay the renewal of its lease.
@@ -42,7 +43,7 @@ struct Elector: Sendable {
   }
 
   private mutating func run(onBeat: () -> Void) {
-    var nextBeat = Duration.zero
+    var nextBeat = Instant.zero
     while true {
       if KillTimer.now >= nextBeat {
         nextBeat = KillTimer.now + .seconds(1)

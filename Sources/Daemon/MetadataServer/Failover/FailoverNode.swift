@@ -45,14 +45,14 @@ final class FailoverNode: Sendable {
     var phase = Phase.standby
     var snapshot = ElectionKeys.Snapshot()
     /// When a round of requests to etcd last succeeded, and the error of the latest round.
-    var contact: (time: Duration, error: String?) = (KillTimer.now, nil)
+    var contact: (time: Instant, error: String?) = (KillTimer.now, nil)
     var leaderSeen = KillTimer.now
     var standbySeen = KillTimer.now
     /// Until when the last check of the exports allows this standby to campaign.
     var eligibleUntil = KillTimer.now
     var exportError: String?
     /// When a leader that has made no further progress is considered hung.
-    var progressDue = Duration.zero
+    var progressDue = Instant.zero
   }
 
   /// How long etcd may be unreachable before it is reported. Its own elections take less.

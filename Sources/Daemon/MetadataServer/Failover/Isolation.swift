@@ -1,6 +1,7 @@
 import Glibc
 import NIOCore
 import RPC
+import Support
 
 /// Detects that a leader which still reaches etcd is cut off from all its clients and peers.
 ///
@@ -24,13 +25,13 @@ struct Isolation {
   private static let confirmation = Duration.seconds(2)
 
   private let lease: Duration
-  private var since: Duration?
+  private var since: Instant?
 
   /// - Parameter lease: the NFS lease.
   init(lease: Duration) { self.lease = lease }
 
   /// Records an observation and returns whether the leader is isolated.
-  mutating func update(_ contact: Contact, now: Duration) -> Bool {
+  mutating func update(_ contact: Contact, now: Instant) -> Bool {
     switch contact {
     case .responsive: since = nil
     case .unresponsive: since = since ?? now

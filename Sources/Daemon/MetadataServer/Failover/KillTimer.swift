@@ -1,5 +1,6 @@
 import CLinux
 import Glibc
+import Support
 
 /// A kernel timer that sends SIGKILL to this process (timer_create(2)). It fires even if the
 /// process and its supervisor are stopped, and it counts the time that the host was suspended.
@@ -7,7 +8,7 @@ struct KillTimer: Sendable {
   private let id: Int
 
   /// The time on the timer's clock.
-  static var now: Duration { .nanoseconds(clinux_uptime()) }
+  static var now: Instant { Instant(sinceOrigin: .nanoseconds(clinux_uptime())) }
 
   /// Creates a timer that is not set.
   init() throws(StartError) {
@@ -24,10 +25,10 @@ struct KillTimer: Sendable {
   }
 
   /// Replaces the time at which the process is killed. A time in the past kills it now.
-  func set(to deadline: Duration) {
+  func set(to deadline: Instant) {
     var time = itimerspec()
-    time.it_value.tv_sec = Int(deadline.components.seconds)
-    time.it_value.tv_nsec = Int(deadline.components.attoseconds / 1_000_000_000)
+    time.it_value.tv_sec = Int(deadline.sinceOrigin.components.seconds)
+    time.it_value.tv_nsec = Int(deadline.sinceOrigin.components.attoseconds / 1_000_000_000)
     let result = timer_settime(UnsafeMutableRawPointer(bitPattern: id), TIMER_ABSTIME, &time, nil)
     precondition(result == 0, "a leader must not run without its timer")
   }

@@ -38,7 +38,7 @@ final class ClientDiagnostics: Sendable {
   private static let livenessTimeout = TimeAmount.seconds(5)
 
   /// When each recently replaced client was replaced. The oldest entries are evicted.
-  private let replaced = Mutex(BoundedCache<ClientOwner4, Duration>(capacity: 4096))
+  private let replaced = Mutex(BoundedCache<ClientOwner4, Instant>(capacity: 4096))
   private let sessions: SessionService
   private let problems: ProblemTracker
   private let clock: MonotonicClock

@@ -1,4 +1,5 @@
 import DequeModule
+import Support
 
 /// Decides which advertised address is probed next, with a bound on concurrent probes.
 ///
@@ -21,7 +22,7 @@ struct ProbeSchedule: Sendable {
   }
 
   private enum Phase: Equatable {
-    case waiting(until: Duration)
+    case waiting(until: Instant)
     case queued
     case running
   }
@@ -52,7 +53,7 @@ struct ProbeSchedule: Sendable {
   /// Forgets the data servers that are not in `servers`, and queues the addresses whose next probe
   /// is due.
   /// - Parameter idle: the data servers to probe only every `idleInterval`.
-  mutating func retain(servers: Set<UInt64>, idle: Set<UInt64> = [], now: Duration) {
+  mutating func retain(servers: Set<UInt64>, idle: Set<UInt64> = [], now: Instant) {
     phases = phases.filter { servers.contains($0.key.server) }
     queue.removeAll { !servers.contains($0.server) }
     for (target, phase) in phases {
@@ -76,7 +77,7 @@ struct ProbeSchedule: Sendable {
 
   /// Ends a probe.
   /// - Parameter isSettled: false if the address should be probed again without a pause.
-  mutating func finished(_ target: Target, isSettled: Bool, now: Duration) {
+  mutating func finished(_ target: Target, isSettled: Bool, now: Instant) {
     runningCount -= 1
     guard phases[target] == .running else { return }
     phases[target] = .waiting(until: isSettled ? now + Self.interval : now)

@@ -94,7 +94,7 @@ final class BlockReader: Sendable {
   }
 
   /// Forgets the access patterns of readers that have stopped. Call it about once a second.
-  func expire(now: Duration) { readAhead.withLock { $0.expire(now: now) } }
+  func expire(now: Instant) { readAhead.withLock { $0.expire(now: now) } }
 
   /// The bytes that read-ahead has selected, and the part of them that has not been read.
   var prefetchedBytes: (total: Int, unused: Int) {
@@ -245,7 +245,7 @@ final class BlockReader: Sendable {
   }
 
   /// Records a local cache hit in the read trace.
-  private func record(_ key: BlockKey, of file: BlockFile, since: Duration) {
+  private func record(_ key: BlockKey, of file: BlockFile, since: Instant) {
     let isDemand = state.withLock { $0.flights[key]?.isDemand == true }
     exchange.reads.add(
       ReadLog.Arrival(

@@ -98,5 +98,5 @@ struct UndeliveredBytes: Sendable {
   mutating func forget(_ key: BlockKey) { blocks[key] = nil }
 
   /// Forgets the blocks that have been unused for ``lifetime``. Call it about once a second.
-  mutating func expire(now: Duration) { blocks.expire(unusedFor: Self.lifetime, now: now) }
+  mutating func expire(now: Instant) { blocks.expire(unusedFor: Self.lifetime, now: now) }
 }

@@ -59,7 +59,7 @@ extension DataServer {
     count(reads, since: began, on: connection)
   }
 
-  private func count(_ reads: ExportReads, since began: Duration, on connection: RPCConnection) {
+  private func count(_ reads: ExportReads, since began: Instant, on connection: RPCConnection) {
     guard reads.counts.total > 0 else { return }
     // The replies are flushed together, so each READ has the latency of the whole batch.
     let latency = MonotonicClock.now() - began
@@ -81,7 +81,7 @@ extension DataServer {
   ///   take the general path.
   private func appendReply(
     _ frame: ReadFrame, _ known: GrantCache.Entry, on connection: ConnectionID,
-    into replies: inout ByteBuffer, now: Duration
+    into replies: inout ByteBuffer, now: Instant
   ) -> SourceCounts? {
     guard let (index, range) = blockRange(of: frame.read, size: known.grant.file.size),
       let block = reader.inMemory(index, of: known.grant.file),
@@ -103,7 +103,7 @@ extension DataServer {
   /// Returns the grant for a READ if one exists and is currently valid.
   private func grant(
     for frame: ReadFrame, in record: UnsafeRawBufferPointer, on connection: RPCConnection,
-    now: Duration
+    now: Instant
   ) -> GrantCache.Entry? {
     let isPrivileged = connection.identity.hasReservedPort
     let generation = grants.generation

@@ -255,7 +255,7 @@ final class DataServer: RPCService {
   /// - Parameter began: the time at which the COMPOUND arrived.
   func sendReply(
     _ run: CompoundRun, _ plans: [ReadPlan], xid: UInt32, on connection: RPCConnection,
-    began: Duration
+    began: Instant
   ) {
     var run = run
     var (nextPlan, readBytes, reads) = (0, 0, SourceCounts())

@@ -5,6 +5,7 @@ import NIOCore
 import ONCRPC
 import RPC
 import VFS
+import Support
 
 /// A COMPOUND whose READs are waiting for grants or blocks. It obtains them asynchronously and
 /// replies when all have arrived or the timeout expires. It is confined to the connection's event
@@ -22,7 +23,7 @@ final class PendingCall: @unchecked Sendable {
   private let xid: UInt32
   private let credential: OpaqueAuth
   private let connection: RPCConnection
-  private let began: Duration
+  private let began: Instant
   private var outstanding = 0
   private var hasReply = false
   private var timer: Scheduled<Void>?
@@ -31,7 +32,7 @@ final class PendingCall: @unchecked Sendable {
 
   init(
     server: DataServer, run: CompoundRun, plans: [ReadPlan], xid: UInt32, credential: OpaqueAuth,
-    connection: RPCConnection, began: Duration
+    connection: RPCConnection, began: Instant
   ) {
     self.server = server
     self.run = run

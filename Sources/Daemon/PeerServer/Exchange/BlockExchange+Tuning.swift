@@ -1,5 +1,6 @@
 import AdminAPI
 import Placement
+import Support
 
 /// Support for the tuning tools: policy overrides, decision samples and link capacity.
 extension BlockExchange {

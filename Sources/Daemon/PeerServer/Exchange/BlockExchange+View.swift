@@ -9,7 +9,7 @@ import Telemetry
 
 /// Connects the exchange to gossip: applies membership updates and supplies announcements.
 extension BlockExchange: ClusterView {
-  var now: Duration { MonotonicClock.now() }
+  var now: Instant { MonotonicClock.now() }
 
   func insert(_ member: Neighbor) {
     state.withLock { $0.exchange.neighborhood.insert(member) }

@@ -28,7 +28,7 @@ final class BlockExchange: Sendable {
   /// A local request that is waiting for a block.
   struct Waiter: Sendable {
     var completion: Completion
-    var since: Duration
+    var since: Instant
     /// True if a reader is waiting, false for a prefetch.
     var isDemand: Bool
   }
@@ -38,7 +38,7 @@ final class BlockExchange: Sendable {
     /// The policy that overrides the configuration file, if any.
     var policy: Policy?
     /// When the next tick is due, if one is scheduled.
-    var tickAt: Duration?
+    var tickAt: Instant?
     /// The local waiters. Blocks that are fetched only for other peers have no entry.
     var waiting: [BlockKey: Waiter] = [:]
     /// The calls from members that are awaiting a reply.
@@ -201,7 +201,7 @@ final class BlockExchange: Sendable {
   /// Schedules the next tick. Ticks continue for as long as the exchange has pending work.
   func keepTicking() {
     let now = MonotonicClock.now()
-    let due = state.withLock { state -> Duration? in
+    let due = state.withLock { state -> Instant? in
       guard let due = state.exchange.nextDeadline(now: now),
         state.tickAt.map({ due < $0 }) ?? true
       else { return nil }
@@ -211,7 +211,7 @@ final class BlockExchange: Sendable {
     if let due { loop.scheduleTask(in: TimeAmount(due - now)) { self.tick(due) } }
   }
 
-  private func tick(_ due: Duration) {
+  private func tick(_ due: Instant) {
     let now = MonotonicClock.now()
     let directives = state.withLock { state -> [ExchangeDirective] in
       // An earlier tick may have replaced this one.
@@ -241,7 +241,7 @@ final class BlockExchange: Sendable {
   }
 
   /// Discards the state of files that are no longer being read. Call it about once a second.
-  func expire(now: Duration) {
+  func expire(now: Instant) {
     gate.expire(now: now)
     undelivered.withLock { $0.expire(now: now) }
     memory.reserve(forQueuedBytes: store.queuedBytes)
@@ -255,7 +255,7 @@ final class BlockExchange: Sendable {
 
   /// Calls `body` on the exchange with the lock held and returns its directives.
   func change(
-    _ body: (inout Exchange, Duration) -> [ExchangeDirective]
+    _ body: (inout Exchange, Instant) -> [ExchangeDirective]
   ) -> [ExchangeDirective] {
     let now = MonotonicClock.now()
     return state.withLock { state in body(&state.exchange, now) }

@@ -26,7 +26,7 @@ final class ReadLog: Sendable {
     var size: UInt64
     var source: Source
     var use: ReadReport.Use
-    var wantedAt: Duration
+    var wantedAt: Instant
   }
 
   private struct Run: Sendable {
@@ -35,8 +35,8 @@ final class ReadLog: Sendable {
     var count: UInt32
     var source: Source
     var use: ReadReport.Use
-    var wantedAt: Duration
-    var endedAt: Duration
+    var wantedAt: Instant
+    var endedAt: Instant
   }
 
   private struct State: Sendable {
@@ -66,7 +66,7 @@ final class ReadLog: Sendable {
     state.withLock { $0 = State() }
   }
 
-  func add(_ block: Arrival, now: Duration) {
+  func add(_ block: Arrival, now: Instant) {
     guard isOn else { return }
     state.withLock { state in
       let isNext = { (run: Run) in
@@ -95,7 +95,7 @@ final class ReadLog: Sendable {
   }
 
   /// Removes and returns the oldest runs that fit in `limitBytes`. Returns nil if not recording.
-  func take(limitBytes: Int, blockBytes: Int, now: Duration) -> ReadReport? {
+  func take(limitBytes: Int, blockBytes: Int, now: Instant) -> ReadReport? {
     guard isOn else { return nil }
     return state.withLock { state in
       var report = ReadReport(blockBytes: blockBytes)

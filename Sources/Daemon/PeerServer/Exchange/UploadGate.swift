@@ -23,7 +23,7 @@ final class UploadGate: Sendable {
     var rules: KEEP1res?
     /// The cached replies to PERMIT. They are keyed by all arguments, because a forged filehandle
     /// can hash to another file's ID.
-    var replies = BoundedCache<PERMIT1args, (reply: PERMIT1res, at: Duration)>(capacity: 65_536)
+    var replies = BoundedCache<PERMIT1args, (reply: PERMIT1res, at: Instant)>(capacity: 65_536)
     var waiting: [PERMIT1args: [Waiter]] = [:]
     var waiterCounts: [MemberID: Int] = [:]
   }
@@ -117,7 +117,7 @@ final class UploadGate: Sendable {
     }
   }
 
-  func expire(now: Duration) { state.withLock { $0.replies.expire(now: now) } }
+  func expire(now: Instant) { state.withLock { $0.replies.expire(now: now) } }
 
   var tableSizes: [TableSize] {
     [TableSize("upload_permits", state.withLock { $0.replies.count + $0.waiting.count })]

@@ -43,7 +43,7 @@ final class GrantBroker: Sendable {
   /// Returns the grant that the MDS signed into the key's filehandle, if it is valid for a READ
   /// from this address.
   func signedGrant(
-    for key: GrantKey, from address: HostAddress, over transport: TransportSecurity, now: Duration
+    for key: GrantKey, from address: HostAddress, over transport: TransportSecurity, now: Instant
   ) -> Grant? {
     guard let secret = client.state.withLock({ $0.grantSecret }) else { return nil }
     let grant = store.insertSigned(
@@ -99,7 +99,7 @@ final class GrantBroker: Sendable {
   }
 
   private func outcome(
-    _ result: Result<PROXY_OPEN4resok, ClientError>, _ key: GrantKey, sentAt: Duration,
+    _ result: Result<PROXY_OPEN4resok, ClientError>, _ key: GrantKey, sentAt: Instant,
     mark: UInt64
   ) -> Outcome {
     switch result {

@@ -222,7 +222,7 @@ struct JobWorker: Sendable {
 final class JobThrottle: Sendable {
   /// The rate limit, or nil for no limit.
   let bytesPerSecond: Int?
-  private let next = Mutex(Duration.zero)
+  private let next = Mutex(Instant.zero)
 
   init(bytesPerSecond: Int?) { self.bytesPerSecond = bytesPerSecond }
 

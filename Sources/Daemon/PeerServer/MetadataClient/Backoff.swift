@@ -1,3 +1,5 @@
+import Support
+
 /// Exponential backoff with jitter. The first retry is immediate; then the delay doubles from 0.1 s
 /// up to 5 s. Each delay is randomly reduced by up to half, so that a thousand peers do not
 /// reconnect simultaneously.

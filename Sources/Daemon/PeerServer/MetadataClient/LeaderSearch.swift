@@ -4,6 +4,7 @@ import NIOPosix
 import RPC
 import Settings
 import Telemetry
+import Support
 
 extension Problem.Kind {
   static let mdsEpochOutdated = Self(

@@ -8,6 +8,7 @@ import RPC
 import Settings
 import Synchronization
 import Telemetry
+import Support
 
 /// Follows the leader among several metadata servers.
 extension MetadataClient {
@@ -140,7 +141,7 @@ extension MetadataClient {
 
   /// Whether clients still use retained grants, and the new leader still waits for this peer. A
   /// leader that has lost its recovery records does not wait.
-  func mayKeepRetainedGrants(now: Duration) -> Bool {
+  func mayKeepRetainedGrants(now: Instant) -> Bool {
     guard grants.hasRetainedGrants, session.statusFlags.contains(.RESTART_RECLAIM_NEEDED) else {
       return false
     }

@@ -2,6 +2,7 @@ import NFSClient
 import NFSv4
 import NIOCore
 import RPC
+import Support
 
 /// Creates a session or reconnects to the existing one.
 extension MetadataClient {
@@ -73,7 +74,7 @@ extension MetadataClient {
 }
 
 extension MetadataClient: SessionDelegate {
-  func leaseRenewed(sentAt: Duration) { grants.lease.renewed(sentAt: sentAt) }
+  func leaseRenewed(sentAt: Instant) { grants.lease.renewed(sentAt: sentAt) }
 
   func bindingLost(on connection: RPCConnection) { state.withLock { $0.isCallbackPathDown = true } }
 

@@ -10,6 +10,7 @@ import RPC
 import Settings
 import Synchronization
 import Telemetry
+import Support
 
 /// The peer's NFS client for the MDS. It maintains one NFSv4.2 session with a backchannel,
 /// reconnects after failures, and registers the peer as a data server within that session.
@@ -49,7 +50,7 @@ final class MetadataClient: Sendable {
     var registration: REGISTER_DS4resok?
     /// Verifies the grants in layouts; nil if the MDS has sent no key.
     var grantSecret: GrantSecret?
-    var registeredAt = Duration.zero
+    var registeredAt = Instant.zero
     /// The addresses that the peer registered, to which the MDS directs clients.
     var registeredAddresses: [DsregAddr4] = []
     var leaseSeconds: UInt32 = 30
@@ -72,8 +73,8 @@ final class MetadataClient: Sendable {
     var successor: LeaderContact?
     var lockConnection: RPCConnection?
     /// When the grants of a previous leader were retained, and when a client last used one.
-    var retainedAt = Duration.zero
-    var retainedUsedAt = Duration.zero
+    var retainedAt = Instant.zero
+    var retainedUsedAt = Instant.zero
   }
 
   let state = Mutex(State())
@@ -269,7 +270,7 @@ final class MetadataClient: Sendable {
     ) { [wakeUp] _ in wakeUp.yield() }
     defer { ticks.cancel() }
     wakeUp.yield()
-    var nextRegistration = Duration.zero
+    var nextRegistration = Instant.zero
     for await _ in wakeUps {
       let now = MonotonicClock.now()
       let (mayRegister, drained, isPathDown, isStopping) = state.withLock {

@@ -20,7 +20,7 @@ final class DirectoryLease: Sendable {
     /// The mode that was sent in the last PROXY_SYNC that completed or failed.
     var sentMode: PROXY_SYNC4args.State?
     var leaseSeconds: UInt32 = 0
-    var lastSent: Duration?
+    var lastSent: Instant?
     var isAwaitingReply = false
   }
 
@@ -75,7 +75,7 @@ final class DirectoryLease: Sendable {
 
   /// Reads the log if the last request is older than `interval`.
   /// - Returns: whether a request will be sent, which renews the session's lease too.
-  func syncIfOlder(than interval: Duration, now: Duration) -> Bool {
+  func syncIfOlder(than interval: Duration, now: Instant) -> Bool {
     let (isDue, isIdle) = state.withLock { state in
       let age = state.lastSent.map { now - $0 } ?? interval
       return (age >= interval, age < interval * 2)
@@ -180,7 +180,7 @@ final class DirectoryLease: Sendable {
 
   private func send(
     in session: ClientSession
-  ) async -> (reply: PROXY_SYNC4resok, sentAt: Duration, resets: Int)? {
+  ) async -> (reply: PROXY_SYNC4resok, sentAt: Instant, resets: Int)? {
     let now = MonotonicClock.now()
     let resets = state.withLock { state -> Int? in
       guard state.mode != .released else { return nil }

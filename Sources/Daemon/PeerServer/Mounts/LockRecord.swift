@@ -86,7 +86,7 @@ final class LockRecord: Sendable {
   }
 
   /// Records that the MDS has renewed the lease on this process's locks.
-  func renewed(sentAt: Duration, lease: Duration) {
+  func renewed(sentAt: Instant, lease: Duration) {
     let start = Self.uptime - (MonotonicClock.now() - sentAt)
     state.withLock { ($0.localUntil, $0.lease) = (start + lease * (1 - LeaseClock.margin), lease) }
     save()

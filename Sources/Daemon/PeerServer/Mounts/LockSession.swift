@@ -6,6 +6,7 @@ import NIOCore
 import ONCRPC
 import RPC
 import VFS
+import Support
 
 /// An NFS client that holds the ``ForwardedLocks`` at the MDS. It exists only while locks are held.
 ///
@@ -106,7 +107,7 @@ struct LockSession {
     try await session.reclaimComplete()
     let lease = try await leaseTime()
     locks.setUnreachable(false)
-    var (nextRenewal, lastUse) = (Duration.zero, MonotonicClock.now())
+    var (nextRenewal, lastUse) = (Instant.zero, MonotonicClock.now())
     locks.wakeUp.yield()
     for await _ in locks.wakeUps {
       let now = MonotonicClock.now()
@@ -300,7 +301,7 @@ private final class Link: SessionDelegate, RPCService {
 
   init(session: ClientSession) { self.session = session }
 
-  func leaseRenewed(sentAt: Duration) {}
+  func leaseRenewed(sentAt: Instant) {}
   func bindingLost(on connection: RPCConnection) {}
   func sessionRejected(_ sessionid: Sessionid4, status: Nfsstat4, on connection: RPCConnection) {
     session.end(sessionid)

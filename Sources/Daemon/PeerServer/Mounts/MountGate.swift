@@ -6,7 +6,7 @@ import Support
 /// address and remembers the reply, so that a refused call needs neither a thread nor the MDS.
 final class MountGate: Sendable {
   private struct State: Sendable {
-    var verdicts = BoundedCache<HostAddress, (isOnNode: Bool, until: Duration)>(capacity: 4096)
+    var verdicts = BoundedCache<HostAddress, (isOnNode: Bool, until: Instant)>(capacity: 4096)
     /// The addresses about which the MDS is being asked.
     var pending = Set<HostAddress>()
   }

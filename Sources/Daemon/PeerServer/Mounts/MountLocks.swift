@@ -82,7 +82,7 @@ struct MountLocks: Sendable {
   }
 
   /// Drops the clients that are unresponsive or reclaimed too late. Call it about once a second.
-  func expire(now: Duration) {
+  func expire(now: Instant) {
     let record = reclaims.record
     if record.hasInherited {
       let finished = operations.sessions.withTable { $0.confirmedClients }.filter(\.hasReclaimed)

@@ -46,12 +46,12 @@ final class MountMigration: Sendable {
     var mode = Mode.off
     /// The address of the MDS, once a mount has been told to leave.
     var target: HostAddress?
-    var announcedAt = Duration.zero
+    var announcedAt = Instant.zero
     /// The peer does not set LEASE_MOVED before this time, because a mount may be in progress.
     /// Linux reacts to the flag by dereferencing the superblock of every mount, even an incomplete
     /// one.
-    var quietUntil = Duration.zero
-    var obstacle: (reason: String, until: Duration)?
+    var quietUntil = Instant.zero
+    var obstacle: (reason: String, until: Instant)?
   }
 
   /// The obstacles that waiting does not remove.

@@ -1,6 +1,7 @@
 import NIOCore
 import RPC
 import Telemetry
+import Support
 
 extension Problem.Kind {
   static let mountPortUnavailable = Problem.Kind(
@@ -37,7 +38,7 @@ struct MountPort: Sendable {
   func run(main: Int32?, onSettled: () -> Void) async {
     let lease = mounts.lease
     var local: Listening?
-    var retryAt = Duration.zero
+    var retryAt = Instant.zero
     // Bind at once: clients of the previous peer process may be waiting to reconnect.
     if main == nil, keeper.isKept { local = await bind() }
     lease.setAccepting(mayServe && (main ?? local?.socket) != nil)

@@ -69,7 +69,7 @@ final class MountServer: Sendable {
     policy.grantsLayouts = false
     policy.notifiesLockWaiters = false
     let reclaims = MountReclaims(record: lockRecord, counters: counters, problems: problems)
-    let now: @Sendable () -> Duration = { MonotonicClock.now() }
+    let now: @Sendable () -> Instant = { MonotonicClock.now() }
     let ledger = ReclaimLedger(
       history: ReclaimHistory(), leaseSeconds: Self.leaseSeconds, now: now())
     operations = Operations(
@@ -263,7 +263,7 @@ final class MountServer: Sendable {
   }
 
   /// Expires clients and cache entries. Call it about once a second.
-  func expire(now: Duration) {
+  func expire(now: Instant) {
     locks.expire(now: now)
     operations.advanceTime()
     operations.expireCaches(now: now)

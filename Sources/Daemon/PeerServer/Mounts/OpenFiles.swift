@@ -51,9 +51,9 @@ final class OpenFiles: Sendable {
     var openCount = 0
     /// The file's latest attributes. The PUTFH or LOOKUP before each READ updates them.
     var node: ReplicaNode
-    var announcedAt: Duration?
+    var announcedAt: Instant?
     /// Reads go to the MDS until this time, because the file's blocks could not be fetched.
-    var forwardsUntil = Duration.zero
+    var forwardsUntil = Instant.zero
   }
 
   private let entries = TableLock([NfsFh4: Entry]())
@@ -82,11 +82,11 @@ final class OpenFiles: Sendable {
     }
   }
 
-  func isForwarded(_ handle: NfsFh4, now: Duration) -> Bool {
+  func isForwarded(_ handle: NfsFh4, now: Instant) -> Bool {
     entries.withLock { now < $0[handle]?.forwardsUntil ?? .zero }
   }
 
-  func forward(_ handle: NfsFh4, until end: Duration) {
+  func forward(_ handle: NfsFh4, until end: Instant) {
     entries.withLock { $0[handle]?.forwardsUntil = end }
   }
 
@@ -97,7 +97,7 @@ final class OpenFiles: Sendable {
   var unannouncedCount: Int { entries.withLock { $0.values.count { $0.announcedAt == nil } } }
 
   /// Returns the files for the next PROXY_SYNC, starting with those that were never announced.
-  func due(announcedBefore limit: Duration) -> [NfsFh4] {
+  func due(announcedBefore limit: Instant) -> [NfsFh4] {
     entries.withLock { entries in
       let new = entries.lazy.filter { $0.value.announcedAt == nil }.map(\.key)
       let old = entries.lazy.filter { $0.value.announcedAt.map { $0 < limit } == true }.map(\.key)
@@ -106,7 +106,7 @@ final class OpenFiles: Sendable {
     }
   }
 
-  func markAnnounced(_ handles: [NfsFh4], at time: Duration) {
+  func markAnnounced(_ handles: [NfsFh4], at time: Instant) {
     entries.withLock { entries in
       for handle in handles { entries[handle]?.announcedAt = time }
     }

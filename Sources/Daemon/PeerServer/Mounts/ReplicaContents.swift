@@ -207,7 +207,7 @@ final class ReplicaContents: Sendable {
   }
 
   /// Releases the bundles that are no longer used.
-  func expire(now: Duration) {
+  func expire(now: Instant) {
     bundles.withLock { $0.expire(now: now) }
   }
 

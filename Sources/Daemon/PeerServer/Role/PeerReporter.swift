@@ -148,7 +148,7 @@ extension PeerStatus {
       admin: adminAddress.value, boot: boot)
     let locality = exchange.nodeLocality
     (report.zone, report.rack, report.node) = (locality.zone, locality.rack, locality.node)
-    report.uptimeSeconds = Int(MonotonicClock.now() / .seconds(1))
+    report.uptimeSeconds = Int(MonotonicClock.now().sinceOrigin / .seconds(1))
     report.state = service.reported
     // The MDS already lists this one as `peer_unreachable`.
     report.problems = problems().filter { $0.kind != Problem.Kind.notReachable.name }

@@ -50,7 +50,7 @@ struct PeerStatus: AdminSource {
     let clients = sessions.withTable { $0.clientCount }
     return StatusDocument(
       role: "peer", name: name, version: programVersion, nfs: nfs,
-      uptimeSeconds: Int(MonotonicClock.now() / .seconds(1)),
+      uptimeSeconds: Int(MonotonicClock.now().sinceOrigin / .seconds(1)),
       bytesBySource: bytesBySource,
       readLatencies: Dictionary(counters.latencies) { first, _ in first }
         .mapValues(ClusterDocument.LatencySummary.init),

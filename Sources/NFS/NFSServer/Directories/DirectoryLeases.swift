@@ -49,7 +49,7 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
   }
 
   /// Returns when a peer's lease ends; nil if it has none.
-  func leaseEnd(of clientid: Clientid4) -> Duration? {
+  func leaseEnd(of clientid: Clientid4) -> Instant? {
     let now = now()
     return withLog { $0.leaseEnd(of: clientid, now: now) }
   }
@@ -156,7 +156,7 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
     return withLog { $0.isAcknowledged(serial, now: now) }
   }
 
-  private func resumeWaiters(now: Duration) {
+  private func resumeWaiters(now: Instant) {
     let cleared = table.withLock { table -> [DirectoryLog.Serial] in
       guard !table.awaited.isEmpty else { return [] }
       let cleared = table.awaited.sorted().prefix { table.log.isAcknowledged($0, now: now) }

@@ -12,7 +12,7 @@ public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
 
   private struct Kept {
     let file: FileSystem.OpenFile
-    var expiry: Duration
+    var expiry: Instant
   }
 
   public let serverState: ServerState<FileSystem>

@@ -107,8 +107,8 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
   }
 
   /// The locality of a data server. The MDS's `localities` override what the peer declares.
-  /// - Parameter hosts: see `RegisteredDataServer.confirmedHosts`. The first that `localities` covers
-  ///   applies.
+  /// - Parameter hosts: see `RegisteredDataServer.confirmedHosts`. The first that `localities`
+  ///   covers applies.
   public func locality(ofServerAt hosts: [HostAddress], declared: Locality) -> Locality {
     let configured = hosts.map(policy.locality).first { $0 != Locality() } ?? Locality()
     let declared = policy.unassignedLabels(declared)
@@ -185,5 +185,5 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
   var rankingCount: Int { rankings.withLock { $0.count } }
 
   /// Releases the cached rankings that are no longer used.
-  func expireRankings(now: Duration) { rankings.withLock { $0.expire(now: now) } }
+  func expireRankings(now: Instant) { rankings.withLock { $0.expire(now: now) } }
 }

@@ -37,7 +37,7 @@ struct ListingCache: Sendable {
     /// The file IDs of the entries.
     var fileids: [UInt64]
     /// When the first entry was read.
-    var asked: Duration
+    var asked: Instant
 
     /// The memory used by the listing, including an estimate of the table's overhead.
     var chargedBytes: Int { bytes.readableBytes + 8 * fileids.count + 512 }
@@ -48,7 +48,7 @@ struct ListingCache: Sendable {
 
   var count: Int { replies.count }
 
-  func reply(to question: Question, now: Duration) -> Reply? {
+  func reply(to question: Question, now: Instant) -> Reply? {
     guard let listing = replies[question], now - listing.asked < Self.lifetime else { return nil }
     return listing
   }
@@ -61,7 +61,7 @@ struct ListingCache: Sendable {
   }
 
   /// Removes the listings that are too old to be used.
-  mutating func expire(now: Duration) {
+  mutating func expire(now: Instant) {
     evict { _, oldest in now - oldest.asked >= Self.lifetime }
   }
 

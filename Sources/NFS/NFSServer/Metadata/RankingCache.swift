@@ -20,7 +20,7 @@ struct RankingCache: Sendable {
 
   var count: Int { replies.count }
 
-  mutating func expire(now: Duration) { replies.expire(now: now) }
+  mutating func expire(now: Instant) { replies.expire(now: now) }
 
   func ranking(for question: Question, at generation: UInt64) -> [RankedCandidate]? {
     generation == self.generation ? replies[question] : nil

@@ -65,7 +65,7 @@ public final class RecallTracker<FileSystem: VirtualFileSystem>: StateAccess {
     // Set the SEQUENCE status flag first, so that every later renewal tells the client of the
     // revocation.
     let holders = withState { $0.delegations.overdueHolders(now: now, lease: lease) }
-    var heard: [Clientid4: Duration] = [:]
+    var heard: [Clientid4: Instant] = [:]
     for holder in holders {
       heard[holder] = sessions.withTable { table in
         table.setRevoked(true, clientid: holder)

@@ -19,7 +19,7 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
   let capabilities: FileSystemCapabilities<FileSystem.Object, FileSystem.OpenFile>
   let exportPolicy: any ExportPolicy<FileSystem.Object>
   let scheduler: any ExportScheduler
-  let now: @Sendable () -> Duration
+  let now: @Sendable () -> Instant
   let rangeLocks = RangeLockTable()
   private let instance: UInt32
   private let state: TableLock<State>
@@ -29,7 +29,7 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
     fileSystem: FileSystem, exportPolicy: any ExportPolicy<FileSystem.Object>,
     policy: MetadataPolicy,
     instance: UInt32, scheduler: any ExportScheduler,
-    now: @escaping @Sendable () -> Duration
+    now: @escaping @Sendable () -> Instant
   ) {
     self.fileSystem = fileSystem
     self.capabilities = fileSystem.capabilities
@@ -233,5 +233,5 @@ extension StateAccess {
   func issue(_ directives: [MetadataDirective]) { serverState.issue(directives) }
 
   @inline(__always)
-  var now: @Sendable () -> Duration { serverState.now }
+  var now: @Sendable () -> Instant { serverState.now }
 }

@@ -3,6 +3,7 @@ import NFSState
 import NFSv4
 import VFS
 import XDR
+import Support
 
 extension MetadataOperations {
   /// Runs LOCK. NFS4ERR_DENIED is followed by the conflicting lock.
@@ -79,7 +80,7 @@ extension MetadataOperations {
   /// Takes the lock or reports the conflict. The caller must be inside `withFile`.
   private func take(
     _ request: LockRequest, _ locker: Locker4, _ locks: inout HostLocks,
-    clientid: Clientid4, file: NfsFh4, isReclaim: Bool, now: Duration
+    clientid: Clientid4, file: NfsFh4, isReclaim: Bool, now: Instant
   ) throws(Nfsstat4) -> LockOutcome {
     let (state, conflict) = try withState { table throws(Nfsstat4) in
       let state = try table.locks.lockState(

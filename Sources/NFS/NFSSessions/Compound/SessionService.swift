@@ -12,7 +12,7 @@ import XDR
 /// Thread-safe. `onDropped` notifies the role of removed clients and is called outside the lock.
 public final class SessionService: Sendable {
   private let table: TableLock<SessionTable>
-  private let now: @Sendable () -> Duration
+  private let now: @Sendable () -> Instant
   private let hasState: @Sendable (Clientid4) -> Bool
   private let mayReclaim: @Sendable (ClientRecord) -> Bool
   private let isNameTaken: @Sendable (ReclaimKey) -> Bool
@@ -50,7 +50,7 @@ public final class SessionService: Sendable {
   ///   - onDropped: called with clients that expired, were destroyed or restarted.
   public init(
     identity: ServerIdentity, limits: SessionLimits = SessionLimits(),
-    now: @escaping @Sendable () -> Duration,
+    now: @escaping @Sendable () -> Instant,
     hasState: @escaping @Sendable (Clientid4) -> Bool,
     mayReclaim: @escaping @Sendable (ClientRecord) -> Bool = { _ in false },
     isNameTaken: @escaping @Sendable (ReclaimKey) -> Bool = { _ in false },
@@ -219,7 +219,7 @@ public final class SessionService: Sendable {
   ///   connection. In that case no slot is held, and `open` produces the proper reply.
   public func pass(
     _ arguments: SEQUENCE4args, fingerprint: UInt64, operationCount: Int, requestBytes: Int,
-    replyBytes: Int, connection: ConnectionID, now: Duration
+    replyBytes: Int, connection: ConnectionID, now: Instant
   ) -> SEQUENCE4resok? {
     table.withLock { table in
       table.pass(

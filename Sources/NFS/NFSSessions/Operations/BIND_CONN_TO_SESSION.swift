@@ -6,7 +6,7 @@ extension SessionTable {
   /// backchannel or both.
   /// - Throws: NFS4ERR_INVAL for an attempt to remove a connection from the backchannel.
   public mutating func bindConnToSession(
-    _ arguments: BIND_CONN_TO_SESSION4args, connection: ConnectionID, now: Duration
+    _ arguments: BIND_CONN_TO_SESSION4args, connection: ConnectionID, now: Instant
   ) throws(Nfsstat4) -> BIND_CONN_TO_SESSION4resok {
     guard let session = sessions[arguments.sessid] else { throw .NFS4ERR_BADSESSION }
     let back = arguments.dir != .CDFC4_FORE

@@ -15,7 +15,7 @@ extension SessionTable {
   ///   NFS4ERR_NOSPC at a limit on sessions.
   public mutating func createSession(
     _ arguments: CREATE_SESSION4args, minorversion: UInt32, principal: RPCPrincipal,
-    connection: ConnectionID, now: Duration, random: inout some RandomNumberGenerator,
+    connection: ConnectionID, now: Instant, random: inout some RandomNumberGenerator,
     privilegedCreator: HostAddress? = nil, mayReclaim: (ClientRecord) -> Bool = { _ in false }
   ) throws(Nfsstat4) -> CREATE_SESSION4resok {
     guard let record = clients[arguments.clientid] else { throw .NFS4ERR_STALE_CLIENTID }

@@ -15,7 +15,7 @@ extension SessionTable {
   ///   NFS4ERR_CLID_INUSE if another client has the name, or NFS4ERR_DELAY at a limit on clients.
   ///   An update of a record can fail with NFS4ERR_NOENT, NFS4ERR_NOT_SAME or NFS4ERR_PERM.
   public mutating func exchangeId(
-    _ arguments: EXCHANGE_ID4args, principal: RPCPrincipal, address: HostAddress, now: Duration,
+    _ arguments: EXCHANGE_ID4args, principal: RPCPrincipal, address: HostAddress, now: Instant,
     isPrivileged: Bool = true, member: MemberID? = nil, transport: TransportSecurity? = nil,
     hasState: (Clientid4) -> Bool = { _ in false },
     isNameTaken: (ReclaimKey) -> Bool = { _ in false }

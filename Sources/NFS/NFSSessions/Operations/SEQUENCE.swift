@@ -27,7 +27,7 @@ extension SessionTable {
   ///   for a request that exceeds the session's limits.
   public mutating func sequence(
     _ arguments: SEQUENCE4args, fingerprint: UInt64, operationCount: Int, requestBytes: Int,
-    connection: ConnectionID, now: Duration
+    connection: ConnectionID, now: Instant
   ) throws(Nfsstat4) -> SequenceVerdict {
     guard let session = sessions.change(arguments.sessionid, { $0.terms(on: connection) }) else {
       throw .NFS4ERR_BADSESSION
@@ -49,7 +49,7 @@ extension SessionTable {
   /// See `SessionService.pass`.
   mutating func pass(
     _ arguments: SEQUENCE4args, fingerprint: UInt64, operationCount: Int, requestBytes: Int,
-    replyBytes: Int, connection: ConnectionID, now: Duration
+    replyBytes: Int, connection: ConnectionID, now: Instant
   ) -> SEQUENCE4resok? {
     guard let session = sessions.change(arguments.sessionid, { $0.terms(on: connection) }),
       session.isBound, !arguments.cachethis, replyBytes <= session.responseBytes
@@ -103,7 +103,7 @@ extension SessionTable {
 
   private mutating func retry(
     _ arguments: SEQUENCE4args, of slot: Slot, fingerprint: UInt64, session: Session.Terms,
-    now: Duration
+    now: Instant
   ) throws(Nfsstat4) -> SequenceVerdict {
     guard slot.fingerprint == fingerprint else { throw .NFS4ERR_SEQ_FALSE_RETRY }
     let resok = renew(arguments, session, now: now)
@@ -133,7 +133,7 @@ extension SessionTable {
 
   /// Renews the client's lease and returns the SEQUENCE result with its status flags.
   private mutating func renew(
-    _ arguments: SEQUENCE4args, _ session: Session.Terms, now: Duration
+    _ arguments: SEQUENCE4args, _ session: Session.Terms, now: Instant
   ) -> SEQUENCE4resok {
     var flags: Seq4Status = []
     if !session.hasBackchannel {

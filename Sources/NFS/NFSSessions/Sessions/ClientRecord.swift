@@ -19,7 +19,7 @@ public struct ClientRecord: Sendable {
   var mayReclaim = false
   public internal(set) var sessions: [Sessionid4] = []
   /// When the lease was last renewed, on the caller's monotonic clock.
-  public internal(set) var renewed: Duration
+  public internal(set) var renewed: Instant
   /// The source address of the connection that created the client ID.
   public internal(set) var address: HostAddress
 
@@ -56,7 +56,7 @@ public struct ClientRecord: Sendable {
 
   init(
     clientid: Clientid4, owner: ClientOwner4, principal: PrincipalKey, address: HostAddress,
-    now: Duration
+    now: Instant
   ) {
     self.clientid = clientid
     self.owner = owner

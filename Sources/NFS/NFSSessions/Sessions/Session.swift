@@ -62,7 +62,7 @@ struct Slot: Sendable {
   enum State: Sendable {
     /// The slot is unused, or its last reply was not cached.
     case idle
-    case running(since: Duration)
+    case running(since: Instant)
     /// The last reply, cached for a retry.
     case cached([ByteBuffer])
   }

@@ -69,7 +69,7 @@ public struct SessionTable: Sendable {
 
   /// Returns the client for a recovery key, unless one of its requests is running.
   /// - Parameter cutoff: requests that began after this time do not count.
-  public func quietClient(_ key: ReclaimKey, ignoringRequestsAfter cutoff: Duration? = nil)
+  public func quietClient(_ key: ReclaimKey, ignoringRequestsAfter cutoff: Instant? = nil)
     -> Clientid4?
   {
     guard let clientid = confirmedByOwner[key.ownerid], let record = clients[clientid],
@@ -95,7 +95,7 @@ public struct SessionTable: Sendable {
   }
 
   /// Drops every client whose lease has expired.
-  public mutating func expire(now: Duration) {
+  public mutating func expire(now: Instant) {
     let lease = Duration.seconds(Int64(identity.leaseSeconds))
     for record in clients.values {
       // Unconfirmed records expire sooner, because they cost a client nothing to create.
@@ -106,7 +106,7 @@ public struct SessionTable: Sendable {
 
   /// Restarts every lease after the server itself has stalled, because requests that would have
   /// renewed them are still unread.
-  public mutating func renewAll(now: Duration) {
+  public mutating func renewAll(now: Instant) {
     for clientid in clients.keys { clients[clientid]?.renewed = now }
   }
 

@@ -84,7 +84,7 @@ public final class TrafficCounters: Sendable {
   }
 
   /// Forgets addresses that have sent no request for ten minutes.
-  func expire(now: Duration) {
+  func expire(now: Instant) {
     for shard in shards {
       shard.withLock { $0.clients.expire(unusedFor: .seconds(600), now: now) }
     }

@@ -33,10 +33,13 @@ package final class Directory: Sendable {
 
   /// Returns an entry's own attributes together with those of its file system.
   package func attributes(of entry: DirectoryObject.Entry) -> FileAttributes? {
-    guard entry.flags.contains(.stable), let stored = try? FileAttributes(decoding: entry.attributes)
+    guard entry.flags.contains(.stable),
+      let stored = try? FileAttributes(decoding: entry.attributes)
     else { return nil }
     var all = attributes
-    (all.type, all.change, all.size, all.fsid) = (stored.type, stored.change, stored.size, stored.fsid)
+    (all.type, all.change, all.size, all.fsid) = (
+      stored.type, stored.change, stored.size, stored.fsid
+    )
     (all.fileid, all.mountedOnFileid) = (stored.fileid, stored.mountedOnFileid)
     (all.mode, all.owner, all.ownerGroup) = (stored.mode, stored.owner, stored.ownerGroup)
     (all.numlinks, all.rawdev, all.spaceUsed) = (stored.numlinks, stored.rawdev, stored.spaceUsed)
@@ -90,12 +93,12 @@ package struct DirectoryCache: Sendable {
   private var parents: BoundedCache<FileID, NfsFh4>
   /// The latest change attribute of each file that a client may have seen, and when it was
   /// recorded.
-  private var changes: BoundedCache<FileID, (change: Changeid4, since: Duration)>
+  private var changes: BoundedCache<FileID, (change: Changeid4, since: Instant)>
   /// Until this time, the MDS must be asked about files that are not in `changes`, because an
   /// evicted entry may have been newer than the cached directory object.
-  private var forgottenUntil = Duration.zero
+  private var forgottenUntil = Instant.zero
   /// When directories that had no object, or were evicted, may be requested again.
-  private var retries = BoundedCache<ObjectName, Duration>(capacity: 4096)
+  private var retries = BoundedCache<ObjectName, Instant>(capacity: 4096)
   private var admissions = BoundedCache<Admission, Bool>(capacity: 4096)
 
   /// - Parameter entryLimit: the maximum number of entries in all cached directories. Each takes
@@ -138,7 +141,7 @@ package struct DirectoryCache: Sendable {
     if epoch == self.epoch, epoch != 0 { admissions[Admission(caller, handle)] = true }
   }
 
-  package mutating func directory(_ handle: NfsFh4, now: Duration) -> Lookup {
+  package mutating func directory(_ handle: NfsFh4, now: Instant) -> Lookup {
     let version = versions[PROXY_SYNC.key(of: handle)] ?? 0
     if let known = directories.use(handle), known.version == version { return .found(known) }
     guard epoch != 0 else { return .unavailable }
@@ -148,7 +151,7 @@ package struct DirectoryCache: Sendable {
 
   /// Records the result of loading an object.
   /// - Parameter directory: nil if it could not be loaded.
-  package mutating func insert(_ directory: Directory?, named name: ObjectName, now: Duration) {
+  package mutating func insert(_ directory: Directory?, named name: ObjectName, now: Instant) {
     guard name.high == epoch else { return }
     guard let directory else { return retries[name] = now + Self.retryInterval }
     guard directory.version == versions[PROXY_SYNC.key(of: name.directory)] ?? 0 else { return }
@@ -176,7 +179,7 @@ package struct DirectoryCache: Sendable {
   }
 
   /// Records a change attribute that the MDS has just reported.
-  package mutating func record(_ change: Changeid4?, of handle: NfsFh4, now: Duration) {
+  package mutating func record(_ change: Changeid4?, of handle: NfsFh4, now: Instant) {
     let id = FileID(hashing: handle.bytes)
     guard let change, changes.use(id)?.change != change,
       let evicted = changes.insert((change, now), forKey: id)
@@ -190,7 +193,7 @@ package struct DirectoryCache: Sendable {
   /// A change on the server reaches the log late, so a client can learn of it first from a
   /// forwarded call or another object. If it then got the previous contents, it would cache them
   /// under the new change attribute and keep them indefinitely.
-  package mutating func accepts(_ change: Changeid4?, of handle: NfsFh4, now: Duration) -> Bool {
+  package mutating func accepts(_ change: Changeid4?, of handle: NfsFh4, now: Instant) -> Bool {
     guard let change else { return false }
     if let latest = changes.use(FileID(hashing: handle.bytes)) { return latest.change == change }
     guard now >= forgottenUntil else { return false }

@@ -1,4 +1,5 @@
 import NFSv4
+import Support
 
 /// A peer's side of the `DirectoryLog`. It decides when the peer has a lease, which position it may
 /// acknowledge, and whether the reply to a mount's call may still be sent.
@@ -32,7 +33,7 @@ package struct DirectoryFollower: Sendable {
   /// Applies a reply to PROXY_SYNC.
   /// - Returns: whether it has to be acknowledged.
   package mutating func apply(
-    _ reply: PROXY_SYNC4resok, sentAt: Duration, now: Duration, to cache: inout DirectoryCache
+    _ reply: PROXY_SYNC4resok, sentAt: Instant, now: Instant, to cache: inout DirectoryCache
   ) -> Bool {
     let wasValid = clock.isValid(now: now)
     guard cache.apply(reply) else {
@@ -71,14 +72,14 @@ package struct DirectoryFollower: Sendable {
   // MARK: NFS calls from clients that mount this peer
 
   /// Records the start of a call. Later log entries are not acknowledged until it has ended.
-  package mutating func beginCall(now: Duration) -> Call {
+  package mutating func beginCall(now: Instant) -> Call {
     calls[generation, default: 0] += 1
     return Call(generation: generation, term: clock.isValid(now: now) ? term : term + 1)
   }
 
   /// Whether a call's reply may be sent. It may not if a lease expired during the call, even a
   /// lease that began after the call did, because the call may have used stale directory objects.
-  package func mayReply(to call: Call, now: Duration) -> Bool {
+  package func mayReply(to call: Call, now: Instant) -> Bool {
     term < call.term || term == call.term && clock.isValid(now: now)
   }
 

@@ -87,7 +87,7 @@ package final class GrantStore: Sendable {
   /// longer than the previous leader's lease. That is safe until the peer sends RECLAIM_COMPLETE,
   /// because the new leader treats it like a peer that has not noticed the failover.
   /// - Returns: false if nothing is retained. The caller must then end the lease and call `end`.
-  package func retainGrants(now: Duration) -> Bool {
+  package func retainGrants(now: Instant) -> Bool {
     guard lease.isValid(now: now), count > 0 else { return false }
     return retained.withLock { retained in
       if let cookie { retained.cookies.append(cookie) }
@@ -120,13 +120,13 @@ package final class GrantStore: Sendable {
   }
 
   /// Returns the grant for a key if it is valid now.
-  package func grant(for key: GrantKey, now: Duration) -> Grant? {
+  package func grant(for key: GrantKey, now: Instant) -> Grant? {
     guard lease.isValid(now: now) else { return nil }
     return table.withLock { $0.grant(for: key, now: now) }
   }
 
   /// Whether this specific grant is still valid.
-  package func holds(_ grant: Grant, for key: GrantKey, now: Duration) -> Bool {
+  package func holds(_ grant: Grant, for key: GrantKey, now: Instant) -> Bool {
     lease.isValid(now: now) && table.withLock { $0.holds(grant.id, for: key, now: now) }
   }
 
@@ -136,7 +136,7 @@ package final class GrantStore: Sendable {
   /// See `GrantTable.insert`.
   package func insert(
     _ key: GrantKey, file: BlockFile, clientid: Clientid4, proxyStateid: StateidOther,
-    expires: Duration, since: UInt64
+    expires: Instant, since: UInt64
   ) -> Grant? {
     defer { changes.wrappingAdd(1, ordering: .releasing) }
     return table.withLock {
@@ -169,7 +169,7 @@ package final class GrantStore: Sendable {
   ///   request a grant from the MDS.
   package func insertSigned(
     _ key: GrantKey, from client: HostAddress, over transport: TransportSecurity = .plain,
-    blockBytes: Int, now: Duration,
+    blockBytes: Int, now: Instant,
     isAuthentic: (_ code: [UInt8], _ message: [UInt8]) -> Bool
   ) -> Grant? {
     guard lease.isValid(now: now), let cookie,

@@ -88,7 +88,7 @@ package struct GrantTable: Sendable {
   /// Stores a signed grant that was verified for `registration`.
   /// - Returns: nil if it may have been revoked, or that registration has ended.
   package mutating func insert(
-    _ key: GrantKey, signed: SignedGrant, file: BlockFile, registration: StateidOther, now: Duration
+    _ key: GrantKey, signed: SignedGrant, file: BlockFile, registration: StateidOther, now: Instant
   ) -> Grant? {
     guard registration == self.registration, !revoked.contains(signed.proxyStateid) else {
       return nil
@@ -106,13 +106,13 @@ package struct GrantTable: Sendable {
   package var mark: UInt64 { firstRevocation + UInt64(revocations.count) }
 
   /// Returns the unexpired grant for a key.
-  package func grant(for key: GrantKey, now: Duration) -> Grant? {
+  package func grant(for key: GrantKey, now: Instant) -> Grant? {
     guard let id = ids[key], let entry = entries[id], now < entry.grant.expires else { return nil }
     return entry.grant
   }
 
   /// Whether this specific grant is still valid.
-  package func holds(_ id: UInt64, for key: GrantKey, now: Duration) -> Bool {
+  package func holds(_ id: UInt64, for key: GrantKey, now: Instant) -> Bool {
     grant(for: key, now: now)?.id == id
   }
 
@@ -121,7 +121,7 @@ package struct GrantTable: Sendable {
   /// - Returns: nil if the grant has been revoked since then.
   package mutating func insert(
     _ key: GrantKey, file: BlockFile, clientid: Clientid4, proxyStateid: StateidOther,
-    expires: Duration, since: UInt64
+    expires: Instant, since: UInt64
   ) -> Grant? {
     guard since >= firstRevocation else { return nil }
     for revocation in revocations.dropFirst(Int(clamping: since - firstRevocation)) {

@@ -1,11 +1,12 @@
 import Synchronization
+import Support
 
 /// Tracks how long a data server may serve without hearing from the MDS. The lease runs from the
 /// time the last request with a successful SEQUENCE was *sent*, minus `margin`. The MDS starts the
 /// lease when it receives the request, so its lease ends later.
 package final class LeaseClock: Sendable {
   private struct State {
-    var lastSent: Duration?
+    var lastSent: Instant?
     var lease: Duration?
     /// The upper bound of `validUntil`.
     var limit = Int64.max
@@ -22,17 +23,17 @@ package final class LeaseClock: Sendable {
   package init() {}
 
   /// Whether the lease is valid.
-  package func isValid(now: Duration) -> Bool {
+  package func isValid(now: Instant) -> Bool {
     Self.nanoseconds(now) < validUntil.load(ordering: .acquiring)
   }
 
   /// Returns the remaining lease time, or zero if the lease has expired.
-  package func timeLeft(now: Duration) -> Duration {
+  package func timeLeft(now: Instant) -> Duration {
     .nanoseconds(max(0, validUntil.load(ordering: .acquiring) - Self.nanoseconds(now)))
   }
 
   /// Records that a request sent at `sentAt` renewed the lease.
-  package func renewed(sentAt: Duration) {
+  package func renewed(sentAt: Instant) {
     state.withLock { state in
       state.lastSent = max(state.lastSent ?? sentAt, sentAt)
       publish(state)
@@ -64,7 +65,7 @@ package final class LeaseClock: Sendable {
   }
 
   /// When the last successful renewal was sent.
-  package var lastRenewal: Duration? { state.withLock { $0.lastSent } }
+  package var lastRenewal: Instant? { state.withLock { $0.lastSent } }
 
   private func publish(_ state: State) {
     guard let sent = state.lastSent, let lease = state.lease else {
@@ -75,8 +76,8 @@ package final class LeaseClock: Sendable {
   }
 
   /// Converts to whole nanoseconds, saturating on overflow.
-  private static func nanoseconds(_ duration: Duration) -> Int64 {
-    let (seconds, attoseconds) = duration.components
+  private static func nanoseconds(_ time: Instant) -> Int64 {
+    let (seconds, attoseconds) = time.sinceOrigin.components
     let (product, overflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
     return overflow ? (seconds < 0 ? .min : .max) : product + attoseconds / 1_000_000_000
   }

@@ -1,6 +1,7 @@
 import NFSSessions
 import NFSv4
 import ONCRPC
+import Support
 
 /// A delegation of a file (RFC 8881 §10.4).
 ///
@@ -15,7 +16,7 @@ public struct DelegationState: Sendable {
   /// Whether this is a write delegation.
   public let isWriting: Bool
   /// When it was recalled; nil if it has not been.
-  public internal(set) var recalled: Duration?
+  public internal(set) var recalled: Instant?
   /// The request whose reply granted the delegation.
   public internal(set) var grantedBy: GrantingCall?
   /// The user whose open the delegation replaces (RFC 9754 §4). As with an open, this user may
@@ -37,8 +38,8 @@ public enum DelegationPurpose: Sendable {
 /// The state of CB_GETATTR to the holder of a write delegation (RFC 8881 §10.4.3).
 struct WriterCheckResult: Sendable {
   /// When the pending CB_GETATTR was sent.
-  var asked: Duration?
-  var replied: Duration?
+  var asked: Instant?
+  var replied: Instant?
   var size: UInt64 = 0
   /// Whether the holder has modified the file since it got the delegation.
   var isModified = false

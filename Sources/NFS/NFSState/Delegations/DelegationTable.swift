@@ -354,7 +354,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   /// Returns what to report to a client that requests a file's attributes.
   /// - Parameter since: when the request arrived. The holder's reply must not be older.
   public mutating func viewOfWriter(
-    _ file: NfsFh4, for clientid: Clientid4, since: Duration, now: Duration,
+    _ file: NfsFh4, for clientid: Clientid4, since: Instant, now: Instant,
     in index: inout StateIndex<OpenFile>
   ) -> WriterView {
     guard let other = index.files[file]?.delegations.writer, let held = delegations[other],
@@ -379,7 +379,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   /// Records the result of a CB_GETATTR.
   /// - Parameter attributes: the reply; nil if the callback failed, which recalls the delegation.
   public mutating func recordWriterReply(
-    _ stateid: Stateid4, _ attributes: FileAttributes?, now: Duration,
+    _ stateid: Stateid4, _ attributes: FileAttributes?, now: Instant,
     in index: inout StateIndex<OpenFile>
   ) -> [MetadataDirective] {
     let other = stateid.other
@@ -401,7 +401,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
 
   /// Recalls a delegation, unless it has been recalled already.
   mutating func recall(
-    _ other: StateidOther, now: Duration, in index: inout StateIndex<OpenFile>
+    _ other: StateidOther, now: Instant, in index: inout StateIndex<OpenFile>
   ) -> [MetadataDirective] {
     guard let held = delegations[other], held.recalled == nil else { return [] }
     delegations[other]?.recalled = now
@@ -417,7 +417,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   /// Marks a delegation as recalled without a callback, because the reply that grants it has the
   /// recall flag set.
   public mutating func recallByReply(
-    _ other: StateidOther, now: Duration, in index: inout StateIndex<OpenFile>
+    _ other: StateidOther, now: Instant, in index: inout StateIndex<OpenFile>
   ) {
     _ = recall(other, now: now, in: &index)
   }
@@ -425,7 +425,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   /// Recalls another client's write delegation before a client reads a file.
   /// - Returns: whether there is no such delegation. Otherwise retry as for `beginChange`.
   public mutating func recallWriter(
-    _ file: NfsFh4, for clientid: Clientid4, now: Duration, in index: inout StateIndex<OpenFile>
+    _ file: NfsFh4, for clientid: Clientid4, now: Instant, in index: inout StateIndex<OpenFile>
   ) -> (isReady: Bool, directives: [MetadataDirective]) {
     guard let writer = index.files[file]?.delegations.writer, let held = delegations[writer],
       held.clientid != clientid
@@ -436,7 +436,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   /// Recalls a file's delegations, except the one that the changing client may keep. Data servers'
   /// delegations are recalled only after they have acknowledged the revocation of their grants.
   mutating func recallAll(
-    of file: NfsFh4, except clientid: Clientid4?, now: Duration,
+    of file: NfsFh4, except clientid: Clientid4?, now: Instant,
     in index: inout StateIndex<OpenFile>
   ) -> [MetadataDirective] {
     guard let state = index.files[file],
@@ -455,7 +455,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
 
   /// Recalls data servers' delegations on a file once all revocations are acknowledged.
   mutating func recallFromDataServers(
-    _ file: NfsFh4, now: Duration, in index: inout StateIndex<OpenFile>
+    _ file: NfsFh4, now: Instant, in index: inout StateIndex<OpenFile>
   ) -> [MetadataDirective] {
     guard let state = index.files[file], state.grants.revocations.isEmpty else { return [] }
     var directives: [MetadataDirective] = []
@@ -469,7 +469,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
 
   /// Recalls the older half of a client's delegations, counting those already recalled.
   mutating func recallOldest(
-    of clientid: Clientid4, now: Duration, in index: inout StateIndex<OpenFile>
+    of clientid: Clientid4, now: Instant, in index: inout StateIndex<OpenFile>
   ) -> [MetadataDirective] {
     let wanted =
       index.clients.change(clientid) {
@@ -486,7 +486,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   }
 
   /// The delegations that were recalled more than a lease ago.
-  func overdue(now: Duration, lease: Duration) -> [DelegationState] {
+  func overdue(now: Instant, lease: Duration) -> [DelegationState] {
     recalledDelegations.compactMap { other in
       guard let delegation = delegations[other], let recalled = delegation.recalled,
         now - recalled > lease
@@ -496,7 +496,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   }
 
   /// Returns the clients with delegations that were recalled more than a lease period ago.
-  public func overdueHolders(now: Duration, lease: Duration) -> Set<Clientid4> {
+  public func overdueHolders(now: Instant, lease: Duration) -> Set<Clientid4> {
     overdue(now: now, lease: lease).reduce(into: []) { $0.insert($1.clientid) }
   }
 

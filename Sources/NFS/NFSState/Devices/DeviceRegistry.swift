@@ -57,7 +57,7 @@ public struct DeviceRegistry: Sendable {
   public func wasRegistered(_ id: UInt64) -> Bool { previousServers.contains(id) }
 
   /// The address of a data server that has shown no fault since the given time, otherwise nil.
-  func healthyAddress(of id: UInt64, since: Duration) -> Netaddr4? {
+  func healthyAddress(of id: UInt64, since: Instant) -> Netaddr4? {
     guard let server = servers[id], server.isSelectable,
       server.lastFault.map({ $0 < since }) ?? true
     else { return nil }
@@ -118,10 +118,10 @@ public struct DeviceRegistry: Sendable {
   // MARK: Health
 
   /// Records that a client was given a layout that names a data server.
-  mutating func recordLayout(naming id: UInt64, now: Duration) { servers[id]?.lastLayout = now }
+  mutating func recordLayout(naming id: UInt64, now: Instant) { servers[id]?.lastLayout = now }
 
   /// - Returns: whether the data server's state changed.
-  mutating func setReachable(_ isReachable: Bool, of id: UInt64, now: Duration) -> Bool {
+  mutating func setReachable(_ isReachable: Bool, of id: UInt64, now: Instant) -> Bool {
     guard servers[id]?.isReachable != isReachable else { return false }
     servers[id]?.isReachable = isReachable
     servers[id]?.lastFault = now
@@ -130,7 +130,7 @@ public struct DeviceRegistry: Sendable {
   }
 
   /// - Returns: whether the data server's state changed.
-  mutating func setDraining(_ isDraining: Bool, of id: UInt64, now: Duration) -> Bool {
+  mutating func setDraining(_ isDraining: Bool, of id: UInt64, now: Instant) -> Bool {
     guard servers[id]?.isDraining != isDraining else { return false }
     servers[id]?.isDraining = isDraining
     servers[id]?.lastFault = now
@@ -141,7 +141,7 @@ public struct DeviceRegistry: Sendable {
   /// Advances the state of an address after a probe.
   /// - Returns: nil if the data server has no such address or has no connection to the MDS.
   mutating func recordProbe(
-    _ result: ProbeResult, of id: UInt64, addressIndex index: Int, now: Duration
+    _ result: ProbeResult, of id: UInt64, addressIndex index: Int, now: Instant
   ) -> (old: AddressState, new: AddressState)? {
     guard let server = servers[id], server.isReachable,
       server.addressStates.indices.contains(index)
@@ -178,7 +178,7 @@ extension DeviceRegistry {
   private static var overloadAfter: Duration { .seconds(2) }
 
   /// Records the queueing delay that a member reported. It applies until the next report.
-  public mutating func setLoad(member: MemberID, queueSeconds: Double, now: Duration) {
+  public mutating func setLoad(member: MemberID, queueSeconds: Double, now: Instant) {
     guard let id = id(member: member), var server = servers[id] else { return }
     if server.queueSeconds != queueSeconds { choiceGeneration += 1 }
     server.queueSeconds = queueSeconds
@@ -189,7 +189,7 @@ extension DeviceRegistry {
 
   /// Marks the data servers that have been busy for `overloadAfter` as overloaded.
   /// - Returns: those data servers, ordered by ID.
-  mutating func markOverloaded(now: Duration) -> [RegisteredDataServer] {
+  mutating func markOverloaded(now: Instant) -> [RegisteredDataServer] {
     let overloaded = servers.values.filter { server in
       !server.isOverloaded && server.busySince.map { now - $0 >= Self.overloadAfter } == true
     }.sorted { $0.id < $1.id }

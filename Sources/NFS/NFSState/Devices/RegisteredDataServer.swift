@@ -29,16 +29,16 @@ public struct RegisteredDataServer: Sendable {
   /// Its gossip address.
   public let gossip: Netaddr4
   /// When the data server registered.
-  public let registered: Duration
+  public let registered: Instant
   /// When the data server last had a fault of its own: a missed probe, a lost connection or
   /// draining.
-  var lastFault: Duration?
+  var lastFault: Instant?
   /// When a client last received a layout that refers to this data server.
-  var lastLayout: Duration?
+  var lastLayout: Instant?
   /// The queueing delay of a new READ in seconds, as reported by gossip.
   public internal(set) var queueSeconds = 0.0
   /// When that delay rose above the overload threshold.
-  var busySince: Duration?
+  var busySince: Instant?
   /// Whether its delay has stayed high. Other data servers are preferred until it recovers.
   public internal(set) var isOverloaded = false
   /// Whether it is stopping or untrusted. New layouts do not name a draining data server.
@@ -54,7 +54,7 @@ public struct RegisteredDataServer: Sendable {
 
   /// Whether all its addresses are verified, and it has had no fault and no new layout since
   /// `time`.
-  public func isIdle(since time: Duration) -> Bool {
+  public func isIdle(since time: Instant) -> Bool {
     max(registered, lastFault ?? registered, lastLayout ?? registered) < time
       && addressStates.allSatisfy { $0 == .verified }
   }

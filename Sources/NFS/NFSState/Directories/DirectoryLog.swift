@@ -45,7 +45,7 @@ public struct DirectoryLog: Sendable {
     var acknowledged: Serial
     /// The log position in the last reply. The peer must acknowledge it to renew its lease.
     var sent: Serial
-    var expiry: Duration
+    var expiry: Instant
     var isAccepting = false
     /// Whether the peer was told to read the log and has not done so yet.
     var isNotified = false
@@ -83,7 +83,7 @@ public struct DirectoryLog: Sendable {
   /// For each file ID in an invalidated directory object, the position that peers must acknowledge
   /// before the file may change.
   private var outdated: [UInt64: Serial] = [:]
-  private var quietUntil: [UInt64: Duration] = [:]
+  private var quietUntil: [UInt64: Instant] = [:]
   private var builds: [UInt64: Build] = [:]
   /// The number of changes in progress for each file ID.
   private var changing: [UInt64: Int] = [:]
@@ -103,7 +103,7 @@ public struct DirectoryLog: Sendable {
   /// Processes a PROXY_SYNC. The reply lists no exports.
   /// - Parameter peer: nil if the lease may not be granted or renewed.
   public mutating func sync(
-    _ request: PROXY_SYNC4args, from clientid: Clientid4, as peer: Peer?, now: Duration
+    _ request: PROXY_SYNC4args, from clientid: Clientid4, as peer: Peer?, now: Instant
   ) -> PROXY_SYNC4resok {
     let isCurrent = request.epoch == epoch && request.position <= head - start
     var reply = PROXY_SYNC4resok(
@@ -153,12 +153,12 @@ public struct DirectoryLog: Sendable {
   }
 
   /// Returns when a peer's lease ends; nil if it has none.
-  public func leaseEnd(of clientid: Clientid4, now: Duration) -> Duration? {
+  public func leaseEnd(of clientid: Clientid4, now: Instant) -> Instant? {
     holders[clientid].flatMap { $0.expiry > now ? $0.expiry : nil }
   }
 
   /// Whether a peer has a lease and accepts new mounts.
-  public func acceptsMounts(_ clientid: Clientid4, now: Duration) -> Bool {
+  public func acceptsMounts(_ clientid: Clientid4, now: Instant) -> Bool {
     holders[clientid].map { $0.isAccepting && $0.expiry > now } ?? false
   }
 
@@ -174,12 +174,12 @@ public struct DirectoryLog: Sendable {
   }
 
   /// Whether every peer with an unexpired lease on the log has acknowledged it up to `serial`.
-  public mutating func isAcknowledged(_ serial: Serial, now: Duration) -> Bool {
+  public mutating func isAcknowledged(_ serial: Serial, now: Instant) -> Bool {
     if serial > settled { settle(now: now) }
     return serial <= settled
   }
 
-  private mutating func settle(now: Duration) {
+  private mutating func settle(now: Instant) {
     if holders.values.contains(where: { $0.expiry <= now }) {
       holders = holders.filter { $0.value.expiry > now }
     }
@@ -187,7 +187,7 @@ public struct DirectoryLog: Sendable {
   }
 
   /// Releases ended leases and everything that has been acknowledged. Call it about once a second.
-  public mutating func expire(now: Duration) {
+  public mutating func expire(now: Instant) {
     settle(now: now)
     // Prune only if `settled` has changed, because an unresponsive peer keeps `outdated` large.
     if pruned != settled { outdated = outdated.filter { [settled] in $0.value > settled } }
@@ -255,7 +255,7 @@ public struct DirectoryLog: Sendable {
   /// Invalidates the directory objects that contain attributes of files that are about to change.
   /// - Returns: nil if the change has begun, and `endChange` must follow. Otherwise try again when
   ///   the result `isAcknowledged`.
-  public mutating func beginChange(of fileids: [UInt64], now: Duration) -> Serial? {
+  public mutating func beginChange(of fileids: [UInt64], now: Instant) -> Serial? {
     for key in log(describing: fileids) { quietUntil[key] = now + Self.quietPeriod }
     let awaited = fileids.reduce(floor) { max($0, outdated[$1] ?? 0) }
     guard isAcknowledged(awaited, now: now) else { return awaited }
@@ -289,7 +289,7 @@ public struct DirectoryLog: Sendable {
   /// - Returns: whether this version is current, has not been built yet and may be built now. If
   ///   so, `endBuild` must follow.
   public mutating func beginBuild(
-    of key: UInt64, epoch: UInt64, version: UInt64, now: Duration
+    of key: UInt64, epoch: UInt64, version: UInt64, now: Instant
   ) -> Bool {
     guard isCurrent(key, epoch: epoch, version: version) else { return false }
     isTracking = true

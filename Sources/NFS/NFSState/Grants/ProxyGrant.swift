@@ -1,4 +1,5 @@
 import NFSv4
+import Support
 
 /// The permission, granted by PROXY_OPEN or LAYOUTGET, for a data server to serve one client's
 /// READs of one file under one stateid.
@@ -65,7 +66,7 @@ struct PendingRevocation: Sendable {
   var isOfGrants = false
   /// Set when no acknowledgement will come: the time by which the grants have expired on the data
   /// server's own clock.
-  var voidAt: Duration?
+  var voidAt: Instant?
   /// The addresses of the data server, if it has been dropped.
   var addresses: [Netaddr4] = []
 }

@@ -242,13 +242,13 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
   // MARK: Ending revocations
 
   /// Sets the time at which a revocation ends even without an acknowledgement.
-  mutating func setExpiry(ofRevocation id: UInt64, to moment: Duration) {
+  mutating func setExpiry(ofRevocation id: UInt64, to moment: Instant) {
     revocations[id]?.voidAt = moment
     voidRevocations.insert(id)
   }
 
   /// Returns the revocations that have expired. The caller must settle them.
-  mutating func takeVoidRevocations(now: Duration) -> [UInt64] {
+  mutating func takeVoidRevocations(now: Instant) -> [UInt64] {
     takeVoidRevocations { revocation in revocation?.voidAt.map { now >= $0 } ?? true }
   }
 

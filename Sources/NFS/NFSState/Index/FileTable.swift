@@ -14,7 +14,7 @@ struct FileState<OpenFile: Sendable>: Sendable {
   /// The number of operations that are changing the file now.
   fileprivate(set) var changeCount = 0
   /// When a change last had to wait for conflicting state to be returned.
-  fileprivate(set) var awaited: Duration?
+  fileprivate(set) var awaited: Instant?
 
   var isEmpty: Bool {
     opens.ids.isEmpty && delegations.ids.isEmpty && layouts.ids.isEmpty && grants.ids.isEmpty
@@ -137,14 +137,14 @@ public struct FileTable<OpenFile: Sendable>: Sendable {
   }
 
   /// Records that a change is waiting for state to be returned, which stops new grants on the file.
-  mutating func markAwaited(_ file: NfsFh4, now: Duration) {
+  mutating func markAwaited(_ file: NfsFh4, now: Instant) {
     update(file) { $0.awaited = now }
     awaitedFiles.insert(file)
   }
 
   /// Reopens files to readers if the client that wanted to change them did not retry. Call it about
   /// once a second.
-  mutating func expireAwaited(now: Duration) {
+  mutating func expireAwaited(now: Instant) {
     for file in awaitedFiles {
       guard let state = files[file], let since = state.awaited else {
         awaitedFiles.remove(file)

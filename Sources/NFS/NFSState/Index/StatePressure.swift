@@ -1,4 +1,5 @@
 import NFSv4
+import Support
 
 /// A limit on client state. The raw value is its label in metrics.
 public enum StateLimit: String, CaseIterable, Sendable {
@@ -41,9 +42,9 @@ struct StatePressure: Sendable {
   /// the request's own descriptors, so the shortage may not be visible afterwards.
   var areDescriptorsShort = false
   /// The time of the last periodic maintenance, which runs about once a second.
-  var now = Duration.zero
+  var now = Instant.zero
   private var unreported: [StateLimit: Clientid4] = [:]
-  private var lastRound: Duration?
+  private var lastRound: Instant?
 
   mutating func reached(_ limit: StateLimit, by clientid: Clientid4) {
     hits[limit, default: 0] += 1
@@ -56,7 +57,7 @@ struct StatePressure: Sendable {
   }
 
   /// - Returns: false if the last round was too recent.
-  mutating func beginRound(now: Duration) -> Bool {
+  mutating func beginRound(now: Instant) -> Bool {
     if let lastRound, now - lastRound < Self.roundInterval { return false }
     lastRound = now
     (areDescriptorsShort, isMemoryShort) = (false, false)

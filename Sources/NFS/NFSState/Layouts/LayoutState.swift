@@ -13,7 +13,7 @@ public struct LayoutState: Sendable {
   public internal(set) var dataServer: UInt64
   /// The distance from the client to that data server.
   public internal(set) var distance = Distance.elsewhere
-  public internal(set) var recalled: Duration?
+  public internal(set) var recalled: Instant?
   /// Whether a data server has asked for a grant on this file for this client.
   public internal(set) var wasUsed = false
   /// Whether the layout carries a `SignedGrant`, so that the MDS does not learn of its use.

@@ -20,7 +20,7 @@ struct ForgottenLayout: Sendable {
   /// The seqid of the layout that was dropped last.
   var seqid: UInt32
   var count: Int
-  var last: Duration
+  var last: Instant
 }
 
 /// The layouts of all clients (RFC 8881 §12.5).
@@ -81,7 +81,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
   }
 
   /// The layouts that were recalled more than a lease ago.
-  func overdue(now: Duration, lease: Duration) -> [LayoutState] {
+  func overdue(now: Instant, lease: Duration) -> [LayoutState] {
     recalledLayouts.compactMap { other in
       guard let layout = layouts[other], let recalled = layout.recalled, now - recalled > lease
       else { return nil }
@@ -96,7 +96,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
   /// - Throws: NFS4ERR_BADLAYOUT if no data server qualifies or a limit is reached.
   mutating func grant(
     _ file: NfsFh4, to clientid: Clientid4, renewing held: LayoutState?,
-    ranked: [RankedCandidate], now: Duration, in index: inout StateIndex<OpenFile>
+    ranked: [RankedCandidate], now: Instant, in index: inout StateIndex<OpenFile>
   ) throws(Nfsstat4) -> LayoutState {
     let key = ClientFile(clientid: clientid, file: file)
     guard let choice = chooseDataServer(ranked, for: key, now: now, in: &index) else {
@@ -131,7 +131,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
   }
 
   private func chooseDataServer(
-    _ ranked: [RankedCandidate], for key: ClientFile, now: Duration,
+    _ ranked: [RankedCandidate], for key: ClientFile, now: Instant,
     in index: inout StateIndex<OpenFile>
   ) -> UInt64? {
     guard let failed = index.clients.change(key.clientid, { $0.layouts.forgotten[key.file] }) ?? nil
@@ -150,7 +150,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
   /// LAYOUTGET with an open stateid while it holds one. The data server refused the client or was
   /// unreachable, so another one is tried next. After repeated failures, no layout is granted for a
   /// while.
-  func recordForgotten(_ layout: LayoutState, now: Duration, in index: inout StateIndex<OpenFile>) {
+  func recordForgotten(_ layout: LayoutState, now: Instant, in index: inout StateIndex<OpenFile>) {
     var client = index.clients[layout.clientid] ?? ClientState()
     var entry =
       client.layouts.forgotten[layout.file]
@@ -198,7 +198,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
 
   /// Recalls layouts. Data servers get no new grants under a recalled layout.
   mutating func recall(
-    _ others: some Sequence<StateidOther>, now: Duration
+    _ others: some Sequence<StateidOther>, now: Instant
   ) -> [MetadataDirective] {
     var recalls: [MetadataDirective] = []
     for other in others {
@@ -215,14 +215,14 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
   }
 
   /// Recalls the layouts that name a data server.
-  mutating func recall(naming id: UInt64, now: Duration) -> [MetadataDirective] {
+  mutating func recall(naming id: UInt64, now: Instant) -> [MetadataDirective] {
     recall(layouts.values.filter { $0.dataServer == id }.map(\.stateid.other), now: now)
   }
 
   /// Recalls the layouts of clients to which a new data server is nearer than their current one, so
   /// that they request new layouts.
   public mutating func recallForNearer(
-    _ id: UInt64, now: Duration, devices: DeviceRegistry, location: (Clientid4) -> ClientLocation?
+    _ id: UInt64, now: Instant, devices: DeviceRegistry, location: (Clientid4) -> ClientLocation?
   ) -> [MetadataDirective] {
     guard let server = devices.servers[id], server.isSelectable else { return [] }
     let candidate = server.candidate
@@ -245,7 +245,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
   /// Recalls the layouts whose data server is too far from the client, or is not among its nearest.
   /// - Parameter locations: each client's locality, and the distance to its nearest data server.
   public mutating func recallMisplaced(
-    _ locations: [Clientid4: (location: ClientLocation, nearest: Distance?)], now: Duration,
+    _ locations: [Clientid4: (location: ClientLocation, nearest: Distance?)], now: Instant,
     devices: DeviceRegistry
   ) -> [MetadataDirective] {
     let candidates = devices.servers.mapValues(\.candidate)
@@ -261,7 +261,7 @@ public struct LayoutTable<OpenFile: Sendable>: Sendable {
   /// Recalls the layouts that send remote clients to an overloaded data server, provided that its
   /// rack has another one that can take them.
   mutating func relieve(
-    _ server: RegisteredDataServer, now: Duration, devices: DeviceRegistry
+    _ server: RegisteredDataServer, now: Instant, devices: DeviceRegistry
   ) -> [MetadataDirective] {
     let id = server.id
     let hasEqual = devices.servers.values.contains { other in

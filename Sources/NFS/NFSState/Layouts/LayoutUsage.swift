@@ -1,4 +1,5 @@
 import NFSv4
+import Support
 
 /// A change in how a client uses pNFS that an operator should know about.
 public enum LayoutUsageEvent: Hashable, Sendable {
@@ -50,7 +51,7 @@ public struct LayoutUsage: Sendable {
     /// The address of the data server that the client did not reach.
     public let address: Netaddr4
     /// When the client is given another try.
-    public let until: Duration
+    public let until: Instant
     /// The data servers that it was trying to reach.
     public let missed: [UInt64]
     /// Whether all of them are on its own host.
@@ -60,7 +61,7 @@ public struct LayoutUsage: Sendable {
   struct Attempt: Sendable {
     let server: UInt64
     let isRemote: Bool
-    let start: Duration
+    let start: Instant
     var hasFallenBack = false
   }
 
@@ -81,7 +82,7 @@ public struct LayoutUsage: Sendable {
   private var lastMissed: [UInt64] = []
   private var consecutiveFailures = 0
   private var readsBeforeLayout = 0
-  private var lastReport: Duration?
+  private var lastReport: Instant?
 
   /// Creates the record of a client that has not yet asked for a layout.
   public init() {}
@@ -92,7 +93,7 @@ public struct LayoutUsage: Sendable {
   }
 
   /// Whether a lasting condition is due to be reported. If so, it counts as reported now.
-  public mutating func takeReport(now: Duration) -> Bool {
+  public mutating func takeReport(now: Instant) -> Bool {
     if let lastReport, now - lastReport < Self.reportInterval { return false }
     lastReport = now
     return true
@@ -107,7 +108,7 @@ public struct LayoutUsage: Sendable {
 
   /// Records a READ at the MDS by a client that has not asked for any layout.
   /// - Parameter isSmall: whether `mdsthreshold` may have kept the file at the MDS.
-  public mutating func readWithoutLayout(isSmall: Bool, now: Duration) -> LayoutUsageEvent? {
+  public mutating func readWithoutLayout(isSmall: Bool, now: Instant) -> LayoutUsageEvent? {
     readsBeforeLayout =
       isSmall ? min(readsBeforeLayout + 1, Self.smallReadLimit) : Self.smallReadLimit
     return lacksLayoutSupport && takeReport(now: now) ? .readsWithoutLayouts : nil
@@ -115,12 +116,12 @@ public struct LayoutUsage: Sendable {
 
   /// Records a GETDEVICEINFO. It starts no attempt at a data server that the client has reached
   /// before, which may serve it from cached grants without telling the MDS.
-  public mutating func resolvedDevice(of server: UInt64, isRemote: Bool, now: Duration) {
+  public mutating func resolvedDevice(of server: UInt64, isRemote: Bool, now: Instant) {
     if !reached.contains(server) { begin(Attempt(server: server, isRemote: isRemote, start: now)) }
   }
 
   /// Records a READ at the MDS in place of a remote data server that was never asked for the file.
-  public mutating func fellBack(from server: UInt64, now: Duration) {
+  public mutating func fellBack(from server: UInt64, now: Instant) {
     begin(Attempt(server: server, isRemote: true, start: now))
     guard let index = attempts.firstIndex(where: { $0.server == server }) else { return }
     attempts[index].hasFallenBack = true
@@ -171,7 +172,7 @@ public struct LayoutUsage: Sendable {
   ///   since the given time, otherwise nil.
   /// - Returns: the restriction if one starts now.
   public mutating func advance(
-    now: Duration, soundAddress: (_ server: UInt64, _ since: Duration) -> Netaddr4?
+    now: Instant, soundAddress: (_ server: UInt64, _ since: Instant) -> Netaddr4?
   ) -> Restriction? {
     if let current = restriction {
       // A client whose own peer has gone needs the remote ones.

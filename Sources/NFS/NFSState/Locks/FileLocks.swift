@@ -1,5 +1,6 @@
 import NFSv4
 import VFS
+import Support
 
 /// The byte-range locks held on one file, and the requests waiting for one (RFC 8881 §9.1 to §9.6).
 /// Locks are advisory and do not block reads or writes.
@@ -87,7 +88,7 @@ public struct FileLocks: Sendable {
     public var held: StateidOther?
     public let span: Span
     public let isExclusive: Bool
-    public let since: Duration
+    public let since: Instant
   }
 
   /// The maximum number of locked ranges per file. Further requests get NFS4ERR_DELAY.
@@ -313,7 +314,7 @@ public struct FileLocks: Sendable {
   }
 
   /// Removes waiters older than `limit`. Their clients will retry or have given up.
-  mutating func forgetWaiters(since limit: Duration) { forgetWaiters { $0.since < limit } }
+  mutating func forgetWaiters(since limit: Instant) { forgetWaiters { $0.since < limit } }
 
   mutating func forgetWaiters(of clientid: Clientid4) {
     forgetWaiters { $0.clientid == clientid }

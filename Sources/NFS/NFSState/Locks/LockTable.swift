@@ -1,5 +1,6 @@
 import NFSv4
 import VFS
+import Support
 
 /// The part of a client's record that `LockTable` maintains.
 struct ClientLocks: Sendable {
@@ -226,7 +227,7 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
   /// Records a waiter for a denied blocking lock. A client that has too many waiters gets no
   /// further ones and has to poll.
   public mutating func recordDenial(
-    _ request: LockRequest, owner: [UInt8], clientid: Clientid4, file: NfsFh4, now: Duration,
+    _ request: LockRequest, owner: [UInt8], clientid: Clientid4, file: NfsFh4, now: Instant,
     in index: inout StateIndex<OpenFile>
   ) {
     guard request.isBlocking, index.clients.hasCapacity(for: clientid, needsDescriptor: false),
@@ -268,7 +269,7 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
   }
 
   /// Removes lock waiters that have not retried. Call it about once a second.
-  mutating func expireWaiters(now: Duration, in index: inout StateIndex<OpenFile>) {
+  mutating func expireWaiters(now: Instant, in index: inout StateIndex<OpenFile>) {
     let limit = now - Self.lockWaitMemory
     for file in filesWithWaiters {
       changeLocks(of: file, by: 0, in: &index) { $0.forgetWaiters(since: limit) }

@@ -16,7 +16,7 @@ struct ClientOpens: Sendable {
   fileprivate var reservedCount = 0
   /// The times of the first and the last OPEN that were refused at a limit since an OPEN last
   /// succeeded.
-  fileprivate var refusals: ClosedRange<Duration>?
+  fileprivate var refusals: ClosedRange<Instant>?
 }
 
 /// The key of an open-owner's or a lock-owner's state on a file.

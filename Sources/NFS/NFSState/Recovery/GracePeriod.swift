@@ -1,5 +1,6 @@
 import NFSSessions
 import NFSv4
+import Support
 
 /// The period after a restart in which clients reclaim their state and no conflicting state is
 /// granted (RFC 8881 §8.4.2).
@@ -28,11 +29,11 @@ public struct GracePeriod: Sendable {
   }
 
   /// When the grace period ends unless further reclaims extend it.
-  public private(set) var end: Duration
+  public private(set) var end: Instant
   /// Whether reclaims have moved `end` beyond the first lease.
   public private(set) var isExtended = false
   /// The upper bound of `end`, so that one client cannot block all others indefinitely.
-  private let latestEnd: Duration
+  private let latestEnd: Instant
   /// How long the grace period lasts after a reclaim. A shorter time cuts off clients that pause
   /// between reclaims; a longer one delays writers when a client is absent.
   private let reclaimGap: Duration
@@ -57,7 +58,7 @@ public struct GracePeriod: Sendable {
   ///   - records: the clients that may reclaim.
   ///   - isLost: whether records were lost, so that unknown clients may hold state.
   ///   - length: the longer of the previous run's lease time and the current one.
-  public init(records: [ReclaimRecord], isLost: Bool, now: Duration, length: Duration) {
+  public init(records: [ReclaimRecord], isLost: Bool, now: Instant, length: Duration) {
     pending = Dictionary(records.map { ($0.key, $0) }) { _, last in last }
     names = Set(pending.keys.lazy.filter { $0 != .cutOff }.map(\.ownerid))
     privilegedNames = names.intersection(records.filter(\.isPrivileged).map(\.key.ownerid))
@@ -83,7 +84,7 @@ public struct GracePeriod: Sendable {
   }
 
   /// The time until `end`.
-  public func remaining(now: Duration) -> Duration { isOver ? .zero : max(.zero, end - now) }
+  public func remaining(now: Instant) -> Duration { isOver ? .zero : max(.zero, end - now) }
 
   /// Checks whether a request may proceed now.
   ///
@@ -113,7 +114,7 @@ public struct GracePeriod: Sendable {
 
   /// Records that a reclaim was admitted. Near the end this extends the grace period, because more
   /// reclaims are likely to follow (RFC 8881 §8.4.2.1).
-  public mutating func recordReclaim(now: Duration) {
+  public mutating func recordReclaim(now: Instant) {
     let extended = min(latestEnd, now + reclaimGap)
     guard !isOver, extended > end else { return }
     end = extended
@@ -142,7 +143,7 @@ public struct GracePeriod: Sendable {
   /// Ends the grace period if its time is up.
   /// - Returns: the clients that did not finish. They may not reclaim after a later restart either,
   ///   because others can now acquire their state (RFC 8881 §8.4.3, second edge condition).
-  public mutating func advance(now: Duration) -> [ReclaimKey] {
+  public mutating func advance(now: Instant) -> [ReclaimKey] {
     guard !isOver, now >= end else { return [] }
     defer {
       pending = [:]

@@ -51,15 +51,15 @@ public struct ReclaimLedger: Sendable {
   /// Clients that got state during the grace period and have not sent RECLAIM_COMPLETE.
   private var returning: Set<ReclaimKey> = []
   /// When the last lease of the cut-off clients expires.
-  private var cutOffUntil: Duration?
+  private var cutOffUntil: Instant?
   /// When `takeQuietExcluders` was last called.
-  private var excludersTakenAt = Duration.zero
+  private var excludersTakenAt = Instant.zero
 
   /// - Parameters:
   ///   - leaseSeconds: the lease time of this run.
   ///   - clock: the change attribute that a file would get if it changed now.
   public init(
-    history: ReclaimHistory, leaseSeconds: UInt32, now: Duration, clock: Changeid4 = .max
+    history: ReclaimHistory, leaseSeconds: UInt32, now: Instant, clock: Changeid4 = .max
   ) {
     let length = max(leaseSeconds, history.leaseSeconds ?? 0)
     grace = GracePeriod(
@@ -81,7 +81,7 @@ public struct ReclaimLedger: Sendable {
   /// Decides whether a request may run now. An admitted reclaim may extend the grace period.
   /// - Throws: see `GracePeriod.admit`.
   public mutating func admit(
-    _ request: GracePeriod.Request, by key: ReclaimKey?, now: Duration
+    _ request: GracePeriod.Request, by key: ReclaimKey?, now: Instant
   ) throws(Nfsstat4) {
     advance(now: now)
     try grace.admit(request, by: key)
@@ -118,7 +118,7 @@ public struct ReclaimLedger: Sendable {
 
   /// Removes the record of a client that expired, was destroyed or restarted.
   /// - Parameter until: the time by which the client is certain to know; nil if it already does.
-  public mutating func gone(_ key: ReclaimKey, knows until: Duration? = nil) {
+  public mutating func gone(_ key: ReclaimKey, knows until: Instant? = nil) {
     if let until { cutOff(until: until) }
     if until != nil, grace.isWaiting(for: key) { grace.awaitCutOff() }
     grace.withdraw(key)
@@ -126,7 +126,7 @@ public struct ReclaimLedger: Sendable {
     remove(key)
   }
 
-  private mutating func cutOff(until: Duration) {
+  private mutating func cutOff(until: Instant) {
     cutOffUntil = max(until, cutOffUntil ?? until)
     put(ReclaimRecord(key: .cutOff, isRevoked: true))
   }
@@ -151,7 +151,7 @@ public struct ReclaimLedger: Sendable {
   }
 
   /// Ends the grace period if its time is up.
-  public mutating func advance(now: Duration) {
+  public mutating func advance(now: Instant) {
     for key in grace.advance(now: now) where key != .cutOff || cutOffUntil == nil {
       // A partly recovered client keeps what it reclaimed, but others may now take the rest.
       if returning.contains(key) { setRevoked(true, key) } else { remove(key) }
@@ -194,7 +194,7 @@ public struct ReclaimLedger: Sendable {
   /// Returns the clients whose records exclude readers but that have not requested such state since
   /// the previous call, and the time of that call. A request that began by then may still be about
   /// to create such state.
-  mutating func takeQuietExcluders(now: Duration) -> (keys: [ReclaimKey], since: Duration) {
+  mutating func takeQuietExcluders(now: Instant) -> (keys: [ReclaimKey], since: Instant) {
     defer { excludersTakenAt = now }
     var quiet: [ReclaimKey] = []
     for key in records.compactMap({ $0.value.record.excludesReaders ? $0.key : nil }) {

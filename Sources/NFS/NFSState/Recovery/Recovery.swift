@@ -46,11 +46,11 @@ public final class Recovery: Sendable {
   private let storing = Mutex(())
   private let isFailing = Atomic<Bool>(false)
   private let reclaimedOpens = Atomic<Int>(0)
-  private let now: @Sendable () -> Duration
+  private let now: @Sendable () -> Instant
 
   /// - Parameter ledger: created from the `history` of `store`.
   public init(
-    ledger: ReclaimLedger, now: @escaping @Sendable () -> Duration,
+    ledger: ReclaimLedger, now: @escaping @Sendable () -> Instant,
     store: any RecoveryStore, rule: (any ReclaimRule)? = nil
   ) {
     self.rule = rule
@@ -149,7 +149,7 @@ public final class Recovery: Sendable {
   public func storeLosses() -> Bool { makeStored(ledger.withLock { $0.barrier }) }
 
   /// See `ReclaimLedger.gone`.
-  public func gone(_ client: ClientRecord, knows until: Duration? = nil) {
+  public func gone(_ client: ClientRecord, knows until: Instant? = nil) {
     ledger.withLock { $0.gone(ReclaimKey(client), knows: until) }
   }
 
@@ -173,7 +173,7 @@ public final class Recovery: Sendable {
   public func holdNothing(_ clients: [ReclaimKey]) { ledger.withLock { $0.holdNothing(clients) } }
 
   /// See `ReclaimLedger.takeQuietExcluders`.
-  public func takeQuietExcluders() -> (keys: [ReclaimKey], since: Duration) {
+  public func takeQuietExcluders() -> (keys: [ReclaimKey], since: Instant) {
     // The clock is read under the lock, so every request that has called `hold` began earlier.
     ledger.withLock { $0.takeQuietExcluders(now: now()) }
   }

@@ -46,7 +46,7 @@ struct AccessCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
   mutating func removeAll() { entries.removeAll() }
 
   /// See `BoundedCache.expire`.
-  mutating func expire(now: Duration) { entries.expire(now: now) }
+  mutating func expire(now: Instant) { entries.expire(now: now) }
 
   /// Caches a result that was obtained after `now`.
   /// - Parameter changed: the object's ctime, read before the result.

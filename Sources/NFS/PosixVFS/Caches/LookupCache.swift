@@ -43,7 +43,7 @@ struct LookupCache: Sendable {
   }
 
   /// See `BoundedCache.expire`.
-  mutating func expire(now: Duration) {
+  mutating func expire(now: Instant) {
     visits.expire(now: now)
     results.expire(now: now)
   }

@@ -12,7 +12,7 @@ public struct DistributionCheck: Sendable {
   /// Returns the checks that are due. Call it about once a second.
   /// - Parameter busy: the exports whose previous check is still running.
   public static func due(
-    in tree: PosixTree, except busy: Set<UInt32> = [], now: Duration
+    in tree: PosixTree, except busy: Set<UInt32> = [], now: Instant
   ) -> [DistributionCheck] {
     let due = tree.serveRules.distributed.table.withLock { $0.takeDue(except: busy, now: now) }
     return due.map { DistributionCheck(export: $0.key, entries: $0.value, tree: tree) }

@@ -83,8 +83,8 @@ struct DistributionTable: Sendable {
   private var suspects: [UInt32: Set<UInt64>] = [:]
   /// By export, the entries that the current pass has yet to check.
   private var passes: [UInt32: [UInt64]] = [:]
-  private var lastPass = Duration.seconds(-60)
-  private var nextPass = Duration.zero
+  private var lastPass = Instant.seconds(-60)
+  private var nextPass = Instant.zero
 
   /// - Parameter position: a random number, so that positions of an earlier run are not valid.
   init(limit: Int, position: UInt64) { (self.limit, self.position) = (limit, position) }
@@ -154,7 +154,7 @@ struct DistributionTable: Sendable {
   mutating func suspectAll() { nextPass = min(nextPass, lastPass + .seconds(5)) }
 
   /// Returns the entries to check in this round, by export.
-  mutating func takeDue(except busy: Set<UInt32>, now: Duration) -> [UInt32: [Distributed]] {
+  mutating func takeDue(except busy: Set<UInt32>, now: Instant) -> [UInt32: [Distributed]] {
     if now >= nextPass {
       (lastPass, nextPass) = (now, now + Self.passInterval)
       for (export, ids) in byExport where passes[export] == nil { passes[export] = Array(ids) }

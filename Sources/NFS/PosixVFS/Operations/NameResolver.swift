@@ -137,7 +137,7 @@ final class NameResolver: Sendable {
     return parent
   }
 
-  func expire(now: Duration) { lookups.withLock { $0.expire(now: now) } }
+  func expire(now: Instant) { lookups.withLock { $0.expire(now: now) } }
 
   var tableSizes: [TableSize] { lookups.withLock { $0.tableSizes } }
 }

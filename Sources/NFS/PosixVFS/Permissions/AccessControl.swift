@@ -247,7 +247,7 @@ final class AccessControl: Sendable {
     static let listXattr: UInt32 = 0x100
   }
 
-  func expire(now: Duration) { rights.withLock { $0.expire(now: now) } }
+  func expire(now: Instant) { rights.withLock { $0.expire(now: now) } }
 
   var tableSizes: [TableSize] { [TableSize("access_checks", rights.withLock { $0.count })] }
 }

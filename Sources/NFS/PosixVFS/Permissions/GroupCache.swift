@@ -39,12 +39,12 @@ public final class GroupCache: Sendable {
 
   private struct Entry {
     var groups: [UInt32]
-    var refresh: Duration
-    var expiry: Duration
+    var refresh: Instant
+    var expiry: Instant
   }
 
   private struct Pending {
-    let start: Duration
+    let start: Instant
     let completion = DispatchGroup()
   }
 
@@ -58,18 +58,18 @@ public final class GroupCache: Sendable {
   private let limits: Limits
   private let problems: ProblemTracker
   private let lookup: Lookup
-  private let now: @Sendable () -> Duration
+  private let now: @Sendable () -> Instant
 
   init(
-    limits: Limits = Limits(), problems: ProblemTracker, now: (@Sendable () -> Duration)? = nil,
+    limits: Limits = Limits(), problems: ProblemTracker, now: (@Sendable () -> Instant)? = nil,
     lookup: @escaping Lookup
   ) {
-    let start = ContinuousClock.now
+    let clock = MonotonicClock()
     state = Mutex(State(entries: BoundedCache(capacity: limits.users)))
     self.limits = limits
     self.problems = problems
     self.lookup = lookup
-    self.now = now ?? { ContinuousClock.now - start }
+    self.now = now ?? { clock.now }
   }
 
   /// The number of cached users.
@@ -101,7 +101,7 @@ public final class GroupCache: Sendable {
   }
 
   /// - Returns: nil if too many lookups are pending.
-  private func startLookup(of uid: UInt32, at start: Duration, _ state: inout State) -> Pending? {
+  private func startLookup(of uid: UInt32, at start: Instant, _ state: inout State) -> Pending? {
     guard state.pending.count < limits.pending else { return nil }
     let pending = Pending(start: start)
     state.pending[uid] = pending

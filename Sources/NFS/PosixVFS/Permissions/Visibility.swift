@@ -168,7 +168,7 @@ final class Visibility: Sendable {
     return false
   }
 
-  func expire(now: Duration) { directories.withLock { $0.expire(now: now) } }
+  func expire(now: Instant) { directories.withLock { $0.expire(now: now) } }
 
   var tableSizes: [TableSize] {
     [TableSize("searchable_directories", directories.withLock { $0.count })]

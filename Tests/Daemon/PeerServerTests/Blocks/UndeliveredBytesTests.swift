@@ -48,7 +48,7 @@ import Testing
       bytes.arrived(block(index), byteCount: 10, from: .peer)
     }
     #expect(bytes.count == UndeliveredBytes.blockLimit)
-    bytes.expire(now: UndeliveredBytes.lifetime + .seconds(1))
+    bytes.expire(now: Instant.zero + UndeliveredBytes.lifetime + .seconds(1))
     #expect(bytes.count == 0)
   }
 }

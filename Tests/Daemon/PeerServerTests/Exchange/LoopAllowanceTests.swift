@@ -1,4 +1,5 @@
 import Testing
+import Support
 
 @testable import PeerServer
 
@@ -7,7 +8,7 @@ import Testing
   func rates() {
     let taken = { (pause: Duration) in
       var allowance = LoopAllowance()
-      return (0..<1000).count { allowance.take(256 << 10, now: pause * $0) }
+      return (0..<1000).count { allowance.take(256 << 10, now: Instant(sinceOrigin: pause * $0)) }
     }
     #expect(taken(.microseconds(200)) == 20)
     #expect(taken(.milliseconds(10)) == 1000)

@@ -10,6 +10,7 @@ import Settings
 import Synchronization
 import TestSupport
 import Testing
+import Support
 
 @testable import NFSClient
 @testable import PeerServer

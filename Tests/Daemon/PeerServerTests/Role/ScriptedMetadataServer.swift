@@ -105,12 +105,11 @@ final class ScriptedMetadataServer: RPCService {
 
   init(script: Script) {
     self.script = Mutex(script)
-    let start = ContinuousClock.now
     sessions = SessionService(
       identity: ServerIdentity(
         owner: ServerOwner4(minorId: 0, majorId: [1]), scope: [1], roles: .USE_PNFS_MDS,
         implementation: nil, instance: 7, leaseSeconds: 90),
-      now: { start.duration(to: .now) }, hasState: { _ in false }, onDropped: { _ in })
+      now: { MonotonicClock.now() }, hasState: { _ in false }, onDropped: { _ in })
     blockCalls.withLock { $0 = BlockCalls(handler: self) }
   }
 

@@ -4,6 +4,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import RPC
+import Support
 
 @testable import ClusterRPC
 @testable import PeerServer

@@ -17,7 +17,7 @@ import Testing
     static let peer: Clientid4 = 2
 
     var state: State
-    var now = Duration.seconds(1)
+    var now = Instant.seconds(1)
 
     init(_ configure: (inout StateLimits) -> Void = { _ in }) throws {
       var limits = StateLimits()

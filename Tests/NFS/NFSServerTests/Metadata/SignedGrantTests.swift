@@ -41,7 +41,7 @@ import Testing
 
   private func present(
     _ handle: NfsFh4, from address: HostAddress? = nil, isPrivileged: Bool = true,
-    at now: Duration = .zero
+    at now: Instant = .zero
   ) -> Grant? {
     let key = GrantKey(
       client: 1, stateid: stateid(1).other, handle: handle, principal: .none,

@@ -1,5 +1,6 @@
 import NFSServer
 import NFSv4
+import Support
 import Testing
 
 @Suite struct FREE_STATEIDTests {

@@ -31,7 +31,7 @@ final class TestServer: MetadataEvents {
   ) {
     var policy = MetadataPolicy(leaseSeconds: Self.leaseSeconds) { _ in Locality() }
     change(&policy)
-    let now: @Sendable () -> Duration = { [host] in host.clock.withLock { $0 } }
+    let now: @Sendable () -> Instant = { [host] in host.clock.withLock { $0 } }
     operations = MetadataOperations(
       fileSystem: tree, exportPolicy: tree, policy: policy, identity: .test(instance: instance),
       sessionLimits: limits,
@@ -49,7 +49,7 @@ final class TestServer: MetadataEvents {
     let deferrals = Atomic<Int>(0)
     /// Peers cache the files of these sizes.
     let heldSizes = Mutex<Set<UInt64>>([])
-    fileprivate let clock = Mutex(Duration.seconds(1000))
+    fileprivate let clock = Mutex(Instant.seconds(1000))
     fileprivate let members = Mutex<[ConnectionID: MemberIdentity]>([:])
     fileprivate let background = Mutex<[@Sendable () -> Void]>([])
 
@@ -74,7 +74,7 @@ final class TestServer: MetadataEvents {
   }
 
   var sessions: SessionService { operations.sessions }
-  var now: Duration { host.clock.withLock { $0 } }
+  var now: Instant { host.clock.withLock { $0 } }
   func pass(_ duration: Duration) { host.clock.withLock { $0 += duration } }
 
   /// Gives a connection the certificate of a member.

@@ -1,4 +1,5 @@
 import Simulation
+import Support
 
 /// A node that a test drives from outside, and that records its events.
 struct ProbeNode: SimulatedNode {
@@ -34,30 +35,30 @@ struct ProbeNode: SimulatedNode {
   }
 
   mutating func start(_ context: inout Context) {
-    log.append((context.now, .started))
+    log.append((context.now.sinceOrigin, .started))
   }
 
   mutating func received(_ message: Message, from peer: Int, _ context: inout Context) {
-    log.append((context.now, .received(message.number, from: peer)))
+    log.append((context.now.sinceOrigin, .received(message.number, from: peer)))
     if echoes { context.send(Message(number: -message.number, wireBytes: 100), to: peer) }
   }
 
   mutating func timer(_ timer: Int, _ context: inout Context) {
-    log.append((context.now, .timer(timer)))
+    log.append((context.now.sinceOrigin, .timer(timer)))
   }
 
   mutating func diskDone(_ completion: DiskCompletion, _ context: inout Context) {
     let done = Happening.disk(
       completion.operation, token: completion.token, succeeded: completion.succeeded)
-    log.append((context.now, done))
+    log.append((context.now.sinceOrigin, done))
   }
 
   mutating func sent(_ token: UInt64, to peer: Int, _ context: inout Context) {
-    log.append((context.now, .sent(token, to: peer)))
+    log.append((context.now.sinceOrigin, .sent(token, to: peer)))
   }
 
   mutating func disconnected(_ peer: Int, _ context: inout Context) {
-    log.append((context.now, .disconnected(peer)))
+    log.append((context.now.sinceOrigin, .disconnected(peer)))
   }
 }
 

@@ -1,5 +1,6 @@
 import Simulation
 import Testing
+import Support
 
 /// Complete boot storms with the daemons' real block exchange, based on the example scenarios.
 @Suite struct ExchangeNodeTests {
@@ -153,8 +154,8 @@ import Testing
 
   @Test(
     "a slow peer with a head start delays the others only until it is detected",
-    arguments: [Duration.zero, .seconds(4)])
-  func slowSource(from moment: Duration) throws {
+    arguments: [Instant.zero, .seconds(4)])
+  func slowSource(from moment: Instant) throws {
     let slowed = try #require(
       try storm("slow-first") { $0.faults[0].at = moment }.report.makespanSeconds)
     let even = try #require(try storm("slow-first") { $0.faults = [] }.report.makespanSeconds)

@@ -1,5 +1,6 @@
 import Simulation
 import Testing
+import Support
 
 @Suite struct WorkloadTests {
   private func workload(_ rest: String, seed: UInt64 = 1) throws -> Workload {
@@ -52,7 +53,7 @@ import Testing
     let rolling = try workload(
       "arrival: {pattern: rolling, at: 3s, over: 8s, late: [{whom: peer-2, at: 60s}]}")
     #expect(
-      rolling.readerStarts.dropFirst() == [3, 60, 7, 9, 11].map { Duration.seconds($0) }[...])
+      rolling.readerStarts.dropFirst() == [3, 60, 7, 9, 11].map { Instant.seconds($0) }[...])
     #expect(rolling.nodeStarts == [0, 0, 60, 0, 0, 0].map { .seconds($0) })
     let booting = try workload("arrival: {pattern: barrier, daemons: with_reader}")
     #expect(booting.nodeStarts == [0, 1, 1, 1, 1, 1].map { .seconds($0) })

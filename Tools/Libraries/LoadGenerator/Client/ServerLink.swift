@@ -5,6 +5,7 @@ import NIOCore
 import ONCRPC
 import RPC
 import Synchronization
+import Support
 
 /// The role in which the client uses a server.
 public enum ServerRole: Sendable {
@@ -51,7 +52,7 @@ final class ServerLink: Sendable {
     var client: (id: Clientid4, createSequence: UInt32)?
     var leaseSeconds: UInt32 = 30
     /// When the lease was last renewed, or a renewal was submitted.
-    var renewedAt = ServerLink.now()
+    var renewedAt = MonotonicClock.now()
     var isBinding = false
     /// The number of consecutive connections that delivered no reply.
     var failedConnections = 0
@@ -85,11 +86,9 @@ final class ServerLink: Sendable {
     // A stock client waits indefinitely for a reply as long as the connection is up.
     limits.requestTimeout = .hours(24)
     limits.delayRetries = 600
-    session = ClientSession(parameters, configuration: limits, now: Self.now)
+    session = ClientSession(parameters, configuration: limits, now: { MonotonicClock.now() })
     session.setDelegate(self)
   }
-
-  private static func now() -> Duration { .nanoseconds(NIODeadline.now().uptimeNanoseconds) }
 
   /// Connects and creates the session: EXCHANGE_ID, CREATE_SESSION, RECLAIM_COMPLETE.
   /// - Parameter handler: handles callbacks; nil if none are expected.
@@ -123,7 +122,7 @@ final class ServerLink: Sendable {
     let task = group.next().scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) {
       [weak self] task in
       guard let self, self.isUsable else { return task.cancel() }
-      let now = Self.now()
+      let now = MonotonicClock.now()
       let isDue = self.state.withLock { state in
         guard now - state.renewedAt >= .milliseconds(667) * state.leaseSeconds else { return false }
         state.renewedAt = now
@@ -233,7 +232,7 @@ final class ServerLink: Sendable {
 }
 
 extension ServerLink: SessionDelegate {
-  func leaseRenewed(sentAt: Duration) {
+  func leaseRenewed(sentAt: Instant) {
     state.withLock { state in
       state.renewedAt = max(state.renewedAt, sentAt)
       state.failedConnections = 0

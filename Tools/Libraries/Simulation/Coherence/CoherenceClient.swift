@@ -4,6 +4,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import VFS
+import Support
 
 /// A simulated client that behaves like a stock one. It opens a file, requests a layout, and reads
 /// from the layout's data server or else from the MDS. It caches files under delegations and
@@ -396,15 +397,14 @@ final class CoherenceClient: CoherenceParty {
   }
 
   private func check(
-    _ file: UInt64, _ index: UInt32, _ stamp: UInt64?, _ began: (moment: UInt64, time: Duration)
+    _ file: UInt64, _ index: UInt32, _ stamp: UInt64?, _ began: (moment: UInt64, time: Instant)
   ) {
     let now = world.tick()
-    world.note(
-      "\(host.name) read block \(index) of file \(file) since \(began.time.inSeconds - 1000): "
-        + "\(stamp ?? 0)")
+    let since = began.time.sinceOrigin.inSeconds - 1000
+    world.note("\(host.name) read block \(index) of file \(file) since \(since): \(stamp ?? 0)")
     let wrong = tree.withOracle { $0.read(file, index, stamp, began: began, now: now) }
     if let wrong, failure == nil {
-      failure = "\(host.name) at \(world.now.inSeconds - 1000): \(wrong)"
+      failure = "\(host.name) at \(world.now.sinceOrigin.inSeconds - 1000): \(wrong)"
     }
   }
 

@@ -1,5 +1,6 @@
 import NFSSessions
 import NFSState
+import Support
 
 /// Replaces the simulated MDS with a standby that has the same files and recovery records.
 ///

@@ -1,3 +1,5 @@
+import Support
+
 /// One simulated history of an MDS, peers and clients, determined by a seed. Clients read, write
 /// and truncate a few files, partly through peers. Meanwhile processes are killed, paused or
 /// partitioned, connections break, the wall clock jumps, files are modified directly on the server,
@@ -52,7 +54,7 @@ public struct CoherenceHistory {
     var flaw: CoherenceFlaw?
     var failoverCount = 0
     var peerFailure: String?
-    var peersCheckedAt = Duration.zero
+    var peersCheckedAt = Instant.zero
 
     init(seed: UInt64, log: ((String) -> Void)?) {
       world = CoherenceWorld(seed: seed, log: log)
@@ -168,14 +170,14 @@ public struct CoherenceHistory {
       // Partition a client together with the peer on its node.
       let number = Int.random(in: 0..<cast.peers.count, using: &world.random)
       for host in [cast.peers[number].host, cast.clients[number].host] {
-        world.note("\(host.name) is cut off until \(until.inSeconds - 1000)")
+        world.note("\(host.name) is cut off until \(until.sinceOrigin.inSeconds - 1000)")
         (host.sendingCutUntil, host.receivingCutUntil) = (until, until)
       }
     case 11:
-      world.note("the server's disk fails until \(until.inSeconds - 1000)")
+      world.note("the server's disk fails until \(until.sinceOrigin.inSeconds - 1000)")
       cast.disk.value.failsUntil = until
     case 12:
-      world.note("the server is short of descriptors until \(until.inSeconds - 1000)")
+      world.note("the server is short of descriptors until \(until.sinceOrigin.inSeconds - 1000)")
       cast.tree.makeDescriptorsScarce(until: until)
     case 13, 14: cast.failover.begin()
     default: changeLocally(cast)

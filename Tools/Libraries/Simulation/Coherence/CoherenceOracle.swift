@@ -1,3 +1,5 @@
+import Support
+
 /// Records every version of every block and checks each read against them.
 ///
 /// A read is correct if it returns what the block held at some time between the read's start and
@@ -7,7 +9,7 @@ struct CoherenceOracle {
     let stamp: UInt64?
     let from: UInt64
     /// When the version was replaced, and whether that was done directly on the server.
-    var replaced: (at: UInt64, time: Duration, isLocal: Bool)?
+    var replaced: (at: UInt64, time: Instant, isLocal: Bool)?
   }
 
   private struct Block: Hashable {
@@ -26,7 +28,7 @@ struct CoherenceOracle {
 
   /// Records a block's new content. A nil stamp means that the file ends before the block.
   mutating func changed(
-    _ file: UInt64, _ index: UInt32, to stamp: UInt64?, at moment: UInt64, time: Duration,
+    _ file: UInt64, _ index: UInt32, to stamp: UInt64?, at moment: UInt64, time: Instant,
     isLocal: Bool
   ) {
     let block = Block(file: file, index: index)
@@ -43,7 +45,7 @@ struct CoherenceOracle {
   ///   - now: the logical time at which it ended.
   /// - Returns: a description of the violation, or nil if the read is correct.
   mutating func read(
-    _ file: UInt64, _ index: UInt32, _ stamp: UInt64?, began: (moment: UInt64, time: Duration),
+    _ file: UInt64, _ index: UInt32, _ stamp: UInt64?, began: (moment: UInt64, time: Instant),
     now: UInt64
   ) -> String? {
     readCount += 1

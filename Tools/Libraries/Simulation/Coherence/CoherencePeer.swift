@@ -218,7 +218,9 @@ final class CoherencePeer: CoherenceParty {
       let stamp: UInt64? = reply.plain.getInteger(at: reply.plain.readerIndex)
       return oracle.read(file, block.index, stamp, began: (moment, world.now), now: moment)
     }
-    return violations.min().map { "\(host.name) at \(world.now.inSeconds - 1000): \($0)" }
+    return violations.min().map {
+      "\(host.name) at \(world.now.sinceOrigin.inSeconds - 1000): \($0)"
+    }
   }
 
   private func refuse(_ read: CoherenceRead, _ fate: SignedGrantFate) {

@@ -13,7 +13,7 @@ struct CoherenceDisk {
   var leaseSeconds: UInt32?
   var seenChanges: Changeid4 = 0
   /// The time until which writes fail.
-  var failsUntil = Duration.zero
+  var failsUntil = Instant.zero
   /// The number of times the server has started.
   var startCount: UInt32 = 0
   /// The number of failovers. A restart keeps the epoch, like that of an MDS without failover.
@@ -184,13 +184,13 @@ final class CoherenceServer: MetadataEvents, @unchecked Sendable {
   /// A callback that is in progress.
   private final class Callback {
     let directive: MetadataDirective
-    let deadline: Duration
+    let deadline: Instant
     /// The client's cached reply. A retransmission gets this reply and is not executed again.
     var cachedReply: Nfsstat4?
     var isSettled = false
     var denials = RecallDenials()
 
-    init(_ directive: MetadataDirective, deadline: Duration) {
+    init(_ directive: MetadataDirective, deadline: Instant) {
       self.directive = directive
       self.deadline = deadline
     }

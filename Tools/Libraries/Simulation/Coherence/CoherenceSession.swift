@@ -62,7 +62,7 @@ final class CoherenceSession {
   private(set) var isConnected = false
   var route = Route.current
   /// The earliest time at which the server's messages on this connection arrive.
-  var heldUntil = Duration.zero
+  var heldUntil = Instant.zero
   var epoch = LeaderEpoch()
   weak var party: (any CoherenceParty)?
   private let server: () -> CoherenceServer?
@@ -199,7 +199,7 @@ final class CoherenceSession {
     }
   }
 
-  private func received(_ reply: ByteBuffer, to sequence: SEQUENCE4args, sentAt: Duration) {
+  private func received(_ reply: ByteBuffer, to sequence: SEQUENCE4args, sentAt: Instant) {
     let (outcome, results) = CallOutcome.decode(reply, to: sequence)
     switch machine.handle(outcome, of: sequence) {
     case .ignore: return

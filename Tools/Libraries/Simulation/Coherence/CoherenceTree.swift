@@ -44,7 +44,7 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
     var files: [UInt64: File] = [:]
     var nextStamp: UInt64 = 1
     var oracle: CoherenceOracle
-    var scarceUntil = Duration.zero
+    var scarceUntil = Instant.zero
   }
 
   let world: CoherenceWorld
@@ -70,12 +70,12 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
   func blockCount(of file: UInt64) -> Int { state.withLock { $0.files[file]?.blocks.count ?? 0 } }
 
   /// Simulates a shortage of descriptors, during which the server recalls delegations.
-  func makeDescriptorsScarce(until end: Duration) { state.withLock { $0.scarceUntil = end } }
+  func makeDescriptorsScarce(until end: Instant) { state.withLock { $0.scarceUntil = end } }
 
   var descriptorQuotaPerHost: Int? { state.withLock { world.now < $0.scarceUntil ? 16 : nil } }
 
   var wallClock: UInt64 {
-    let (seconds, attoseconds) = (world.now + world.wallClockOffset).components
+    let (seconds, attoseconds) = (world.now.sinceOrigin + world.wallClockOffset).components
     return UInt64(seconds) * 1_000_000_000 + UInt64(attoseconds / 1_000_000_000)
   }
 

@@ -7,11 +7,11 @@ final class CoherenceHost {
   fileprivate(set) var incarnation = 0
   fileprivate(set) var isUp = true
   /// The time until which the process is paused (SIGSTOP). Events wait until then.
-  var stoppedUntil = Duration.zero
+  var stoppedUntil = Instant.zero
   /// The earliest time at which this host's messages reach the MDS.
-  var sendingCutUntil = Duration.zero
+  var sendingCutUntil = Instant.zero
   /// The earliest time at which the MDS's messages reach this host.
-  var receivingCutUntil = Duration.zero
+  var receivingCutUntil = Instant.zero
 
   init(_ name: String) { self.name = name }
 }
@@ -25,7 +25,7 @@ final class CoherenceHost {
 /// tables take `@Sendable` closures, which are never called from another thread.
 final class CoherenceWorld: @unchecked Sendable {
   private struct Event {
-    var due: Duration
+    var due: Instant
     let host: CoherenceHost?
     let incarnation: Int
     let isFault: Bool
@@ -33,7 +33,7 @@ final class CoherenceWorld: @unchecked Sendable {
   }
 
   var random: SeededGenerator
-  private(set) var now = Duration.seconds(1000)
+  private(set) var now = Instant.seconds(1000)
   /// The offset of the hosts' wall clocks from `now`.
   var wallClockOffset = Duration.seconds(1_000_000_000)
   /// A logical clock that increases with every event, so that events are totally ordered.
@@ -55,7 +55,7 @@ final class CoherenceWorld: @unchecked Sendable {
 
   /// Writes a line to the event log, if there is one.
   func note(_ text: @autoclosure () -> String) {
-    if let log { log("\(now.inSeconds - 1000) \(text())") }
+    if let log { log("\(now.sinceOrigin.inSeconds - 1000) \(text())") }
   }
 
   func tick() -> UInt64 {
@@ -104,7 +104,7 @@ final class CoherenceWorld: @unchecked Sendable {
 
   /// Runs the next event.
   /// - Returns: false if no event is due by `end`.
-  func step(until end: Duration) -> Bool {
+  func step(until end: Instant) -> Bool {
     while true {
       if let event = takeReady(withFaults: true) {
         stepCount += 1
@@ -171,10 +171,10 @@ final class CoherenceWorld: @unchecked Sendable {
   }
 
   /// Pauses a host, or cuts its link in one or both directions.
-  func disturb(_ host: CoherenceHost, until: Duration) {
+  func disturb(_ host: CoherenceHost, until: Instant) {
     let kind = Int.random(in: 0..<4, using: &random)
     let what = ["is stopped", "cannot send", "cannot receive", "is cut off"][kind]
-    note("\(host.name) \(what) until \(until.inSeconds - 1000)")
+    note("\(host.name) \(what) until \(until.sinceOrigin.inSeconds - 1000)")
     if kind == 0 { host.stoppedUntil = until }
     if kind == 1 || kind == 3 { host.sendingCutUntil = until }
     if kind == 2 || kind == 3 { host.receivingCutUntil = until }

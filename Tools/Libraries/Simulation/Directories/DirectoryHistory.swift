@@ -1,4 +1,5 @@
 import NFSState
+import Support
 
 /// A bug that is injected into a `DirectoryHistory` to test that the checker detects it.
 public enum DirectoryFlaw: CaseIterable, Sendable {
@@ -168,7 +169,7 @@ public struct DirectoryHistory {
       world.note("\(session.host.name) loses its connection")
       session.reconnect()
     case 10:
-      world.note("the server's disk fails until \(until.inSeconds - 1000)")
+      world.note("the server's disk fails until \(until.sinceOrigin.inSeconds - 1000)")
       cast.disk.value.failsUntil = until
     case 11, 12: cast.failover.begin()
     case 13, 14: wakeDeposedLeader(cast)

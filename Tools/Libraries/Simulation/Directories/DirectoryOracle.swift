@@ -1,6 +1,7 @@
 import ClusterWire
 import NFSState
 import NFSv4
+import Support
 
 /// Checks directory objects and the replies that peers make from them, and counts what happened.
 final class DirectoryOracle {
@@ -14,7 +15,9 @@ final class DirectoryOracle {
   func count(_ event: DirectoryHistory.Event) { outcome.counts[event, default: 0] += 1 }
 
   func fail(_ text: String) {
-    if outcome.failure == nil { outcome.failure = "at \(world.now.inSeconds - 1000): \(text)" }
+    if outcome.failure == nil {
+      outcome.failure = "at \(world.now.sinceOrigin.inSeconds - 1000): \(text)"
+    }
   }
 
   /// Checks that the MDS has sent no other object under this name.

@@ -3,6 +3,7 @@ import NFSClient
 import NFSState
 import NFSv4
 import VFS
+import Support
 
 /// A simulated peer whose mounts keep listing directories. It uses the real follower, lease and
 /// cache, and mirrors the steps of `DirectoryLease`, `ReplicaNamespace` and `MountServer`.
@@ -24,7 +25,7 @@ final class DirectoryPeer: CoherenceParty {
   private var isSyncing = false
   private var isSyncWanted = false
 
-  private var now: Duration { world.now * clockRate }
+  private var now: Instant { Instant(sinceOrigin: world.now.sinceOrigin * clockRate) }
 
   init(
     _ world: CoherenceWorld, number: UInt8, _ oracle: DirectoryOracle, flaw: DirectoryFlaw?,

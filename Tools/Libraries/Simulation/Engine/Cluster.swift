@@ -1,3 +1,5 @@
+import Support
+
 /// A cluster of simulated nodes and its virtual clock.
 ///
 /// It is single-threaded and deterministic: the topology, settings, seed and the caller's actions
@@ -77,7 +79,7 @@ public struct Cluster<Node: SimulatedNode> {
   // MARK: - Inspection
 
   /// The time since the run began.
-  public var now: Duration { .nanoseconds(queue.nowNanoseconds) }
+  public var now: Instant { .nanoseconds(queue.nowNanoseconds) }
 
   /// The machines and links.
   public var topology: Topology { network.topology }
@@ -91,19 +93,19 @@ public struct Cluster<Node: SimulatedNode> {
   // MARK: - Running
 
   /// Schedules a fault. A time in the past means now.
-  public mutating func inject(_ fault: Fault, at moment: Duration) {
+  public mutating func inject(_ fault: Fault, at moment: Instant) {
     queue.schedule(
       SimulatedEvent(kind: .fault, a: Int32(faults.count)), at: moment.wholeNanoseconds)
     faults.append(fault)
   }
 
   /// Schedules the start of a node.
-  public mutating func start(_ node: Int, at moment: Duration = .zero) {
+  public mutating func start(_ node: Int, at moment: Instant = .zero) {
     inject(.start(node), at: moment)
   }
 
   /// Runs all events that are due by `limit`, and advances the clock to it.
-  public mutating func run(until limit: Duration) {
+  public mutating func run(until limit: Instant) {
     let limit = limit.wholeNanoseconds
     while let event = queue.next(notAfter: limit) { apply(event) }
     queue.advance(to: limit)
@@ -114,7 +116,7 @@ public struct Cluster<Node: SimulatedNode> {
   ///   simulated second of a large cluster takes minutes.
   /// - Returns: false if the condition still does not hold when the clock reaches `limit`.
   public mutating func run(
-    until limit: Duration, every interval: Duration, _ condition: (Cluster) -> Bool,
+    until limit: Instant, every interval: Duration, _ condition: (Cluster) -> Bool,
     meanwhile: (Cluster) -> Void = { _ in }
   ) -> Bool {
     var count = 0

@@ -1,3 +1,5 @@
+import Support
+
 extension Duration {
   /// The duration in nanoseconds, rounded up so that no timer fires early, and clamped to the range
   /// of Int64 (292 years).
@@ -15,4 +17,14 @@ extension Duration {
   private static func roundedUp(_ attoseconds: Int64) -> Int64 {
     (attoseconds + (attoseconds > 0 ? 999_999_999 : 0)) / 1_000_000_000
   }
+}
+
+extension Instant {
+  /// Returns the instant this many nanoseconds after the start of the simulation.
+  static func nanoseconds(_ count: some BinaryInteger) -> Instant {
+    Instant(sinceOrigin: .nanoseconds(count))
+  }
+
+  /// The nanoseconds since the start of the simulation.
+  var wholeNanoseconds: Int64 { sinceOrigin.wholeNanoseconds }
 }

@@ -1,9 +1,11 @@
+import Support
+
 /// The receive progress on the connections from one node, including partial messages, as a socket
 /// would report it.
 public struct Heard: Hashable, Sendable {
   public var node: Int
   /// The time at which the last bytes arrived, since the start of the run.
-  public var at: Duration
+  public var at: Instant
   /// The bytes received on channel 0 since it was opened, including packet headers.
   public var byteCount: Int
 }
@@ -32,7 +34,7 @@ public struct NodeContext<Message, Timer> {
   var effects: ContiguousArray<Effect> = []
 
   /// The monotonic clock: the time since the run began.
-  public var now: Duration { .nanoseconds(nowNanoseconds) }
+  public var now: Instant { .nanoseconds(nowNanoseconds) }
 
   /// The wall clock of this node, which can jump; it agrees with ``now`` until it does.
   public var wallClock: Duration { .nanoseconds(nowNanoseconds &+ wallOffsetNanoseconds) }
@@ -56,7 +58,7 @@ public struct NodeContext<Message, Timer> {
 
   /// Calls ``SimulatedNode/timer(_:_:)`` at a monotonic time, or immediately if that time has
   /// passed.
-  public mutating func setTimer(_ timer: Timer, at moment: Duration) {
+  public mutating func setTimer(_ timer: Timer, at moment: Instant) {
     effects.append(.timer(timer, nanoseconds: moment.wholeNanoseconds))
   }
 

@@ -1,3 +1,5 @@
+import Support
+
 // Reliable messages: from the sender's queue over the links to the receiver.
 
 extension SimulatedNetwork {

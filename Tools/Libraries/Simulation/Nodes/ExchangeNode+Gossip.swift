@@ -92,7 +92,7 @@ extension ExchangeNode {
     for pull in pulls { go(on: pull, &context) }
   }
 
-  mutating func abandonPull(from other: Int, now: Duration) {
+  mutating func abandonPull(from other: Int, now: Instant) {
     guard var pull = gossip?.pulls.removeValue(forKey: other) else { return }
     withAvailability { $0.end(&pull, now: now) }
   }

@@ -67,7 +67,7 @@ public struct ExchangeNode: SimulatedNode {
   /// The outstanding requests to the MDS.
   private var originCalls: [Int: ExchangeCall] = [:]
   private var rates = RateMeter()
-  private var sampledAt = Duration.zero
+  private var sampledAt = Instant.zero
   private var reportedCapacity = 0.0
   private var reportedReceived = 0.0
   private var reportedDownloader: MemberID?

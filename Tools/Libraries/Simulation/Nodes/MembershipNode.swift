@@ -42,7 +42,7 @@ public struct MembershipNode: SimulatedNode {
     /// The kind of event.
     public var kind: Kind
     /// The time of the event.
-    public var at: Duration
+    public var at: Instant
   }
 
   /// The number of other members that the node knows, or nil before it starts.

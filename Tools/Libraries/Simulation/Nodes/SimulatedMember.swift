@@ -1,5 +1,6 @@
 import GossipCipher
 import Membership
+import Support
 
 /// The daemons' `Swim` on a simulated node, with its addresses and its timer. Node 0 is the
 /// metadata server, and the seed of all others.

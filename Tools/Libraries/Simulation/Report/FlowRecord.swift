@@ -1,4 +1,5 @@
 import Placement
+import Support
 
 /// The traffic between nodes and over time in one run. It is the input for charts.
 public struct FlowRecord: Hashable, Sendable {
@@ -73,7 +74,8 @@ extension FlowRecord {
 extension FlowRecord.Sample {
   fileprivate init(_ cluster: Cluster<ExchangeNode>, _ scenario: Scenario) {
     self.init(
-      seconds: cluster.now / .seconds(1), mdsBytes: cluster.nodes[scenario.mds].egressBytes,
+      seconds: cluster.now.sinceOrigin / .seconds(1),
+      mdsBytes: cluster.nodes[scenario.mds].egressBytes,
       peerBytes: cluster.nodes.reduce(0) { $0 + ($1.peer?.uploadedBytes ?? 0) })
   }
 }

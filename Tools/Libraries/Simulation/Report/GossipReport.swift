@@ -1,4 +1,5 @@
 import Membership
+import Support
 
 /// The bandwidth and speed of membership gossip in a simulated cluster. All members join through
 /// the MDS; an idle period, a broadcast and a crash follow.
@@ -33,7 +34,7 @@ public struct GossipReport: Hashable, Sendable, Codable {
   ///     members.
   public init(
     members: Int, settings: SwimSettings, seed: UInt64, rest: Duration = .seconds(60),
-    watch: (Duration, Int) -> Void = { _, _ in }
+    watch: (Instant, Int) -> Void = { _, _ in }
   ) {
     precondition(members >= 3, "a cluster of \(members) members")
     let topology = Topology.oneRack(nodeCount: members, link: LinkRates())
@@ -50,7 +51,7 @@ public struct GossipReport: Hashable, Sendable, Codable {
       watch(cluster.now, knowing)
       return knowing == members
     }
-    convergedSeconds = hasConverged ? cluster.now / .seconds(1) : nil
+    convergedSeconds = hasConverged ? cluster.now.sinceOrigin / .seconds(1) : nil
 
     // Join announcements are still retransmitted for a while after convergence.
     cluster.run(until: cluster.now + settings.gossipInterval * 100)
@@ -99,7 +100,7 @@ public struct GossipReport: Hashable, Sendable, Codable {
 extension MembershipNode {
   fileprivate func knows(_ kind: Event.Kind) -> Bool { events.contains { $0.kind == kind } }
 
-  fileprivate func moment(of kind: Event.Kind) -> Duration? {
+  fileprivate func moment(of kind: Event.Kind) -> Instant? {
     events.first { $0.kind == kind }?.at
   }
 }

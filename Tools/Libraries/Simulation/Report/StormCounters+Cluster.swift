@@ -1,3 +1,5 @@
+import Support
+
 extension StormCounters {
   /// The counters that a peer's node keeps itself. The network provides the rest.
   public struct PeerState: Sendable {
@@ -46,7 +48,7 @@ extension StormCounters {
       guard let state = state(cluster.nodes[node]) else { continue }
       var peer = Peer(
         name: scenario.topology.nodes[node].name,
-        startSeconds: workload.readerStarts[node].inSeconds)
+        startSeconds: workload.readerStarts[node].sinceOrigin.inSeconds)
       let now = cluster.now.wholeNanoseconds
       peer.finishSeconds = state.reader.finishedNanoseconds.map { Double($0) / 1e9 }
       peer.isExpectedToFinish = !disturbed.contains(node)
@@ -145,7 +147,7 @@ extension StormCounters {
 
 extension Scenario {
   /// The time at which the first node is killed, paused or partitioned.
-  fileprivate var firstFailure: Duration? {
+  fileprivate var firstFailure: Instant? {
     faults.compactMap { scheduled in
       switch scheduled.fault {
       case .kill, .powerOff, .stop, .cut: scheduled.at

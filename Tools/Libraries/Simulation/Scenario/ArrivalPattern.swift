@@ -1,4 +1,5 @@
 import Settings
+import Support
 
 /// The start times of the readers and their peers.
 public struct ArrivalPattern: Hashable, Sendable {
@@ -23,7 +24,7 @@ public struct ArrivalPattern: Hashable, Sendable {
   /// The distribution of the start times, `barrier` by default.
   public var pattern: Pattern
   /// The moment of the barrier, or the beginning of the period; 1 s by default.
-  public var at: Duration
+  public var at: Instant
   /// The period's length.
   public var over: Duration
   /// When the daemons start, `first` by default. Late joiners always start with their readers.
@@ -36,14 +37,14 @@ public struct ArrivalPattern: Hashable, Sendable {
     /// The peers' node indices.
     public var nodes: [Int]
     /// Their start time.
-    public var at: Duration
+    public var at: Instant
   }
 
   static let keys = ["pattern", "at", "over", "daemons", "late"]
 
   init(_ section: Section, _ nodeNames: NodeNames) {
     pattern = section.optional("pattern", .word()) ?? .barrier
-    at = section.duration("at") ?? .seconds(1)
+    at = Instant(sinceOrigin: section.duration("at") ?? .seconds(1))
     over = section.duration("over") ?? .zero
     daemons = section.optional("daemons", .word()) ?? .first
     if pattern != .barrier, !section.has("over") {
@@ -55,14 +56,14 @@ public struct ArrivalPattern: Hashable, Sendable {
       guard let nodes = entry.nodes("whom", nodeNames), let at = entry.duration("at") else {
         return nil
       }
-      return Late(nodes: nodes.filter { $0 != NodeNames.mds }, at: at)
+      return Late(nodes: nodes.filter { $0 != NodeNames.mds }, at: Instant(sinceOrigin: at))
     }
   }
 
   /// Returns the start time of each node's reader. The MDS has no reader.
-  func moments(nodeCount: Int, _ random: inout SeededGenerator) -> [Duration] {
+  func moments(nodeCount: Int, _ random: inout SeededGenerator) -> [Instant] {
     let peerCount = nodeCount - 1
-    var moments = [Duration.zero]
+    var moments = [Instant.zero]
     for peer in 0..<peerCount {
       switch pattern {
       case .barrier: moments.append(at)

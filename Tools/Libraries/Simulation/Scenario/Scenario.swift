@@ -25,17 +25,17 @@ public struct Scenario: Hashable, Sendable {
   /// The faults, in file order. One entry in the file may expand to several faults.
   public var faults: [ScheduledFault]
   /// The simulated time after which the run is aborted.
-  public var limit: Duration
+  public var limit: Instant
 
   /// A fault and its time.
   public struct ScheduledFault: Hashable, Sendable {
     /// The time since the run began.
-    public var at: Duration
+    public var at: Instant
     /// The fault to inject.
     public var fault: Fault
 
     /// Creates a scheduled fault.
-    public init(at: Duration, _ fault: Fault) {
+    public init(at: Instant, _ fault: Fault) {
       self.at = at
       self.fault = fault
     }
@@ -146,7 +146,7 @@ public struct Scenario: Hashable, Sendable {
       section in
       ScheduledFault.read(section, plan.nodeNames, topology)
     }
-    limit = root.duration("limit") ?? .seconds(3600)
+    limit = Instant(sinceOrigin: root.duration("limit") ?? .seconds(3600))
   }
 }
 

@@ -1,4 +1,5 @@
 import Settings
+import Support
 
 extension Scenario.ScheduledFault {
   /// The values of the key `what`.
@@ -39,7 +40,7 @@ extension Scenario.ScheduledFault {
     let nodes = section.nodes("whom", nodeNames) ?? []
     let faults = faults(word, nodes, section, nodeNames, topology)
     guard let at else { return [] }
-    return faults.map { Scenario.ScheduledFault(at: at, $0) }
+    return faults.map { Scenario.ScheduledFault(at: Instant(sinceOrigin: at), $0) }
   }
 
   private static func faults(

@@ -1,3 +1,5 @@
+import Support
+
 /// A ``Scenario`` instantiated with one seed: all the random choices that are made before the run.
 public struct Workload: Sendable {
   /// The underlying scenario.
@@ -9,9 +11,9 @@ public struct Workload: Sendable {
   /// The read plan of each node. The MDS's is empty.
   public let plans: [ReadPlan]
   /// When each node's reader begins, by node.
-  public let readerStarts: [Duration]
+  public let readerStarts: [Instant]
   /// When each node starts, by node.
-  public let nodeStarts: [Duration]
+  public let nodeStarts: [Instant]
 
   /// Generates the files, read orders and start times.
   public init(_ scenario: Scenario, seed: UInt64) {
