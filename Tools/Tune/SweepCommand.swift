@@ -116,7 +116,7 @@ struct SweepCommand: AsyncParsableCommand {
       try attemptConfigured { () throws(ConfigurationError) in try Scenario.load(file: file) }
     }
     if loaded.contains(where: { $0.topology.racks.count == 1 }),
-      ([minimize] + limit.map(\.figure)).contains(.crossRack)
+      ([minimize] + limit.map(\.metric)).contains(.crossRack)
     {
       throw ValidationError("cross-rack: expected scenarios with more than one rack")
     }

@@ -175,9 +175,9 @@ extension ServiceTests {
 
     @Test("documents of any size are replaced, extended and removed without leaving keys")
     func documents() async throws {
-      try await EtcdFixture.run { site in
-        let store = try site.elect().store
-        let standby = EtcdStateStore(client: site.client, prefix: "/t/")
+      try await EtcdFixture.run { bed in
+        let store = try bed.elect().store
+        let standby = EtcdStateStore(client: bed.client, prefix: "/t/")
         for name in ["d.x", "d0"] { try store.replace(name, with: sampleBytes(3000)) }
         for size in [0, 2048, 2049, 262_145, 1_700_000, 5] {
           var expected = sampleBytes(size)
@@ -189,13 +189,13 @@ extension ServiceTests {
           let isEqual = try standby.read("d") == expected
           #expect(isEqual, "\(size) bytes")
         }
-        #expect(try site.keys("/t/state/d/").isEmpty)
+        #expect(try bed.keys("/t/state/d/").isEmpty)
         try store.append(sampleBytes(3000), to: "d")
         try store.remove("d")
         #expect(try store.read("d") == nil)
-        #expect(try site.keys("/t/state/d").count == 4)
+        #expect(try bed.keys("/t/state/d").count == 4)
 
-        try site.apply(.deleteRange("/t/state/d0/"..<"/t/state/d00"))
+        try bed.apply(.deleteRange("/t/state/d0/"..<"/t/state/d00"))
         let error = errorText { _ = try store.read("d0") }
         #expect(error.contains("incomplete"))
       }
@@ -203,8 +203,8 @@ extension ServiceTests {
 
     @Test("a write that fills etcd halfway through leaves the previous version")
     func quota() async throws {
-      try await EtcdFixture.run(arguments: ["--quota-backend-bytes=1000000"]) { site in
-        let store = try site.elect().store
+      try await EtcdFixture.run(arguments: ["--quota-backend-bytes=1000000"]) { bed in
+        let store = try bed.elect().store
         try store.replace("d", with: sampleBytes(5000))
         let error = errorText { try store.replace("d", with: sampleBytes(20 << 20)) }
         #expect(error.contains("alarm disarm"))
@@ -214,15 +214,15 @@ extension ServiceTests {
 
     @Test("neither a late write nor a previous leader changes anything")
     func fencing() async throws {
-      try await EtcdFixture.run { site in
-        let old = try site.elect()
+      try await EtcdFixture.run { bed in
+        let old = try bed.elect()
         try old.store.replace("d", with: [1])
         let writer = try #require(old.store.writer)
         let late = writer.transaction(1, [.delete("/t/state/d")])
-        _ = try site.client.wait(for: late, timeout: timeout)
+        _ = try bed.client.wait(for: late, timeout: timeout)
         #expect(try old.store.read("d") == [1])
 
-        let new = try site.elect(host: "b")
+        let new = try bed.elect(host: "b")
         // One of these has the same sequence number as the old leader's next write.
         for _ in 0..<10 {
           for _ in 0..<2 { try new.store.replace("d", with: [2]) }
@@ -236,8 +236,8 @@ extension ServiceTests {
 
     @Test("the next leader loads thousands of recovery records from a journal that stays bounded")
     func recovery() async throws {
-      try await EtcdFixture.run { site in
-        let first = try site.elect(leaseSeconds: 45)
+      try await EtcdFixture.run { bed in
+        let first = try bed.elect(leaseSeconds: 45)
         #expect(first.reclaims.history == ReclaimHistory())
         let records = (0..<UInt32(3000)).map(sampleRecord)
         let changes = records.map { ReclaimChange.put($0) }
@@ -250,70 +250,70 @@ extension ServiceTests {
         #expect(first.reclaims.commit([.remove(records[0].key)]))
         first.reclaims.setSeenChanges(.max)
 
-        _ = try site.elect(host: "b")
-        let third = try site.elect().reclaims
+        _ = try bed.elect(host: "b")
+        let third = try bed.elect().reclaims
         let isEqual = Set(third.history.records) == Set(records.dropFirst())
         #expect(isEqual && !third.history.isLost)
         #expect(third.history.leaseSeconds == 45)
         #expect(third.history.seenChanges == UInt64.max)
         third.setLease(20)
-        #expect(try site.elect().reclaims.history.leaseSeconds == 20)
+        #expect(try bed.elect().reclaims.history.leaseSeconds == 20)
       }
     }
 
     @Test("corrupt or missing state is never taken for empty state")
     func lostState() async throws {
-      try await EtcdFixture.run { site in
-        try site.elect().store.append([0], to: "recovery")
-        let corrupt = errorText { _ = try site.elect() }
+      try await EtcdFixture.run { bed in
+        try bed.elect().store.append([0], to: "recovery")
+        let corrupt = errorText { _ = try bed.elect() }
         #expect(corrupt.contains("delete that key"))
-        try site.apply(.delete("/t/state/recovery"))
-        let reclaims = try site.elect().reclaims
+        try bed.apply(.delete("/t/state/recovery"))
+        let reclaims = try bed.elect().reclaims
         #expect(reclaims.history.isLost)
         #expect(reclaims.commit([.put(sampleRecord(1))]))
-        #expect(try site.elect().reclaims.history.records == [sampleRecord(1)])
-        try site.apply(.deleteRange("/t/"..<"/t0"))
-        let empty = errorText { _ = try site.elect() }
+        #expect(try bed.elect().reclaims.history.records == [sampleRecord(1)])
+        try bed.apply(.deleteRange("/t/"..<"/t0"))
+        let empty = errorText { _ = try bed.elect() }
         #expect(empty.contains("was in a cluster"))
       }
     }
 
     @Test("a state directory belongs to one cluster, even if its MDS has never led")
     func membership() async throws {
-      try await EtcdFixture.run { site in
-        let store = try site.elect().store
-        let (standby, single) = (try site.directory("b"), try site.directory("c"))
+      try await EtcdFixture.run { bed in
+        let store = try bed.elect().store
+        let (standby, single) = (try bed.directory("b"), try bed.directory("c"))
         try EtcdStorage.checkStandby(store, stateDirectory: standby)
-        let other = EtcdStateStore(client: site.client, prefix: "/u/")
+        let other = EtcdStateStore(client: bed.client, prefix: "/u/")
         let typo = errorText { try EtcdStorage.checkStandby(other, stateDirectory: standby) }
         #expect(typo.contains("belongs to the cluster under /t/"))
         _ = SQLiteRecoveryStore(stateDirectory: single, leaseSeconds: 90, logger: quiet)
-        let late = errorText { _ = try site.elect(host: "c") }
+        let late = errorText { _ = try bed.elect(host: "c") }
         #expect(late.contains("holds the state of a single MDS"))
-        try site.apply(.deleteRange("/t/"..<"/t0"))
-        let empty = errorText { _ = try site.elect(host: "b") }
+        try bed.apply(.deleteRange("/t/"..<"/t0"))
+        let empty = errorText { _ = try bed.elect(host: "b") }
         #expect(empty.contains("was in a cluster"))
       }
     }
 
     @Test("the state of a single MDS is imported once, also after an interrupted attempt")
     func importing() async throws {
-      try await EtcdFixture.run { site in
-        let state = try site.directory("a")
-        let export = ExportDefinition(path: try site.directory("export"), pseudo: "/")
+      try await EtcdFixture.run { bed in
+        let state = try bed.directory("a")
+        let export = ExportDefinition(path: try bed.directory("export"), pseudo: "/")
         _ = try PosixTree(exports: [export], stateDirectory: state, logger: quiet)
         let single = SQLiteRecoveryStore(stateDirectory: state, leaseSeconds: 90, logger: quiet)
         #expect(single.commit([.put(sampleRecord(2))]))
-        try site.elect(host: "b").store.replace(EtcdStorage.formatName, with: [])
-        let interrupted = errorText { _ = try site.elect(host: "c") }
+        try bed.elect(host: "b").store.replace(EtcdStorage.formatName, with: [])
+        let interrupted = errorText { _ = try bed.elect(host: "c") }
         #expect(interrupted.contains("start that one first"))
 
-        let leader = try site.elect()
+        let leader = try bed.elect()
         #expect(
           leader.reclaims.history == ReclaimHistory(records: [sampleRecord(2)], leaseSeconds: 90))
         #expect(try leader.store.read("exports.json") != nil)
         #expect(leader.reclaims.commit([.remove(sampleRecord(2).key)]))
-        #expect(try site.elect().reclaims.history.records.isEmpty)
+        #expect(try bed.elect().reclaims.history.records.isEmpty)
         let stale = errorText { try EtcdStorage.requireCurrent(stateDirectory: state) }
         #expect(stale.contains("whose state is in etcd"))
       }

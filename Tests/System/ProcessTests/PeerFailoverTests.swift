@@ -12,60 +12,60 @@ extension ServiceTests {
   struct PeerFailoverTests {
     @Test("writers wait for a lease holder across two failovers, and a new lease waits for writers")
     func waitsForLeaseHolder() async throws {
-      let site = try await PeerTestBed.start()
-      site.peer.stop()
-      var leader = try await site.leader()
+      let bed = try await PeerTestBed.start()
+      bed.peer.stop()
+      var leader = try await bed.leader()
       for _ in 0..<2 {
         kill(leader.daemon.pid, SIGKILL)
-        leader = try await site.leader(after: leader.epoch)
-        #expect(try await site.openForWriting(at: leader.daemon) == .NFS4ERR_GRACE)
+        leader = try await bed.leader(after: leader.epoch)
+        #expect(try await bed.openForWriting(at: leader.daemon) == .NFS4ERR_GRACE)
       }
-      site.peer.resume()
+      bed.peer.resume()
       let server = leader.daemon
       try await eventually("the grace period ends") {
-        try await site.openForWriting(at: server) == .NFS4_OK
+        try await bed.openForWriting(at: server) == .NFS4_OK
       }
 
       // That writer never reclaims its open, so the peer has to forward its calls.
       kill(server.pid, SIGKILL)
-      leader = try await site.leader(after: leader.epoch)
+      leader = try await bed.leader(after: leader.epoch)
       let epoch = leader.epoch
       try await eventually("the peer serves under the new leader") {
-        let detail = try await site.peer.peerDetail()
+        let detail = try await bed.peer.peerDetail()
         return detail.mds_epoch == epoch && detail.registered
       }
-      try await site.readLarge()
+      try await bed.readLarge()
       #expect(try await leader.daemon.entries("directory_leases") == 0)
     }
 
     @Test("a peer leaves a leader that is cut off, and keeps its cache, its locks and gossip")
     func followsLeader() async throws {
-      let site = try await PeerTestBed.start()
-      #expect(try await site.doctor().contains("as a standby does"))
-      try await site.atPeer("holder") { try $0.lock($0.open("env/small"), .READ_LT) }
-      let previous = try await site.leader()
+      let bed = try await PeerTestBed.start()
+      #expect(try await bed.doctor().contains("as a standby does"))
+      try await bed.atPeer("holder") { try $0.lock($0.open("env/small"), .READ_LT) }
+      let previous = try await bed.leader()
       try await previous.daemon.node.cut()
-      let (server, epoch) = try await site.leader(after: previous.epoch)
+      let (server, epoch) = try await bed.leader(after: previous.epoch)
       try await eventually("the grace period ends") {
-        try await site.openForWriting(at: server) == .NFS4_OK
+        try await bed.openForWriting(at: server) == .NFS4_OK
       }
-      let (detail, before) = (try await site.peer.peerDetail(), try await site.fetchedBytes())
+      let (detail, before) = (try await bed.peer.peerDetail(), try await bed.fetchedBytes())
       #expect(detail.mds == server.node.address + ":2049" && detail.mds_epoch == epoch)
-      let conflict = try await site.outcome(at: server) {
+      let conflict = try await bed.outcome(at: server) {
         try $0.lock($0.open("writable/small", access: OPEN4.SHARE_ACCESS_BOTH), .WRITE_LT)
       }
       #expect(conflict == .NFS4ERR_DENIED)
 
-      try await site.readLarge()
-      let after = try await site.fetchedBytes()
+      try await bed.readLarge()
+      let after = try await bed.fetchedBytes()
       // Only directory objects are fetched again.
       #expect(after - before < 65_536 && before > 65_536)
       try await eventually("gossip replaces the previous leader") {
-        let metrics = try await site.peer.text("/metrics")
+        let metrics = try await bed.peer.text("/metrics")
         return metrics.contains(#"gossip_members{state="alive"} 1"#)
           && !metrics.contains(#"gossip_members_gone_total{how="failed"} 0"#)
       }
-      #expect(try await site.migrationTarget() == [PeerTestBed.serviceAddress])
+      #expect(try await bed.migrationTarget() == [PeerTestBed.serviceAddress])
     }
   }
 }
@@ -89,13 +89,13 @@ private struct PeerTestBed: Sendable {
     cluster.mds.configuration.advertise = serviceAddress
     let second = try await cluster.prepareFailover().second
     let servers = [try await cluster.mds.start(), try await second.start()]
-    let site = PeerTestBed(cluster: cluster, servers: servers, peer: try await cluster.peer.start())
+    let bed = PeerTestBed(cluster: cluster, servers: servers, peer: try await cluster.peer.start())
     try await eventually("the peer has cached the file") {
-      try? await site.readLarge()
-      return try await site.fetchedBytes() > 65_536
+      try? await bed.readLarge()
+      return try await bed.fetchedBytes() > 65_536
     }
-    try await site.readLarge()
-    return site
+    try await bed.readLarge()
+    return bed
   }
 
   func fetchedBytes() async throws -> Int { try await peer.status().counters["fetched_bytes"] ?? 0 }

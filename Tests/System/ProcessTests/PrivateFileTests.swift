@@ -126,40 +126,40 @@ extension ProcessTests {
 
     @Test("by default a member gets only public files of its exports, and caches keep no others")
     func byDefault() async throws {
-      let site = try await PrivateTestBed.start(servesPrivate: false)
-      try await site.run("warm", "/")
-      #expect(try await site.sources(of: site.file("public")) == ["mds", "peer"])
-      let permits = try await site.mds.metric("permit_requests")
-      #expect(try await site.sources(of: site.file("shared/file")) == ["mds", "peer"])
-      #expect(try await site.mds.metric("permit_requests") == permits)
+      let bed = try await PrivateTestBed.start(servesPrivate: false)
+      try await bed.run("warm", "/")
+      #expect(try await bed.sources(of: bed.file("public")) == ["mds", "peer"])
+      let permits = try await bed.mds.metric("permit_requests")
+      #expect(try await bed.sources(of: bed.file("shared/file")) == ["mds", "peer"])
+      #expect(try await bed.mds.metric("permit_requests") == permits)
       for path in ["secret", "home/file"] {
-        #expect(try await site.sources(of: site.file(path)).isEmpty)
-        #expect(try !site.isOnDisk(site.content("export/" + path)))
-        let why = try await site.run("why", "/" + path, "--client", site.cluster.peerNode.address)
+        #expect(try await bed.sources(of: bed.file(path)).isEmpty)
+        #expect(try !bed.isOnDisk(bed.content("export/" + path)))
+        let why = try await bed.run("why", "/" + path, "--client", bed.cluster.peerNode.address)
         #expect(why.contains("it is private"))
       }
-      try await site.asClient { client in
+      try await bed.asClient { client in
         let (handle, stateid) = try client.open("secret")
         #expect(try client.layout(of: (handle, stateid)) == nil)
         #expect(client.layoutRefusal == .NFS4ERR_LAYOUTUNAVAILABLE)
         #expect(try client.read(handle, stateid).count == 64)
       }
-      try await expectClosedExport(site)
-      try await expectNoPrivateListing(site)
-      try await expectEviction(site)
+      try await expectClosedExport(bed)
+      try await expectNoPrivateListing(bed)
+      try await expectEviction(bed)
     }
 
-    private func expectClosedExport(_ site: PrivateTestBed) async throws {
-      let file = try await site.file("closed/file")
-      #expect(try site.isOnDisk(site.content("closed/file")))
-      #expect(try await site.sources(of: file).isEmpty)
-      #expect(try await site.mds.metric(Self.refusals) > 0)
-      #expect(try await site.peer.metric(Self.refusals) > 0)
+    private func expectClosedExport(_ bed: PrivateTestBed) async throws {
+      let file = try await bed.file("closed/file")
+      #expect(try bed.isOnDisk(bed.content("closed/file")))
+      #expect(try await bed.sources(of: file).isEmpty)
+      #expect(try await bed.mds.metric(Self.refusals) > 0)
+      #expect(try await bed.peer.metric(Self.refusals) > 0)
       // The member may forward calls for this address, which the export admits.
-      let mds = site.cluster.mdsNode.address
+      let mds = bed.cluster.mdsNode.address
       let claimed = HostAddress(mds.split(separator: ".").compactMap { UInt8($0) })
-      try await site.cluster.stranger.inside {
-        var results = try site.rogue.client(of: mds).compound {
+      try await bed.cluster.stranger.inside {
+        var results = try bed.rogue.client(of: mds).compound {
           $0.append(PROXY_AS.self, PROXY_AS4args(address: claimed, isPrivileged: true))
           $0.append(PUTFH.self, PUTFH4args(object: file.fh))
           $0.append(READ.self, READ4args(stateid: .anonymous, offset: 0, count: 64))
@@ -170,28 +170,28 @@ extension ProcessTests {
       }
     }
 
-    private func expectNoPrivateListing(_ site: PrivateTestBed) async throws {
-      let epoch = try await site.cluster.stranger.inside { () throws -> UInt64 in
-        try site.rogue.client(of: site.cluster.mdsNode.address)
+    private func expectNoPrivateListing(_ bed: PrivateTestBed) async throws {
+      let epoch = try await bed.cluster.stranger.inside { () throws -> UInt64 in
+        try bed.rogue.client(of: bed.cluster.mdsNode.address)
           .perform(PROXY_SYNC.self, PROXY_SYNC4args(epoch: 0, position: 0, state: .released)).epoch
       }
       for path in ["env", "env/home", "env/home/open"] {
-        var object = try await site.file(path)
+        var object = try await bed.file(path)
         object.fh = ObjectName(.directory, directory: object.fh, high: epoch, low: 0).handle
         object.change = 0
         let expected: [String] = path == "env" ? ["mds", "peer"] : []
-        #expect(try await site.sources(of: object) == expected, "\(path)")
+        #expect(try await bed.sources(of: object) == expected, "\(path)")
       }
     }
 
-    private func expectEviction(_ site: PrivateTestBed) async throws {
+    private func expectEviction(_ bed: PrivateTestBed) async throws {
       var doomed: [(file: BlockFile1, content: Data)] = []
       for path in ["removed", "hidden", "shared/file"] {
-        let content = try site.content("export/" + path)
-        #expect(site.isOnDisk(content))
-        doomed.append((try await site.file(path), content))
+        let content = try bed.content("export/" + path)
+        #expect(bed.isOnDisk(content))
+        doomed.append((try await bed.file(path), content))
       }
-      try await site.asClient { client in
+      try await bed.asClient { client in
         try client.perform(
           REMOVE.self, REMOVE4args(target: Array("removed".utf8)), on: client.lookup(""))
         var attributes = FileAttributes()
@@ -204,58 +204,58 @@ extension ProcessTests {
       for (file, content) in doomed {
         try await eventually("the blocks are erased", within: .seconds(60)) {
           try await Task.sleep(for: .milliseconds(200))
-          return !site.isOnDisk(content)
+          return !bed.isOnDisk(content)
         }
-        #expect(try await site.sources(of: file).isEmpty)
+        #expect(try await bed.sources(of: file).isEmpty)
       }
-      #expect(try site.isOnDisk(site.content("export/public")))
+      #expect(try bed.isOnDisk(bed.content("export/public")))
     }
 
     /// A second peer gets a private file for its client without a block from the MDS.
-    private func expectSharing(_ site: PrivateTestBed) async throws {
-      let cluster = site.cluster
+    private func expectSharing(_ bed: PrivateTestBed) async throws {
+      let cluster = bed.cluster
       let second = try await cluster.peers[1].start()
       let node = second.node
       try await eventually("the second peer knows what the first one holds") {
         try await second.entries("contents_versions") >= 3
       }
-      let served = try await site.mds.metric("blocks_served_total")
+      let served = try await bed.mds.metric("blocks_served_total")
       let bytes = try await node.inside {
         try PeerReader(cluster, owner: "second", file: "secret2", at: node).read()
       }
-      #expect(try bytes == Array(site.content("export/secret2").prefix(64)))
-      #expect(try await site.mds.metric("blocks_served_total") == served)
+      #expect(try bytes == Array(bed.content("export/secret2").prefix(64)))
+      #expect(try await bed.mds.metric("blocks_served_total") == served)
       _ = try await second.terminate()
     }
 
     @Test("with serve.private, only a grant or a warm job gets a member a private file")
     func withProof() async throws {
-      let site = try await PrivateTestBed.start(servesPrivate: true)
-      let (cluster, rogue) = (site.cluster, site.rogue)
-      try await site.run("warm", "/secret2", "/home", "/public")
-      #expect(try site.isOnDisk(site.content("export/secret2")))
-      #expect(try await site.sources(of: site.file("public")) == ["mds", "peer"])
-      try await expectNoPrivateListing(site)
+      let bed = try await PrivateTestBed.start(servesPrivate: true)
+      let (cluster, rogue) = (bed.cluster, bed.rogue)
+      try await bed.run("warm", "/secret2", "/home", "/public")
+      #expect(try bed.isOnDisk(bed.content("export/secret2")))
+      #expect(try await bed.sources(of: bed.file("public")) == ["mds", "peer"])
+      try await expectNoPrivateListing(bed)
 
-      try await expectSharing(site)
+      try await expectSharing(bed)
 
-      let mounted = try site.content("env/secret")
+      let mounted = try bed.content("env/secret")
       try await eventually("a mount of the peer reads through its cache") {
         try await Task.sleep(for: .milliseconds(200))
         _ = try? await cluster.peerNode.inside { () throws -> [UInt8] in
           let client = try RawClient(to: cluster.peerNode.address)
           return try client.read(client.lookup("env/secret"))
         }
-        return site.isOnDisk(mounted)
+        return bed.isOnDisk(mounted)
       }
 
-      let expected = Array(try site.content("export/secret").prefix(64))
+      let expected = Array(try bed.content("export/secret").prefix(64))
       let stolen = try await cluster.peerNode.inside { () throws -> PROXY_OPEN4args in
         let reader = try PeerReader(cluster, owner: "reader", file: "secret")
         #expect(try reader.read() == expected)
         return reader.atMDS.proxyOpening(reader.handle, reader.stateid)
       }
-      let granted = try await site.file("secret2")
+      let granted = try await bed.file("secret2")
       try await cluster.stranger.inside {
         let client = try rogue.client(of: cluster.mdsNode.address)
         try client.register(rogue.registration())
@@ -268,10 +268,10 @@ extension ProcessTests {
           $0.append(ACCESS.self, ACCESS4args(access: .READ))
         }
       }
-      #expect(try await site.sources(of: granted) == ["mds", "peer"])
+      #expect(try await bed.sources(of: granted) == ["mds", "peer"])
       for path in ["secret", "home/file", "env/secret"] {
         for node in [cluster.mdsNode, cluster.peerNode] {
-          #expect(try await site.fetch(site.file(path), from: node) == .refused, "\(path)")
+          #expect(try await bed.fetch(bed.file(path), from: node) == .refused, "\(path)")
         }
       }
     }

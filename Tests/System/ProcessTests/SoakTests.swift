@@ -6,7 +6,7 @@ extension ProcessTests {
   /// The short form of `Tools/bench soak`.
   @Suite("Soak", .timeLimit(.minutes(10)))
   struct SoakTests {
-    private struct Figure: Decodable {
+    private struct Metric: Decodable {
       var key: String
       var value: Double?
       var limit: Double?
@@ -22,17 +22,17 @@ extension ProcessTests {
       try process.run()
       process.waitUntilExit()
       #expect(process.terminationStatus == 0, "a criterion was missed; see the table above")
-      let figures = try JSONDecoder().decode(
-        [Figure].self, from: Data(contentsOf: URL(filePath: path)))
-      let reports = try #require(figures.first { $0.key == "limit_reports" }?.value)
+      let metrics = try JSONDecoder().decode(
+        [Metric].self, from: Data(contentsOf: URL(filePath: path)))
+      let reports = try #require(metrics.first { $0.key == "limit_reports" }?.value)
       #expect(reports > 0, "reaching the descriptor budget was not reported")
       for key in [
         "mds_share", "mds_descriptors", "mds_table_delegations", "mds_table_layouts",
         "peer_table_grants", "mds_idle_descriptors", "mds_idle_state", "peer_idle_state",
         "mds_table_grants",
       ] {
-        let figure = try #require(figures.first { $0.key == key }, "\(key)")
-        let (value, limit) = (try #require(figure.value), try #require(figure.limit))
+        let metric = try #require(metrics.first { $0.key == key }, "\(key)")
+        let (value, limit) = (try #require(metric.value), try #require(metric.limit))
         #expect(value <= limit, "\(key)")
       }
     }

@@ -8,14 +8,14 @@ struct FailoverTests {
   @Test("no fault loses a write or a lock, serves stale data or fails an application")
   func everyFault() async throws {
     try await Network.temporary { network in
-      let site = try await FailoverTestBed(on: network)
+      let bed = try await FailoverTestBed(on: network)
       for fault in FailoverFault.allCases {
         // The variant lets the active clients reclaim before the second failure.
-        let round = try await site.inject(fault, variant: 0.3)
-        let violations = site.history.violations().prefix(10)
+        let round = try await bed.inject(fault, variant: 0.3)
+        let violations = bed.history.violations().prefix(10)
         try #require(violations.isEmpty, "\(round)")
       }
-      let violations = try await site.finish().prefix(10)
+      let violations = try await bed.finish().prefix(10)
       #expect(violations.isEmpty)
     }
   }

@@ -150,7 +150,7 @@ extension WaitingClients {
     }
 
     private func failOverFiler(_ network: Network) async throws {
-      let (node, service) = (try await network.node("site"), try network.reserveAddress())
+      let (node, service) = (try await network.node("bed"), try network.reserveAddress())
       let etcd = try await EtcdCluster.start(on: [node])
       defer { etcd.stop() }
       async let filerBoot = Guest.boot("filer", on: node, modules: ["nfsd"])
@@ -210,7 +210,7 @@ extension WaitingClients {
     }
 
     private func moveVolume(_ network: Network) async throws {
-      let (node, service) = (try await network.node("site"), try network.reserveAddress())
+      let (node, service) = (try await network.node("bed"), try network.reserveAddress())
       async let clientBoot = Guest.boot("client", on: node, userland: .whole)
       async let aBoot = Server("a", on: node, service: service, modules: ["loop"])
       let b = try await Server("b", on: node, service: service, modules: ["loop"])

@@ -44,9 +44,9 @@ import Testing
     let even = span(egress: 0, read: read, sent: [10 * mib, 10 * mib])
     let uneven = span(egress: 0, read: read, sent: [20 * mib, 0], slow: 10)
     #expect((even.imbalance, uneven.imbalance) == (1, 2))
-    for figure in [WatchedMetric.p99, .imbalance] {
-      #expect(figure.verdict(before: even, after: uneven, worseBy: 0.1).isWorse)
-      #expect(!figure.verdict(before: uneven, after: even, worseBy: 0.1).isWorse)
+    for metric in [WatchedMetric.p99, .imbalance] {
+      #expect(metric.verdict(before: even, after: uneven, worseBy: 0.1).isWorse)
+      #expect(!metric.verdict(before: uneven, after: even, worseBy: 0.1).isWorse)
     }
   }
 
@@ -54,9 +54,9 @@ import Testing
   func silence() {
     let busy = span(egress: mib, read: [50 * mib])
     let idle = span(egress: 0, read: [0])
-    for figure in WatchedMetric.allCases {
-      #expect(figure.verdict(before: busy, after: idle, worseBy: 10).isWorse)
-      let verdict = figure.verdict(before: idle, after: busy, worseBy: 0)
+    for metric in WatchedMetric.allCases {
+      #expect(metric.verdict(before: busy, after: idle, worseBy: 10).isWorse)
+      let verdict = metric.verdict(before: idle, after: busy, worseBy: 0)
       #expect(!verdict.isWorse && verdict.reason.hasPrefix("not compared"))
     }
   }

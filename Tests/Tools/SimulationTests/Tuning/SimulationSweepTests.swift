@@ -53,7 +53,7 @@ import Testing
   @Test("a limit parses as a metric and a number")
   func limits() throws {
     let limit = try #require(TuningLimit("cross-rack<=1.25"))
-    #expect(limit.figure == .crossRack && limit.value == 1.25)
+    #expect(limit.metric == .crossRack && limit.value == 1.25)
     for text in ["egress", "egress<1", "egress<=0", "egress<=x", "speed<=1", "egress<=1<=2"] {
       #expect(TuningLimit(text) == nil, "\(text)")
     }

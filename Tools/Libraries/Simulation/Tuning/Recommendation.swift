@@ -23,7 +23,7 @@ public struct Recommendation: Sendable {
 
   /// The YAML, with a trailing newline. It has only comments if no change is recommended.
   public var yaml: String {
-    var lines = figures
+    var lines = metrics
     if !findings.isComplete { lines.append("# The search ran out of time before it was complete.") }
     guard brokenLimits.isEmpty else {
       lines.append("# No tested settings satisfy: \(brokenLimits.joined(separator: ", ")).")
@@ -71,13 +71,13 @@ public struct Recommendation: Sendable {
     sweep.limits.filter { limit in
       (caseCount..<2 * caseCount).contains { testCase in
         let report = reports[Sweep.Run(valueIndices: findings.valueIndices, testCase: testCase)]
-        return report.flatMap(limit.figure.value).map { $0 > limit.value } ?? false
+        return report.flatMap(limit.metric.value).map { $0 > limit.value } ?? false
       }
-    }.map { "\($0.figure.title) at most \($0.value)" }
+    }.map { "\($0.metric.title) at most \($0.value)" }
   }
 
   /// Each metric before and after the changes, as the mean over the confirmation cases.
-  private var figures: [String] {
+  private var metrics: [String] {
     let isChanged = !findings.changes.isEmpty
     var lines = [
       "# Based on \(reports.count) simulated runs, minimizing \(sweep.objective.title)."
@@ -88,22 +88,22 @@ public struct Recommendation: Sendable {
           + "settings:"
       )
     }
-    for figure in TuningMetric.allCases {
-      guard let before = mean(figure, sweep.knobs.map(\.start)) else { continue }
-      let after = isChanged ? mean(figure, findings.valueIndices) : nil
+    for metric in TuningMetric.allCases {
+      guard let before = mean(metric, sweep.knobs.map(\.start)) else { continue }
+      let after = isChanged ? mean(metric, findings.valueIndices) : nil
       let texts = [before, after].compactMap { $0 }.map {
-        String(format: figure.isSeconds ? "%.3f s" : "%.3f", $0)
+        String(format: metric.isSeconds ? "%.3f s" : "%.3f", $0)
       }
-      let limit = sweep.limits.first { $0.figure == figure }.map { " (at most \($0.value))" }
-      let title = figure.title.padding(toLength: 26, withPad: " ", startingAt: 0)
+      let limit = sweep.limits.first { $0.metric == metric }.map { " (at most \($0.value))" }
+      let title = metric.title.padding(toLength: 26, withPad: " ", startingAt: 0)
       lines.append("#   \(title)\(texts.joined(separator: " → "))\(limit ?? "")")
     }
     return lines
   }
 
-  private func mean(_ figure: TuningMetric, _ valueIndices: [Int]) -> Double? {
+  private func mean(_ metric: TuningMetric, _ valueIndices: [Int]) -> Double? {
     let values = (caseCount..<2 * caseCount).compactMap { testCase in
-      reports[Sweep.Run(valueIndices: valueIndices, testCase: testCase)].flatMap(figure.value)
+      reports[Sweep.Run(valueIndices: valueIndices, testCase: testCase)].flatMap(metric.value)
     }
     return values.isEmpty ? nil : values.reduce(0, +) / Double(values.count)
   }

@@ -40,22 +40,22 @@ public enum TuningMetric: String, CaseIterable, Hashable, Sendable {
 
 /// An upper limit on a metric, such as `egress<=1.1`.
 public struct TuningLimit: Hashable, Sendable {
-  public var figure: TuningMetric
+  public var metric: TuningMetric
   public var value: Double
 
   /// Parses `FIGURE<=NUMBER`. Returns nil if the text is malformed.
   public init?(_ text: String) {
     let parts = text.split(separator: "<=", omittingEmptySubsequences: false)
-    guard parts.count == 2, let figure = TuningMetric(rawValue: String(parts[0])),
+    guard parts.count == 2, let metric = TuningMetric(rawValue: String(parts[0])),
       let value = Double(parts[1]), value > 0, value.isFinite
     else { return nil }
-    self.figure = figure
+    self.metric = metric
     self.value = value
   }
 
   /// Returns the fraction by which a run exceeds the limit, or 0.
   func excess(_ report: StormReport) -> Double {
-    guard let figure = figure.value(report) else { return 0 }
-    return max(0, figure / value - 1)
+    guard let metric = metric.value(report) else { return 0 }
+    return max(0, metric / value - 1)
   }
 }
