@@ -50,9 +50,9 @@ extension PosixTree {
     return options
   }
 
+  // Many hosts have no driver for ISO 9660, so GuestFileSystemTests repeats this suite in a guest.
   @Test("images are tested as squashfs", .needs(image: .squashfs)) func squashfs() {}
   @Test("images are tested as EROFS", .needs(image: .erofs)) func erofs() {}
-  @Test("images are tested as ISO 9660", .needs(image: .iso9660)) func iso9660() {}
   @Test("images are tested as ext4", .needs(image: .ext4)) func ext4() {}
   @Test("images are tested through squashfuse", .needs(image: .squashfuse)) func squashfuse() {}
   @Test("images are tested below an overlay", .needs(image: .overlay)) func overlay() {}

@@ -1,0 +1,30 @@
+import Foundation
+import Lab
+import Testing
+
+extension StockClients {
+  /// Runs tests of PosixVFS in a guest, whose kernel has drivers that the host's may lack.
+  @Suite(
+    "File systems of a guest", .timeLimit(.minutes(4)),
+    .enabled(
+      if: ProcessInfo.processInfo.environment["P2PNFS_TEST_SCALE"] == "full",
+      "needs Tools/test --all, whose test program includes PosixVFSTests"))
+  struct GuestFileSystemTests {
+    @Test("the tests of replaced and evicted images pass for ISO 9660")
+    func iso9660() async throws {
+      try await Network.temporary { network in
+        let guest = try await Guest.boot(
+          "images", on: network.node("node"), userland: .whole, memoryMiB: 512,
+          modules: ["loop", "isofs"])
+        let tests = try guest.put(copyOf: CommandLine.arguments[0], as: "tests")
+        let result = try await guest.run(
+          """
+          NO_COLOR=1 \(tests) --testing-library swift-testing --no-parallel \
+            --filter 'PosixVFSTests.(Replacement|Eviction)Tests/.*format:' 2>&1
+          """, within: .seconds(200))
+        #expect(result.status == 0, "\(result.output.suffix(4000))")
+        #expect(result.output.contains("format → iso9660"))
+      }
+    }
+  }
+}
