@@ -75,7 +75,7 @@ swift_build() {
   local headers flags=("${build_flags[@]}")
   headers=$(precompiled_headers)
   [ -z "$headers" ] || flags+=(-Xcxx -include-pch -Xcxx "$headers")
-  swiftpm build -c release -debug-info-format none --disable-index-store "${flags[@]}" "$@"
+  swiftpm build -c release -debug-info-format none "${flags[@]}" "$@"
 }
 
 # estimate MINUTES PROGRAM: prints how long the build of PROGRAM will take, given the minutes that a
