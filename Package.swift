@@ -47,13 +47,15 @@ enum Layer: String {
   case tools = "Tools"
   /// Libraries that only tests use.
   case testSupport = "Support"
+  /// Libraries that only the tools' tests use.
+  case toolTestSupport = "Tools/Support"
   /// Tests of the programs and of the repository as a whole.
   case system = "System"
 
   var libraries: String {
     switch self {
     case .tools: "Tools/Libraries"
-    case .testSupport: tests
+    case .testSupport, .toolTestSupport: tests
     default: "Sources/" + rawValue
     }
   }
@@ -350,7 +352,7 @@ let package = Package(
       .testSupport, "RawNFS",
       ["ClusterWire", "NFSClient", "NFSv4", "ONCRPC", "RPC", "XDR", nioCore, nioPosix, nioSSL]),
     library(
-      .testSupport, "ScriptedPNFS",
+      .toolTestSupport, "ScriptedPNFS",
       [
         "LoadGenerator", "NFSServer", "NFSSessions", "NFSv4", "ONCRPC", "RPC", "Support", "VFS",
         "XDR", logging, nioCore, nioPosix,
