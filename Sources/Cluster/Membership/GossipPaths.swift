@@ -117,7 +117,7 @@ public struct GossipPaths: Sendable {
     return state == .blocked ? .tcp : .udpAndTCP
   }
 
-  /// Notes a payload of ``Swim`` that was sent. A ping or a join is retried once if its reply is
+  /// Records a payload of ``Swim`` that was sent. A ping or a join is retried once if its reply is
   /// overdue.
   public mutating func sent(
     _ payload: [UInt8], to target: GossipEndpoint, by transport: Transport, now: Instant
@@ -139,7 +139,7 @@ public struct GossipPaths: Sendable {
 
   // MARK: Receiving
 
-  /// Notes a payload for ``Swim`` that arrived by either transport.
+  /// Records a payload for ``Swim`` that arrived by either transport.
   public mutating func received(_ payload: [UInt8], from source: GossipEndpoint) {
     guard !requests.isEmpty, let (sender, head) = SwimDatagram.head(of: payload) else { return }
     switch head {

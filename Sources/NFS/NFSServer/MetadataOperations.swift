@@ -278,8 +278,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     guard object.type == .NF4REG else { throw .NFS4ERR_WRONG_TYPE }
   }
 
-  /// Maps NFS4ERR_LOCKED to NFS4ERR_OPENMODE, for operations that may not return the previous (RFC
-  /// 7862 §11.2).
+  /// Maps NFS4ERR_LOCKED to NFS4ERR_OPENMODE, for operations that must not return NFS4ERR_LOCKED
+  /// (RFC 7862 §11.2).
   func unlocked<Value>(_ body: () throws(Nfsstat4) -> Value) throws(Nfsstat4) -> Value {
     do throws(Nfsstat4) {
       return try body()

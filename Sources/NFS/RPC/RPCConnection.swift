@@ -156,9 +156,9 @@ public final class RPCConnection: Sendable {
   /// makes no system call while the connection is idle.
   public var unconfirmedBytes: Int { handler.value.unconfirmedBytes() }
 
-  /// Returns a future that succeeds when the remote TCP has acknowledged every reply sent so far on
-  /// these fence tags, or the connection has closed. The connection is reset if that takes longer
-  /// than `limit`. Call it on the event loop.
+  /// Returns a future that succeeds when the remote TCP has acknowledged every reply sent so far
+  /// with one of these fence tags, or the connection has closed. The connection is reset if that
+  /// takes longer than `limit`. Call it on the event loop.
   /// - Parameter fenceTags: nil for all fence tags.
   /// - Returns: nil if all those replies are already acknowledged.
   public func repliesArrived(

@@ -1,4 +1,4 @@
-/// Records where the last reply on each fence tag ends in a connection's output stream.
+/// Records where the last reply with each fence tag ends in a connection's output stream.
 ///
 /// Every unacknowledged reply is covered. Acknowledged ones are removed lazily.
 struct ReplyBoundaries {
@@ -24,8 +24,8 @@ struct ReplyBoundaries {
     newest.end = end
   }
 
-  /// Returns the end of the last reply on any of these fence tags (nil: on any fence tag). A result
-  /// of nil means that all such replies have been acknowledged.
+  /// Returns the end of the last reply with any of these fence tags (nil for any tag). A result of
+  /// nil means that all such replies have been acknowledged.
   func last(of fenceTags: Set<UInt64>?) -> Int? {
     guard let fenceTags else { return newest.end }
     if fenceTags.contains(newest.fenceTag) { return newest.end }

@@ -12,8 +12,8 @@ import Testing
     handle: NfsFh4(ByteBuffer(bytes: [0, 0, 0, 0, 0, 0, 0, 1, 9])), principal: .none,
     isPrivileged: true)
 
-  /// Returns a store that got `previous` under a 20 s lease, and registered with a new leader at 6
-  /// s.
+  /// Returns a store that received the grant `previous` under a 20 s lease, and registered with a
+  /// new leader after 6 s.
   private func storeAfterFailover() -> GrantStore {
     let store = GrantStore(loops: [], lease: LeaseClock())
     store.begin(cookie: 1)

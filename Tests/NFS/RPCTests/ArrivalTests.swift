@@ -9,8 +9,8 @@ import Testing
 @Suite(.timeLimit(.minutes(2))) struct ArrivalTests {
   private static let replyBytes = 3 << 20
 
-  /// Starts a server that sends one long reply on fence tag 5, and returns it with its connection
-  /// once the reply is sent.
+  /// Starts a server that sends one long reply with fence tag 5. Returns the server and its
+  /// connection once the reply is sent.
   private func replied(
     _ ask: (SocketAddress) throws -> Void
   ) async throws -> (server: Listening, connection: RPCConnection) {

@@ -96,7 +96,7 @@ import Testing
     let hasEnded = Atomic(false)
   }
 
-  /// Makes a server send a long reply on fence tag 5 to a client that has stopped reading.
+  /// Makes a server send a long reply with fence tag 5 to a client that has stopped reading.
   private func blockedReply(
     under lease: Lease
   ) async throws -> (server: RPCConnection, client: any Channel, reply: EventLoopFuture<ByteBuffer>)

@@ -36,7 +36,7 @@ public final class RawConnection {
 
   /// Connects from the calling thread's network namespace, with a timeout of 20 seconds.
   /// - Parameters:
-  ///   - receiveBytes: the size of the receive buffer, if it matters.
+  ///   - receiveBytes: the size of the receive buffer, or nil for the system's default.
   ///   - fromReservedPort: whether to use a source port below 1024, as a kernel does.
   /// - Throws: ``Failure`` if that fails, or if the thread is outside a test's network namespace
   ///   and the address is not a loopback address.

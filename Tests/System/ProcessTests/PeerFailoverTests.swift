@@ -26,7 +26,8 @@ extension ServiceTests {
         try await bed.openForWriting(at: server) == .NFS4_OK
       }
 
-      // That writer never reclaims its open, so the peer has to forward its calls.
+      // The client that opened the file for writing above never reclaims its open after this
+      // failover, so the peer has to forward its calls.
       kill(server.pid, SIGKILL)
       leader = try await bed.leader(after: leader.epoch)
       let epoch = leader.epoch

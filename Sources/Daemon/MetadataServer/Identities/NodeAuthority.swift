@@ -180,7 +180,7 @@ final class NodeAuthority: IdentitySource {
 
   // MARK: Calls
 
-  /// Notes the peer of a new connection, so that it can be listed and revoked.
+  /// Records the peer of a new connection, so that it can be listed and revoked.
   func opened(_ connection: RPCConnection) {
     guard let peer = connection.identity.member, peer.role == .peer else { return }
     let (address, hasSiteCA) = (Self.address(of: connection), ca == nil)

@@ -32,7 +32,7 @@ struct CallbackService: RPCService {
 private final class Recalls: CallbackHandler {
   /// Delegations to be returned.
   private(set) var delegations: [CB_RECALL4args] = []
-  /// The reply fence tags of the revoked grants, or nil if the callback revoked nothing.
+  /// The fence tags of the revoked grants, or nil if the callback revoked nothing.
   private(set) var revoked: Set<UInt64>?
   private let grants: GrantStore
   private let directories: DirectoryLease

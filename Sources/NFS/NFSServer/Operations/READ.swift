@@ -62,8 +62,8 @@ extension MetadataOperations {
       if isLarge { move(&encoder, to: ByteBuffer()) }
       throw error
     }
-    // A short read means that the file shrank or the rest is unreadable. Only the first is EOF. In
-    // the latter case the client requests the rest and gets the error.
+    // A short read means that the file shrank or the rest is unreadable. Only the first case is
+    // EOF. In the second, the client requests the rest and gets the error.
     let end = read < wanted ? try fileSystem.version(of: file).size : size
     let isAtEnd = arguments.offset + UInt64(read) >= end
     encoder.setUInt32(isAtEnd ? 1 : 0, at: eofIndex)

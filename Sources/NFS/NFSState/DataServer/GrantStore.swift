@@ -32,9 +32,9 @@ package final class GrantStore: Sendable {
     var wasUsed = false
   }
 
-  /// Calls the closure once all replies that the current event loop has sent on these fence tags
-  /// (nil: on any fence tag) have reached their clients or never will. Calls it immediately if
-  /// there is nothing to wait for.
+  /// Calls the closure once all replies that the current event loop has sent with these fence tags
+  /// (nil for any tag) have reached their clients or never will. Calls it immediately if there is
+  /// nothing to wait for.
   package typealias Sender =
     @Sendable (
       _ fenceTags: Set<UInt64>?, _ isOver: Bool, @escaping @Sendable () -> Void
@@ -229,8 +229,8 @@ package final class GrantStore: Sendable {
   /// Sets the function that reports when replies have been delivered.
   package func setSender(_ sender: @escaping Sender) { hooks.withLock { $0.sender = sender } }
 
-  /// Calls `body` once every reply now in progress has been sent, and those on `fenceTags` (nil: on
-  /// any fence tag) have been delivered or never will be.
+  /// Calls `body` once every reply now in progress has been sent, and those that carry one of
+  /// `fenceTags` (nil for any tag) have been delivered or never will be.
   /// - Parameter isOver: whether the lease has expired. Others may then modify the data that was
   ///   read, so undelivered replies must be discarded.
   package func afterReplies(

@@ -10,7 +10,8 @@ final class ExportTable: Sendable {
   private let byID: [UInt32: (export: Int, node: Int)]
 
   /// - Parameters:
-  ///   - previous: the previous table, and the time of the reload as a change attribute.
+  ///   - previous: the table that this one replaces, and the time of the reload as a change
+  ///     attribute.
   ///   - make: returns the export for a definition.
   /// - Throws: for invalid pseudo paths and for export IDs that collide.
   init(

@@ -49,7 +49,8 @@ final class Visibility: Sendable {
   func invalidate() { generation.wrappingAdd(1, ordering: .releasing) }
 
   /// Returns a path below the export by which every user can read an object; nil if none is known.
-  /// - Parameter hint: a previous path. The kernel may know none for a file opened by its handle.
+  /// - Parameter hint: a path that the object had earlier. The kernel may know no path for a file
+  ///   opened by its handle.
   func publicPath(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [UInt8]? {
     guard case .file(let file) = object.backing else { return nil }
     let (stamp, export) = (self.stamp, file.export)

@@ -19,8 +19,9 @@ public struct Cluster: Sendable {
 
   /// The MDS. It exports ``exportPath`` as `/export`, read-only and to every host.
   ///
-  /// Its `localities` put each node, together with the guests that this cluster boots on it, where
-  /// the node's peer is, and all other hosts in the same zone. On loopback it has none.
+  /// Its `localities` give each node, and the guests that this cluster boots on it, the locality of
+  /// that node's peer. Other hosts of the subnet get only the zone. On loopback, `localities` is
+  /// not set.
   public let mds: Server<MDSConfiguration>
   /// The peer of each of the ``nodes``.
   public private(set) var peers: [Server<PeerConfiguration>] = []

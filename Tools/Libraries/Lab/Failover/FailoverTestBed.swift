@@ -16,7 +16,7 @@ public final class FailoverTestBed {
   private typealias Leader = FailoverServers.Leader
 
   private static let peerCount = 2
-  /// How long any step may take before the site counts as stuck. It is not a latency target.
+  /// How long any step may take before the test bed counts as stuck. It is not a latency target.
   private static let timeoutSeconds = 90.0
 
   private let directory: String
@@ -30,7 +30,7 @@ public final class FailoverTestBed {
 
   /// Starts all machines, and returns when the applications are running.
   /// - Parameters:
-  ///   - network: an empty network. Closing it stops the site.
+  ///   - network: an empty network. Closing it stops the test bed.
   ///   - leaseSeconds: the NFS lease.
   ///   - etcdLeaseSeconds: the leader's lease in etcd.
   /// - Throws: ``LabError`` if a machine does not start.
@@ -105,12 +105,12 @@ public final class FailoverTestBed {
     try await clients.idle.check("busybox stat -f /mnt/nfs")
   }
 
-  /// Injects a fault, waits until every application has made progress, and repairs the site.
+  /// Injects a fault, waits until every application has made progress, and repairs the test bed.
   /// - Parameters:
   ///   - fault: what fails.
   ///   - variant: from 0 to 1. It selects the etcd members that fail, where 0 includes etcd's
   ///     leader, and the moment of a second failure.
-  /// - Throws: ``LabError`` with the servers' logs if the site does not recover.
+  /// - Throws: ``LabError`` with the servers' logs if the test bed does not recover.
   public func inject(_ fault: FailoverFault, variant: Double = 0) async throws -> FailoverRound {
     var old = try await settle()
     let host = servers.nodes[old.host]
