@@ -11,7 +11,7 @@ checks=0
 while :; do
   if ! is_ready; then
     checks=0
-  # Repeating the patch corrects a late request from the former leader.
+  # Repeating the patch corrects a late request from the previous leader.
   elif [ $((checks % 5)) -ne 0 ] || api_patch "$SERVICE" "$change"; then
     [ "$checks" -ne 0 ] || echo "this MDS leads, and the Service now selects $POD_NAME"
     checks=$((checks + 1))

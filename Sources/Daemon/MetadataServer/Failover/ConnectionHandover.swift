@@ -39,13 +39,13 @@ final class ConnectionHandover: Sendable {
   private let logger: Logger
   private let state = Mutex(State())
   private let store = Mutex<(any StateStore)?>(nil)
-  private let queue = DispatchQueue(label: "p2pnfs.ClientConnections")
+  private let queue = DispatchQueue(label: "p2pnfs.ConnectionHandover")
 
   init(_ connections: Connections, metrics: MetricRegistry, logger: Logger) {
     self.connections = connections
     self.logger = logger
     resets = metrics.counter(
-      "connections_reset", "Client connections to the former leader that were told to reset.")
+      "connections_reset", "Client connections to the previous leader that were told to reset.")
   }
 
   /// The number of connections that have yet to be reset.
@@ -98,7 +98,7 @@ final class ConnectionHandover: Sendable {
       if inherited != list { throw StateStoreError("more than \(Self.capacity) connections") }
     } catch {
       logger.warning(
-        "cannot load all of the former leader's connections; clients will reconnect later",
+        "cannot load all of the previous leader's connections; clients will reconnect later",
         metadata: ["error": "\(error)"])
     }
   }
@@ -172,13 +172,13 @@ final class ConnectionHandover: Sendable {
       guard ContinuousClock.now < deadline else {
         return logger.warning(
           """
-          an address at which the former leader had clients has not moved to this host; check \
+          an address at which the previous leader had clients has not moved to this host; check \
           keepalived, and that clients mount the service address
           """, metadata: details)
       }
       try? await Task.sleep(for: .milliseconds(20))
     }
-    logger.info("resetting clients' connections to the former leader", metadata: details)
+    logger.info("resetting clients' connections to the previous leader", metadata: details)
     resets.add(clients.count)
     // Packets can be lost, or overtake the gratuitous ARP. Linux answers at most one such SYN per
     // connection in 500 ms.
