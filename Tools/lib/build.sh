@@ -37,8 +37,8 @@ use_build() {
 use_build release
 
 # precompiled_headers: prints the path of the precompiled C++ standard library, or nothing if there
-# is none. The two copies of BoringSSL have over 500 small files, which otherwise spend half of an
-# unoptimized compilation on parsing these headers.
+# is none. The two copies of BoringSSL have over 500 small files, which would each spend about 0.4 s
+# on parsing these headers.
 precompiled_headers() {
   local header=$build_directory/standard.h toolchain clang
   [ -z "${CC:-}${CXX:-}" ] || return 0
