@@ -1,5 +1,4 @@
 import Membership
-import TestSupport
 import Testing
 
 @Suite struct JoinTests {
@@ -33,11 +32,11 @@ import Testing
     #expect(cluster.count { if case .failed = $0 { true } else { false } } == 0)
   }
 
-  @Test("many members converge without overloading their seed")
+  @Test("300 members converge without overloading their seed")
   func many() {
     var settings = SwimSettings.lan
     settings.retransmitMultiplier = 1
-    let count = scaled(120, full: 300)
+    let count = 300
     let cluster = VirtualCluster(count, seed: 4, settings: settings)
     #expect(cluster.joinAll(within: .seconds(10)))
     let mean = cluster.nodes.map(\.sentBytes).reduce(0, +) / count
