@@ -23,36 +23,25 @@ need_swift() {
 # configuration starts many processes for each module and takes more than twice the CPU time.
 use_build() {
   export P2PNFS_BUILD=$1
-  build_directory=$repository/.build-$1 build_flags=() c_optimization=-O2
+  build_directory=$repository/.build-$1 build_flags=()
   case $1 in
     release) build_directory=$repository/.build ;;
+    debug | checked)
+      # These builds are never released, so they take two shortcuts: the one that boringssl.h
+      # describes, and leaving out the compiler's checks of its own intermediate code.
+      build_flags=(-Xcxx -fmodules -Xcxx "-fmodules-cache-path=$build_directory/modules"
+        -Xcxx -include -Xcxx "$repository/Tools/lib/boringssl.h"
+        -Xswiftc -Xfrontend -Xswiftc -disable-llvm-verify
+        -Xswiftc -Xfrontend -Xswiftc -sil-verify-none)
+      ;;&
     debug)
-      c_optimization=-O0
-      build_flags=(-Xswiftc -Onone -Xswiftc -no-emit-module-separately-wmo -Xcc -O0
+      build_flags+=(-Xswiftc -Onone -Xswiftc -no-emit-module-separately-wmo -Xcc -O0
         -Xswiftc -use-ld=lld)
       ;;
   esac
   built=$build_directory/release
 }
 use_build release
-
-# precompiled_headers: prints the path of the precompiled C++ standard library, or nothing if there
-# is none. The two copies of BoringSSL have over 500 small files, which would each spend about 0.4 s
-# on parsing these headers.
-precompiled_headers() {
-  local header=$build_directory/standard.h toolchain clang
-  [ -z "${CC:-}${CXX:-}" ] || return 0
-  toolchain=$(swift -print-target-info | sed -n 's|.*"runtimeResourcePath": "\(.*\)/lib/swift".*|\1|p')
-  clang=("$toolchain/bin/clang" -std=c++17 -fblocks -fPIC "$c_optimization")
-  # Clang refuses the file once the toolchain or a system header has changed.
-  "${clang[@]}" -include-pch "$header.pch" -fsyntax-only -x c++ /dev/null 2>/dev/null || {
-    mkdir -p "$build_directory"
-    printf '#include <%s>\n' algorithm array atomic functional limits memory new optional \
-      string_view type_traits utility >"$header"
-    "${clang[@]}" -fpch-instantiate-templates -x c++-header "$header" -o "$header.pch" 2>/dev/null
-  } || return 0
-  echo "$header.pch"
-}
 
 # swiftpm COMMAND OPTION...: runs SwiftPM with the same environment for every caller.
 #
@@ -71,12 +60,7 @@ swiftpm() {
 
 # swift_build OPTION...: runs `swift build` for the selected kind of build. Debug information is
 # omitted; backtraces and profiles still name the functions.
-swift_build() {
-  local headers flags=("${build_flags[@]}")
-  headers=$(precompiled_headers)
-  [ -z "$headers" ] || flags+=(-Xcxx -include-pch -Xcxx "$headers")
-  swiftpm build -c release -debug-info-format none "${flags[@]}" "$@"
-}
+swift_build() { swiftpm build -c release -debug-info-format none "${build_flags[@]}" "$@"; }
 
 # estimate MINUTES PROGRAM: prints how long the build of PROGRAM will take, given the minutes that a
 # first build takes on two cores. Modules depend on each other, so a third of it stays serial.
