@@ -65,11 +65,11 @@ enum Layer: String {
 
 func library(
   _ layer: Layer, _ name: String, _ dependencies: [Target.Dependency],
-  resources: [Resource]? = nil, settings: [SwiftSetting] = testable
+  exclude: [String] = [], settings: [SwiftSetting] = testable
 ) -> Target {
   .target(
     name: name, dependencies: dependencies, path: "\(layer.libraries)/\(name)",
-    resources: resources, swiftSettings: strict + settings)
+    exclude: exclude, swiftSettings: strict + settings)
 }
 
 func program(
@@ -231,9 +231,8 @@ let package = Package(
         "NFSv4", "RPC", "Support", "Swarm", "Telemetry", crypto, logging, nioCore, nioPosix,
       ]),
 
-    library(
-      .daemon, "Settings", ["Placement", "Support", yams],
-      resources: [.embedInCode("Guide/mds.yml"), .embedInCode("Guide/peer.yml")]),
+    .target(name: "CResources", path: "Sources/Daemon/CResources"),
+    library(.daemon, "Settings", ["CResources", "Placement", "Support", yams]),
     library(.daemon, "HTTPClient", [nioCore, nioHTTP1, nioPosix, nioSSL]),
     library(.daemon, "Etcd", ["HTTPClient", nioCore, nioPosix, nioSSL]),
     library(
@@ -242,10 +241,9 @@ let package = Package(
     library(
       .daemon, "AdminServer",
       [
-        "AdminAPI", "Placement", "Settings", "Swarm", "Telemetry", hummingbird, hummingbirdCore,
-        lifecycle, logging, nioCore, nioHTTPTypes, nioSSL, nioTLS,
-      ],
-      resources: [.embedInCode("Dashboard/dashboard.html"), .embedInCode("Dashboard/openapi.json")]),
+        "AdminAPI", "CResources", "Placement", "Settings", "Swarm", "Telemetry", hummingbird,
+        hummingbirdCore, lifecycle, logging, nioCore, nioHTTPTypes, nioSSL, nioTLS,
+      ], exclude: ["Dashboard/dashboard.html", "Dashboard/openapi.json"]),
     library(
       .daemon, "MetadataServer",
       [

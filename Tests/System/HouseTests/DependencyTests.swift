@@ -43,11 +43,11 @@ import Testing
       "Swarm",
     ],
     // Daemon
-    "Settings": ["Placement"],
+    "Settings": ["CResources", "Placement"],
     "HTTPClient": [],
     "Etcd": ["HTTPClient"],
     "AdminAPI": ["HTTPClient", "Placement"],
-    "AdminServer": ["AdminAPI", "Placement", "Settings", "Swarm"],
+    "AdminServer": ["AdminAPI", "CResources", "Placement", "Settings", "Swarm"],
     "p2pnfsd": [
       "AdminAPI", "AdminServer", "CStaticRuntime", "MetadataServer", "NodeIdentity", "PeerServer",
       "Settings",

@@ -89,13 +89,4 @@ import Yams
     let listed = section.output.1.matches(of: #/\n\| `([a-z_]+)` /#)
     #expect(declared.map(\.output.1).sorted() == listed.map(\.output.1).sorted())
   }
-
-  @Test("the example configurations built into the programs match those in Configs")
-  func links() throws {
-    for name in ["mds.yml", "peer.yml"] {
-      #expect(
-        try Repository.text("Sources/Daemon/Settings/Guide/" + name)
-          == Repository.text("Configs/" + name))
-    }
-  }
 }

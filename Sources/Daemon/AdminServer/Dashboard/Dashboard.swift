@@ -1,3 +1,5 @@
+import CResources
+
 /// The static files in this directory, which are embedded in the program.
 enum Dashboard {
   /// Allows only inline content and requests to this server.
@@ -7,8 +9,8 @@ enum Dashboard {
     + "frame-ancestors 'none'"
 
   /// The dashboard page. It shows the cluster on an MDS and the local node on a peer.
-  static let page = PackageResources.dashboard_html
+  static let page = Array(String(cString: cresources_dashboard).utf8)
 
   /// The OpenAPI 3.1 description of the admin API.
-  static let openAPI = PackageResources.openapi_json
+  static let openAPI = Array(String(cString: cresources_openapi).utf8)
 }

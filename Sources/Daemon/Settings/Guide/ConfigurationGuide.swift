@@ -1,3 +1,5 @@
+import CResources
+
 /// The documentation of every configuration key. It is extracted from `Configs/mds.yml` and
 /// `Configs/peer.yml`, which are embedded in the program.
 public enum ConfigurationGuide {
@@ -8,8 +10,8 @@ public enum ConfigurationGuide {
     /// An example configuration that documents every key.
     public var example: String {
       switch self {
-      case .mds: String(decoding: PackageResources.mds_yml, as: UTF8.self)
-      case .peer: String(decoding: PackageResources.peer_yml, as: UTF8.self)
+      case .mds: String(cString: cresources_mds_example)
+      case .peer: String(cString: cresources_peer_example)
       }
     }
   }

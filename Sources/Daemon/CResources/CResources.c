@@ -1,0 +1,19 @@
+#include "CResources.h"
+
+#pragma clang diagnostic ignored "-Wc23-extensions"
+
+const unsigned char *const cresources_mds_example = (const unsigned char[]){
+#embed "../../../Configs/mds.yml" suffix(, 0)
+};
+
+const unsigned char *const cresources_peer_example = (const unsigned char[]){
+#embed "../../../Configs/peer.yml" suffix(, 0)
+};
+
+const unsigned char *const cresources_dashboard = (const unsigned char[]){
+#embed "../AdminServer/Dashboard/dashboard.html" suffix(, 0)
+};
+
+const unsigned char *const cresources_openapi = (const unsigned char[]){
+#embed "../AdminServer/Dashboard/openapi.json" suffix(, 0)
+};

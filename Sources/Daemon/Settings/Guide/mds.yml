@@ -1,1 +1,0 @@
-../../../../Configs/mds.yml
