@@ -187,7 +187,8 @@ public struct AvailabilityView: Sendable {
     guard let slot = slot(adding: member), let digest = states[slot]?.digest else { return nil }
     states[slot]?.schedule.begin(now: now)
     states[slot]?.isClipped = false
-    return SyncPull(member: member, request: SyncRequest(digest: digest))
+    return SyncPull(
+      member: member, deadline: now + SyncPull.timeLimit, request: SyncRequest(digest: digest))
   }
 
   /// Applies the response to ``SyncPull/request``.
@@ -213,6 +214,7 @@ public struct AvailabilityView: Sendable {
       evict(now: now)
     }
     if let next = response.page?.next, let digest = states[slot]?.digest {
+      guard now < pull.deadline else { return end(&pull, now: now) }
       pull.request?.digest = digest
       pull.request?.start = next
     } else {

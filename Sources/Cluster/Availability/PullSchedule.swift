@@ -14,7 +14,7 @@ struct PullSchedule: Sendable {
   /// The delay before pulling again from a member whose claims exceeded a memory limit.
   private static let clippedRetry = Duration.seconds(300)
   /// The time after which an unfinished pull no longer prevents another.
-  private static let timeout = Duration.seconds(60)
+  private static let timeout = SyncPull.timeLimit * 2
 
   /// The number of 256ths by which the grace period is extended.
   private let stagger: UInt8

@@ -13,9 +13,14 @@ import Support
 public struct SyncPull: Sendable {
   /// The maximum number of pages in one pull, enough for 2 million versions.
   static let pageLimit = 1024
+  /// The time after which a pull requests no further page. A longer time lets a larger list cross a
+  /// slow link, but also lets a member that replies slowly delay the pulls from others.
+  static let timeLimit = Duration.seconds(30)
 
   /// The member whose blocks are being pulled.
   public let member: MemberID
+  /// When `timeLimit` has passed.
+  let deadline: Instant
   /// The next request to send; nil when the pull is over.
   public internal(set) var request: SyncRequest?
   /// The number of pages received.

@@ -120,6 +120,19 @@ import Testing
     #expect(view.needsSync(now: .seconds(300)) == [alice])
   }
 
+  @Test("a member that sends empty pages slowly occupies one pull, for a limited time")
+  mutating func slow() throws {
+    var (pull, now) = (try view.begin(alice), Instant.zero)
+    while var next = pull.request?.start {
+      try #require(view.needsSync(now: now).isEmpty)
+      next.version.change += 1
+      now += .seconds(2)
+      let page = SyncResponse.Page(entries: [], next: next)
+      try view.receive(SyncResponse(summary: mismatch, page: page), in: &pull, now: now)
+    }
+    #expect(now == .seconds(30))
+  }
+
   @Test("a page that is out of order or does not advance ends the pull")
   mutating func disorder() throws {
     let sorted = (1...3).map { entry($0, comb(1)) }.sorted { $0.version.precedes($1.version) }
