@@ -83,10 +83,10 @@ public struct AvailabilityView: Sendable {
   /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     [
-      TableSize("contents_members", slots.count),
-      TableSize("contents_versions", versionCount),
-      TableSize("contents_denials", trust.denials.count),
-      TableSize("contents_former_trust", trust.records.count(where: { slots[$0.key] == nil })),
+      TableSize("availability_members", slots.count),
+      TableSize("availability_versions", versionCount),
+      TableSize("availability_denials", trust.denials.count),
+      TableSize("availability_departed", trust.records.count(where: { slots[$0.key] == nil })),
     ]
   }
 

@@ -217,7 +217,7 @@ extension ProcessTests {
       let second = try await cluster.peers[1].start()
       let node = second.node
       try await eventually("the second peer knows what the first one holds") {
-        try await second.entries("contents_versions") >= 3
+        try await second.entries("availability_versions") >= 3
       }
       let served = try await bed.mds.metric("blocks_served_total")
       let bytes = try await node.inside {

@@ -44,7 +44,7 @@ extension ProcessTests {
         try await cluster.stranger.inside { try PeerReader(cluster, owner: owner).readWhole() }
         try await eventually("the blocks are on disk and advertised") {
           let onDisk = try await peer.entries("disk_blocks")
-          let advertised = try await mds.entries("contents_versions")
+          let advertised = try await mds.entries("availability_versions")
           return onDisk == Double(Self.blockCount) && advertised == 1
         }
       }
@@ -53,7 +53,7 @@ extension ProcessTests {
       try FileManager.default.removeItem(atPath: cache)
       try await eventually("the directory is set up again") { identity() == previous }
       try await eventually("the MDS knows that the blocks are gone") {
-        try await mds.entries("contents_versions") == 0
+        try await mds.entries("availability_versions") == 0
       }
       #expect(peer.logTail.contains("cache_directory_lost"))
       try await read(as: "b")

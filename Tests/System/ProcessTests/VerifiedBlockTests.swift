@@ -68,7 +68,7 @@ extension ProcessTests {
       for kind in Forgery.allCases {
         let victim = try await cluster.strangerPeer.start()
         try await eventually("the victim knows what the other peer holds") {
-          try await victim.entries("contents_versions") >= Double(sizes.count)
+          try await victim.entries("availability_versions") >= Double(sizes.count)
         }
         if kind == .altered {
           // A block from the disk of a restarted peer still has its manifest.
