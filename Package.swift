@@ -355,6 +355,7 @@ let package = Package(
         "LoadGenerator", "NFSServer", "NFSSessions", "NFSv4", "ONCRPC", "RPC", "Support", "VFS",
         "XDR", logging, nioCore, nioPosix,
       ]),
+    library(.toolTestSupport, "LabTraits", ["Lab"]),
     library(.testSupport, "TestPKI", ["NodeIdentity", "Support"]),
     support(
       "InProcessCluster",
@@ -415,7 +416,7 @@ let package = Package(
     tests(.cluster, "GossipCipherTests", ["GossipCipher", "Support"]),
     tests(.system, "HouseTests", ["Support", "TestSupport", yams]),
     tests(.daemon, "HTTPClientTests", ["HTTPClient", nioCore]),
-    tests(.tools, "LabTests", ["Lab"]),
+    tests(.tools, "LabTests", ["Lab", "LabTraits"]),
     tests(.cluster, "MembershipTests", ["GossipCipher", "Membership", "Support", "TestSupport"]),
     tests(
       .daemon, "MetadataServerTests",
@@ -467,7 +468,7 @@ let package = Package(
       .system, "ProcessTests",
       [
         "AdminAPI", "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire", "Etcd",
-        "GossipCipher", "Lab",
+        "GossipCipher", "Lab", "LabTraits",
         "MetadataServer", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4",
         "NodeIdentity", "ONCRPC",
         "Placement", "PosixVFS", "RPC", "RawNFS", "Simulation", "Support", "Telemetry", "TestPKI",
@@ -487,10 +488,10 @@ let package = Package(
       .tools, "SimulationTests",
       ["LoadGenerator", "Placement", "Settings", "Simulation", "Support"],
       exclude: ["Scenarios"]),
-    tests(.system, "SmokeTests", ["Lab", "LoadGenerator", logging, nioCore, nioPosix]),
+    tests(.system, "SmokeTests", ["Lab", "LabTraits", "LoadGenerator", logging, nioCore, nioPosix]),
     tests(
       .system, "StockClientTests",
-      ["AdminAPI", "Lab", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
+      ["AdminAPI", "Lab", "LabTraits", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
     tests(.base, "SupportTests", ["Support"]),
     tests(
       .cluster, "SwarmTests", ["Availability", "Placement", "Support", "Swarm", "TestSupport"]),

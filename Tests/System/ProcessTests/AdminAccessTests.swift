@@ -1,5 +1,6 @@
 import Foundation
 import Lab
+import LabTraits
 import RawNFS
 import Testing
 

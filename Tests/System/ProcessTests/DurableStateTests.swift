@@ -1,6 +1,7 @@
 import ClusterWire
 import Foundation
 import Lab
+import LabTraits
 import NodeIdentity
 import Support
 import TestPKI

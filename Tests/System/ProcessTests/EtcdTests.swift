@@ -1,6 +1,7 @@
 import Etcd
 import Foundation
 import Lab
+import LabTraits
 import Logging
 import NFSSessions
 import NFSState

@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import Lab
+import LabTraits
 import NFSv4
 import RawNFS
 import Testing

@@ -1,5 +1,6 @@
 import Foundation
 import Lab
+import LabTraits
 import Testing
 
 extension ProcessTests {

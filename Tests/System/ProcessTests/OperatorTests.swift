@@ -1,6 +1,7 @@
 import AdminAPI
 import Foundation
 import Lab
+import LabTraits
 import Support
 import Testing
 

@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import Lab
+import LabTraits
 import Synchronization
 import Testing
 
@@ -13,25 +14,6 @@ enum ProcessTests {}
 /// serially, but in parallel with ``ProcessTests``.
 @Suite("Services", .serialized, .needsNamespaces, CleanupTrait())
 enum ServiceTests {}
-
-extension Trait where Self == ConditionTrait {
-  static var needsNamespaces: Self {
-    let reason = Prerequisites.whyNoNamespaces
-    return .enabled(if: reason == nil, "needs network namespaces: \(reason ?? "")")
-  }
-
-  static var needsGuests: Self {
-    let reason = Prerequisites.whyNoGuests
-    return .enabled(if: reason == nil, "needs a Linux guest: \(reason ?? "")")
-  }
-
-  /// Skips a test unless a program is installed.
-  static func needs(_ program: String) -> Self {
-    let path = (ProcessInfo.processInfo.environment["PATH"] ?? "") + ":/usr/sbin:/sbin"
-    let isInstalled = path.split(separator: ":").contains { access("\($0)/\(program)", X_OK) == 0 }
-    return .enabled(if: isInstalled, "needs \(program)")
-  }
-}
 
 /// Removes the clusters of each test when the test ends, whether or not it has thrown.
 struct CleanupTrait: SuiteTrait, TestTrait, TestScoping {

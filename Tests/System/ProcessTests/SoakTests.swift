@@ -1,10 +1,11 @@
 import Foundation
 import Lab
+import LabTraits
 import Testing
 
 extension ProcessTests {
   /// The short form of `Tools/bench soak`.
-  @Suite("Soak", .timeLimit(.minutes(10)))
+  @Suite("Soak", .timeLimit(.minutes(10)), .needsGuests)
   struct SoakTests {
     private struct Metric: Decodable {
       var key: String

@@ -1,11 +1,10 @@
 import Foundation
 import Lab
+import LabTraits
 import Testing
 
 /// The main features in one real cluster. StockClientTests covers each of them in depth.
-@Suite(
-  "Smoke test with a stock client", .timeLimit(.minutes(3)),
-  .enabled(if: Prerequisites.whyNoGuests == nil, "\(Prerequisites.whyNoGuests ?? "")"))
+@Suite("Smoke test with a stock client", .timeLimit(.minutes(3)), .needsGuests)
 struct StockClientSmokeTests {
   private static let fileBytes = 1 << 20
 

@@ -1,9 +1,10 @@
 import Lab
+import LabTraits
 import Testing
 
 /// Three etcd members, two MDS hosts with keepalived, two peers and three stock clients.
 /// `Tools/bench faults` repeats the same faults at random moments and measures the waits.
-@Suite("MDS failover under load", .timeLimit(.minutes(10)))
+@Suite("MDS failover under load", .timeLimit(.minutes(10)), .needsGuests)
 struct FailoverTests {
   @Test("no fault loses a write or a lock, serves stale data or fails an application")
   func everyFault() async throws {

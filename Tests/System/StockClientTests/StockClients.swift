@@ -1,5 +1,6 @@
+import LabTraits
 import Testing
 
 /// Tests stock Linux guests against the real daemons, in private network namespaces.
-@Suite(.serialized)
+@Suite(.serialized, .needsGuests)
 enum StockClients {}

@@ -1,9 +1,10 @@
+import LabTraits
 import Testing
 
 @testable import Lab
 
 extension Laboratory {
-  @Suite("Guest", .timeLimit(.minutes(3)))
+  @Suite("Guest", .timeLimit(.minutes(3)), .needsGuests)
   struct GuestTests {
     @Test("two guests boot with their own addresses and reach each other")
     func ping() async throws {
