@@ -69,7 +69,7 @@ struct ImportCommand: AsyncParsableCommand {
   func run() async throws {
     try OutputFile.check(json, record)
     let report = try await interruptible { try await measure(ProgressLine()) }
-    print(report.lines(isDetailed: true).joined(separator: "\n"))
+    print(report.lines.joined(separator: "\n"))
     try writeJSON(report, to: json)
     guard report.failures.isEmpty else { throw ExitCode(1) }
   }

@@ -30,9 +30,6 @@ struct Demo: AsyncParsableCommand {
   @Option(help: ArgumentHelp("The speed of the server's link, in Mbit/s.", valueName: "mbit"))
   var link = 40
 
-  @Flag(help: "Run on loopback with the project's own pNFS client. This needs no privileges.")
-  var loopback = false
-
   @Flag(help: "Keep the cluster running afterwards and accept commands.")
   var keep = false
 
@@ -77,7 +74,7 @@ struct Demo: AsyncParsableCommand {
 
   /// Returns the kind of network to use, and says why if it is loopback.
   private func chooseNetwork(_ progress: ProgressLine) async -> Network.Kind {
-    var reason = loopback ? "--loopback was given" : Prerequisites.whyNoGuests
+    var reason = Prerequisites.whyNoGuests
     if reason == nil {
       do {
         await Network.removeLeftovers()

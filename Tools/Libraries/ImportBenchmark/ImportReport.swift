@@ -80,14 +80,13 @@ public struct ImportReport: Encodable, Sendable {
     return runs.first { $0.workload == run.workload && $0.mode == .plain && $0.stage == stage }
   }
 
-  /// Formats the runs as one table per workload.
-  /// - Parameter isDetailed: adds the RPCs by operation.
-  public func lines(isDetailed: Bool) -> [String] {
+  /// Formats the costs and the RPCs by operation, as two tables per workload.
+  public var lines: [String] {
     workloads.flatMap { workload -> [String] in
       let runs = runs.filter { $0.workload == workload }
       let files = runs.first { $0.mode == .plain }.map { ", \($0.filesRead) files read" } ?? ""
       let heading = ["", "\(workload) (\(client)\(files)): cost per node, and ratio to plain NFS"]
-      return heading + costs(runs) + (isDetailed ? [""] + operations(runs) : [])
+      return heading + costs(runs) + [""] + operations(runs)
     } + failures.map { "FAILED: " + $0 }
   }
 
