@@ -488,7 +488,8 @@ let package = Package(
       .tools, "SimulationTests",
       ["LoadGenerator", "Placement", "Settings", "Simulation", "Support"],
       exclude: ["Scenarios"]),
-    tests(.system, "SmokeTests", ["Lab", "LabTraits", "LoadGenerator", logging, nioCore, nioPosix]),
+    tests(
+      .system, "SmokeTests", ["Lab", "LabTraits", "LoadGenerator", logging, nioCore, nioPosix]),
     tests(
       .system, "StockClientTests",
       ["AdminAPI", "Lab", "LabTraits", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
