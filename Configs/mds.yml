@@ -16,8 +16,8 @@ listen: 0.0.0.0:2049
 
 # The ADDRESS or ADDRESS:PORT at which peers reach this server, if it is behind NAT or has several
 # networks. It is announced in gossip. Forward the port of gossip.listen under the same number.
-# With "failover", set it to the service address that clients mount instead. A draining peer moves
-# its mounts there, and gossip uses the default.
+# With "failover", set it to the service address that clients mount instead. The server's
+# certificate then names it, and gossip uses the default.
 # Default: the local address of the first peer's connection, and the port of listen.
 # advertise: 192.0.2.10
 

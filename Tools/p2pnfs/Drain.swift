@@ -10,32 +10,28 @@ struct Drain: AsyncParsableCommand {
     discussion: """
       The metadata server recalls the layouts that refer to the peer and issues no new ones, and \
       other peers stop downloading from it. Reads in progress complete, and the cache is kept. \
-      With --wait, the command returns when no client uses the peer, so that it is safe to stop.
+      With --wait, the command returns when no client reads from the peer with a layout.
 
-      Mounts that the peer serves (serve.metadata) move to the metadata server and stay there. On \
-      the peer's own node, the command always waits for them. They do not move while locks are \
-      held, because the locks would be lost.
+      Existing mounts that the peer serves (serve.metadata) keep using it, and block while it is \
+      stopped. Unmount them before you remove the peer. New mounts use the metadata server.
 
       The peer stays drained until 'p2pnfs undrain' or a restart. By default, the command drains \
       the node at --admin. With --peers, it asks the metadata server to drain the listed peers.
       """)
 
+  private static let mountsNotice =
+    "p2pnfs: a drained peer keeps any mounts that it serves; they block while it is stopped"
+
   @OptionGroup var options: JobOptions
 
-  @Flag(help: "Wait until no client uses the peer.")
+  @Flag(help: "Wait until no client reads from the peer with a layout.")
   var wait = false
-
-  @Flag(help: "Move mounts to the metadata server even if they lose their locks.")
-  var force = false
 
   @Option(help: ArgumentHelp("The maximum time to wait.", valueName: "SECONDS"))
   var timeout = 60
 
   func validate() throws {
     guard timeout > 0 else { throw ValidationError("--timeout must be greater than 0.") }
-    guard !force || options.peers.isEmpty else {
-      throw ValidationError("--force cannot be used with --peers. Run it on the peer's node.")
-    }
     guard !wait || !options.background else {
       throw ValidationError("--wait and --background cannot be used together.")
     }
@@ -45,15 +41,13 @@ struct Drain: AsyncParsableCommand {
     let node = options.node
     let deadline = ContinuousClock.now + .seconds(timeout)
     guard options.peers.isEmpty else { return try await drainPeers(until: deadline) }
-    try await node.perform(force ? .forceDrain : .drain)
-    var summary = "draining; to wait for it"
-    if !options.background, try await awaitMounts(until: deadline) {
-      printError("p2pnfs: all mounts have moved to the metadata server")
-      summary = "draining; to wait for readers with layouts too"
+    try await node.perform(.drain)
+    if try await node.status().detail["serves_mounts"] == .bool(true) {
+      printError(Self.mountsNotice)
     }
     guard wait else {
       return try options.printState(
-        .draining, "\(summary), run: p2pnfs drain --wait --admin \(node.node)")
+        .draining, "draining; to wait for it, run: p2pnfs drain --wait --admin \(node.node)")
     }
     while true {
       let detail = try await node.status().detail
@@ -65,39 +59,7 @@ struct Drain: AsyncParsableCommand {
       }
       try await Task.sleep(for: .milliseconds(200))
     }
-    try options.printState(.drained, "drained; no client reads from this peer")
-  }
-
-  /// Waits until the node's mounts have moved to the MDS, and prints what they are waiting for.
-  /// - Returns: whether there was anything to wait for.
-  private func awaitMounts(until deadline: ContinuousClock.Instant) async throws -> Bool {
-    var shown = ""
-    while case .object(let migration)? = try await options.node.status().detail["migration"],
-      case .int(let count)? = migration["clients"], count > 0
-    {
-      if case .array(let locks)? = migration["locks"], !locks.isEmpty {
-        printError("p2pnfs: the mounts stay on this peer until these locks are released:")
-        for case .string(let lock) in locks { printError("  \(lock)") }
-        printError("p2pnfs: to move them now and lose the locks, run: p2pnfs drain --force")
-        throw Exit.failed
-      }
-      var progress = "clients that may still mount this peer: \(count)"
-      if case .string(let reason)? = migration["obstacle"], !reason.isEmpty {
-        guard migration["is_permanent"] != .bool(true) else {
-          printError("p2pnfs: a mount stays on this peer: \(reason)")
-          throw Exit.failed
-        }
-        progress += "; \(reason)"
-      }
-      guard ContinuousClock.now < deadline else {
-        printError("p2pnfs: timed out after \(timeout) s; the peer keeps serving; \(progress)")
-        throw Exit.failed
-      }
-      if progress != shown { printError("p2pnfs: \(progress)") }
-      shown = progress
-      try await Task.sleep(for: .milliseconds(200))
-    }
-    return !shown.isEmpty
+    try options.printState(.drained, "drained; no client reads from this peer with a layout")
   }
 
   /// A peer completes the job as soon as it starts to drain. It is shown as done only when no
@@ -106,6 +68,7 @@ struct Drain: AsyncParsableCommand {
     guard let job = try await options.submit(.drain, [], deadline: wait ? deadline : nil) else {
       return
     }
+    printError(Self.mountsNotice)
     while true {
       let cluster = try await options.node.get("/v1/cluster") { try ClusterDocument(json: $0) }
       var shown = job
@@ -126,9 +89,6 @@ struct Drain: AsyncParsableCommand {
 
   /// Returns the reason why a peer cannot be stopped yet, or nil if it can.
   private static func obstacle(_ peer: ClusterDocument.Peer) -> String? {
-    if let count = peer.migrating, count > 0 {
-      return (["\(count) clients may still mount it"] + peer.warnings).joined(separator: "; ")
-    }
     if let grants = peer.grants, grants > 0 { return "\(grants) grants are left" }
     return ["serving", "unresponsive"].contains(peer.state) ? "its state is \(peer.state)" : nil
   }

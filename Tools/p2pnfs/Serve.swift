@@ -13,8 +13,6 @@ struct Serve: AsyncParsableCommand {
       'off' works like 'p2pnfs drain' but lasts until 'p2pnfs serve on', even across restarts. \
       Use it, for example, to reserve a node's bandwidth for other work. By default, the command \
       applies to the node at --admin. With --peers, the metadata server forwards it to those peers.
-
-      'off' does not wait for mounts to move to the metadata server; 'p2pnfs drain' does.
       """)
 
   @OptionGroup var options: JobOptions

@@ -5,8 +5,6 @@ public enum AdminAction: String, CaseIterable, Hashable, Sendable {
   /// Redirects clients and other peers to other nodes until `undrain` or a restart. Reads in
   /// progress complete.
   case drain
-  /// Like `drain`, but moves the peer's mounts to the MDS even if they lose their locks.
-  case forceDrain = "force-drain"
   /// Reverses `drain`.
   case undrain
   /// Like `drain`, but persists across restarts until `serveOn`.

@@ -16,7 +16,6 @@ import VFS
 /// no disk. It continues on the threads of the export that the next operation uses. While it waits
 /// for a recall it occupies no thread. COMPOUNDs without SEQUENCE run on the `clients` queue.
 final class CompoundRunner: Sendable {
-  let peerSessions = PeerSessionRetries()
   private let waiting = DelayedRequests<Job>()
   /// The number of clients' COMPOUNDs that have left their event loop and have no reply yet.
   private let jobCount = Atomic<Int>(0)
@@ -87,7 +86,6 @@ final class CompoundRunner: Sendable {
     case .garbage:
       connection.reply(xid: call.xid, .garbageArgs)
     case .reply(let results):
-      let results = peerSessions.adjust(results, of: call.arguments)
       connection.reply(xid: call.xid, .success, results: results)
     case .run(let opened):
       guard var work = operations.begin(opened) else {

@@ -242,7 +242,7 @@ public struct MetadataRole: Service {
   /// Returns the server's identity. The instance is new for each run, so that old client IDs and
   /// stateids are recognised as stale. The name is the same as before, so that clients reclaim.
   private func identity(_ tree: PosixTree) -> ServerIdentity {
-    let instance = ServerInstance.forMetadataServer()
+    let instance = UInt32.random(in: 1..<(.max))
     let major = tree.serverName
     return ServerIdentity(
       owner: ServerOwner4(minorId: 0, majorId: major), scope: Array("p2pnfs".utf8) + major,

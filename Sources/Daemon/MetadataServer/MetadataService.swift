@@ -313,7 +313,6 @@ extension MetadataService {
       TableSize("connections", connections.count),
       TableSize("inherited_connections", clientConnections.inheritedCount),
       TableSize("waiting_requests", runner.waitingCount),
-      TableSize("peer_sessions", runner.peerSessions.count),
       TableSize("probed_addresses", prober.addressCount),
       TableSize("replaced_clients", diagnostics.replacedCount),
     ]

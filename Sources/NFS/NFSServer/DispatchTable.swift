@@ -121,9 +121,7 @@ extension MetadataOperations {
         throw OperationFailure(.wouldBlock)
       }
       if context.isAbsent, !opnum.isAllowedIfAbsent { try run.refuse(opnum, .NFS4ERR_MOVED) }
-      if opnum.isPeerExtension, context.isProxied || context.caller.isMigrated {
-        try run.refuse(opnum, .NFS4ERR_PERM)
-      }
+      if opnum.isPeerExtension, context.isProxied { try run.refuse(opnum, .NFS4ERR_PERM) }
       guard context.isExcluded, !flags.contains(.allowedIfExcluded) else { return }
       try run.refuse(opnum, flags.contains(.staleIfExcluded) ? .NFS4ERR_STALE : .NFS4ERR_ACCESS)
     }

@@ -84,7 +84,6 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       mayReclaim: { recovery.mayReclaim($0) },
       isNameTaken: { recovery.isNameTaken(from: $0) },
       awaitsPrivilegedClient: { recovery.awaitsPrivilegedClient(named: $0) },
-      hasMetadataExports: { exportPolicy.hasMetadataExports },
       onUnprivileged: { [serverState] in serverState.events?.refusedUnprivileged($0) },
       onDropped: { [serverState, reaper] clients in
         serverState.events?.clientsDropped(clients)

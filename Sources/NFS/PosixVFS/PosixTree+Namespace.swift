@@ -183,10 +183,6 @@ extension PosixTree: ExportPolicy {
     registry.exports.contains { !$0.isWithdrawn && $0.isAllowed(address) }
   }
 
-  public var hasMetadataExports: Bool {
-    registry.exports.contains { $0.definition.servesMetadata }
-  }
-
   /// Returns the NFSv4 ACL that the server of a network file system applies to an object. It is
   /// empty if there is none, and nil if there is an ACL that cannot be read or understood.
   public func remoteACL(of object: PosixObject) -> [Nfsace4]? {

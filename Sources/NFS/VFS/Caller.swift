@@ -9,10 +9,6 @@ public struct Caller: Hashable, Sendable {
   /// Whether the request came from a source port below 1024, which only root can bind, or from a
   /// cluster member. Any other caller can forge its principal.
   public var isPrivileged: Bool
-  /// Whether the request comes from an unreserved port but uses a session that was created from a
-  /// reserved port at the same address. Linux does this for a mount that has migrated from a peer.
-  /// Such a caller may use only exports with `serve.metadata`, even if they are `secure`.
-  public var isMigrated = false
   /// The address of the peer that forwards the request. The peer can forge the other fields, so an
   /// export grants no more than it would to that address.
   public var proxy: HostAddress?

@@ -35,9 +35,6 @@ public protocol ExportPolicy<Object>: Sendable {
   /// Never blocks.
   func metadataExports(forPeerAt address: HostAddress) -> [UInt32]
 
-  /// Whether any export lets peers serve names and attributes. Never blocks.
-  var hasMetadataExports: Bool { get }
-
   /// Returns the paths of an export with `serve.metadata`, if `object` is its root and was found
   /// under its pseudo path. Never blocks.
   func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths?
@@ -58,8 +55,6 @@ extension ExportPolicy {
   public func delegatesWriting(_ object: Object) -> Bool { false }
 
   public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] { [] }
-
-  public var hasMetadataExports: Bool { false }
 
   public func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths? { nil }
 }

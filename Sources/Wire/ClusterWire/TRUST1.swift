@@ -35,9 +35,7 @@ public struct TRUST1args: XDRCodable, Hashable, Sendable {
 ///         uint64_t   excluded<65536>;  /* member IDs */
 ///         key_codes1 gossip_keys;      /* the first is for sending */
 ///         address1   addresses<64>;    /* for version 0: those that RENEW would certify */
-///         uint64_t   epoch;            /* this and the following: for version 0 */
-///         address1   service_host;
-///         uint32_t   service_port;
+///         uint64_t   epoch;            /* for version 0 */
 ///     };
 public struct TRUST1res: XDRCodable, Hashable, Sendable {
   public static let excludedLimit = 65_536
@@ -49,9 +47,6 @@ public struct TRUST1res: XDRCodable, Hashable, Sendable {
   public var addresses: [[UInt8]] = []
   /// The leader's epoch, which is higher than that of every earlier leader; 0 without failover.
   public var epoch: UInt64 = 0
-  /// The IP address that clients mount and that moves with the leader; empty if there is none.
-  public var serviceHost: [UInt8] = []
-  public var servicePort: UInt16 = 0
 
   public init(version: UInt64, excluded: [UInt64] = [], gossipKeys: [[UInt8]] = []) {
     self.version = version
@@ -69,9 +64,6 @@ public struct TRUST1res: XDRCodable, Hashable, Sendable {
       try d.bytes(limit: 16)
     }
     epoch = try decoder.uint64()
-    serviceHost = try decoder.bytes(limit: 16)
-    guard let port = UInt16(exactly: try decoder.uint32()) else { throw .badValue("service_port") }
-    servicePort = port
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -80,7 +72,5 @@ public struct TRUST1res: XDRCodable, Hashable, Sendable {
     KeyCodes1(gossipKeys).encode(to: &encoder)
     encoder.array(addresses) { $1.opaque($0) }
     encoder.uint64(epoch)
-    encoder.opaque(serviceHost)
-    encoder.uint32(UInt32(servicePort))
   }
 }

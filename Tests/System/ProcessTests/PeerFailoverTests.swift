@@ -67,7 +67,6 @@ extension ServiceTests {
         return metrics.contains(#"gossip_members{state="alive"} 1"#)
           && !metrics.contains(#"gossip_members_gone_total{how="failed"} 0"#)
       }
-      #expect(try await bed.migrationTarget() == [PeerTestBed.serviceAddress])
     }
   }
 }
@@ -157,16 +156,5 @@ private struct PeerTestBed: Sendable {
     try await peer.node.tool(
       "p2pnfs doctor --json --no-disk --config \(cluster.peer.writeConfiguration())"
     ).text
-  }
-
-  /// Drains the peer, and returns the servers to which it then sends a mount.
-  func migrationTarget() async throws -> [String] {
-    try await cluster.peer.command("drain", "--force", "--background")
-    return try await atPeer { client -> [String] in
-      let root = try client.lookup("env")
-      _ = try nfsStatus { try client.lookup("", in: root) }
-      let attributes = try client.attributes(FATTR4.FS_LOCATIONS, of: root)
-      return attributes.fsLocations?.locations.flatMap(\.servers) ?? []
-    }
   }
 }

@@ -295,9 +295,8 @@ extension ProcessTests {
           $0.append(PUTROOTFH.self, Void4())
           $0.append(GETATTR.self, GETATTR4args(attrRequest: Self.attributes))
         }
-        // This is the probe that makes a draining peer check a migration.
-        let probe = try nfsStatus { try client.lookup("", in: roots[0]) }
-        #expect([pseudoRoot.status, probe] == [.NFS4ERR_ACCESS, .NFS4ERR_ACCESS])
+        let handle = try nfsStatus { try client.lookup("", in: roots[0]) }
+        #expect([pseudoRoot.status, handle] == [.NFS4ERR_ACCESS, .NFS4ERR_ACCESS])
       }
       // The MDS was asked about the address at most once a second, and no call was served.
       #expect(try await peer.metric("mount_refused_calls_total") == Double(roots.count + 2))

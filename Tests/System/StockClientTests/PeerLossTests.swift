@@ -152,7 +152,7 @@ extension StockClients {
       let guest = try await cluster.client(0)
       let job = try await startReading("drained", cluster, by: guest, through: peer)
       let said = try await cluster.peers[0].command("drain", "--wait")
-      #expect(said.hasSuffix("drained; no client reads from this peer\n"))
+      #expect(said.hasSuffix("drained; no client reads from this peer with a layout\n"))
       #expect(
         try await cluster.mds.status().registeredAddresses == ["\(cluster.nodes[1].address):2049"])
       try await cluster.mds.node.limit(megabitsPerSecond: 4000)

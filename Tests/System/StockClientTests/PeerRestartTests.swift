@@ -37,12 +37,11 @@ extension WaitingClients {
         .count { $0 == "addr=\(node.address)" }
     }
 
-    @Test("a program reads on while the peer is killed, hangs, restarts, drains and is gone")
+    @Test("a program reads on while the peer is killed, hangs, restarts and drains")
     func continues() async throws {
       let cluster = try SharedCluster.get()
       let (guest, node) = (cluster.guests[0], cluster.nodes[0])
       let peer = try await cluster.peer(0)
-      // After its migration, /mnt/env shares the session of this mount.
       try await guest.mount(cluster.mds.node.address, path: "/export", at: "/mnt/other")
       try await guest.mount(cluster.mds.node.address, path: "/env", at: "/mnt/env")
       // An idle mount with a client ID of its own.
@@ -74,23 +73,21 @@ extension WaitingClients {
       }
       #expect(try await mountCount(from: node, on: guest) == 2)
       let holder = try guest.start(
-        "exec 3< /mnt/env/locked; flock -s 3 && touch /tmp/locked && sleep 200")
-      defer { holder.kill() }
+        "exec 3< /mnt/env/locked; flock -s 3 && touch /tmp/locked; "
+          + "until [ -e /tmp/unlock ]; do sleep 0.05; done; cat <&3 > /dev/null")
       try await guest.wait(for: "/tmp/locked")
-      let refusal = await #expect(throws: LabError.self) {
-        try await cluster.peers[0].command("drain")
-      }
-      #expect(refusal.map { "\($0)" }?.contains("all bytes from offset 0") == true)
+      try await survive("drain") { try await cluster.peers[0].command("drain", "--wait") }
+      try await guest.mount(cluster.mds.node.address, path: "/env", at: "/mnt/later")
       #expect(try await mountCount(from: node, on: guest) == 2)
-      try await survive("drain") { try await cluster.peers[0].command("drain", "--force") }
-      #expect(try await mountCount(from: node, on: guest) == 0)
-      try await survive("the stop") { try await cluster.peers[0].stop() }
       try await guest.check("cmp /mnt/idle/locked /mnt/other/locked")
       try await survive("a restart of the MDS") { try await cluster.crashMDS() }
       try await guest.check(
         "touch /tmp/stop; cmp /mnt/idle/blocks /tmp/blocks && cmp /mnt/other/blocks /tmp/blocks")
       let result = try await job.output()
       #expect(result.status == 0 && result.error.isEmpty, "\(result.output)\(result.error)")
+      try await guest.check("touch /tmp/unlock")
+      try await holder.check()
+      try await guest.check("umount /mnt/env /mnt/idle /mnt/later")
     }
 
     @Test("a peer whose port 2049 is taken says so, and its clients use layouts")

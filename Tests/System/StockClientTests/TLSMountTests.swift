@@ -111,19 +111,5 @@ extension StockClients {
       #expect(try await read("mtls-env", cluster) > 0)
       try await guest.unmount("/mnt/mtls-env")
     }
-
-    @Test("a draining peer keeps serving a mount with TLS, which cannot migrate, and says so")
-    func drain() async throws {
-      let (cluster, guest) = try await prepare()
-      try await mountFromPeer("tls", cluster)
-      let activity = try guest.start("while stat -f /mnt/tls-env; do sleep 0.5; done")
-      defer { activity.kill() }
-      let error = await #expect(throws: LabError.self) {
-        try await cluster.peers[0].command("drain")
-      }
-      #expect(String(describing: error).contains("cannot migrate a mount that uses TLS"))
-      _ = try await read("tls-env", cluster)
-      #expect(try await guest.hasMounted("/mnt/tls-env", from: cluster.nodes[0]))
-    }
   }
 }

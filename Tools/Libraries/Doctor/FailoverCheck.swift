@@ -41,7 +41,7 @@ public enum FailoverCheck {
     if server.advertise == nil {
       findings.append(
         Finding(
-          .advice, "'advertise' is not set, so certificates and migrated mounts name one host",
+          .advice, "'advertise' is not set, so certificates name one host",
           remedy: "set 'advertise' to the service address that clients mount"))
     }
     if leaseSeconds > 30 {

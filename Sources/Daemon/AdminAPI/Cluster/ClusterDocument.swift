@@ -82,8 +82,6 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
     public var clients: Int
     /// The number of files that the peer may read on behalf of clients; 0 if no client uses it.
     public var grants: Int?
-    /// The number of clients that may still have this peer mounted; nil unless it is draining.
-    public var migrating: Int?
     public var rates: Rates
     public var readLatency: LatencySummary
     public var cache: PeerReport.Cache
@@ -96,7 +94,7 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
       name: String, address: String, admin: String, version: String, zone: String? = nil,
       rack: String? = nil, node: String? = nil, state: String, secondsSinceReport: Int,
       uptimeSeconds: Int, warnings: [String], clients: Int, grants: Int? = nil,
-      migrating: Int? = nil, rates: Rates,
+      rates: Rates,
       readLatency: LatencySummary, cache: PeerReport.Cache, refused: Int, policy: Policy? = nil
     ) {
       self.name = name
@@ -112,7 +110,6 @@ public struct ClusterDocument: Codable, Hashable, Sendable {
       self.warnings = warnings
       self.clients = clients
       self.grants = grants
-      self.migrating = migrating
       self.rates = rates
       self.readLatency = readLatency
       self.cache = cache

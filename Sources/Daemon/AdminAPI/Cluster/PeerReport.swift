@@ -94,8 +94,6 @@ public struct PeerReport: Codable, Hashable, Sendable {
   public var clients = 0
   /// The number of files that the peer may read on behalf of clients, or nil if not reported.
   public var grants: Int?
-  /// The number of clients that may still have this peer mounted; nil unless it is draining.
-  public var migrating: Int?
   public var counts = Counts()
   /// READ latency histograms since startup, by the most distant source that each READ needed.
   public var latencies: [String: Latencies] = [:]

@@ -107,7 +107,7 @@ extension PeerReportTable {
       secondsSinceReport: Int((now - entry.heard) / .seconds(1)),
       uptimeSeconds: report.uptimeSeconds,
       warnings: warnings, clients: report.clients,
-      grants: report.grants, migrating: report.migrating,
+      grants: report.grants,
       rates: isUnresponsive ? ClusterDocument.Rates() : entry.rates,
       readLatency: ClusterDocument.LatencySummary(
         entry.readLatencies.values.reduce(Latencies(), +)),

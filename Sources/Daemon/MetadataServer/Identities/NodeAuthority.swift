@@ -322,10 +322,6 @@ final class NodeAuthority: IdentitySource {
     if arguments.version == 0 {
       reply.addresses = addresses(of: id, on: waiter.connection).map(\.bytes)
       reply.epoch = epoch
-      if epoch != 0, case .mds(let settings) = live.settings, let service = settings.advertise {
-        reply.serviceHost = service.address.host.bytes
-        reply.servicePort = UInt16(clamping: service.port ?? settings.listen.port)
-      }
     }
     due?.reply(reply.xdr)
   }

@@ -152,15 +152,6 @@ final class DataServer: RPCService {
     } catch {
       return connection.reply(xid: call.xid, .authError(error))
     }
-    guard let delay = mounts.migrated.prepare(for: call.arguments, from: caller) else {
-      return compound(call, from: caller, on: connection)
-    }
-    connection.eventLoop.scheduleTask(in: delay) {
-      self.compound(call, from: caller, on: connection)
-    }
-  }
-
-  private func compound(_ call: RPCCall, from caller: Caller, on connection: RPCConnection) {
     switch sessions.open(call.arguments, caller: caller, connection: connection.id) {
     case .reply(let results): connection.reply(xid: call.xid, .success, results: results)
     case .garbage: connection.reply(xid: call.xid, .garbageArgs)

@@ -10,7 +10,6 @@ import Synchronization
 final class ServiceSwitch: Sendable {
   private struct State {
     var isDraining = false
-    var isForced = false
     var isOff: Bool
   }
 
@@ -20,7 +19,6 @@ final class ServiceSwitch: Sendable {
   private let client: MetadataClient
   private let exchange: BlockExchange
   private let gossip: ClusterGossip
-  private let migration: MountMigration?
   private let state: Mutex<State>
 
   /// - Parameters:
@@ -28,14 +26,13 @@ final class ServiceSwitch: Sendable {
   ///   - cacheDirectory: the directory in which the off state is persisted.
   init(
     mayServe: Bool, cacheDirectory: String, client: MetadataClient, exchange: BlockExchange,
-    gossip: ClusterGossip, migration: MountMigration? = nil
+    gossip: ClusterGossip
   ) {
     self.mayServe = mayServe
     path = cacheDirectory + "/serve-off"
     self.client = client
     self.exchange = exchange
     self.gossip = gossip
-    self.migration = migration
     state = Mutex(State(isOff: access(path, F_OK) == 0))
     if isOff { apply() }
   }
@@ -56,19 +53,18 @@ final class ServiceSwitch: Sendable {
       switch action {
       case .failover: return "this node is a peer; run the command on a metadata server"
       case .drain: state.isDraining = true
-      case .forceDrain: (state.isDraining, state.isForced) = (true, true)
       case .undrain:
         guard !state.isOff else {
           return "this peer is switched off; run 'p2pnfs serve on' to switch it on"
         }
-        (state.isDraining, state.isForced) = (false, false)
+        state.isDraining = false
       case .serveOff:
         guard keep(true) else { return "cannot write \(path); check the cache disk" }
         state.isOff = true
       case .serveOn:
         guard keep(false) else { return "cannot remove \(path); check the cache disk" }
         state.isOff = false
-        (state.isDraining, state.isForced) = (false, false)
+        state.isDraining = false
       }
       return nil
     }
@@ -81,12 +77,11 @@ final class ServiceSwitch: Sendable {
   func save() { state.withLock { _ = keep($0.isOff) } }
 
   private func apply() {
-    let (isAway, isForced) = state.withLock { ($0.isDraining || $0.isOff, $0.isForced) }
+    let isAway = state.withLock { $0.isDraining || $0.isOff }
     // Notify the MDS first, so that it does not send redirected requesters back to this peer.
     client.setDraining(isAway)
     exchange.setDraining(isAway)
     gossip.setDraining(isAway)
-    migration?.setMode(isAway ? (isForced ? .forced : .unlessLocked) : .off)
   }
 
   private func keep(_ isOff: Bool) -> Bool {

@@ -26,18 +26,6 @@ extension MetadataClient {
   /// The highest leader epoch that the peer has seen; 0 without failover.
   var epoch: UInt64 { state.withLock { $0.epoch.highest } }
 
-  /// The address at which clients can keep a mount of the MDS; nil if the peer knows only the
-  /// address of the current leader's host.
-  var serviceAddress: SocketAddress? {
-    guard let leader = state.withLock({ $0.leader }) else { return nil }
-    guard !leader.trust.serviceHost.isEmpty else {
-      return configuration.addresses.count == 1 ? leader.connection.remoteAddress : nil
-    }
-    return try? SocketAddress(
-      packedIPAddress: ByteBuffer(bytes: leader.trust.serviceHost),
-      port: Int(leader.trust.servicePort))
-  }
-
   /// Connects to the MDS that serves, and ends the session if that is a new leader.
   func connectToLeader() async throws -> LeaderContact {
     var found = state.withLock { $0.successor.take() }

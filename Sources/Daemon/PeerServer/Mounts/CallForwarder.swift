@@ -34,9 +34,6 @@ final class CallForwarder: Sendable {
 
   var isConnected: Bool { session.connection != nil }
 
-  /// See `MetadataClient.serviceAddress`.
-  var serviceAddress: SocketAddress? { client.serviceAddress }
-
   /// Returns the PROXY_AS arguments that make the MDS run a COMPOUND on behalf of `caller`.
   func proxyArguments(for caller: Caller) -> PROXY_AS4args {
     PROXY_AS4args(

@@ -15,15 +15,6 @@ extension Problem.Kind {
     remedy: "restart the programs that held locks; a longer lease at the MDS allows longer outages")
 }
 
-/// A read lock that a mount holds through this peer.
-struct HeldLock: Sendable {
-  let file: NfsFh4
-  let range: LockRange
-  /// The address of the client.
-  let client: HostAddress
-  let clientid: Clientid4
-}
-
 /// Decides which locks a peer's clients may reclaim. Opens for reading conflict with nothing, so
 /// they may always be reclaimed, and nothing has to wait for a grace period.
 struct MountReclaims: ReclaimRule {
@@ -61,17 +52,6 @@ struct MountLocks: Sendable {
   /// The threads on which clients are dropped, because that blocks on running lock operations.
   let threads: NIOThreadPool
 
-  var held: [HeldLock] {
-    let ranges = operations.withState { $0.locks.heldRanges }
-    return operations.sessions.withTable { table in
-      ranges.map { lock, range in
-        HeldLock(
-          file: lock.file, range: range, client: table.client(lock.clientid)?.address ?? .unknown,
-          clientid: lock.clientid)
-      }
-    }
-  }
-
   /// Holds the locks at the MDS until the task is cancelled.
   func run(client: MetadataClient) async {
     await LockSession.Context(
@@ -93,8 +73,9 @@ struct MountLocks: Sendable {
     drop("the client did not renew its lease") { now - $1.renewed > lease }
   }
 
-  private func drop(_ reason: String, where isLost: (HeldLock, ClientRecord) -> Bool) {
+  private func drop(_ reason: String, where isLost: (LockState, ClientRecord) -> Bool) {
     let sessions = operations.sessions
+    let held = operations.withState { $0.locks.holding }
     for (clientid, locks) in Dictionary(grouping: held, by: \.clientid) {
       guard let client = sessions.withTable({ $0.client(clientid) }),
         locks.contains(where: { isLost($0, client) })

@@ -45,8 +45,6 @@ final class MountServer: Sendable {
   let lease: DirectoryLease
   let counters: MountCounters
   let locks: MountLocks
-  let migration: MountMigration
-  let migrated: MigratedClients
   private let gate: MountGate
   /// The clients that are known to have mounted this peer. Each has a record in `sessions`.
   private let mountClients = TableLock(Set<Clientid4>())
@@ -56,8 +54,6 @@ final class MountServer: Sendable {
   private let problems: ProblemTracker
 
   var sessions: SessionService { operations.sessions }
-  /// The locks that mounts hold through this peer.
-  var heldLocks: [HeldLock] { locks.held }
 
   /// - Parameter threads: for calls that wait for the network or the disk.
   init(
@@ -80,9 +76,6 @@ final class MountServer: Sendable {
     locks = MountLocks(operations: operations, reclaims: reclaims, threads: threads)
     (self.lease, self.counters, self.grants) = (lease, counters, grants)
     (self.threads, self.problems) = (threads, problems)
-    migration = MountMigration(forwarder: fileSystem.forwarder, problems: problems)
-    let reaper = operations.reaper
-    migrated = MigratedClients(sessions: operations.sessions) { reaper.dropped([$0]) }
     gate = MountGate(forwarder: fileSystem.forwarder)
     operations.serverState.events = self
   }
@@ -90,9 +83,7 @@ final class MountServer: Sendable {
   /// Whether a COMPOUND comes from a mount, judged by the operation that follows SEQUENCE.
   func handles(_ run: CompoundRun) -> Bool {
     var decoder = run.decoder
-    // An idle mount sends nothing but SEQUENCE.
-    guard run.remainingOperations > 0 else { return migration.mode != .off }
-    guard let number = try? decoder.uint32() else { return false }
+    guard run.remainingOperations > 0, let number = try? decoder.uint32() else { return false }
     switch NfsOpnum4(rawValue: number) {
     case .OP_PUTFH:
       guard let handle = try? NfsFh4(from: &decoder) else { return false }
@@ -121,32 +112,19 @@ final class MountServer: Sendable {
   {
     if isOnNode == true { return serve(run, xid: xid, on: connection) }
     var run = run
-    // A lone SEQUENCE succeeds, because readers with layouts send it from any node.
-    if run.remainingOperations > 0 {
-      if isOnNode == false {
-        counters.refused.add(1, ordering: .relaxed)
-        problems.logger.audit(.hostRefused, by: run.caller, object: "the mounts of this node")
-      }
-      let status: Nfsstat4 = isOnNode == nil ? .NFS4ERR_DELAY : .NFS4ERR_ACCESS
-      run.step { _, _, _ throws(OperationFailure) in throw OperationFailure(status) }
+    if isOnNode == false {
+      counters.refused.add(1, ordering: .relaxed)
+      problems.logger.audit(.hostRefused, by: run.caller, object: "the mounts of this node")
     }
+    let status: Nfsstat4 = isOnNode == nil ? .NFS4ERR_DELAY : .NFS4ERR_ACCESS
+    run.step { _, _, _ throws(OperationFailure) in throw OperationFailure(status) }
     connection.reply(xid: xid, .success, results: sessions.close(&run))
   }
 
   private func serve(_ run: CompoundRun, xid: UInt32, on connection: RPCConnection) {
-    var run = run
     var decoder = run.decoder
     if (try? decoder.uint32()) == NfsOpnum4.OP_PUTFH.rawValue, let client = run.ticket?.clientid {
       mountClients.withLock { _ = $0.insert(client) }
-    }
-    switch migration.treatment(of: run) {
-    case .serve: break
-    case .announce: run.addedStatusFlags = .LEASE_MOVED
-    case .locate(let target):
-      if let client = run.ticket?.clientid { migrated.insert(client) }
-      MountMigration.run(&run, hasMoved: true, to: target)
-      return connection.reply(xid: xid, .success, results: sessions.close(&run))
-    case .probe(let root): return probe(root, run, xid: xid, on: connection)
     }
     guard var work = operations.begin(run) else { return connection.reply(xid: xid, .systemErr) }
     counters.calls.add(1, ordering: .relaxed)
@@ -166,39 +144,6 @@ final class MountServer: Sendable {
     }
   }
 
-  private func probe(_ root: NfsFh4, _ run: CompoundRun, xid: UInt32, on connection: RPCConnection)
-  {
-    threads.submit { state in
-      let hasMoved =
-        state == .active
-        && self.migration.mayMove(
-          root, of: run.caller, holdsLocks: !self.heldLocks.isEmpty,
-          needsReservedPort: self.needsReservedPort(root))
-      connection.eventLoop.execute {
-        var run = run
-        MountMigration.run(&run, hasMoved: hasMoved, to: nil)
-        connection.reply(xid: xid, .success, results: self.sessions.close(&run))
-      }
-    }
-  }
-
-  /// Whether a mount's export has lost `serve.metadata`, and with it the exemption from `secure`.
-  private func needsReservedPort(_ root: NfsFh4) -> Bool {
-    guard let exports = lease.exports else { return false }
-    let isServed = root.exportID == 0 ? !exports.isEmpty : exports.contains(root.exportID)
-    return !isServed && sessions.withTable { $0.secureExports != .SECURE1_NONE }
-  }
-
-  /// One line for each lock that a mount holds.
-  var lockDescriptions: [String] {
-    heldLocks.map { lock in
-      let inode = lease.openFiles.node(lock.file)?.attributes.fileid.map { "\($0)" } ?? "unknown"
-      let client = IPAddress(bytes: lock.client.bytes).map { "\($0)" } ?? "unknown"
-      let length = lock.range.count == .max ? "all" : "\(lock.range.count)"
-      return "inode \(inode), \(length) bytes from offset \(lock.range.offset), client \(client)"
-    }
-  }
-
   /// Whether there is a client that is not known to have a mount here.
   var hasLayoutClients: Bool {
     let mounting = mountClients.withLock { $0 }
@@ -207,14 +152,6 @@ final class MountServer: Sendable {
 
   /// Whether the peer has only just started, or any client has called recently.
   var mayBeInUse: Bool { isAwaitingClients || activeClientCount > 0 }
-
-  /// An upper bound on the number of clients that mount this peer. It includes pNFS readers, which
-  /// are indistinguishable from idle mounts, but those also leave a draining peer.
-  var remainingClientCount: Int {
-    guard let exports = lease.exports else { return activeClientCount }
-    if exports.isEmpty { return mountClients.withLock { $0.isEmpty } ? 0 : activeClientCount }
-    return max(activeClientCount, isAwaitingClients ? 1 : 0)
-  }
 
   /// Whether idle mounts of the previous process may not have noticed the restart yet.
   private var isAwaitingClients: Bool {
@@ -278,7 +215,6 @@ final class MountServer: Sendable {
         TableSize("mount_locked_files", operations.fileSystem.locks.count),
         TableSize("mount_locking_clients", locks.reclaims.record.count),
         TableSize("mount_addresses", gate.count),
-        TableSize("mount_migrated_clients", migrated.count),
         TableSize("mount_clients", mountClients.withLock { $0.count }),
       ]
   }
@@ -290,7 +226,6 @@ extension MountServer: MetadataEvents {
 
   func clientsDropped(_ clients: [ClientRecord]) {
     mountClients.withLock { $0.subtract(clients.map(\.clientid)) }
-    migrated.remove(clients.map(\.clientid))
     grants.drop(localClients: clients.map(\.clientid))
     locks.reclaims.record.remove(clients.map(\.owner.ownerid))
   }

@@ -4,7 +4,6 @@ import ClusterNode
 import ClusterRPC
 import ClusterWire
 import Logging
-import NFSServer
 import NFSSessions
 import NFSState
 import NFSv4
@@ -116,7 +115,7 @@ struct PeerProcess {
     ready.set(nfs: "\(nfs)")
     let service = ServiceSwitch(
       mayServe: settings.serve, cacheDirectory: settings.cache.path, client: client,
-      exchange: exchange, gossip: gossip, migration: server.mounts.migration)
+      exchange: exchange, gossip: gossip)
     if !settings.serve || service.isOff {
       ready.isRegistered()
       ready.isMountPortSettled()
@@ -182,7 +181,7 @@ struct PeerProcess {
     return MountServer(
       identity: ServerIdentity(
         owner: serverOwner, scope: Array("p2pnfs".utf8), roles: [.USE_PNFS_DS, .USE_NON_PNFS],
-        implementation: nil, instance: ServerInstance.forPeer(),
+        implementation: nil, instance: .random(in: 1..<(.max)),
         leaseSeconds: Self.clientLeaseSeconds),
       fileSystem: ReplicaFileSystem(
         lease: lease,

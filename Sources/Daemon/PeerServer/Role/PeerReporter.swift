@@ -154,9 +154,6 @@ extension PeerStatus {
     report.problems = problems().filter { $0.kind != Problem.Kind.notReachable.name }
     report.clients = sessions.withTable { $0.clientCount }
     report.grants = grants.count
-    if server.mounts.migration.mode != .off {
-      report.migrating = server.mounts.remainingClientCount
-    }
     report.latencies = Dictionary(counters.latencies) { first, _ in first }
     report.counts.reads = load(counters.readCount)
     report.counts.bytesBySource = bytesBySource

@@ -91,7 +91,7 @@ struct PeerStatus: AdminSource {
           "peer_bytes": .int(load(counters.peerBytes)),
           "mds_bytes": .int(load(counters.mdsBytes)),
         ],
-        "grants": .int(grants.count), "clients": .int(clients), "migration": migration,
+        "grants": .int(grants.count), "clients": .int(clients),
         "serves_mounts": .bool(server.mounts.lease.exports?.isEmpty == false),
         "memory": [
           "blocks": .int(memory.blocks), "bytes": .int(memory.bytes),
@@ -108,19 +108,6 @@ struct PeerStatus: AdminSource {
         "gossip": JSONValue(gossip.metrics, without: "p2pnfs_gossip_"),
         "exchange": exchange.account, "policy": JSONValue(exchange.policy),
       ])
-  }
-
-  /// The migration status of a draining peer: the remaining clients, and what blocks them.
-  private var migration: JSONValue {
-    let mounts = server.mounts
-    guard mounts.migration.mode != .off else { return [:] }
-    let obstacle = mounts.migration.obstacle ?? ""
-    let locks = mounts.migration.mode == .forced ? [] : mounts.lockDescriptions.prefix(100)
-    return [
-      "clients": .int(mounts.remainingClientCount), "locks": .array(locks.map(JSONValue.string)),
-      "obstacle": .string(obstacle),
-      "is_permanent": .bool(MountMigration.permanentObstacles.contains { $0 == obstacle }),
-    ]
   }
 
   var bytesBySource: [String: Int] {

@@ -28,8 +28,6 @@ public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
   /// The number of kept files.
   public var count: Int { files.withLock { $0.count } }
 
-  func contains(_ handle: NfsFh4) -> Bool { files.withLock { $0[handle] != nil } }
-
   /// Returns how many files could not be kept since the last call.
   public func takeRefusals() -> Int { refusals.exchange(0, ordering: .relaxed) }
 

@@ -169,12 +169,10 @@ extension MetadataOperations {
     }
     _ = try self.object(file, for: context.caller, context)
     guard exportPolicy.mayBeServed(object, byPeerAt: origin) else { return nil }
-    // If the export accepted this caller from an unreserved port, READs may use any port. A
-    // migrated mount is the exception: it connects to data servers from a reserved port.
+    // If the export accepted this caller from an unreserved port, READs may use any port.
     let signed = SignedGrant(
       file: file, proxyStateid: grant.stateid.other, clientid: reader, change: version.change,
-      size: version.size,
-      needsReservedPort: context.caller.isPrivileged || context.caller.isMigrated)
+      size: version.size, needsReservedPort: context.caller.isPrivileged)
     return signed.handle(
       cookie: routing.value, registration: server.stateid.other, client: context.caller.address,
       transport: context.caller.transport ?? .plain,

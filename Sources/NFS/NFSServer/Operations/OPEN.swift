@@ -45,10 +45,7 @@ extension MetadataOperations {
     let version = try fileSystem.version(of: opened.file)
     // The file was replaced or removed. A stock client that has the old file open still opens it by
     // filehandle; this error makes it look the name up again. A peer opens it only to lock it.
-    if case .fh = arguments.claim, !version.hasName, !context.isProxied {
-      // A migrated mount reopens the files that it had open at its peer.
-      guard context.caller.isMigrated, keptFiles.contains(file) else { throw .NFS4ERR_STALE }
-    }
+    if case .fh = arguments.claim, !version.hasName, !context.isProxied { throw .NFS4ERR_STALE }
     let others = fileSystem.otherHandles(of: found.object)
     let (isWatched, isClear) = try checkVersionAndShares(
       at: [file] + others, version, for: context.clientid, request, isTruncated: found.isTruncated,

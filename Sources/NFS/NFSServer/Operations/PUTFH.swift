@@ -7,8 +7,7 @@ extension MetadataOperations {
     do throws(Nfsstat4) {
       context.set(try object(arguments.object, for: context.caller, context))
     } catch {
-      // A migrated mount must not reach the state of the other mounts that share its session.
-      guard error == .NFS4ERR_ACCESS, !context.caller.isMigrated else { throw error }
+      guard error == .NFS4ERR_ACCESS else { throw error }
       guard context.mayBlock else { throw .wouldBlock }
       // New export rules exclude the client, but it must still be able to return its state.
       context.set(try fileSystem.objectUnchecked(arguments.object))

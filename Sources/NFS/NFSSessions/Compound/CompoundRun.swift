@@ -9,7 +9,7 @@ import XDR
 public struct CompoundRun: Sendable {
   /// The session slot that the COMPOUND holds, if it runs in a session.
   public private(set) var ticket: SlotTicket?
-  public internal(set) var caller: Caller
+  public let caller: Caller
   public let minorversion: UInt32
   /// The ID of the connection that carried the request.
   public let connection: ConnectionID
@@ -24,8 +24,6 @@ public struct CompoundRun: Sendable {
   /// The number of operations that have a result.
   public internal(set) var resultCount = 0
   public internal(set) var status = Nfsstat4.NFS4_OK
-  /// Flags that `finish` adds to the result of SEQUENCE.
-  public var addedStatusFlags: Seq4Status = []
   /// The statistics of this COMPOUND. The server adds the export and the bytes of file data.
   public var meter = CompoundMeter()
 
@@ -158,12 +156,6 @@ public struct CompoundRun: Sendable {
     let tagBytes = (tag.readableBytes + 3) / 4 * 4
     results[0].setInteger(status.rawValue, at: start)
     results[0].setInteger(UInt32(truncatingIfNeeded: resultCount), at: start + 8 + tagBytes)
-    if !addedStatusFlags.isEmpty, ticket != nil {
-      // The flags follow the operation's number and status, the session ID and four integers.
-      let index = start + 12 + tagBytes + 40
-      let flags: UInt32 = results[0].getInteger(at: index) ?? 0
-      results[0].setInteger(flags | addedStatusFlags.rawValue, at: index)
-    }
     return results
   }
 }

@@ -17,7 +17,6 @@ public final class SessionService: Sendable {
   private let mayReclaim: @Sendable (ClientRecord) -> Bool
   private let isNameTaken: @Sendable (ReclaimKey) -> Bool
   private let awaitsPrivilegedClient: @Sendable (_ ownerid: [UInt8]) -> Bool
-  private let hasMetadataExports: @Sendable () -> Bool
   private let onDropped: @Sendable ([ClientRecord]) -> Void
   private let onUnprivileged: @Sendable (Caller) -> Void
   public let limits: SessionLimits
@@ -45,7 +44,6 @@ public final class SessionService: Sendable {
   ///     called with the table locked.
   ///   - awaitsPrivilegedClient: whether a privileged client with that owner may still return after
   ///     a restart; called with the table locked.
-  ///   - hasMetadataExports: whether mounts can migrate from peers to this server.
   ///   - onUnprivileged: called when a request is refused because of its source port.
   ///   - onDropped: called with clients that expired, were destroyed or restarted.
   public init(
@@ -55,7 +53,6 @@ public final class SessionService: Sendable {
     mayReclaim: @escaping @Sendable (ClientRecord) -> Bool = { _ in false },
     isNameTaken: @escaping @Sendable (ReclaimKey) -> Bool = { _ in false },
     awaitsPrivilegedClient: @escaping @Sendable (_ ownerid: [UInt8]) -> Bool = { _ in false },
-    hasMetadataExports: @escaping @Sendable () -> Bool = { false },
     onUnprivileged: @escaping @Sendable (Caller) -> Void = { _ in },
     onDropped: @escaping @Sendable ([ClientRecord]) -> Void
   ) {
@@ -67,7 +64,6 @@ public final class SessionService: Sendable {
     self.mayReclaim = mayReclaim
     self.isNameTaken = isNameTaken
     self.awaitsPrivilegedClient = awaitsPrivilegedClient
-    self.hasMetadataExports = hasMetadataExports
     self.onUnprivileged = onUnprivileged
     self.onDropped = onDropped
   }
@@ -150,16 +146,12 @@ public final class SessionService: Sendable {
       principal: caller.principal)
     let now = now()
     var verdict: SequenceVerdict?
-    var isMigrated = false
     var run = CompoundRun(
       ticket: nil, caller: caller, header: header, connection: connection, decoder: decoder,
       maxResponseBytes: Int(limits.maxResponseBytes))
     run.step { _, run, encoder throws(OperationFailure) in
       try run.run(SEQUENCE.self, &encoder) { arguments throws(Nfsstat4) in
-        isMigrated = self.isMigratedMount(caller, in: arguments.sessionid)
-        if !isMigrated { try self.checkPort(of: caller, for: .session(arguments.sessionid)) }
-        // A migrated mount must not get the cached reply to a privileged request.
-        let fingerprint = isMigrated ? fingerprint ^ 2 : fingerprint
+        try self.checkPort(of: caller, for: .session(arguments.sessionid))
         // The RPC header and the COMPOUND header count towards the size (RFC 8881 §18.36.3).
         let outcome = self.table.withLock { table -> Result<SequenceVerdict, Nfsstat4> in
           Result { () throws(Nfsstat4) -> SequenceVerdict in
@@ -189,7 +181,6 @@ public final class SessionService: Sendable {
       return .reply(close(&run))
     case .run(let ticket, _):
       run.enter(ticket)
-      run.caller.isMigrated = isMigrated
       return .run(run)
     case nil:
       return .reply(close(&run))
@@ -340,8 +331,6 @@ public final class SessionService: Sendable {
     _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ encoder: inout XDREncoder
   ) throws(OperationFailure) {
     guard let ticket = run.ticket else { throw OperationFailure(.NFS4ERR_OP_NOT_IN_SESSION) }
-    // Refuse a migrated mount: Linux sends these operations on the session's original connection.
-    if run.caller.isMigrated { try run.refuse(opnum, .NFS4ERR_ACCESS) }
     switch opnum {
     case .OP_BACKCHANNEL_CTL:
       try run.run(BACKCHANNEL_CTL.self, &encoder) { arguments throws(Nfsstat4) in
@@ -360,14 +349,6 @@ public final class SessionService: Sendable {
     default:
       // SET_SSV without SP4_SSV (RFC 8881 §18.47.3).
       try run.refuse(.OP_SET_SSV, .NFS4ERR_INVAL)
-    }
-  }
-
-  private func isMigratedMount(_ caller: Caller, in sessionid: Sessionid4) -> Bool {
-    guard !caller.isPrivileged else { return false }
-    let hasExports = hasMetadataExports()
-    return table.withLock {
-      $0.admitsMigratedMount(to: sessionid, from: caller.address, hasMetadataExports: hasExports)
     }
   }
 

@@ -21,8 +21,7 @@ extension SessionTable {
     guard let record = clients[arguments.clientid] else { throw .NFS4ERR_STALE_CLIENTID }
     if arguments.sequence == record.createSequence &- 1, let reply = record.createReply {
       let created = try reply.get()
-      // Client IDs can be guessed, and the session ID is a secret: see `admitsMigratedMount`. This
-      // also applies while no export is secure, because a reload can change that.
+      // Client IDs can be guessed, and any privileged caller that knows a session ID can use it.
       let creator = sessions[created.sessionid]?.privilegedCreator
       guard creator == nil || creator == privilegedCreator else { throw .NFS4ERR_SEQ_MISORDERED }
       return created

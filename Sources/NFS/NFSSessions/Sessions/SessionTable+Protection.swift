@@ -60,20 +60,6 @@ extension SessionTable {
       return clientid(of: sessionid).flatMap { clients[$0]?.isPrivileged } == true
     }
   }
-
-  /// Whether an unprivileged caller at this address may use a protected session; see
-  /// `Caller.isMigrated`. The session ID has 64 random bits, so a caller that knows it must be the
-  /// kernel client that created the session.
-  /// - Parameter hasMetadataExports: whether mounts can migrate to this server. Migrated mounts
-  ///   keep their sessions if this becomes false, because Linux retries NFS4ERR_BADSESSION
-  ///   indefinitely, whereas it reports an access error from an export.
-  mutating func admitsMigratedMount(
-    to sessionid: Sessionid4, from address: HostAddress, hasMetadataExports: Bool
-  ) -> Bool {
-    if hasMetadataExports { expectsMigratedMounts = true }
-    return expectsMigratedMounts && isProtected(.session(sessionid))
-      && sessions[sessionid]?.privilegedCreator == address
-  }
 }
 
 extension ClientOwner4 {

@@ -13,8 +13,6 @@ public struct SessionTable: Sendable {
   public let limits: SessionLimits
   /// Decides what unprivileged callers may do with client IDs and sessions: see `isProtected`.
   public var secureExports = SecureExports1.SECURE1_ALL
-  /// See `admitsMigratedMount`.
-  var expectsMigratedMounts = false
 
   var clients: [Clientid4: ClientRecord] = [:]
   /// An owner has at most one confirmed and one unconfirmed record.

@@ -69,12 +69,9 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
   /// Returns all locked ranges of a file.
   public func lockedRuns(of file: NfsFh4) -> [FileLocks.Run] { fileLocks[file]?.runs ?? [] }
 
-  /// Every locked range with its lock state.
-  public var heldRanges: [(lock: LockState, range: LockRange)] {
-    locks.values.flatMap { lock in
-      (fileLocks[lock.file]?.held(by: lock.holder) ?? [])
-        .filter { $0.stateid == lock.stateid.other }.map { (lock, $0.span.range) }
-    }
+  /// The lock states that hold at least one range.
+  public var holding: [LockState] {
+    locks.values.filter { fileLocks[$0.file]?.holds($0.holder, by: $0.stateid.other) == true }
   }
 
   /// Returns the unlocked parts of `spans` and the number of locked ranges in the file.

@@ -78,10 +78,7 @@ public final class Export: Sendable {
   /// Whether the caller's address, source port and transport may use the export.
   func admits(_ caller: Caller) -> Bool {
     let rules = rules.withLock { $0 }
-    let admitsPort =
-      caller.isMigrated
-      ? rules.definition.servesMetadata && !rules.definition.isWritable
-      : caller.isPrivileged || !rules.definition.isSecure
+    let admitsPort = caller.isPrivileged || !rules.definition.isSecure
     return admitsPort && rules.definition.isClientAllowed(caller.address)
       && rules.definition.acceptsTransport(of: caller)
       && caller.proxy.map(rules.definition.isClientAllowed) != false

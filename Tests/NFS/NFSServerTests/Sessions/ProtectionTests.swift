@@ -62,25 +62,12 @@ import Testing
     #expect(status { try client.alone(CREATE_SESSION.self, create) } == .NFS4ERR_SEQ_MISORDERED)
   }
 
-  @Test("a migrated mount needs a session that a reserved port at its own address has created")
-  func migratedMount() throws {
+  @Test("an export with serve.metadata does not open the kernel's session to other ports")
+  func metadataExport() throws {
     server.tree.servesMetadata.withLock { $0 = true }
     let client = try TestClient(server)
-    let creator = client.caller
     moveToUnprivilegedPort(client)
-    #expect(status { _ = try client.flags() } == .NFS4_OK)
-    client.caller.address = [192, 0, 2, 99]
     #expect(status { _ = try client.flags() } == .NFS4ERR_BADSESSION)
-
-    // A user can add a session to the kernel's client ID while no export is secure.
-    client.caller.address = creator.address
-    server.sessions.withTable { $0.secureExports = .SECURE1_NONE }
-    let create = CREATE_SESSION4args.test(client.clientid, sequence: 2)
-    let sequence = SEQUENCE4args(
-      sessionid: try client.alone(CREATE_SESSION.self, create).sessionid, sequenceid: 1, slotid: 0,
-      highestSlotid: 0, cachethis: false)
-    server.sessions.withTable { $0.secureExports = .SECURE1_ALL }
-    #expect(status { try client.alone(SEQUENCE.self, sequence) } == .NFS4ERR_BADSESSION)
   }
 
   @Test("source ports do not matter if no export is secure")

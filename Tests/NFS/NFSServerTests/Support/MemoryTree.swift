@@ -369,8 +369,6 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
     listing.withLock { !$0.changed.isDisjoint(with: fileids) }
   }
 
-  var hasMetadataExports: Bool { servesMetadata.withLock { $0 } }
-
   func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
     servesMetadata.withLock { $0 } && refusedPeer.withLock { $0 } != address ? [1] : []
   }

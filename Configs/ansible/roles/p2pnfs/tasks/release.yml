@@ -2,7 +2,8 @@
 - name: Find out what the daemon serves
   ansible.builtin.import_tasks: status.yml
 
-# Mounts that a peer serves wait for its restart. A drain would move them to the MDS for good.
+# Do not drain a peer that serves mounts. They wait for the restart anyway, and a mount that is
+# created during the drain would use the MDS permanently.
 - name: Drain the peer
   ansible.builtin.command: p2pnfs drain --wait --timeout {{ p2pnfs_timeout_seconds }}
   when:
