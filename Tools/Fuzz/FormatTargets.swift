@@ -64,7 +64,8 @@ enum FormatTargets {
     guard try DirectoryObject(xdr: object.xdr).xdr == object.xdr else {
       throw FuzzError("a directory object changed when it was encoded and decoded")
     }
-    guard let directory = Directory(object, handle: NfsFh4(ByteBuffer()), version: 0) else {
+    let name = ObjectName(.directory, directory: NfsFh4(ByteBuffer()), high: 1, low: 0)
+    guard let directory = Directory(object, named: name) else {
       return false
     }
     return object.entries.count { directory.attributes(of: $0) != nil } > 0

@@ -220,6 +220,8 @@ extension PosixTree: ExportPolicy {
     }.map(\.id)
   }
 
+  public func hasWriters(_ export: UInt32) -> Bool { registry.hasWriters(export) }
+
   public func referralPaths(
     of object: PosixObject, foundIn directory: PosixObject
   ) -> ReferralPaths? {

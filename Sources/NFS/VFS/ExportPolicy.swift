@@ -35,6 +35,10 @@ public protocol ExportPolicy<Object>: Sendable {
   /// Never blocks.
   func metadataExports(forPeerAt address: HostAddress) -> [UInt32]
 
+  /// Whether an export is writable or shares directories with a writable one. It only selects the
+  /// length of leases, so an error costs time but not consistency. Never blocks.
+  func hasWriters(_ export: UInt32) -> Bool
+
   /// Returns the paths of an export with `serve.metadata`, if `object` is its root and was found
   /// under its pseudo path. Never blocks.
   func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths?
@@ -55,6 +59,8 @@ extension ExportPolicy {
   public func delegatesWriting(_ object: Object) -> Bool { false }
 
   public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] { [] }
+
+  public func hasWriters(_ export: UInt32) -> Bool { true }
 
   public func referralPaths(of object: Object, foundIn directory: Object) -> ReferralPaths? { nil }
 }

@@ -28,7 +28,7 @@ import Testing
         attributes: none)
     }
     let object = DirectoryObject(attributes: none, bundles: [], entries: entries)
-    cache.insert(Directory(object, handle: name.directory, version: 0), named: name, now: now)
+    cache.insert(Directory(object, named: name), named: name, now: now)
     for entry in entries { cache.record(1, of: entry.handle, now: now) }
     return true
   }

@@ -4,21 +4,46 @@ import Testing
 import Support
 
 @Suite struct DirectoryFollowerTests {
-  @Test("a call that began without a lease is not answered once a later lease has lapsed")
-  func laterLease() {
-    var (follower, cache) = (DirectoryFollower(clock: LeaseClock()), DirectoryCache())
-    let call = follower.beginCall(now: .seconds(1))
-    func sync(leaseSeconds: UInt32, at now: Instant) {
-      let reply = PROXY_SYNC4resok(
-        epoch: 1, position: 0, leaseSeconds: leaseSeconds, exports: [1], entries: [])
-      if follower.apply(reply, sentAt: now, now: now, to: &cache) { follower.acknowledge(reply) }
+  private var follower = DirectoryFollower()
+  private var cache = DirectoryCache()
+
+  /// Grants what the follower wants: a short lease on export 1, and a long one on export 2.
+  private mutating func sync(at now: Instant, epoch: UInt64 = 1) {
+    var reply = PROXY_SYNC4resok(
+      epoch: epoch, position: 0, leaseSeconds: 90, exports: [1, 2], entries: [])
+    reply.leases = follower.wanted.map { .init(export: $0, seconds: $0 == 1 ? 5 : 90) }
+    if follower.apply(reply, sentAt: now, to: &cache) { follower.acknowledge(reply) }
+  }
+
+  @Test("a peer that has served no call asks for no lease")
+  mutating func unused() {
+    sync(at: .seconds(1))
+    #expect(follower.wanted.isEmpty)
+  }
+
+  @Test("without calls, a short lease lapses and a long one is renewed")
+  mutating func idle() {
+    for export: UInt32 in [1, 2] { _ = follower.use(export, now: .seconds(1)) }
+    for second in 1...200 {
+      sync(at: .seconds(second))
+      #expect(follower.hasLease(on: 1, at: .seconds(second)) == (second < 6))
+      #expect(follower.hasLease(on: 2, at: .seconds(second)))
     }
-    sync(leaseSeconds: 0, at: .seconds(1))
-    var permitted = [follower.mayReply(to: call, now: .seconds(1))]
-    sync(leaseSeconds: 5, at: .seconds(2))
-    permitted += [3, 8].map { follower.mayReply(to: call, now: .seconds($0)) }
-    sync(leaseSeconds: 5, at: .seconds(9))
-    permitted.append(follower.mayReply(to: call, now: .seconds(9)))
-    #expect(permitted == [true, true, false, false])
+  }
+
+  @Test("calls cause one request when the lease is missing, and one when it has aged")
+  mutating func requests() {
+    var isDue = [1, 1].map { follower.use(1, now: .seconds($0)) }
+    sync(at: .seconds(1))
+    isDue += [2, 3, 4].map { follower.use(1, now: .seconds($0)) }
+    #expect(isDue == [true, false, false, true, false])
+  }
+
+  @Test("a new epoch ends the leases that its reply does not renew")
+  mutating func newEpoch() {
+    _ = follower.use(1, now: .seconds(1))
+    sync(at: .seconds(1))
+    sync(at: .seconds(2), epoch: 2)
+    #expect(!follower.hasLease(on: 1, at: .seconds(2)))
   }
 }

@@ -10,7 +10,9 @@ private struct Follower {
   var epoch: UInt64 = 0
   var position: UInt64 = 0
   var versions: [UInt64: UInt64] = [:]
-  var expiry = Instant.zero
+  /// The leases that the peer asks for, and when those that it got end.
+  var wanted = [PROXY_SYNC4resok.Lease(export: 1, seconds: 90)]
+  var expiry: [UInt32: Instant] = [:]
 
   /// Sends a request, and applies the reply unless it is lost.
   @discardableResult
@@ -19,22 +21,23 @@ private struct Follower {
   ) -> PROXY_SYNC4resok {
     let peer = DirectoryLog.Peer(owner: [name ?? UInt8(clientid)], address: [10, 0, 0, 1])
     let request = PROXY_SYNC4args(epoch: epoch, position: position, state: .accepting)
-    let reply = log.sync(request, from: clientid, as: peer, now: now)
+    let reply = log.sync(request, from: clientid, as: peer, granting: wanted, now: now)
     guard !isLost else { return reply }
-    if reply.epoch != epoch { (versions, expiry) = ([:], .zero) }
+    if reply.epoch != epoch { (versions, expiry) = ([:], [:]) }
     (epoch, position) = (reply.epoch, reply.position)
     for entry in reply.entries { versions[entry.key] = entry.number }
-    if reply.leaseSeconds > 0 { expiry = now + .seconds(Int64(reply.leaseSeconds)) }
+    for lease in reply.leases { expiry[lease.export] = now + .seconds(Int64(lease.seconds)) }
     return reply
   }
 }
 
 extension DirectoryLog {
   fileprivate mutating func distribute(
-    _ key: UInt64, _ fileids: Set<UInt64>, version: UInt64 = 0, now: Instant = .zero
+    _ key: UInt64, _ fileids: Set<UInt64>, in export: UInt32 = 1, version: UInt64 = 0,
+    now: Instant = .zero
   ) -> Bool {
     beginBuild(of: key, epoch: epoch, version: version, now: now)
-      && endBuild(of: key, describing: fileids)
+      && endBuild(of: key, in: export, describing: fileids)
   }
 
   /// Makes a whole change if it need not wait.
@@ -105,15 +108,33 @@ extension DirectoryLog {
     #expect(results == [false, true])
   }
 
-  @Test("after a new epoch every change waits for its acknowledgement")
+  @Test("after a new epoch, only changes of described files wait for its acknowledgement")
   mutating func newEpoch() {
     log.renewEpoch()
-    var results = [log.change(99)]
+    var results = [log.change(99), log.change(11)]
     for _ in 0..<2 {
       peer.sync(&log)
-      results.append(log.change(99))
+      results.append(log.change(11))
     }
-    #expect(results == [false, false, true])
+    #expect(results == [true, false, false, true])
+  }
+
+  @Test("a peer without a lease on the export neither delays a change nor is notified")
+  mutating func otherExport() {
+    _ = log.distribute(2, [20], in: 2)
+    let (isReady, notified) = (log.change(20), log.takeLagging(now: .zero))
+    #expect(isReady && notified.isEmpty)
+  }
+
+  @Test("a dead peer delays a change until its lease on each export that describes the file ends")
+  mutating func shortLease() {
+    _ = log.distribute(2, [20, 11], in: 2)
+    peer.wanted = [.init(export: 2, seconds: 5)]
+    peer.sync(&log)
+    let results = [(20, 4), (20, 5), (11, 89), (11, 90)].map {
+      log.change(UInt64($0), now: .seconds($1))
+    }
+    #expect(results == [false, true, false, true])
   }
 
   @Test("a restarted peer takes over its lease")
@@ -169,8 +190,8 @@ extension DirectoryLog {
       }
     }
     #expect(model.changeCount > 20 && model.objects.count > 10 && model.log.epoch > 1)
-    model.log.expire(now: model.now + .seconds(100))
     model.log.renewEpoch()
+    model.log.expire(now: model.now + .seconds(100))
     for fileid in model.running { model.log.endChange(of: [fileid]) }
     let sizes = model.log.tableSizes
     let empty = DirectoryLog(epoch: 1, leaseSeconds: 1).tableSizes
@@ -178,7 +199,8 @@ extension DirectoryLog {
   }
 }
 
-/// Peers, builders and writers in random order. Directory `k` describes files `k` and `k + 1`.
+/// Peers, builders and writers in random order. Directory `k` describes files `k` and `k + 1`, and
+/// is in export `k % 2`.
 private struct Model {
   struct Name: Hashable {
     var key, epoch, version: UInt64
@@ -199,8 +221,8 @@ private struct Model {
   func content(of key: UInt64) -> [Int] { [files[Int(key)], files[Int(key) + 1]] }
 
   var isCoherent: Bool {
-    for peer in peers where peer.expiry > now {
-      for key in UInt64(0)..<6 {
+    for peer in peers {
+      for key in UInt64(0)..<6 where peer.expiry[UInt32(key % 2)] ?? now > now {
         let name = Name(key: key, epoch: peer.epoch, version: peer.versions[key] ?? 0)
         if let object = objects[name], object != content(of: key) { return false }
       }
@@ -212,7 +234,10 @@ private struct Model {
     let key = UInt64.random(in: 0..<6, using: &random)
     let index = Int.random(in: 0..<3, using: &random)
     switch Int.random(in: 0..<100, using: &random) {
-    case 0..<35: peers[index].sync(&log, now: now, isLost: key == 0)
+    case 0..<35:
+      peers[index].wanted = [.init(export: 0, seconds: 2), .init(export: 1, seconds: 10)]
+      if key > 2 { peers[index].wanted.remove(at: Int(key % 2)) }
+      peers[index].sync(&log, now: now, isLost: key == 0)
     case 35..<50:
       let name = Name(key: key, epoch: peers[index].epoch, version: peers[index].versions[key] ?? 0)
       if log.beginBuild(of: key, epoch: name.epoch, version: name.version, now: now) {
@@ -220,7 +245,7 @@ private struct Model {
       }
     case 50..<62:
       guard let (name, content) = builds.popLast(),
-        log.endBuild(of: name.key, describing: [name.key, name.key + 1])
+        log.endBuild(of: name.key, in: UInt32(name.key % 2), describing: [name.key, name.key + 1])
       else { return }
       if objects.updateValue(content, forKey: name) != nil { hasTwoContents = true }
     case 62..<72:

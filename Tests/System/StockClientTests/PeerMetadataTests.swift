@@ -25,7 +25,6 @@ extension StockClients {
       if FileManager.default.fileExists(atPath: cluster.exportPath + "/changes") { return cluster }
       try await cluster.onHost(
         """
-        mkdir app && cp /bin/cat app && echo cached > app/data &&
         chmod 700 private/closed && mkdir changes && cd changes &&
         for name in create overwrite chmod rename swap remove local; do
           mkdir $name && echo old > $name/file
@@ -70,23 +69,6 @@ extension StockClients {
       // Without peers, each file costs at least an OPEN, a READ and a CLOSE.
       #expect(cost < cluster.tree.fileCount / 2, "\(cost) for \(cluster.tree.fileCount) files")
       #expect(try await first.run("cat /mnt/env/tree/missing").error.contains("No such file"))
-    }
-
-    @Test("a cached program starts while the MDS does not respond")
-    func mdsAway() async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(0, cluster)
-      let start = "echo 3 > /proc/sys/vm/drop_caches; cd /mnt/env/app && ./cat data missing"
-      try await eventually("the peer has cached the program") {
-        let before = try await forwardedCalls(cluster)
-        _ = try await guest.run(start)
-        return try await forwardedCalls(cluster) == before
-      }
-      let mds = try cluster.mds.daemon
-      mds.stop()
-      defer { mds.resume() }
-      let result = try await guest.run("timeout -s KILL 20 sh -c '\(start)'")
-      #expect(result.output == "cached\n" && result.error.contains("No such"), "\(result.error)")
     }
 
     @Test("private files and directories are open to their owner only")

@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import Lab
+import NFSv4
 import Testing
 
 extension WaitingClients {
@@ -88,6 +89,31 @@ extension WaitingClients {
       try await guest.check("touch /tmp/unlock")
       try await holder.check()
       try await guest.check("umount /mnt/env /mnt/idle /mnt/later")
+    }
+
+    @Test("a cached program starts after the MDS has not responded for longer than a short lease")
+    func mdsAway() async throws {
+      let cluster = try SharedCluster.get()
+      try await cluster.onHost("mkdir app && cp /bin/cat app && echo cached > app/data")
+      try await cluster.peers[0].stop()
+      try await cluster.mds.stop()
+      try await cluster.mds.start { $0.leaseSeconds = 90 }
+      let (guest, peer) = (cluster.guests[0], try await cluster.peer(0))
+      try await guest.mountFromPeer(cluster.mds.node.address, path: "/env", at: "/mnt/app")
+      let start = "echo 3 > /proc/sys/vm/drop_caches; cd /mnt/app/app && ./cat data missing"
+      try await eventually("the peer has cached the program") {
+        let before: Int = try await peer.metric("p2pnfs_mount_forwarded_calls_total")
+        _ = try await guest.run(start)
+        return try await peer.metric("p2pnfs_mount_forwarded_calls_total") == before
+      }
+      let mds = try cluster.mds.daemon
+      mds.stop()
+      defer { mds.resume() }
+      let pause = PROXY_SYNC.shortLeaseSeconds
+      let result = try await guest.run("sleep \(pause); timeout -s KILL 20 sh -c '\(start)'")
+      #expect(result.output == "cached\n" && result.error.contains("No such"), "\(result.error)")
+      mds.resume()
+      try await guest.unmount("/mnt/app")
     }
 
     @Test("a peer whose port 2049 is taken says so, and its clients use layouts")

@@ -172,16 +172,19 @@ final class DirectoryExport: Sendable {
     guard
       directories.withLog({ $0.beginBuild(of: key, epoch: name.high, version: name.low, now: now) })
     else { throw .gone }
+    let export = name.directory.exportID
     let made: Distribution
     do throws(OriginFailure) {
       made = try scan(name, key, for: caller)
     } catch {
-      _ = directories.withLog { $0.endBuild(of: key, describing: nil) }
+      _ = directories.withLog { $0.endBuild(of: key, in: export, describing: nil) }
       if error == .refused { table.withLock { $0.refusedUntil[key] = now + Self.refusalMemory } }
       throw error
     }
     let described = made.snapshot.described
-    guard directories.withLog({ $0.endBuild(of: key, describing: described) }) else { throw .gone }
+    guard directories.withLog({ $0.endBuild(of: key, in: export, describing: described) }) else {
+      throw .gone
+    }
     built.add(1)
     let previous = table.withLock { table -> Distribution? in
       let previous = table.distributed[key]
@@ -338,7 +341,7 @@ final class DirectoryExport: Sendable {
   }
 
   private func validate(_ distribution: Distribution) {
-    // If no peer holds a lease, the object is unused, so drop it instead of revalidating it.
+    // If no peer reads the log, the object is unused, so drop it instead of revalidating it.
     guard operations.directories.withLog({ $0.holderCount > 0 }) else { return log(distribution) }
     do throws(DirectoryScanner.Failure) {
       let changed = try DirectoryScanner(operations: operations, caller: distribution.caller)

@@ -74,8 +74,9 @@ final class CallForwarder: Sendable {
   }
 
   /// Runs operations on an object, or on the pseudo root if `handle` is nil.
+  /// - Parameter announcement: a PROXY_SYNC to send first, in the same COMPOUND.
   func call<Value: Sendable>(
-    on handle: NfsFh4?, for caller: Caller,
+    on handle: NfsFh4?, for caller: Caller, after announcement: PROXY_SYNC4args? = nil,
     _ build: @escaping @Sendable (inout CompoundBuilder) -> Void,
     read: @escaping @Sendable (inout CompoundResults) throws(CompoundError) -> Value
   ) throws(Nfsstat4) -> Value {
@@ -84,6 +85,7 @@ final class CallForwarder: Sendable {
     // The MDS may need the registration to know that another address is on this node.
     guard proxy.address == .unknown || !client.isRegistering else { throw .NFS4ERR_DELAY }
     return try send(as: caller.principal.credential) { builder in
+      if let announcement { builder.append(PROXY_SYNC.self, announcement) }
       builder.append(PROXY_AS.self, proxy)
       if let handle {
         builder.append(PUTFH.self, PUTFH4args(object: handle))
@@ -92,6 +94,7 @@ final class CallForwarder: Sendable {
       }
       build(&builder)
     } read: { results throws(CompoundError) in
+      if announcement != nil { _ = try results.next(PROXY_SYNC.self) }
       _ = try results.next(PROXY_AS.self)
       _ = handle == nil ? try results.next(PUTROOTFH.self) : try results.next(PUTFH.self)
       return try read(&results)
@@ -99,18 +102,27 @@ final class CallForwarder: Sendable {
   }
 
   /// Reports an open file to the MDS immediately, so that it stays readable if it is removed.
-  func announce(_ handle: NfsFh4) throws(Nfsstat4) {
+  /// - Returns: its change attribute after that; nil if it was already gone.
+  func announce(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Changeid4? {
+    try requireWorkerThread()
     let (arguments, now) = (lease.announcement(of: [handle]), MonotonicClock.now())
-    _ = try send(as: nil) { builder in
-      builder.append(PROXY_SYNC.self, arguments)
-    } read: { results throws(CompoundError) in
-      try results.next(PROXY_SYNC.self)
+    do throws(Nfsstat4) {
+      let reply = try call(on: handle, for: caller, after: arguments) { builder in
+        let change = Bitmap4(attributes: [FATTR4.CHANGE])
+        builder.append(GETATTR.self, GETATTR4args(attrRequest: change))
+      } read: { results throws(CompoundError) in
+        try results.next(GETATTR.self).objAttributes
+      }
+      lease.openFiles.markAnnounced(arguments.open, at: now)
+      return (try? FileAttributes(decoding: reply))?.change
+    } catch {
+      guard error == .NFS4ERR_STALE else { throw error }
+      return nil
     }
-    lease.openFiles.markAnnounced([handle], at: now)
   }
 
   private func send<Value: Sendable>(
-    as credential: OpaqueAuth?, _ build: @escaping @Sendable (inout CompoundBuilder) -> Void,
+    as credential: OpaqueAuth, _ build: @escaping @Sendable (inout CompoundBuilder) -> Void,
     read: @escaping @Sendable (inout CompoundResults) throws(CompoundError) -> Value
   ) throws(Nfsstat4) -> Value {
     try requireWorkerThread()

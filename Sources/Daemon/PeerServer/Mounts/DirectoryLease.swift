@@ -3,24 +3,27 @@ import NFSState
 import NFSv4
 import Support
 import Synchronization
+import VFS
 
 /// Follows the MDS's directory log with PROXY_SYNC, which also renews the peer's leases.
 ///
-///     reply ─▶ outdated objects are dropped ─▶ calls that began earlier end and their replies
-///              are delivered ─▶ open files are announced ─▶ the next request acknowledges
+///     reply ─▶ outdated objects are dropped ─▶ the next request names open files and acknowledges
 ///
-/// The MDS lets a change proceed when every peer has acknowledged it or lost its lease.
+/// The MDS lets a change proceed when every lease holder has acknowledged it. The acknowledgement
+/// does not wait for running calls: they overlap the change, so they may show the state before it.
 final class DirectoryLease: Sendable {
-  /// The tag that tracks the delivery of replies to clients. See `RPCConnection.repliesArrived`.
-  static let fenceTag = UInt64.max
+  /// The longest time between requests while the MDS has not been told of an open file.
+  private static let announcementInterval = Duration.seconds(1)
 
   private struct State: Sendable {
-    var follower: DirectoryFollower
+    var follower = DirectoryFollower()
     var mode = PROXY_SYNC4args.State.serving
     /// The mode that was sent in the last PROXY_SYNC that completed or failed.
     var sentMode: PROXY_SYNC4args.State?
     var leaseSeconds: UInt32 = 0
     var lastSent: Instant?
+    /// When the last request whose reply was applied was sent.
+    var currentAt: Instant?
     var isAwaitingReply = false
   }
 
@@ -29,23 +32,46 @@ final class DirectoryLease: Sendable {
   /// Yields after each request has ended and its reply has been applied. It has one consumer.
   let exchanges: AsyncStream<Void>
   private let exchanged: AsyncStream<Void>.Continuation
-  private let clock: LeaseClock
-  private let state: TableLock<State>
+  private let state = TableLock(State())
   private let grants: GrantStore
   private let wakeUps: AsyncStream<Void>
   private let wakeUp: AsyncStream<Void>.Continuation
 
   init(grants: GrantStore) {
     self.grants = grants
-    let clock = LeaseClock()
-    self.clock = clock
-    state = TableLock(State(follower: DirectoryFollower(clock: clock)))
     (wakeUps, wakeUp) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
     (exchanges, exchanged) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
   }
 
-  /// Whether the peer may reply from directory objects.
-  var isValid: Bool { clock.isValid(now: MonotonicClock.now()) }
+  /// Looks up a directory's object for a call, and requests or renews the lease that it needs.
+  /// - Parameter margin: how much of the lease must be left.
+  func directory(
+    _ handle: NfsFh4, for caller: Caller, margin: Duration = .zero
+  ) -> DirectoryCache.Lookup {
+    let (found, isDue) = state.withLock { state in
+      cache.withLock { cache -> (DirectoryCache.Lookup, Bool) in
+        guard cache.exports?.contains(handle.exportID) == true else { return (.unavailable, false) }
+        let now = MonotonicClock.now()
+        let isDue = state.follower.use(handle.exportID, now: now)
+        guard state.follower.hasLease(on: handle.exportID, at: now + margin),
+          cache.isServed(handle, to: caller)
+        else { return (.unavailable, isDue) }
+        return (cache.directory(handle, now: now), isDue)
+      }
+    }
+    if isDue { requestSync() }
+    return found
+  }
+
+  /// Whether the MDS will learn of a file in `openFiles` before a client can remove it. That holds
+  /// if the object that describes the file is current and its lease outlasts the next request.
+  func protectsOpen(of node: ReplicaNode) -> Bool {
+    guard case .directory(let source, _) = node.origin,
+      case .found(let current) = directory(
+        source.directory, for: node.caller, margin: Self.announcementInterval * 2)
+    else { return false }
+    return current.name == source
+  }
 
   /// The exports whose metadata the peer serves; nil before the MDS's first reply.
   var exports: [UInt32]? { cache.withLock { $0.exports } }
@@ -73,18 +99,32 @@ final class DirectoryLease: Sendable {
   /// Reads the log now, because the MDS has announced a new entry.
   func requestSync() { wakeUp.yield() }
 
+  /// Waits for up to a second until the copy of the log is at most a second old. Without a lease,
+  /// the peer is not told of new entries.
+  func catchUp() async {
+    let limit = MonotonicClock.now() - .seconds(1)
+    for attempt in 0..<100 {
+      guard let time = state.withLock({ $0.currentAt }), time < limit else { return }
+      if attempt == 0 { requestSync() }
+      try? await Task.sleep(for: .milliseconds(10))
+    }
+    // Do not wait for an unreachable MDS again.
+    state.withLock { $0.currentAt = nil }
+  }
+
   /// Reads the log if the last request is older than `interval`.
   /// - Returns: whether a request will be sent, which renews the session's lease too.
   func syncIfOlder(than interval: Duration, now: Instant) -> Bool {
+    let limit = openFiles.unannouncedCount > 0 ? min(interval, Self.announcementInterval) : interval
     let (isDue, isIdle) = state.withLock { state in
       let age = state.lastSent.map { now - $0 } ?? interval
-      return (age >= interval, age < interval * 2)
+      return (age >= limit, age < interval * 2)
     }
     if isDue { requestSync() }
     return isDue && isIdle
   }
 
-  /// Ends the lease, because the session that it belongs to has ended.
+  /// Ends the leases, because the session that they belong to has ended.
   func end() {
     state.withLock { state in
       state.lastSent = nil
@@ -93,49 +133,32 @@ final class DirectoryLease: Sendable {
     openFiles.forgetAnnouncements()
   }
 
-  /// Gives the lease back before the peer exits, so that changes need not wait for it to expire.
+  /// Gives the leases back before the peer exits, so that changes need not wait for them to expire.
   func release(in session: ClientSession) async {
     state.withLock { $0.mode = .released }
     end()
     guard exports?.isEmpty == false, session.connection != nil else { return }
-    await repliesDelivered()
     let arguments = PROXY_SYNC4args(epoch: 0, position: 0, state: .released)
     _ = try? await session.call(PROXY_SYNC.self, arguments, timeout: .seconds(1))
   }
 
-  /// Returns a PROXY_SYNC request that reports open files without advancing the log position.
-  func announcement(of files: [NfsFh4]) -> PROXY_SYNC4args {
-    state.withLock { state in
-      let (epoch, position) = state.follower.acknowledged
-      return PROXY_SYNC4args(epoch: epoch, position: position, state: state.mode, open: files)
-    }
+  /// Returns a PROXY_SYNC request that reports `files` and the other open files that are due, and
+  /// asks for no lease.
+  func announcement(of files: [NfsFh4] = []) -> PROXY_SYNC4args {
+    // Read the position first, so that the request has every file that was opened before it.
+    let (log, mode) = state.withLock { ($0.follower.acknowledged, $0.mode) }
+    let open = (files + dueFiles().filter { !files.contains($0) }).prefix(PROXY_SYNC.openLimit)
+    return PROXY_SYNC4args(epoch: log.epoch, position: log.position, state: mode, open: Array(open))
   }
 
   /// Reports to the MDS the open files that have not yet been reported in this session.
   func announceOpenFiles(in session: ClientSession) async {
     for _ in stride(from: 0, to: openFiles.unannouncedCount, by: PROXY_SYNC.openLimit) {
-      let (files, now) = (dueFiles(), MonotonicClock.now())
-      guard (try? await session.call(PROXY_SYNC.self, announcement(of: files))) != nil else {
-        return
-      }
-      openFiles.markAnnounced(files, at: now)
+      let (request, now) = (announcement(), MonotonicClock.now())
+      guard (try? await session.call(PROXY_SYNC.self, request)) != nil else { return }
+      openFiles.markAnnounced(request.open, at: now)
     }
   }
-
-  // MARK: NFS calls from clients that mount this peer
-
-  /// See `DirectoryFollower.beginCall`.
-  func beginCall() -> DirectoryFollower.Call {
-    state.withLock { $0.follower.beginCall(now: MonotonicClock.now()) }
-  }
-
-  /// See `DirectoryFollower.mayReply`.
-  func mayReply(to call: DirectoryFollower.Call) -> Bool {
-    state.withLock { $0.follower.mayReply(to: call, now: MonotonicClock.now()) }
-  }
-
-  /// See `DirectoryFollower.endCall`.
-  func endCall(_ call: DirectoryFollower.Call) { state.withLock { $0.follower.endCall(call) } }
 
   // MARK: Following the log
 
@@ -158,17 +181,14 @@ final class DirectoryLease: Sendable {
     guard let (reply, sentAt, resets) = await send(in: session) else { return false }
     let hasNews = state.withLock { state -> Bool in
       guard state.follower.resets == resets else { return false }
+      state.currentAt = sentAt
       if reply.leaseSeconds > 0 {
         state.leaseSeconds = reply.leaseSeconds
         grants.lease.setLease(seconds: reply.leaseSeconds)
       }
-      return cache.withLock {
-        state.follower.apply(reply, sentAt: sentAt, now: MonotonicClock.now(), to: &$0)
-      }
+      return cache.withLock { state.follower.apply(reply, sentAt: sentAt, to: &$0) }
     }
     guard hasNews else { return dueFiles().count == PROXY_SYNC.openLimit }
-    await earlierCallsEnded()
-    await repliesDelivered()
     // The acknowledgement lets the MDS remove files, so first report the open files that would not
     // fit into the same request.
     while openFiles.unannouncedCount > PROXY_SYNC.openLimit {
@@ -189,29 +209,15 @@ final class DirectoryLease: Sendable {
     }
     guard let resets else { return nil }
     defer { state.withLock { $0.isAwaitingReply = false } }
-    let files = dueFiles()
-    guard let reply = try? await session.call(PROXY_SYNC.self, announcement(of: files)) else {
-      return nil
-    }
-    openFiles.markAnnounced(files, at: now)
+    var request = announcement()
+    request.leases = state.withLock { $0.follower.wanted }
+    guard let reply = try? await session.call(PROXY_SYNC.self, request) else { return nil }
+    openFiles.markAnnounced(request.open, at: now)
     return (reply, now, resets)
   }
 
   private func dueFiles() -> [NfsFh4] {
     let lease = Duration.seconds(Int64(max(5, state.withLock { $0.leaseSeconds })))
     return openFiles.due(announcedBefore: MonotonicClock.now() - lease / 2)
-  }
-
-  /// Waits for the calls that began before the log last changed. Each has a timeout.
-  private func earlierCallsEnded() async {
-    while state.withLock({ $0.follower.hasEarlierCalls }) {
-      guard (try? await Task.sleep(for: .milliseconds(1))) != nil else { return }
-    }
-  }
-
-  private func repliesDelivered() async {
-    await withCheckedContinuation { continuation in
-      grants.afterReplies(on: [Self.fenceTag]) { continuation.resume() }
-    }
   }
 }

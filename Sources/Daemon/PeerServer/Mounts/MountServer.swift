@@ -128,10 +128,8 @@ final class MountServer: Sendable {
     }
     guard var work = operations.begin(run) else { return connection.reply(xid: xid, .systemErr) }
     counters.calls.add(1, ordering: .relaxed)
-    let call = Call(
-      xid: xid, connection: connection, leased: lease.beginCall())
     if operations.advanceInline(&work, readsLarge: connection.isWithinTurn) {
-      return finish(work, call)
+      return finish(work, xid: xid, on: connection)
     }
     threads.submit { [work] state in
       var work = work
@@ -140,7 +138,7 @@ final class MountServer: Sendable {
       } else {
         self.operations.delay(&work)
       }
-      connection.eventLoop.execute { [work] in self.finish(work, call) }
+      connection.eventLoop.execute { [work] in self.finish(work, xid: xid, on: connection) }
     }
   }
 
@@ -163,26 +161,15 @@ final class MountServer: Sendable {
     return sessions.withTable { $0.confirmedClients }.count { $0.renewed > limit }
   }
 
-  private struct Call: Sendable {
-    let xid: UInt32
-    let connection: RPCConnection
-    let leased: DirectoryFollower.Call
-  }
-
-  private func finish(_ work: Operations.Work, _ call: Call) {
-    defer { lease.endCall(call.leased) }
+  private func finish(_ work: Operations.Work, xid: UInt32, on connection: RPCConnection) {
     var work = work
     operations.dropIfGone(work)
-    let results = operations.close(&work)
-    let fenceTags = lease.isValid ? [DirectoryLease.fenceTag] : []
-    // The lease lapsed during the call, so the results may be stale. Make the client resend it.
-    guard lease.mayReply(to: call.leased) else { return call.connection.close() }
-    call.connection.reply(
-      xid: call.xid, .success, results: results, on: fenceTags)
+    connection.reply(xid: xid, .success, results: operations.close(&work))
   }
 
   /// Loads a directory's object ahead of its first use. Not every directory has one.
   func warm(_ directory: NfsFh4) async {
+    await lease.catchUp()
     let found = lease.cache.withLock { $0.directory(directory, now: MonotonicClock.now()) }
     guard case .missing(let name) = found else { return }
     let contents = operations.fileSystem.contents

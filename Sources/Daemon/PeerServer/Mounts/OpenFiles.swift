@@ -92,8 +92,6 @@ final class OpenFiles: Sendable {
 
   // MARK: Reporting open files to the MDS
 
-  func isAnnounced(_ handle: NfsFh4) -> Bool { entries.withLock { $0[handle]?.announcedAt != nil } }
-
   var unannouncedCount: Int { entries.withLock { $0.values.count { $0.announcedAt == nil } } }
 
   /// Returns the files for the next PROXY_SYNC, starting with those that were never announced.

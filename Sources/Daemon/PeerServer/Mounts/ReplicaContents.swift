@@ -35,7 +35,7 @@ final class ReplicaContents: Sendable {
       return nil
     }
     mountCounters.directories.add(1, ordering: .relaxed)
-    return Directory(object, handle: name.directory, version: name.low)
+    return Directory(object, named: name)
   }
 
   /// Returns the bytes of a regular file in a range that lies within it.

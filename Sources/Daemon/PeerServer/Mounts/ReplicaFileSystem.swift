@@ -193,16 +193,14 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
     }
     // The directory object may be stale, and the MDS cannot supply old contents. So load the start
     // of this version now, or else have the MDS confirm that the version is current.
-    if object.has(.stable) {
-      let isAvailable = isCacheable(object) ? try contents.loadStart(of: object) : false
-      if !isAvailable { try namespace.confirm(object) }
-    }
+    let isAvailable =
+      object.has(.stable) && isCacheable(object) ? try contents.loadStart(of: object) : false
     let mayMixVersions = object.has(.stable) && contents.hasSeveralBlocks(object)
     let file = lease.openFiles.open(object, assuming: mayMixVersions ? AssumedVersion(object) : nil)
-    // The MDS would not wait for this peer before removing such a file, so report the open now.
-    if !object.has(.stable), !lease.openFiles.isAnnounced(object.handle) {
-      try forwarder.announce(object.handle)
-    }
+    // Check only now that the open is recorded, so that any later acknowledgement names the file.
+    if isAvailable, lease.protectsOpen(of: object) { return file }
+    let change = try forwarder.announce(object.handle, for: caller)
+    if change == nil || object.has(.stable) { try namespace.require(change, for: object) }
     return file
   }
 

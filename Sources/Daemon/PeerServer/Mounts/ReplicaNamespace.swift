@@ -99,17 +99,6 @@ final class ReplicaNamespace: Sendable {
     return directory
   }
 
-  /// Asks the MDS whether attributes from a directory object are current. See `require`.
-  func confirm(_ node: ReplicaNode) throws(Nfsstat4) {
-    var change: Changeid4?
-    do throws(Nfsstat4) {
-      change = try describe(from: node.handle, .none, for: node.caller).attributes.change
-    } catch {
-      guard error == .NFS4ERR_STALE else { throw error }
-    }
-    try require(change, for: node)
-  }
-
   /// Compares the change attribute of `node` with the MDS's value, which is nil for a removed file.
   /// - Throws: NFS4ERR_DELAY if they differ. The client's retry then gets the MDS's attributes.
   func require(_ change: Changeid4?, for node: ReplicaNode) throws(Nfsstat4) {
@@ -128,22 +117,12 @@ final class ReplicaNamespace: Sendable {
   }
 
   private func directory(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Directory? {
-    func cached() -> DirectoryCache.Lookup {
-      // Check the lease before and after the lookup. A concurrent renewal could otherwise make the
-      // lease valid again just after it has invalidated the object that was found.
-      guard lease.isValid else { return .unavailable }
-      let now = MonotonicClock.now()
-      let found = lease.cache.withLock { cache in
-        cache.isServed(handle, to: caller) ? cache.directory(handle, now: now) : .unavailable
-      }
-      return lease.isValid ? found : .unavailable
-    }
-    var found = cached()
+    var found = lease.directory(handle, for: caller)
     if case .missing(let name) = found {
       try requireWorkerThread()
       let loaded = try? contents.directory(name)
       lease.cache.withLock { $0.insert(loaded, named: name, now: MonotonicClock.now()) }
-      found = cached()
+      found = lease.directory(handle, for: caller)
     }
     guard case .found(let directory) = found else { return nil }
     return directory

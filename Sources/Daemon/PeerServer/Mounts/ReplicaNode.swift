@@ -14,7 +14,7 @@ final class ReplicaNode: FileObject {
 
   /// The source of the metadata.
   enum Origin: Sendable {
-    case directory(DirectoryObject.Flags)
+    case directory(ObjectName, DirectoryObject.Flags)
     case mds
     /// The file is open but no longer exists. It can only be closed.
     case stale
@@ -55,7 +55,7 @@ final class ReplicaNode: FileObject {
         offset: entry.offset)
     }
     self.init(
-      entry.handle, attributes, origin: .directory(entry.flags),
+      entry.handle, attributes, origin: .directory(directory.name, entry.flags),
       access: entry.flags.contains(.worldReadable) ? entry.access : nil,
       target: entry.target.isEmpty ? nil : entry.target, bundle: bundle, for: caller, ticket: ticket
     )
@@ -66,13 +66,13 @@ final class ReplicaNode: FileObject {
     var attributes = directory.attributes
     attributes.filehandle = directory.handle
     self.init(
-      directory.handle, attributes, origin: .directory([.stable, .worldReadable]),
+      directory.handle, attributes, origin: .directory(directory.name, [.stable, .worldReadable]),
       access: Access4([.READ, .LOOKUP, .XAREAD, .XALIST]).rawValue, for: caller, ticket: ticket)
   }
 
   /// Whether a directory object has set this flag.
   func has(_ flag: DirectoryObject.Flags) -> Bool {
-    if case .directory(let flags) = origin { flags.contains(flag) } else { false }
+    if case .directory(_, let flags) = origin { flags.contains(flag) } else { false }
   }
 
   /// Whether this is a directory for which the MDS may have an object.

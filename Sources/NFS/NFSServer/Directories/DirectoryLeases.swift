@@ -17,7 +17,7 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
   private struct Table {
     var log: DirectoryLog
     /// The points in the log that requests wait for.
-    var awaited: Set<DirectoryLog.Serial> = []
+    var awaited: Set<DirectoryLog.Wait> = []
   }
 
   public let serverState: ServerState<FileSystem>
@@ -37,18 +37,19 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
 
   /// Like `withLog`, but then notifies the lease holders of any new log entries.
   public func logging<Value: Sendable>(_ body: (inout DirectoryLog) -> Value) -> Value {
-    let (value, lagging) = withLog { log in (body(&log), log.takeLagging()) }
+    let now = now()
+    let (value, lagging) = withLog { log in (body(&log), log.takeLagging(now: now)) }
     issue(lagging.map { .announceDirectories(to: $0) })
     return value
   }
 
-  /// Whether a peer holds a valid lease and accepts new mounts. Never blocks.
+  /// Whether a peer reads the log and accepts new mounts. Never blocks.
   public func acceptsMounts(_ clientid: Clientid4) -> Bool {
     let now = now()
     return withLog { $0.acceptsMounts(clientid, now: now) }
   }
 
-  /// Returns when a peer's lease ends; nil if it has none.
+  /// See `DirectoryLog.leaseEnd`.
   func leaseEnd(of clientid: Clientid4) -> Instant? {
     let now = now()
     return withLog { $0.leaseEnd(of: clientid, now: now) }
@@ -59,11 +60,12 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
 
   /// See `DirectoryLog.sync`.
   func sync(
-    _ request: PROXY_SYNC4args, from clientid: Clientid4, as peer: DirectoryLog.Peer?
+    _ request: PROXY_SYNC4args, from clientid: Clientid4, as peer: DirectoryLog.Peer?,
+    granting leases: [PROXY_SYNC4resok.Lease] = []
   ) -> PROXY_SYNC4resok {
     let now = now()
     defer { resumeWaiters(now: now) }
-    return withLog { $0.sync(request, from: clientid, as: peer, now: now) }
+    return withLog { $0.sync(request, from: clientid, as: peer, granting: leases, now: now) }
   }
 
   /// Ends the leases that have run out. Call it about once a second.
@@ -91,7 +93,8 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
     var isChecked = false
     while true {
       let now = now()
-      let outcome = table.withLock { [isChecked] table -> (isTried: Bool, awaited: UInt64?) in
+      let outcome = table.withLock {
+        [isChecked] table -> (isTried: Bool, awaited: DirectoryLog.Wait?) in
         guard isChecked || !table.log.isAffected(by: fileids) else { return (false, nil) }
         let awaited = table.log.beginChange(of: fileids, now: now)
         if let awaited { table.awaited.insert(awaited) }
@@ -139,9 +142,9 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
 
   /// Encodes a log position as a pseudo filehandle, because waiting requests are keyed by
   /// filehandle.
-  private static func token(for serial: DirectoryLog.Serial) -> NfsFh4 {
+  private static func token(for wait: DirectoryLog.Wait) -> NfsFh4 {
     var bytes = ByteBuffer(integer: tokenMark)
-    bytes.writeInteger(serial)
+    bytes.writeMultipleIntegers(wait.export, wait.serial)
     return NfsFh4(bytes)
   }
 
@@ -149,19 +152,27 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
   /// `awaited` is a real filehandle.
   public func isAcknowledged(_ awaited: NfsFh4) -> Bool? {
     var bytes = awaited.bytes
-    guard bytes.readableBytes == 9, bytes.readInteger(as: UInt8.self) == Self.tokenMark,
-      let serial = bytes.readInteger(as: UInt64.self)
+    guard bytes.readableBytes == 13, bytes.readInteger(as: UInt8.self) == Self.tokenMark,
+      let (export, serial) = bytes.readMultipleIntegers(as: (UInt32, UInt64).self)
     else { return nil }
     let now = now()
-    return withLog { $0.isAcknowledged(serial, now: now) }
+    return withLog { $0.isAcknowledged(.init(export: export, serial: serial), now: now) }
   }
 
   private func resumeWaiters(now: Instant) {
-    let cleared = table.withLock { table -> [DirectoryLog.Serial] in
-      guard !table.awaited.isEmpty else { return [] }
-      let cleared = table.awaited.sorted().prefix { table.log.isAcknowledged($0, now: now) }
+    let cleared = table.withLock { table -> [DirectoryLog.Wait] in
+      var (cleared, blocked) = ([DirectoryLog.Wait](), Set<UInt32>())
+      // Each check visits all peers, so skip the rest of an export after its first failure.
+      let waits = table.awaited.sorted { $0.serial < $1.serial }
+      for wait in waits where !blocked.contains(wait.export) {
+        if table.log.isAcknowledged(wait, now: now) {
+          cleared.append(wait)
+        } else {
+          blocked.insert(wait.export)
+        }
+      }
       table.awaited.subtract(cleared)
-      return Array(cleared)
+      return cleared
     }
     if !cleared.isEmpty { serverState.events?.filesCleared(cleared.map(Self.token)) }
   }

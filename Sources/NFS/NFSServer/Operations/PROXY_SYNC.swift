@@ -3,7 +3,7 @@ import NFSv4
 import VFS
 
 extension MetadataOperations {
-  /// PROXY_SYNC. A peer reads and acknowledges the directory log, and renews the lease under which
+  /// PROXY_SYNC. A peer reads and acknowledges the directory log, and takes the leases under which
   /// it replies from directory objects.
   func proxySync(
     _ arguments: PROXY_SYNC4args, _ context: Context
@@ -17,9 +17,14 @@ extension MetadataOperations {
     guard !exports.isEmpty else { return directories.sync(arguments, from: clientid, as: nil) }
     let peer = arguments.state == .released ? nil : try leaseHolder(context)
     try keptFiles.keep(arguments.open, in: exports, context)
-    var reply = directories.sync(arguments, from: clientid, as: peer)
+    let long = sessions.identity.leaseSeconds
+    let short = min(long, PROXY_SYNC.shortLeaseSeconds)
+    let leases = exports.filter(Set(arguments.leases).contains).map {
+      PROXY_SYNC4resok.Lease(export: $0, seconds: exportPolicy.hasWriters($0) ? short : long)
+    }
+    var reply = directories.sync(arguments, from: clientid, as: peer, granting: leases)
     // Grant no lease if the client was dropped meanwhile, because its recovery record is gone.
-    if !sessions.withTable({ $0.knows(clientid) }) { reply.leaseSeconds = 0 }
+    if !sessions.withTable({ $0.knows(clientid) }) { (reply.leaseSeconds, reply.leases) = (0, []) }
     // Read the exports again, so that the list is at least as recent as the reply's epoch.
     reply.exports = Array(
       exportPolicy.metadataExports(forPeerAt: address).prefix(PROXY_SYNC.exportLimit))

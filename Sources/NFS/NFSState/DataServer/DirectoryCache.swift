@@ -5,9 +5,10 @@ import VFS
 
 /// A verified directory object, indexed for lookups.
 package final class Directory: Sendable {
-  package let handle: NfsFh4
+  package let name: ObjectName
+  package var handle: NfsFh4 { name.directory }
   /// The number of the directory's latest log entry when this object was built, or 0.
-  package let version: UInt64
+  package var version: UInt64 { name.low }
   package let object: DirectoryObject
   /// The directory's own attributes.
   package let attributes: FileAttributes
@@ -19,11 +20,9 @@ package final class Directory: Sendable {
   package let weight: Int
 
   /// - Returns: nil if the attributes cannot be decoded.
-  package init?(_ object: DirectoryObject, handle: NfsFh4, version: UInt64) {
+  package init?(_ object: DirectoryObject, named name: ObjectName) {
     guard let attributes = try? FileAttributes(decoding: object.attributes) else { return nil }
-    (self.handle, self.version, self.object, self.attributes) = (
-      handle, version, object, attributes
-    )
+    (self.name, self.object, self.attributes) = (name, object, attributes)
     let entries = object.entries.enumerated()
     byName = Dictionary(entries.map { ($1.name, $0) }) { first, _ in first }
     byHandle = Dictionary(entries.map { ($1.handle, $0) }) { first, _ in first }
@@ -51,7 +50,7 @@ package final class Directory: Sendable {
 }
 
 /// The peer's copy of the MDS's directory log, and the directory objects that are current according
-/// to it. Nothing here may be used unless the directory lease is valid.
+/// to it. An object may be used only under a lease on its export.
 package struct DirectoryCache: Sendable {
   /// What the cache knows about a directory.
   package enum Lookup: Sendable {
@@ -159,9 +158,7 @@ package struct DirectoryCache: Sendable {
     while entryCount + directory.weight > entryLimit, let oldest = directories.removeOldest() {
       entryCount -= oldest.value.weight
       // Delay reloading the evicted object, so that a large working set does not thrash the cache.
-      let evicted = ObjectName(
-        .directory, directory: oldest.key, high: epoch, low: oldest.value.version)
-      retries[evicted] = now + Self.retryInterval
+      retries[oldest.value.name] = now + Self.retryInterval
     }
     directories[name.directory] = directory
     entryCount += directory.weight

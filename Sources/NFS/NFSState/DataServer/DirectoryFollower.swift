@@ -1,91 +1,80 @@
 import NFSv4
 import Support
 
-/// A peer's side of the `DirectoryLog`. It decides when the peer has a lease, which position it may
-/// acknowledge, and whether the reply to a mount's call may still be sent.
+/// A peer's side of the `DirectoryLog`. It decides which leases the peer has and asks for, and
+/// which position it may acknowledge.
 ///
-///     apply → `hasEarlierCalls` becomes false → their replies are delivered → acknowledge
+/// A lease is requested when a call needs it. A short lease is renewed only if it has been used
+/// since, so that an idle peer delays no writer. A long one is always renewed, so that cached
+/// programs start during an outage of the MDS.
 package struct DirectoryFollower: Sendable {
-  /// An NFS call in progress from a client that mounts this peer.
-  package struct Call: Sendable {
-    fileprivate let generation: UInt64
-    /// The `term` of the first lease under which the call can use directory objects.
-    fileprivate let term: Int
+  private struct Lease {
+    var end = Instant.zero
+    /// From this time on, a use causes an immediate request; nil if one has been made.
+    var renewal: Instant? = .zero
+    var isWanted = false
   }
 
-  /// The lease. It may be read without the lock that guards this value.
-  package let clock: LeaseClock
   /// The position that the peer may acknowledge.
   package private(set) var acknowledged = (epoch: UInt64(0), position: UInt64(0))
   /// The number of lost sessions. A reply must be ignored if this has changed since its request.
   package private(set) var resets = 0
-  /// Incremented whenever a new lease starts after a gap.
-  private var term = 0
-  /// Counts the replies that changed the log.
-  private var generation: UInt64 = 0
-  /// The number of running calls, by the generation in which they began.
-  private var calls: [UInt64: Int] = [:]
+  /// The leases by export, including those that have ended.
+  private var leases: [UInt32: Lease] = [:]
 
-  package init(clock: LeaseClock) { self.clock = clock }
+  package init() {}
 
-  // MARK: The log
+  /// The exports on which the next request asks for a lease.
+  package var wanted: [UInt32] { leases.compactMap { $1.isWanted ? $0 : nil } }
+
+  /// Whether the peer may use an export's directory objects at this time.
+  package func hasLease(on export: UInt32, at time: Instant) -> Bool {
+    time < leases[export]?.end ?? .zero
+  }
+
+  /// Records that a call needs the lease on an export that the MDS has listed.
+  /// - Returns: whether to send a request now, instead of waiting for the periodic one.
+  package mutating func use(_ export: UInt32, now: Instant) -> Bool {
+    leases[export, default: Lease()].isWanted = true
+    guard let renewal = leases[export]?.renewal, renewal <= now else { return false }
+    leases[export]?.renewal = nil
+    return true
+  }
 
   /// Applies a reply to PROXY_SYNC.
   /// - Returns: whether it has to be acknowledged.
   package mutating func apply(
-    _ reply: PROXY_SYNC4resok, sentAt: Instant, now: Instant, to cache: inout DirectoryCache
+    _ reply: PROXY_SYNC4resok, sentAt: Instant, to cache: inout DirectoryCache
   ) -> Bool {
-    let wasValid = clock.isValid(now: now)
     guard cache.apply(reply) else {
       acknowledged = (0, 0)
-      clock.end()
+      endLeases()
       return false
     }
     // In a new epoch, the peer's copy of the log is incomplete until a reply grants a lease.
-    if reply.epoch != acknowledged.epoch { clock.end() }
-    if reply.leaseSeconds > 0 {
-      if !wasValid { term += 1 }
-      clock.setLease(seconds: reply.leaseSeconds)
-      clock.renewed(sentAt: sentAt)
+    if reply.epoch != acknowledged.epoch { endLeases() }
+    for lease in reply.leases {
+      let duration = Duration.seconds(Int64(lease.seconds)) * (1 - LeaseClock.margin)
+      leases[lease.export] = Lease(
+        end: sentAt + duration, renewal: sentAt + duration / 3,
+        isWanted: lease.seconds > PROXY_SYNC.shortLeaseSeconds)
     }
-    guard (reply.epoch, reply.position) != acknowledged else { return false }
-    generation += 1
-    return true
+    leases = leases.filter { reply.exports.contains($0.key) }
+    return (reply.epoch, reply.position) != acknowledged
   }
-
-  /// Whether a call that began before the log last changed is still running.
-  package var hasEarlierCalls: Bool { calls.keys.contains { $0 < generation } }
 
   /// Lets the next request acknowledge a reply that has been applied.
   package mutating func acknowledge(_ reply: PROXY_SYNC4resok) {
     acknowledged = (reply.epoch, reply.position)
   }
 
-  /// Ends the lease, because the session that it belongs to has ended.
+  /// Ends all leases, because the session that they belong to has ended.
   package mutating func end(_ cache: inout DirectoryCache) {
     resets += 1
     acknowledged = (0, 0)
-    clock.end()
+    endLeases()
     cache.reset()
   }
 
-  // MARK: NFS calls from clients that mount this peer
-
-  /// Records the start of a call. Later log entries are not acknowledged until it has ended.
-  package mutating func beginCall(now: Instant) -> Call {
-    calls[generation, default: 0] += 1
-    return Call(generation: generation, term: clock.isValid(now: now) ? term : term + 1)
-  }
-
-  /// Whether a call's reply may be sent. It may not if a lease expired during the call, even a
-  /// lease that began after the call did, because the call may have used stale directory objects.
-  package func mayReply(to call: Call, now: Instant) -> Bool {
-    term < call.term || term == call.term && clock.isValid(now: now)
-  }
-
-  /// Records that the reply to a call has been written to its connection, or never will be.
-  package mutating func endCall(_ call: Call) {
-    let left = (calls[call.generation] ?? 1) - 1
-    calls[call.generation] = left == 0 ? nil : left
-  }
+  private mutating func endLeases() { leases = leases.mapValues { Lease(isWanted: $0.isWanted) } }
 }

@@ -5,11 +5,14 @@ import Support
 ///
 /// A directory object *describes* the files whose attributes it contains, and is *distributed*
 /// while peers may use it. A log entry for the directory invalidates the object. The log guarantees
-/// that a change to a file begins only when no peer can reply from an object that describes the
-/// file, and that no such object is distributed until the change has ended.
+/// that a change to a file begins only when no peer can start a reply from an object that describes
+/// the file, and that no such object is distributed until the change has ended.
+///
+/// A lease covers the objects of one export. A peer without one delays no change there, because it
+/// has to read the log to its end before it gets a lease.
 ///
 ///     beginChange → 1. each distributed directory that describes the object gets a log entry
-///                   2. not ready: until each holder has acknowledged it or has lost its lease
+///                   2. not ready: until each lease holder has acknowledged it or its lease ends
 ///                   3. ready: the operation makes its change
 ///     endChange   → builds that overlapped the change cannot be committed
 ///
@@ -20,12 +23,20 @@ public struct DirectoryLog: Sendable {
   /// A point in the log. Unlike the number of an entry, it keeps increasing across epochs.
   public typealias Serial = UInt64
 
+  /// The point in the log that the holders of leases on an export must acknowledge.
+  public struct Wait: Hashable, Sendable {
+    public var export: UInt32
+    public var serial: Serial
+
+    public init(export: UInt32, serial: Serial) { (self.export, self.serial) = (export, serial) }
+  }
+
   /// How long the MDS waits before it rebuilds a directory object that a change has invalidated, so
   /// that the retried change and later ones need not wait for peers again. Peers forward calls on
   /// the directory meanwhile.
   public static let quietPeriod = Duration.seconds(2)
-  /// The maximum size of `outdated`. Beyond it, the table is cleared, and changes to all files wait
-  /// until peers have acknowledged the entries made so far.
+  /// The maximum size of `Backlog.outdated`. Beyond it, the table is cleared, and changes to all
+  /// files wait until the export's lease holders have acknowledged the entries made so far.
   static let outdatedLimit = 1 << 20
   /// The maximum number of files that may change during a build before the build is abandoned.
   static let overlapLimit = 1 << 16
@@ -40,15 +51,48 @@ public struct DirectoryLog: Sendable {
     }
   }
 
+  /// A peer that reads the log.
   private struct Holder {
     let peer: Peer
     var acknowledged: Serial
     /// The log position in the last reply. The peer must acknowledge it to renew its lease.
     var sent: Serial
+    /// When the peer is forgotten. None of its leases lasts longer.
     var expiry: Instant
+    /// When its lease on each export ends.
+    var leases: [UInt32: Instant] = [:]
     var isAccepting = false
     /// Whether the peer was told to read the log and has not done so yet.
     var isNotified = false
+
+    func hasLease(on export: UInt32, now: Instant) -> Bool { leases[export] ?? now > now }
+  }
+
+  /// The entries for one export that its lease holders may not have acknowledged yet.
+  private struct Backlog {
+    /// The serial of the latest of them.
+    var latest: Serial = 0
+    /// The position up to which all lease holders have acknowledged the log.
+    var settled: Serial = 0
+    /// The value of `settled` when `outdated` was last pruned.
+    var pruned: Serial = 0
+    /// The position that they must acknowledge before any change may begin.
+    var floor: Serial = 0
+    /// For each file ID in an invalidated directory object, the position that they must acknowledge
+    /// before the file may change.
+    var outdated: [UInt64: Serial] = [:]
+
+    mutating func add(_ fileids: [UInt64], at serial: Serial) {
+      latest = serial
+      for fileid in fileids { outdated[fileid] = serial }
+      if outdated.count > DirectoryLog.outdatedLimit { (outdated, floor) = ([:], serial) }
+    }
+
+    mutating func prune() {
+      // Prune only if `settled` has changed, because an unresponsive peer keeps `outdated` large.
+      if pruned != settled { outdated = outdated.filter { [settled] in $0.value > settled } }
+      pruned = settled
+    }
   }
 
   private struct Build {
@@ -65,12 +109,6 @@ public struct DirectoryLog: Sendable {
   private var start: Serial = 0
   /// The serial of the latest entry.
   private var head: Serial = 0
-  /// The position up to which all lease holders have acknowledged the log.
-  private var settled: Serial = 0
-  /// The value of `settled` when `outdated` was last pruned.
-  private var pruned: Serial = 0
-  /// The position that all lease holders must acknowledge before any change may begin.
-  private var floor: Serial = 0
   /// The number of each directory's latest entry.
   private var versions: [UInt64: UInt64] = [:]
   /// The entries in order, including some that have been superseded.
@@ -78,11 +116,9 @@ public struct DirectoryLog: Sendable {
   private var holders: [Clientid4: Holder] = [:]
 
   /// The file IDs that each distributed directory describes, and the reverse index.
-  private var described: [UInt64: [UInt64]] = [:]
+  private var described: [UInt64: (export: UInt32, fileids: [UInt64])] = [:]
   private var describers: [UInt64: [UInt64]] = [:]
-  /// For each file ID in an invalidated directory object, the position that peers must acknowledge
-  /// before the file may change.
-  private var outdated: [UInt64: Serial] = [:]
+  private var backlogs: [UInt32: Backlog] = [:]
   private var quietUntil: [UInt64: Instant] = [:]
   private var builds: [UInt64: Build] = [:]
   /// The number of changes in progress for each file ID.
@@ -101,9 +137,12 @@ public struct DirectoryLog: Sendable {
   // MARK: Leases
 
   /// Processes a PROXY_SYNC. The reply lists no exports.
-  /// - Parameter peer: nil if the lease may not be granted or renewed.
+  /// - Parameters:
+  ///   - peer: nil if no lease may be granted or renewed.
+  ///   - leases: the leases to grant if the peer is up to date. None may exceed the NFS lease time.
   public mutating func sync(
-    _ request: PROXY_SYNC4args, from clientid: Clientid4, as peer: Peer?, now: Instant
+    _ request: PROXY_SYNC4args, from clientid: Clientid4, as peer: Peer?,
+    granting leases: [PROXY_SYNC4resok.Lease] = [], now: Instant
   ) -> PROXY_SYNC4resok {
     let isCurrent = request.epoch == epoch && request.position <= head - start
     var reply = PROXY_SYNC4resok(
@@ -129,7 +168,13 @@ public struct DirectoryLog: Sendable {
     guard var holder else { return reply }
     if mayRenew {
       holder.expiry = max(holder.expiry, now + .seconds(Int64(leaseSeconds)))
-      reply.leaseSeconds = leaseSeconds
+      (reply.leaseSeconds, reply.leases) = (leaseSeconds, leases)
+      holder.leases = holder.leases.filter { $0.value > now }
+      for lease in leases {
+        assert(lease.seconds <= leaseSeconds)
+        let end = now + .seconds(Int64(lease.seconds))
+        holder.leases[lease.export] = max(end, holder.leases[lease.export] ?? end)
+      }
     }
     (holder.sent, holder.isNotified) = (sent, false)
     holder.isAccepting = peer != nil && request.state == .accepting
@@ -152,46 +197,52 @@ public struct DirectoryLog: Sendable {
     }
   }
 
-  /// Returns when a peer's lease ends; nil if it has none.
+  /// Returns the latest time at which a peer's leases can end; nil if it does not read the log.
   public func leaseEnd(of clientid: Clientid4, now: Instant) -> Instant? {
     holders[clientid].flatMap { $0.expiry > now ? $0.expiry : nil }
   }
 
-  /// Whether a peer has a lease and accepts new mounts.
+  /// Whether a peer reads the log and accepts new mounts.
   public func acceptsMounts(_ clientid: Clientid4, now: Instant) -> Bool {
     holders[clientid].map { $0.isAccepting && $0.expiry > now } ?? false
   }
 
+  /// The number of peers that read the log.
   public var holderCount: Int { holders.count }
 
-  /// Returns the lease holders to notify of new entries. A holder is not returned again until it
-  /// has read the log.
-  public mutating func takeLagging() -> [Clientid4] {
-    guard settled < head else { return [] }
-    let lagging = holders.filter { $0.value.acknowledged < head && !$0.value.isNotified }.keys
+  /// Returns the peers to notify: every peer after a new epoch, and otherwise those with a lease on
+  /// an export that has new entries. A peer is not returned again until it has read the log.
+  public mutating func takeLagging(now: Instant) -> [Clientid4] {
+    let lagging = holders.filter { _, holder in
+      guard !holder.isNotified, holder.acknowledged < head else { return false }
+      return holder.acknowledged < start
+        || backlogs.contains {
+          holder.acknowledged < $1.latest && holder.hasLease(on: $0, now: now)
+        }
+    }.keys
     for clientid in lagging { holders[clientid]?.isNotified = true }
     return lagging.sorted()
   }
 
-  /// Whether every peer with an unexpired lease on the log has acknowledged it up to `serial`.
-  public mutating func isAcknowledged(_ serial: Serial, now: Instant) -> Bool {
-    if serial > settled { settle(now: now) }
-    return serial <= settled
-  }
-
-  private mutating func settle(now: Instant) {
-    if holders.values.contains(where: { $0.expiry <= now }) {
-      holders = holders.filter { $0.value.expiry > now }
+  /// Whether no peer can still use the export's objects that the log had invalidated at that point.
+  public mutating func isAcknowledged(_ wait: Wait, now: Instant) -> Bool {
+    guard let known = backlogs[wait.export]?.settled, known < wait.serial else { return true }
+    let settled = holders.values.reduce(head) {
+      $1.hasLease(on: wait.export, now: now) ? min($0, $1.acknowledged) : $0
     }
-    settled = holders.values.reduce(head) { min($0, $1.acknowledged) }
+    backlogs[wait.export]?.settled = max(known, settled)
+    return wait.serial <= settled
   }
 
   /// Releases ended leases and everything that has been acknowledged. Call it about once a second.
   public mutating func expire(now: Instant) {
-    settle(now: now)
-    // Prune only if `settled` has changed, because an unresponsive peer keeps `outdated` large.
-    if pruned != settled { outdated = outdated.filter { [settled] in $0.value > settled } }
-    pruned = settled
+    if holders.values.contains(where: { $0.expiry <= now }) {
+      holders = holders.filter { $0.value.expiry > now }
+    }
+    for wait in backlogs.map({ Wait(export: $0, serial: $1.latest) }) {
+      if isAcknowledged(wait, now: now) { backlogs[wait.export] = nil }
+      backlogs[wait.export]?.prune()
+    }
     if !quietUntil.isEmpty { quietUntil = quietUntil.filter { $0.value > now } }
   }
 
@@ -204,15 +255,19 @@ public struct DirectoryLog: Sendable {
   public mutating func renewEpoch() {
     epoch = max(1, epoch &+ 1)
     head += 1
-    (start, floor) = (head, head)
-    (versions, entries, described, describers, outdated) = ([:], [], [:], [:], [:])
+    start = head
+    for (export, fileids) in described.values {
+      backlogs[export, default: Backlog()].add(fileids, at: head)
+    }
+    (versions, entries, described, describers) = ([:], [], [:], [:])
   }
 
   /// Invalidates a directory's object by adding a log entry. Does nothing if it is not distributed.
   public mutating func log(_ key: UInt64) {
-    guard let fileids = described.removeValue(forKey: key) else { return }
+    guard let (export, fileids) = described[key] else { return }
     totalLogged += 1
     guard versions[key] != nil || versions.count < keyLimit else { return renewEpoch() }
+    described[key] = nil
     head += 1
     versions[key] = head - start
     entries.append(PROXY_SYNC4resok.Entry(key: key, number: head - start))
@@ -222,9 +277,8 @@ public struct DirectoryLog: Sendable {
     for fileid in fileids {
       describers[fileid]?.removeAll { $0 == key }
       if describers[fileid]?.isEmpty == true { describers[fileid] = nil }
-      outdated[fileid] = head
     }
-    if outdated.count > Self.outdatedLimit { (outdated, floor) = ([:], head) }
+    backlogs[export, default: Backlog()].add(fileids, at: head)
   }
 
   /// Invalidates the directory objects that describe any of these file IDs.
@@ -255,10 +309,13 @@ public struct DirectoryLog: Sendable {
   /// Invalidates the directory objects that contain attributes of files that are about to change.
   /// - Returns: nil if the change has begun, and `endChange` must follow. Otherwise try again when
   ///   the result `isAcknowledged`.
-  public mutating func beginChange(of fileids: [UInt64], now: Instant) -> Serial? {
+  public mutating func beginChange(of fileids: [UInt64], now: Instant) -> Wait? {
     for key in log(describing: fileids) { quietUntil[key] = now + Self.quietPeriod }
-    let awaited = fileids.reduce(floor) { max($0, outdated[$1] ?? 0) }
-    guard isAcknowledged(awaited, now: now) else { return awaited }
+    let waits = backlogs.map { export, backlog in
+      let serial = fileids.reduce(backlog.floor) { max($0, backlog.outdated[$1] ?? 0) }
+      return Wait(export: export, serial: serial)
+    }
+    for wait in waits where !isAcknowledged(wait, now: now) { return wait }
     for fileid in fileids { changing[fileid, default: 0] += 1 }
     return nil
   }
@@ -304,22 +361,25 @@ public struct DirectoryLog: Sendable {
   /// - Parameter fileids: the directory and the entries whose attributes peers may rely on; nil if
   ///   the build failed.
   /// - Returns: whether the object may be sent to peers.
-  public mutating func endBuild(of key: UInt64, describing fileids: Set<UInt64>?) -> Bool {
+  public mutating func endBuild(
+    of key: UInt64, in export: UInt32, describing fileids: Set<UInt64>?
+  ) -> Bool {
     guard let build = builds.removeValue(forKey: key), build.epoch == epoch, let fileids,
       build.changed?.isDisjoint(with: fileids) == true,
       !changing.keys.contains(where: fileids.contains)
     else { return false }
-    described[key] = Array(fileids)
+    described[key] = (export, Array(fileids))
     for fileid in fileids { describers[fileid, default: []].append(key) }
     return true
   }
 
   /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
-    [
+    let outdatedCount = backlogs.values.reduce(0) { $0 + $1.outdated.count }
+    return [
       TableSize("directory_log", entries.count + quietUntil.count),
       TableSize("directory_leases", holders.count),
-      TableSize("described_files", describers.count + outdated.count + changing.count),
+      TableSize("described_files", describers.count + outdatedCount + changing.count),
     ]
   }
 }

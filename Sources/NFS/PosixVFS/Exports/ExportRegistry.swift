@@ -246,6 +246,14 @@ public final class ExportRegistry: Sendable {
     return result
   }
 
+  /// See `ExportPolicy.hasWriters`.
+  func hasWriters(_ id: UInt32) -> Bool {
+    let overlapping = aliases.withLock {
+      $0.others.flatMap { $0.key.exportID == id ? $0.value : [] }
+    }
+    return ([id] + overlapping.map(\.exportID)).contains { export(id: $0)?.isWritable == true }
+  }
+
   func otherHandles(of object: PosixObject) -> [NfsFh4] {
     guard hasAliases.load(ordering: .acquiring), case .file(let file) = object.backing else {
       return []

@@ -1,11 +1,10 @@
 import Support
 import XDR
 
-/// Reads the log of changed directories, acknowledges it, and renews the lease under which a peer
-/// replies from directory objects. A peer sends it to the MDS, after SEQUENCE.
+/// Reads the log of changed directories, acknowledges it, and takes or renews the leases under
+/// which a peer replies from directory objects. A peer sends it to the MDS, after SEQUENCE.
 ///
-/// The peer applies each reply before it sends the next request, and acknowledges a position only
-/// when no reply that it made from an older object can still reach a client.
+/// The peer applies each reply before it uses the leases in it, or acknowledges its position.
 public enum PROXY_SYNC: NfsOperation {
   public typealias Arguments = PROXY_SYNC4args
   public typealias Resok = PROXY_SYNC4resok
@@ -19,6 +18,9 @@ public enum PROXY_SYNC: NfsOperation {
   public static let logLimit = 65_536
   /// The maximum number of exports in one reply.
   public static let exportLimit = 1024
+  /// The lease on an export that clients can change, in seconds. A writer may wait this long for a
+  /// dead peer. With a shorter lease, a shorter outage of the MDS stops cached programs.
+  public static let shortLeaseSeconds: UInt32 = 5
 
   /// Returns the key of a directory in the log. Directories whose keys collide share a version.
   public static func key(of directory: NfsFh4) -> UInt64 { FileID(hashing: directory.bytes).high }
@@ -29,11 +31,12 @@ public enum PROXY_SYNC: NfsOperation {
 ///         uint64_t psa_position;
 ///         uint32_t psa_state;
 ///         nfs_fh4  psa_open<256>;
+///         uint32_t psa_leases<1024>;
 ///     };
 public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
-  /// What the peer does with its lease.
+  /// Whether the peer serves mounts.
   public enum State: UInt32, Sendable {
-    /// The peer has stopped replying from directory objects and gives up its lease.
+    /// The peer has stopped replying from directory objects and gives up its leases.
     case released = 0
     /// The peer serves its existing mounts, but the MDS must not refer clients to it.
     case serving = 1
@@ -49,9 +52,14 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
   /// Files that are open on the node. The MDS keeps each readable for two lease periods, even if
   /// it is removed. It does that before it processes the acknowledgement.
   public var open: [NfsFh4]
+  /// The exports on which the peer wants a lease.
+  public var leases: [UInt32]
 
-  public init(epoch: UInt64, position: UInt64, state: State, open: [NfsFh4] = []) {
-    (self.epoch, self.position, self.state, self.open) = (epoch, position, state, open)
+  public init(
+    epoch: UInt64, position: UInt64, state: State, open: [NfsFh4] = [], leases: [UInt32] = []
+  ) {
+    (self.epoch, self.position, self.state) = (epoch, position, state)
+    (self.open, self.leases) = (open, leases)
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
@@ -61,6 +69,9 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
     open = try decoder.array(limit: PROXY_SYNC.openLimit) { d throws(XDRError) in
       try NfsFh4(from: &d)
     }
+    leases = try decoder.array(limit: PROXY_SYNC.exportLimit) { d throws(XDRError) in
+      try d.uint32()
+    }
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -69,16 +80,19 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
     encoder.uint32(state.rawValue)
     encoder.count(open.count)
     for file in open { file.encode(to: &encoder) }
+    encoder.array(leases) { $1.uint32($0) }
   }
 }
 
 ///     struct dirlog_entry4 { uint64_t dle_key; uint64_t dle_number; };
+///     struct dirlease4 { uint32_t dl_export; uint32_t dl_seconds; };
 ///     struct PROXY_SYNC4resok {
 ///         uint64_t      psr_epoch;
 ///         uint64_t      psr_position;
 ///         uint32_t      psr_lease;
 ///         uint32_t      psr_exports<1024>;
 ///         dirlog_entry4 psr_entries<2048>;
+///         dirlease4     psr_leases<1024>;
 ///     };
 public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
   /// Records that the objects of a directory with a version below `number` are outdated.
@@ -91,18 +105,29 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
     public init(key: UInt64, number: UInt64) { (self.key, self.number) = (key, number) }
   }
 
+  /// The right to reply from the directory objects of one export.
+  public struct Lease: Hashable, Sendable {
+    public var export: UInt32
+    /// How long the lease lasts, from the time when the peer *sent* its request.
+    public var seconds: UInt32
+
+    public init(export: UInt32, seconds: UInt32) { (self.export, self.seconds) = (export, seconds) }
+  }
+
   /// The log's epoch, which is never 0. If it differs from the request's, the entries start at the
   /// beginning of the log, and the peer must discard what it knows about directories and exports.
   public var epoch: UInt64
   /// The peer's position once it has applied `entries`.
   public var position: UInt64
-  /// For how many seconds after it *sent* the request the peer may reply from directory objects,
-  /// once it has applied `entries`. It is 0 if more entries follow or the lease is not renewed.
+  /// The MDS's NFS lease time, for which it remembers this peer as a reader of the log. It is 0 if
+  /// more entries follow or the MDS renews nothing.
   public var leaseSeconds: UInt32
   /// The IDs of the exports whose metadata this peer may serve.
   public var exports: [UInt32]
   /// The latest entry of each directory that changed after the request's position, in order.
   public var entries: [Entry]
+  /// The leases that the peer may use once it has applied `entries`.
+  public var leases: [Lease] = []
 
   public init(
     epoch: UInt64, position: UInt64, leaseSeconds: UInt32, exports: [UInt32], entries: [Entry]
@@ -120,6 +145,9 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
     entries = try decoder.array(limit: PROXY_SYNC.entryLimit) { d throws(XDRError) in
       Entry(key: try d.uint64(), number: try d.uint64())
     }
+    leases = try decoder.array(limit: PROXY_SYNC.exportLimit) { d throws(XDRError) in
+      Lease(export: try d.uint32(), seconds: try d.uint32())
+    }
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -133,5 +161,6 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
       encoder.uint64(entry.key)
       encoder.uint64(entry.number)
     }
+    encoder.array(leases) { $1.uint32s($0.export, $0.seconds) }
   }
 }

@@ -6,15 +6,17 @@ import Testing
   func arguments() {
     expectWire(
       PROXY_SYNC4args(
-        epoch: 1 << 32 | 2, position: 3, state: .accepting, open: [NfsFh4(bytes([9]))]),
-      [1, 2, 0, 3, 2, 1, 4, 9], [Corruption(4, 3, .badValue("psa_state"))])
+        epoch: 1 << 32 | 2, position: 3, state: .accepting, open: [NfsFh4(bytes([9]))],
+        leases: [5]),
+      [1, 2, 0, 3, 2, 1, 4, 9, 1, 5], [Corruption(4, 3, .badValue("psa_state"))])
   }
 
   @Test("results match the protocol's XDR definition")
   func results() {
     let entry = PROXY_SYNC4resok.Entry(key: 7 << 32 | 8, number: 3)
-    expectWire(
-      PROXY_SYNC4resok(epoch: 2, position: 3, leaseSeconds: 90, exports: [5, 6], entries: [entry]),
-      [0, 2, 0, 3, 90, 2, 5, 6, 1, 7, 8, 0, 3])
+    var reply = PROXY_SYNC4resok(
+      epoch: 2, position: 3, leaseSeconds: 90, exports: [5, 6], entries: [entry])
+    reply.leases = [.init(export: 6, seconds: 4)]
+    expectWire(reply, [0, 2, 0, 3, 90, 2, 5, 6, 1, 7, 8, 0, 3, 1, 6, 4])
   }
 }

@@ -16,13 +16,13 @@ struct FailoverClients: Sendable {
 
   var idle: Guest { guests[2] }
 
-  /// Creates the applications' files in the exported directory.
-  static func makeFiles(in root: String) throws {
+  /// Creates the applications' files in the two exported directories.
+  static func makeFiles(in root: String, software: String) throws {
     let files = FileManager.default
-    for folder in ["/data", "/bin"] {
-      try files.createDirectory(atPath: root + folder, withIntermediateDirectories: true)
+    for folder in [root + "/data", software + "/bin"] {
+      try files.createDirectory(atPath: folder, withIntermediateDirectories: true)
     }
-    try files.copyItem(atPath: "/bin/true", toPath: root + "/bin/program")
+    try files.copyItem(atPath: "/bin/true", toPath: software + "/bin/program")
     let first = [Int](repeating: 1, count: 8 * pageWords).withUnsafeBytes { Data($0) }
     for name in versioned + journals {
       try (journals.contains(name) ? Data() : first)
@@ -57,10 +57,10 @@ struct FailoverClients: Sendable {
       program = try guest.put(copyOf: try Daemon.program("p2pnfs-exercise"), as: "exercise")
       try await guest.mount(server, path: "/export")
     }
-    for guest in guests.prefix(2) {
+    for (guest, name) in zip(guests, ["software", "env"]) {
       // The client's name cache would hide a peer that does not respond.
       try await guest.mountFromPeer(
-        server, path: "/env", at: "/mnt/env", options: "vers=4.2,lookupcache=none")
+        server, path: "/" + name, at: "/mnt/" + name, options: "vers=4.2,lookupcache=none")
     }
     func reader(_ mount: String) -> String {
       "reader" + Self.published.map { ":/mnt/\(mount)/data/\($0)" }.joined()
@@ -85,7 +85,7 @@ struct FailoverClients: Sendable {
       return recorder.history.operations.filter { $0.kind == .hold }.count == 2
     }
     jobs.append(try launch(guests[0], readers))
-    jobs.append(try launch(guests[0], ["starter:/mnt/env/bin/program"]))
+    jobs.append(try launch(guests[0], ["starter:/mnt/software/bin/program"]))
     return writers.count + readers.count + 2
   }
 

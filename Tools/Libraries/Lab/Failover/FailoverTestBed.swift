@@ -38,7 +38,9 @@ public final class FailoverTestBed {
     directory = network.directory
     self.etcdLeaseSeconds = etcdLeaseSeconds
     let root = network.directory + "/export"
-    try FailoverClients.makeFiles(in: root)
+    // Programs start during a failover only from a tree that no writable export reaches.
+    let software = network.directory + "/software"
+    try FailoverClients.makeFiles(in: root, software: software)
     let settled = ContinuousClock.now + Cluster.settlingTime
     let hosts = try await network.nodes("mds", 2)
     let service = try network.reserveAddress()
@@ -58,6 +60,7 @@ public final class FailoverTestBed {
       configuration.exports = [
         Export(path: root, isWritable: true, squash: .none),
         Export(path: root, pseudo: "/env", squash: .none, servesMetadata: true),
+        Export(path: software, pseudo: "/software", squash: .none, servesMetadata: true),
       ]
       configuration.merge(failover)
       mds.configuration = configuration

@@ -3,9 +3,9 @@ import Support
 
 /// A bug that is injected into a `DirectoryHistory` to test that the checker detects it.
 public enum DirectoryFlaw: CaseIterable, Sendable {
-  /// The peer acknowledges the log while calls that use older objects are still running.
+  /// The peer acknowledges entries of the log that it has not applied.
   case acknowledgesEarly
-  /// The peer replies to a call during which its lease lapsed.
+  /// The peer uses its objects after its lease has lapsed.
   case repliesAfterLapse
   /// The peer's clock is much slower than the lease's margin allows.
   case slowClock
@@ -38,8 +38,8 @@ public struct DirectoryHistory {
     case delay
     /// A peer replied from a directory object.
     case reply
-    /// A peer discarded a reply because its lease had lapsed.
-    case withheldReply
+    /// A peer forwarded a call because it had no lease.
+    case callWithoutLease
     /// The MDS discarded an object because a change overlapped its build.
     case spoiledBuild
     case logOverflow, eviction, serverRestart, peerRestart

@@ -57,7 +57,7 @@ final class DirectoryOrigin {
         return isStable
       }
       world.post(after: world.latency, on: server.host) { [self, described] in
-        let isValid = directories.withLog { $0.endBuild(of: key, describing: described) }
+        let isValid = directories.withLog { $0.endBuild(of: key, in: 1, describing: described) }
         if !isValid { oracle.count(.spoiledBuild) }
         guard isValid || flaw == .sendsSpoiledObjects else { return completion(nil) }
         world.note("the server builds version \(name.low) of directory \(directory)")

@@ -6,7 +6,7 @@ import VFS
 import Support
 
 /// A simulated peer whose mounts keep listing directories. It uses the real follower, lease and
-/// cache, and mirrors the steps of `DirectoryLease`, `ReplicaNamespace` and `MountServer`.
+/// cache, and mirrors the steps of `DirectoryLease` and `ReplicaNamespace`.
 final class DirectoryPeer: CoherenceParty {
   let host: CoherenceHost
   let session: CoherenceSession
@@ -16,7 +16,7 @@ final class DirectoryPeer: CoherenceParty {
   private let others: () -> [DirectoryPeer]
   /// The speed of this host's clock relative to the MDS's, within `LeaseClock.margin`.
   private let clockRate: Double
-  private var follower = DirectoryFollower(clock: LeaseClock())
+  private var follower = DirectoryFollower()
   private var cache = DirectoryCache()
   /// The objects in the disk cache, which survives a restart.
   private var disk: [ObjectName: DirectoryObject] = [:]
@@ -45,7 +45,7 @@ final class DirectoryPeer: CoherenceParty {
 
   /// Starts the peer's process, keeping only its disk cache.
   func start() {
-    follower = DirectoryFollower(clock: LeaseClock())
+    follower = DirectoryFollower()
     // The smaller cache holds two directories.
     cache = DirectoryCache(entryLimit: world.chance(1, in: 3) ? 14 : 64)
     (isSyncing, isSyncWanted) = (false, false)
@@ -85,34 +85,25 @@ final class DirectoryPeer: CoherenceParty {
     requestCount += 1
     let (request, sentAt, resets) = (requestCount, now, follower.resets)
     let (epoch, position) = follower.acknowledged
-    let arguments = PROXY_SYNC4args(epoch: epoch, position: position, state: .serving)
+    let arguments = PROXY_SYNC4args(
+      epoch: epoch, position: position, state: .serving, leases: follower.wanted)
     let finish = { [weak self] (results: CompoundResults?) in
       guard let self, self.requestCount == request else { return }
       self.requestCount += 1
-      guard var results, let reply = try? results.next(PROXY_SYNC.self),
+      guard var results, var reply = try? results.next(PROXY_SYNC.self),
         self.follower.resets == resets
       else { return self.endSync() }
       self.world.note("\(self.host.name) reads \(reply)")
-      let now = self.now
-      guard self.follower.apply(reply, sentAt: sentAt, now: now, to: &self.cache) else {
-        return self.endSync()
+      if self.flaw == .acknowledgesEarly { reply.entries = [] }
+      if self.follower.apply(reply, sentAt: sentAt, to: &self.cache) {
+        self.follower.acknowledge(reply)
+        self.isSyncWanted = true
       }
-      self.acknowledge(reply, resets: resets)
+      self.endSync()
     }
     session.call({ $0.append(PROXY_SYNC.self, arguments) }, finish)
     // The MDS may still execute the request after it times out, even after the next request.
     world.post(after: world.duration(1000...8000), on: host) { finish(nil) }
-  }
-
-  private func acknowledge(_ reply: PROXY_SYNC4resok, resets: Int) {
-    guard !follower.hasEarlierCalls || flaw == .acknowledgesEarly else {
-      return world.post(after: .milliseconds(50), on: host) { [weak self] in
-        self?.acknowledge(reply, resets: resets)
-      }
-    }
-    if follower.resets == resets { follower.acknowledge(reply) }
-    isSyncWanted = true
-    endSync()
   }
 
   private func endSync() {
@@ -123,35 +114,25 @@ final class DirectoryPeer: CoherenceParty {
   // MARK: NFS calls from clients that mount this peer
 
   private func scheduleCall() {
-    world.post(after: world.duration(0...400), on: host) { [weak self] in
+    // The longer pauses let the lease lapse.
+    let pause = world.duration(world.chance(1, in: 100) ? 4000...8000 : 0...400)
+    world.post(after: pause, on: host) { [weak self] in
       guard let self, let id = self.world.pick(CoherenceTree.directories) else { return }
       self.scheduleCall()
-      let call = self.follower.beginCall(now: self.now)
-      // The earlier and later operations of the COMPOUND take time too.
-      self.world.post(after: self.world.latency, on: self.host) {
-        self.load(id) { directory in
-          self.world.post(after: self.world.latency, on: self.host) {
-            self.finish(call, from: directory, describing: id)
-          }
-        }
+      self.load(id) { directory in
+        if let directory { self.oracle.replied(from: directory, describing: id, on: self.host) }
       }
     }
   }
 
-  private func finish(
-    _ call: DirectoryFollower.Call, from directory: Directory?, describing id: UInt64
-  ) {
-    defer { follower.endCall(call) }
-    guard let directory else { return }
-    guard follower.mayReply(to: call, now: now) || flaw == .repliesAfterLapse else {
-      return oracle.count(.withheldReply)
-    }
-    oracle.replied(from: directory, describing: id, on: host)
-  }
-
   private func cached(_ id: UInt64) -> DirectoryCache.Lookup {
-    let now = now
-    guard follower.clock.isValid(now: now) else { return .unavailable }
+    let (now, export) = (now, CoherenceTree.Object(id: id).exportID)
+    guard cache.exports?.contains(export) == true else { return .unavailable }
+    if follower.use(export, now: now) { requestSync() }
+    guard follower.hasLease(on: export, at: now) || flaw == .repliesAfterLapse else {
+      oracle.count(.callWithoutLease)
+      return .unavailable
+    }
     return cache.directory(CoherenceTree.Object(id: id).handle, now: now)
   }
 
@@ -163,7 +144,7 @@ final class DirectoryPeer: CoherenceParty {
     case .missing(let name):
       fetch(name, of: id) { [self] object in
         if let object { disk[name] = object }
-        let loaded = object.flatMap { Directory($0, handle: name.directory, version: name.low) }
+        let loaded = object.flatMap { Directory($0, named: name) }
         let now = now
         cache.insert(loaded, named: name, now: now)
         guard case .found(let directory) = cached(id) else { return completion(nil) }
