@@ -16,6 +16,10 @@ import VFS
 /// no disk. It continues on the threads of the export that the next operation uses. While it waits
 /// for a recall it occupies no thread. COMPOUNDs without SEQUENCE run on the `clients` queue.
 final class CompoundRunner: Sendable {
+  /// How long a change waits for peers before it gets NFS4ERR_DELAY. A short lease is sure to end
+  /// in this time, whereas a client's backoff could double the wait.
+  private static let leaseTimeout = TimeAmount.seconds(Int64(PROXY_SYNC.shortLeaseSeconds) + 2)
+
   private let waiting = DelayedRequests<Job>()
   /// The number of clients' COMPOUNDs that have left their event loop and have no reply yet.
   private let jobCount = Atomic<Int>(0)
@@ -58,6 +62,7 @@ final class CompoundRunner: Sendable {
   /// or REMOVE whose reply was lost.
   func drain() async {
     isDraining.store(true, ordering: .sequentiallyConsistent)
+    resume(waiting.files)
     let deadline = clock.now + .seconds(1)
     while jobCount.load(ordering: .sequentiallyConsistent) > 0, clock.now < deadline {
       try? await Task.sleep(for: .milliseconds(2))
@@ -112,8 +117,10 @@ final class CompoundRunner: Sendable {
     var work: MetadataOperations<PosixTree>.Work
     let xid: UInt32
     let connection: RPCConnection
-    /// The time until which it may wait for recalls.
-    let deadline: NIODeadline
+    /// The time until which it may wait for recalls and leases.
+    var deadline: NIODeadline
+    /// Whether it has had to wait for peers' leases on directories, which extends the deadline.
+    var isHeld = false
   }
 
   /// Continues a COMPOUND on the threads of the export that its next operation accesses.
@@ -125,9 +132,9 @@ final class CompoundRunner: Sendable {
   /// Runs a COMPOUND until it is done, must wait for a recall, or reaches another export.
   private func advance(_ job: Job, on queue: UInt64, _ turn: ExportThreads.Turn) {
     var job = job
-    switch turn {
-    case .now: break
-    case .silent, .never:
+    // A held change would outlast `drain`, and its reply could then be lost.
+    let isAbandoned = job.isHeld && isDraining.load(ordering: .sequentiallyConsistent)
+    guard case .now = turn, !isAbandoned else {
       // Reply with NFS4ERR_DELAY, even during shutdown. That frees the client's slot for other
       // exports and tells it that the COMPOUND is incomplete.
       operations.delay(&job.work)
@@ -137,6 +144,7 @@ final class CompoundRunner: Sendable {
     let file = operations.advance(&job.work, mayWait: mayWait, on: queue)
     var ticket: UInt64?
     if let file {
+      adjustDeadline(of: &job, awaiting: file)
       callbacks.sendDeferred()
       ticket = waiting.enter(job, for: file)
       if ticket == nil { _ = operations.advance(&job.work, mayWait: false, on: queue) }
@@ -151,6 +159,18 @@ final class CompoundRunner: Sendable {
     if operations.isClear(file, for: job.work.clientid), let job = waiting.leave(ticket) {
       submit(job)
     }
+  }
+
+  /// Gives a COMPOUND more time to wait for peers' leases than for a recall.
+  private func adjustDeadline(of job: inout Job, awaiting file: NfsFh4) {
+    guard operations.directories.isAcknowledged(file) != nil else {
+      job.deadline = min(job.deadline, .now() + DelayedRequests<Job>.timeout)
+      return
+    }
+    // Leave half of the session's slots to the client's other calls.
+    guard !job.isHeld, let slot = job.work.run.ticket?.slotid, slot < sessions.limits.maxSlots / 2
+    else { return }
+    (job.isHeld, job.deadline) = (true, .now() + Self.leaseTimeout)
   }
 
   private func finish(_ job: inout Job) {

@@ -29,6 +29,8 @@ final class DelayedRequests<Request: Sendable>: Sendable {
   private let table = Mutex(Table())
 
   var count: Int { table.withLock { $0.tickets.count } }
+  /// The files that requests wait for.
+  var files: [NfsFh4] { table.withLock { Array($0.ticketsByFile.keys) } }
 
   /// - Returns: the ID of the waiting request; nil if the table is full.
   func enter(_ request: Request, for file: NfsFh4) -> UInt64? {

@@ -90,7 +90,7 @@ public struct SlotTicket: Sendable {
   public let clientid: Clientid4
   public let sessionid: Sessionid4
   public let connection: ConnectionID
-  let slotid: UInt32
+  public let slotid: UInt32
   let sequenceid: UInt32
   let cachethis: Bool
   /// The maximum size of the reply in bytes.
