@@ -247,13 +247,13 @@ final class MetadataMaintenance: Sendable {
       "reloaded the exports",
       metadata: ["new": "\(added)", "withdrawn": "\(withdrawn)"])
     origin.ruleScanner.rulesChanged()
+    operations.directories.logging { $0.renewEpoch() }
     applyRules(of: changed)
   }
 
-  /// Revokes the state that the exports' current rules do not allow, and all directory objects.
+  /// Revokes the state that the exports' current rules do not allow.
   /// - Parameter changed: the exports whose rules changed.
   private func applyRules(of changed: Set<UInt32>) {
-    operations.directories.logging { $0.renewEpoch() }
     pool.submit { status in
       guard case .active = status else { return }
       self.operations.revoker.rulesChanged(in: changed)
