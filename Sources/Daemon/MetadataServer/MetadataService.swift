@@ -94,6 +94,7 @@ final class MetadataService: RPCService {
         if case .now = turn { work(true) } else { work(false) }
       }
     }
+    blocks.directories?.startNotifications()
     origin.access = BlockAccess(
       operations: operations, directories: blocks.directories, logger: logger)
     sessions = operations.sessions

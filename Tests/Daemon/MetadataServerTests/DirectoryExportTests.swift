@@ -244,6 +244,18 @@ import VFS
   }
 
   @Test(
+    "a new name is logged without a tick, also next to a file that keeps being written",
+    .timeLimit(.minutes(1)))
+  func notified() async throws {
+    directories.startNotifications()
+    try fixture.file("export/sub/log")
+    _ = try entries()
+    for line in 0..<100 { try fixture.file("export/sub/log", "\(line)") }
+    try change("") { try fixture.file("export/new\(Int.random(in: 0..<(.max)))") }
+    while try name().low == 0 { try await Task.sleep(for: .milliseconds(1)) }
+  }
+
+  @Test(
     "a mount and an unmount are logged, by the sweep if they go unnoticed", .needsRoot,
     .needs(.tmpfs), arguments: [true, false])
   func mounted(isNoticed: Bool) throws {

@@ -44,6 +44,8 @@ final class DirectoryExport: Sendable {
     let snapshot: DirectorySnapshot
     let caller: Caller
     let interval: Duration
+    /// Whether an event has caused a full validation since the last periodic one.
+    let isBusy = Atomic(false)
 
     init(name: ObjectName, bytes: ByteBuffer, snapshot: DirectorySnapshot, caller: Caller) {
       (self.name, self.bytes, self.snapshot, self.caller) = (name, bytes, snapshot, caller)
@@ -70,6 +72,10 @@ final class DirectoryExport: Sendable {
     var suspects: Set<UInt64> = []
     /// The exports whose directories are being validated.
     var validating: Set<UInt32> = []
+    /// The directories with events that have not been checked yet, and the exports in which such a
+    /// check is running. These checks do not wait for a sweep, which can take seconds.
+    var reported: Set<UInt64> = []
+    var checking: Set<UInt32> = []
     /// The value of `DirectoryLog.revision` when invalidated objects were last released.
     var revision: UInt64?
     var nextEviction = Instant.zero
@@ -134,6 +140,7 @@ final class DirectoryExport: Sendable {
         table.builds[key] = nil
         if table.distributed[key] == nil { table.due[key] = nil }
       }
+      checkReported()
     }
     if let known = current(key), known.name == name { return known.bytes }
     return try build(name, key, for: caller)
@@ -268,6 +275,49 @@ final class DirectoryExport: Sendable {
 
   // MARK: Changes on the server
 
+  /// Checks directories as soon as inotify reports a change, instead of at the next `tick`. Call it
+  /// before the first object is built.
+  func startNotifications() { watch.onEvents { [weak self] in self?.readEvents() } }
+
+  private func readEvents() {
+    let changed = watch.takeChanged()
+    table.withLock { $0.reported.formUnion(changed) }
+    checkReported()
+  }
+
+  /// Starts to check the directories with events, except those that have to wait for a running
+  /// build or check. The end of that calls this method again.
+  private func checkReported() {
+    let exports = table.withLock { table in
+      var exports: [UInt32: [Distribution]] = [:]
+      for key in table.reported where table.builds[key] == nil {
+        if let known = table.distributed[key] {
+          if table.checking.contains(known.name.directory.exportID) { continue }
+          exports[known.name.directory.exportID, default: []].append(known)
+        }
+        table.reported.remove(key)
+      }
+      table.checking.formUnion(exports.keys)
+      return exports
+    }
+    for (export, distributions) in exports {
+      schedule(export) { [self] mayRun in
+        // A file that is being written causes many events. Compare all entries at most once a
+        // second. For other events, compare only the directory and leave its entries to `tick`.
+        for known in distributions where mayRun {
+          validate(known, entries: !known.isBusy.exchange(true, ordering: .relaxed))
+        }
+        table.withLock { table in
+          for known in distributions where table.distributed[known.key] === known {
+            table.due[known.key] = .zero
+          }
+          table.checking.remove(export)
+        }
+        checkReported()
+      }
+    }
+  }
+
   /// Schedules a check of the directories that list a file, because a peer has requested an
   /// outdated version of it.
   func suspect(_ file: NfsFh4) {
@@ -284,9 +334,10 @@ final class DirectoryExport: Sendable {
     if operations.keptFiles.takeRefusals() > 0 {
       problems.report(Problem(.openFilesNotKept, subject: "peers' mounts"))
     }
+    readEvents()
     releaseLogged()
     let now = operations.currentTime
-    let changed = watch.takeChanged().union(takeSuspected()).union(takeRemounted())
+    let changed = takeSuspected() + takeRemounted()
     let due = table.withLock { table -> [UInt32: [Distribution]] in
       table.refusedUntil.expire(now: now)
       for key in changed where table.distributed[key] != nil || table.builds[key] != nil {
@@ -294,7 +345,7 @@ final class DirectoryExport: Sendable {
       }
       let due = table.due.compactMap { $1 <= now && table.builds[$0] == nil ? $0 : nil }
         .compactMap { table.distributed[$0] }
-      let exports = Dictionary(grouping: due) { FileID(hashing: $0.name.directory.bytes).export }
+      let exports = Dictionary(grouping: due) { $0.name.directory.exportID }
         .filter { !table.validating.contains($0.key) }
       table.validating.formUnion(exports.keys)
       for next in exports.values.joined() { table.due[next.key] = now + next.interval }
@@ -302,7 +353,10 @@ final class DirectoryExport: Sendable {
     }
     for (export, distributions) in due {
       schedule(export) { [self] mayRun in
-        if mayRun { distributions.forEach(validate) }
+        for known in distributions where mayRun {
+          known.isBusy.store(false, ordering: .relaxed)
+          validate(known, entries: true)
+        }
         _ = table.withLock { $0.validating.remove(export) }
       }
     }
@@ -337,15 +391,17 @@ final class DirectoryExport: Sendable {
     guard !exports.isEmpty else { return [] }
     let (all, building) = table.withLock { ($0.distributed.map(\.value), Array($0.builds.keys)) }
     return building
-      + all.filter { exports.contains(FileID(hashing: $0.name.directory.bytes).export) }.map(\.key)
+      + all.filter { exports.contains($0.name.directory.exportID) }.map(\.key)
   }
 
-  private func validate(_ distribution: Distribution) {
+  /// - Parameter entries: whether to compare the attributes of the entries too.
+  private func validate(_ distribution: Distribution, entries: Bool) {
+    guard operations.directories.withLog({ distribution.isCurrent(in: $0) }) else { return }
     // If no peer reads the log, the object is unused, so drop it instead of revalidating it.
     guard operations.directories.withLog({ $0.holderCount > 0 }) else { return log(distribution) }
     do throws(DirectoryScanner.Failure) {
       let changed = try DirectoryScanner(operations: operations, caller: distribution.caller)
-        .differences(of: distribution.name.directory, from: distribution.snapshot)
+        .differences(of: distribution.name.directory, from: distribution.snapshot, entries: entries)
       if let changed { log(distribution, changed: changed) }
     } catch {
       log(distribution, changed: [distribution.snapshot.directoryMark.fileid])

@@ -282,16 +282,18 @@ struct DirectoryScanner {
   // MARK: Validating
 
   /// Compares a directory with its object.
+  /// - Parameter entries: false to compare only the directory itself, which covers its names.
   /// - Returns: nil if the directory object is still valid. Otherwise the file IDs that have
   ///   changed; the list is empty if only entries without the `stable` flag differ.
   func differences(
-    of handle: NfsFh4, from snapshot: DirectorySnapshot
+    of handle: NfsFh4, from snapshot: DirectorySnapshot, entries: Bool
   ) throws(Failure) -> [UInt64]? {
     let directory = try attempt { () throws(Nfsstat4) in try tree.object(handle, for: caller) }
     guard try mark(of: directory) == snapshot.directoryMark, tree.serveRules.isPublic(directory)
     else {
       return [snapshot.directoryMark.fileid]
     }
+    guard entries else { return nil }
     let listed = try list(directory, mask: DirectorySnapshot.Mark.mask)
     guard listed.count == snapshot.entries.count else { return [snapshot.directoryMark.fileid] }
     var changed: [UInt64] = []

@@ -1,3 +1,4 @@
+import Dispatch
 import Glibc
 import Synchronization
 
@@ -29,6 +30,23 @@ public final class DirectoryWatch: Sendable {
     var instance: Descriptor?
     /// The tokens by watch descriptor. The kernel has one watch for each inode.
     var tokens: [Int32: [UInt64]] = [:]
+    var onEvents: (@Sendable () -> Void)?
+    var source: (any DispatchSourceRead)?
+
+    mutating func start(_ descriptor: Descriptor) {
+      instance = descriptor
+      guard let onEvents else { return }
+      let source = DispatchSource.makeReadSource(
+        fileDescriptor: descriptor.number, queue: DispatchQueue(label: "p2pnfs.DirectoryWatch"))
+      source.setEventHandler {
+        onEvents()
+        usleep(DirectoryWatch.pauseMicroseconds)
+      }
+      // The descriptor must stay open until Dispatch has stopped polling it.
+      source.setCancelHandler { withExtendedLifetime(descriptor) {} }
+      source.activate()
+      self.source = source
+    }
   }
 
   private static let events = [
@@ -37,10 +55,21 @@ public final class DirectoryWatch: Sendable {
   ].reduce(UInt32(0)) { $0 | UInt32($1) }
   /// The size of `struct inotify_event` without its name.
   private static let headerBytes = 16
+  /// The pause between notifications. A longer one makes a busy writer cheaper, and lets peers see
+  /// its changes later.
+  private static let pauseMicroseconds: UInt32 = 20_000
 
   private let table = Mutex(Table())
 
   public init() {}
+
+  deinit { table.withLock { $0.source?.cancel() } }
+
+  /// Sets a handler that is called on a background thread whenever events are pending. It must call
+  /// ``takeChanged()``. Set it before the first directory is added.
+  public func onEvents(_ handler: @escaping @Sendable () -> Void) {
+    table.withLock { $0.onEvents = handler }
+  }
 
   /// The number of watched directories.
   public var count: Int { table.withLock { $0.tokens.count } }
@@ -56,7 +85,7 @@ public final class DirectoryWatch: Sendable {
       if table.instance == nil {
         let number = inotify_init1(O_NONBLOCK | O_CLOEXEC)
         guard number >= 0 else { return (-1, errno) }
-        table.instance = Descriptor(number)
+        table.start(Descriptor(number))
       }
       let path = "/proc/self/fd/\(file.descriptor.number)"
       let number = inotify_add_watch(table.instance?.number ?? -1, path, Self.events)
