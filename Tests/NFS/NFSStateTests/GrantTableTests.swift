@@ -145,6 +145,14 @@ import Testing
     #expect(made == nil)
   }
 
+  @Test("a second reply with the same grant does not end the READs that run under the first")
+  func repeated() throws {
+    var table = GrantTable()
+    let made = [insert(Self.key(), into: &table), insert(Self.key(), into: &table)]
+    let first = try #require(made[0])
+    #expect(table.holds(first.id, for: Self.key(), now: .zero) && table.count == 1)
+  }
+
   @Test("a reissued grant has a new ID")
   func generations() throws {
     var table = GrantTable()

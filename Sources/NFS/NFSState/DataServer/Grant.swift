@@ -75,7 +75,7 @@ package struct Grant: Sendable {
   /// Identifies the grant in CB_PROXY_REVOKE.
   package let proxyStateid: StateidOther
   /// When the grant must be requested again, on the process's monotonic clock.
-  package let expires: Instant
+  package var expires: Instant
 
   /// The tag that tracks delivery of replies sent under this grant. See
   /// `RPCConnection.repliesArrived`.

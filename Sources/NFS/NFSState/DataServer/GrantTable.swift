@@ -117,6 +117,9 @@ package struct GrantTable: Sendable {
   }
 
   /// Stores a grant, replacing any previous grant for the key.
+  ///
+  /// A grant that the MDS has merely repeated keeps its ID. Two READs can each request it, and the
+  /// second reply would otherwise fail the READs that wait for blocks under the first.
   /// - Parameter since: the `mark` read before the grant was requested.
   /// - Returns: nil if the grant has been revoked since then.
   package mutating func insert(
@@ -135,7 +138,13 @@ package struct GrantTable: Sendable {
       default: continue
       }
     }
-    if let previous = ids[key] { remove(previous) }
+    if let id = ids[key], let known = entries[id]?.grant {
+      if (known.file, known.clientid, known.proxyStateid) == (file, clientid, proxyStateid) {
+        entries[id]?.grant.expires = max(expires, known.expires)
+        return entries[id]?.grant
+      }
+      remove(id)
+    }
     while entries.count >= limit, let oldest = order.popFirst() { remove(oldest) }
     let grant = Grant(
       id: nextID, file: file, clientid: clientid, proxyStateid: proxyStateid, expires: expires)
