@@ -49,10 +49,10 @@ final class DataServer: RPCService {
   let broker: GrantBroker
   let reader: BlockReader
   let counters: PeerCounters
+  let fallbacks: ReadFallbacks
   let limits: Limits
   let problems: ProblemTracker
   private let members: BlockCalls
-  private let logger: Logger
   private let connectionCount = Atomic<Int>(0)
   /// One grant cache per event loop.
   let recentGrants = ThreadSpecificVariable<GrantCache>()
@@ -72,7 +72,7 @@ final class DataServer: RPCService {
     self.counters = counters
     self.limits = limits
     self.problems = problems
-    self.logger = logger
+    fallbacks = ReadFallbacks(logger: logger)
     grants.setSender { [clients] fenceTags, isOver, arrived in
       let limit = isOver ? .zero : limits.arrival
       let arriving = clients.currentValue?.arriving(on: fenceTags, within: limit) ?? []
@@ -175,7 +175,7 @@ final class DataServer: RPCService {
   private func prepareFromMemory(_ plans: inout [ReadPlan], _ run: CompoundRun) -> Bool {
     guard !plans.isEmpty else { return true }
     guard plans.count <= limits.readsPerCompound else {
-      for index in plans.indices { plans[index].refusal = .NFS4ERR_PNFS_NO_LAYOUT }
+      for index in plans.indices { plans[index].refuse(.unsupportedCall) }
       return true
     }
     let now = MonotonicClock.now()
@@ -257,6 +257,7 @@ final class DataServer: RPCService {
         case .OP_PUTFH:
           try run.run(PUTFH.self, &encoder) { arguments throws(Nfsstat4) in
             let status = check(arguments.object)
+            if status == .NFS4ERR_STALE { fallbacks.record(.outdatedLayout) }
             guard status == .NFS4_OK else { throw status }
             currentHandle = arguments.object
             return Void4()
@@ -265,6 +266,7 @@ final class DataServer: RPCService {
           try run.run(READ.self, &encoder) { arguments throws(Nfsstat4) in
             guard currentHandle != nil else { throw .NFS4ERR_NOFILEHANDLE }
             guard nextPlan < plans.count, plans[nextPlan].arguments == arguments else {
+              fallbacks.record(.unsupportedCall)
               throw .NFS4ERR_PNFS_NO_LAYOUT
             }
             defer { nextPlan += 1 }
@@ -295,6 +297,7 @@ final class DataServer: RPCService {
     switch plan.outcome(blockBytes: reader.blockBytes, limitBytes: limits.readBytes) {
     case .refused(let status):
       counters.refused(status)
+      fallbacks.record(plan.refusal?.reason ?? .blockUnavailable)
       throw status
     case .data(let slices, let eof):
       guard let file = plan.grant?.file else { throw .NFS4ERR_PNFS_NO_LAYOUT }

@@ -29,6 +29,7 @@ final class PendingCall: @unchecked Sendable {
   private var timer: Scheduled<Void>?
 
   private var loop: any EventLoop { connection.eventLoop }
+  private var hasLease: Bool { server.grants.lease.isValid(now: MonotonicClock.now()) }
 
   init(
     server: DataServer, run: CompoundRun, plans: [ReadPlan], xid: UInt32, credential: OpaqueAuth,
@@ -61,7 +62,7 @@ final class PendingCall: @unchecked Sendable {
   private func askForGrant(_ index: Int, _ key: GrantKey) {
     let client = server.sessions.withTable { $0.client(key.client)?.owner }
     guard let client, let handle = plans[index].handle else {
-      plans[index].refusal = .NFS4ERR_PNFS_NO_LAYOUT
+      plans[index].refuse(.noGrant)
       return
     }
     // Copy the filehandle, so that the long-lived key does not retain the receive buffer.
@@ -95,7 +96,7 @@ final class PendingCall: @unchecked Sendable {
     guard !hasReply else { return }
     switch outcome {
     case .failure(let status):
-      plans[index].refusal = status
+      plans[index].refuse(hasLease ? .noGrant : .noLease, status)
       // If only some exports are secure, only the MDS knows the reason, and reports it.
       if status == .NFS4ERR_ACCESS, !run.caller.isPrivileged,
         server.sessions.withTable({ $0.secureExports }) == .SECURE1_ALL
@@ -132,7 +133,8 @@ final class PendingCall: @unchecked Sendable {
         plans[index].parts.append(blockOffset)
         if blockOffset == 0 { plans[index].omittedBytes = offset }
       }
-    case .failure: plans[index].refusal = .NFS4ERR_PNFS_NO_LAYOUT
+    case .failure(.versionGone): plans[index].refuse(.fileChanged)
+    case .failure(.unavailable): plans[index].refuse(.blockUnavailable)
     }
     finished()
   }
@@ -152,6 +154,10 @@ final class PendingCall: @unchecked Sendable {
   private func timeIsUp() {
     guard !hasReply else { return }
     server.counters.timedOut.wrappingAdd(1, ordering: .relaxed)
+    for index in plans.indices where plans[index].grant == nil || plans[index].blocks.contains(nil)
+    {
+      plans[index].refuse(.timeout)
+    }
     sendReply()
   }
 
@@ -164,7 +170,7 @@ final class PendingCall: @unchecked Sendable {
       guard plans[index].refusal == nil, let key = plans[index].key else { continue }
       // The grant may have been revoked while the blocks were loading.
       guard let grant = plans[index].grant, server.grants.holds(grant, for: key, now: now) else {
-        plans[index].refusal = .NFS4ERR_PNFS_NO_LAYOUT
+        plans[index].refuse(hasLease ? .grantEnded : .noLease)
         continue
       }
     }

@@ -27,12 +27,18 @@ struct ReadPlan: Sendable {
   var sparse: Range<UInt64>?
   /// The number of bytes that the first element of `blocks` lacks at its start.
   var omittedBytes = 0
-  /// The error status, once the READ has failed.
-  var refusal: Nfsstat4?
+  /// The error status and its reason, once the READ has failed.
+  private(set) var refusal: (status: Nfsstat4, reason: ReadFallbacks.Reason)?
 
   init(handle: NfsFh4?, arguments: READ4args) {
     self.handle = handle
     self.arguments = arguments
+  }
+
+  /// Fails the READ, unless it has already failed.
+  mutating func refuse(_ reason: ReadFallbacks.Reason, _ status: Nfsstat4 = .NFS4ERR_PNFS_NO_LAYOUT)
+  {
+    refusal = refusal ?? (status, reason)
   }
 
   /// Returns the requested count, limited by the end of the file and by `limitBytes`.
@@ -54,7 +60,7 @@ struct ReadPlan: Sendable {
 
   /// Returns the result, with the data as slices of the blocks.
   func outcome(blockBytes: Int, limitBytes: Int) -> Outcome {
-    if let refusal { return .refused(refusal) }
+    if let refusal { return .refused(refusal.status) }
     guard let grant else { return .refused(.NFS4ERR_PNFS_NO_LAYOUT) }
     let size = grant.file.size
     let count = byteCount(size: size, limitBytes: limitBytes)

@@ -40,6 +40,9 @@ extension PeerStatus {
           ("NFS4ERR_ACCESS", load(counters.refusedAccess)),
           ("other", load(counters.refusedOther)),
         ]),
+      .family(
+        "read_fallbacks_total", "READs with a layout that were sent back to the MDS, by reason.",
+        .counter, "reason", server.fallbacks.counts),
       .single(
         "read_timeouts_total", "READs that timed out waiting for a grant or for blocks.", .counter,
         load(counters.timedOut)),
