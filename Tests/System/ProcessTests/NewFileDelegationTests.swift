@@ -23,5 +23,26 @@ extension ServiceTests {
       }
       #expect(mds.isRunning)
     }
+
+    @Test(
+      "an OPEN for writing waits for other clients' read delegations, but not for its own",
+      arguments: [(1, Nfsstat4.NFS4_OK), (2, .NFS4ERR_DELAY)])
+    func upgrade(holderCount: Int, expected: Nfsstat4) async throws {
+      let (cluster, _) = try await Cluster.startMDS {
+        ($0.export.isWritable, $0.export.squash) = (true, .none)
+      }
+      let status = try await cluster.stranger.inside {
+        let clients = try (0..<holderCount).map { _ in try RawClient(to: cluster.mdsNode.address) }
+        for client in clients {
+          var open = client.opening("new")
+          open.shareAccess = OPEN4.SHARE_ACCESS_READ | OPEN4.SHARE_ACCESS_WANT_READ_DELEG
+          open.openhow = .create(.unchecked(Fattr4()))
+          let delegation = try client.perform(OPEN.self, open, on: client.lookup("")).delegation
+          guard case .read = delegation else { throw LabError("\(delegation)") }
+        }
+        return try nfsStatus { try clients[0].open("new", access: OPEN4.SHARE_ACCESS_BOTH) }
+      }
+      #expect(status == expected)
+    }
   }
 }

@@ -147,6 +147,15 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
     withState { $0.delegations.keep(file, watched, isWatched: true, in: &$0.index) }
   }
 
+  /// Stops blocking writers of a delegated file, and therefore recalls its delegations.
+  /// - Returns: whether writers were blocked.
+  func stopWatching(_ object: FileSystem.Object) -> Bool {
+    let (file, kept) = (object.handle.detached(), fileSystem.keepAlive(object))
+    let wasWatched = withState { $0.delegations.stopWatching(file, keeping: kept, in: &$0.index) }
+    if wasWatched { observe(.max, of: file) }
+    return wasWatched
+  }
+
   /// Returns an open file for operations that need no permission: committing data and testing
   /// locks.
   ///

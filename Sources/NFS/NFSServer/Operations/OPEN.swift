@@ -174,9 +174,13 @@ extension MetadataOperations {
       } catch {
         if error == .NFS4ERR_DELAY, request.excludesReaders {
           // A delegated file cannot be opened for writing even by this server, so recall its state.
-          barrier.endChange(
-            of: try barrier.beginChange(
-              of: [found.object], isAdmitted: true, logsDirectories: false, &context))
+          let change = try barrier.beginChange(
+            of: [found.object], isAdmitted: true, logsDirectories: false, &context)
+          defer { barrier.endChange(of: change) }
+          // Any remaining delegation is the caller's, so open without waiting for its return.
+          if serverState.stopWatching(found.object) {
+            return (found, try openFile(found, request, owner: owner, context))
+          }
         }
         guard error == .NFS4ERR_STALE, case .null = arguments.claim,
           replacements < Self.replacementLimit

@@ -266,6 +266,18 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     index.files.update(file) { ($0.delegations.kept, $0.delegations.isWatched) = (kept, isWatched) }
   }
 
+  /// Replaces the result of `takeReadLease` by `kept`, so that the file can be opened for writing.
+  /// - Returns: whether the file was watched. If so, the caller must recall its delegations.
+  public func stopWatching(
+    _ file: NfsFh4, keeping kept: OpenFile, in index: inout StateIndex<OpenFile>
+  ) -> Bool {
+    guard let state = index.files[file]?.delegations, state.isWatched, let watched = state.kept
+    else { return false }
+    index.events.closed.append(watched)
+    index.files.update(file) { ($0.delegations.kept, $0.delegations.isWatched) = (kept, false) }
+    return true
+  }
+
   /// Keeps a file open for reading until its last delegation ends, so that a READ under a
   /// delegation need not open it.
   /// - Parameter opener: the user who opened the file, if the delegation replaces that open.
