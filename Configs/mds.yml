@@ -26,7 +26,7 @@ listen: 0.0.0.0:2049
 exports:
   - # The absolute path of the directory on this machine. Required.
     path: /srv/images
-    # The path that clients mount: mount -t nfs4 mds:/images /mnt. It must be unique. It may be
+    # The path that clients mount, as in mds:/images. It must be unique. It may be
     # directly below another export, where it hides the entry of that name. Default: same as path.
     pseudo: /images
     # ro (read-only) or rw. Changes to names and attributes are synced before they are acknowledged,

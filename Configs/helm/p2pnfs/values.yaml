@@ -121,7 +121,7 @@ scriptResources:
 csi:
   driver: nfs.csi.k8s.io
   clusterDomain: cluster.local
-  mountOptions: [nfsvers=4.2, noatime]
+  mountOptions: [nfsvers=4.2, nosuid, nodev, noatime]
   # Whether deleting a claim of a StorageClass deletes its files: Delete or Retain.
   reclaimPolicy: Retain
 

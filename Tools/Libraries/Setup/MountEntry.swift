@@ -27,7 +27,7 @@ extension MountEntry {
     let host = server.host.contains(":") ? "[\(server.host)]" : server.host
     self.init(
       source: "\(host):\(export.normalizedPath)", directory: directory.normalizedPath,
-      options: "noatime,x-systemd.after=p2pnfs-peer.service"
+      options: "nosuid,nodev,noatime,x-systemd.after=p2pnfs-peer.service"
         + (server.port == 2049 ? "" : ",port=\(server.port)"))
   }
 

@@ -21,7 +21,7 @@
     regexp: '^\s*[^#\s]\S*\s+{{ p2pnfs_mount_point | regex_escape }}/?\s'
     line: >-
       {{ item.src | replace(' ', p2pnfs_space) }} {{ p2pnfs_mount_point }} nfs4
-      {{ item.opts | default('noatime') }},x-systemd.after={{ p2pnfs_unit }} 0 0
+      nosuid,nodev,{{ item.opts | default('noatime') }},x-systemd.after={{ p2pnfs_unit }} 0 0
     state: "{{ item.state | default('present') }}"
     backup: true
   vars:
