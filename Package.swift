@@ -452,10 +452,10 @@ let package = Package(
       .daemon, "PeerServerTests",
       [
         "AdminAPI", "Availability", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC",
-        "ClusterWire", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity",
-        "ONCRPC", "PeerServer", "Placement", "RPC", "Settings", "Support", "Swarm", "TestBlocks",
-        "TestMember", "TestPKI", "TestSupport", "VFS", "XDR", crypto, lifecycle, logging, nioCore,
-        nioPosix,
+        "ClusterWire", "InProcessCluster", "NFSClient", "NFSServer", "NFSSessions", "NFSState",
+        "NFSv4", "NodeIdentity", "ONCRPC", "PeerServer", "Placement", "RPC", "RawNFS", "Settings",
+        "Support", "Swarm", "TestBlocks", "TestMember", "TestPKI", "TestSupport", "VFS", "XDR",
+        crypto, lifecycle, logging, nioCore, nioPosix,
       ]),
     tests(.cluster, "PlacementTests", ["Placement", "Support"]),
     tests(

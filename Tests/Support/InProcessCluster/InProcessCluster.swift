@@ -13,8 +13,8 @@ public final class InProcessCluster {
   public struct Configuration {
     /// The number of peers.
     public var peerCount: Int
-    /// The exports. Each is served at `/NAME`, from the folder NAME of ``directory``.
-    public var exports: [(name: String, options: String)] = [("data", "access: rw")]
+    /// The exports. Each is served at `/NAME`, from its folder in ``directory``.
+    public var exports = [(name: "data", folder: "data", options: "access: rw")]
     /// The size of each peer's cache in RAM.
     public var memoryBytes = 16 << 20
     /// Further top-level keys of the MDS's configuration.
@@ -48,11 +48,11 @@ public final class InProcessCluster {
   public init(_ configuration: Configuration, in directory: TemporaryDirectory) throws {
     let base = directory.path
     let open = "clients: [127.0.0.0/8], secure: false, squash: none"
-    let exports = try configuration.exports.map { name, options in
+    let exports = try configuration.exports.map { name, folder, options in
       try FileManager.default.createDirectory(
-        atPath: "\(base)/\(name)", withIntermediateDirectories: true,
+        atPath: "\(base)/\(folder)", withIntermediateDirectories: true,
         attributes: [.posixPermissions: 0o755])
-      return "{path: \(base)/\(name), pseudo: /\(name), \(open), \(options)}"
+      return "{path: \(base)/\(folder), pseudo: /\(name), \(open), \(options)}"
     }
     self.directory = directory
     mds = InProcessNode(
