@@ -157,6 +157,24 @@ extension StockClients {
       }
     }
 
+    @Test(
+      "a partly cached program starts after a change on the server that keeps its contents",
+      arguments: ["chmod 775 bash", "ln bash other", "ln bash ../elsewhere"])
+    func sameContents(change: String) async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(0, cluster)
+      let folder = "same-" + change.filter(\.isLetter)
+      try await cluster.onHost("mkdir -p \(folder)/bin && cp /bin/bash \(folder)/bin")
+      let program = "/mnt/env/\(folder)/bin/bash"
+      try await eventually("the peer has the start of the program", within: .seconds(30)) {
+        let before = try await forwardedCalls(cluster)
+        let look = try await guest.run("echo 3 > /proc/sys/vm/drop_caches; head -c 1 \(program)")
+        return try await forwardedCalls(cluster) == before && look.status == 0
+      }
+      try await cluster.onHost(change, in: folder + "/bin")
+      #expect(try await guest.check("\(program) -c 'echo started'") == "started\n")
+    }
+
     /// Makes two versions of a package, as wheels and as trees, and three installations of the
     /// first. Its data file is too large for a bundle.
     private static let makePackages = """
