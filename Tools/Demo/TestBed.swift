@@ -4,9 +4,9 @@ import Terminal
 
 /// An MDS behind a limited link, and nodes that each have a peer and a client.
 ///
-/// In network namespaces, the kernel limits the link. On loopback, each node reaches the MDS
-/// through a relay of its own, and the relays share one limit. A relay connects from its node's
-/// address, by which the MDS finds the peer that belongs to a client.
+/// With network namespaces, the kernel limits the MDS's bandwidth. On loopback, each node connects
+/// through its own TCP proxy, and the proxies share one limit. Each proxy uses its node's address,
+/// so that the MDS can match a client to its peer.
 struct TestBed: Sendable {
   let cluster: Cluster
   let clients: [any Client]

@@ -54,7 +54,7 @@ install_packages() {
     { tail -n 10 <<<"$log" >&2; return 1; }
 }
 
-# need_packages NAME...: installs those that are missing, or exits with the command that does.
+# need_packages NAME...: installs the missing ones. If it cannot, it prints the command and exits.
 need_packages() {
   local missing
   missing=$(missing_packages "$@")
