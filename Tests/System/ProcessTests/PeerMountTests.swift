@@ -25,6 +25,12 @@ extension ProcessTests {
       def fill(directory, depth):
           for name in 'abcdefg':
               path, kind = directory + '/' + name, random.random()
+              if name in 'ab' and depth < 2:
+                  # The peer decides by itself only in directories that everyone may read.
+                  os.mkdir(path)
+                  os.chmod(path, 0o755)
+                  fill(path, depth + 1)
+                  continue
               if kind < 0.35 and depth < 3:
                   os.mkdir(path)
                   fill(path, depth + 1)
@@ -308,6 +314,9 @@ extension ProcessTests {
         return try await peer.metric(#"mount_objects_loaded_total{kind="directory"}"#) > 0
       }
       try await cluster.peerNode.inside { try Self.compare(cluster, starting: roots) }
+      // If the peer had forwarded everything, the MDS would have been compared with itself.
+      #expect(try await peer.metric(#"mount_objects_loaded_total{kind="directory"}"#) > 4)
+      #expect(try await peer.readBytes() > 0)
       let served = try await peer.metric("mount_calls_total")
       let forwarded = try await peer.metric("mount_forwarded_calls_total")
       let began = ContinuousClock.now
