@@ -261,32 +261,6 @@ extension ProcessTests {
       #expect(peer.isRunning && second.isRunning)
     }
 
-    @Test("a change is held, not refused, while the short lease of a dead peer runs out")
-    func deadPeer() async throws {
-      let cluster = try await Cluster.create()
-      let mds = try await cluster.mds.start {
-        $0.serveMetadata()
-        $0.leaseSeconds = 90
-        $0.exports += [
-          Export(path: cluster.exportPath, pseudo: "/rw", isWritable: true, squash: .none)
-        ]
-      }
-      let peer = try await cluster.peer.start()
-      try await eventually("the peer uses the directory's object") {
-        try await cluster.peerNode.inside {
-          _ = try? RawClient(to: cluster.peerNode.address).lookup("env/small")
-        }
-        return try await peer.metric(#"mount_objects_loaded_total{kind="directory"}"#) > 0
-      }
-      await peer.kill()
-      try await cluster.stranger.inside {
-        let client = try RawClient(to: cluster.mdsNode.address)
-        let removal = REMOVE4args(target: Array("small".utf8))
-        _ = try client.perform(REMOVE.self, removal, on: client.lookup("rw"))
-      }
-      #expect(mds.isRunning)
-    }
-
     @Test(
       "a peer gives every user the MDS's replies, and refuses mounts from other nodes",
       .needs("python3"))

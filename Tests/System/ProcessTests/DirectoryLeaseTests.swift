@@ -1,0 +1,73 @@
+import Foundation
+import Lab
+import NFSv4
+import RawNFS
+import Testing
+
+extension ServiceTests {
+  /// A peer serves /env, while another client changes the same directory through /rw.
+  @Suite("Writers next to a peer's mount", .timeLimit(.minutes(2)))
+  struct DirectoryLeaseTests {
+    private static let loaded = #"mount_objects_loaded_total{kind="directory"}"#
+
+    private func start() async throws -> (cluster: Cluster, mds: Daemon, peer: Daemon) {
+      let cluster = try await Cluster.create()
+      try FileManager.default.createDirectory(
+        atPath: cluster.exportPath + "/work/tree/old", withIntermediateDirectories: true)
+      let mds = try await cluster.mds.start {
+        $0.serveMetadata()
+        $0.leaseSeconds = 90
+        $0.exports.append(
+          Export(
+            path: cluster.exportPath, pseudo: "/rw", isWritable: true, squash: .none,
+            overrides: ["serve: {exclude: ['*.tmp']}"]))
+      }
+      let peer = try await cluster.peer.start()
+      try await eventually("the peer uses the directory's object") {
+        try await Self.look(cluster)
+        return try await peer.metric(Self.loaded) > 0
+      }
+      return (cluster, mds, peer)
+    }
+
+    private static func look(_ cluster: Cluster) async throws {
+      try await cluster.peerNode.inside {
+        _ = try? RawClient(to: cluster.peerNode.address).lookup("env/small")
+      }
+    }
+
+    /// Sends one RENAME, and throws if it gets NFS4ERR_DELAY.
+    private func rename(_ name: String, in path: String, _ cluster: Cluster) async throws {
+      try await cluster.stranger.inside {
+        let client = try RawClient(to: cluster.mdsNode.address)
+        let directory = try client.lookup(path)
+        let results = try client.compound {
+          $0.append(PUTFH.self, PUTFH4args(object: directory))
+          $0.append(SAVEFH.self, Void4())
+          $0.append(RENAME.self, RENAME4args(oldname: Array(name.utf8), newname: Array("new".utf8)))
+        }
+        guard results.status == .NFS4_OK else { throw LabError("\(results.status)") }
+      }
+    }
+
+    @Test("a change is held, not refused, while the short lease of a dead peer runs out")
+    func deadPeer() async throws {
+      let (cluster, _, peer) = try await start()
+      await peer.kill()
+      try await rename("small", in: "rw", cluster)
+    }
+
+    @Test("a directory that is renamed in an export with serve rules costs peers no other object")
+    func renamedDirectory() async throws {
+      let (cluster, _, peer) = try await start()
+      let before: Double = try await peer.metric(Self.loaded)
+      try await rename("old", in: "rw/work/tree", cluster)
+      // The MDS applies the rules to renamed directories every five seconds.
+      for _ in 0..<7 {
+        try await Task.sleep(for: .seconds(1))
+        try await Self.look(cluster)
+      }
+      #expect(try await peer.metric(Self.loaded) == before)
+    }
+  }
+}
