@@ -9,7 +9,9 @@ is_privileged() { [ "$(id -u)" -eq 0 ] && unshare --net --mount true 2>/dev/null
 with_network() {
   if [ -n "${LAB_NO_NAMESPACES:-}" ] || is_privileged; then "$@"; return; fi
   unshare --user --map-root-user --net --mount --pid --fork --kill-child --mount-proc -- \
-    bash -c 'mount -t tmpfs tmpfs /run && mkdir /run/netns && exec "$@"' with_network "$@"
+    bash -ec 'mount -t tmpfs tmpfs /run; mkdir /run/netns
+      ! command -v ip >/dev/null || ip link set lo up
+      exec "$@"' with_network "$@"
 }
 
 # in_scratch_network SCRIPT: runs shell commands in namespaces that disappear afterwards.
