@@ -22,7 +22,9 @@ in_scratch_network() {
 # Each of these functions prints why something cannot be used, or nothing if it can.
 
 namespace_obstacle() {
-  if ! in_scratch_network true; then
+  if ! command -v mount >/dev/null; then
+    [ "$1" = early ] || echo 'mount is not installed'
+  elif ! in_scratch_network true; then
     echo "network namespaces cannot be created by $(id -un) on this machine"
   elif ! command -v ip >/dev/null; then
     [ "$1" = early ] || echo 'iproute2 is not installed'

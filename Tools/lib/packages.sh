@@ -2,7 +2,7 @@
 # Installs the distribution's packages. Part of common.sh.
 
 build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev pkg-config)
-network_packages=(user-mode-linux busybox-static iproute2 nftables util-linux procps)
+network_packages=(user-mode-linux busybox-static iproute2 mount nftables util-linux procps)
 file_system_packages=(attr btrfs-progs e2fsprogs erofs-utils genisoimage squashfs-tools squashfuse
   xfsprogs)
 work_packages=(fio gcc git libc6-dev make rsync sqlite3)
