@@ -101,7 +101,8 @@ actor OwnClient: Client {
   private func matches(_ path: String, _ client: PnfsClient) async throws -> Bool {
     let original = try Data(
       contentsOf: URL(fileURLWithPath: workload.root + "/" + path), options: .alwaysMapped)
-    var names = ("export" + path.dropFirst()).split(separator: "/").map { Array($0.utf8) }
+    var names = ("export" + path.dropFirst()).utf8.split(separator: UInt8(ascii: "/"))
+      .map { Array($0) }
     let name = names.removeLast()
     let file = try await client.open(name, in: client.directory(names))
     var (offset, isEqual) = (0, file.size == original.count)
