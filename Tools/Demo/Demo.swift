@@ -38,7 +38,7 @@ struct Demo: AsyncParsableCommand {
 
   func validate() throws {
     for (name, value, range) in [
-      ("nodes", nodes, 1...8), ("megabytes", megabytes, 1...65_536), ("link", link, 1...100_000),
+      ("nodes", nodes, 1...8), ("megabytes", megabytes, 1...99_999), ("link", link, 1...99_999),
     ] where !range.contains(value) {
       throw ValidationError(
         "--\(name) must be between \(range.lowerBound) and \(range.upperBound), not \(value)")
@@ -95,7 +95,7 @@ struct Demo: AsyncParsableCommand {
   private func demonstrate(
     _ workload: Workload, on network: Network, _ progress: ProgressLine
   ) async throws -> Bool {
-    progress.note("Starting the MDS and \(nodes) clients")
+    progress.note("Starting the MDS and the clients")
     let bed = try await TestBed(on: network, nodeCount: nodes, linkMegabits: link, workload)
     progress.note("Pass 1 of 3: plain NFS, with no peer running")
     var passes = [try await bed.measure(.plain, progress)]

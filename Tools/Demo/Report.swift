@@ -44,7 +44,8 @@ struct Report: Sendable {
     var lines = [
       "",
       "\(clientCount) \(clients)\(clientCount == 1 ? "" : "s each") read \(workload.files.count) "
-        + "files (\(Quantity.bytes(workload.byteCount))) of \(workload.root).",
+        + "file\(workload.files.count == 1 ? "" : "s") "
+        + "(\(Quantity.bytes(workload.byteCount))) of \(workload.root).",
       "The server's link is limited to \(linkMegabits) Mbit/s."
         + (build == "debug" ? " The daemons are unoptimized (see --release)." : ""),
     ]

@@ -45,7 +45,8 @@ struct Workload: Sendable {
       throw LabError(
         privateFileCount > 0
           ? "peers serve only world-readable files, and \(root) has none; see chmod -R o+rX"
-          : "\(root) has no file of at most \(limitBytes >> 20) MiB; see --megabytes")
+          : "\(root) has no readable file of at most \(limitBytes >> 20) MiB; "
+            + "choose another --export, or raise --megabytes")
     }
     if export == nil { privateFileCount = 0 }
   }
