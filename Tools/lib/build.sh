@@ -63,10 +63,12 @@ swiftpm() {
 swift_build() { swiftpm build -c release -debug-info-format none "${build_flags[@]}" "$@"; }
 
 # estimate MINUTES PROGRAM: prints how long the build of PROGRAM will take, given the minutes that a
-# first build takes on two cores. Modules depend on each other, so a third of it stays serial.
+# first build takes on two slow cores. Fast ones need less than half of that. Modules depend on each
+# other, so a third of it stays serial.
 estimate() {
   if [ -e "$built/$2" ]; then echo 'only what has changed'; return; fi
-  local minutes=$(($1 * (4 + $(nproc)) / (3 * $(nproc)))) scope=about
+  local minutes=$(($1 * (4 + $(nproc)) / (3 * $(nproc))))
+  local scope="$((minutes * 2 / 5)) to"
   [ ! -e "$built/p2pnfsd" ] || scope='at most'
   echo "$scope $minutes minutes on $(nproc) core$([ "$(nproc)" -eq 1 ] || echo s)"
 }

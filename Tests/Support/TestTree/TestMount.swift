@@ -43,7 +43,9 @@ enum FileSystemKind: String, CaseIterable, CustomTestStringConvertible {
 
 extension Trait where Self == ConditionTrait {
   /// Skips the test unless this process can act as other users.
-  static var needsRoot: Self { .enabled(if: isRoot, "only root can act as other users") }
+  static var needsRoot: Self {
+    .enabled(if: isRoot, "needs root, to mount or to act as other users")
+  }
 
   /// Skips the test, with the reason, if the file system is unavailable.
   static func needs(_ kind: FileSystemKind) -> Self {
