@@ -101,11 +101,15 @@ final class CallForwarder: Sendable {
     }
   }
 
-  /// Reports an open file to the MDS immediately, so that it stays readable if it is removed.
-  /// - Returns: its change attribute after that; nil if it was already gone.
-  func announce(_ handle: NfsFh4, for caller: Caller) throws(Nfsstat4) -> Changeid4? {
+  /// Returns the change attribute that an open file has at the MDS; nil if the file is gone.
+  /// - Parameter announces: whether to report the file first, so that it stays readable if it is
+  ///   removed.
+  func change(of handle: NfsFh4, for caller: Caller, announces: Bool) throws(Nfsstat4) -> Changeid4?
+  {
     try requireWorkerThread()
-    let (arguments, now) = (lease.announcement(of: [handle]), MonotonicClock.now())
+    let (arguments, now) = (
+      announces ? lease.announcement(of: [handle]) : nil, MonotonicClock.now()
+    )
     do throws(Nfsstat4) {
       let reply = try call(on: handle, for: caller, after: arguments) { builder in
         let change = Bitmap4(attributes: [FATTR4.CHANGE])
@@ -113,7 +117,7 @@ final class CallForwarder: Sendable {
       } read: { results throws(CompoundError) in
         try results.next(GETATTR.self).objAttributes
       }
-      lease.openFiles.markAnnounced(arguments.open, at: now)
+      lease.openFiles.markAnnounced(arguments?.open ?? [], at: now)
       return (try? FileAttributes(decoding: reply))?.change
     } catch {
       guard error == .NFS4ERR_STALE else { throw error }

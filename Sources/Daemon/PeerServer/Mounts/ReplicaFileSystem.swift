@@ -198,8 +198,9 @@ final class ReplicaFileSystem: VirtualFileSystem, ExtendedAttributeReading, Expo
     let mayMixVersions = object.has(.stable) && contents.hasSeveralBlocks(object)
     let file = lease.openFiles.open(object, assuming: mayMixVersions ? AssumedVersion(object) : nil)
     // Check only now that the open is recorded, so that any later acknowledgement names the file.
-    if isAvailable, lease.protectsOpen(of: object) { return file }
-    let change = try forwarder.announce(object.handle, for: caller)
+    let isProtected = lease.protectsOpen(of: object)
+    if isAvailable, isProtected { return file }
+    let change = try forwarder.change(of: object.handle, for: caller, announces: !isProtected)
     if change == nil || object.has(.stable) { try namespace.require(change, for: object) }
     return file
   }
