@@ -19,14 +19,12 @@ public enum WriterWatch {
 
   /// A kernel lease on one open file, held until this object is released.
   final class Lease: Sendable {
-    fileprivate let descriptor: Descriptor
-    fileprivate let file: NfsFh4
-    fileprivate let onBreak: BreakHandler
+    private let descriptor: Descriptor
+    private let file: NfsFh4
 
-    fileprivate init(_ descriptor: Descriptor, _ file: NfsFh4, _ onBreak: @escaping BreakHandler) {
+    fileprivate init(_ descriptor: Descriptor, _ file: NfsFh4) {
       self.descriptor = descriptor
       self.file = file
-      self.onBreak = onBreak
     }
 
     deinit { WriterWatch.end(ObjectIdentifier(self), on: descriptor.number, of: file) }
@@ -36,8 +34,12 @@ public enum WriterWatch {
   private final class Entry {
     let id: ObjectIdentifier
     weak var lease: Lease?
+    /// Calls the break handler. It does not retain the lease, which would delay its release.
+    let notify: @Sendable () -> Void
 
-    init(id: ObjectIdentifier, lease: Lease) { (self.id, self.lease) = (id, lease) }
+    init(_ lease: Lease, notify: @escaping @Sendable () -> Void) {
+      (id, self.lease, self.notify) = (ObjectIdentifier(lease), lease, notify)
+    }
   }
 
   private struct Table {
@@ -60,13 +62,13 @@ public enum WriterWatch {
     on descriptor: Descriptor, of file: NfsFh4, _ onBreak: @escaping BreakHandler
   ) -> Lease? {
     let thread = thread
-    let new = Lease(descriptor, file, onBreak)
+    let new = Lease(descriptor, file)
     // A lease must not be released while the table is locked, because its deinit takes that lock.
     return withExtendedLifetime(new) {
       table.withLock { table in
         if let known = table.entries[descriptor.number]?.lease { return known }
         guard clinux_take_lease(descriptor.number, thread) == 0 else { return nil }
-        let entry = Entry(id: ObjectIdentifier(new), lease: new)
+        let entry = Entry(new) { onBreak(file) }
         // If the previous lease is still being released, this one inherits its entry and its count.
         if table.entries.updateValue(entry, forKey: descriptor.number) == nil {
           table.counts[file, default: 0] += 1
@@ -106,8 +108,8 @@ public enum WriterWatch {
   /// Repeats pending notifications, because a process may have arrived before there was a
   /// delegation to recall. Call it about once a second.
   public static func remind() {
-    let leases = table.withLock { table in table.awaited.compactMap { table.entries[$0]?.lease } }
-    for lease in leases { lease.onBreak(lease.file) }
+    let due = table.withLock { table in table.awaited.compactMap { table.entries[$0]?.notify } }
+    for notify in due { notify() }
   }
 
   /// The thread that receives lease-break signals. It is started with the first lease.
@@ -125,13 +127,15 @@ public enum WriterWatch {
 
   /// - Parameter descriptor: -1 if the signal queue overflowed, so that all leases must be checked.
   private static func recordAwaited(_ descriptor: Int32) {
-    let leases = table.withLock { table in
-      let asked = descriptor >= 0 ? [descriptor] : Array(table.entries.keys)
-      return asked.compactMap { table.entries[$0]?.lease }
-    }
-    for lease in leases where clinux_is_lease_awaited(lease.descriptor.number) != 0 {
-      table.withLock { _ = $0.awaited.insert(lease.descriptor.number) }
-      lease.onBreak(lease.file)
+    for number in descriptor >= 0 ? [descriptor] : table.withLock({ Array($0.entries.keys) }) {
+      let notify = table.withLock { table -> (@Sendable () -> Void)? in
+        guard let entry = table.entries[number], clinux_is_lease_awaited(number) != 0 else {
+          return nil
+        }
+        table.awaited.insert(number)
+        return entry.notify
+      }
+      notify?()
     }
   }
 }
