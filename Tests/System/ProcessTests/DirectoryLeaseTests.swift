@@ -13,7 +13,7 @@ extension ServiceTests {
     private func start() async throws -> (cluster: Cluster, mds: Daemon, peer: Daemon) {
       let cluster = try await Cluster.create()
       try FileManager.default.createDirectory(
-        atPath: cluster.exportPath + "/work/tree/old", withIntermediateDirectories: true)
+        atPath: cluster.exportPath + "/project/tree/old", withIntermediateDirectories: true)
       let mds = try await cluster.mds.start {
         $0.serveMetadata()
         $0.leaseSeconds = 90
@@ -61,7 +61,7 @@ extension ServiceTests {
     func renamedDirectory() async throws {
       let (cluster, _, peer) = try await start()
       let before: Double = try await peer.metric(Self.loaded)
-      try await rename("old", in: "rw/work/tree", cluster)
+      try await rename("old", in: "rw/project/tree", cluster)
       // The MDS applies the rules to renamed directories every five seconds.
       for _ in 0..<7 {
         try await Task.sleep(for: .seconds(1))
