@@ -2,7 +2,7 @@ import NFSv4
 import Support
 
 /// Changes to a file on which others hold state. The guarantee: once the MDS has acknowledged an
-/// operation that changes a file's version, no data server serves bytes of the old version.
+/// operation that changes a file's version, no READ that arrives later gets the old version.
 ///
 /// A conflicting operation goes through these steps:
 ///

@@ -80,7 +80,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   /// The socket's current SO_RCVLOWAT.
   private var setWakingBytes = 1
   /// Small replies batched for the next flush; nil if there are none.
-  private(set) var gathered: ByteBuffer?
+  private var gathered: ByteBuffer?
   private(set) var writtenBytes = 0
   /// The value of `writtenBytes` at the last flush.
   private var flushedBytes = 0
@@ -90,8 +90,8 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   private var turnStartBytes = 0
   /// See `RPCConnection.isWithinTurn`.
   var isWithinTurn: Bool { writtenBytes - turnStartBytes < Self.turnBytes }
-  var replyBoundaries = ReplyBoundaries()
-  var gate: ReplyGate?
+  /// See `RPCConnection.enableZeroCopy`.
+  var writer: ZeroCopyWriter?
   /// See `RPCConnection.resetUnlessConfirmed`.
   var confirmationLimit: TimeAmount?
   /// Whether `confirmationLimit` is being checked, which ends when all data is acknowledged.
@@ -313,7 +313,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
 
   /// Whether the connection's own limits allow one more call.
   private func takesRequests(_ context: ChannelHandlerContext) -> Bool {
-    callsInFlight < limits.callsInFlight && context.channel.isWritable && gate?.isFull != true
+    callsInFlight < limits.callsInFlight && context.channel.isWritable && writer?.isFull != true
   }
 
   private func budgetHasCapacity() {
@@ -401,7 +401,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   // MARK: Sending
 
   func sendReply(
-    xid: UInt32, _ status: RPCReplyStatus, results: [ByteBuffer], on fenceTags: [UInt64] = [],
+    xid: UInt32, _ status: RPCReplyStatus, results: [ByteBuffer],
     promise: EventLoopPromise<Void>? = nil
   ) {
     callsInFlight -= 1
@@ -424,7 +424,6 @@ final class RPCChannelHandler: ChannelDuplexHandler {
       status.encode(xid: xid, to: &encoder)
       write(headed: &encoder, payload: results, context, promise: promise)
     }
-    for fenceTag in fenceTags { didReply(on: fenceTag) }
     if !isReading || flushesImmediately, !isCorked { flushIfNeeded(context) }
     limitUnencryptedBytes(context)
     account.setCalls(callsInFlight)
@@ -585,7 +584,6 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     writeGathered(context)
     flushedBytes = writtenBytes
     context.flush()
-    if isEncrypted, !needsFlush { gate?.limitDeadlineToWrittenBytes() }
     isFlushing = false
     SpareBuffer.here.takeBack(&last)
     if account.queuedBytes > 0 { watchForStall(context) }

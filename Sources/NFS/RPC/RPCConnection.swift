@@ -16,7 +16,7 @@ public protocol RPCService: Sendable {
   var repliesInline: Bool { get }
   /// The fast path: replies to leading calls of the few kinds that have one, and removes them from
   /// `records`. It must leave the first call that it does not handle untouched. It may use only the
-  /// connection's `id` and `repliedInline`, because the connection's records are being read.
+  /// connection's `id`, because the connection's records are being read.
   /// - Parameters:
   ///   - records: the unparsed messages.
   ///   - replies: receives each reply as a whole record with its mark, of at most 20 KiB.
@@ -110,19 +110,17 @@ public final class RPCConnection: Sendable {
   /// Sends the reply to a call. Thread-safe.
   /// - Parameters:
   ///   - results: the data after the header of a `success` reply. Large buffers are not copied.
-  ///   - fenceTags: nonzero tags by which `repliesArrived` can wait for this reply.
   ///   - promise: succeeds when the whole reply has been written to the socket, and fails if the
   ///     connection closes.
   public func reply(
-    xid: UInt32, _ status: RPCReplyStatus, results: [ByteBuffer] = [], on fenceTags: [UInt64] = [],
+    xid: UInt32, _ status: RPCReplyStatus, results: [ByteBuffer] = [],
     promise: EventLoopPromise<Void>? = nil
   ) {
     if eventLoop.inEventLoop {
-      handler.value.sendReply(xid: xid, status, results: results, on: fenceTags, promise: promise)
+      handler.value.sendReply(xid: xid, status, results: results, promise: promise)
     } else {
       eventLoop.execute {
-        self.handler.value.sendReply(
-          xid: xid, status, results: results, on: fenceTags, promise: promise)
+        self.handler.value.sendReply(xid: xid, status, results: results, promise: promise)
       }
     }
   }
@@ -140,15 +138,6 @@ public final class RPCConnection: Sendable {
   /// which the event loop's other connections wait. Always false off the event loop.
   public var isWithinTurn: Bool { eventLoop.inEventLoop && handler.value.isWithinTurn }
 
-  /// Records the fence tag of a reply from `RPCService.replyInline`, for `repliesArrived`. Call it
-  /// on the event loop.
-  /// - Parameters:
-  ///   - fenceTag: any nonzero number.
-  ///   - unsentBytes: the size of the service's output buffer, which ends with this reply.
-  public func repliedInline(on fenceTag: UInt64, unsentBytes: Int) {
-    handler.value.didReply(on: fenceTag, unsentBytes: unsentBytes)
-  }
-
   /// The bytes written to the channel but not yet to the socket. Read it on the event loop.
   public var unsentBytes: Int { handler.value.context.map(handler.value.unsentBytes) ?? 0 }
 
@@ -156,25 +145,15 @@ public final class RPCConnection: Sendable {
   /// makes no system call while the connection is idle.
   public var unconfirmedBytes: Int { handler.value.unconfirmedBytes() }
 
-  /// Returns a future that succeeds when the remote TCP has acknowledged every reply sent so far
-  /// with one of these fence tags, or the connection has closed. The connection is reset if that
-  /// takes longer than `limit`. Call it on the event loop.
-  /// - Parameter fenceTags: nil for all fence tags.
-  /// - Returns: nil if all those replies are already acknowledged.
-  public func repliesArrived(
-    on fenceTags: Set<UInt64>?, within limit: TimeAmount
-  ) -> EventLoopFuture<Void>? {
-    handler.value.repliesArrived(on: fenceTags, within: limit)
-  }
+  /// From now on, sends ``ZeroCopyPages`` without copying them, unless the connection is encrypted.
+  /// Call it on the event loop, before anything is written.
+  public func enableZeroCopy() { handler.value.enableZeroCopy() }
 
-  /// Prevents late delivery of replies. From now on, unsent data is discarded when the connection
-  /// closes, even if the process is killed. The kernel also closes the connection when the remote
-  /// side accepts no data for `silence`, even if this process is stalled. Call it on the event
-  /// loop.
-  /// - Parameter timeLeft: returns how much longer replies with a fence tag may be sent. The
-  ///   connection is closed if one would be sent later.
-  public func dropUnsent(after silence: TimeAmount, timeLeft: @escaping () -> TimeAmount) {
-    handler.value.dropUnsent(after: silence, timeLeft: timeLeft)
+  /// Makes the kernel reset the connection when the remote side accepts no data for `silence`
+  /// (TCP_USER_TIMEOUT). Closing the connection, also by the death of this process, then resets it
+  /// too, so that the remote side notices that immediately. Call it on the event loop.
+  public func resetWhenStalled(for silence: TimeAmount) {
+    handler.value.resetWhenStalled(for: silence)
   }
 
   /// From now on, resets the connection if sent data remains unacknowledged without progress for

@@ -17,18 +17,17 @@ final class SocketSender: @unchecked Sendable {
   /// The calling thread's instance.
   static var here: SocketSender { ofThread.value(making: SocketSender.init) }
 
-  /// Sends without blocking, and only before the deadline. See `ReplyGate.Sending`.
+  /// Sends without blocking.
   /// - Returns: the number of bytes written, or a negative errno if none were.
-  func send(_ pieces: UnsafeBufferPointer<iovec>, to socket: CInt, before deadline: Int64) -> Int {
+  func send(_ pieces: UnsafeBufferPointer<iovec>, to socket: CInt) -> Int {
     var (rest, sentBytes) = (pieces[...], 0)
     while !rest.isEmpty {
       let (run, isZeroCopy) = Self.takeRun(&rest)
       let byteCount = run.reduce(0) { $0 + $1.iov_len }
       let more: CInt = rest.isEmpty ? 0 : 1
       let count =
-        (isZeroCopy
-          ? spliceToSocket(run, byteCount, to: socket, more: more, before: deadline) : nil)
-        ?? clinux_send_before(socket, run.baseAddress, run.count, more, deadline)
+        (isZeroCopy ? spliceToSocket(run, byteCount, to: socket, more: more) : nil)
+        ?? clinux_send(socket, run.baseAddress, run.count, more)
       guard count >= 0 else { return sentBytes > 0 ? sentBytes : count }
       sentBytes += count
       if count < byteCount { break }
@@ -53,8 +52,7 @@ final class SocketSender: @unchecked Sendable {
 
   /// - Returns: as for `send`, or nil if zero-copy is unavailable and nothing was sent.
   private func spliceToSocket(
-    _ run: UnsafeBufferPointer<iovec>, _ byteCount: Int, to socket: CInt, more: CInt,
-    before deadline: Int64
+    _ run: UnsafeBufferPointer<iovec>, _ byteCount: Int, to socket: CInt, more: CInt
   ) -> Int? {
     guard pausedCount == 0 else {
       pausedCount -= 1
@@ -65,7 +63,7 @@ final class SocketSender: @unchecked Sendable {
       clinux_vmsplice(pipe.writing, run.baseAddress, run.count) == byteCount
     {
       let count = withExtendedLifetime(pipe) {
-        clinux_splice_before(socket, pipe.reading, byteCount, more, deadline)
+        clinux_splice(socket, pipe.reading, byteCount, more)
       }
       if count == byteCount { self.pipe = pipe }
       if count != -Int(EINVAL), count != -Int(EPERM), count != -Int(ENOSYS) { return count }

@@ -9,8 +9,8 @@ import Support
 /// The RPC handler is added afterwards, so a connection's identity never changes, and nothing that
 /// arrived in clear text is taken for part of a TLS stream. The resulting pipelines are:
 ///
-///     socket ─ [ReplyGate] ─ RPCChannelHandler
-///     socket ─ [ReplyGate] ─ TLSNegotiator ─ NIOSSLHandler ─ PlaintextSide ─ RPCChannelHandler
+///     socket ─ [ZeroCopyWriter] ─ RPCChannelHandler
+///     socket ─ TLSNegotiator ─ NIOSSLHandler ─ PlaintextSide ─ RPCChannelHandler
 final class TLSNegotiator: ChannelDuplexHandler, RemovableChannelHandler {
   typealias InboundIn = ByteBuffer
   typealias InboundOut = ByteBuffer

@@ -93,21 +93,6 @@ import Testing
     #expect(table.grant(for: Self.key(stateid: 1), now: .zero) == nil)
   }
 
-  @Test("a revocation returns the fence tags of replies in flight, including earlier grants")
-  func fenceTags() throws {
-    var table = GrantTable()
-    _ = insert(Self.key(stateid: 1), into: &table, file: "a", clientid: 70, proxy: 1)
-    _ = insert(Self.key(stateid: 2), into: &table, file: "a", clientid: 71, proxy: 2)
-    _ = insert(Self.key(stateid: 3), into: &table, file: "b", clientid: 71, proxy: 3)
-    let (first, second, third) = (
-      Self.proxy(1).fenceTag, Self.proxy(2).fenceTag, Self.proxy(3).fenceTag
-    )
-    #expect(table.revoke(.proxyStateid(Self.proxy(1))) == [first])
-    #expect(table.revoke(.file(Self.file("a").id)) == [first, second])
-    #expect(table.revoke(.client(71)) == [second, third])
-    #expect(table.revoke(.client(72)) == [])
-  }
-
   @Test("a grant that was revoked while its request was outstanding is refused")
   func overtaken() {
     let revocations: [GrantTable.Revocation] = [

@@ -35,24 +35,16 @@ import Testing
 
   private let sender = SocketSender()
 
-  private func send(_ buffers: [ByteBuffer], to ends: Ends, before deadline: Int64 = .max) -> Int {
+  private func send(_ buffers: [ByteBuffer], to ends: Ends) -> Int {
     withExtendedLifetime(buffers) {
       buffers.map(\.piece).withUnsafeBufferPointer {
-        sender.send($0, to: ends.sending, before: deadline)
+        sender.send($0, to: ends.sending)
       }
     }
   }
 
   private func zeroCopy(_ byteCount: Int, seed: UInt32) throws -> ByteBuffer {
     try #require(ZeroCopyPages.copy(of: pages(byteCount, seed: seed)))
-  }
-
-  @Test("a zero-copy send after its deadline sends nothing, even with the next reply")
-  func late() throws {
-    let ends = try Ends()
-    #expect(send([try zeroCopy(64 << 10, seed: 1)], to: ends, before: 1) == -Int(ETIME))
-    #expect(send([try zeroCopy(64 << 10, seed: 2)], to: ends) == 64 << 10)
-    #expect(ends.receive() == pages(64 << 10, seed: 2))
   }
 
   @Test("bytes that a full socket did not accept never reach another socket")
@@ -96,8 +88,8 @@ import Testing
     }
     let server = try await Listening(
       ScriptedService { call, connection in
-        connection.dropUnsent(after: .seconds(100)) { .seconds(100) }
-        connection.reply(xid: call.xid, .success, results: results, on: [5])
+        connection.enableZeroCopy()
+        connection.reply(xid: call.xid, .success, results: results)
       })
     let client = try await server.connect(limits: RPCConnectionLimits(recordBytes: 16 << 20))
     async let (first, second) = (client.echo(1), client.echo(2))

@@ -4,16 +4,14 @@ import NIOEmbedded
 import NodeIdentity
 import ONCRPC
 import Support
-import Synchronization
 import TestPKI
 import TestSupport
 import Testing
 
 @testable import RPC
 
-/// TLS negotiation, and the delivery guarantees on encrypted connections.
+/// TLS negotiation.
 @Suite(.timeLimit(.minutes(2))) struct TLSTests {
-  private static let replyBytes = 12 << 20
   private let pki = TestPKI.shared
 
   private func identity(
@@ -90,70 +88,5 @@ import Testing
     try channel.writeInbound(bytes)
     channel.embeddedEventLoop.run()
     #expect(!channel.isActive)
-  }
-
-  private final class Lease: Sendable {
-    let hasEnded = Atomic(false)
-  }
-
-  /// Makes a server send a long reply with fence tag 5 to a client that has stopped reading.
-  private func blockedReply(
-    under lease: Lease
-  ) async throws -> (server: RPCConnection, client: any Channel, reply: EventLoopFuture<ByteBuffer>)
-  {
-    let (connections, replied) = AsyncStream<RPCConnection>.makeStream()
-    let service = ScriptedService { call, connection in
-      connection.dropUnsent(after: .seconds(100)) {
-        lease.hasEnded.load(ordering: .sequentiallyConsistent) ? .zero : .seconds(100)
-      }
-      let data = ByteBuffer(repeating: 7, count: Self.replyBytes)
-      connection.reply(xid: call.xid, .success, results: [data], on: [5])
-      replied.yield(connection)
-    }
-    let listening = try await Listening(service, security: pki.credentials())
-    let client = try await listening.connect(
-      limits: RPCConnectionLimits(recordBytes: 2 * Self.replyBytes), security: pki.anonymous(),
-      use: .callServer)
-    try await client.channel.setOption(.autoRead, value: false).get()
-    let reply = client.call(
-      program: 7, version: 1, procedure: 1, arguments: ByteBuffer(), timeout: .seconds(100))
-    let server = try #require(await connections.first { _ in true })
-    await listening.listener.close()
-    return (server, client.channel, reply)
-  }
-
-  @Test("an encrypted reply is not completed after the lease has ended")
-  func fenced() async throws {
-    let lease = Lease()
-    let (_, client, reply) = try await blockedReply(under: lease)
-    lease.hasEnded.store(true, ordering: .sequentiallyConsistent)
-    try await client.setOption(.autoRead, value: true).get()
-    await #expect(throws: RPCCallError.closed) { try await reply.get() }
-  }
-
-  @Test("an encrypted reply counts as delivered only when the client has received it")
-  func delivered() async throws {
-    let (server, client, reply) = try await blockedReply(under: Lease())
-    let arrival = try await server.eventLoop.submit {
-      server.repliesArrived(on: [5], within: .seconds(100))
-    }.get()
-    try await client.setOption(.autoRead, value: true).get()
-    #expect(try await reply.get() == ByteBuffer(repeating: 7, count: Self.replyBytes))
-    try await #require(arrival).get()
-    #expect(server.channel.isActive)
-    server.close()
-  }
-
-  @Test("NIO never gets the end of a TLS record from the gate")
-  func withheldEnd() throws {
-    var capacity: Int? = 110
-    let gate = ReplyGate(
-      isEncrypted: true, timeLeft: { .zero }, send: { _, _, _ in capacity.take() ?? -Int(EAGAIN) })
-    let channel = EmbeddedChannel(handler: gate)
-    let record = [23, 3, 3, 0, 95] + [UInt8](repeating: 0xff, count: 95)
-    channel.writeAndFlush(ByteBuffer(bytes: record + record + record), promise: nil)
-    #expect(try channel.readOutbound(as: ByteBuffer.self)?.readableBytes == 86)
-    #expect(gate.heldBytes == 104)
-    _ = try channel.finish()
   }
 }

@@ -100,14 +100,14 @@ enum Repository {
     let alias = try NSRegularExpression(
       pattern: #"typealias (\w+)(?:<.*>)? =\s+(?:@Sendable|.*->)"#)
     let aliases = Set(code.flatMap { Self.matches(of: alias, in: $0.text, group: 1) })
-    #expect(aliases.contains("Sender"))
+    #expect(aliases.contains("Completion"))
     let box = #"\b(?:Mutex|TableLock|NIOLockedValueBox|NIOLoopBoundBox|NIOLoopBound|Slot)"#
     let function = #"(?:->|@Sendable|\b(?:"# + aliases.sorted().joined(separator: "|") + #")\b)"#
     let pattern = try NSRegularExpression(
       pattern: box + #"(?:<\s*(?:[^<>\n]|<[^<>\n]*>)*?"# + function + #"|\(\s*\{)"#)
     for sample in [
-      "Mutex<Sender>(body)", "Mutex<(@Sendable () -> Void)?>(nil)", "TableLock({ 1 })",
-      "Mutex<[Set<Int>: () -> Void]>([:])", "Mutex<(Int, GrantStore.Sender?)>",
+      "Mutex<Completion>(body)", "Mutex<(@Sendable () -> Void)?>(nil)", "TableLock({ 1 })",
+      "Mutex<[Set<Int>: () -> Void]>([:])", "Mutex<(Int, Reader.Completion?)>",
     ] {
       #expect(!Self.matches(of: pattern, in: sample).isEmpty, "\(sample)")
     }

@@ -118,32 +118,28 @@ extension ProcessTests {
     }
 
     /// The watchdog is frozen too, so the peer is not killed and its connections stay open.
-    @Test(
-      "a peer that was frozen for longer than its lease sends no stale data on resuming",
-      arguments: [false, true])
-    func frozen(usesTLS: Bool) async throws {
-      let cluster = try await Cluster.create()
-      // The test's TLS client reads without backpressure, so the link must hold the replies back.
-      if usesTLS { try await cluster.peerNode.limit(megabitsPerSecond: 100) }
-      let mds = try await cluster.mds.start { ($0.export.isWritable, $0.leaseSeconds) = (true, 5) }
-      chmod(cluster.exportPath + "/large", 0o666)
-      let peer = try await cluster.peer.start()
-      let (started, frozen, written) = (Flag(), Flag(), Flag())
-      async let oldCount = cluster.stranger.inside {
-        try answersUnderWay(
-          cluster, usesTLS: usesTLS, started: started, frozen: frozen, written: written)
+    @Test("a peer that was frozen for longer than its lease serves no stale data on resuming")
+    func frozen() async throws {
+      let (cluster, mds, peer) = try await Cluster.start {
+        ($0.export.isWritable, $0.leaseSeconds) = (true, 5)
       }
-      defer { frozen.set() }
-      try await eventually("replies are in flight") { started.isSet }
+      chmod(cluster.exportPath + "/large", 0o666)
+      let (started, written, sent) = (Flag(), Flag(), Flag())
+      async let isStale = cluster.stranger.inside {
+        defer { sent.set() }
+        return try isServedOldData(cluster, started: started, after: written, sent: sent)
+      }
+      defer { written.set() }
+      try await eventually("the client has read from the peer") { started.isSet }
       peer.stop()
-      frozen.set()
       try await cluster.mdsNode.inside {
         try RawClient(to: cluster.mdsNode.address, seconds: 90)
           .overwrite("large", with: [1, 2, 3, 4])
       }
       written.set()
+      try await eventually("a READ waits at the peer") { sent.isSet }
       peer.resume()
-      #expect(try await oldCount == 0)
+      #expect(try await !isStale)
       #expect(mds.isRunning)
     }
 
@@ -225,33 +221,24 @@ private func firstReply(_ cluster: Cluster) throws -> [UInt8]? {
   return bytes
 }
 
-/// Requests more data than the connection can buffer, and receives the replies while the peer is
-/// frozen.
-/// - Returns: the number of replies with data that arrived after the write.
-private func answersUnderWay(
-  _ cluster: Cluster, usesTLS: Bool, started: Flag, frozen: Flag, written: Flag
-) throws -> Int {
-  let reader = try PeerReader(cluster, owner: "reader", usesTLS: usesTLS)
-  try reader.readWhole()
+/// Reads the start of `large` from a peer, and again once `written` is set.
+/// - Returns: whether the second reply has the data of the first.
+private func isServedOldData(
+  _ cluster: Cluster, started: Flag, after written: Flag, sent: Flag
+) throws -> Bool {
+  let reader = try PeerReader(cluster, owner: "reader")
+  let old = try reader.read(count: 64)
+  started.set()
+  while !written.isSet { usleep(1_000) }
   let client = reader.atPeer
-  let slots = 0..<min(60, client.session.slots.count)
-  for slot in slots {
-    let request = client.request(slot: slot) {
-      $0.append(PUTFH.self, PUTFH4args(object: reader.handle))
-      $0.append(READ.self, READ4args(stateid: reader.stateid, offset: 0, count: 1 << 20))
-    }
-    client.connection.sendRecord(client.call(request).record)
+  let request = client.request(slot: 0) {
+    $0.append(PUTFH.self, PUTFH4args(object: reader.handle))
+    $0.append(READ.self, READ4args(stateid: reader.stateid, offset: 0, count: 64))
   }
-  var (count, oldCount) = (0, 0)
-  while count < slots.count, let record = try client.connection.receiveRecord() {
-    count += 1
-    started.set()
-    while !frozen.isSet { usleep(1_000) }
-    // An error reply is short, so a long one contains data.
-    if written.isSet, record.readableBytes > 1 << 20 { oldCount += 1 }
-  }
-  guard written.isSet else { throw LabError("all replies arrived before the write") }
-  return oldCount
+  client.connection.sendRecord(client.call(request).record)
+  sent.set()
+  return try client.connection.receiveRecord()?.readableBytesView.suffix(64).elementsEqual(old)
+    ?? false
 }
 
 /// Reads the same range from a peer until the peer refuses or the data changes.

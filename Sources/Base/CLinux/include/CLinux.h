@@ -252,22 +252,16 @@ static inline int64_t clinux_uptime(void) {
   return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
 }
 
-// A non-blocking sendmsg(2) that fails with -ETIME once `clinux_uptime` reaches the deadline. The
-// clock is read last: a signal stops a process on return from a system call, and there is no system
-// call between the check and the send.
-static inline long clinux_send_before(
-    int fd, const struct iovec *pieces, size_t count, int more_follows, int64_t deadline) {
+// A non-blocking sendmsg(2).
+static inline long clinux_send(int fd, const struct iovec *pieces, size_t count, int more_follows) {
   struct msghdr message = {.msg_iov = (struct iovec *)pieces, .msg_iovlen = count};
-  if (deadline != INT64_MAX && clinux_uptime() >= deadline) return -ETIME;
   int flags = MSG_DONTWAIT | MSG_NOSIGNAL | (more_follows ? MSG_MORE : 0);
   return clinux_result(sendmsg(fd, &message, flags));
 }
 
-// Like clinux_send_before, but uses splice(2) to move bytes from a pipe to a non-blocking socket.
-static inline long clinux_splice_before(
-    int fd, int pipe, size_t bytes, int more_follows, int64_t deadline) {
+// splice(2) from a pipe to a non-blocking socket.
+static inline long clinux_splice(int fd, int pipe, size_t bytes, int more_follows) {
   unsigned int non_blocking = 2, more = 4;
-  if (deadline != INT64_MAX && clinux_uptime() >= deadline) return -ETIME;
   return clinux_result(
       syscall(SYS_splice, pipe, NULL, fd, NULL, bytes, non_blocking | (more_follows ? more : 0)));
 }

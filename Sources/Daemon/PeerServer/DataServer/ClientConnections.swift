@@ -16,13 +16,6 @@ final class ClientConnections: @unchecked Sendable {
   func insert(_ connection: RPCConnection) { all[connection.id] = connection }
   func remove(_ connection: RPCConnection) { all[connection.id] = nil }
 
-  /// Returns a future for each connection with undelivered replies that carry one of `fenceTags`
-  /// (nil for any tag). A future succeeds when the replies are delivered, or when `limit` expires
-  /// and the connection is closed.
-  func arriving(on fenceTags: Set<UInt64>?, within limit: TimeAmount) -> [EventLoopFuture<Void>] {
-    all.values.compactMap { $0.repliesArrived(on: fenceTags, within: limit) }
-  }
-
   /// Returns the change in undelivered reply bytes since the last call.
   func backlogGrowth() -> Int {
     var bytes = 0

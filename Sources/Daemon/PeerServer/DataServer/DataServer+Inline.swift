@@ -31,14 +31,14 @@ extension DataServer {
     _ records: inout WholeRecords, on connection: RPCConnection, into replies: inout ByteBuffer,
     fullBytes: Int
   ) {
-    // Read the clock once per batch. The lease is checked again before any reply is sent.
+    // Read the clock once per batch. All of its READs have arrived by now.
     let began = MonotonicClock.now()
     var (run, reads) = (Run?.none, ExportReads())
     while replies.readableBytes <= fullBytes, let record = records.first,
       let frame = ReadFrame(record), frame.read.count <= Self.inlineLimitBytes
     {
       if run?.known.isFor(frame, in: record, generation: grants.generation) != true {
-        end(run, on: connection, unsentBytes: replies.readableBytes)
+        end(run)
         run = grant(for: frame, in: record, on: connection, now: began)
           .map { Run(known: $0) }
       }
@@ -55,7 +55,7 @@ extension DataServer {
       reads.counts[bytes.farthest] += 1
       reads.byteCount += bytes.total
     }
-    end(run, on: connection, unsentBytes: replies.readableBytes)
+    end(run)
     count(reads, since: began, on: connection)
   }
 
@@ -69,9 +69,8 @@ extension DataServer {
       from: connection.remoteHost, on: connection.id)
   }
 
-  private func end(_ run: Run?, on connection: RPCConnection, unsentBytes: Int) {
+  private func end(_ run: Run?) {
     guard let run, run.readCount > 0 else { return }
-    connection.repliedInline(on: run.known.grant.fenceTag, unsentBytes: unsentBytes)
     counters.replied(run.bytes)
     counters.read(run.bytes.total, of: run.known.grant.file.handle, readCount: run.readCount)
   }
@@ -106,12 +105,13 @@ extension DataServer {
     now: Instant
   ) -> GrantCache.Entry? {
     let isPrivileged = connection.identity.hasReservedPort
+    guard grants.lease.isValid(now: now) else { return nil }
     let generation = grants.generation
     let recent = recentGrants.value(making: GrantCache.init)
     if let entry = recent.entry(for: frame, in: record, generation: generation),
       entry.isPrivileged == isPrivileged
     {
-      return grants.lease.isValid(now: now) && now < entry.grant.expires ? entry : nil
+      return now < entry.grant.expires ? entry : nil
     }
     let handle = NfsFh4(ByteBuffer(bytes: record[frame.handle]))
     let credential = OpaqueAuth(

@@ -35,9 +35,6 @@ final class DataServer: RPCService {
     var readBytes = 1 << 20
     /// The maximum number of READs in a COMPOUND. If there are more, they all fail.
     var readsPerCompound = 16
-    /// How long a client has to receive replies that were sent under a grant that is being revoked.
-    /// After that its connection is reset, so that it does not delay other clients.
-    var arrival = TimeAmount.seconds(1)
     /// How long a client may accept no reply data before the kernel resets its connection. This
     /// works even if this process is stalled.
     var silence = TimeAmount.seconds(5)
@@ -73,27 +70,9 @@ final class DataServer: RPCService {
     self.limits = limits
     self.problems = problems
     fallbacks = ReadFallbacks(logger: logger)
-    grants.setSender { [clients] fenceTags, isOver, arrived in
-      let limit = isOver ? .zero : limits.arrival
-      let arriving = clients.currentValue?.arriving(on: fenceTags, within: limit) ?? []
-      guard let loop = arriving.first?.eventLoop else { return arrived() }
-      EventLoopFuture.andAllComplete(arriving, on: loop).whenComplete { _ in arrived() }
-    }
   }
 
   var repliesInline: Bool { true }
-
-  /// Ensures that no reply reaches a client after the peer's lease has expired, because the MDS
-  /// then allows other clients to modify the file.
-  /// - Parameter wasValid: whether the lease was valid at the previous check.
-  func watchLease(on loop: any EventLoop, wasValid: Bool = false) {
-    let left = grants.lease.timeLeft(now: MonotonicClock.now())
-    if left == .zero, wasValid { grants.afterReplies(on: nil, isOver: true) {} }
-    let pause = left == .zero ? .milliseconds(100) : TimeAmount(left)
-    loop.scheduleTask(in: pause) { [weak self] in
-      self?.watchLease(on: loop, wasValid: left > .zero)
-    }
-  }
 
   /// Periodically updates `PeerCounters.backlogBytes` for the clients of one event loop.
   func watchBacklog(on loop: any EventLoop) {
@@ -108,14 +87,12 @@ final class DataServer: RPCService {
   func opened(_ connection: RPCConnection) {
     connectionCount.wrappingAdd(1, ordering: .relaxed)
     members.opened(connection)
-    // Blocks sent to a member do not depend on grants, so its connection is not tracked.
+    // The backlog counts only the replies to clients.
     if connection.identity.member == nil {
       clients.value(making: ClientConnections.init).insert(connection)
     }
-    // Discard unsent replies in time: once this peer is considered dead, the files may change.
-    connection.dropUnsent(after: limits.silence) { [lease = grants.lease] in
-      TimeAmount(lease.timeLeft(now: MonotonicClock.now()))
-    }
+    connection.enableZeroCopy()
+    connection.resetWhenStalled(for: limits.silence)
   }
 
   func closed(_ connection: RPCConnection) {
@@ -286,8 +263,7 @@ final class DataServer: RPCService {
     run.meter.exportID = plans.last?.grant?.file.id.export ?? 0
     run.meter.readBytes = readBytes
     let results = sessions.close(&run)
-    connection.reply(
-      xid: xid, .success, results: results, on: plans.compactMap { $0.grant?.fenceTag })
+    connection.reply(xid: xid, .success, results: results)
     if reads.total > 0 { counters.took(MonotonicClock.now() - began, reads: reads) }
   }
 

@@ -14,17 +14,8 @@ struct CallbackService: RPCService {
   func received(_ call: RPCCall, on connection: RPCConnection) {
     let recalls = Recalls(grants: client.grants, directories: client.directories)
     guard let reply = client.session.execute(call, on: connection, handler: recalls) else { return }
-    let finish = { @Sendable [client, delegations = recalls.delegations] in
-      reply()
-      for recall in delegations { client.returnDelegation(recall.stateid, of: recall.fh) }
-    }
-    // Do not acknowledge the callback or return a delegation until all READ replies that were sent
-    // under the revoked grants have been delivered.
-    if let revoked = recalls.revoked {
-      client.grants.afterReplies(on: revoked, finish)
-    } else {
-      finish()
-    }
+    reply()
+    for recall in recalls.delegations { client.returnDelegation(recall.stateid, of: recall.fh) }
   }
 }
 
@@ -32,8 +23,6 @@ struct CallbackService: RPCService {
 private final class Recalls: CallbackHandler {
   /// Delegations to be returned.
   private(set) var delegations: [CB_RECALL4args] = []
-  /// The fence tags of the revoked grants, or nil if the callback revoked nothing.
-  private(set) var revoked: Set<UInt64>?
   private let grants: GrantStore
   private let directories: DirectoryLease
 
@@ -46,14 +35,14 @@ private final class Recalls: CallbackHandler {
   func someRecalled(_: CB_RECALL_ANY4args) { directories.requestSync() }
 
   func grantsRevoked(_ arguments: CB_PROXY_REVOKE4args) -> Nfsstat4 {
-    revoked = (revoked ?? []).union(grants.revoke(arguments))
+    grants.revoke(arguments)
     return .NFS4_OK
   }
 
   func delegationRecalled(_ arguments: CB_RECALL4args) -> Nfsstat4 {
     var arguments = arguments
     arguments.fh = arguments.fh.detached()
-    revoked = (revoked ?? []).union(grants.recall(arguments.fh))
+    grants.recall(arguments.fh)
     delegations.append(arguments)
     return .NFS4_OK
   }

@@ -122,7 +122,7 @@ extension MetadataClient {
     // new leader has failed too.
     group.any().scheduleTask(in: TimeAmount(left - .seconds(1))) { [grants] in
       guard grants.lease.timeLeft(now: MonotonicClock.now()) <= .seconds(2) else { return }
-      grants.dropRetainedGrants {}
+      grants.dropRetainedGrants()
     }
     return true
   }

@@ -249,12 +249,10 @@ final class MetadataClient: Sendable {
   }
 
   /// Sends RECLAIM_COMPLETE once per session. It lets other clients modify the files that were
-  /// served in the old session, so those replies must have been delivered first.
+  /// served in the old session, so that session's grants are dropped first.
   private func completeReclaim() async throws {
     guard state.withLock({ $0.isReclaiming }) else { return }
-    await withCheckedContinuation { continuation in
-      grants.dropRetainedGrants { continuation.resume() }
-    }
+    grants.dropRetainedGrants()
     // Report open files first: after its grace period, the MDS deletes unreported removed files.
     await directories.announceOpenFiles(in: session)
     try await session.reclaimComplete()
@@ -461,15 +459,7 @@ final class MetadataClient: Sendable {
       state.registration = nil
     }
     grants.end()
-    await repliesArrived()
     await session.destroy(timeout: .seconds(1))
     sessionLost(nil)
-  }
-
-  /// Waits until every READ reply has been delivered or discarded, which takes at most a second.
-  private func repliesArrived() async {
-    await withCheckedContinuation { continuation in
-      grants.afterReplies(on: nil) { continuation.resume() }
-    }
   }
 }

@@ -71,7 +71,7 @@ struct PeerProcess {
     // stay the same across restarts.
     serverOwner = ServerOwner4(minorId: 0, majorId: Array(identity.member.description.utf8))
     verifier = .random(in: 1...(.max))
-    grants = GrantStore(loops: Array(group.makeIterator()), lease: LeaseClock())
+    grants = GrantStore(lease: LeaseClock())
     ready = ReadyLine(onReady, onListening: onListening)
     self.events = events
   }
@@ -102,7 +102,6 @@ struct PeerProcess {
         store: grants, client: client, counters: counters, blockBytes: settings.cache.blockBytes),
       reader: reader, members: memberCalls(GossipCalls(gossip: { gossip }, next: exchange)),
       counters: counters, problems: problems, logger: logger)
-    server.watchLease(on: group.next())
     for loop in group.makeIterator() { server.watchBacklog(on: loop) }
     let main = try await listenOnConfiguredPort(server)
     let listener = main.listener

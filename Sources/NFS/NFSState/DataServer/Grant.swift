@@ -77,10 +77,6 @@ package struct Grant: Sendable {
   /// When the grant must be requested again, on the process's monotonic clock.
   package var expires: Instant
 
-  /// The tag that tracks delivery of replies sent under this grant. See
-  /// `RPCConnection.repliesArrived`.
-  package var fenceTag: UInt64 { proxyStateid.fenceTag }
-
   package init(
     id: UInt64, file: BlockFile, clientid: Clientid4, proxyStateid: StateidOther,
     expires: Instant
@@ -91,9 +87,4 @@ package struct Grant: Sendable {
     self.proxyStateid = proxyStateid
     self.expires = expires
   }
-}
-
-extension StateidOther {
-  /// A hash of the stateid. A collision only makes a revocation wait for more replies.
-  var fenceTag: UInt64 { high ^ UInt64(low) << 32 }
 }

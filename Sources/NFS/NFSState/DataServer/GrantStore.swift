@@ -5,22 +5,16 @@ import Synchronization
 
 /// This data server's grants, with the registration and the lease that they depend on.
 ///
-/// A READ reply is produced in a single task on the connection's event loop: it looks up the grant,
-/// encodes the reply and writes it to the channel without yielding the thread. Once `revoke` has
-/// returned, a reply under a revoked grant can therefore be in progress only on a loop whose
-/// current task looked the grant up earlier, and any task submitted to that loop now runs after it.
-/// `afterReplies` submits such a task to every loop and waits there for replies that clients have
-/// not acknowledged yet. When all tasks have finished, no reply under a revoked grant is in
-/// progress and none can start.
+/// A READ checks its grant after it has arrived, so a READ that arrives after `revoke` has returned
+/// is never served under a revoked grant. Replies that are already in progress may still be
+/// delivered: those READs overlap the change, as they can with any NFS server.
 package final class GrantStore: Sendable {
   private let table: TableLock<GrantTable>
-  private let loops: [any EventLoop]
   package let lease: LeaseClock
   /// The routing cookie of the current registration; 0 while unregistered.
   private let currentCookie = Atomic<UInt64>(0)
   private let changes = Atomic<UInt64>(0)
   private let callbacks = Atomic<Int>(0)
-  private let hooks = Mutex(Hooks())
   private let retained = Mutex(Retained())
 
   /// The registrations with previous leaders whose grants are still served.
@@ -32,23 +26,7 @@ package final class GrantStore: Sendable {
     var wasUsed = false
   }
 
-  /// Calls the closure once all replies that the current event loop has sent with these fence tags
-  /// (nil for any tag) have reached their clients or never will. Calls it immediately if there is
-  /// nothing to wait for.
-  package typealias Sender =
-    @Sendable (
-      _ fenceTags: Set<UInt64>?, _ isOver: Bool, @escaping @Sendable () -> Void
-    ) -> Void
-
-  /// A closure stored directly in a `Mutex` gains a wrapper on each access; a struct field does
-  /// not.
-  private struct Hooks {
-    var sender: Sender = { $2() }
-  }
-
-  /// - Parameter loops: every event loop that serves READs.
-  package init(loops: [any EventLoop], lease: LeaseClock, limit: Int = 100_000) {
-    self.loops = loops
+  package init(lease: LeaseClock, limit: Int = 100_000) {
     self.lease = lease
     self.table = TableLock(GrantTable(limit: limit))
   }
@@ -65,7 +43,8 @@ package final class GrantStore: Sendable {
   }
 
   /// Changes whenever a grant is removed or replaced, before that call returns. A lookup remains
-  /// valid for as long as this value is unchanged.
+  /// valid for as long as this value is unchanged. Read it after checking the lease, which can be
+  /// extended as soon as the grants of a previous leader are removed.
   package var generation: UInt64 { changes.load(ordering: .acquiring) }
 
   /// Starts a new registration, which invalidates the previous one's grants unless retained.
@@ -75,12 +54,11 @@ package final class GrantStore: Sendable {
     currentCookie.store(cookie, ordering: .releasing)
   }
 
-  /// Drops all grants because the registration or the session has ended. Replies that are not
-  /// delivered soon are discarded; see `afterReplies`.
+  /// Drops all grants because the registration or the session has ended.
   package func end() {
     currentCookie.store(0, ordering: .releasing)
     revoke([.all])
-    dropRetainedGrants {}
+    dropRetainedGrants()
   }
 
   /// Ends the registration because a new leader has taken over, but keeps serving its grants, no
@@ -107,15 +85,14 @@ package final class GrantStore: Sendable {
   }
 
   /// Drops the grants of previous leaders, if there are any.
-  /// - Parameter body: called once all replies have been delivered or never will be.
-  package func dropRetainedGrants(_ body: @escaping @Sendable () -> Void) {
-    for cookie in retained.withLock({ exchange(&$0.cookies, with: []) }) {
-      table.withLock { table in table.drop(handles: { Self.isRouted($0, by: cookie) }) }
-    }
-    changes.wrappingAdd(1, ordering: .releasing)
-    afterReplies(on: nil) {
-      self.retained.withLock { if $0.cookies.isEmpty { self.lease.setCapped(false) } }
-      body()
+  package func dropRetainedGrants() {
+    // Hold the lock throughout, so that no caller lifts the cap while such a grant remains.
+    retained.withLock { retained in
+      for cookie in exchange(&retained.cookies, with: []) {
+        table.withLock { table in table.drop(handles: { Self.isRouted($0, by: cookie) }) }
+      }
+      changes.wrappingAdd(1, ordering: .releasing)
+      lease.setCapped(false)
     }
   }
 
@@ -191,30 +168,24 @@ package final class GrantStore: Sendable {
   }
 
   /// Handles CB_PROXY_REVOKE by removing the grants that it names.
-  /// - Returns: the fence tags to pass to `afterReplies`.
-  @discardableResult
-  package func revoke(_ arguments: CB_PROXY_REVOKE4args) -> Set<UInt64> {
+  package func revoke(_ arguments: CB_PROXY_REVOKE4args) {
     callbacks.wrappingAdd(1, ordering: .relaxed)
     let named = arguments.stateids.map(\.other)
     guard arguments.all else { return revoke(named.map { .proxyStateid($0) }) }
-    return revoke([.client(arguments.clientid)] + named.map { .unseen(upTo: $0) })
+    revoke([.client(arguments.clientid)] + named.map { .unseen(upTo: $0) })
   }
 
   /// Handles CB_RECALL of this data server's delegation on a file by removing all grants on the
   /// file.
-  /// - Returns: the fence tags to pass to `afterReplies`.
-  @discardableResult
-  package func recall(_ file: NfsFh4) -> Set<UInt64> {
+  package func recall(_ file: NfsFh4) {
     revoke([.file(FileID(hashing: file.bytes))])
   }
 
   /// Removes grants immediately. Replies under them may still be in progress.
-  /// - Returns: the fence tags to pass to `afterReplies`.
-  @discardableResult
-  package func revoke(_ revocations: [GrantTable.Revocation]) -> Set<UInt64> {
+  package func revoke(_ revocations: [GrantTable.Revocation]) {
     defer { changes.wrappingAdd(1, ordering: .releasing) }
-    return table.withLock { table in
-      revocations.reduce(into: []) { $0.formUnion(table.revoke($1)) }
+    table.withLock { table in
+      for revocation in revocations { table.revoke(revocation) }
     }
   }
 
@@ -224,35 +195,5 @@ package final class GrantStore: Sendable {
       for client in clients { table.drop(localClient: client) }
     }
     changes.wrappingAdd(1, ordering: .releasing)
-  }
-
-  /// Sets the function that reports when replies have been delivered.
-  package func setSender(_ sender: @escaping Sender) { hooks.withLock { $0.sender = sender } }
-
-  /// Calls `body` once every reply now in progress has been sent, and those that carry one of
-  /// `fenceTags` (nil for any tag) have been delivered or never will be.
-  /// - Parameter isOver: whether the lease has expired. Others may then modify the data that was
-  ///   read, so undelivered replies must be discarded.
-  package func afterReplies(
-    on fenceTags: Set<UInt64>?, isOver: Bool = false, _ body: @escaping @Sendable () -> Void
-  ) {
-    let left = Countdown(loops.count, body)
-    let sender = hooks.withLock { $0.sender }
-    for loop in loops { loop.execute { sender(fenceTags, isOver) { left.step() } } }
-    if loops.isEmpty { body() }
-  }
-
-  private final class Countdown: Sendable {
-    private let left: Atomic<Int>
-    private let body: @Sendable () -> Void
-
-    init(_ count: Int, _ body: @escaping @Sendable () -> Void) {
-      left = Atomic(count)
-      self.body = body
-    }
-
-    func step() {
-      if left.subtract(1, ordering: .acquiringAndReleasing).newValue == 0 { body() }
-    }
   }
 }

@@ -36,19 +36,6 @@ package struct GrantTable: Sendable {
     var grant: Grant
   }
 
-  /// The fence tag of a removed grant, kept in case one of its replies is still in flight.
-  private struct Trace {
-    let fenceTag: UInt64
-    let client: Clientid4
-    let file: FileID
-
-    init(_ grant: Grant) {
-      fenceTag = grant.fenceTag
-      client = grant.clientid
-      file = grant.file.id
-    }
-  }
-
   private let limit: Int
   private let revocationLimit: Int
   private var entries: [UInt64: Entry] = [:]
@@ -63,8 +50,6 @@ package struct GrantTable: Sendable {
   /// The most recent revocations. The first has the number `firstRevocation`.
   private var revocations = CircularBuffer<Revocation>()
   private var firstRevocation: UInt64 = 0
-  /// The most recently removed grants, whatever the cause.
-  private var traces = CircularBuffer<Trace>()
   private var revoked: RevokedGrants
   /// The stateid of the registration for which signed grants are accepted.
   package private(set) var registration: StateidOther?
@@ -161,10 +146,7 @@ package struct GrantTable: Sendable {
   }
 
   /// Removes grants, including those whose request is still in flight.
-  /// - Returns: the fence tags of replies that may have been sent under these grants or under
-  ///   matching grants that were removed recently.
-  @discardableResult
-  package mutating func revoke(_ revocation: Revocation) -> Set<UInt64> {
+  package mutating func revoke(_ revocation: Revocation) {
     revocations.append(revocation)
     while revocations.count > revocationLimit {
       revocations.removeFirst()
@@ -173,23 +155,17 @@ package struct GrantTable: Sendable {
     switch revocation {
     case .client(let clientid):
       removeAll(byClient[clientid])
-      return fenceTags { $0.client == clientid }
     case .proxyStateid(let stateid):
       revoked.insert(stateid)
       removeAll(byProxyStateid[stateid])
-      return [stateid.fenceTag]
     case .unseen(let newest):
       revoked.insert(upTo: newest)
-      return []
     case .file(let file):
       revokeAll(byFile[file])
-      return fenceTags { $0.file == file }
     case .version(let file, let change):
       revokeAll(byFile[file]?.filter { entries[$0]?.grant.file.version.change == change })
-      return fenceTags { $0.file == file }
     case .all:
       registration = nil
-      for entry in entries.values { leaveTrace(of: entry.grant) }
       entries = [:]
       ids = [:]
       byClient = [:]
@@ -197,17 +173,7 @@ package struct GrantTable: Sendable {
       byFile = [:]
       byLocalClient = [:]
       order = CircularBuffer()
-      return fenceTags { _ in true }
     }
-  }
-
-  private func fenceTags(where isMeant: (Trace) -> Bool) -> Set<UInt64> {
-    traces.reduce(into: []) { if isMeant($1) { $0.insert($1.fenceTag) } }
-  }
-
-  private mutating func leaveTrace(of grant: Grant) {
-    traces.append(Trace(grant))
-    if traces.count > revocationLimit { traces.removeFirst() }
   }
 
   /// Removes the grants of a client that this data server has dropped.
@@ -232,7 +198,6 @@ package struct GrantTable: Sendable {
 
   private mutating func remove(_ id: UInt64) {
     guard let entry = entries.removeValue(forKey: id) else { return }
-    leaveTrace(of: entry.grant)
     if ids[entry.key] == id { ids[entry.key] = nil }
     Self.remove(id, under: entry.grant.clientid, from: &byClient)
     Self.remove(id, under: entry.grant.proxyStateid, from: &byProxyStateid)

@@ -2,9 +2,9 @@ import XDR
 
 /// Revokes grants made by PROXY_OPEN. The MDS sends it to a data server, after CB_SEQUENCE.
 ///
-/// The data server drops the grants, waits for READs under them to finish or aborts them, and only
-/// then replies. Once it has replied `NFS4_OK`, it serves no more data under those grants. It also
-/// replies `NFS4_OK` if it holds no such grant.
+/// The data server drops the grants and replies. It serves no READ that arrives later under those
+/// grants, but replies that are in progress may still be delivered. It also replies `NFS4_OK` if it
+/// holds no such grant.
 ///
 /// The MDS handles the reply as follows:
 /// - `NFS4_OK`: the data server is fenced. The MDS continues the operation that needed the

@@ -31,7 +31,7 @@ import Support
 
   /// Requests grants from an MDS that never replies.
   private final class Requester: Sendable {
-    let grants = GrantStore(loops: [], lease: LeaseClock())
+    let grants = GrantStore(lease: LeaseClock())
     let client: MetadataClient
     let outcomes = Mutex<[UInt64: [Nfsstat4]]>([:])
     private let broker: GrantBroker

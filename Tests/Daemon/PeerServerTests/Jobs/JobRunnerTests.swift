@@ -42,7 +42,7 @@ import Testing
         addresses: [Endpoint(host: "127.0.0.1", port: 1)],
         owner: ClientOwner4(verifier: 1, ownerid: [1]),
         credential: .none, security: NodeCredentials(), registration: nil),
-      grants: GrantStore(loops: [], lease: LeaseClock()),
+      grants: GrantStore(lease: LeaseClock()),
       group: MultiThreadedEventLoopGroup.singleton, logger: quiet, onRegistered: { _, _ in })
     let gossip = ClusterGossip(
       view: running.exchange, links: running.exchange.links, host: "127.0.0.1", port: 0, keys: [],

@@ -29,7 +29,7 @@ import Testing
         addresses: [Endpoint(host: "127.0.0.1", port: server.port)],
         owner: ClientOwner4(verifier: 1, ownerid: [1]),
         credential: .none, security: local, registration: nil),
-      grants: GrantStore(loops: [], lease: LeaseClock()), group: group,
+      grants: GrantStore(lease: LeaseClock()), group: group,
       logger: warnings.logger,
       onRegistered: { _, _ in })
     let running = Task { try await client.run() }

@@ -279,38 +279,27 @@ import Testing
     }
   }
 
-  @Test(
-    "an unread reply is never delivered after the peer's lease or session has ended",
-    arguments: [false, true])
-  func notTaken(isSessionLost: Bool) async throws {
+  @Test("a revocation neither waits for an unread reply nor discards it")
+  func unreadReply() async throws {
     var script = Self.script()
     script.content = [UInt8](repeating: 7, count: 1 << 20)
-    script.leaseSeconds = isSessionLost ? 30 : 2
     try await RunningPeer.with(script) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
-      let whole = UInt32(script.content.count)
-      try await reader.connection.channel.setOption(
-        .socketOption(.so_rcvbuf), value: 64 << 10
-      ).get()
+      let (channel, whole) = (reader.connection.channel, UInt32(script.content.count))
+      try await channel.setOption(.socketOption(.so_rcvbuf), value: 64 << 10).get()
       #expect(try await reader.read(Self.routed, offset: 0, count: whole).status == .NFS4_OK)
-      try await reader.connection.channel.setOption(.autoRead, value: false).get()
+      try await channel.setOption(.autoRead, value: false).get()
+      let heardBytes = reader.connection.lastHeard?.byteCount
       async let late = reader.read(Self.routed, offset: 0, count: whole)
-      if isSessionLost {
-        peer.server.sessions.withTable { table in
-          table.expire(now: .seconds(1 << 30))
-          _ = table.takeDropped()
-        }
-      } else {
-        peer.server.script.withLock { $0.refusesConnections = true }
-        let others = peer.server.seen.withLock { $0.connections.values.map { $0 } }
-        for connection in others { connection.close() }
-      }
-      do {
-        _ = try await late
-        Issue.record("it arrived")
-      } catch {
-        #expect(error as? ClientError == .disconnected("\(RPCCallError.closed)"))
-      }
+      // One more read from the socket receives the start of the reply.
+      channel.read()
+      await peer.eventually { reader.connection.lastHeard?.byteCount != heardBytes }
+      let answer = try await peer.server.callback(
+        CB_PROXY_REVOKE.self,
+        CB_PROXY_REVOKE4args(clientid: ScriptedMetadataServer.readerID, all: true, stateids: []))
+      #expect(answer?.status == .NFS4_OK)
+      try await channel.setOption(.autoRead, value: true).get()
+      #expect(try await late.status == .NFS4_OK)
     }
   }
 

@@ -7,7 +7,7 @@ import Support
 import Testing
 
 @Suite struct SignedGrantTests {
-  private let store = GrantStore(loops: [], lease: LeaseClock())
+  private let store = GrantStore(lease: LeaseClock())
   private let routing = RoutingCookie(instance: 7, epoch: 1)
   private let registration = StateidOther(high: 1, low: 7)
   private let file = NfsFh4(ByteBuffer(bytes: [2, 1, 5, 6]))

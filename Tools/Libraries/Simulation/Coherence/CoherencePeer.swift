@@ -84,7 +84,7 @@ final class CoherencePeer: CoherenceParty {
     address = [10, 0, 1, number]
     host = CoherenceHost("peer \(number)")
     let lease = LeaseClock()
-    grants = GrantStore(loops: [], lease: lease)
+    grants = GrantStore(lease: lease)
     session = CoherenceSession(
       world, name: "peer \(number)",
       caller: Caller(principal: .sys(uid: 0, gid: 0, gids: []), address: address), host: host,
@@ -125,7 +125,7 @@ final class CoherencePeer: CoherenceParty {
     let clientid = session.clientid
     world.post(after: world.duration(0...4000), on: host) { [weak self] in
       guard let self, self.session.clientid == clientid else { return }
-      self.grants.dropRetainedGrants {}
+      self.grants.dropRetainedGrants()
       self.session.call(
         { $0.append(RECLAIM_COMPLETE.self, RECLAIM_COMPLETE4args(oneFs: false)) }, { _ in })
     }

@@ -6,10 +6,10 @@ import Testing
 
 @testable import RPC
 
-@Suite(.timeLimit(.minutes(2))) struct ArrivalTests {
+@Suite(.timeLimit(.minutes(2))) struct BacklogTests {
   private static let replyBytes = 3 << 20
 
-  /// Starts a server that sends one long reply with fence tag 5. Returns the server and its
+  /// Starts a server that sends one long reply to each call. Returns the server and its
   /// connection once the reply is sent.
   private func replied(
     _ ask: (SocketAddress) throws -> Void
@@ -17,9 +17,9 @@ import Testing
     let (connections, replied) = AsyncStream<RPCConnection>.makeStream()
     let server = try await Listening(
       ScriptedService { call, connection in
+        connection.enableZeroCopy()
         connection.reply(
-          xid: call.xid, .success, results: [ByteBuffer(repeating: 7, count: Self.replyBytes)],
-          on: [5])
+          xid: call.xid, .success, results: [ByteBuffer(repeating: 7, count: Self.replyBytes)])
         replied.yield(connection)
       })
     try ask(#require(server.listener.localAddress))
@@ -27,43 +27,36 @@ import Testing
     return (server, connection)
   }
 
-  /// - Returns: nil if there is no undelivered reply to wait for.
-  private func arrival(
-    _ connection: RPCConnection, of fenceTags: Set<UInt64>, within limit: TimeAmount
-  ) async throws -> EventLoopFuture<Void>? {
-    try await connection.eventLoop.submit {
-      connection.repliesArrived(on: fenceTags, within: limit)
-    }.get()
-  }
-
-  @Test("a client that does not read its reply in time is reset and never gets the rest")
-  func notTaken() async throws {
+  @Test("a client that accepts no data is reset and never gets the rest")
+  func stalled() async throws {
     let socket = try PlainSocket(receiveBytes: 64 << 10)
     let (server, connection) = try await replied { address in
       try socket.connect(address)
       try socket.send(record(10, 0, 2, 7, 1, 1, 0, 0, 0, 0))
     }
-    #expect(try await arrival(connection, of: [4, 6], within: .zero) == nil)
-    #expect(connection.channel.isActive)
-    try await #require(arrival(connection, of: [4, 5], within: .milliseconds(50))).get()
-    #expect(!connection.channel.isActive)
+    connection.eventLoop.execute { connection.resetWhenStalled(for: .milliseconds(50)) }
+    try await connection.channel.closeFuture.get()
     #expect(await socket.receiveAll() < Self.replyBytes)
     await server.listener.close()
   }
 
-  @Test("a client that reads its reply in time keeps its connection and ends the wait")
-  func taken() async throws {
+  @Test("reading calls pauses while the socket is full, and all replies are sent as it drains")
+  func slow() async throws {
     let socket = try PlainSocket(receiveBytes: 64 << 10)
+    let count = 12
     let (server, connection) = try await replied { address in
       try socket.connect(address)
-      try socket.send(record(10, 0, 2, 7, 1, 1, 0, 0, 0, 0))
+      var calls = ByteBuffer()
+      for xid in 0..<UInt32(count) {
+        calls.writeImmutableBuffer(record(xid, 0, 2, 7, 1, 1, 0, 0, 0, 0))
+      }
+      try socket.send(calls)
     }
-    let arrival = try #require(await arrival(connection, of: [5], within: .seconds(100)))
+    let unsentBytes = try await connection.eventLoop.submit { connection.unsentBytes }.get()
+    #expect((1...4 * Self.replyBytes).contains(unsentBytes))
     // The length includes the record mark and the reply header.
-    await socket.receive(Self.replyBytes + 28)
-    try await arrival.get()
-    #expect(try await self.arrival(connection, of: [5], within: .zero) == nil)
-    #expect(connection.channel.isActive)
+    let byteCount = count * (Self.replyBytes + 28)
+    #expect(await socket.receive(byteCount) == byteCount)
     await server.listener.close()
   }
 
@@ -85,23 +78,6 @@ import Testing
     try await connection.channel.closeFuture.get()
     #expect(await socket.receiveAll() < Self.replyBytes)
     await server.listener.close()
-  }
-
-  @Test("the end offset of each fence tag's last reply is kept until it is acknowledged")
-  func ends() {
-    var ends = ReplyBoundaries()
-    for (fenceTag, end) in [(1, 10), (1, 20), (2, 30), (1, 40), (3, 50)] {
-      ends.record(UInt64(fenceTag), end: end) { 0 }
-    }
-    #expect(ends.last(of: [1]) == 40)
-    #expect(ends.last(of: [1, 2]) == 40)
-    #expect(ends.last(of: [3]) == 50)
-    #expect(ends.last(of: [4]) == nil)
-    for fenceTag in 10..<1000 {
-      ends.record(UInt64(fenceTag), end: fenceTag * 10) { fenceTag * 10 - 50 }
-    }
-    #expect(ends.last(of: [1, 2, 3]) == nil)
-    #expect(ends.last(of: Set(1...995)) == 9950)
   }
 }
 

@@ -2,20 +2,28 @@ import CLinux
 import Glibc
 import NIOCore
 
-/// Tracks whether replies have been delivered, and prevents late delivery.
+/// Tracks the output that the remote side has not received yet.
 extension RPCChannelHandler {
-  /// See `RPCConnection.dropUnsent`.
-  func dropUnsent(after silence: TimeAmount, timeLeft: @escaping () -> TimeAmount) {
-    guard let context, gate == nil else { return }
+  /// See `RPCConnection.enableZeroCopy`.
+  func enableZeroCopy() {
+    guard let pipeline = context?.pipeline.syncOperations, writer == nil, !isEncrypted else {
+      return
+    }
+    // These calls fail only if the channel is already closed.
+    writer = try? pipeline.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) {
+      ZeroCopyWriter(socket: $0)
+    }
+    if let writer { try? pipeline.addHandler(writer, position: .first) }
+  }
+
+  /// See `RPCConnection.resetWhenStalled`.
+  func resetWhenStalled(for silence: TimeAmount) {
+    guard let context else { return }
     dropUnsentWhenClosed(context)
     let limit = ChannelOptions.Types.SocketOption(
       level: .tcp, name: NIOBSDSocket.Option(rawValue: TCP_USER_TIMEOUT))
     context.channel.setOption(limit, value: .init(silence.nanoseconds / 1_000_000))
       .whenComplete { _ in }
-    let gate = ReplyGate(isEncrypted: isEncrypted, timeLeft: timeLeft)
-    // This fails only if the channel is already closed.
-    try? context.pipeline.syncOperations.addHandler(gate, position: .first)
-    self.gate = gate
   }
 
   private func dropUnsentWhenClosed(_ context: ChannelHandlerContext) {
@@ -23,19 +31,10 @@ extension RPCChannelHandler {
     _ = sockets?.setSoLinger(linger(l_onoff: 1, l_linger: 0))
   }
 
-  /// Records the fence tag of the reply that was written last.
-  /// - Parameter unsentBytes: see `RPCConnection.repliedInline`.
-  func didReply(on fenceTag: UInt64, unsentBytes: Int = 0) {
-    let end = writtenBytes + max(unsentBytes, gathered?.readableBytes ?? 0)
-    replyBoundaries.record(fenceTag, end: end) { context.map(confirmedBytes) ?? .max }
-    // Under TLS, the reply's position on the wire is unknown until it is flushed.
-    gate?.lastReplyEnd = isEncrypted ? .max : end
-  }
-
   /// Returns the bytes written to the channel but not yet to the socket.
   func unsentBytes(_ context: ChannelHandlerContext) -> Int {
     let buffered = (try? context.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
-    return unencryptedBytes + buffered + (gate?.heldBytes ?? 0)
+    return unencryptedBytes + buffered + (writer?.heldBytes ?? 0)
   }
 
   /// Returns how many of `writtenBytes` the remote TCP has acknowledged.
@@ -56,31 +55,6 @@ extension RPCChannelHandler {
     let bytes = writtenBytes - confirmedBytes(context)
     if bytes == 0 { allConfirmedBytes = writtenBytes }
     return bytes
-  }
-
-  /// See `RPCConnection.repliesArrived`.
-  func repliesArrived(
-    on fenceTags: Set<UInt64>?, within limit: TimeAmount
-  ) -> EventLoopFuture<Void>? {
-    guard let context, let end = replyBoundaries.last(of: fenceTags), confirmedBytes(context) < end
-    else {
-      return nil
-    }
-    let arrived = context.eventLoop.makePromise(of: Void.self)
-    pollForDelivery(of: end, until: .now() + limit, after: .milliseconds(1), arrived)
-    return arrived.futureResult
-  }
-
-  private func pollForDelivery(
-    of end: Int, until deadline: NIODeadline, after pause: TimeAmount,
-    _ arrived: EventLoopPromise<Void>
-  ) {
-    guard let context, confirmedBytes(context) < end else { return arrived.succeed() }
-    guard .now() < deadline else { return reset(context, promise: arrived) }
-    context.eventLoop.assumeIsolated().scheduleTask(in: pause) {
-      self.pollForDelivery(
-        of: end, until: deadline, after: min(pause * 2, .milliseconds(16)), arrived)
-    }
   }
 
   /// See `RPCConnection.resetUnlessConfirmed`.
@@ -125,14 +99,14 @@ extension RPCChannelHandler {
       }
       let now = Self.currentRound(for: limit)
       let since = confirmed > position ? now : moment
-      guard now - since < limit else { return self.reset(context, promise: nil) }
+      guard now - since < limit else { return self.reset(context) }
       self.pollForAcknowledgement(behind: confirmed, since: since, after: now, limit, context)
     }
   }
 
   /// Resets the connection, which also discards the data in the socket's send buffer.
-  private func reset(_ context: ChannelHandlerContext, promise: EventLoopPromise<Void>?) {
+  private func reset(_ context: ChannelHandlerContext) {
     dropUnsentWhenClosed(context)
-    context.channel.close(promise: promise)
+    context.channel.close(promise: nil)
   }
 }
