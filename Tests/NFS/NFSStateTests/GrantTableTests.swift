@@ -97,7 +97,7 @@ import Testing
   func overtaken() {
     let revocations: [GrantTable.Revocation] = [
       .client(70), .proxyStateid(Self.proxy(1)), .file(Self.file("file").id),
-      .version(Self.file("file").id, 1), .all,
+      .version(Self.file("file").id, 1),
     ]
     for revocation in revocations {
       var table = GrantTable()
@@ -108,6 +108,18 @@ import Testing
       let later = insert(Self.key(), into: &table)
       #expect(later != nil)
     }
+  }
+
+  @Test("the end of a registration removes its grants and refuses those requested before")
+  func ended() {
+    var table = GrantTable()
+    let mark = table.mark
+    _ = insert(Self.key(), into: &table)
+    table.end()
+    let overtaken = insert(Self.key(), into: &table, since: mark)
+    #expect(overtaken == nil && table.count == 0)
+    let later = insert(Self.key(), into: &table)
+    #expect(later != nil)
   }
 
   @Test("an unrelated revocation does not refuse a grant")

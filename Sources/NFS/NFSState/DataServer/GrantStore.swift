@@ -57,7 +57,7 @@ package final class GrantStore: Sendable {
   /// Drops all grants because the registration or the session has ended.
   package func end() {
     currentCookie.store(0, ordering: .releasing)
-    revoke([.all])
+    table.withLock { $0.end() }
     dropRetainedGrants()
   }
 
@@ -172,7 +172,7 @@ package final class GrantStore: Sendable {
     callbacks.wrappingAdd(1, ordering: .relaxed)
     let named = arguments.stateids.map(\.other)
     guard arguments.all else { return revoke(named.map { .proxyStateid($0) }) }
-    revoke([.client(arguments.clientid)] + named.map { .unseen(upTo: $0) })
+    revoke([.client(arguments.clientid, newest: named.max { $0.high < $1.high })])
   }
 
   /// Handles CB_RECALL of this data server's delegation on a file by removing all grants on the

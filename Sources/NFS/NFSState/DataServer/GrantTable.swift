@@ -16,19 +16,16 @@ import Support
 package struct GrantTable: Sendable {
   /// The set of grants that a revocation applies to.
   package enum Revocation: Hashable, Sendable {
-    /// All grants of a client, identified by its ID at the MDS.
-    case client(Clientid4)
+    /// All grants of a client, identified by its ID at the MDS. Signed grants that are not in the
+    /// table yet are refused up to the proxy stateid `newest`, whatever their client.
+    case client(Clientid4, newest: StateidOther? = nil)
     /// One grant, by its proxy stateid.
     case proxyStateid(StateidOther)
-    /// The signed grants up to this proxy stateid that are not in the table.
-    case unseen(upTo: StateidOther)
     /// Every grant on any version of a file.
     case file(FileID)
     /// Every grant on one version of a file, identified by its change attribute. Grants on newer
     /// versions are kept.
     case version(FileID, Changeid4)
-    /// Every grant.
-    case all
   }
 
   private struct Entry {
@@ -64,7 +61,7 @@ package struct GrantTable: Sendable {
     revoked = RevokedGrants(limit: 4 * self.revocationLimit)
   }
 
-  /// Accepts the signed grants of a registration until all grants are revoked.
+  /// Accepts the signed grants of a registration until `end`.
   package mutating func begin(registration: StateidOther) {
     self.registration = registration
     revoked.keepOnly(instance: registration.low)
@@ -114,12 +111,11 @@ package struct GrantTable: Sendable {
     guard since >= firstRevocation else { return nil }
     for revocation in revocations.dropFirst(Int(clamping: since - firstRevocation)) {
       switch revocation {
-      case .client(let gone) where gone == clientid: return nil
+      case .client(let gone, _) where gone == clientid: return nil
       case .proxyStateid(let gone) where gone == proxyStateid: return nil
       case .file(let gone) where gone == file.id: return nil
       case .version(let gone, let change) where gone == file.id && change == file.version.change:
         return nil
-      case .all: return nil
       default: continue
       }
     }
@@ -153,27 +149,25 @@ package struct GrantTable: Sendable {
       firstRevocation += 1
     }
     switch revocation {
-    case .client(let clientid):
+    case .client(let clientid, let newest):
+      if let newest { revoked.insert(upTo: newest) }
       removeAll(byClient[clientid])
     case .proxyStateid(let stateid):
       revoked.insert(stateid)
       removeAll(byProxyStateid[stateid])
-    case .unseen(let newest):
-      revoked.insert(upTo: newest)
     case .file(let file):
       revokeAll(byFile[file])
     case .version(let file, let change):
       revokeAll(byFile[file]?.filter { entries[$0]?.grant.file.version.change == change })
-    case .all:
-      registration = nil
-      entries = [:]
-      ids = [:]
-      byClient = [:]
-      byProxyStateid = [:]
-      byFile = [:]
-      byLocalClient = [:]
-      order = CircularBuffer()
     }
+  }
+
+  /// Ends the registration and removes all grants, including those whose request is in flight.
+  package mutating func end() {
+    registration = nil
+    // `insert` rejects every mark from before the start of the log.
+    (firstRevocation, revocations) = (mark + 1, CircularBuffer())
+    removeAll(Set(entries.keys))
   }
 
   /// Removes the grants of a client that this data server has dropped.
