@@ -1,9 +1,7 @@
 import Glibc
 import NFSv4
-import NIOCore
 import Support
 import VFS
-import XDR
 
 extension PosixTree: NamespaceReading {
   public func root() throws(Nfsstat4) -> PosixObject {
@@ -183,28 +181,11 @@ extension PosixTree: ExportPolicy {
     registry.exports.contains { !$0.isWithdrawn && $0.isAllowed(address) }
   }
 
-  /// Returns the NFSv4 ACL that the server of a network file system applies to an object. It is
-  /// empty if there is none, and nil if there is an ACL that cannot be read or understood.
-  public func remoteACL(of object: PosixObject) -> [Nfsace4]? {
-    guard case .file(let file) = object.backing, !file.mount.isLocal, object.type != .NF4LNK else {
-      return []
-    }
-    func value(_ name: String) throws(Errno) -> [UInt8]? {
-      do throws(Errno) {
-        return try Linux.extendedAttribute(Array(name.utf8), of: file.descriptor)
-      } catch {
-        guard error.code == ENODATA || error.code == EOPNOTSUPP else { throw error }
-        return nil
-      }
-    }
-    do {
-      guard try value("system.cifs_acl") == nil else { return nil }
-      guard let encoded = try value("system.nfs4_acl") else { return [] }
-      var decoder = XDRDecoder(ByteBuffer(bytes: encoded))
-      return try decoder.array(limit: 1024) { d throws(XDRError) in try Nfsace4(from: &d) }
-    } catch {
-      return nil
-    }
+  /// Returns the ACCESS bits for reading, searching and executing that every user has.
+  /// - Parameter caller: any caller that the export admits.
+  /// - Returns: nil unless the object is world-readable and those bits are the same for all users.
+  public func commonAccess(to object: PosixObject, for caller: Caller) throws(Nfsstat4) -> UInt32? {
+    try permissions.commonAccess(to: object, for: caller)
   }
 
   /// Whether other exports are nested in a directory, so that its listing depends on the caller.

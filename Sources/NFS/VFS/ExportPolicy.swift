@@ -19,8 +19,8 @@ public protocol ExportPolicy<Object>: Sendable {
   func peersAllowed(for object: Object) -> (@Sendable (_ address: HostAddress) -> Bool)?
 
   /// Whether every user may read a settled version of a regular file: its owner, its group and
-  /// others have read permission, and it has no ACL. If the file no longer has that version, the
-  /// result is meaningless.
+  /// others have read permission, and no ACL withholds it. If the file no longer has that version,
+  /// the result is meaningless.
   func isWorldReadable(_ object: Object, change: UInt64) -> Bool
 
   /// Whether the host at an address may use any export at all.

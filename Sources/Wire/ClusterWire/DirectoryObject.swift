@@ -52,8 +52,8 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     /// valid until the directory log invalidates this directory object. Without this flag, only the
     /// name, the cookie and the filehandle are valid, and no other flag is set.
     public static let stable = Flags(rawValue: 1 << 0)
-    /// The object has no ACL, every user may read it, and either all users or none may execute or
-    /// search it. `access` then holds for every user.
+    /// Every user may read the object, and either all users or none may execute or search
+    /// it. `access` then holds for every user.
     public static let worldReadable = Flags(rawValue: 1 << 1)
     /// The export's `serve` rules let peers cache the file's data.
     public static let cacheable = Flags(rawValue: 1 << 2)

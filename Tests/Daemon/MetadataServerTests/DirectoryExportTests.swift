@@ -145,7 +145,7 @@ import VFS
     #expect(try entries["a"]?.handle == tree.walk("env/a").handle)
   }
 
-  @Test("a file with an ACL is not world-readable, whatever its mode")
+  @Test("a file whose ACL excludes a user is not world-readable, whatever its mode")
   func acl() throws {
     // user::rw-, user:1000:---, group::r--, mask::r--, other::r--
     var acl = ByteBuffer()

@@ -77,8 +77,6 @@ struct DirectoryScanner {
 
   private static let entryMask = DirectoryObject.entryAttributes.union(
     Bitmap4(attributes: [FATTR4.FILEHANDLE]))
-  private static let permissionMask = Bitmap4(attributes: [FATTR4.MODE, FATTR4.ACL])
-  private static let specialNames = ["OWNER@", "GROUP@", "EVERYONE@"].map { Array($0.utf8) }
 
   private func attempt<Value>(_ body: () throws(Nfsstat4) -> Value) throws(Failure) -> Value {
     do throws(Nfsstat4) {
@@ -103,7 +101,7 @@ struct DirectoryScanner {
     let (attributes, version, access) = try attempt { () throws(Nfsstat4) in
       (
         try directoryAttributes(of: directory), try tree.version(of: directory),
-        try commonAccess(to: directory)
+        try tree.commonAccess(to: directory, for: caller)
       )
     }
     guard access != nil, let directoryMark = DirectorySnapshot.Mark(attributes) else {
@@ -193,7 +191,7 @@ struct DirectoryScanner {
     entry.flags = .stable
     do throws(Nfsstat4) {
       if object.type == .NF4LNK { entry.target = try tree.readLink(object, for: caller) }
-      if let access = try commonAccess(to: object) {
+      if let access = try tree.commonAccess(to: object, for: caller) {
         entry.flags.insert(.worldReadable)
         entry.access = access
       }
@@ -219,28 +217,6 @@ struct DirectoryScanner {
     }
     guard let version = try? tree.version(of: object) else { return false }
     return version.isSettled && version.change == change
-  }
-
-  /// Returns the ACCESS bits that every user has; nil unless the object is `worldReadable`.
-  private func commonAccess(to object: PosixObject) throws(Nfsstat4) -> UInt32? {
-    let attributes = try tree.attributes(of: object, mask: Self.permissionMask)
-    let isDirectory = object.type == .NF4DIR
-    // Root may search a directory whatever its mode.
-    guard let mode = attributes.mode, mode & 0o444 == 0o444,
-      mode & 0o111 == 0o111 || mode & 0o111 == 0 && !isDirectory
-    else { return nil }
-    // Accept only an ACL that names no specific user or group and denies neither read nor execute.
-    guard let remote = tree.remoteACL(of: object) else { return nil }
-    let isPlain = ((attributes.acl ?? []) + remote).allSatisfy { ace in
-      if ace.flag & ACE4.INHERIT_ONLY_ACE != 0 { return true }
-      let denied = ace.type == ACE4.ACCESS_DENIED_ACE_TYPE ? ace.accessMask : 0
-      return Self.specialNames.contains(ace.who) && denied & (ACE4.READ_DATA | ACE4.EXECUTE) == 0
-    }
-    guard isPlain else { return nil }
-    let wanted: Access4 = [.READ, .LOOKUP, .EXECUTE, .XAREAD, .XALIST]
-    let granted = try tree.access(to: object, wanted: wanted.rawValue, for: caller)
-    let needed: Access4 = isDirectory ? [.READ, .LOOKUP] : .READ
-    return Access4(rawValue: granted).isSuperset(of: needed) ? granted : nil
   }
 
   /// Packs small files into bundles in the order of their names, which keeps related files

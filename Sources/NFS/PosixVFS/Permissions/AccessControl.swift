@@ -148,13 +148,37 @@ final class AccessControl: Sendable {
       return known.isReadable
     }
     guard let status = try? host.status(of: file.descriptor),
-      let names = try? Linux.extendedAttributes(of: file.descriptor)
+      let isReadable = try? WorldRights(of: file.descriptor, status).contains(.read)
     else { return false }
-    // Every kind of ACL is an attribute in the system namespace.
-    let isReadable =
-      status.mode & 0o444 == 0o444 && !names.contains { $0.starts(with: "system.".utf8) }
     object.worldReadable.withLock { $0 = (change, isReadable) }
     return isReadable
+  }
+
+  /// See `PosixTree.commonAccess`.
+  func commonAccess(to object: PosixObject, for caller: Caller) throws(Nfsstat4) -> UInt32? {
+    guard case .file(let file) = object.backing else { return nil }
+    let status = try host.status(of: file.descriptor)
+    let rights = try WorldRights(of: file.descriptor, status)
+    // Root may search a directory whatever its mode.
+    let isExecutable = status.isDirectory || status.mode & 0o111 != 0
+    guard rights == (isExecutable ? [.read, .execute] : .read), !hasUnlistedACL(file, status)
+    else { return nil }
+    // The mount's options and the server of a network file system can still withhold rights.
+    let needed = Access.read | (status.isDirectory ? Access.lookup : 0)
+    let wanted = needed | Access.execute | Access.readXattr | Access.listXattr
+    let granted = try access(to: object, wanted: wanted, for: caller)
+    return granted & needed == needed ? granted : nil
+  }
+
+  /// Whether an object may have an ACL of an SMB server, which listxattr(2) does not show.
+  private func hasUnlistedACL(_ file: PosixObject.File, _ status: FileStatus) -> Bool {
+    guard !file.mount.isLocal, status.type != .NF4LNK else { return false }
+    do throws(Errno) {
+      _ = try Linux.extendedAttribute(Array("system.cifs_acl".utf8), of: file.descriptor)
+      return true
+    } catch {
+      return error.code != ENODATA && error.code != EOPNOTSUPP
+    }
   }
 
   private func askKernel(

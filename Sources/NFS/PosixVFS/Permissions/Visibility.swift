@@ -1,10 +1,8 @@
 import Glibc
 import NFSv4
-import NIOCore
 import ONCRPC
 import Support
 import Synchronization
-import XDR
 
 /// Decides which objects are *public*: every user of the export may read the object and search all
 /// directories from the export's root to one of its names. All other objects are *private*.
@@ -132,41 +130,7 @@ final class Visibility: Sendable {
         try Linux.isAccessible(descriptor, mode: wanted)
       }
     }
-    let bits = UInt32(wanted) * 0o111
-    guard UInt32(status.mode) & bits == bits else { return false }
-    do throws(Errno) {
-      return try !Self.hasACL(denying: wanted, descriptor)
-    } catch {
-      guard error.code == EOPNOTSUPP else { throw Nfsstat4(error) }
-      return true
-    }
-  }
-
-  /// Whether an ACL may deny a right that the mode grants. True for an unknown kind of ACL.
-  private static func hasACL(denying wanted: Int32, _ file: Descriptor) throws(Errno) -> Bool {
-    for name in try Linux.extendedAttributes(of: file) where name.starts(with: "system.".utf8) {
-      switch String(decoding: name, as: UTF8.self) {
-      case "system.posix_acl_default", "system.nfs4_dacl", "system.nfs4_sacl": continue
-      case "system.posix_acl_access":
-        guard let acl = PosixACL(encoded: try Linux.extendedAttribute(name, of: file)) else {
-          return true
-        }
-        let rights: [UInt16] = [acl.group] + (acl.users + acl.groups).map(\.rights)
-        if rights.contains(where: { Int32($0) & wanted != wanted }) { return true }
-      case "system.nfs4_acl":
-        var decoder = XDRDecoder(ByteBuffer(bytes: try Linux.extendedAttribute(name, of: file)))
-        let entries = try? decoder.array(limit: 1024) { d throws(XDRError) in try Nfsace4(from: &d)
-        }
-        guard let entries else { return true }
-        var mask: UInt32 = wanted & R_OK == 0 ? 0 : ACE4.READ_DATA
-        if wanted & X_OK != 0 { mask |= ACE4.EXECUTE }
-        for ace in entries where ace.type == ACE4.ACCESS_DENIED_ACE_TYPE {
-          if ace.flag & ACE4.INHERIT_ONLY_ACE == 0, ace.accessMask & mask != 0 { return true }
-        }
-      default: return true
-      }
-    }
-    return false
+    return try WorldRights(of: descriptor, status).isSuperset(of: WorldRights(rawValue: wanted))
   }
 
   func expire(now: Instant) { directories.withLock { $0.expire(now: now) } }
