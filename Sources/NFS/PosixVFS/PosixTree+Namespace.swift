@@ -184,6 +184,7 @@ extension PosixTree: ExportPolicy {
   /// Returns the ACCESS bits for reading, searching and executing that every user has.
   /// - Parameter caller: any caller that the export admits.
   /// - Returns: nil unless the object is world-readable and those bits are the same for all users.
+  /// - Throws: I/O errors, and NFS4ERR_STALE if the object was deleted.
   public func commonAccess(to object: PosixObject, for caller: Caller) throws(Nfsstat4) -> UInt32? {
     try permissions.commonAccess(to: object, for: caller)
   }

@@ -31,16 +31,19 @@ extension WorldRights {
 
   /// Reads an object's ACLs, without caching them.
   init(of file: Descriptor, _ status: FileStatus) throws(Nfsstat4) {
+    self.init(mode: UInt32(status.mode), acls: [:])
+    // An ACL can only remove rights, and that of a private object may be unreadable.
+    guard !isEmpty, status.type != .NF4LNK else { return }
     var acls: [String: [UInt8]] = [:]
     do throws(Errno) {
-      let names = status.type == .NF4LNK ? [] : try Linux.extendedAttributes(of: file)
+      let names = try Linux.extendedAttributes(of: file)
       for name in names where name.starts(with: "system.".utf8) {
         acls[String(decoding: name, as: UTF8.self)] = try Self.value(of: name, file)
       }
     } catch {
       guard error.code == EOPNOTSUPP else { throw Nfsstat4(error) }
     }
-    self.init(mode: UInt32(status.mode), acls: acls)
+    self = WorldRights(mode: UInt32(status.mode), acls: acls)
   }
 
   /// Reads only the ACLs that are parsed, because reading others may fail or need privileges.
