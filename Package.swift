@@ -198,7 +198,8 @@ let package = Package(
     library(
       .nfs, "NFSServer",
       [
-        "NFSSessions", "NFSState", "NFSv4", "ONCRPC", "Placement", "Support", "VFS", "XDR", nioCore,
+        "ClusterWire", "NFSSessions", "NFSState", "NFSv4", "ONCRPC", "Placement", "Support", "VFS",
+        "XDR", nioCore,
       ],
       settings: hotPath + testable),
 
@@ -259,7 +260,7 @@ let package = Package(
       [
         "AdminAPI", "AdminServer", "Availability", "BlockCache", "BlockStore", "CLinux",
         "ClusterNode", "ClusterRPC", "ClusterWire", "GossipCipher", "Membership", "NFSClient",
-        "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "Placement",
+        "NFSSessions", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "Placement",
         "RPC", "Settings", "Support", "Swarm", "Telemetry", "VFS", "XDR", crypto, lifecycle,
         logging, nioCore, nioPosix,
       ]),

@@ -68,7 +68,14 @@ enum FormatTargets {
     guard let directory = Directory(object, named: name) else {
       return false
     }
-    return object.entries.count { directory.attributes(of: $0) != nil } > 0
+    for (entry, listed) in zip(object.entries, directory.entries) {
+      var encoder = XDREncoder()
+      listed.encodeAttributes(DirectoryObject.entryAttributes, to: &encoder)
+      guard try Fattr4(xdr: encoder.finishContiguous()) == entry.attributes else {
+        throw FuzzError("the attributes of an entry changed when they were copied")
+      }
+    }
+    return !directory.entries.isEmpty
   }
 
   /// The input is an encoding, a 16-bit uncompressed length and a block's stored bytes. Those bytes

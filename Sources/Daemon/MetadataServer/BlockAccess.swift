@@ -79,7 +79,9 @@ final class BlockAccess: Sendable {
         try tree.serveRules.recordDistributed(wanted, of: [object])
       }
     } else if !distributed.isHolder(member, of: wanted) {
-      let isGranted = server(member).map { operations.hasGranted(handle, through: $0.clientid) }
+      let isGranted = server(member).map { peer in
+        operations.withState { $0.delegations.stateid(on: handle, heldBy: peer.clientid) != nil }
+      }
       let (isWarming, announced) = state.withLock { ($0.isWarming, $0.announced[member]) }
       if isGranted != true {
         guard let hasJob = isWarming(member, handle) else { throw .NFS4ERR_DELAY }

@@ -135,7 +135,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     case .REPORT: reported(call)
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
     case .NULL, .IDENTIFY: call.refuse()
-    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS: call.refuse()
+    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS, .RELAY: call.refuse()
     }
   }
 

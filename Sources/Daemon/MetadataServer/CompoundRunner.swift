@@ -104,7 +104,7 @@ final class CompoundRunner: Sendable {
       var job = Job(
         work: work, xid: call.xid, connection: connection,
         deadline: NIODeadline.now() + DelayedRequests<Job>.timeout)
-      guard connection.identity.member == nil else { return submit(job) }
+      guard caller.member == nil else { return submit(job) }
       jobCount.add(1, ordering: .sequentiallyConsistent)
       guard isDraining.load(ordering: .sequentiallyConsistent) else { return submit(job) }
       operations.delay(&job.work)
@@ -175,7 +175,7 @@ final class CompoundRunner: Sendable {
 
   private func finish(_ job: inout Job) {
     finish(&job.work, job.xid, job.connection)
-    guard job.connection.identity.member == nil else { return }
+    guard job.work.run.caller.member == nil else { return }
     jobCount.subtract(1, ordering: .sequentiallyConsistent)
   }
 

@@ -215,10 +215,40 @@ final class MetadataService: RPCService {
     where call.vers == BlockProtocol.version
       && call.proc == BlockProtocol.Procedure.CLIENT_STATUS.rawValue:
       replyWithClientStatus(to: call, on: connection)
+    case BlockProtocol.program
+    where call.vers == BlockProtocol.version && call.proc == BlockProtocol.Procedure.RELAY.rawValue:
+      relay(call, on: connection)
     case BlockProtocol.program:
       if !authority.received(call, on: connection) { members.received(call, on: connection) }
     default: connection.reply(xid: call.xid, .progUnavail)
     }
+  }
+
+  /// Handles RELAY, after which a peer's connection stands for that of a client on its node.
+  private func relay(_ call: RPCCall, on connection: RPCConnection) {
+    guard let member = connection.identity.member?.id else {
+      return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK))
+    }
+    guard let arguments = try? RELAY1args(xdr: call.arguments) else {
+      return connection.reply(xid: call.xid, .garbageArgs)
+    }
+    let peer = connection.remoteHost
+    var client = Caller(
+      principal: .none, address: arguments.address.isEmpty ? peer : arguments.address.unmapped,
+      isPrivileged: arguments.isPrivileged, transport: arguments.transport)
+    client.relay = Caller.Relay(member: member, address: peer)
+    var status = Nfsstat4.NFS4_OK
+    if ![4, 16].contains(client.address.count)
+      || connections.relayedClient(on: connection.id) != nil
+    {
+      status = .NFS4ERR_INVAL
+    } else if !operations.selector.isOnNode(client.address, of: member, at: peer) {
+      status = .NFS4ERR_ACCESS
+    } else if !arguments.isQuery {
+      connections.setRelayedClient(client, on: connection.id)
+      connection.setCallsInFlight(RPCConnectionLimits().callsInFlight)
+    }
+    connection.reply(xid: call.xid, .success, results: [status.xdr])
   }
 
   private func receivedNFS(_ call: RPCCall, on connection: RPCConnection) {
@@ -235,6 +265,12 @@ final class MetadataService: RPCService {
         principal = try connection.authenticator.principal(for: call.cred)
       } catch {
         return connection.reply(xid: call.xid, .authError(error))
+      }
+      if connection.identity.member != nil,
+        var client = connections.relayedClient(on: connection.id)
+      {
+        client.principal = principal
+        return runner.start(call, client, on: connection)
       }
       let caller = Caller(
         principal: principal, address: connection.remoteHost,

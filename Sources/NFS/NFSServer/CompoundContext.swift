@@ -7,7 +7,7 @@ import VFS
 /// filehandles with their stateids (RFC 8881 §16.2.3.1).
 struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   let clientid: Clientid4
-  var caller: Caller
+  let caller: Caller
   let ticket: SlotTicket
   /// The attributes defined in the COMPOUND's minor version.
   let attributes: Bitmap4
@@ -32,8 +32,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var isReadHere = false
   /// The data server that this COMPOUND has registered.
   var registeredServer: UInt64?
-  /// Whether a peer acts for a client, after PROXY_AS.
-  var isProxied = false
+  /// Whether the running operation is PROXY_REOPEN.
+  var isReopening = false
   /// Set while the current filehandle is the root of an export with `serve.metadata` that LOOKUP
   /// has found.
   var referral: Referral?
@@ -45,12 +45,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   /// Whether the current filehandle is in a file system that the client must use at a peer.
   var isAbsent: Bool { referral?.peer != nil }
 
-  /// Switches to a client's address and privilege, and clears the filehandles and stateids.
-  mutating func act(for address: HostAddress, isPrivileged: Bool) {
-    caller = Caller(principal: caller.principal, address: address, isPrivileged: isPrivileged)
-    (current, saved, currentStateid, savedStateid, referral) = (nil, nil, nil, nil, nil)
-    (isExcluded, isProxied) = (false, true)
-  }
+  /// Whether the client has mounted its peer, which relays this COMPOUND.
+  var isRelayed: Bool { caller.relay != nil }
 
   /// - Throws: NFS4ERR_NOFILEHANDLE.
   func object() throws(Nfsstat4) -> FileSystem.Object {

@@ -97,7 +97,7 @@ extension MetadataOperations {
     // Peers (docs/reference/peer-protocol.md)
     case .OP_REGISTER_DS: try row(REGISTER_DS.self, registerDs)
     case .OP_UNREGISTER_DS: try row(UNREGISTER_DS.self, unregisterDs)
-    case .OP_PROXY_AS: try row(PROXY_AS.self, proxyAs, [.inline, .allowedIfExcluded])
+    case .OP_PROXY_REOPEN: try row(PROXY_REOPEN.self, proxyReopen, [.inline])
     case .OP_PROXY_OPEN: try row(PROXY_OPEN.self, proxyOpen, [.inline])
     case .OP_PROXY_SYNC: try row(PROXY_SYNC.self, proxySync, [.inline])
 
@@ -121,7 +121,10 @@ extension MetadataOperations {
         throw OperationFailure(.wouldBlock)
       }
       if context.isAbsent, !opnum.isAllowedIfAbsent { try run.refuse(opnum, .NFS4ERR_MOVED) }
-      if opnum.isPeerExtension, context.isProxied { try run.refuse(opnum, .NFS4ERR_PERM) }
+      // A relayed client must not gain the rights of the member whose connection it uses.
+      if opnum.isPeerExtension, context.isRelayed != (opnum == .OP_PROXY_REOPEN) {
+        try run.refuse(opnum, .NFS4ERR_PERM)
+      }
       guard context.isExcluded, !flags.contains(.allowedIfExcluded) else { return }
       try run.refuse(opnum, flags.contains(.staleIfExcluded) ? .NFS4ERR_STALE : .NFS4ERR_ACCESS)
     }

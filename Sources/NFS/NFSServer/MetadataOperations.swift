@@ -34,7 +34,6 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   public let directories: DirectoryLeases<FileSystem>
   /// The files that are open on the nodes of those peers.
   public let keptFiles: KeptFiles<FileSystem>
-  let privateReads = PrivateReads()
   /// The counters of served requests.
   public let counters = MetadataCounters()
   /// The buffer pool for large READs. Return each buffer once its reply is sent.
@@ -72,7 +71,9 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       instance: identity.instance,
       scheduler: scheduler, now: now)
     directories = DirectoryLeases(serverState: serverState, leaseSeconds: identity.leaseSeconds)
-    keptFiles = KeptFiles(serverState: serverState, leaseSeconds: identity.leaseSeconds)
+    keptFiles = KeptFiles(
+      serverState: serverState, leaseSeconds: identity.leaseSeconds,
+      holdLimit: min(4096, policy.delegatedFiles / 4))
     reaper = ClientReaper(
       serverState: serverState, recovery: recovery, directories: directories,
       lease: .seconds(Int64(identity.leaseSeconds)))
@@ -215,11 +216,6 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     run = work.run
   }
 
-  /// Returns the bytes that the session's reply limit leaves for the current operation's results.
-  func remainingReplyBytes(_ context: Context, _ encoder: XDREncoder) -> Int {
-    max(0, context.ticket.maxResponseBytes - encoder.byteCount - 128)
-  }
-
   /// Releases any state created by a request whose client was dropped while it ran. The client
   /// still gets the reply, so that state is honoured until the lease that the request renewed
   /// expires.
@@ -242,7 +238,6 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     recalls.revokeOverdue()
     directories.advanceTime()
     keptFiles.expire()
-    privateReads.granted.withLock { [time = currentTime] in $0.expire(now: time) }
     let now = now()
     issue(withState { $0.noticeOverload(now: now) })
     layoutMonitor.checkArrivals()
@@ -260,7 +255,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       TableSize("listings", listings.withLock { $0.count }),
       TableSize("rankings", selector.rankingCount),
       TableSize("kept_files", keptFiles.count),
-      TableSize("private_reads", privateReads.count),
+      TableSize("offered_files", keptFiles.offeredCount),
     ]
     let parts: [[TableSize]] = [
       withState { $0.tableSizes }, recovery.tableSizes, rangeLocks.tableSizes,

@@ -5,8 +5,6 @@ import Support
 public struct MetadataPolicy: Sendable {
   /// Whether file layouts are granted.
   public var grantsLayouts = true
-  /// Whether clients that wait for a lock get CB_NOTIFY_LOCK. Otherwise they poll more often.
-  public var notifiesLockWaiters = true
   /// Files smaller than this are read from the MDS.
   public var minFileBytes: UInt64 = 0
   /// Files up to this size are read from the MDS the first time they are opened.

@@ -236,16 +236,20 @@ extension MetadataState {
 
   /// Records the grant for a PROXY_OPEN, or returns the existing one. The caller must have checked
   /// the reader's permissions on the file.
+  /// - Parameter isRelayed: whether the reader has mounted the data server, and so needs no layout.
   /// - Throws: NFS4ERR_BAD_STATEID, NFS4ERR_OLD_STATEID, NFS4ERR_DELEG_REVOKED or NFS4ERR_OPENMODE
   ///   for the reader's stateid; NFS4ERR_PNFS_NO_LAYOUT if the reader holds no layout, or if the
   ///   data server cannot get a delegation now or has reached its grant limit.
   public mutating func proxyOpen(
-    _ file: NfsFh4, stateid: Stateid4, reader: Clientid4, server: Clientid4, change: Changeid4
+    _ file: NfsFh4, stateid: Stateid4, reader: Clientid4, server: Clientid4, change: Changeid4,
+    isRelayed: Bool = false
   ) throws(Nfsstat4) -> (ProxyGrant, DelegationState) {
     var open = try lockedOpen(stateid, clientid: reader, file: file)
     if open == nil { open = try openOrDelegation(stateid, clientid: reader, file: file) }
     if let open, open.access & OPEN4.SHARE_ACCESS_READ == 0 { throw .NFS4ERR_OPENMODE }
-    guard layouts.holdsLayout(file, clientid: reader) else { throw .NFS4ERR_PNFS_NO_LAYOUT }
+    guard isRelayed || layouts.holdsLayout(file, clientid: reader) else {
+      throw .NFS4ERR_PNFS_NO_LAYOUT
+    }
     let granted = grants.grant(of: file, at: server, for: reader, state: stateid.other)
     // Checked first, because nothing would release a delegation that never had a grant.
     guard granted != nil || grants.admitsGrant(at: server, for: reader, in: &index) else {

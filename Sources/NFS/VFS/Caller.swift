@@ -3,15 +3,26 @@ import ONCRPC
 
 /// The user and the source address of a request.
 public struct Caller: Hashable, Sendable {
+  /// A peer that relays the requests of a client on its node.
+  public struct Relay: Hashable, Sendable {
+    public var member: MemberID
+    /// The peer's source address.
+    public var address: HostAddress
+
+    public init(member: MemberID, address: HostAddress) {
+      (self.member, self.address) = (member, address)
+    }
+  }
+
   public var principal: RPCPrincipal
   /// The client's address.
   public var address: HostAddress
   /// Whether the request came from a source port below 1024, which only root can bind, or from a
   /// cluster member. Any other caller can forge its principal.
   public var isPrivileged: Bool
-  /// The address of the peer that forwards the request. The peer can forge the other fields, so an
-  /// export grants no more than it would to that address.
-  public var proxy: HostAddress?
+  /// The peer that relays the request. It can forge the other fields, so an export grants no more
+  /// than it would to the peer's address.
+  public var relay: Relay?
   /// The member whose certificate authenticated the connection; nil for an NFS client.
   public var member: MemberID?
   /// The protection of an NFS client's connection. It is nil for members and for the server's own

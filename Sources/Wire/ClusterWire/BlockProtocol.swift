@@ -30,6 +30,7 @@ import XDR
 ///             PERMIT1res    PERMIT(PERMIT1args) = 22;        /* MDS */
 ///             WITHDRAWN1res WITHDRAWN(WITHDRAWN1args) = 23;  /* MDS */
 ///             FETCH_RANGE1res FETCH_RANGE(FETCH_RANGE1args) = 24; /* MDS */
+///             nfsstat4      RELAY(RELAY1args) = 25;          /* MDS */
 ///         } = 4;
 ///     } = 0x20503250;
 ///
@@ -61,6 +62,7 @@ public enum BlockProtocol {
     case PERMIT = 22
     case WITHDRAWN = 23
     case FETCH_RANGE = 24
+    case RELAY = 25
   }
 
   /// The maximum number of members that one request can exclude.

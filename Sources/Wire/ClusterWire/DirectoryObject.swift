@@ -38,11 +38,9 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     FATTR4.MOUNTED_ON_FILEID,
   ])
 
-  /// The attributes that directory objects omit. A peer asks the MDS for them.
-  public static let forwardedAttributes = Bitmap4(attributes: [
-    FATTR4.ACL, FATTR4.FILES_AVAIL, FATTR4.FILES_FREE, FATTR4.FILES_TOTAL, FATTR4.SPACE_AVAIL,
-    FATTR4.SPACE_FREE, FATTR4.SPACE_TOTAL,
-  ])
+  /// The size of the largest file that a peer loads completely before it answers an OPEN, in bytes.
+  /// A higher value needs fewer `held` files at the MDS, but makes an open wait for more data.
+  public static let wholeFileBytes: UInt64 = 256 << 10
 
   /// The properties of an entry that determine which requests a peer can serve without the MDS.
   public struct Flags: OptionSet, Hashable, Sendable {
@@ -57,8 +55,11 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     public static let worldReadable = Flags(rawValue: 1 << 1)
     /// The export's `serve` rules let peers cache the file's data.
     public static let cacheable = Flags(rawValue: 1 << 2)
-    /// The object has no extended attributes that clients can see.
+    /// The file system supports extended attributes, and the object has none that clients can see.
     public static let noExtendedAttributes = Flags(rawValue: 1 << 3)
+    /// The MDS keeps the file readable, even if it is removed, until every peer has acknowledged
+    /// the end of this directory object and has named its open files.
+    public static let held = Flags(rawValue: 1 << 4)
 
     public init(rawValue: UInt32) { self.rawValue = rawValue }
   }
@@ -130,8 +131,7 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     }
   }
 
-  /// All attributes of the directory itself that its file system provides, except
-  /// `forwardedAttributes`. Those that are not `entryAttributes` also hold for its stable entries.
+  /// The `entryAttributes` of the directory itself.
   public var attributes: Fattr4
   public var bundles: [Bundle]
   /// The entries in the order of READDIR.

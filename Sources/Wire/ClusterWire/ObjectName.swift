@@ -17,7 +17,7 @@ public struct ObjectName: Hashable, Sendable {
   }
 
   /// The first byte of the MDS's filehandles.
-  private static let handleVersion: UInt8 = 2
+  public static let handleVersion: UInt8 = 2
 
   public var kind: Kind
   /// The directory's filehandle, of at most 120 bytes.

@@ -271,13 +271,6 @@ public typealias CompoundResults = CompoundResultsOf<NfsOpnum4>
 public typealias CbCompoundResults = CompoundResultsOf<NfsCbOpnum4>
 
 extension CompoundResultsOf where Opnum == NfsOpnum4 {
-  /// The conflicting lock, if the next result is that of a LOCK or LOCKT that was denied.
-  public var denial: LOCK4denied? {
-    var rest = decoder
-    guard left > 0, (try? rest.uint32()) != nil, (try? Nfsstat4(from: &rest)) == .NFS4ERR_DENIED
-    else { return nil }
-    return try? LOCK4denied(from: &rest)
-  }
 
   /// Decodes the result of the next operation.
   /// - Throws: `status` if the operation failed or the server did not reach it.

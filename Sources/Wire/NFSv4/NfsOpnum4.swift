@@ -78,6 +78,6 @@ public enum NfsOpnum4: UInt32, Sendable {
   case OP_REGISTER_DS = 0x5032_5001
   case OP_UNREGISTER_DS = 0x5032_5002
   case OP_PROXY_OPEN = 0x5032_5003
-  case OP_PROXY_AS = 0x5032_5004
+  case OP_PROXY_REOPEN = 0x5032_5004
   case OP_PROXY_SYNC = 0x5032_5005
 }

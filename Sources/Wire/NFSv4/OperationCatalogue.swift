@@ -10,84 +10,100 @@ public enum OperationCatalogue {
   public static func skipArguments(
     of operation: NfsOpnum4, from decoder: inout XDRDecoder
   ) throws(XDRError) -> Bool {
+    try type(of: operation)?.skipArguments(from: &decoder) != nil
+  }
+
+  /// Decodes and discards the results that follow NFS4_OK.
+  /// - Throws: `XDRError` if they are truncated or malformed, or the operation cannot succeed.
+  public static func skipResults(
+    of operation: NfsOpnum4, from decoder: inout XDRDecoder
+  ) throws(XDRError) {
+    guard let type = type(of: operation) else { throw .badValue("operation number") }
+    try type.skipResults(from: &decoder)
+  }
+
+  private static func type(of operation: NfsOpnum4) -> (any NfsOperation.Type)? {
     switch operation {
-    case .OP_ACCESS: try skip(ACCESS.self, &decoder)
-    case .OP_CLOSE: try skip(CLOSE.self, &decoder)
-    case .OP_COMMIT: try skip(COMMIT.self, &decoder)
-    case .OP_CREATE: try skip(CREATE.self, &decoder)
-    case .OP_DELEGRETURN: try skip(DELEGRETURN.self, &decoder)
-    case .OP_GETATTR: try skip(GETATTR.self, &decoder)
-    case .OP_GETFH: try skip(GETFH.self, &decoder)
-    case .OP_LINK: try skip(LINK.self, &decoder)
-    case .OP_LOCK: try skip(LOCK.self, &decoder)
-    case .OP_LOCKT: try skip(LOCKT.self, &decoder)
-    case .OP_LOCKU: try skip(LOCKU.self, &decoder)
-    case .OP_LOOKUP: try skip(LOOKUP.self, &decoder)
-    case .OP_LOOKUPP: try skip(LOOKUPP.self, &decoder)
-    case .OP_NVERIFY: try skip(NVERIFY.self, &decoder)
-    case .OP_OPEN: try skip(OPEN.self, &decoder)
-    case .OP_OPEN_DOWNGRADE: try skip(OPEN_DOWNGRADE.self, &decoder)
-    case .OP_PUTFH: try skip(PUTFH.self, &decoder)
-    case .OP_PUTPUBFH: try skip(PUTPUBFH.self, &decoder)
-    case .OP_PUTROOTFH: try skip(PUTROOTFH.self, &decoder)
-    case .OP_READ: try skip(READ.self, &decoder)
-    case .OP_READDIR: try skip(READDIR.self, &decoder)
-    case .OP_READLINK: try skip(READLINK.self, &decoder)
-    case .OP_REMOVE: try skip(REMOVE.self, &decoder)
-    case .OP_RENAME: try skip(RENAME.self, &decoder)
-    case .OP_RESTOREFH: try skip(RESTOREFH.self, &decoder)
-    case .OP_SAVEFH: try skip(SAVEFH.self, &decoder)
-    case .OP_SECINFO: try skip(SECINFO.self, &decoder)
-    case .OP_SETATTR: try skip(SETATTR.self, &decoder)
-    case .OP_VERIFY: try skip(VERIFY.self, &decoder)
-    case .OP_WRITE: try skip(WRITE.self, &decoder)
-    case .OP_BACKCHANNEL_CTL: try skip(BACKCHANNEL_CTL.self, &decoder)
-    case .OP_BIND_CONN_TO_SESSION: try skip(BIND_CONN_TO_SESSION.self, &decoder)
-    case .OP_EXCHANGE_ID: try skip(EXCHANGE_ID.self, &decoder)
-    case .OP_CREATE_SESSION: try skip(CREATE_SESSION.self, &decoder)
-    case .OP_DESTROY_SESSION: try skip(DESTROY_SESSION.self, &decoder)
-    case .OP_FREE_STATEID: try skip(FREE_STATEID.self, &decoder)
-    case .OP_GETDEVICEINFO: try skip(GETDEVICEINFO.self, &decoder)
-    case .OP_LAYOUTCOMMIT: try skip(LAYOUTCOMMIT.self, &decoder)
-    case .OP_LAYOUTGET: try skip(LAYOUTGET.self, &decoder)
-    case .OP_LAYOUTRETURN: try skip(LAYOUTRETURN.self, &decoder)
-    case .OP_SECINFO_NO_NAME: try skip(SECINFO_NO_NAME.self, &decoder)
-    case .OP_SEQUENCE: try skip(SEQUENCE.self, &decoder)
-    case .OP_TEST_STATEID: try skip(TEST_STATEID.self, &decoder)
-    case .OP_WANT_DELEGATION: try skip(WANT_DELEGATION.self, &decoder)
-    case .OP_DESTROY_CLIENTID: try skip(DESTROY_CLIENTID.self, &decoder)
-    case .OP_RECLAIM_COMPLETE: try skip(RECLAIM_COMPLETE.self, &decoder)
-    case .OP_ALLOCATE: try skip(ALLOCATE.self, &decoder)
-    case .OP_COPY: try skip(COPY.self, &decoder)
-    case .OP_DEALLOCATE: try skip(DEALLOCATE.self, &decoder)
-    case .OP_IO_ADVISE: try skip(IO_ADVISE.self, &decoder)
-    case .OP_LAYOUTERROR: try skip(LAYOUTERROR.self, &decoder)
-    case .OP_LAYOUTSTATS: try skip(LAYOUTSTATS.self, &decoder)
-    case .OP_OFFLOAD_CANCEL: try skip(OFFLOAD_CANCEL.self, &decoder)
-    case .OP_OFFLOAD_STATUS: try skip(OFFLOAD_STATUS.self, &decoder)
-    case .OP_READ_PLUS: try skip(READ_PLUS.self, &decoder)
-    case .OP_SEEK: try skip(SEEK.self, &decoder)
-    case .OP_CLONE: try skip(CLONE.self, &decoder)
-    case .OP_GETXATTR: try skip(GETXATTR.self, &decoder)
-    case .OP_SETXATTR: try skip(SETXATTR.self, &decoder)
-    case .OP_LISTXATTRS: try skip(LISTXATTRS.self, &decoder)
-    case .OP_REMOVEXATTR: try skip(REMOVEXATTR.self, &decoder)
-    case .OP_REGISTER_DS: try skip(REGISTER_DS.self, &decoder)
-    case .OP_UNREGISTER_DS: try skip(UNREGISTER_DS.self, &decoder)
-    case .OP_PROXY_OPEN: try skip(PROXY_OPEN.self, &decoder)
-    case .OP_PROXY_AS: try skip(PROXY_AS.self, &decoder)
-    case .OP_PROXY_SYNC: try skip(PROXY_SYNC.self, &decoder)
+    case .OP_ACCESS: ACCESS.self
+    case .OP_CLOSE: CLOSE.self
+    case .OP_COMMIT: COMMIT.self
+    case .OP_CREATE: CREATE.self
+    case .OP_DELEGRETURN: DELEGRETURN.self
+    case .OP_GETATTR: GETATTR.self
+    case .OP_GETFH: GETFH.self
+    case .OP_LINK: LINK.self
+    case .OP_LOCK: LOCK.self
+    case .OP_LOCKT: LOCKT.self
+    case .OP_LOCKU: LOCKU.self
+    case .OP_LOOKUP: LOOKUP.self
+    case .OP_LOOKUPP: LOOKUPP.self
+    case .OP_NVERIFY: NVERIFY.self
+    case .OP_OPEN: OPEN.self
+    case .OP_OPEN_DOWNGRADE: OPEN_DOWNGRADE.self
+    case .OP_PUTFH: PUTFH.self
+    case .OP_PUTPUBFH: PUTPUBFH.self
+    case .OP_PUTROOTFH: PUTROOTFH.self
+    case .OP_READ: READ.self
+    case .OP_READDIR: READDIR.self
+    case .OP_READLINK: READLINK.self
+    case .OP_REMOVE: REMOVE.self
+    case .OP_RENAME: RENAME.self
+    case .OP_RESTOREFH: RESTOREFH.self
+    case .OP_SAVEFH: SAVEFH.self
+    case .OP_SECINFO: SECINFO.self
+    case .OP_SETATTR: SETATTR.self
+    case .OP_VERIFY: VERIFY.self
+    case .OP_WRITE: WRITE.self
+    case .OP_BACKCHANNEL_CTL: BACKCHANNEL_CTL.self
+    case .OP_BIND_CONN_TO_SESSION: BIND_CONN_TO_SESSION.self
+    case .OP_EXCHANGE_ID: EXCHANGE_ID.self
+    case .OP_CREATE_SESSION: CREATE_SESSION.self
+    case .OP_DESTROY_SESSION: DESTROY_SESSION.self
+    case .OP_FREE_STATEID: FREE_STATEID.self
+    case .OP_GETDEVICEINFO: GETDEVICEINFO.self
+    case .OP_LAYOUTCOMMIT: LAYOUTCOMMIT.self
+    case .OP_LAYOUTGET: LAYOUTGET.self
+    case .OP_LAYOUTRETURN: LAYOUTRETURN.self
+    case .OP_SECINFO_NO_NAME: SECINFO_NO_NAME.self
+    case .OP_SEQUENCE: SEQUENCE.self
+    case .OP_TEST_STATEID: TEST_STATEID.self
+    case .OP_WANT_DELEGATION: WANT_DELEGATION.self
+    case .OP_DESTROY_CLIENTID: DESTROY_CLIENTID.self
+    case .OP_RECLAIM_COMPLETE: RECLAIM_COMPLETE.self
+    case .OP_ALLOCATE: ALLOCATE.self
+    case .OP_COPY: COPY.self
+    case .OP_DEALLOCATE: DEALLOCATE.self
+    case .OP_IO_ADVISE: IO_ADVISE.self
+    case .OP_LAYOUTERROR: LAYOUTERROR.self
+    case .OP_LAYOUTSTATS: LAYOUTSTATS.self
+    case .OP_OFFLOAD_CANCEL: OFFLOAD_CANCEL.self
+    case .OP_OFFLOAD_STATUS: OFFLOAD_STATUS.self
+    case .OP_READ_PLUS: READ_PLUS.self
+    case .OP_SEEK: SEEK.self
+    case .OP_CLONE: CLONE.self
+    case .OP_GETXATTR: GETXATTR.self
+    case .OP_SETXATTR: SETXATTR.self
+    case .OP_LISTXATTRS: LISTXATTRS.self
+    case .OP_REMOVEXATTR: REMOVEXATTR.self
+    case .OP_REGISTER_DS: REGISTER_DS.self
+    case .OP_UNREGISTER_DS: UNREGISTER_DS.self
+    case .OP_PROXY_OPEN: PROXY_OPEN.self
+    case .OP_PROXY_REOPEN: PROXY_REOPEN.self
+    case .OP_PROXY_SYNC: PROXY_SYNC.self
     case .OP_COPY_NOTIFY, .OP_DELEGPURGE, .OP_GET_DIR_DELEGATION, .OP_GETDEVICELIST, .OP_ILLEGAL,
       .OP_OPENATTR, .OP_OPEN_CONFIRM, .OP_RELEASE_LOCKOWNER, .OP_RENEW, .OP_SETCLIENTID,
       .OP_SETCLIENTID_CONFIRM, .OP_SET_SSV, .OP_WRITE_SAME:
-      return false
+      nil
     }
-    return true
+  }
+}
+
+extension NfsOperation {
+  fileprivate static func skipArguments(from decoder: inout XDRDecoder) throws(XDRError) {
+    _ = try Arguments(from: &decoder)
   }
 
-  private static func skip<Op: NfsOperation>(
-    _ operation: Op.Type, _ decoder: inout XDRDecoder
-  ) throws(XDRError) {
-    _ = try Op.Arguments(from: &decoder)
+  fileprivate static func skipResults(from decoder: inout XDRDecoder) throws(XDRError) {
+    _ = try Resok(from: &decoder)
   }
 }

@@ -32,7 +32,8 @@ extension ServiceTests {
 
     private static func look(_ cluster: Cluster) async throws {
       try await cluster.peerNode.inside {
-        _ = try? RawClient(to: cluster.peerNode.address).lookup("env/small")
+        guard let client = try? RawClient(to: cluster.peerNode.address) else { return }
+        _ = try? client.lookup("small", in: client.lookup("env"))
       }
     }
 

@@ -227,10 +227,16 @@ extension ProcessTests {
         try RawClient(to: cluster.mdsNode.address).lookup(
           "small", in: Self.root(of: "env", cluster))
       }
-      try await eventually("the file is open at the peer") {
+      try await eventually("the peer has opened the file by itself") {
         try await node.inside {
           let client = try RawClient(to: node.address, owner: "holder")
-          return try nfsStatus { try client.open("env/small") } == .NFS4_OK
+          let directory = try client.lookup("env")
+          _ = try client.lookup("small", in: directory)
+          let stateid = try client.perform(OPEN.self, client.opening("small"), on: directory)
+            .stateid
+          if stateid.other.high >> 56 == 0xff { return true }
+          try client.close((handle, stateid))
+          return false
         }
       }
       try await eventually("the peer has named the file") {

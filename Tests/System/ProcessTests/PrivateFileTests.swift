@@ -155,18 +155,12 @@ extension ProcessTests {
       #expect(try await bed.sources(of: file).isEmpty)
       #expect(try await bed.mds.metric(Self.refusals) > 0)
       #expect(try await bed.peer.metric(Self.refusals) > 0)
-      // The member may forward calls for this address, which the export admits.
+      // The member may relay calls for this address, which the export admits.
       let mds = bed.cluster.mdsNode.address
       let claimed = HostAddress(mds.split(separator: ".").compactMap { UInt8($0) })
       try await bed.cluster.stranger.inside {
-        var results = try bed.rogue.client(of: mds).compound {
-          $0.append(PROXY_AS.self, PROXY_AS4args(address: claimed, isPrivileged: true))
-          $0.append(PUTFH.self, PUTFH4args(object: file.fh))
-          $0.append(READ.self, READ4args(stateid: .anonymous, offset: 0, count: 64))
-        }
-        let status = results.status
-        _ = try results.next(PROXY_AS.self)
-        #expect(status == .NFS4ERR_ACCESS)
+        let client = try bed.rogue.relayedClient(of: mds, at: claimed)
+        #expect(try nfsStatus { try client.read(file.fh) } == .NFS4ERR_ACCESS)
       }
     }
 
@@ -244,7 +238,8 @@ extension ProcessTests {
         try await Task.sleep(for: .milliseconds(200))
         _ = try? await cluster.peerNode.inside { () throws -> [UInt8] in
           let client = try RawClient(to: cluster.peerNode.address)
-          return try client.read(client.lookup("env/secret"))
+          let file = try client.open("env/secret")
+          return try client.read(file.handle, file.stateid)
         }
         return bed.isOnDisk(mounted)
       }
@@ -262,11 +257,18 @@ extension ProcessTests {
         _ = try client.connection.call(.KEEP, KEEP1args(rules: 0, files: []).xdr)
         let status = try client.compound { $0.append(PROXY_OPEN.self, stolen) }.status
         #expect(status == .NFS4ERR_PNFS_NO_LAYOUT)
-        try client.compound {
-          $0.append(PROXY_AS.self, PROXY_AS4args(address: .unknown, isPrivileged: true))
-          $0.append(PUTFH.self, PUTFH4args(object: granted.fh))
-          $0.append(ACCESS.self, ACCESS4args(access: .READ))
-        }
+        // A client of this member's own mount does entitle it to a private file.
+        let mounted = try rogue.relayedClient(of: cluster.mdsNode.address, at: .unknown)
+        let file = try mounted.open("export/secret2")
+        var routed =
+          stolen.fh.bytes.getSlice(at: stolen.fh.bytes.readerIndex, length: 8) ?? ByteBuffer()
+        routed.writeImmutableBuffer(file.handle.bytes)
+        var arguments = stolen
+        (arguments.fh, arguments.stateid) = (NfsFh4(routed), file.stateid)
+        arguments.client.ownerid =
+          mounted.owner.ownerid + " (via \(String(rogue.identity.id.rawValue, radix: 16)))".utf8
+        arguments.client.verifier = mounted.owner.verifier
+        try client.perform(PROXY_OPEN.self, arguments)
       }
       #expect(try await bed.sources(of: granted) == ["mds", "peer"])
       for path in ["secret", "home/file", "env/secret"] {

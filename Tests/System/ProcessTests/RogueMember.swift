@@ -93,6 +93,14 @@ struct RogueMember: Sendable {
     try RawClient(try connect(to: address), owner: owner)
   }
 
+  /// Returns a client whose calls this member relays to the MDS.
+  func relayedClient(of mds: String, at address: HostAddress) throws -> RawClient {
+    let connection = try connect(to: mds)
+    let reply = try connection.call(.RELAY, RELAY1args(address: address, isPrivileged: true).xdr)
+    guard try Nfsstat4(xdr: reply.results) == .NFS4_OK else { throw LabError("RELAY was refused") }
+    return try RawClient(connection)
+  }
+
   /// Returns a truthful registration, unless `address` is not the node's.
   func registration(at address: String? = nil) -> REGISTER_DS4args {
     var arguments = RawClient.registration(at: address ?? node.address)

@@ -259,12 +259,6 @@ extension StockClients {
         #expect(result.error.isEmpty)
         return result.status == 0
       }
-      func waitForLockStates(_ count: Int) async throws {
-        try await eventually("the MDS has \(count) lock states", within: .seconds(30)) {
-          try await Task.sleep(for: .milliseconds(100))
-          return try await cluster.mds.daemon.metric(#"entries{table="locks"}"#) == count
-        }
-      }
       let refused = try await guest.run(
         "exec 9>> \(writable) 8< \(shared); flock -x 9 && flock -n -s 8 || echo refused")
       #expect(refused.output == "refused\n" && refused.error.isEmpty, "\(refused.error)")
@@ -277,11 +271,9 @@ extension StockClients {
       try await cluster.crashMDS()
       #expect(try await !mayWrite())
 
-      // The new process takes the lock while the MDS still has that of the dead one.
       #expect(kill(try await cluster.peer(0).pid, SIGKILL) == 0)
       try await guest.check("stat -f /mnt/env")
-      try await waitForLockStates(2)
-      try await waitForLockStates(1)
+      #expect(try await cluster.mds.daemon.metric(#"entries{table="locks"}"#) == 1)
       #expect(try await !mayWrite())
 
       try await guest.dropCaches()

@@ -16,6 +16,13 @@ import Testing
     expectWire(STATUS1res(isQueued: true), [1], [Corruption(0, 2, .badBoolean(2))])
   }
 
+  @Test("the arguments of RELAY match the protocol's XDR definition")
+  func relay() {
+    expectWire(
+      RELAY1args(address: [10, 0, 0, 7], isPrivileged: true, transport: .mtls),
+      [4, 0x0a00_0007, 1, 2, 0], [Corruption(3, 3, .badEnumeration(type: "xprtsec1", value: 3))])
+  }
+
   @Test("SYNC carries a message of at most 64 KiB")
   func sync() {
     expectWire(

@@ -79,11 +79,15 @@ final class DirectoryExport: Sendable {
     /// The value of `DirectoryLog.revision` when invalidated objects were last released.
     var revision: UInt64?
     var nextEviction = Instant.zero
+    /// The offers of removed objects. Each lasts until all peers have acknowledged the revision at
+    /// which its object was first seen to be invalid, and have thereby named their open files.
+    var retired: [(offer: KeptFiles<PosixTree>.Offer, export: UInt32, revision: UInt64?)] = []
 
     mutating func remove(_ distribution: Distribution) {
       guard distributed[distribution.key] === distribution else { return }
       distributed.removeValue(forKey: distribution.key)
       byteCount -= distribution.bytes.readableBytes
+      retired.append((distribution.snapshot.offer, distribution.name.directory.exportID, nil))
       if builds[distribution.key] == nil { due[distribution.key] = nil }
     }
   }
@@ -335,6 +339,7 @@ final class DirectoryExport: Sendable {
       problems.report(Problem(.openFilesNotKept, subject: "peers' mounts"))
     }
     readEvents()
+    releaseOffers()
     releaseLogged()
     let now = operations.currentTime
     let changed = takeSuspected() + takeRemounted()
@@ -374,6 +379,35 @@ final class DirectoryExport: Sendable {
       for distribution in logged { table.remove(distribution) }
     }
     withExtendedLifetime(logged) {}
+  }
+
+  private func releaseOffers() {
+    guard table.withLock({ !$0.retired.isEmpty }) else { return }
+    let (latest, acknowledged) = operations.directories.withLog {
+      ($0.revision, $0.acknowledgedRevision)
+    }
+    let exports = table.withLock { table in
+      defer {
+        for index in table.retired.indices where table.retired[index].revision == nil {
+          table.retired[index].revision = latest
+        }
+      }
+      return Set(table.retired.filter { $0.revision ?? .max <= acknowledged }.map(\.export))
+    }
+    for export in exports {
+      // The last close of a removed file can block on its file system.
+      schedule(export) { [self] mayRun in
+        guard mayRun else { return }
+        let released = table.withLock { table in
+          let kept = table.retired.partition {
+            $0.export == export && $0.revision ?? .max <= acknowledged
+          }
+          defer { table.retired.removeSubrange(kept...) }
+          return Array(table.retired[kept...])
+        }
+        withExtendedLifetime(released) {}
+      }
+    }
   }
 
   private func takeSuspected() -> [UInt64] {

@@ -48,6 +48,9 @@ struct DirectorySnapshot: Sendable {
   /// The watches on the directory and its subdirectories, whose attributes it includes.
   var watches: [DirectoryWatch.Watch] = []
 
+  /// The files that peers may open without asking.
+  let offer: KeptFiles<PosixTree>.Offer
+
   /// The file IDs of the objects whose attributes peers rely on.
   var described: Set<UInt64> {
     Set(entries.filter(\.isStable).map(\.mark.fileid) + [directoryMark.fileid])
@@ -77,6 +80,8 @@ struct DirectoryScanner {
 
   private static let entryMask = DirectoryObject.entryAttributes.union(
     Bitmap4(attributes: [FATTR4.FILEHANDLE]))
+  private static let directoryMask = DirectoryObject.entryAttributes.union(
+    Bitmap4(attributes: [FATTR4.XATTR_SUPPORT]))
 
   private func attempt<Value>(_ body: () throws(Nfsstat4) -> Value) throws(Failure) -> Value {
     do throws(Nfsstat4) {
@@ -100,7 +105,8 @@ struct DirectoryScanner {
     let directoryWatch = watch(directory)
     let (attributes, version, access) = try attempt { () throws(Nfsstat4) in
       (
-        try directoryAttributes(of: directory), try tree.version(of: directory),
+        try tree.attributes(of: directory, mask: Self.directoryMask),
+        try tree.version(of: directory),
         try tree.commonAccess(to: directory, for: caller)
       )
     }
@@ -109,8 +115,11 @@ struct DirectoryScanner {
     }
     guard version.isSettled else { throw .changing }
     var snapshot = DirectorySnapshot(
-      directoryMark: directoryMark, watches: directoryWatch.map { [$0] } ?? [])
-    var object = DirectoryObject(attributes: Fattr4(attributes), bundles: [], entries: [])
+      directoryMark: directoryMark, watches: directoryWatch.map { [$0] } ?? [],
+      offer: KeptFiles.Offer(of: operations.keptFiles))
+    var object = DirectoryObject(
+      attributes: Fattr4(attributes, mask: DirectoryObject.entryAttributes), bundles: [],
+      entries: [])
     var small: [(index: Int, member: DirectorySnapshot.Member)] = []
     for listed in try list(directory, mask: Self.entryMask) {
       guard let handle = listed.attributes.filehandle,
@@ -125,6 +134,13 @@ struct DirectoryScanner {
       {
         if child.type == .NF4DIR, let added = watch(child) { snapshot.watches.append(added) }
         entry = stable(entry, child, change: mark.change) ?? entry
+        if attributes.xattrSupport != true { entry.flags.remove(.noExtendedAttributes) }
+        if child.type == .NF4REG, entry.flags.isSuperset(of: [.worldReadable, .cacheable]),
+          snapshot.offer.add(
+            child, holds: listed.attributes.size ?? 0 > DirectoryObject.wholeFileBytes)
+        {
+          entry.flags.insert(.held)
+        }
       }
       if entry.flags.isSuperset(of: [.worldReadable, .cacheable]),
         let size = listed.attributes.size, size > 0, size <= DirectoryObject.Bundle.fileLimitBytes
@@ -171,16 +187,6 @@ struct DirectoryScanner {
       try attempt { () throws(Nfsstat4) in
         try tree.attributes(of: object, mask: DirectorySnapshot.Mark.mask)
       })
-  }
-
-  private func directoryAttributes(of directory: PosixObject) throws(Nfsstat4) -> FileAttributes {
-    var attributes = try tree.attributes(
-      of: directory, mask: Bitmap4(attributes: [FATTR4.MAXNAME]))
-    attributes.supportedAttrs = try tree.supportedAttributes(of: directory)
-    (attributes.filesAvail, attributes.filesFree, attributes.filesTotal) = (nil, nil, nil)
-    (attributes.spaceAvail, attributes.spaceFree, attributes.spaceTotal) = (nil, nil, nil)
-    attributes.filehandle = nil
-    return attributes
   }
 
   /// Returns an entry with its flags and target; nil if its attributes may change unnoticed.

@@ -213,7 +213,8 @@ final class BlockReader: Sendable {
     start(started, of: file)
   }
 
-  private func isHeld(_ key: BlockKey) -> Bool {
+  /// Whether a block can be loaded without the network.
+  func isHeld(_ key: BlockKey) -> Bool {
     exchange.recentBlock(key) != nil || store.contains(key)
   }
 

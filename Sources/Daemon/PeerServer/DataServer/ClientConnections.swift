@@ -11,10 +11,23 @@ final class ClientConnections: @unchecked Sendable {
   private static let countedLimitBytes = 2 << 20
 
   private var all: [ConnectionID: RPCConnection] = [:]
+  private var relays: [ConnectionID: Relay] = [:]
   private var lastBacklogBytes = 0
 
   func insert(_ connection: RPCConnection) { all[connection.id] = connection }
-  func remove(_ connection: RPCConnection) { all[connection.id] = nil }
+  /// - Returns: the connection's relay, if it has one.
+  func remove(_ connection: RPCConnection) -> Relay? {
+    all[connection.id] = nil
+    return relays.removeValue(forKey: connection.id)
+  }
+
+  /// Returns the relay of a connection, which is created for its first call from a mount.
+  func relay(for connection: RPCConnection, making make: (RPCConnection) -> Relay) -> Relay {
+    if let known = relays[connection.id] { return known }
+    let relay = make(connection)
+    relays[connection.id] = relay
+    return relay
+  }
 
   /// Returns the change in undelivered reply bytes since the last call.
   func backlogGrowth() -> Int {

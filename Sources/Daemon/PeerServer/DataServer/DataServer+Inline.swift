@@ -1,3 +1,4 @@
+import ClusterWire
 import NFSSessions
 import NFSState
 import NFSv4
@@ -7,15 +8,15 @@ import RPC
 import Support
 
 /// The fast path for small READs whose block is in RAM, which are most of a busy data server's
-/// load. It makes the same checks as the general path (session, slot, lease, cookie, grant), but
+/// load. It makes the same checks as the general path (session, slot, lease, permission), but
 /// does not allocate and writes replies directly into the output buffer.
 extension DataServer {
   /// The largest READ on the fast path. Larger replies reference the block instead of copying it.
   private static var inlineLimitBytes: UInt32 { 16 << 10 }
 
-  /// Consecutive READs under one grant, whose statistics are updated together.
+  /// Consecutive READs from one source, whose statistics are updated together.
   private struct Run {
-    let known: GrantCache.Entry
+    let known: SourceCache.Entry
     var readCount = 0
     var bytes = SourceCounts()
   }
@@ -37,9 +38,9 @@ extension DataServer {
     while replies.readableBytes <= fullBytes, let record = records.first,
       let frame = ReadFrame(record), frame.read.count <= Self.inlineLimitBytes
     {
-      if run?.known.isFor(frame, in: record, generation: grants.generation) != true {
+      if run?.known.isFor(frame, in: record, generation: generation) != true {
         end(run)
-        run = grant(for: frame, in: record, on: connection, now: began)
+        run = source(for: frame, in: record, on: connection, now: began)
           .map { Run(known: $0) }
       }
       guard let known = run?.known,
@@ -48,9 +49,9 @@ extension DataServer {
       records.removeFirst()
       run?.readCount += 1
       run?.bytes += bytes
-      if reads.export != known.grant.file.id.export {
+      if reads.export != known.file.id.export {
         count(reads, since: began, on: connection)
-        reads = ExportReads(export: known.grant.file.id.export)
+        reads = ExportReads(export: known.file.id.export)
       }
       reads.counts[bytes.farthest] += 1
       reads.byteCount += bytes.total
@@ -72,18 +73,18 @@ extension DataServer {
   private func end(_ run: Run?) {
     guard let run, run.readCount > 0 else { return }
     counters.replied(run.bytes)
-    counters.read(run.bytes.total, of: run.known.grant.file.handle, readCount: run.readCount)
+    counters.read(run.bytes.total, of: run.known.file.handle, readCount: run.readCount)
   }
 
   /// Appends the reply to one READ.
   /// - Returns: the number of bytes read by source, or nil, without side effects, if the READ must
   ///   take the general path.
   private func appendReply(
-    _ frame: ReadFrame, _ known: GrantCache.Entry, on connection: ConnectionID,
+    _ frame: ReadFrame, _ known: SourceCache.Entry, on connection: ConnectionID,
     into replies: inout ByteBuffer, now: Instant
   ) -> SourceCounts? {
-    guard let (index, range) = blockRange(of: frame.read, size: known.grant.file.size),
-      let block = reader.inMemory(index, of: known.grant.file),
+    guard let (index, range) = blockRange(of: frame.read, size: known.file.size),
+      let block = reader.blocks.inMemory(index, of: known.file),
       range.upperBound <= block.readableBytes,
       let sequence = sessions.pass(
         frame.sequence, fingerprint: known.fingerprint, operationCount: ReadFrame.operationCount,
@@ -92,43 +93,55 @@ extension DataServer {
     else { return nil }
     block.withUnsafeReadableBytes { plain in
       frame.writeReply(
-        sequence, isEOF: frame.read.offset + UInt64(range.count) >= known.grant.file.size,
+        sequence, isEOF: frame.read.offset + UInt64(range.count) >= known.file.size,
         data: UnsafeRawBufferPointer(rebasing: plain[range]), to: &replies)
     }
-    recordAccess(frame.read.offset..<frame.read.offset + UInt64(range.count), known.grant)
-    return reader.deliver(range, of: index, in: known.grant.file)
+    if let client = known.source.reader {
+      let bytes = frame.read.offset..<frame.read.offset + UInt64(range.count)
+      reader.recordAccess(bytes, of: known.file, by: client)
+    }
+    return reader.blocks.deliver(range, of: index, in: known.file)
   }
 
-  /// Returns the grant for a READ if one exists and is currently valid.
-  private func grant(
+  /// Returns the source of a READ if it is known without waiting.
+  private func source(
     for frame: ReadFrame, in record: UnsafeRawBufferPointer, on connection: RPCConnection,
     now: Instant
-  ) -> GrantCache.Entry? {
+  ) -> SourceCache.Entry? {
     let isPrivileged = connection.identity.hasReservedPort
-    guard grants.lease.isValid(now: now) else { return nil }
-    let generation = grants.generation
-    let recent = recentGrants.value(making: GrantCache.init)
+    // In this order, a lease from a new leader cannot cover a grant of the previous one.
+    let hasLease = grants.lease.isValid(now: now)
+    let generation = generation
+    let recent = recentSources.value(making: SourceCache.init)
     if let entry = recent.entry(for: frame, in: record, generation: generation),
-      entry.isPrivileged == isPrivileged
+      entry.isPrivileged == isPrivileged, hasLease, now < entry.source.expires
     {
-      return now < entry.grant.expires ? entry : nil
+      return entry
+    }
+    // Most files of a mount get only one READ, for which an entry would be wasted.
+    guard frame.read.offset > 0 || record[frame.handle].first != ObjectName.handleVersion else {
+      return nil
     }
     let handle = NfsFh4(ByteBuffer(bytes: record[frame.handle]))
     let credential = OpaqueAuth(
       flavor: AuthFlavor.sys, body: ByteBuffer(bytes: record[frame.credential]))
-    guard check(handle) == .NFS4_OK,
-      let principal = try? connection.authenticator.principal(for: credential),
+    guard let caller = try? caller(credential, on: connection),
       let client = sessions.withTable({ $0.clientid(of: frame.sequence.sessionid) })
     else { return nil }
-    let key = GrantKey(
-      client: client, stateid: frame.read.stateid.other, handle: handle, principal: principal,
-      isPrivileged: isPrivileged)
-    guard let grant = grants.grant(for: key, now: now) else { return nil }
-    let entry = GrantCache.Entry(
-      frame, in: record, generation: generation, grant: grant, isPrivileged: isPrivileged,
+    let mount = mounts.session(frame.sequence.sessionid)
+    var context = Call.Context(
+      requester: Requester(caller: caller, clientid: client, mount: mount), now: now)
+    context.set(handle, hasLayout: mount == nil || isFromLayout(handle))
+    guard context.hasLayout ? (try? check(handle)) != nil : mount?.mayAnswer(at: now) == true,
+      let source = try? source(frame.read.stateid, &context),
+      case .file(let file) = source.contents.object
+    else { return nil }
+    let entry = SourceCache.Entry(
+      frame, in: record, generation: generation, source: source, file: file,
+      isPrivileged: isPrivileged,
       fingerprint: SessionService.fingerprint(
         operationCount: ReadFrame.operationCount, requestBytes: frame.argumentBytes,
-        principal: principal))
+        principal: caller.principal))
     recent.remember(entry, for: frame)
     return entry
   }
@@ -136,7 +149,7 @@ extension DataServer {
   /// Returns the block index and byte range of a READ, or nil unless it lies within one block.
   private func blockRange(of read: READ4args, size: UInt64) -> (index: UInt32, range: Range<Int>)? {
     guard read.offset < size, read.count > 0 else { return nil }
-    let blockBytes = UInt64(reader.blockBytes)
+    let blockBytes = UInt64(reader.blocks.blockBytes)
     let count = min(UInt64(read.count), size - read.offset)
     let (index, start) = read.offset.quotientAndRemainder(dividingBy: blockBytes)
     guard start + count <= blockBytes, let index = UInt32(exactly: index) else { return nil }

@@ -9,32 +9,32 @@ import NIOPosix
 import ONCRPC
 import RPC
 import Support
-import Swarm
 import Synchronization
 import Telemetry
 import VFS
+import XDR
 
-/// The NFS service that a peer offers to clients: sessions, PUTFH and READ (RFC 8881 §13.6).
+/// The peer's NFS server, for clients with layouts (RFC 8881 §13.6) and for mounts on its node.
 ///
-/// A COMPOUND runs in two phases. First the server scans it for READs without executing anything.
-/// If every READ has a grant and all its blocks in RAM, the COMPOUND runs inline on the event loop.
-/// Otherwise the server obtains the missing grants and blocks asynchronously and then runs the
-/// whole COMPOUND without suspending, so that its grants remain valid while it replies (see
-/// `GrantStore`).
+///     connection ─▶ session ─▶ operations ─┬─ done ─▶ reply
+///                                  ▲       ├─ park ─▶ grant, data, directory or lease ─┐
+///                                  │       └─ relay ─▶ MDS ─▶ reply                    │
+///                                  └───────────────────────────────────────────────────┘
 ///
-/// A READ either returns correct data, or fails with a status that makes the Linux client drop its
-/// layout and read from the MDS immediately, or has its connection closed. It never fails with
-/// NFS4ERR_IO, NFS4ERR_DELAY, NFS4ERR_BAD_STATEID, NFS4ERR_EXPIRED or NFS4ERR_OPENMODE, which make
-/// the client return an error, sleep, or send every READ twice.
+/// A call runs on the event loop of its connection, and no thread waits for it. A parked operation
+/// starts again with all its checks, and its reply is queued in the same turn as those checks.
+///
+/// A READ with a layout either returns correct data, or fails with a status that makes the Linux
+/// client drop its layout and read from the MDS immediately, or has its connection closed. It never
+/// fails with NFS4ERR_IO, NFS4ERR_DELAY, NFS4ERR_BAD_STATEID, NFS4ERR_EXPIRED or NFS4ERR_OPENMODE,
+/// which make the client return an error, sleep, or send every READ twice.
 final class DataServer: RPCService {
   struct Limits: Sendable {
-    /// How long a READ may wait for its grant and blocks before the server replies anyway. A client
-    /// never times out on a data server that keeps the connection open.
-    var preparation = TimeAmount.seconds(6)
+    /// How long a call may wait for grants and data before it falls back to the MDS. A client never
+    /// times out on a data server that keeps the connection open.
+    var preparation = Duration.seconds(6)
     /// The maximum number of bytes that one READ returns.
     var readBytes = 1 << 20
-    /// The maximum number of READs in a COMPOUND. If there are more, they all fail.
-    var readsPerCompound = 16
     /// How long a client may accept no reply data before the kernel resets its connection. This
     /// works even if this process is stalled.
     var silence = TimeAmount.seconds(5)
@@ -44,35 +44,33 @@ final class DataServer: RPCService {
   let mounts: MountServer
   let grants: GrantStore
   let broker: GrantBroker
-  let reader: BlockReader
+  let reader: ObjectReader
   let counters: PeerCounters
-  let fallbacks: ReadFallbacks
-  let limits: Limits
-  let problems: ProblemTracker
+  let fallbacks: Fallbacks<ReadFallback>
+  let limits = Limits()
+  private let problems: ProblemTracker
   private let members: BlockCalls
   private let connectionCount = Atomic<Int>(0)
-  /// One grant cache per event loop.
-  let recentGrants = ThreadSpecificVariable<GrantCache>()
+  /// One cache per event loop.
+  let recentSources = ThreadSpecificVariable<SourceCache>()
   private let clients = ThreadSpecificVariable<ClientConnections>()
 
   init(
-    mounts: MountServer, grants: GrantStore, broker: GrantBroker, reader: BlockReader,
-    members: BlockCalls, counters: PeerCounters, limits: Limits = Limits(),
-    problems: ProblemTracker, logger: Logger
+    mounts: MountServer, grants: GrantStore, broker: GrantBroker, members: BlockCalls,
+    counters: PeerCounters, problems: ProblemTracker, logger: Logger
   ) {
-    self.mounts = mounts
-    sessions = mounts.sessions
-    self.grants = grants
-    self.broker = broker
-    self.reader = reader
-    self.members = members
-    self.counters = counters
-    self.limits = limits
-    self.problems = problems
-    fallbacks = ReadFallbacks(logger: logger)
+    (self.mounts, sessions, reader) = (mounts, mounts.sessions, mounts.reader)
+    (self.grants, self.broker, self.members) = (grants, broker, members)
+    (self.counters, self.problems) = (counters, problems)
+    fallbacks = Fallbacks(
+      "refused a READ, so the client reads from the MDS; the troubleshooting guide has the reasons",
+      logger: logger)
   }
 
   var repliesInline: Bool { true }
+
+  /// Changes whenever a `ReadSource` may have become invalid before it expires.
+  var generation: UInt64 { grants.generation &+ mounts.lease.generation }
 
   /// Periodically updates `PeerCounters.backlogBytes` for the clients of one event loop.
   func watchBacklog(on loop: any EventLoop) {
@@ -83,6 +81,8 @@ final class DataServer: RPCService {
       watchBacklog(on: loop)
     }
   }
+
+  // MARK: Connections
 
   func opened(_ connection: RPCConnection) {
     connectionCount.wrappingAdd(1, ordering: .relaxed)
@@ -97,7 +97,11 @@ final class DataServer: RPCService {
 
   func closed(_ connection: RPCConnection) {
     connectionCount.wrappingSubtract(1, ordering: .relaxed)
-    clients.currentValue?.remove(connection)
+    if let relay = clients.currentValue?.remove(connection) {
+      // Free the slots, because the client retries these calls on its next connection.
+      for call in relay.waiting.values.compactMap({ $0.take() }) { sessions.release(call.run) }
+      relay.close()
+    }
     members.closed(connection)
     sessions.connectionClosed(connection.id)
   }
@@ -118,195 +122,404 @@ final class DataServer: RPCService {
     }
   }
 
-  private func compound(_ call: RPCCall, on connection: RPCConnection) {
+  /// - Throws: the status with which the credential is rejected.
+  func caller(_ credential: OpaqueAuth, on connection: RPCConnection) throws(AuthStat) -> Caller {
+    Caller(
+      principal: try connection.authenticator.principal(for: credential),
+      address: connection.remoteHost, isPrivileged: members.isPrivileged(connection),
+      member: connection.identity.member?.id, transport: connection.identity.transport)
+  }
+
+  private func relay(for connection: RPCConnection) -> Relay {
+    clients.value(making: ClientConnections.init).relay(for: connection, making: mounts.makeRelay)
+  }
+
+  // MARK: Sessions
+
+  private func compound(_ request: RPCCall, on connection: RPCConnection) {
     let caller: Caller
     do throws(AuthStat) {
-      caller = Caller(
-        principal: try connection.authenticator.principal(for: call.cred),
-        address: connection.remoteHost,
-        isPrivileged: members.isPrivileged(connection), member: connection.identity.member?.id,
-        transport: connection.identity.transport)
+      caller = try self.caller(request.cred, on: connection)
     } catch {
-      return connection.reply(xid: call.xid, .authError(error))
+      return connection.reply(xid: request.xid, .authError(error))
     }
-    switch sessions.open(call.arguments, caller: caller, connection: connection.id) {
-    case .reply(let results): connection.reply(xid: call.xid, .success, results: results)
-    case .garbage: connection.reply(xid: call.xid, .garbageArgs)
-    case .run(let run) where mounts.handles(run): mounts.start(run, xid: call.xid, on: connection)
+    guard caller.member == nil, SessionService.isOutsideSession(request.arguments),
+      let compound = RelayedCompound(request.arguments)
+    else { return start(request, by: caller, on: connection) }
+    mounts.isForMount(compound, by: caller, on: connection) { [self] isForMount in
+      guard connection.channel.isActive else { return }
+      guard isForMount else { return start(request, by: caller, on: connection) }
+      mounts.send(compound, as: request.cred, by: caller, on: relay(for: connection), .session) {
+        connection.reply(xid: request.xid, $0)
+      }
+    }
+  }
+
+  private func start(_ request: RPCCall, by caller: Caller, on connection: RPCConnection) {
+    switch sessions.open(request.arguments, caller: caller, connection: connection.id) {
+    case .reply(let results): connection.reply(xid: request.xid, .success, results: results)
+    case .garbage: connection.reply(xid: request.xid, .garbageArgs)
     case .run(let run):
-      let began = MonotonicClock.now()
-      var plans = ReadPlan.lookAhead(run.decoder, operations: run.remainingOperations)
-      if prepareFromMemory(&plans, run) {
-        sendReply(run, plans, xid: call.xid, on: connection, began: began)
-      } else {
-        PendingCall(
-          server: self, run: run, plans: plans, xid: call.xid, credential: call.cred,
-          connection: connection, began: began
-        ).start()
+      guard let ticket = run.ticket else { return connection.reply(xid: request.xid, .systemErr) }
+      let relay = ticket.isAdopted ? relay(for: connection) : nil
+      let requester = Requester(
+        caller: caller, clientid: ticket.clientid,
+        mount: relay.flatMap { mounts.session(ticket.sessionid, on: $0) })
+      let now = MonotonicClock.now()
+      var call = Call(
+        run: run, context: Call.Context(requester: requester, now: now), request: request,
+        connection: connection, relay: relay, began: now)
+      if let mount = requester.mount, !isForLayout(run) {
+        mounts.counters.calls.add(1, ordering: .relaxed)
+        guard !ticket.isRetry, mount.mayAnswer(at: now) else {
+          return divert(&call, .relay(.session))
+        }
+      } else if requester.mount == nil, isForMount(run) {
+        return replaceSession(of: call)
+      }
+      advance(&call)
+    }
+  }
+
+  /// Whether a filehandle was issued for a data server, although perhaps not for this one.
+  func isFromLayout(_ handle: NfsFh4) -> Bool {
+    !ObjectName.isFilehandle(handle.bytes) || grants.isRoutedHere(handle)
+  }
+
+  private func isForLayout(_ run: CompoundRun) -> Bool {
+    var decoder = run.decoder
+    guard run.remainingOperations > 0, (try? decoder.uint32()) == NfsOpnum4.OP_PUTFH.rawValue
+    else { return false }
+    return (try? NfsFh4(from: &decoder)).map(isFromLayout) ?? false
+  }
+
+  private func isForMount(_ run: CompoundRun) -> Bool {
+    guard run.remainingOperations > 0, !isForLayout(run) else { return false }
+    let first = run.decoder.nextUInt32.flatMap(NfsOpnum4.init)
+    return [.OP_PUTFH, .OP_PUTROOTFH, .OP_PUTPUBFH].contains(first)
+      && mounts.lease.exports?.isEmpty != true
+  }
+
+  /// Handles a mount's call in a session of this data server. Linux uses one session for a mount
+  /// and a data server at the same address, whichever came first. The peer ends that session, and
+  /// the client's recovery creates one at the MDS, which serves both purposes.
+  private func replaceSession(of call: Call) {
+    let waiting = WaitingCall(call)
+    mounts.gate.check(call.connection) { isOnNode in
+      waiting.resume { [self] call in
+        let (caller, clientid) = (call.context.caller, call.context.requester.clientid)
+        guard let isOnNode else { return divert(&call, .fail(.NFS4ERR_DELAY)) }
+        guard isOnNode, caller.member == nil else {
+          mounts.counters.refused.add(1, ordering: .relaxed)
+          problems.logger.audit(.hostRefused, by: caller, object: "the mounts of this node")
+          return divert(&call, .fail(.NFS4ERR_ACCESS))
+        }
+        if let client = sessions.withTable({ $0.client(clientid) }) { mounts.expect(client.owner) }
+        sessions.cutOff(clientid)
+        start(call.request, by: caller, on: call.connection)
       }
     }
   }
 
-  /// Fills in the grants and blocks that are already in memory.
-  /// - Returns: whether the COMPOUND can run without waiting.
-  private func prepareFromMemory(_ plans: inout [ReadPlan], _ run: CompoundRun) -> Bool {
-    guard !plans.isEmpty else { return true }
-    guard plans.count <= limits.readsPerCompound else {
-      for index in plans.indices { plans[index].refuse(.unsupportedCall) }
-      return true
-    }
-    let now = MonotonicClock.now()
-    var isComplete = true
-    for index in plans.indices {
-      guard let handle = plans[index].handle, let ticket = run.ticket,
-        check(handle) == .NFS4_OK
-      else { continue }
-      let key = GrantKey(
-        client: ticket.clientid, stateid: plans[index].arguments.stateid.other, handle: handle,
-        principal: run.caller.principal, isPrivileged: run.caller.isPrivileged)
-      plans[index].key = key
-      guard
-        let grant = grants.grant(for: key, now: now)
-          ?? broker.signedGrant(
-            for: key, from: run.caller.address,
-            over: run.caller.transport ?? .plain, now: now)
-      else {
-        isComplete = false
-        continue
+  // MARK: Operations
+
+  /// Runs a call's remaining operations, until it has a reply or has to wait.
+  private func advance(_ call: inout Call) {
+    while call.run.remainingOperations > 0 {
+      let mark = call.run.mark
+      var detour: Detour?
+      call.run.step { opnum, run, encoder throws(OperationFailure) in
+        try perform(opnum, &run, &call.context, &encoder, detour: &detour)
       }
-      plans[index].grant = grant
-      if !takeFromMemory(&plans[index], grant) { isComplete = false }
+      if let detour {
+        call.run.rewind(to: mark)
+        return divert(&call, detour)
+      }
+      (call.context.loaded, call.context.hasUsedGrant) = (nil, false)
     }
-    return isComplete
+    reply(&call)
   }
 
-  /// Fills in the blocks that are in RAM and starts read-ahead.
-  /// - Returns: whether all blocks were in RAM.
-  func takeFromMemory(_ plan: inout ReadPlan, _ grant: Grant) -> Bool {
-    let range = plan.blockRange(
-      size: grant.file.size, blockBytes: reader.blockBytes, limitBytes: limits.readBytes)
-    guard let range else { return true }
-    plan.firstBlock = range.lowerBound
-    plan.blocks = range.map { reader.inMemory($0, of: grant.file) }
-    let count = plan.byteCount(size: grant.file.size, limitBytes: limits.readBytes)
-    let bytes = plan.arguments.offset..<plan.arguments.offset + UInt64(count)
-    plan.sparse = recordAccess(bytes, grant) ? bytes : nil
-    return !plan.blocks.contains { $0 == nil }
-  }
-
-  /// Records an access and prefetches the blocks that the reader is likely to need next.
-  /// - Returns: whether the access is sparse.
-  @discardableResult
-  func recordAccess(_ bytes: Range<UInt64>, _ grant: Grant) -> Bool {
-    let advice = reader.advise(bytes, of: grant.file, client: grant.clientid)
-    if !advice.prefetch.isEmpty {
-      // Defer the prefetch so that the current reply is sent first.
-      MultiThreadedEventLoopGroup.currentEventLoop?.execute { [reader] in
-        reader.prefetch(advice.prefetch, of: grant.file)
+  /// - Parameter detour: set if the operation's results must be discarded.
+  private func perform(
+    _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: inout Call.Context,
+    _ encoder: inout XDREncoder, detour: inout Detour?
+  ) throws(OperationFailure) {
+    let isMount = context.requester.mount != nil
+    guard opnum == .OP_PUTFH || opnum == .OP_READ || isMount && !context.hasLayout else {
+      // This status makes the Linux client send the operation to the MDS instead.
+      if opnum == .OP_WRITE || opnum == .OP_COMMIT {
+        try run.refuse(opnum, .NFS4ERR_PNFS_NO_LAYOUT)
       }
+      guard !isMount, try sessions.performSessionOperation(opnum, &run, &encoder) else {
+        return try run.refuse(opnum)
+      }
+      return
     }
-    return advice.isSparse
+    do throws(Detour) {
+      switch opnum {
+      case .OP_PUTFH:
+        let handle = try run.arguments(PUTFH.self).object
+        context.set(handle, hasLayout: !isMount || isFromLayout(handle))
+        if context.hasLayout { try check(handle) }
+      case .OP_READ:
+        try read(run.arguments(READ.self), &context, &run.meter).encode(to: &encoder)
+      default: try mounts.operations.perform(opnum, &run, &context, &encoder)
+      }
+    } catch {
+      detour = error
+    }
   }
 
   /// Checks that a filehandle belongs to the current registration. A data server filehandle is the
   /// registration's 8-byte routing cookie, possibly a `SignedGrant`, and the MDS filehandle.
-  func check(_ handle: NfsFh4) -> Nfsstat4 {
-    guard handle.bytes.readableBytes > 8, handle.bytes.readableBytes <= NFS4.FHSIZE else {
-      return .NFS4ERR_BADHANDLE
+  func check(_ handle: NfsFh4) throws(Detour) {
+    guard handle.bytes.readableBytes > 8 else { throw .fail(.NFS4ERR_BADHANDLE) }
+    guard grants.isRoutedHere(handle) else { throw .fallBack(.outdatedLayout, .NFS4ERR_STALE) }
+  }
+
+  private func read(
+    _ arguments: READ4args, _ context: inout Call.Context, _ meter: inout CompoundMeter
+  ) throws(Detour) -> READ4resok {
+    let count = min(Int(arguments.count), limits.readBytes)
+    if !context.hasLayout, let data = mounts.operations.readRemoved(arguments, context) {
+      return data
     }
-    return grants.isRoutedHere(handle) ? .NFS4_OK : .NFS4ERR_STALE
+    let source = try source(arguments.stateid, &context)
+    let (range, isEOF) = source.contents.range(offset: arguments.offset, count: count)
+    let read = try reader.read(source.contents.object, range, by: source.reader, context)
+    guard let slices = read.slices else { throw .fallBack(.blockUnavailable) }
+    let bytes = reader.deliver(read, of: source.contents.handle)
+    // A READ that waited for the same bytes as another one does not have the latency of RAM.
+    context.reads[max(bytes.farthest, read.awaited)] += 1
+    meter.exportID = source.contents.handle.exportID
+    meter.readBytes += bytes.total
+    return READ4resok(eof: isEOF, data: slices)
+  }
+
+  /// Decides whether the caller may read the current file with a stateid, and which version.
+  func source(_ stateid: Stateid4, _ context: inout Call.Context) throws(Detour) -> ReadSource {
+    let handle = try context.currentHandle()
+    guard !context.hasLayout else { return ReadSource(try grant(handle, stateid, &context)) }
+    switch try mounts.operations.authority(stateid, &context) {
+    case .directory(let source): return source
+    case .grant(let stateid):
+      guard let cookie = grants.cookie else { throw .relay(.noLease) }
+      var routed = ByteBuffer(integer: cookie)
+      routed.writeImmutableBuffer(handle.bytes)
+      return try mounts.operations.source(grant(NfsFh4(routed), stateid, &context), context)
+    }
+  }
+
+  private func grant(
+    _ handle: NfsFh4, _ stateid: Stateid4, _ context: inout Call.Context
+  ) throws(Detour) -> Grant {
+    let (caller, now) = (context.caller, context.now)
+    let key = GrantKey(
+      client: context.requester.clientid, stateid: stateid.other, handle: handle,
+      principal: caller.principal, isPrivileged: caller.isPrivileged)
+    let hadGrant = exchange(&context.hasUsedGrant, with: true)
+    let grant =
+      grants.grant(for: key, now: now)
+      ?? broker.signedGrant(
+        for: key, from: caller.address, over: caller.transport ?? .plain, now: now)
+    if let grant { return grant }
+    guard grants.lease.isValid(now: now) else { throw .fallBack(.noLease) }
+    throw hadGrant ? .fallBack(.grantEnded) : .park(.grant(key, seqid: stateid.seqid))
+  }
+
+  // MARK: Waiting
+
+  private func divert(_ call: inout Call, _ detour: Detour) {
+    switch detour {
+    case .fail(let status):
+      call.fail(status)
+      reply(&call)
+    case .park(let awaited): park(call, until: awaited)
+    case .relay(let reason): relay(&call, reason)
+    case .fallBack(let reason, let status) where call.context.hasLayout:
+      if reason != .outdatedLayout { counters.refused(status) }
+      fallbacks.record(reason)
+      divert(&call, .fail(status))
+    case .fallBack(let reason, _):
+      if let handle = call.context.handle { mounts.operations.relayReads(of: handle) }
+      relay(&call, RelayReason(reason))
+    }
+  }
+
+  private func park(_ call: Call, until awaited: Awaited) {
+    let waiting = WaitingCall(call)
+    let resume: @Sendable (Result<ObjectRead?, Detour>) -> Void = { result in
+      waiting.resume { [self] call in
+        // One block usually completes several READs, so batch their replies.
+        call.connection.cork()
+        switch result {
+        case .success(let loaded):
+          call.context.loaded = loaded
+          proceed(&call)
+        case .failure(let detour): divert(&call, detour)
+        }
+      }
+    }
+    var (mayTimeOut, needsNetwork) = (true, true)
+    switch awaited {
+    case .grant(let key, let seqid): requestGrant(key, seqid: seqid, for: call, resume)
+    case .data(let read):
+      needsNetwork = call.relay != nil && !reader.isLocal(read)
+      reader.load(read) { [mounts] result in
+        if case .bundle = read.object, case .success = result {
+          mounts.counters.bundles.add(1, ordering: .relaxed)
+        }
+        resume(
+          result.map { $0 }.mapError {
+            .fallBack($0 == .versionGone ? .fileChanged : .blockUnavailable)
+          })
+      }
+    case .directory(let name): mounts.load(name) { resume(.success(nil)) }
+    case .lease: mounts.lease.afterNextSync { resume(.success(nil)) }
+    case .reopening(let stateid):
+      // Like a relayed call, it waits for as long as the MDS is away.
+      mayTimeOut = false
+      mounts.reopen(stateid, for: call) {
+        resume($0 == .NFS4_OK ? .success(nil) : .failure(.fail($0)))
+      }
+    }
+    if mayTimeOut {
+      waiting.resume(after: call.began + limits.preparation - call.context.now) { [self] call in
+        counters.timedOut.wrappingAdd(1, ordering: .relaxed)
+        divert(&call, .fallBack(.timeout))
+      }
+    }
+    if needsNetwork { waiting.limitStalls { [self] in delay(&$0) } }
+  }
+
+  /// Continues a call that has waited. If its session has ended meanwhile, SEQUENCE says so.
+  private func proceed(_ call: inout Call) {
+    guard call.context.requester.mount?.hasEnded == true else { return advance(&call) }
+    start(call.request, by: call.context.caller, on: call.connection)
+  }
+
+  private func delay(_ call: inout Call) {
+    mounts.counters.delayed.add(1, ordering: .relaxed)
+    divert(&call, .fail(.NFS4ERR_DELAY))
+  }
+
+  private func requestGrant(
+    _ key: GrantKey, seqid: UInt32, for call: Call,
+    _ resume: @escaping @Sendable (Result<ObjectRead?, Detour>) -> Void
+  ) {
+    let (caller, hasLayout, connection) = (
+      call.context.caller, call.context.hasLayout, call.connection
+    )
+    let known = sessions.withTable { $0.client(key.client)?.owner }
+    guard let owner = hasLayout ? known : try? known?.relayed(by: mounts.member) else {
+      return resume(.failure(.fallBack(.noGrant)))
+    }
+    // Copy the filehandle, so that the long-lived key does not retain the receive buffer.
+    var local = key
+    local.handle = key.handle.detached()
+    // The MDS applies `clients` and `secure` to this address. Port 0 stands for a connection that
+    // is privileged because it comes from a member.
+    let isExempt = caller.isPrivileged && !connection.identity.hasReservedPort
+    let port = isExempt ? 0 : UInt16(clamping: connection.remoteAddress?.port ?? .max)
+    let from =
+      Uaddr(host: connection.remoteHost, port: port)?.netaddr
+      ?? Netaddr4(netid: Netaddr4.tcp, addr: Array("0.0.0.0.255.255".utf8))
+    broker.acquire(
+      local,
+      asking: PROXY_OPEN4args(
+        fh: local.handle, stateid: Stateid4(seqid: seqid, other: key.stateid), access: 1,
+        client: owner, cred: call.request.cred.xdr, from: from)
+    ) { [self] outcome in
+      guard case .failure(let status) = outcome else { return resume(.success(nil)) }
+      if status == .NFS4ERR_ACCESS, hasLayout {
+        // If only some exports are secure, only the MDS knows the reason, and reports it.
+        if !caller.isPrivileged, sessions.withTable({ $0.secureExports }) == .SECURE1_ALL {
+          problems.reportUnprivileged(caller, using: "READ")
+        } else {
+          problems.logger.audit(.openRefused, by: caller, handle: key.handle)
+        }
+      }
+      let hasLease = grants.lease.isValid(now: MonotonicClock.now())
+      resume(.failure(.fallBack(hasLease ? .noGrant : .noLease, status)))
+    }
   }
 
   // MARK: Replying
 
-  /// Runs a prepared COMPOUND and replies, without suspending, on the connection's event loop.
-  /// - Parameter began: the time at which the COMPOUND arrived.
-  func sendReply(
-    _ run: CompoundRun, _ plans: [ReadPlan], xid: UInt32, on connection: RPCConnection,
-    began: Instant
-  ) {
-    var run = run
-    var (nextPlan, readBytes, reads) = (0, 0, SourceCounts())
-    var currentHandle: NfsFh4?
-    while run.remainingOperations > 0 {
-      run.step { opnum, run, encoder throws(OperationFailure) in
-        switch opnum {
-        case .OP_PUTFH:
-          try run.run(PUTFH.self, &encoder) { arguments throws(Nfsstat4) in
-            let status = check(arguments.object)
-            if status == .NFS4ERR_STALE { fallbacks.record(.outdatedLayout) }
-            guard status == .NFS4_OK else { throw status }
-            currentHandle = arguments.object
-            return Void4()
-          }
-        case .OP_READ:
-          try run.run(READ.self, &encoder) { arguments throws(Nfsstat4) in
-            guard currentHandle != nil else { throw .NFS4ERR_NOFILEHANDLE }
-            guard nextPlan < plans.count, plans[nextPlan].arguments == arguments else {
-              fallbacks.record(.unsupportedCall)
-              throw .NFS4ERR_PNFS_NO_LAYOUT
-            }
-            defer { nextPlan += 1 }
-            return try result(of: plans[nextPlan], addingTo: &readBytes, &reads)
-          }
-        case .OP_WRITE, .OP_COMMIT:
-          // This status makes the Linux client send the operation to the MDS instead.
-          try run.refuse(opnum, .NFS4ERR_PNFS_NO_LAYOUT)
-        default:
-          guard try sessions.performSessionOperation(opnum, &run, &encoder) else {
-            return try run.refuse(opnum)
-          }
-        }
+  private func relay(_ call: inout Call, _ reason: RelayReason) {
+    guard let relay = call.relay, var compound = RelayedCompound(call.request.arguments),
+      compound.isAllowedInSession
+    else { return divert(&call, .fail(.NFS4ERR_NOTSUPP)) }
+    do throws(Detour) {
+      try compound.translate {
+        [clientid = call.context.requester.clientid] stateid throws(Detour) in
+        try mounts.store.translate(stateid, of: clientid)
       }
+    } catch {
+      return divert(&call, error)
     }
-    // Only a grant proves that the export in a client's filehandle exists.
-    run.meter.exportID = plans.last?.grant?.file.id.export ?? 0
-    run.meter.readBytes = readBytes
-    let results = sessions.close(&run)
-    connection.reply(xid: xid, .success, results: results)
-    if reads.total > 0 { counters.took(MonotonicClock.now() - began, reads: reads) }
-  }
-
-  private func result(
-    of plan: ReadPlan, addingTo readBytes: inout Int, _ reads: inout SourceCounts
-  ) throws(Nfsstat4) -> READ4resok {
-    switch plan.outcome(blockBytes: reader.blockBytes, limitBytes: limits.readBytes) {
-    case .refused(let status):
-      counters.refused(status)
-      fallbacks.record(plan.refusal?.reason ?? .blockUnavailable)
-      throw status
-    case .data(let slices, let eof):
-      guard let file = plan.grant?.file else { throw .NFS4ERR_PNFS_NO_LAYOUT }
-      var bytes = SourceCounts()
-      var start = Int(plan.arguments.offset % UInt64(reader.blockBytes))
-      for (position, slice) in slices.enumerated() {
-        let (index, count) = (plan.firstBlock + UInt32(position), slice.readableBytes)
-        bytes +=
-          plan.parts.contains(position)
-          ? SourceCounts(mds: count) : reader.deliver(start..<start + count, of: index, in: file)
-        reader.recordRead(count, of: index, in: file)
-        start = 0
+    let waiting = WaitingCall(call)
+    let message = mounts.send(
+      compound, as: call.request.cred, by: call.context.caller, on: relay, reason
+    ) { [self] reply in
+      guard var call = waiting.take(hasProgressed: true) else { return }
+      // The peer has the rest of a file that the MDS has just reported to be gone.
+      if reply.hasFoundRemoval, !exchange(&call.hasFoundRemoval, with: true) {
+        return advance(&call)
       }
-      readBytes += bytes.total
-      // A READ that waited for the same bytes as another one does not have the latency of RAM.
-      reads[max(bytes.farthest, plan.awaited)] += 1
-      counters.replied(bytes)
-      counters.read(bytes.total, of: file.handle)
-      return READ4resok(eof: eof, data: slices)
+      sessions.release(call.run)
+      call.connection.reply(xid: call.request.xid, reply)
+    }
+    waiting.limitStalls { [isReadOnly = compound.isReadOnly] in
+      relay.cancel(message, evenIfSent: isReadOnly)
+    } giveUp: { [self] in
+      delay(&$0)
     }
   }
-}
 
-extension DataServer {
+  private func reply(_ call: inout Call) {
+    call.connection.reply(xid: call.request.xid, .success, results: sessions.close(&call.run))
+    guard call.context.reads.total > 0 else { return }
+    counters.took(MonotonicClock.now() - call.began, reads: call.context.reads)
+  }
+
   var tableSizes: [TableSize] {
     let local: [TableSize] = [
       TableSize("connections", connectionCount.load(ordering: .relaxed)),
       TableSize("grants", grants.count),
     ]
     let parts: [[TableSize]] = [
-      sessions.withTable { $0.tableSizes }, broker.tableSizes, reader.tableSizes,
+      sessions.withTable { $0.tableSizes }, broker.tableSizes, reader.blocks.tableSizes,
       mounts.tableSizes, sessions.traffic.tableSizes,
     ]
     return local + parts.joined()
+  }
+}
+
+extension ReadSource {
+  init(_ grant: Grant) {
+    self.init(contents: FileContents(grant.file), reader: grant.clientid, expires: grant.expires)
+  }
+}
+
+extension ObjectReader {
+  /// Returns a complete read for an operation, or parks the operation until there is one.
+  func read(
+    _ object: ObjectID, _ range: Range<UInt64>, by client: UInt64?, _ context: Call.Context
+  ) throws(Detour) -> ObjectRead {
+    if let loaded = context.loaded, loaded.object == object, loaded.range == range { return loaded }
+    guard let read = read(object, range, by: client) else { throw .fallBack(.blockUnavailable) }
+    guard read.isComplete else { throw .park(.data(read)) }
+    return read
+  }
+}
+
+extension CompoundRun {
+  /// Decodes the arguments of the running operation.
+  /// - Throws: NFS4ERR_BADXDR.
+  mutating func arguments<Op: NfsOperation>(_ operation: Op.Type) throws(Detour) -> Op.Arguments {
+    guard let arguments = try? self.arguments(of: operation) else { throw .fail(.NFS4ERR_BADXDR) }
+    return arguments
   }
 }

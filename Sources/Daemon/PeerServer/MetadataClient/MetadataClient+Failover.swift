@@ -42,8 +42,6 @@ extension MetadataClient {
     logger.notice(
       "found the leading MDS",
       metadata: ["mds": "\(leader.address)", "epoch": "\(leader.trust.epoch)"])
-    // The previous leader's host may never close its connections.
-    state.withLock { $0.lockConnection.take() }?.close()
     configuration.onLeaderChanged(leader.address)
     if verdict == .newer { sessionLost(nil, isFailover: true) }
     return leader
@@ -61,14 +59,16 @@ extension MetadataClient {
     }
   }
 
-  /// Opens the connection on which locks are forwarded. It is closed when the leader changes.
-  func connectForLocks(service: any RPCService) async throws -> RPCConnection {
-    // Fail immediately if the leader is unresponsive. It may have been replaced, and a connection
-    // attempt would waste the new leader's grace period, in which locks must be reclaimed.
-    let isUsable = session.connection.map { !isUnresponsive($0) } ?? false
-    guard isUsable || configuration.addresses.count == 1 else { throw ClientError.closed }
-    let connection = try await connect(to: address, service: service)
-    state.withLock { $0.lockConnection = connection }
+  /// Opens a further connection to the leader. It is closed when the main connection ends.
+  func connectForRelay(service: any RPCService, on loop: any EventLoop) async throws
+    -> RPCConnection
+  {
+    guard let main = session.connection else { throw ClientError.closed }
+    let connection = try await connect(to: address, service: service, on: loop)
+    let id = connection.id
+    state.withLock { $0.relays[id] = connection }
+    connection.channel.closeFuture.whenComplete { _ in self.state.withLock { $0.relays[id] = nil } }
+    if session.connection !== main { connection.close() }
     return connection
   }
 

@@ -71,7 +71,8 @@ final class MetadataClient: Sendable {
     var leader: LeaderContact?
     /// The MDS that replied while `leader` was unresponsive. The peer uses it next.
     var successor: LeaderContact?
-    var lockConnection: RPCConnection?
+    /// The connections of relays, which end with the main one.
+    var relays: [ConnectionID: RPCConnection] = [:]
     /// When the grants of a previous leader were retained, and when a client last used one.
     var retainedAt = Instant.zero
     var retainedUsedAt = Instant.zero
@@ -194,13 +195,15 @@ final class MetadataClient: Sendable {
   // MARK: One connection
 
   /// Opens a connection to a member that has the certificate of the MDS.
-  func connect(to address: Endpoint, service: any RPCService) async throws -> RPCConnection {
+  func connect(to address: Endpoint, service: any RPCService, on loop: (any EventLoop)? = nil)
+    async throws -> RPCConnection
+  {
     // Give up early on one host of several, because the pauses between SYN packets double.
     let timeout: TimeAmount = configuration.addresses.count > 1 ? .milliseconds(1500) : .seconds(5)
     do {
       return try await RPCConnector.connect(
         to: .mds, host: address.host, port: address.port,
-        security: configuration.security, group: group, service: service, timeout: timeout,
+        security: configuration.security, group: loop ?? group, service: service, timeout: timeout,
         logger: logger)
     } catch let failure as HandshakeFailure where failure.cause == .protocolError {
       try await checkProgram(at: address)
@@ -240,7 +243,11 @@ final class MetadataClient: Sendable {
     let isNew = try await ensureSession(on: connection)
     guard session.id != nil else { throw ConnectionFailure.sessionLost }
     session.attach(connection)
-    defer { session.detach(connection) }
+    defer {
+      session.detach(connection)
+      // The host of a replaced leader may never close its connections.
+      for relay in state.withLock({ $0.relays.values }) { relay.close() }
+    }
     if isNew { state.withLock { $0.isReclaiming = true } }
     if !grants.hasRetainedGrants { try await completeReclaim() }
     directories.requestSync()
@@ -385,6 +392,7 @@ final class MetadataClient: Sendable {
   /// recalls the layouts.
   func setDraining(_ isDraining: Bool) {
     state.withLock { $0.isDraining = isDraining }
+    directories.setDraining(isDraining)
     wakeUp.yield()
   }
 

@@ -1,6 +1,7 @@
 import NFSClient
 import NFSState
 import NFSv4
+import NIOCore
 import Support
 import Synchronization
 import VFS
@@ -15,8 +16,23 @@ final class DirectoryLease: Sendable {
   /// The longest time between requests while the MDS has not been told of an open file.
   private static let announcementInterval = Duration.seconds(1)
 
+  /// How long the decision to serve a READ also covers similar ones. Leases must last that long.
+  static let reuseTime = Duration.milliseconds(100)
+  /// How long calls are relayed instead of waiting for a lease, after the MDS has granted none.
+  private static let refusalMemory = Duration.seconds(1)
+
+  private struct Waiter: Sendable {
+    let resume: @Sendable () -> Void
+  }
+
   private struct State: Sendable {
+    var cache = DirectoryCache()
     var follower = DirectoryFollower()
+    /// The calls that wait for the next request to end.
+    var waiters: [Waiter] = []
+    /// Calls do not wait for a lease before this time.
+    var nextWait = Instant.zero
+    var isDraining = false
     var mode = PROXY_SYNC4args.State.serving
     /// The mode that was sent in the last PROXY_SYNC that completed or failed.
     var sentMode: PROXY_SYNC4args.State?
@@ -24,11 +40,10 @@ final class DirectoryLease: Sendable {
     var lastSent: Instant?
     /// When the last request whose reply was applied was sent.
     var currentAt: Instant?
-    var isAwaitingReply = false
   }
 
-  let cache = TableLock(DirectoryCache())
-  let openFiles = OpenFiles()
+  let store = MountStore()
+  private let changes = Atomic<UInt64>(0)
   /// Yields after each request has ended and its reply has been applied. It has one consumer.
   let exchanges: AsyncStream<Void>
   private let exchanged: AsyncStream<Void>.Continuation
@@ -43,43 +58,66 @@ final class DirectoryLease: Sendable {
     (exchanges, exchanged) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
   }
 
-  /// Looks up a directory's object for a call, and requests or renews the lease that it needs.
-  /// - Parameter margin: how much of the lease must be left.
-  func directory(
-    _ handle: NfsFh4, for caller: Caller, margin: Duration = .zero
-  ) -> DirectoryCache.Lookup {
-    let (found, isDue) = state.withLock { state in
-      cache.withLock { cache -> (DirectoryCache.Lookup, Bool) in
-        guard cache.exports?.contains(handle.exportID) == true else { return (.unavailable, false) }
-        let now = MonotonicClock.now()
-        let isDue = state.follower.use(handle.exportID, now: now)
-        guard state.follower.hasLease(on: handle.exportID, at: now + margin),
-          cache.isServed(handle, to: caller)
-        else { return (.unavailable, isDue) }
-        return (cache.directory(handle, now: now), isDue)
+  /// Calls `body` with the directory objects, and requests or renews the lease that they need. No
+  /// log entry is applied while it runs.
+  /// - Throws: what the call must do instead, if the objects may not be used for it now.
+  func withObjects<Value>(
+    of export: UInt32, for caller: Caller, now: Instant,
+    _ body: (inout DirectoryCache) throws(Detour) -> Value
+  ) throws(Detour) -> Value {
+    var isDue = false
+    defer { if isDue { requestSync() } }
+    return try state.withLock { state in
+      Result { () throws(Detour) in
+        guard !state.isDraining else { throw .relay(.draining) }
+        guard state.cache.exports?.contains(export) == true else { throw .relay(.noDirectory) }
+        isDue = state.follower.use(export, now: now)
+        guard state.cache.isAdmitted(caller, to: export) else { throw .relay(.firstUse) }
+        guard state.follower.hasLease(on: export, at: now + Self.reuseTime) else {
+          throw now < state.nextWait ? .relay(.noLease) : .park(.lease)
+        }
+        return try body(&state.cache)
+      }
+    }.get()
+  }
+
+  /// Calls `body` with the cache locked, whether or not there is a lease.
+  func withCache<Value>(_ body: (inout DirectoryCache) -> Value) -> Value {
+    state.withLock { body(&$0.cache) }
+  }
+
+  /// Records attributes that the MDS is about to report to a client.
+  func record(_ files: [(NfsFh4, FileAttributes)], sentAt: Instant) {
+    let now = MonotonicClock.now()
+    withCache { cache in
+      for (handle, attributes) in files {
+        cache.record(attributes.change, of: handle, sentAt: sentAt, now: now)
+        if attributes.type == .NF4DIR, let mode = attributes.mode {
+          cache.record(mode: mode, ofDirectory: handle)
+        }
       }
     }
-    if isDue { requestSync() }
-    return found
+    changes.wrappingAdd(1, ordering: .releasing)
   }
 
-  /// Whether the MDS will learn of a file in `openFiles` before a client can remove it. That holds
-  /// if the object that describes the file is current and its lease outlasts the next request.
-  func protectsOpen(of node: ReplicaNode) -> Bool {
-    guard case .directory(let source, _) = node.origin,
-      case .found(let current) = directory(
-        source.directory, for: node.caller, margin: Self.announcementInterval * 2)
-    else { return false }
-    return current.name == source
-  }
+  /// Changes whenever an entry of a directory object may have become unusable.
+  var generation: UInt64 { changes.load(ordering: .acquiring) }
 
   /// The exports whose metadata the peer serves; nil before the MDS's first reply.
-  var exports: [UInt32]? { cache.withLock { $0.exports } }
+  var exports: [UInt32]? { withCache { $0.exports } }
 
-  /// Whether a PROXY_SYNC has had no reply for two seconds. No calls are forwarded meanwhile.
-  var isStalled: Bool {
-    let now = MonotonicClock.now()
-    return state.withLock { $0.isAwaitingReply && now - ($0.lastSent ?? now) > .seconds(2) }
+  /// The MDS's lease time, or the shortest one if the MDS has not stated it.
+  var leaseTime: Duration {
+    .seconds(Int64(max(PROXY_SYNC.shortLeaseSeconds, state.withLock { $0.leaseSeconds })))
+  }
+
+  /// Sets whether all calls that need directory objects are relayed.
+  func setDraining(_ isDraining: Bool) { state.withLock { $0.isDraining = isDraining } }
+
+  /// Calls `resume`, on any thread, when a further request has ended.
+  func afterNextSync(_ resume: @escaping @Sendable () -> Void) {
+    state.withLock { $0.waiters.append(Waiter(resume: resume)) }
+    requestSync()
   }
 
   /// Sets whether the MDS may refer clients to this peer.
@@ -115,7 +153,7 @@ final class DirectoryLease: Sendable {
   /// Reads the log if the last request is older than `interval`.
   /// - Returns: whether a request will be sent, which renews the session's lease too.
   func syncIfOlder(than interval: Duration, now: Instant) -> Bool {
-    let limit = openFiles.unannouncedCount > 0 ? min(interval, Self.announcementInterval) : interval
+    let limit = unannouncedCount > 0 ? min(interval, Self.announcementInterval) : interval
     let (isDue, isIdle) = state.withLock { state in
       let age = state.lastSent.map { now - $0 } ?? interval
       return (age >= limit, age < interval * 2)
@@ -128,13 +166,16 @@ final class DirectoryLease: Sendable {
   func end() {
     state.withLock { state in
       state.lastSent = nil
-      cache.withLock { state.follower.end(&$0) }
+      state.follower.end(&state.cache)
     }
-    openFiles.forgetAnnouncements()
+    changes.wrappingAdd(1, ordering: .releasing)
+    store.withTable { $0.markAnnounced(nil, at: nil) }
   }
 
   /// Gives the leases back before the peer exits, so that changes need not wait for them to expire.
   func release(in session: ClientSession) async {
+    // The MDS keeps the open files for the next process.
+    if session.connection != nil { await announceOpenFiles(in: session, timeout: .seconds(1)) }
     state.withLock { $0.mode = .released }
     end()
     guard exports?.isEmpty == false, session.connection != nil else { return }
@@ -142,21 +183,21 @@ final class DirectoryLease: Sendable {
     _ = try? await session.call(PROXY_SYNC.self, arguments, timeout: .seconds(1))
   }
 
-  /// Returns a PROXY_SYNC request that reports `files` and the other open files that are due, and
-  /// asks for no lease.
-  func announcement(of files: [NfsFh4] = []) -> PROXY_SYNC4args {
+  /// Returns a PROXY_SYNC request that reports the open files that are due, and asks for no lease.
+  private func announcement() -> PROXY_SYNC4args {
     // Read the position first, so that the request has every file that was opened before it.
     let (log, mode) = state.withLock { ($0.follower.acknowledged, $0.mode) }
-    let open = (files + dueFiles().filter { !files.contains($0) }).prefix(PROXY_SYNC.openLimit)
-    return PROXY_SYNC4args(epoch: log.epoch, position: log.position, state: mode, open: Array(open))
+    return PROXY_SYNC4args(epoch: log.epoch, position: log.position, state: mode, open: dueFiles())
   }
 
   /// Reports to the MDS the open files that have not yet been reported in this session.
-  func announceOpenFiles(in session: ClientSession) async {
-    for _ in stride(from: 0, to: openFiles.unannouncedCount, by: PROXY_SYNC.openLimit) {
+  func announceOpenFiles(in session: ClientSession, timeout: TimeAmount? = nil) async {
+    for _ in stride(from: 0, to: unannouncedCount, by: PROXY_SYNC.openLimit) {
       let (request, now) = (announcement(), MonotonicClock.now())
-      guard (try? await session.call(PROXY_SYNC.self, request)) != nil else { return }
-      openFiles.markAnnounced(request.open, at: now)
+      guard (try? await session.call(PROXY_SYNC.self, request, timeout: timeout)) != nil else {
+        return
+      }
+      store.withTable { $0.markAnnounced(Set(request.open), at: now) }
     }
   }
 
@@ -165,6 +206,17 @@ final class DirectoryLease: Sendable {
   /// Sends PROXY_SYNC requests until the task is cancelled.
   func run(in session: ClientSession) async {
     for await _ in wakeUps {
+      let waiters = state.withLock { exchange(&$0.waiters, with: []) }
+      defer {
+        let now = MonotonicClock.now()
+        state.withLock { state in
+          guard !waiters.isEmpty, !state.follower.hasLeases(at: now + Self.reuseTime) else {
+            return
+          }
+          state.nextWait = now + Self.refusalMemory
+        }
+        for waiter in waiters { waiter.resume() }
+      }
       while session.connection != nil {
         let mode = state.withLock { $0.mode }
         let continues = await sync(in: session)
@@ -186,12 +238,13 @@ final class DirectoryLease: Sendable {
         state.leaseSeconds = reply.leaseSeconds
         grants.lease.setLease(seconds: reply.leaseSeconds)
       }
-      return cache.withLock { state.follower.apply(reply, sentAt: sentAt, to: &$0) }
+      return state.follower.apply(reply, sentAt: sentAt, to: &state.cache)
     }
+    changes.wrappingAdd(1, ordering: .releasing)
     guard hasNews else { return dueFiles().count == PROXY_SYNC.openLimit }
     // The acknowledgement lets the MDS remove files, so first report the open files that would not
     // fit into the same request.
-    while openFiles.unannouncedCount > PROXY_SYNC.openLimit {
+    while unannouncedCount > PROXY_SYNC.openLimit {
       guard await send(in: session) != nil else { return false }
     }
     state.withLock { if $0.follower.resets == resets { $0.follower.acknowledge(reply) } }
@@ -204,20 +257,21 @@ final class DirectoryLease: Sendable {
     let now = MonotonicClock.now()
     let resets = state.withLock { state -> Int? in
       guard state.mode != .released else { return nil }
-      (state.lastSent, state.isAwaitingReply) = (now, true)
+      state.lastSent = now
       return state.follower.resets
     }
     guard let resets else { return nil }
-    defer { state.withLock { $0.isAwaitingReply = false } }
     var request = announcement()
     request.leases = state.withLock { $0.follower.wanted }
     guard let reply = try? await session.call(PROXY_SYNC.self, request) else { return nil }
-    openFiles.markAnnounced(request.open, at: now)
+    store.withTable { $0.markAnnounced(Set(request.open), at: now) }
     return (reply, now, resets)
   }
 
   private func dueFiles() -> [NfsFh4] {
-    let lease = Duration.seconds(Int64(max(5, state.withLock { $0.leaseSeconds })))
-    return openFiles.due(announcedBefore: MonotonicClock.now() - lease / 2)
+    let limit = MonotonicClock.now() - leaseTime / 2
+    return store.withTable { $0.due(announcedBefore: limit) }
   }
+
+  private var unannouncedCount: Int { store.withTable { $0.unannouncedCount } }
 }

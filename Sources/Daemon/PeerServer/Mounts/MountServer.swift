@@ -1,259 +1,319 @@
 import ClusterWire
-import NFSServer
+import Glibc
+import Logging
 import NFSSessions
 import NFSState
 import NFSv4
 import NIOCore
 import NIOPosix
+import ONCRPC
 import RPC
-import Settings
 import Support
 import Synchronization
 import Telemetry
 import VFS
-import XDR
 
 /// Counters for the NFS calls from clients that mount this peer.
 final class MountCounters: Sendable {
-  /// The COMPOUNDs that mounts have sent.
+  /// The COMPOUNDs that mounts have sent in their sessions.
   let calls = Atomic<Int>(0)
-  /// The COMPOUNDs that the peer has sent to the MDS on their behalf.
-  let forwarded = Atomic<Int>(0)
   /// The COMPOUNDs that were refused because they came from another node.
   let refused = Atomic<Int>(0)
+  /// The COMPOUNDs that got NFS4ERR_DELAY because too many others were stalled.
+  let delayed = Atomic<Int>(0)
   /// The directory objects that were loaded.
   let directories = Atomic<Int>(0)
   /// The bundles that were loaded.
   let bundles = Atomic<Int>(0)
-  /// The locks that clients were not allowed to reclaim.
-  let lostLocks = Atomic<Int>(0)
 }
 
-/// The read-only NFS server that a peer runs for mounts on its own node: the MDS's operations over
-/// a ``ReplicaFileSystem``.
-///
-/// Linux uses one session for a mount and a data server at the same address, so ``DataServer``
-/// shares `sessions` and passes on the COMPOUNDs whose filehandle has no routing cookie.
+/// The part of ``DataServer`` that concerns mounts on the peer's own node. It keeps track of their
+/// sessions, which are the MDS's, and passes their calls to a ``Relay``.
 final class MountServer: Sendable {
-  typealias Operations = MetadataOperations<ReplicaFileSystem>
+  private struct State: Sendable {
+    var sessions: [Sessionid4: MountSession] = [:]
+    /// The owners of client IDs that the MDS has issued, until they have a session.
+    var exchanged = BoundedCache<Clientid4, ClientOwner4>(capacity: 1024)
+    /// The owners of clients whose next EXCHANGE_ID is for a mount, whatever its flags say.
+    var expected = BoundedCache<[UInt8], Bool>(capacity: 1024)
+    /// When each client of `store` was last seen to be alive.
+    var seen: [Clientid4: Instant] = [:]
+  }
 
-  /// The lease time reported to clients. An idle client renews its lease, and so notices a restart
-  /// of the peer, after two thirds of this time.
-  static let leaseSeconds: UInt32 = 6
-
-  let operations: Operations
+  let member: MemberID
+  let sessions: SessionService
   let lease: DirectoryLease
-  let counters: MountCounters
-  let locks: MountLocks
-  private let gate: MountGate
-  /// The clients that are known to have mounted this peer. Each has a record in `sessions`.
-  private let mountClients = TableLock(Set<Clientid4>())
-  private let startedAt = MonotonicClock.now()
+  let reader: ObjectReader
+  let operations: MountOperations
+  let gate: MountGate
+  let counters = MountCounters()
+  /// The COMPOUNDs that the peer has sent to the MDS on behalf of mounts.
+  let relayed: Fallbacks<RelayReason>
+  private let client: MetadataClient
   private let threads: NIOThreadPool
-  private let grants: GrantStore
-  private let problems: ProblemTracker
+  private let state = TableLock(State())
 
-  var sessions: SessionService { operations.sessions }
+  var store: MountStore { lease.store }
 
-  /// - Parameter threads: for calls that wait for the network or the disk.
+  /// - Parameters:
+  ///   - directory: where to save the table of opens, unless the service manager provides a place.
+  ///   - threads: for decoding directory objects.
   init(
-    identity: ServerIdentity, fileSystem: ReplicaFileSystem, lease: DirectoryLease,
-    counters: MountCounters, grants: GrantStore, threads: NIOThreadPool, problems: ProblemTracker,
-    lockRecord: LockRecord
+    member: MemberID, sessions: SessionService, client: MetadataClient, reader: ObjectReader,
+    directory: String, threads: NIOThreadPool, problems: ProblemTracker, logger: Logger
   ) {
-    var policy = MetadataPolicy(leaseSeconds: Self.leaseSeconds) { _ in Locality() }
-    policy.grantsLayouts = false
-    policy.notifiesLockWaiters = false
-    let reclaims = MountReclaims(record: lockRecord, counters: counters, problems: problems)
-    let now: @Sendable () -> Instant = { MonotonicClock.now() }
-    let ledger = ReclaimLedger(
-      history: ReclaimHistory(), leaseSeconds: Self.leaseSeconds, now: now())
-    operations = Operations(
-      fileSystem: fileSystem, exportPolicy: fileSystem, policy: policy, identity: identity,
-      recovery: Recovery(ledger: ledger, now: now, store: NoRecords(), rule: reclaims),
-      cluster: NoCluster(),
-      scheduler: PoolScheduler(threads: threads), now: now)
-    locks = MountLocks(operations: operations, reclaims: reclaims, threads: threads)
-    (self.lease, self.counters, self.grants) = (lease, counters, grants)
-    (self.threads, self.problems) = (threads, problems)
-    gate = MountGate(forwarder: fileSystem.forwarder)
-    operations.serverState.events = self
+    (self.member, self.sessions, self.client) = (member, sessions, client)
+    (lease, self.reader, self.threads) = (client.directories, reader, threads)
+    operations = MountOperations(lease: lease, reader: reader)
+    gate = MountGate(client: client)
+    relayed = Fallbacks(
+      "relayed a mount's call to the MDS; the troubleshooting guide has the reasons", logger: logger
+    )
+    let folder = getenv("RUNTIME_DIRECTORY").map { String(cString: $0) } ?? directory
+    store.restore(
+      from: "\(folder)/mounts-\(String(member.rawValue, radix: 16))", problems: problems)
+    for client in store.withTable({ $0.clients.values }) { accept(client) }
   }
 
-  /// Whether a COMPOUND comes from a mount, judged by the operation that follows SEQUENCE.
-  func handles(_ run: CompoundRun) -> Bool {
-    var decoder = run.decoder
-    guard run.remainingOperations > 0, let number = try? decoder.uint32() else { return false }
-    switch NfsOpnum4(rawValue: number) {
-    case .OP_PUTFH:
-      guard let handle = try? NfsFh4(from: &decoder) else { return false }
-      return ObjectName.isFilehandle(handle.bytes) && !grants.isRoutedHere(handle)
-    case .OP_PUTROOTFH, .OP_PUTPUBFH, .OP_TEST_STATEID, .OP_FREE_STATEID:
-      return lease.exports?.isEmpty != true
-    default: return false
+  // MARK: Clients and sessions
+
+  /// Decides whether a COMPOUND without SEQUENCE concerns a mount, and so has to be relayed.
+  /// - Parameter completion: called on the connection's event loop.
+  func isForMount(
+    _ compound: RelayedCompound, by caller: Caller, on connection: RPCConnection,
+    completion: @escaping @Sendable (Bool) -> Void
+  ) {
+    guard compound.operations.count == 1, let operation = compound.operations.first else {
+      return completion(false)
+    }
+    guard let arguments = operation.arguments(EXCHANGE_ID.self) else {
+      let id =
+        operation.arguments(BIND_CONN_TO_SESSION.self)?.sessid
+        ?? operation.arguments(DESTROY_SESSION.self)?.sessionid
+      let clientid =
+        operation.arguments(CREATE_SESSION.self)?.clientid
+        ?? operation.arguments(DESTROY_CLIENTID.self)?.clientid ?? id.flatMap(session)?.clientid
+      guard let clientid, owner(of: clientid) != nil else { return completion(false) }
+      return check(connection, otherwise: true, completion)
+    }
+    let name = (try? arguments.clientowner.qualified(by: caller.transport ?? .plain))?.ownerid ?? []
+    let isExpected = state.withLock { $0.expected[name] != nil }
+    // Linux sets this flag if it has connected for a layout.
+    guard isExpected || !arguments.flags.contains(.USE_PNFS_DS) else { return completion(false) }
+    let isKnown =
+      isExpected || store.withTable { $0.clients.values.contains { $0.owner.ownerid == name } }
+    guard isKnown || lease.exports?.isEmpty == false else { return completion(false) }
+    check(connection, otherwise: isKnown, completion)
+  }
+
+  /// - Parameter otherwise: the result if the MDS cannot be asked about the client's address.
+  private func check(
+    _ connection: RPCConnection, otherwise: Bool, _ completion: @escaping @Sendable (Bool) -> Void
+  ) {
+    gate.check(connection) { isOnNode in
+      connection.eventLoop.execute { completion(isOnNode ?? otherwise) }
     }
   }
 
-  /// Runs a COMPOUND and replies. Call it on the event loop of the connection.
-  func start(_ run: CompoundRun, xid: UInt32, on connection: RPCConnection) {
-    if connection.localAddress?.hostAddress == connection.remoteHost {
-      operations.fileSystem.forwarder.recordLocal(connection.remoteHost)
-    }
-    if let isOnNode = gate.admits(connection.remoteHost) {
-      return start(run, isOnNode: isOnNode, xid: xid, on: connection)
-    }
-    gate.ask(about: connection.remoteHost) { isOnNode in
-      connection.eventLoop.execute { self.start(run, isOnNode: isOnNode, xid: xid, on: connection) }
-    }
+  /// Makes the next client ID of this owner a mount's.
+  func expect(_ owner: ClientOwner4) { state.withLock { $0.expected[owner.ownerid] = true } }
+
+  /// Records a client ID that the MDS has issued.
+  func exchanged(_ clientid: Clientid4, for owner: ClientOwner4, by caller: Caller) {
+    let qualified = try? owner.qualified(by: caller.transport ?? .plain)
+    state.withLock { $0.exchanged[clientid] = qualified }
   }
 
-  /// - Parameter isOnNode: whether the caller is on this node; nil if that is not known.
-  private func start(_ run: CompoundRun, isOnNode: Bool?, xid: UInt32, on connection: RPCConnection)
-  {
-    if isOnNode == true { return serve(run, xid: xid, on: connection) }
-    var run = run
-    if isOnNode == false {
-      counters.refused.add(1, ordering: .relaxed)
-      problems.logger.audit(.hostRefused, by: run.caller, object: "the mounts of this node")
-    }
-    let status: Nfsstat4 = isOnNode == nil ? .NFS4ERR_DELAY : .NFS4ERR_ACCESS
-    run.step { _, _, _ throws(OperationFailure) in throw OperationFailure(status) }
-    connection.reply(xid: xid, .success, results: sessions.close(&run))
+  private func owner(of clientid: Clientid4) -> ClientOwner4? {
+    store.withTable { $0.clients[clientid]?.owner } ?? state.withLock { $0.exchanged[clientid] }
   }
 
-  private func serve(_ run: CompoundRun, xid: UInt32, on connection: RPCConnection) {
-    var decoder = run.decoder
-    if (try? decoder.uint32()) == NfsOpnum4.OP_PUTFH.rawValue, let client = run.ticket?.clientid {
-      mountClients.withLock { _ = $0.insert(client) }
-    }
-    guard var work = operations.begin(run) else { return connection.reply(xid: xid, .systemErr) }
-    counters.calls.add(1, ordering: .relaxed)
-    if operations.advanceInline(&work, readsLarge: connection.isWithinTurn) {
-      return finish(work, xid: xid, on: connection)
-    }
-    threads.submit { [work] state in
-      var work = work
-      if state == .active {
-        _ = self.operations.advance(&work, mayWait: false)
-      } else {
-        self.operations.delay(&work)
+  /// Starts to accept calls in a session that the MDS has created.
+  func adopt(_ session: MountClient.Session, of clientid: Clientid4, by caller: Caller) {
+    guard let owner = owner(of: clientid) else { return }
+    var client = MountClient(clientid: clientid, owner: owner, caller: caller)
+    client.caller.principal = .none
+    store.withTable { $0.add(session, of: client) }.forEach(endSession)
+    client.sessions = [session]
+    accept(client)
+  }
+
+  private func accept(_ client: MountClient) {
+    let now = MonotonicClock.now()
+    state.withLock { state in
+      for session in client.sessions where state.sessions[session.id] == nil {
+        state.sessions[session.id] = MountSession(session, of: client.clientid)
       }
-      connection.eventLoop.execute { [work] in self.finish(work, xid: xid, on: connection) }
+      (state.seen[client.clientid], state.exchanged[client.clientid]) = (now, nil)
+    }
+    sessions.withTable { table in
+      for session in client.sessions {
+        table.adopt(
+          session.id, channel: session.channel, of: client.clientid, owner: client.owner,
+          caller: client.caller, now: now)
+      }
     }
   }
 
-  /// Whether there is a client that is not known to have a mount here.
+  /// Forgets a session that the MDS no longer has. Its client keeps its opens, to reclaim them.
+  func endSession(_ id: Sessionid4) {
+    sessions.withTable { $0.abandon(id) }
+    guard let session = state.withLock({ $0.sessions.removeValue(forKey: id) }) else { return }
+    session.end()
+    store.withTable { $0.endSession(id, of: session.clientid) }
+  }
+
+  func endClient(_ clientid: Clientid4) {
+    for session in store.withTable({ $0.clients[clientid]?.sessions }) ?? [] {
+      endSession(session.id)
+    }
+    store.withTable { if $0.clients[clientid] != nil { $0.apply(.clientEnded(clientid)) } }
+  }
+
+  func session(_ id: Sessionid4) -> MountSession? { state.withLock { $0.sessions[id] } }
+
+  /// Returns the session of a call, and makes the call's relay the one for its renewals.
+  func session(_ id: Sessionid4, on relay: Relay) -> MountSession? {
+    if relay.session?.id != id {
+      relay.session = session(id)
+      // The listener's memory budget would stop reading after some 30 stalled calls, and so block
+      // the cached reads behind them. The session's slots bound the memory instead.
+      relay.connection.setCallsInFlight(RPCConnectionLimits().callsInFlight)
+    }
+    relay.session?.setRelay(relay)
+    return relay.session
+  }
+
+  /// Whether any client has a session. Linux destroys it at the last unmount.
+  var hasMounts: Bool { state.withLock { !$0.sessions.isEmpty } }
+
+  /// Whether there is a client that has no mount here.
   var hasLayoutClients: Bool {
-    let mounting = mountClients.withLock { $0 }
+    let mounting = Set(state.withLock { $0.sessions.values.map(\.clientid) })
     return sessions.withTable { table in table.clientCount > mounting.count(where: table.knows) }
   }
 
-  /// Whether the peer has only just started, or any client has called recently.
-  var mayBeInUse: Bool { isAwaitingClients || activeClientCount > 0 }
+  /// Whether any client has a session, or is recovering from the loss of one.
+  var mayBeInUse: Bool { store.withTable { !$0.clients.isEmpty } }
 
-  /// Whether idle mounts of the previous process may not have noticed the restart yet.
-  private var isAwaitingClients: Bool {
-    MonotonicClock.now() - startedAt < .seconds(Self.leaseSeconds + 2)
+  // MARK: Relaying
+
+  func makeRelay(for connection: RPCConnection) -> Relay { Relay(for: connection, client: client) }
+
+  /// Sends a COMPOUND to the MDS and records the reply. Call it on the relay's event loop.
+  /// - Returns: a number for `Relay.cancel`.
+  @discardableResult
+  func send(
+    _ compound: RelayedCompound, as credential: OpaqueAuth, by caller: Caller, on relay: Relay,
+    _ reason: RelayReason, completion: @escaping @Sendable (RelayedReply) -> Void
+  ) -> UInt64 {
+    let isRoutine = [.session, .operation, .firstUse, .renewal].contains(reason)
+    relayed.record(reason, level: isRoutine ? .debug : .info)
+    let epoch = lease.withCache { $0.epoch }
+    return relay.send(compound.arguments, as: credential) { result, sentAt in
+      guard case .success(let reply) = result else { return completion(RelayedReply(result)) }
+      var recorder = ReplyRecorder(
+        reply, to: compound, by: caller, epoch: epoch, sentAt: sentAt, mounts: self)
+      completion(recorder.run())
+    }
   }
 
-  private var activeClientCount: Int {
-    let limit = MonotonicClock.now() - .seconds(3 * Self.leaseSeconds)
-    return sessions.withTable { $0.confirmedClients }.count { $0.renewed > limit }
+  /// Tells the MDS of an open that a call needs there.
+  /// - Parameter completion: called on any thread, with NFS4_OK if the call can continue.
+  func reopen(
+    _ stateid: StateidOther, for call: Call, completion: @escaping @Sendable (Nfsstat4) -> Void
+  ) {
+    guard let session = call.context.requester.mount, let relay = call.relay else {
+      return completion(.NFS4ERR_BAD_STATEID)
+    }
+    session.withPeerSlot {
+      do throws(Nfsstat4) {
+        try await PeerSlot(mounts: self, session: session, relay: relay).reopen(stateid)
+        completion(.NFS4_OK)
+      } catch {
+        completion(error)
+      }
+    }
   }
 
-  private func finish(_ work: Operations.Work, xid: UInt32, on connection: RPCConnection) {
-    var work = work
-    operations.dropIfGone(work)
-    connection.reply(xid: xid, .success, results: operations.close(&work))
+  // MARK: Directory objects
+
+  /// Loads a directory object into the cache, or records that it is not available.
+  /// - Parameter completion: called on any thread.
+  func load(_ name: ObjectName, completion: @escaping @Sendable () -> Void) {
+    reader.loadWhole(.directory(name)) { [self] body in
+      threads.submit { [self] _ in
+        defer { completion() }
+        // Another call may have waited for the same object.
+        guard case .missing(name) = lookup(name.directory) else { return }
+        let directory = body.flatMap { try? DirectoryObject(xdr: $0) }
+          .flatMap { Directory($0, named: name) }
+        if directory != nil { counters.directories.add(1, ordering: .relaxed) }
+        lease.withCache { $0.insert(directory, named: name, now: MonotonicClock.now()) }
+      }
+    }
+  }
+
+  private func lookup(_ directory: NfsFh4) -> DirectoryCache.Lookup {
+    lease.withCache { $0.directory(directory, now: MonotonicClock.now()) }
   }
 
   /// Loads a directory's object ahead of its first use. Not every directory has one.
   func warm(_ directory: NfsFh4) async {
     await lease.catchUp()
-    let found = lease.cache.withLock { $0.directory(directory, now: MonotonicClock.now()) }
-    guard case .missing(let name) = found else { return }
-    let contents = operations.fileSystem.contents
-    let loaded = try? await threads.runIfActive { try contents.directory(name) }
-    lease.cache.withLock { $0.insert(loaded, named: name, now: MonotonicClock.now()) }
+    guard case .missing(let name) = lookup(directory) else { return }
+    await withCheckedContinuation { done in load(name) { done.resume() } }
   }
 
   /// Removes the bundles that a directory's current object lists.
   /// - Returns: the number of bytes that were on disk.
   func evictBundles(of directory: NfsFh4) async -> Int {
     await warm(directory)
-    let found = lease.cache.withLock { $0.directory(directory, now: MonotonicClock.now()) }
-    guard case .found(let object) = found else { return 0 }
-    return operations.fileSystem.contents.evictBundles(of: object)
+    guard case .found(let object) = lookup(directory) else { return 0 }
+    return object.bundles.reduce(0) { $0 + (reader.evict(.bundle($1)) ? Int($1.byteCount) : 0) }
   }
 
-  /// Expires clients and cache entries. Call it about once a second.
+  // MARK: Maintenance
+
+  /// Renews the leases of live clients at the MDS, and forgets dead ones. Call it about once a
+  /// second.
   func expire(now: Instant) {
-    locks.expire(now: now)
-    operations.advanceTime()
-    operations.expireCaches(now: now)
-    operations.admission.forgetIdleClients()
-    operations.fileSystem.contents.expire(now: now)
+    sessions.expire()
+    operations.expire(now: now)
+    store.maintain()
+    var seen = state.withLock { state in
+      state.exchanged.expire(unusedFor: .seconds(300), now: now)
+      state.expected.expire(unusedFor: .seconds(300), now: now)
+      return state.seen
+    }
+    for session in state.withLock({ Array($0.sessions.values) }) {
+      let lastCall = sessions.withTable { $0.client(session.clientid)?.renewed } ?? .zero
+      seen[session.clientid] =
+        session.isWaiting ? now : max(lastCall, seen[session.clientid] ?? now)
+      guard let relay = session.beginRenewal(lastCall: lastCall, now: now) else { continue }
+      session.withPeerSlot {
+        await PeerSlot(mounts: self, session: session, relay: relay).renew()
+        session.endRenewal()
+      }
+    }
+    // The MDS has dropped such a client by now, unless it is away and the client waits for it.
+    let isAway = client.session.connection == nil
+    let limit = now - max(.seconds(60), lease.leaseTime * 2)
+    for (clientid, time) in seen where time < limit && !isAway { endClient(clientid) }
+    let known = store.withTable { $0.clients }
+    state.withLock { state in
+      state.seen.merge(isAway ? seen.mapValues { _ in now } : seen, uniquingKeysWith: max)
+      state.seen = state.seen.filter { known[$0.key] != nil || $0.value > now }
+    }
   }
 
   var tableSizes: [TableSize] {
-    lease.cache.withLock { $0.tableSizes } + operations.fileSystem.contents.tableSizes
-      + [
-        TableSize("mount_open_files", lease.openFiles.count),
-        TableSize("mount_locked_files", operations.fileSystem.locks.count),
-        TableSize("mount_locking_clients", locks.reclaims.record.count),
-        TableSize("mount_addresses", gate.count),
-        TableSize("mount_clients", mountClients.withLock { $0.count }),
-      ]
-  }
-}
-
-extension MountServer: MetadataEvents {
-  /// The peer grants nothing that it could recall.
-  func send(_ directives: [MetadataDirective]) {}
-
-  func clientsDropped(_ clients: [ClientRecord]) {
-    mountClients.withLock { $0.subtract(clients.map(\.clientid)) }
-    grants.drop(localClients: clients.map(\.clientid))
-    locks.reclaims.record.remove(clients.map(\.owner.ownerid))
-  }
-
-  func mounted(export id: UInt32, named name: [UInt8]?, by caller: Caller) {
-    let name = name.map { String(decoding: $0, as: UTF8.self) } ?? "/"
-    problems.logger.audit(.mount, by: caller, object: "export \(name)")
-  }
-
-  func refusedOpen(of handle: NfsFh4, name: [UInt8]?, by caller: Caller) {
-    problems.logger.audit(.openRefused, by: caller, handle: handle, name: name)
-  }
-
-  func refusedUnprivileged(_ caller: Caller) {
-    problems.reportUnprivileged(caller, using: "another client's session")
-  }
-}
-
-/// A peer has no grace period: see ``MountReclaims``.
-private struct NoRecords: RecoveryStore {
-  var history: ReclaimHistory { ReclaimHistory() }
-  func commit(_ changes: [ReclaimChange]) -> Bool { true }
-  func setLease(_ seconds: UInt32) {}
-  func setSeenChanges(_ change: Changeid4) {}
-}
-
-/// No data server can register at a peer.
-private struct NoCluster: ClusterQueries {
-  var identity: ClusterIdentity { ClusterIdentity() }
-  func member(on connection: ConnectionID) -> MemberIdentity? { nil }
-  func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool { false }
-}
-
-private struct PoolScheduler: ExportScheduler {
-  let threads: NIOThreadPool
-
-  func runOnExportThread(_ export: UInt32, _ work: @escaping @Sendable () -> Void) {
-    threads.submit { _ in work() }
-  }
-
-  func runInBackground(_ queue: UInt64, _ work: @escaping @Sendable () -> Void) {
-    threads.submit { _ in work() }
+    let (clients, opens) = store.withTable { ($0.clients.count, $0.opens.count) }
+    let pending = state.withLock { $0.exchanged.count + $0.expected.count }
+    return lease.withCache { $0.tableSizes } + [
+      TableSize("mount_clients", clients + pending), TableSize("mount_open_files", opens),
+      TableSize("mount_addresses", gate.count),
+      TableSize("mount_unavailable_files", operations.unavailableCount),
+    ]
   }
 }

@@ -24,8 +24,6 @@ struct PeerProcess {
   /// The lease of the peer's clients, which is at least the maximum MDS lease. Linux clients renew
   /// at the MDS's rate, so the peer never expires a client before the MDS does.
   static let clientLeaseSeconds: UInt32 = 3600
-  /// How many requests from local mounts can block on the network or the disk at once.
-  private static let mountThreadCount = 16
 
   private let settings: PeerSettings
   private let live: LiveSettings
@@ -93,14 +91,12 @@ struct PeerProcess {
     let reader = BlockReader(
       blockBytes: settings.cache.blockBytes, memory: exchange.memory, store: store,
       exchange: exchange, threads: threads, counters: counters)
-    let mountThreads = NIOThreadPool(numberOfThreads: Self.mountThreadCount)
-    mountThreads.start()
-    defer { mountThreads.shutdownGracefully { _ in } }
     let server = DataServer(
-      mounts: makeMountServer(client, reader, exchange, mountThreads), grants: grants,
+      mounts: makeMountServer(client, ObjectReader(blocks: reader, exchange: exchange)),
+      grants: grants,
       broker: GrantBroker(
         store: grants, client: client, counters: counters, blockBytes: settings.cache.blockBytes),
-      reader: reader, members: memberCalls(GossipCalls(gossip: { gossip }, next: exchange)),
+      members: memberCalls(GossipCalls(gossip: { gossip }, next: exchange)),
       counters: counters, problems: problems, logger: logger)
     for loop in group.makeIterator() { server.watchBacklog(on: loop) }
     let main = try await listenOnConfiguredPort(server)
@@ -172,23 +168,20 @@ struct PeerProcess {
       onVersionGone: { file in grants.revoke([.version(file.id, file.version.change)]) })
   }
 
-  private func makeMountServer(
-    _ client: MetadataClient, _ reader: BlockReader, _ exchange: BlockExchange,
-    _ threads: NIOThreadPool
-  ) -> MountServer {
-    let (lease, mountCounters) = (client.directories, MountCounters())
-    return MountServer(
+  private func makeMountServer(_ client: MetadataClient, _ reader: ObjectReader) -> MountServer {
+    let sessions = SessionService(
       identity: ServerIdentity(
         owner: serverOwner, scope: Array("p2pnfs".utf8), roles: [.USE_PNFS_DS, .USE_NON_PNFS],
         implementation: nil, instance: .random(in: 1..<(.max)),
         leaseSeconds: Self.clientLeaseSeconds),
-      fileSystem: ReplicaFileSystem(
-        lease: lease,
-        forwarder: CallForwarder(client: client, counters: mountCounters),
-        contents: ReplicaContents(
-          reader: reader, exchange: exchange, counters: counters, mountCounters: mountCounters)),
-      lease: lease, counters: mountCounters, grants: grants, threads: threads, problems: problems,
-      lockRecord: LockRecord(cacheDirectory: settings.cache.path, problems: problems))
+      now: MonotonicClock.now, hasState: { _ in false },
+      onUnprivileged: { [problems] in
+        problems.reportUnprivileged($0, using: "another client's session")
+      },
+      onDropped: { [grants] in grants.drop(localClients: $0.map(\.clientid)) })
+    return MountServer(
+      member: member, sessions: sessions, client: client, reader: reader,
+      directory: settings.cache.path, threads: threads, problems: problems, logger: logger)
   }
 
   private func listenOnConfiguredPort(_ server: DataServer) async throws -> MountPort.Listening {
@@ -242,7 +235,6 @@ struct PeerProcess {
         await mountPort.run(main: main.socket) { ready.isMountPortSettled() }
       }
       tasks.addTask { try await client.run() }
-      tasks.addTask { await server.mounts.locks.run(client: client) }
       tasks.addTask { await client.directories.run(in: client.session) }
       if settings.serve { tasks.addTask { try await reporter.run() } }
       tasks.addTask { try await reporter.mdsCheck.run() }
@@ -266,7 +258,7 @@ struct PeerProcess {
           server.mounts.expire(now: MonotonicClock.now())
           exchange.maintainLinks()
           exchange.expire(now: MonotonicClock.now())
-          server.reader.expire(now: MonotonicClock.now())
+          server.reader.blocks.expire(now: MonotonicClock.now())
           cacheDirectory.tick()
           credentials.tick()
         }

@@ -165,7 +165,7 @@ extension PeerStatus {
     report.counts.duplicateBytes = load(counters.duplicateBytes)
     if case let calls = load(server.mounts.counters.calls), calls > 0 {
       report.counts.mountCalls = calls
-      report.counts.forwardedCalls = load(server.mounts.counters.forwarded)
+      report.counts.forwardedCalls = server.mounts.relayed.total
     }
     report.policy = exchange.policy
     report.capacityBytesPerSecond = exchange.capacityBytesPerSecond

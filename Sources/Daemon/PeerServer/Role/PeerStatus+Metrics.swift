@@ -78,13 +78,17 @@ extension PeerStatus {
         load(counters.calls)),
       .single(
         "mount_forwarded_calls_total", "COMPOUNDs sent to the MDS on behalf of mounts.", .counter,
-        load(counters.forwarded)),
+        server.mounts.relayed.total),
+      .family(
+        "mount_relayed_calls_total", "The same COMPOUNDs, by the reason for relaying them.",
+        .counter, "reason", server.mounts.relayed.counts),
       .single(
         "mount_refused_calls_total", "COMPOUNDs refused because they came from another node.",
         .counter, load(counters.refused)),
       .single(
-        "mount_locks_lost_total", "Locks that mounts were not allowed to reclaim.", .counter,
-        load(counters.lostLocks)),
+        "mount_delayed_calls_total",
+        "COMPOUNDs told to retry because too many others were stalled.",
+        .counter, load(counters.delayed)),
       .family(
         "mount_objects_loaded_total", "Objects that were loaded for mounts, by kind.", .counter,
         "kind", [("directory", load(counters.directories)), ("bundle", load(counters.bundles))]),

@@ -62,7 +62,7 @@ struct PeerStatus: AdminSource {
         "refused_access": load(counters.refusedAccess),
         "refused_other": load(counters.refusedOther),
         "reads_timed_out": load(counters.timedOut),
-        "mount_forwarded_calls": load(server.mounts.counters.forwarded),
+        "mount_forwarded_calls": server.mounts.relayed.total,
         "proxy_opens": load(counters.proxyOpens),
         "signed_grants": load(counters.signedGrants),
         "revocation_callbacks": grants.revokeCallbackCount,

@@ -1,4 +1,5 @@
 import NFSSessions
+import ClusterWire
 import NFSState
 import NFSv4
 import Support
@@ -126,7 +127,8 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     if mask.contains(bit: FATTR4.OPEN_ARGUMENTS) {
       attributes.openArguments = ServerAttributes.openArguments
     }
-    attributes.leaseTime = policy.leaseSeconds
+    attributes.leaseTime =
+      context.isRelayed ? min(policy.leaseSeconds, RELAY1args.leaseSeconds) : policy.leaseSeconds
     attributes.maxread = UInt64(policy.maxReadBytes)
     attributes.maxwrite = UInt64(policy.maxReadBytes)
     attributes.changeAttrType = attributes.changeAttrType ?? .NFS4_CHANGE_TYPE_IS_TIME_METADATA
@@ -139,15 +141,18 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     // Offer only one layout type, because a stock client offered both prefers flexible files. The
     // attribute is listed as supported, so it is present even if layouts are disabled.
     guard mask.contains(bit: FATTR4.FS_LAYOUT_TYPES) else { return }
-    attributes.fsLayoutTypes = policy.grantsLayouts ? [policy.layoutDriver.type.rawValue] : []
+    attributes.fsLayoutTypes =
+      policy.grantsLayouts && !context.isRelayed ? [policy.layoutDriver.type.rawValue] : []
   }
 
   /// Returns the attributes that GETATTR and SETATTR support for an object.
   func supportedAttributes(
     of object: FileSystem.Object, _ context: Context
   ) throws(Nfsstat4) -> Bitmap4 {
-    try fileSystem.supportedAttributes(of: object).union(ServerAttributes.all)
-      .intersection(context.attributes)
+    var supported = try fileSystem.supportedAttributes(of: object).union(ServerAttributes.common)
+    // Linux asks for it in every OPEN if it is supported, so a peer would have to relay them all.
+    if !context.isRelayed { supported.insert(bit: FATTR4.MDSTHRESHOLD) }
+    return supported.intersection(context.attributes)
   }
 
   /// Decodes and validates the attributes that a client wants to set.
@@ -175,7 +180,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     of object: FileSystem.Object, _ attributes: FileAttributes, _ context: inout Context
   ) -> ThresholdItem4 {
     var readBytes = policy.minFileBytes
-    if policy.grantsLayouts,
+    if policy.grantsLayouts, !context.isRelayed,
       let size = attributes.size, size > 0, size >= readBytes, size <= policy.firstReadBytes,
       let change = attributes.change, exportPolicy.mayBeServedByPeers(object),
       firstReads.withLock({ $0.isLikelyOnly(object.handle, change: change) }),
@@ -209,9 +214,10 @@ enum ServerAttributes {
     FATTR4.SIZE, FATTR4.CHANGE, FATTR4.TIME_MODIFY, FATTR4.TIME_METADATA,
   ])
 
-  static let all = Bitmap4(attributes: [
+  /// Those that every client gets.
+  static let common = Bitmap4(attributes: [
     FATTR4.SUPPORTED_ATTRS, FATTR4.LEASE_TIME, FATTR4.RDATTR_ERROR, FATTR4.MAXREAD,
-    FATTR4.MAXWRITE, FATTR4.FS_LAYOUT_TYPES, FATTR4.MDSTHRESHOLD, FATTR4.SUPPATTR_EXCLCREAT,
+    FATTR4.MAXWRITE, FATTR4.FS_LAYOUT_TYPES, FATTR4.SUPPATTR_EXCLCREAT,
     FATTR4.CHANGE_ATTR_TYPE, FATTR4.TIME_DELEG_ACCESS, FATTR4.TIME_DELEG_MODIFY,
     FATTR4.OPEN_ARGUMENTS,
   ])

@@ -81,10 +81,11 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
       }
   }
 
-  /// Whether an address is on the node of the peer with this client ID and source address. The peer
-  /// need not be registered, because it forwards calls also while it drains.
-  func isOnNode(_ address: HostAddress, ofPeer clientid: Clientid4, at peer: HostAddress) -> Bool {
-    let server = withState { $0.devices.dataServer(of: clientid, in: $0.index.clients) }
+  /// Whether an address is on the node of the peer with this source address. The peer need not be
+  /// registered, because it relays calls also while it drains.
+  public func isOnNode(_ address: HostAddress, of member: MemberID, at peer: HostAddress) -> Bool {
+    if address == peer { return true }
+    let server = withState { $0.devices.servers.values.first { $0.member == member } }
     return server?.confirmedHosts.contains(address) == true
       || Distance(from: policy.locality(address), to: server?.locality ?? policy.locality(peer))
         == .sameNode

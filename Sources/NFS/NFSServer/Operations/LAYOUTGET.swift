@@ -16,7 +16,9 @@ extension MetadataOperations {
     _ arguments: LAYOUTGET4args, _ context: inout Context
   ) throws(Nfsstat4) -> LAYOUTGET4resok {
     let object = try context.object()
-    guard policy.grantsLayouts, object.type == .NF4REG else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
+    guard policy.grantsLayouts, !context.isRelayed, object.type == .NF4REG else {
+      throw .NFS4ERR_LAYOUTUNAVAILABLE
+    }
     guard arguments.layoutType == policy.layoutDriver.type else {
       throw .NFS4ERR_UNKNOWN_LAYOUTTYPE
     }

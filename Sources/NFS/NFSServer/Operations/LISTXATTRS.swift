@@ -7,7 +7,7 @@ extension MetadataOperations {
   func performListxattrs(
     _ run: inout CompoundRun, _ context: inout Context, _ encoder: inout XDREncoder
   ) throws(OperationFailure) {
-    let limit = remainingReplyBytes(context, encoder)
+    let limit = run.remainingReplyBytes(after: encoder)
     try run.run(LISTXATTRS.self, &encoder) { a throws(Nfsstat4) in
       try listxattrs(a, context, replyLimitBytes: limit)
     }

@@ -9,7 +9,7 @@ extension MetadataOperations {
     let found = try object(named: arguments.objname, in: directory, context)
     context.set(found)
     if found.exportID != directory.exportID { recordMount(of: found, arguments.objname, context) }
-    if found.exportID != directory.exportID, !context.isProxied,
+    if found.exportID != directory.exportID, !context.isRelayed,
       let paths = exportPolicy.referralPaths(of: found, foundIn: directory)
     {
       context.referral = Referral(paths, peer: peerToMount(found, context))
@@ -18,11 +18,9 @@ extension MetadataOperations {
   }
 
   /// Reports the first time that a client enters an export, because NFSv4 has no mount operation.
-  /// A peer reports the mounts for which it forwards calls.
   func recordMount(of root: FileSystem.Object, _ name: Component4?, _ context: Context) {
     let (id, clientid) = (root.exportID, context.clientid)
-    guard id != 0, !context.isProxied, sessions.withTable({ $0.recordMount(of: id, by: clientid) })
-    else { return }
+    guard id != 0, sessions.withTable({ $0.recordMount(of: id, by: clientid) }) else { return }
     serverState.events?.mounted(export: id, named: name, by: context.caller)
   }
 

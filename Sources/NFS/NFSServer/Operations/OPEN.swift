@@ -44,8 +44,8 @@ extension MetadataOperations {
     let file = found.object.handle.detached()
     let version = try fileSystem.version(of: opened.file)
     // The file was replaced or removed. A stock client that has the old file open still opens it by
-    // filehandle; this error makes it look the name up again. A peer opens it only to lock it.
-    if case .fh = arguments.claim, !version.hasName, !context.isProxied { throw .NFS4ERR_STALE }
+    // filehandle; this error makes it look the name up again.
+    if case .fh = arguments.claim, !version.hasName, !context.isReopening { throw .NFS4ERR_STALE }
     let others = fileSystem.otherHandles(of: found.object)
     let (isWatched, isClear) = try checkVersionAndShares(
       at: [file] + others, version, for: context.clientid, request, isTruncated: found.isTruncated,
@@ -85,14 +85,14 @@ extension MetadataOperations {
       attrset.insert(bit: FATTR4.SIZE)
     }
     counters.opens.add(1, ordering: .relaxed)
-    layoutMonitor.recordOpen(arguments.claim, by: clientid)
+    if !context.isRelayed { layoutMonitor.recordOpen(arguments.claim, by: clientid) }
     context.set(found.object)
     context.currentStateid = grant.stateid
     context.isOpenedToRead = request.access == OPEN4.SHARE_ACCESS_READ
     return OPEN4resok(
       stateid: grant.isOpen ? grant.stateid : .anonymous, cinfo: found.directoryChange,
       rflags: OPEN4.RESULT_LOCKTYPE_POSIX
-        | (policy.notifiesLockWaiters ? OPEN4.RESULT_MAY_NOTIFY_LOCK : 0)
+        | OPEN4.RESULT_MAY_NOTIFY_LOCK
         | (grant.isOpen ? 0 : OPEN4.RESULT_NO_OPEN_STATEID),
       attrset: attrset, delegation: grant.delegation)
   }
@@ -153,7 +153,7 @@ extension MetadataOperations {
     var isTruncated = false
     /// Whether the file's owner may open it regardless of its mode, because of an earlier open.
     var isOwnerTrusted = false
-    /// Whether the caller already has the file open for reading, in the form of a delegation.
+    /// Whether the caller already has the file open for reading, by a delegation or at its peer.
     var isOpenToCaller = false
   }
 
@@ -208,7 +208,9 @@ extension MetadataOperations {
       let isOpen = try checkDelegation(claim.delegateStateid, on: object, context)
       return Found(object: try openable(object), isOwnerTrusted: true, isOpenToCaller: isOpen)
     case .fh:
-      return Found(object: try openable(current))
+      return Found(
+        object: try openable(current), isOwnerTrusted: context.isReopening,
+        isOpenToCaller: context.isReopening && keptFiles.wasOffered(current.handle))
     case .previous:
       return Found(object: try openable(current), isOwnerTrusted: true)
     case .delegCurFh(let stateid):

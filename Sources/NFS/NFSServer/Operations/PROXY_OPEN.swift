@@ -10,21 +10,23 @@ extension MetadataOperations {
     _ arguments: PROXY_OPEN4args, _ context: Context
   ) throws(Nfsstat4) -> PROXY_OPEN4resok {
     let server = context.clientid
-    guard cluster.member(on: context.ticket.connection) != nil,
+    guard let member = cluster.member(on: context.ticket.connection)?.id,
       withState({ $0.devices.dataServer(of: server, in: $0.index.clients) != nil }),
       sessions.withTable({ $0.hasBackchannel(server) })
     else { throw .NFS4ERR_PERM }
     try admission.admitDataServer(server, context)
     guard arguments.access == OPEN4.SHARE_ACCESS_READ else { throw .NFS4ERR_INVAL }
     // The client_owner4 includes the transport used at the data server: see `qualified(by:)`.
-    let client = sessions.withTable { table in
-      table.client(owner: arguments.client).map { ($0.clientid, $0.transport) }
-    }
-    guard let (reader, transport) = client else { throw .NFS4ERR_BAD_STATEID }
+    guard let client = sessions.withTable({ $0.client(owner: arguments.client) }),
+      client.relay ?? member == member
+    else { throw .NFS4ERR_BAD_STATEID }
+    let reader = client.clientid
     layoutMonitor.recordArrival(
       of: reader, at: server, for: try? routing.handle(routed: arguments.fh))
     var caller = try reading(arguments)
-    caller.transport = transport
+    caller.transport = client.transport
+    // A client on the peer's own host reaches the peer from a loopback address.
+    if client.relay != nil { caller.address = client.address }
     let object = try object(try routing.handle(routed: arguments.fh), for: caller, context)
     guard object.type == .NF4REG else { throw .NFS4ERR_WRONG_TYPE }
     guard exportPolicy.mayBeServed(object, byPeerAt: context.caller.address) else {
@@ -45,15 +47,17 @@ extension MetadataOperations {
       guard !others.contains(where: state.index.files.isClosedToReaders) else {
         throw .NFS4ERR_PNFS_NO_LAYOUT
       }
-      // A stateid can be guessed, so only the layout proves that this is the reader's data server.
-      if isPrivate {
+      // A stateid can be guessed, so only a layout or the relay proves that this peer is the
+      // reader's.
+      if isPrivate, client.relay == nil {
         let named = state.layouts.dataServer(of: file, for: reader)
         guard let named, state.devices.servers[named]?.clientid == server else {
           throw .NFS4ERR_PNFS_NO_LAYOUT
         }
       }
       let (grant, delegation) = try state.proxyOpen(
-        file, stateid: arguments.stateid, reader: reader, server: server, change: version.change)
+        file, stateid: arguments.stateid, reader: reader, server: server, change: version.change,
+        isRelayed: client.relay != nil)
       return (grant, delegation, state.index.files.isToBeKept(file))
     }
     if isToBeKept { serverState.retainDelegated(object) }

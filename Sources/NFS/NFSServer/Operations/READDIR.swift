@@ -7,7 +7,7 @@ extension MetadataOperations {
   func performReaddir(
     _ run: inout CompoundRun, _ context: inout Context, _ encoder: inout XDREncoder
   ) throws(OperationFailure) {
-    let limit = remainingReplyBytes(context, encoder)
+    let limit = run.remainingReplyBytes(after: encoder)
     try run.runEncoding(READDIR.self, &encoder) { a, e throws(Nfsstat4) in
       try readdir(a, &context, replyLimitBytes: limit, &e)
     }

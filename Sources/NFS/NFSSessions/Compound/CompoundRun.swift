@@ -84,6 +84,14 @@ public struct CompoundRun: Sendable {
     status = .NFS4_OK
   }
 
+  /// Returns the bytes that the session's reply limit leaves for the running operation's results.
+  public func remainingReplyBytes(after encoder: XDREncoder) -> Int {
+    max(0, replySpace.limitBytes - encoder.byteCount - 128)
+  }
+
+  /// The number of operations after the one being run.
+  public var followingCount: Int { operationCount - resultCount - 1 }
+
   /// Whether the operation being run is the last one.
   public var isLastOperation: Bool { resultCount + 1 == operationCount }
 
@@ -216,7 +224,9 @@ extension CompoundRun {
     }
   }
 
-  private mutating func arguments<Op: NfsOperation>(
+  /// Decodes the arguments of the running operation.
+  /// - Throws: NFS4ERR_BADXDR if they are malformed.
+  public mutating func arguments<Op: NfsOperation>(
     of operation: Op.Type
   ) throws(OperationFailure) -> Op.Arguments {
     do throws(XDRError) {

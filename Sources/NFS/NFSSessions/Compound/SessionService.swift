@@ -194,10 +194,16 @@ public final class SessionService: Sendable {
       on: run.connection)
     let reply = run.finish()
     if let ticket = run.ticket {
-      let kept = ticket.cachethis ? reply : []
+      let kept = ticket.cachethis ? reply : nil
       table.withLock { $0.completeSequence(ticket, reply: kept) }
     }
     return reply
+  }
+
+  /// Frees the slot of a COMPOUND that this server does not answer itself. In an adopted session,
+  /// a retry is then run again.
+  public func release(_ run: CompoundRun) {
+    if let ticket = run.ticket { table.withLock { $0.completeSequence(ticket, reply: nil) } }
   }
 
   /// Runs SEQUENCE and completes the request in one step. This is the fast path for a request that
@@ -263,12 +269,15 @@ public final class SessionService: Sendable {
       try run.run(EXCHANGE_ID.self, &encoder) { arguments throws(Nfsstat4) in
         var arguments = arguments
         arguments.clientowner = try arguments.clientowner.qualified(by: caller.transport ?? .plain)
+        if let relay = caller.relay {
+          arguments.clientowner = try arguments.clientowner.relayed(by: relay.member)
+        }
         try self.checkAccess(of: caller, for: .owner(arguments.clientowner))
         return try self.change { table throws(Nfsstat4) in
           try table.exchangeId(
             arguments, principal: caller.principal, address: caller.address, now: now,
-            isPrivileged: caller.isPrivileged, member: caller.member, transport: caller.transport,
-            hasState: self.hasState, isNameTaken: self.isNameTaken)
+            isPrivileged: caller.isPrivileged, member: caller.member, relay: caller.relay?.member,
+            transport: caller.transport, hasState: self.hasState, isNameTaken: self.isNameTaken)
         }
       }
     case .OP_CREATE_SESSION:

@@ -93,7 +93,8 @@ extension SessionTable {
       privilegedCreator: privilegedCreator,
       foreAttrs: fore, backAttrs: back, cbProgram: arguments.cbProgram,
       cbCredential: credential ?? .none,
-      wantsBackchannel: wantsBackchannel, minorversion: minorversion)
+      wantsBackchannel: wantsBackchannel, minorversion: minorversion,
+      sharing: client.relay == nil ? .none : .relayed)
     slots[sessionid] = [Slot()]
     backSlots[sessionid] = Array(repeating: BackSlot(), count: Int(back.maxrequests))
     clients[client.clientid]?.sessions.append(sessionid)

@@ -7,6 +7,7 @@ extension SessionTable {
   /// - Parameters:
   ///   - isPrivileged: see `Caller.isPrivileged`.
   ///   - member: see `Caller.member`.
+  ///   - relay: see `ClientRecord.relay`.
   ///   - transport: see `Caller.transport`.
   ///   - hasState: whether a client holds state other than sessions; called for clients without
   ///     one.
@@ -16,8 +17,8 @@ extension SessionTable {
   ///   An update of a record can fail with NFS4ERR_NOENT, NFS4ERR_NOT_SAME or NFS4ERR_PERM.
   public mutating func exchangeId(
     _ arguments: EXCHANGE_ID4args, principal: RPCPrincipal, address: HostAddress, now: Instant,
-    isPrivileged: Bool = true, member: MemberID? = nil, transport: TransportSecurity? = nil,
-    hasState: (Clientid4) -> Bool = { _ in false },
+    isPrivileged: Bool = true, member: MemberID? = nil, relay: MemberID? = nil,
+    transport: TransportSecurity? = nil, hasState: (Clientid4) -> Bool = { _ in false },
     isNameTaken: (ReclaimKey) -> Bool = { _ in false }
   ) throws(Nfsstat4) -> EXCHANGE_ID4resok {
     guard isWellFormed(arguments.flags) else { throw .NFS4ERR_INVAL }
@@ -65,6 +66,7 @@ extension SessionTable {
       principal: key, address: address, now: now)
     record.isPrivileged = isPrivileged
     record.member = member
+    record.relay = relay
     record.transport = transport
     record.followsReferrals = arguments.flags.contains(.SUPP_MOVED_REFER)
     nextClient &+= 1

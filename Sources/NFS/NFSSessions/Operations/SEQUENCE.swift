@@ -35,14 +35,22 @@ extension SessionTable {
     try check(arguments, operationCount: operationCount, requestBytes: requestBytes, session)
     if !session.isBound { bind(connection, to: arguments.sessionid, back: false) }
     let running = Slot.State.running(since: now)
-    if let slot = try take(arguments, session, fingerprint: fingerprint, leaving: running) {
-      return try retry(arguments, of: slot, fingerprint: fingerprint, session: session, now: now)
+    let retried = try take(arguments, session, fingerprint: fingerprint, leaving: running)
+    if let slot = retried {
+      guard session.sharing == .adopted, case .idle = slot.state else {
+        return try retry(arguments, of: slot, fingerprint: fingerprint, session: session, now: now)
+      }
+      slots.change(arguments.sessionid) {
+        $0[Int(arguments.slotid)] = Slot(
+          sequenceid: arguments.sequenceid, state: running, fingerprint: fingerprint)
+      }
     }
     let ticket = SlotTicket(
       clientid: session.clientid, sessionid: arguments.sessionid, connection: connection,
       slotid: arguments.slotid, sequenceid: arguments.sequenceid,
       cachethis: arguments.cachethis, maxResponseBytes: session.responseBytes,
-      maxCachedResponseBytes: session.cachedResponseBytes, maxOperations: session.operationCount)
+      maxCachedResponseBytes: session.cachedResponseBytes, maxOperations: session.operationCount,
+      isAdopted: session.sharing == .adopted, isRetry: retried != nil)
     return .run(ticket, renew(arguments, session, now: now))
   }
 
@@ -90,10 +98,12 @@ extension SessionTable {
     guard let table = slots.index(forKey: arguments.sessionid) else { throw .NFS4ERR_BADSLOT }
     while slots.values[table].count <= slotIndex { slots.values[table].append(Slot()) }
     let slot = slots.values[table][slotIndex]
-    if arguments.sequenceid == slot.sequenceid, slot.sequenceid != 0 || slot.fingerprint != 0 {
-      return slot
+    let isUsed = slot.sequenceid != 0 || slot.fingerprint != 0
+    let step = Int32(bitPattern: arguments.sequenceid &- slot.sequenceid)
+    if step == 0, isUsed { return slot }
+    guard step == 1 || session.sharing != .none && (step > 0 || !isUsed) else {
+      throw .NFS4ERR_SEQ_MISORDERED
     }
-    guard arguments.sequenceid == slot.sequenceid &+ 1 else { throw .NFS4ERR_SEQ_MISORDERED }
     if case .running = slot.state { throw .NFS4ERR_DELAY }
     if case .cached = slot.state { cachedReplies.release(slot.cachedBytes, of: session.host) }
     slots.values[table][slotIndex] = Slot(
@@ -115,10 +125,10 @@ extension SessionTable {
   }
 
   /// Frees the request's slot, and caches its reply if the client asked for that.
-  public mutating func completeSequence(_ ticket: SlotTicket, reply: [ByteBuffer]) {
+  public mutating func completeSequence(_ ticket: SlotTicket, reply: [ByteBuffer]?) {
     let index = Int(ticket.slotid)
     guard slots[ticket.sessionid]?[index].sequenceid == ticket.sequenceid else { return }
-    guard ticket.cachethis, let host = sessions[ticket.sessionid]?.host,
+    guard ticket.cachethis, let reply, let host = sessions[ticket.sessionid]?.host,
       case let replyBytes = reply.reduce(0, { $0 + $1.readableBytes }),
       cachedReplies.has(replyBytes, for: host)
     else {

@@ -45,6 +45,8 @@ public struct ClientRecord: Sendable {
   public internal(set) var isPrivileged = false
   /// The cluster member that created the client ID; nil for an NFS client.
   public internal(set) var member: MemberID?
+  /// The peer that relays all of the client's calls to this server; nil for a direct client.
+  public internal(set) var relay: MemberID?
   /// The transport security of all of the client's connections: see `Caller.transport`.
   public internal(set) var transport: TransportSecurity?
   /// Whether the client has said that it follows referrals (SUPP_MOVED_REFER).

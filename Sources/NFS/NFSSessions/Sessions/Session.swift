@@ -22,12 +22,24 @@ struct Session: Sendable {
   /// The minor version that the session was created with. Callbacks must use the same one, or a
   /// stock client does not find its session.
   let minorversion: UInt32
+  /// Whether the session's requests are divided between a peer and the MDS.
+  var sharing = Sharing.none
   /// The connections that carry callbacks, newest last.
   var backConnections: [ConnectionID] = []
   /// The distinct connections that have carried requests of the session, usually one.
   var foreConnections: [ConnectionID] = []
 
   static let connectionLimit = 64
+
+  /// A peer answers some requests of a mount and relays the others in the same session. Either side
+  /// therefore sees gaps in a slot's sequence IDs.
+  enum Sharing: Sendable {
+    case none
+    /// This server created the session, and a peer relays requests to it.
+    case relayed
+    /// This server is that peer. It caches only the replies that it has made itself.
+    case adopted
+  }
 
   /// The session parameters that a request needs. They are scalars only, because copying the
   /// session itself would retain each of its arrays.
@@ -43,6 +55,7 @@ struct Session: Sendable {
     let isBound: Bool
     let wantsBackchannel: Bool
     let hasBackchannel: Bool
+    let sharing: Sharing
   }
 
   func terms(on connection: ConnectionID) -> Terms {
@@ -51,7 +64,8 @@ struct Session: Sendable {
       requestBytes: Int(foreAttrs.maxrequestsize), responseBytes: Int(foreAttrs.maxresponsesize),
       cachedResponseBytes: Int(foreAttrs.maxresponsesizeCached),
       operationCount: Int(foreAttrs.maxoperations), isBound: foreConnections.contains(connection),
-      wantsBackchannel: wantsBackchannel, hasBackchannel: !backConnections.isEmpty)
+      wantsBackchannel: wantsBackchannel, hasBackchannel: !backConnections.isEmpty,
+      sharing: sharing)
   }
 }
 
@@ -97,6 +111,10 @@ public struct SlotTicket: Sendable {
   public let maxResponseBytes: Int
   let maxCachedResponseBytes: Int
   let maxOperations: Int
+  /// Whether the session is the MDS's. See `SessionTable.adopt`.
+  public internal(set) var isAdopted = false
+  /// Whether the request repeats one in an adopted session, which the MDS may have run already.
+  public internal(set) var isRetry = false
 }
 
 /// A reserved backchannel slot, with the parameters needed to send one callback.

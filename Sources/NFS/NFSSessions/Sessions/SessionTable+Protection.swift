@@ -28,7 +28,7 @@ extension SessionTable {
   /// Whether the target was created by another kind of caller. Members cannot use each other's
   /// client IDs or those of NFS clients, and NFS clients cannot use those of members. A client ID
   /// is bound to one transport security mode, so that its cached replies, callbacks and grants
-  /// never reach a connection with a different mode.
+  /// never reach a connection with a different mode. It is bound to its relay in the same way.
   func isForeign(_ target: Target, to caller: Caller) -> Bool {
     switch target {
     case .owner(let owner):
@@ -40,6 +40,7 @@ extension SessionTable {
       guard let index = clients.index(forKey: clientid) else { return false }
       return clients.values[index].member != caller.member
         || clients.values[index].transport != caller.transport
+        || clients.values[index].relay != caller.relay?.member
     case .session(let sessionid):
       return clientid(of: sessionid).map { isForeign(.client($0), to: caller) } ?? false
     }
@@ -68,15 +69,29 @@ extension ClientOwner4 {
   /// Linux uses one owner for all its mounts, and merges those that get the same client ID into one
   /// connection. A mount with TLS could otherwise end up on the connection of a mount without.
   /// - Throws: NFS4ERR_INVAL if the result is too long for an owner.
-  func qualified(by transport: TransportSecurity) throws(Nfsstat4) -> ClientOwner4 {
+  public func qualified(by transport: TransportSecurity) throws(Nfsstat4) -> ClientOwner4 {
     func suffix(_ transport: TransportSecurity) -> [UInt8] {
       Array(" (xprtsec=\(transport.rawValue))".utf8)
     }
     let looksQualified = TransportSecurity.allCases.contains {
       ownerid.reversed().starts(with: suffix($0).reversed())
     }
-    guard transport != .plain || looksQualified else { return self }
-    let name = ownerid + suffix(transport)
+    let looksRelayed = ownerid.suffix(32).contains(Self.relayMark)
+    guard transport != .plain || looksQualified || looksRelayed else { return self }
+    return try appending(suffix(transport))
+  }
+
+  /// Returns the client_owner4 under which the MDS records a client that a peer relays. A host has
+  /// separate client IDs for its direct mounts and for those of its peer.
+  /// - Throws: NFS4ERR_INVAL if the result is too long for an owner.
+  public func relayed(by member: MemberID) throws(Nfsstat4) -> ClientOwner4 {
+    try appending(Self.relayMark + "\(String(member.rawValue, radix: 16)))".utf8)
+  }
+
+  private static var relayMark: [UInt8] { Array(" (via ".utf8) }
+
+  private func appending(_ suffix: [UInt8]) throws(Nfsstat4) -> ClientOwner4 {
+    let name = ownerid + suffix
     guard name.count <= NFS4.OPAQUE_LIMIT else { throw .NFS4ERR_INVAL }
     return ClientOwner4(verifier: verifier, ownerid: name)
   }

@@ -3,6 +3,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import Support
+import VFS
 
 /// The clients, sessions and slots of one server, either the MDS or a data server.
 ///
@@ -138,6 +139,45 @@ public struct SessionTable: Sendable {
     clients[clientid]?.hasRevokedState = hasRevoked
   }
 
+  // MARK: Sessions of another server
+
+  /// Accepts requests in a session that the MDS has created for a relayed client.
+  ///
+  /// The client is not registered under its owner, because the same host may also have a client ID
+  /// of this server. It is dropped with its last session.
+  /// - Parameters:
+  ///   - channel: the limits of the fore channel, as the client knows them.
+  ///   - caller: decides which connections may use the session.
+  public mutating func adopt(
+    _ sessionid: Sessionid4, channel: ChannelAttrs4, of clientid: Clientid4, owner: ClientOwner4,
+    caller: Caller, now: Instant
+  ) {
+    guard sessions[sessionid] == nil else { return }
+    if clients[clientid] == nil {
+      var record = ClientRecord(
+        clientid: clientid, owner: owner, principal: .none, address: caller.address, now: now)
+      record.isConfirmed = true
+      (record.isPrivileged, record.transport) = (caller.isPrivileged, caller.transport)
+      clients[clientid] = record
+      count(record)
+    }
+    guard let host = clients[clientid]?.host else { return }
+    sessions[sessionid] = Session(
+      sessionid: sessionid, clientid: clientid, host: host, privilegedCreator: nil,
+      foreAttrs: channel, backAttrs: channel, cbProgram: 0, cbCredential: .none,
+      wantsBackchannel: false, minorversion: 1, sharing: .adopted)
+    slots[sessionid] = [Slot()]
+    clients[clientid]?.sessions.append(sessionid)
+  }
+
+  /// Forgets an adopted session, so that its next request gets NFS4ERR_BADSESSION.
+  public mutating func abandon(_ sessionid: Sessionid4) {
+    guard let clientid = clientid(of: sessionid) else { return }
+    remove(session: sessionid)
+    clients[clientid]?.sessions.removeAll { $0 == sessionid }
+    if clients[clientid]?.sessions.isEmpty == true { drop(clientid) }
+  }
+
   // MARK: Client limits
 
   /// Adds an unconfirmed client, evicting another one if a limit is reached. See
@@ -160,6 +200,11 @@ public struct SessionTable: Sendable {
     }
     clients[record.clientid] = record
     unconfirmedByOwner[record.owner.ownerid] = record.clientid
+    count(record)
+  }
+
+  /// Counts a new client towards the limits.
+  private mutating func count(_ record: ClientRecord) {
     let clients = clients
     allClients.add(record.clientid) { clients[$0]?.isConfirmed == false }
     byHost[record.host, default: ClientGroup()].add(record.clientid) {

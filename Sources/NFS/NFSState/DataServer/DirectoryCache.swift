@@ -3,52 +3,6 @@ import NFSv4
 import Support
 import VFS
 
-/// A verified directory object, indexed for lookups.
-package final class Directory: Sendable {
-  package let name: ObjectName
-  package var handle: NfsFh4 { name.directory }
-  /// The number of the directory's latest log entry when this object was built, or 0.
-  package var version: UInt64 { name.low }
-  package let object: DirectoryObject
-  /// The directory's own attributes.
-  package let attributes: FileAttributes
-  package let byName: [[UInt8]: Int]
-  package let byHandle: [NfsFh4: Int]
-  /// Whether the attributes of all entries may be used.
-  package let isStable: Bool
-  /// The object's size in the cache, in entries. The directory's own attributes count as four.
-  package let weight: Int
-
-  /// - Returns: nil if the attributes cannot be decoded.
-  package init?(_ object: DirectoryObject, named name: ObjectName) {
-    guard let attributes = try? FileAttributes(decoding: object.attributes) else { return nil }
-    (self.name, self.object, self.attributes) = (name, object, attributes)
-    let entries = object.entries.enumerated()
-    byName = Dictionary(entries.map { ($1.name, $0) }) { first, _ in first }
-    byHandle = Dictionary(entries.map { ($1.handle, $0) }) { first, _ in first }
-    isStable = object.entries.allSatisfy { $0.flags.contains(.stable) }
-    weight = object.entries.reduce(4) { $0 + 1 + $1.target.count / 512 }
-  }
-
-  /// Returns an entry's own attributes together with those of its file system.
-  package func attributes(of entry: DirectoryObject.Entry) -> FileAttributes? {
-    guard entry.flags.contains(.stable),
-      let stored = try? FileAttributes(decoding: entry.attributes)
-    else { return nil }
-    var all = attributes
-    (all.type, all.change, all.size, all.fsid) = (
-      stored.type, stored.change, stored.size, stored.fsid
-    )
-    (all.fileid, all.mountedOnFileid) = (stored.fileid, stored.mountedOnFileid)
-    (all.mode, all.owner, all.ownerGroup) = (stored.mode, stored.owner, stored.ownerGroup)
-    (all.numlinks, all.rawdev, all.spaceUsed) = (stored.numlinks, stored.rawdev, stored.spaceUsed)
-    (all.timeAccess, all.timeCreate) = (stored.timeAccess, stored.timeCreate)
-    (all.timeMetadata, all.timeModify) = (stored.timeMetadata, stored.timeModify)
-    all.filehandle = entry.handle
-    return all
-  }
-}
-
 /// The peer's copy of the MDS's directory log, and the directory objects that are current according
 /// to it. An object may be used only under a lease on its export.
 package struct DirectoryCache: Sendable {
@@ -57,7 +11,7 @@ package struct DirectoryCache: Sendable {
     case found(Directory)
     /// The object with this name is current, but has not been loaded.
     case missing(ObjectName)
-    /// The directory has no object at the moment, so calls on it are forwarded.
+    /// The directory has no object at the moment, so calls on it are relayed.
     case unavailable
   }
 
@@ -68,13 +22,13 @@ package struct DirectoryCache: Sendable {
     let transport: TransportSecurity?
     let export: UInt32
 
-    init(_ caller: Caller, _ handle: NfsFh4) {
-      (address, isPrivileged, export) = (caller.address, caller.isPrivileged, handle.exportID)
+    init(_ caller: Caller, _ export: UInt32) {
+      (address, isPrivileged, self.export) = (caller.address, caller.isPrivileged, export)
       transport = caller.transport
     }
   }
 
-  /// How long the peer forwards calls on a directory before it asks for its object again.
+  /// How long the peer relays calls on a directory before it asks for its object again.
   package static let retryInterval = Duration.seconds(2)
   /// How long an object may still be in use after a change on the server. It covers the MDS's
   /// periodic check and the default lease.
@@ -98,6 +52,8 @@ package struct DirectoryCache: Sendable {
   private var forgottenUntil = Instant.zero
   /// When directories that had no object, or were evicted, may be requested again.
   private var retries = BoundedCache<ObjectName, Instant>(capacity: 4096)
+  /// The directories that some user may not read or search, and that therefore have no object.
+  private var closed = BoundedCache<FileID, Bool>(capacity: 16_384)
   private var admissions = BoundedCache<Admission, Bool>(capacity: 4096)
 
   /// - Parameter entryLimit: the maximum number of entries in all cached directories. Each takes
@@ -127,23 +83,24 @@ package struct DirectoryCache: Sendable {
     (epoch, versions, entryCount) = (0, [:], 0)
     directories.removeAll()
     retries.removeAll()
+    closed.removeAll()
     admissions.removeAll()
   }
 
-  /// Whether the peer may serve this caller in the filehandle's export without asking the MDS.
-  package func isServed(_ handle: NfsFh4, to caller: Caller) -> Bool {
-    exports?.contains(handle.exportID) == true && admissions[Admission(caller, handle)] != nil
+  /// Whether the MDS has accepted a call of this caller in an export, in the current epoch.
+  package func isAdmitted(_ caller: Caller, to export: UInt32) -> Bool {
+    admissions[Admission(caller, export)] != nil
   }
 
-  /// Records that the MDS accepted a forwarded call that was sent in `epoch`.
+  /// Records that the MDS accepted a relayed call that was sent in `epoch`.
   package mutating func admit(_ caller: Caller, to handle: NfsFh4, epoch: UInt64) {
-    if epoch == self.epoch, epoch != 0 { admissions[Admission(caller, handle)] = true }
+    if epoch == self.epoch, epoch != 0 { admissions[Admission(caller, handle.exportID)] = true }
   }
 
   package mutating func directory(_ handle: NfsFh4, now: Instant) -> Lookup {
     let version = versions[PROXY_SYNC.key(of: handle)] ?? 0
     if let known = directories.use(handle), known.version == version { return .found(known) }
-    guard epoch != 0 else { return .unavailable }
+    guard epoch != 0, mayHaveObject(handle) else { return .unavailable }
     let name = ObjectName(.directory, directory: handle.detached(), high: epoch, low: version)
     return retries[name].map { now < $0 } == true ? .unavailable : .missing(name)
   }
@@ -153,7 +110,7 @@ package struct DirectoryCache: Sendable {
   package mutating func insert(_ directory: Directory?, named name: ObjectName, now: Instant) {
     guard name.high == epoch else { return }
     guard let directory else { return retries[name] = now + Self.retryInterval }
-    guard directory.version == versions[PROXY_SYNC.key(of: name.directory)] ?? 0 else { return }
+    guard isCurrent(name) else { return }
     if let old = directories.removeValue(forKey: name.directory) { entryCount -= old.weight }
     while entryCount + directory.weight > entryLimit, let oldest = directories.removeOldest() {
       entryCount -= oldest.value.weight
@@ -162,7 +119,31 @@ package struct DirectoryCache: Sendable {
     }
     directories[name.directory] = directory
     entryCount += directory.weight
-    for entry in directory.object.entries { setParent(of: entry.handle, to: name.directory) }
+    for entry in directory.entries {
+      setParent(of: entry)
+      if entry.type == .NF4DIR, entry.flags.contains(.stable) {
+        closed[entry.id] = entry.flags.contains(.worldReadable) ? nil : true
+      }
+    }
+  }
+
+  /// Whether an object is still the current one of its directory.
+  package func isCurrent(_ name: ObjectName) -> Bool {
+    name.high == epoch && name.low == versions[PROXY_SYNC.key(of: name.directory)] ?? 0
+  }
+
+  /// Whether a directory is not known to lack an object for good.
+  package func mayHaveObject(_ handle: NfsFh4) -> Bool {
+    closed[FileID(hashing: handle.bytes)] == nil
+  }
+
+  /// Records the mode that the MDS has just reported for a directory.
+  package mutating func record(mode: UInt32, ofDirectory handle: NfsFh4) {
+    let (id, isOpen) = (FileID(hashing: handle.bytes), mode & 0o555 == 0o555)
+    closed[id] = isOpen ? nil : true
+    // No parent is known for an export's root, or for a directory that a client looked up before
+    // this process started. Use the directory's own object for its attributes.
+    if isOpen, parents[id] == nil { parents[id] = handle.detached() }
   }
 
   /// Returns the directory whose object probably contains the attributes of `handle`. If `handle`
@@ -175,12 +156,26 @@ package struct DirectoryCache: Sendable {
     parents[FileID(hashing: handle.bytes)] = directory
   }
 
+  package mutating func setParent(of file: ListedFile) { parents[file.id] = file.source.directory }
+
   /// Records a change attribute that the MDS has just reported.
-  package mutating func record(_ change: Changeid4?, of handle: NfsFh4, now: Instant) {
+  /// - Parameter sentAt: when the request was sent. Replies to overlapping requests can arrive in
+  ///   any order, so the higher value counts among those.
+  package mutating func record(
+    _ change: Changeid4?, of handle: NfsFh4, sentAt: Instant? = nil, now: Instant
+  ) {
+    guard let change else { return }
     let id = FileID(hashing: handle.bytes)
-    guard let change, changes.use(id)?.change != change,
-      let evicted = changes.insert((change, now), forKey: id)
-    else { return }
+    if let known = changes.use(id) {
+      guard known.change != change, known.change < change || known.since <= sentAt ?? now else {
+        return
+      }
+    }
+    store(change, of: id, now: now)
+  }
+
+  private mutating func store(_ change: Changeid4, of id: FileID, now: Instant) {
+    guard let evicted = changes.insert((change, now), forKey: id) else { return }
     forgottenUntil = max(forgottenUntil, evicted.value.since + Self.changeHorizon)
   }
 
@@ -188,20 +183,24 @@ package struct DirectoryCache: Sendable {
   /// saw the same value, or have seen none. Otherwise the peer must ask the MDS.
   ///
   /// A change on the server reaches the log late, so a client can learn of it first from a
-  /// forwarded call or another object. If it then got the previous contents, it would cache them
+  /// relayed call or another object. If it then got the previous contents, it would cache them
   /// under the new change attribute and keep them indefinitely.
   package mutating func accepts(_ change: Changeid4?, of handle: NfsFh4, now: Instant) -> Bool {
-    guard let change else { return false }
-    if let latest = changes.use(FileID(hashing: handle.bytes)) { return latest.change == change }
+    change.map { accepts($0, of: FileID(hashing: handle.bytes), now: now) } ?? false
+  }
+
+  package mutating func accepts(_ change: Changeid4, of id: FileID, now: Instant) -> Bool {
+    if let latest = changes.use(id) { return latest.change == change }
     guard now >= forgottenUntil else { return false }
-    record(change, of: handle, now: now)
+    store(change, of: id, now: now)
     return true
   }
 
   package var tableSizes: [TableSize] {
     [
       TableSize("directory_log", versions.count), TableSize("directory_entries", entryCount),
-      TableSize("directory_parents", parents.count), TableSize("directory_retries", retries.count),
+      TableSize("directory_parents", parents.count),
+      TableSize("directory_retries", retries.count + closed.count),
       TableSize("mount_admissions", admissions.count), TableSize("mount_changes", changes.count),
     ]
   }

@@ -32,6 +32,11 @@ package struct DirectoryFollower: Sendable {
     time < leases[export]?.end ?? .zero
   }
 
+  /// Whether the peer has all leases that calls have needed.
+  package func hasLeases(at time: Instant) -> Bool {
+    leases.values.allSatisfy { !$0.isWanted || time < $0.end }
+  }
+
   /// Records that a call needs the lease on an export that the MDS has listed.
   /// - Returns: whether to send a request now, instead of waiting for the periodic one.
   package mutating func use(_ export: UInt32, now: Instant) -> Bool {

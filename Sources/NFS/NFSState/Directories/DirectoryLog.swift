@@ -251,6 +251,11 @@ public struct DirectoryLog: Sendable {
   /// A value that increases with every new entry and every new epoch.
   public var revision: Serial { head }
 
+  /// The `revision` up to which every peer, with or without a lease, has acknowledged the log.
+  public var acknowledgedRevision: Serial {
+    holders.values.reduce(head) { min($0, $1.acknowledged) }
+  }
+
   /// Starts a new epoch, which invalidates all directory objects.
   public mutating func renewEpoch() {
     epoch = max(1, epoch &+ 1)

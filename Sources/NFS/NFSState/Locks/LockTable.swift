@@ -69,11 +69,6 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
   /// Returns all locked ranges of a file.
   public func lockedRuns(of file: NfsFh4) -> [FileLocks.Run] { fileLocks[file]?.runs ?? [] }
 
-  /// The lock states that hold at least one range.
-  public var holding: [LockState] {
-    locks.values.filter { fileLocks[$0.file]?.holds($0.holder, by: $0.stateid.other) == true }
-  }
-
   /// Returns the unlocked parts of `spans` and the number of locked ranges in the file.
   public func vacancies(
     in spans: [FileLocks.Span], of file: NfsFh4

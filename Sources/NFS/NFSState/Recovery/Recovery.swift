@@ -3,13 +3,6 @@ import NFSv4
 import Support
 import Synchronization
 
-/// Replaces the grace period, for a server whose clients' state is protected by another server.
-public protocol ReclaimRule: Sendable {
-  /// Decides whether a client's request may run now. It must not block.
-  /// - Throws: see `GracePeriod.admit`.
-  func admit(_ request: GracePeriod.Request, by client: ReclaimKey) throws(Nfsstat4)
-}
-
 /// Gives the operations access to the recovery ledger and writes it to stable storage.
 ///
 /// Thread-safe. A thread that needs a change stored writes all pending changes itself (group
@@ -40,7 +33,6 @@ public final class Recovery: Sendable {
 
   private let ledger: Mutex<ReclaimLedger>
   private let store: any RecoveryStore
-  private let rule: (any ReclaimRule)?
   /// Held by the thread that is storing. Other threads wait, and usually find their changes stored
   /// when they get it.
   private let storing = Mutex(())
@@ -51,9 +43,8 @@ public final class Recovery: Sendable {
   /// - Parameter ledger: created from the `history` of `store`.
   public init(
     ledger: ReclaimLedger, now: @escaping @Sendable () -> Instant,
-    store: any RecoveryStore, rule: (any ReclaimRule)? = nil
+    store: any RecoveryStore
   ) {
-    self.rule = rule
     self.ledger = Mutex(ledger)
     self.now = now
     self.store = store
@@ -110,7 +101,6 @@ public final class Recovery: Sendable {
 
   /// - Throws: see `GracePeriod.admit`.
   public func admit(_ request: GracePeriod.Request, by client: ReclaimKey?) throws(Nfsstat4) {
-    if let rule, let client { return try rule.admit(request, by: client) }
     let now = now()
     try ledger.withLock { ledger -> Result<Void, Nfsstat4> in
       Result { () throws(Nfsstat4) in try ledger.admit(request, by: client, now: now) }

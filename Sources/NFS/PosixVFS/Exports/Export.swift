@@ -81,7 +81,7 @@ public final class Export: Sendable {
     let admitsPort = caller.isPrivileged || !rules.definition.isSecure
     return admitsPort && rules.definition.isClientAllowed(caller.address)
       && rules.definition.acceptsTransport(of: caller)
-      && caller.proxy.map(rules.definition.isClientAllowed) != false
+      && caller.relay.map { rules.definition.isClientAllowed($0.address) } != false
   }
 
   /// Whether at least some clients may write.
@@ -92,7 +92,7 @@ public final class Export: Sendable {
   func isWritable(for caller: Caller) -> Bool {
     let rules = rules.withLock { $0 }
     return rules.definition.isWritable && rules.definition.isWriter(caller.address)
-      && caller.proxy.map(rules.definition.isWriter) != false
+      && caller.relay.map { rules.definition.isWriter($0.address) } != false
   }
 
   /// The identity under which a principal's requests are carried out.

@@ -62,3 +62,12 @@ public struct Access4: OptionSet, Hashable, Sendable {
   public static let XAWRITE = Access4(rawValue: 0x80)
   public static let XALIST = Access4(rawValue: 0x100)
 }
+
+extension Access4 {
+  /// Returns the bits that have a meaning for a type of object. LOOKUP and DELETE apply only to
+  /// directories, and EXECUTE only to other types.
+  public func applicable(to type: NfsFtype4) -> Access4 {
+    let common: Access4 = [.READ, .MODIFY, .EXTEND, .XAREAD, .XAWRITE, .XALIST]
+    return intersection(common.union(type == .NF4DIR ? [.LOOKUP, .DELETE] : .EXECUTE))
+  }
+}

@@ -41,6 +41,15 @@ public struct ReaddirWriter {
     cookie: UInt64, name: some Collection<UInt8>, attributes: FileAttributes, mask: Bitmap4,
     to encoder: inout XDREncoder
   ) -> Bool {
+    append(cookie: cookie, name: name, to: &encoder) { attributes.encode(mask: mask, to: &$0) }
+  }
+
+  /// Encodes one entry, whose `fattr4` is written by `attributes`.
+  /// - Returns: false if the entry does not fit. It is then dropped, as are all later entries.
+  public mutating func append(
+    cookie: UInt64, name: some Collection<UInt8>, to encoder: inout XDREncoder,
+    attributes: (inout XDREncoder) -> Void
+  ) -> Bool {
     guard !isFull else { return false }
     let mark = encoder.mark
     encoder.bool(true)
@@ -49,7 +58,7 @@ public struct ReaddirWriter {
     encoder.opaque(name)
     let nameBytes = encoder.byteCount - before
     if entryCount == 0 || nameBytes <= dircount - directoryBytes {
-      attributes.encode(mask: mask, to: &encoder)
+      attributes(&encoder)
       if encoder.byteCount - startByteCount + Self.tailBytes <= maxcount {
         directoryBytes += min(nameBytes, dircount - directoryBytes)
         entryCount += 1

@@ -82,7 +82,7 @@ import VFS
   private struct Mount {
     let running: RunningExchange
     let reader: BlockReader
-    let contents: ReplicaContents
+    let objects: ObjectReader
 
     init(_ running: RunningExchange) {
       let exchange = running.exchange
@@ -91,22 +91,16 @@ import VFS
         blockBytes: exchange.blockBytes, memory: exchange.memory, store: exchange.store,
         exchange: exchange, threads: running.threads, counters: exchange.counters,
         limits: BlockReader.Limits(predecompressBytes: 0))
-      contents = ReplicaContents(
-        reader: reader, exchange: exchange, counters: exchange.counters,
-        mountCounters: MountCounters())
+      objects = ObjectReader(blocks: reader, exchange: exchange)
     }
 
     /// Returns the bytes that the READ added to each source's counter.
-    func read(
-      _ range: Range<UInt64>, in bundle: ReplicaNode.BundleLocation? = nil
-    ) async throws -> SourceCounts {
-      var attributes = FileAttributes()
-      attributes.change = 1
-      attributes.size = running.file.size
-      let node = ReplicaNode(
-        running.file.handle, attributes, origin: .mds, access: nil, bundle: bundle,
-        for: Caller(principal: .none, address: .unknown), ticket: 1)
-      _ = try await running.threads.runIfActive { [contents] in try contents.data(of: node, range) }
+    func read(_ range: Range<UInt64>, of object: ObjectID? = nil) async throws -> SourceCounts {
+      let started = try #require(objects.read(object ?? .file(running.file), range))
+      let read = try await withCheckedThrowingContinuation { done in
+        objects.load(started) { done.resume(with: $0) }
+      }
+      _ = objects.deliver(read, of: running.file.handle)
       let counters = running.exchange.counters
       return SourceCounts(
         memory: counters.memoryBytes.exchange(0, ordering: .relaxed),
@@ -157,10 +151,11 @@ import VFS
       let mount = Mount(running)
       let name = ObjectName(.bundle, directory: running.file.handle, high: 1, low: 1)
       // The third file spans two blocks.
-      for offset: UInt32 in [0, 100, 65_500] {
-        let file = ReplicaNode.BundleLocation(name: name, offset: offset)
-        #expect(try await mount.read(0..<100, in: file) == SourceCounts(mds: 100))
-        #expect(try await mount.read(0..<100, in: file) == SourceCounts(memory: 100))
+      let bundle = ObjectID.bundle(ListedFile.Bundle(name: name, byteCount: 100_000))
+      for offset: UInt64 in [0, 100, 65_500] {
+        #expect(try await mount.read(offset..<offset + 100, of: bundle) == SourceCounts(mds: 100))
+        #expect(
+          try await mount.read(offset..<offset + 100, of: bundle) == SourceCounts(memory: 100))
       }
     }
   }

@@ -57,7 +57,7 @@ final class MountTestBed {
 
   func restartMDS() throws {
     try cluster.mds.restart()
-    plain = try Self.connect(to: cluster.mds)
+    (mounted, plain) = try (Self.connect(to: cluster.peers[0]), Self.connect(to: cluster.mds))
   }
 
   /// Repeats requests as a client would, and returns their result or their final status.

@@ -64,7 +64,6 @@ import VFS
     let peer = try TestClient(server, "peer", address: [10, 1, 0, 1])
     server.prove(peer.connection)
     try peer.run(REGISTER_DS.self, .test(addresses: ["10.0.0.2.8.1"]))
-    let proxy = PROXY_AS4args(address: [10, 0, 0, 2], isPrivileged: true)
     let steps: [(ProbeResult, String?)] = [
       (.noReply(""), nil), (.replied, "node2"), (.noReply(""), "node2"), (.noReply(""), "node2"),
       (.wrongMember("other"), nil),
@@ -72,8 +71,9 @@ import VFS
     for (result, node) in steps {
       server.operations.selector.recordProbe(result, of: try registered().id, addressIndex: 0)
       #expect(try registered().locality.node == node)
-      let isRefused = status { try peer.run(PROXY_AS.self, proxy) } == .NFS4ERR_ACCESS
-      #expect(isRefused == (node == nil))
+      let isOnNode = server.operations.selector.isOnNode(
+        [10, 0, 0, 2], of: try registered().member, at: [10, 1, 0, 1])
+      #expect(isOnNode == (node != nil))
     }
   }
 

@@ -110,17 +110,11 @@ import Testing
     #expect(getfh(try client(2)) == .NFS4ERR_MOVED)
   }
 
-  @Test("a call that a peer forwards is not referred")
-  func forwarded() throws {
-    let peer = try peer(2).client
-    #expect(getfh(peer) == .NFS4ERR_MOVED)
-    let results = try peer.compound {
-      $0.append(PROXY_AS.self, PROXY_AS4args(address: [], isPrivileged: true))
-      $0.append(PUTROOTFH.self, Void4())
-      $0.append(LOOKUP.self, LOOKUP4args(objname: Array("env".utf8)))
-      $0.append(GETFH.self, Void4())
-    }
-    #expect(results.status == .NFS4_OK)
+  @Test("a call that a peer relays is not referred")
+  func relayed() throws {
+    #expect(getfh(try peer(2).client) == .NFS4ERR_MOVED)
+    let client = try TestClient(server, address: [10, 0, 0, 2], flags: .SUPP_MOVED_REFER, relay: 7)
+    #expect(getfh(client) == .NFS4_OK)
   }
 
   @Test("if the peer leaves after a referral, the MDS is the only location")

@@ -130,16 +130,6 @@ import Testing
     #expect(status { try bench.writer.run(PROXY_SYNC.self, arguments) } == .NFS4ERR_PERM)
   }
 
-  @Test("it is refused after PROXY_AS")
-  func onBehalf() throws {
-    var results = try Bench().peer.compound {
-      $0.append(PROXY_AS.self, PROXY_AS4args(address: [], isPrivileged: true))
-      $0.append(PROXY_SYNC.self, PROXY_SYNC4args(epoch: 0, position: 0, state: .serving))
-    }
-    _ = try results.next(PROXY_AS.self)
-    #expect(status { _ = try results.next(PROXY_SYNC.self) } == .NFS4ERR_PERM)
-  }
-
   @Test("a peer without metadata exports leaves no state")
   func noExports() throws {
     let bench = try Bench()

@@ -17,7 +17,7 @@ final class TestClient {
   let session: Sessionid4
   var caller: Caller
   var minorversion: UInt32 = 2
-  private var raw: RawSession
+  var raw: RawSession
 
   /// - Parameter isThrough: whether to send RECLAIM_COMPLETE, which is skipped during a grace
   ///   period.
@@ -25,13 +25,18 @@ final class TestClient {
     _ server: TestServer, _ name: String = "client", verifier: Verifier4 = 1, uid: UInt32 = 1000,
     address: HostAddress = [10, 0, 0, 1], back: Bool = true, maxResponseBytes: UInt32 = 1 << 20,
     maxCachedResponseBytes: UInt32 = 4096, isThrough: Bool = true, isPrivileged: Bool = true,
-    flags: Exchgid4Flags = [], member: MemberID? = nil, maxOperations: UInt32 = 8
+    flags: Exchgid4Flags = [], member: MemberID? = nil, relay: MemberID? = nil,
+    maxOperations: UInt32 = 8
   ) throws {
     self.server = server
     owner = ClientOwner4(verifier: verifier, ownerid: Array(name.utf8))
     let connection = server.newConnection()
-    let caller = Caller(
+    var caller = Caller(
       principal: sys(uid), address: address, isPrivileged: isPrivileged, member: member)
+    if let relay {
+      caller.relay = Caller.Relay(member: relay, address: address)
+      server.prove(connection, member: relay.rawValue)
+    }
     var parameters = SessionParameters.test(owner)
     parameters.exchangeFlags = flags
     if !back { parameters.sessionFlags = [] }

@@ -34,13 +34,12 @@ final class DirectoryOracle {
     count(.reply)
     let listing = tree.listing(of: id)
     let isCurrent =
-      directory.attributes.change == tree.changeAttribute(of: id)
-      && directory.object.entries.count == listing.count
-      && directory.object.entries.allSatisfy { entry in
+      directory.file.change == tree.changeAttribute(of: id)
+      && directory.entries.count == listing.count
+      && directory.entries.allSatisfy { entry in
         guard let id = listing[entry.name], CoherenceTree.Object(id: id).handle == entry.handle
         else { return false }
-        return directory.attributes(of: entry).map { $0.change == tree.changeAttribute(of: id) }
-          ?? true
+        return !entry.flags.contains(.stable) || entry.change == tree.changeAttribute(of: id)
       }
     guard !isCurrent else { return }
     fail("\(host.name) replies from the outdated version \(directory.version) of directory \(id)")

@@ -3,22 +3,24 @@ import NFSState
 import NFSv4
 import NIOCore
 
-/// A per-event-loop cache of recently used grants, keyed by the raw request bytes. It lets a READ
-/// that resembles an earlier one find its grant without decoding and hashing.
+/// A per-event-loop cache of `ReadSource`s, keyed by the raw request bytes. It lets a READ that
+/// resembles an earlier one find its file without decoding and hashing.
 ///
-/// `GrantStore` remains authoritative. Every entry becomes invalid when any grant is revoked or
-/// replaced (`GrantStore.generation`), and the lease is checked on every use.
+/// Every entry becomes invalid when `DataServer.generation` changes, and the lease is checked on
+/// every use.
 ///
 /// It is `@unchecked Sendable` because only one thread accesses it.
-final class GrantCache: @unchecked Sendable {
-  /// A cached grant. It is a class because copying a struct would retain every field per READ.
+final class SourceCache: @unchecked Sendable {
+  /// A cached source. It is a class because copying a struct would retain every field per READ.
   final class Entry {
     let sessionid: Sessionid4
     let stateid: StateidOther
     /// The credential body followed by the filehandle.
     let names: [UInt8]
     let generation: UInt64
-    let grant: Grant
+    let source: ReadSource
+    /// The file of `source`.
+    let file: BlockFile
     /// See `GrantKey.isPrivileged`.
     let isPrivileged: Bool
     /// The fingerprint of a request of `argumentBytes` bytes; see `SessionService.fingerprint`.
@@ -26,13 +28,13 @@ final class GrantCache: @unchecked Sendable {
     let argumentBytes: Int
 
     init(
-      _ frame: ReadFrame, in record: UnsafeRawBufferPointer, generation: UInt64, grant: Grant,
-      isPrivileged: Bool, fingerprint: UInt64
+      _ frame: ReadFrame, in record: UnsafeRawBufferPointer, generation: UInt64,
+      source: ReadSource, file: BlockFile, isPrivileged: Bool, fingerprint: UInt64
     ) {
       (sessionid, stateid) = (frame.sequence.sessionid, frame.read.stateid.other)
       names = Array(record[frame.credential]) + Array(record[frame.handle])
-      (self.generation, self.grant, self.fingerprint) = (generation, grant, fingerprint)
-      self.isPrivileged = isPrivileged
+      (self.generation, self.source, self.fingerprint) = (generation, source, fingerprint)
+      (self.file, self.isPrivileged) = (file, isPrivileged)
       argumentBytes = frame.argumentBytes
     }
 

@@ -1,0 +1,249 @@
+import ClusterNode
+import ClusterWire
+import NFSState
+import NFSv4
+import NIOCore
+import NIOPosix
+import Support
+import Swarm
+import Synchronization
+
+/// Something whose bytes a peer caches.
+enum ObjectID: Hashable, Sendable {
+  case file(BlockFile)
+  case directory(ObjectName)
+  case bundle(ListedFile.Bundle)
+}
+
+/// Where the bytes of one version of a file are.
+struct FileContents: Sendable {
+  /// The MDS's filehandle.
+  let handle: NfsFh4
+  let size: UInt64
+  /// The file itself, or the bundle that contains it.
+  let object: ObjectID
+  /// The position of the file's first byte in `object`.
+  var start: UInt64 = 0
+
+  /// Returns the offsets in `object` that a READ covers, and whether they reach the file's end.
+  func range(offset: UInt64, count: Int) -> (range: Range<UInt64>, isEOF: Bool) {
+    let first = min(offset, size)
+    let end = first + min(UInt64(count), size - first)
+    return (start + first..<start + end, end == size)
+  }
+}
+
+extension FileContents {
+  init(_ file: BlockFile) { self.init(handle: file.handle, size: file.size, object: .file(file)) }
+}
+
+/// A read of part of an object, with the blocks that it has so far.
+struct ObjectRead: Sendable {
+  let object: ObjectID
+  let range: Range<UInt64>
+  /// The object as the block exchange names it, and `range` as offsets in those blocks.
+  let file: BlockFile
+  let bytes: Range<UInt64>
+  let blockBytes: Int
+  /// The blocks that cover `bytes`. A missing block is nil.
+  var blocks: [LoadedBlock?] = []
+  /// Whether the reader jumps around, so that parts of blocks suffice.
+  var isSparse = false
+
+  var isComplete: Bool { blocks.allSatisfy { $0 != nil } }
+  /// The most distant source that the read had to wait for.
+  var awaited: BlockSource { blocks.reduce(.memory) { max($0, $1?.source ?? .memory) } }
+
+  /// The data as slices of the blocks; nil if a block is missing or too short.
+  var slices: [ByteBuffer]? {
+    var slices: [ByteBuffer] = []
+    slices.reserveCapacity(blocks.count)
+    for (position, block) in blocks.enumerated() {
+      let part = part(at: position).offsets
+      guard let block,
+        let slice = block.bytes.getSlice(
+          at: block.bytes.readerIndex + part.lowerBound - (block.partOffset ?? 0),
+          length: part.count)
+      else { return nil }
+      slices.append(slice)
+    }
+    return slices
+  }
+
+  /// Returns the index of the block at a position in `blocks`, and the offsets read from it.
+  fileprivate func part(at position: Int) -> (index: UInt32, offsets: Range<Int>) {
+    let index = bytes.lowerBound / UInt64(blockBytes) + UInt64(position)
+    let start = index * UInt64(blockBytes)
+    let part = bytes.clamped(to: start..<start + UInt64(blockBytes))
+    return (UInt32(index), Int(part.lowerBound - start)..<Int(part.upperBound - start))
+  }
+}
+
+/// The only way to cached data, for layouts and mounts alike. No method waits.
+///
+///     read ─▶ complete? ── no ─▶ load ─▶ RAM ─▶ disk ─▶ other peers ─▶ MDS
+///                │ yes            │
+///                └──▶ deliver ◀───┘
+final class ObjectReader: Sendable {
+  let blocks: BlockReader
+  private let exchange: BlockExchange
+  private var counters: PeerCounters { exchange.counters }
+
+  init(blocks: BlockReader, exchange: BlockExchange) {
+    (self.blocks, self.exchange) = (blocks, exchange)
+  }
+
+  /// Returns where to read a file of a directory object.
+  func contents(of listed: ListedFile) -> FileContents {
+    let file = BlockFile(
+      handle: listed.handle, change: listed.change, size: listed.size, blockBytes: blocks.blockBytes
+    )
+    // Skip the bundle if the file is cached individually, as it is after `warm` or `pin`.
+    guard let bundle = listed.bundle,
+      !exchange.store.contains(BlockKey(version: file.version, index: 0))
+    else { return FileContents(file) }
+    return FileContents(
+      handle: listed.handle, size: listed.size, object: .bundle(bundle),
+      start: UInt64(listed.bundleOffset))
+  }
+
+  /// Starts a read with the blocks that are in RAM.
+  /// - Parameter client: identifies the reader for read-ahead; nil for none.
+  /// - Returns: nil if a block's index would not fit in 32 bits.
+  func read(_ object: ObjectID, _ range: Range<UInt64>, by client: UInt64? = nil) -> ObjectRead? {
+    let (file, header) = blockFile(of: object)
+    let (bytes, size) = (header + range.lowerBound..<header + range.upperBound, blocks.blockBytes)
+    var read = ObjectRead(object: object, range: range, file: file, bytes: bytes, blockBytes: size)
+    guard !range.isEmpty else { return read }
+    guard let last = UInt32(exactly: (bytes.upperBound - 1) / UInt64(size)) else { return nil }
+    read.blocks = (UInt32(bytes.lowerBound / UInt64(size))...last).map { index in
+      blocks.inMemory(index, of: file).map { LoadedBlock(bytes: $0, source: .memory) }
+    }
+    if let client, case .file = object { read.isSparse = recordAccess(bytes, of: file, by: client) }
+    return read
+  }
+
+  /// Records an access and prefetches the blocks that the reader is likely to need next.
+  /// - Returns: whether the access is sparse.
+  @discardableResult
+  func recordAccess(_ bytes: Range<UInt64>, of file: BlockFile, by client: UInt64) -> Bool {
+    let advice = blocks.advise(bytes, of: file, client: client)
+    if !advice.prefetch.isEmpty {
+      // Defer the prefetch, so that the current reply or request is sent first.
+      MultiThreadedEventLoopGroup.currentEventLoop?.execute { [blocks] in
+        blocks.prefetch(advice.prefetch, of: file)
+      }
+    }
+    return advice.isSparse
+  }
+
+  /// Whether a read can be completed without the network.
+  func isLocal(_ read: ObjectRead) -> Bool {
+    read.blocks.indices.allSatisfy {
+      read.blocks[$0] != nil
+        || blocks.isHeld(BlockKey(version: read.file.version, index: read.part(at: $0).index))
+    }
+  }
+
+  /// Loads the blocks that a read lacks.
+  /// - Parameter completion: called once, on any thread, possibly before this method returns.
+  func load(
+    _ read: ObjectRead, completion: @escaping @Sendable (Result<ObjectRead, BlockFailure>) -> Void
+  ) {
+    let missing = read.blocks.indices.filter { read.blocks[$0] == nil }
+    guard !missing.isEmpty else { return completion(.success(read)) }
+    let (first, pending) = (read.part(at: 0).index, TableLock<ObjectRead?>(read))
+    blocks.load(
+      missing.map { first + UInt32($0) }, of: read.file, sparse: read.isSparse ? read.bytes : nil
+    ) { index, result in
+      let outcome = pending.withLock { pending -> Result<ObjectRead, BlockFailure>? in
+        if case .success(let block) = result {
+          pending?.blocks[Int(index - first)] = block
+          guard pending?.isComplete == true else { return nil }
+        }
+        return pending.take().map { read in result.map { _ in read } }
+      }
+      if let outcome { completion(outcome) }
+    }
+  }
+
+  /// Records that a client receives the data of a complete read.
+  /// - Returns: the number of those bytes by the source from which this node got them.
+  func deliver(_ read: ObjectRead, of handle: NfsFh4) -> SourceCounts {
+    var bytes = SourceCounts()
+    for (position, block) in read.blocks.enumerated() {
+      let (index, offsets) = read.part(at: position)
+      bytes +=
+        block?.partOffset == nil
+        ? blocks.deliver(offsets, of: index, in: read.file) : SourceCounts(mds: offsets.count)
+      blocks.recordRead(offsets.count, of: index, in: read.file)
+    }
+    counters.replied(bytes)
+    counters.read(bytes.total, of: handle)
+    return bytes
+  }
+
+  /// Loads an object of unknown size.
+  /// - Parameter completion: called once, on any thread, with nil if it is not available.
+  func loadWhole(_ object: ObjectID, completion: @escaping @Sendable (ByteBuffer?) -> Void) {
+    guard let start = read(object, 0..<1) else { return completion(nil) }
+    load(start) { [self] result in
+      guard let first = try? result.get().blocks.first??.bytes,
+        let size = FramedObject.size(startingWith: first),
+        size <= DirectoryObject.limitBytes + FramedObject.headerBytes
+      else { return completion(nil) }
+      var file = start.file
+      file.size = UInt64(size)
+      var whole = ObjectRead(
+        object: object, range: 0..<file.size, file: file, bytes: 0..<file.size,
+        blockBytes: start.blockBytes)
+      let blockCount = file.blockCount(blockBytes: start.blockBytes)
+      whole.blocks = (0..<blockCount).map {
+        $0 == 0 ? LoadedBlock(bytes: first, source: .memory) : nil
+      }
+      load(whole) { [self] result in
+        // No READ returns these bytes, so they would only displace those of files.
+        exchange.undelivered.withLock { undelivered in
+          for index in 0..<blockCount {
+            undelivered.forget(BlockKey(version: start.file.version, index: index))
+          }
+        }
+        completion((try? result.get())?.slices.flatMap { FramedObject.body(of: $0.joined()) })
+      }
+    }
+  }
+
+  /// Removes an object from RAM and disk.
+  /// - Returns: whether it was on disk.
+  func evict(_ object: ObjectID) -> Bool {
+    let version = blockFile(of: object).file.version
+    defer { exchange.forget(version) }
+    return exchange.store.contains(BlockKey(version: version, index: 0))
+  }
+
+  /// Returns the name under which the block exchange moves an object, and the size of its header.
+  private func blockFile(of object: ObjectID) -> (file: BlockFile, header: UInt64) {
+    let header = UInt64(FramedObject.headerBytes)
+    func framed(_ name: ObjectName, size: UInt64) -> (BlockFile, UInt64) {
+      (
+        BlockFile(handle: name.handle, change: name.low, size: size, blockBytes: blocks.blockBytes),
+        header
+      )
+    }
+    switch object {
+    case .file(let file): return (file, 0)
+    case .bundle(let bundle): return framed(bundle.name, size: header + UInt64(bundle.byteCount))
+    // The first block states the size.
+    case .directory(let name): return framed(name, size: UInt64(blocks.blockBytes))
+    }
+  }
+}
+
+extension [ByteBuffer] {
+  /// Returns the bytes in one buffer that shares no memory with the elements.
+  func joined() -> ByteBuffer {
+    var whole = ByteBufferAllocator().buffer(capacity: reduce(0) { $0 + $1.readableBytes })
+    for part in self { whole.writeImmutableBuffer(part) }
+    return whole
+  }
+}

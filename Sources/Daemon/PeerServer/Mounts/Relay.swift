@@ -1,0 +1,211 @@
+import ClusterWire
+import Logging
+import NFSv4
+import NIOCore
+import ONCRPC
+import RPC
+import Support
+import Synchronization
+import XDR
+
+/// The connection to the MDS that belongs to one connection of a mount. It carries the calls that
+/// the peer cannot answer, and the MDS's callbacks to the client.
+///
+/// Like a hard mount, it waits for an absent MDS and then sends the unanswered calls again. The
+/// session's reply cache at the MDS keeps them from running twice.
+///
+/// It is `@unchecked Sendable` because only the client connection's event loop accesses it, apart
+/// from `isConnected`.
+final class Relay: @unchecked Sendable {
+  /// The results of a call, and when it was last sent.
+  typealias Completion = @Sendable (Result<ByteBuffer, RPCCallError>, _ sentAt: Instant) -> Void
+
+  private struct Message {
+    let arguments: ByteBuffer
+    let credential: OpaqueAuth
+    let completion: Completion
+    var wasSent = false
+  }
+
+  /// How long a call may take before the connection is replaced, as in Linux's default `timeo`.
+  private static let callTimeout = TimeAmount.seconds(60)
+  /// How long sent data may remain unacknowledged before the connection is replaced.
+  private static let silenceLimit = TimeAmount.seconds(10)
+
+  /// The client's connection.
+  let connection: RPCConnection
+  /// The client's calls that are parked or relayed.
+  var waiting: [ObjectIdentifier: WaitingCall] = [:]
+  /// The session that the connection has used last.
+  var session: MountSession?
+  private let client: MetadataClient
+  private var upstream: RPCConnection? {
+    didSet { hasUpstream.store(upstream != nil, ordering: .relaxed) }
+  }
+  private let hasUpstream = Atomic(false)
+  private var connecting: Task<Void, Never>?
+  private var messages: [UInt64: Message] = [:]
+  private var lastMessage: UInt64 = 0
+  private var isClosed = false
+
+  init(for connection: RPCConnection, client: MetadataClient) {
+    (self.connection, self.client) = (connection, client)
+  }
+
+  var isConnected: Bool { hasUpstream.load(ordering: .relaxed) }
+
+  /// Sends a COMPOUND to the MDS.
+  /// - Parameter completion: called once on the event loop, unless the call is cancelled.
+  /// - Returns: a number for `cancel`.
+  func send(_ arguments: ByteBuffer, as credential: OpaqueAuth, completion: @escaping Completion)
+    -> UInt64
+  {
+    connection.eventLoop.assertInEventLoop()
+    lastMessage += 1
+    let number = lastMessage
+    messages[number] = Message(arguments: arguments, credential: credential, completion: completion)
+    if isClosed { fail(.closed) } else if upstream == nil { connect() } else { transmit(number) }
+    return number
+  }
+
+  /// Gives up a call.
+  /// - Returns: false if the call continues, because the MDS may have received it.
+  func cancel(_ number: UInt64, evenIfSent: Bool) -> Bool {
+    guard evenIfSent || messages[number]?.wasSent == false else { return false }
+    messages[number] = nil
+    return true
+  }
+
+  /// Ends the relay, because the client's connection has closed.
+  func close() {
+    (isClosed, session) = (true, nil)
+    connecting?.cancel()
+    upstream.take()?.close()
+    fail(.closed)
+  }
+
+  private func fail(_ error: RPCCallError) {
+    for message in exchange(&messages, with: [:]).values {
+      message.completion(.failure(error), .zero)
+    }
+  }
+
+  private func transmit(_ number: UInt64) {
+    guard let upstream, let message = messages[number] else { return }
+    messages[number]?.wasSent = true
+    let sentAt = MonotonicClock.now()
+    upstream.call(
+      program: NFS4.program, version: NFS4.version, procedure: NFS4.PROC_COMPOUND,
+      credential: message.credential, arguments: message.arguments, timeout: Self.callTimeout
+    ).whenComplete { result in
+      let result = result.mapError { $0 as? RPCCallError ?? .closed }
+      switch result {
+      case .success, .failure(.refused):
+        self.messages.removeValue(forKey: number)?.completion(result, sentAt)
+      case .failure: upstream.close()
+      }
+    }
+  }
+
+  // MARK: Connecting
+
+  private func connect() {
+    guard connecting == nil else { return }
+    connecting = Task {
+      let result = await open()
+      connection.eventLoop.execute { self.connected(result) }
+    }
+  }
+
+  /// Connects until the MDS has accepted or refused the client, or the task is cancelled.
+  private func open() async -> RPCConnection? {
+    let arguments = RELAY1args(
+      address: connection.isFromThisHost ? .unknown : connection.remoteHost,
+      isPrivileged: connection.identity.hasReservedPort, transport: connection.identity.transport)
+    var hasFailed = false
+    while !Task.isCancelled {
+      // The MDS may need the registration to know that another address is on this node.
+      if client.session.connection != nil, arguments.address.isEmpty || !client.isRegistering {
+        var opened: RPCConnection?
+        do {
+          opened = try await client.connectForRelay(
+            service: Callbacks(client: connection), on: connection.eventLoop)
+          if try await opened?.relay(arguments).get() == .NFS4_OK { return opened }
+          opened?.close()
+          return nil
+        } catch {
+          opened?.close()
+          client.complain(of: error, at: client.address, isNews: !hasFailed)
+          hasFailed = true
+        }
+      }
+      try? await Task.sleep(for: hasFailed ? .seconds(1) : .milliseconds(100))
+    }
+    return nil
+  }
+
+  private func connected(_ opened: RPCConnection?) {
+    connecting = nil
+    guard let opened, !isClosed else {
+      opened?.close()
+      return fail(.refused(.authError(.AUTH_TOOWEAK)))
+    }
+    upstream = opened
+    opened.resetUnlessConfirmed(within: Self.silenceLimit)
+    for number in messages.keys.sorted() { transmit(number) }
+    opened.channel.closeFuture.whenComplete { _ in
+      self.upstream = nil
+      if !self.messages.isEmpty { self.connect() }
+    }
+  }
+
+  /// Passes the MDS's callbacks on to the client unchanged.
+  private struct Callbacks: RPCService {
+    let client: RPCConnection
+
+    func opened(_ connection: RPCConnection) {}
+    func closed(_ connection: RPCConnection) {}
+
+    func received(_ call: RPCCall, on connection: RPCConnection) {
+      client.call(
+        program: call.prog, version: call.vers, procedure: call.proc, credential: call.cred,
+        arguments: call.arguments, timeout: MetadataClient.requestTimeout
+      ).whenComplete { connection.reply(xid: call.xid, RelayedReply($0)) }
+    }
+  }
+}
+
+/// The reply to a relayed call or callback.
+struct RelayedReply: Sendable {
+  var status = RPCReplyStatus.success
+  var results: ByteBuffer?
+  /// Whether the call has failed because its file is gone, but the peer has that file's contents.
+  var hasFoundRemoval = false
+
+  init(_ result: Result<ByteBuffer, some Error>) {
+    switch result {
+    case .success(let bytes): results = bytes
+    case .failure(let error):
+      status =
+        if case .refused(let refusal) = error as? RPCCallError { refusal } else { .systemErr }
+    }
+  }
+}
+
+extension RPCConnection {
+  /// Whether the remote end is in this process's network namespace.
+  var isFromThisHost: Bool { remoteHost.scope == .host || localAddress?.hostAddress == remoteHost }
+
+  func reply(xid: UInt32, _ reply: RelayedReply) {
+    self.reply(xid: xid, reply.status, results: reply.results.map { [$0] } ?? [])
+  }
+
+  /// Calls RELAY at the MDS.
+  func relay(_ arguments: RELAY1args) -> EventLoopFuture<Nfsstat4> {
+    call(
+      program: BlockProtocol.program, version: BlockProtocol.version,
+      procedure: BlockProtocol.Procedure.RELAY.rawValue, arguments: arguments.xdr,
+      timeout: MetadataClient.requestTimeout
+    ).flatMapThrowing { try Nfsstat4(xdr: $0) }
+  }
+}

@@ -1,0 +1,126 @@
+import Foundation
+import InProcessCluster
+import NFSv4
+import NIOCore
+import ONCRPC
+import RawNFS
+import Testing
+
+/// Calls of a mount that the peer passes to the MDS. The export /rw is writable.
+@Suite struct RelayTests {
+  private func withMount(_ body: (InProcessCluster, RawClient) throws -> Void) async throws {
+    var configuration = InProcessCluster.Configuration()
+    configuration.exports = [("rw", "rw", "access: rw"), ("env", "env", "serve: {metadata: true}")]
+    try await InProcessCluster.with(configuration) { cluster in
+      let client = try RawClient(connect(to: cluster.peers[0]))
+      client.credential = AuthsysParms(uid: geteuid(), gid: getegid()).credential
+      try body(cluster, client)
+    }
+  }
+
+  private func connect(to node: InProcessNode) throws -> RawConnection {
+    try RawConnection(to: node.address, port: UInt16(node.port), fromReservedPort: false)
+  }
+
+  @Test("a change that is retried after a restart of the peer happens once")
+  func exactlyOnce() async throws {
+    try await withMount { cluster, client in
+      let directory = try client.lookup("rw")
+      var builder = CompoundBuilder(minorversion: 2)
+      builder.append(
+        SEQUENCE.self,
+        SEQUENCE4args(
+          sessionid: client.session.id, sequenceid: 1, slotid: 1, highestSlotid: 1, cachethis: true)
+      )
+      builder.append(PUTFH.self, PUTFH4args(object: directory))
+      builder.append(REMOVE.self, REMOVE4args(target: Array("file".utf8)))
+      let (request, path) = (builder.finish(), cluster.directory.path + "/rw/file")
+      var connection = client.connection
+      for attempt in 0..<3 {
+        try Data().write(to: URL(fileURLWithPath: path))
+        if attempt == 2 {
+          try cluster.peers[0].restart()
+          connection = try connect(to: cluster.peers[0])
+        }
+        let reply = try connection.results(
+          of: connection.compoundCall(request, as: client.credential))
+        #expect(try CompoundResults(reply).status == .NFS4_OK)
+        #expect(FileManager.default.fileExists(atPath: path) == (attempt > 0))
+      }
+    }
+  }
+
+  @Test("the MDS's callbacks reach the client")
+  func callback() async throws {
+    try await withMount { cluster, client in
+      try Data([1]).write(to: URL(fileURLWithPath: cluster.directory.path + "/rw/file"))
+      var open = client.opening("file")
+      open.shareAccess = OPEN4.SHARE_ACCESS_READ | OPEN4.SHARE_ACCESS_WANT_READ_DELEG
+      let directory = try client.lookup("rw")
+      guard case .read = try client.perform(OPEN.self, open, on: directory).delegation else {
+        Issue.record("the client got no delegation")
+        return
+      }
+      let writer = try RawClient(connect(to: cluster.mds))
+      writer.credential = client.credential
+      #expect(try nfsStatus { try writer.open("rw/file", access: 2) } == .NFS4ERR_DELAY)
+      let record = try #require(try client.connection.receiveRecord())
+      guard case .call(let call) = try RPCMessage(record: record) else {
+        Issue.record("the client got a reply instead of a callback")
+        return
+      }
+      #expect(call.proc == NFS4.CB_COMPOUND)
+    }
+  }
+
+  @Test("a client can use neither the peer's operations nor the peer's slot")
+  func reserved() async throws {
+    try await withMount { _, client in
+      let file = try client.lookup("env")
+      let reopen = PROXY_REOPEN4args(owner: [1])
+      let results = try client.compound {
+        $0.append(PUTFH.self, PUTFH4args(object: file))
+        $0.append(PROXY_REOPEN.self, reopen)
+      }
+      #expect(results.status == .NFS4ERR_NOTSUPP)
+      #expect(client.session.slots.count == 63)
+      client.session.slots.append(0)
+      let reply = try client.connection.results(of: client.call(client.request(slot: 63) { _ in }))
+      #expect(try CompoundResults(reply).status == .NFS4ERR_BADSLOT)
+    }
+  }
+
+  @Test("while the MDS is away, a quarter of the slots is freed, and the rest waits for its return")
+  func stalled() async throws {
+    try await withMount { cluster, client in
+      try cluster.mds.stop()
+      for slot in client.session.slots.indices {
+        let request = client.request(slot: slot) { $0.append(PUTROOTFH.self, Void4()) }
+        client.connection.sendRecord(client.call(request).record)
+      }
+      func statuses(_ count: Int) throws -> Set<Nfsstat4> {
+        try Set(
+          (0..<count).map { _ in
+            let record = try #require(try client.connection.receiveRecord())
+            guard case .reply(let reply) = try RPCMessage(record: record) else { return .NFS4_OK }
+            return try CompoundResults(reply.results).status
+          })
+      }
+      #expect(try statuses(16) == [.NFS4ERR_DELAY])
+      try cluster.mds.start()
+      #expect(try statuses(47) == [.NFS4ERR_BADSESSION])
+    }
+  }
+
+  @Test("a data server's session is replaced by the MDS's when its client mounts the peer")
+  func dataServerFirst() async throws {
+    try await withMount { cluster, _ in
+      var parameters = RawClient.parameters(ClientOwner4(verifier: 1, ownerid: [1]))
+      parameters.exchangeFlags = .USE_PNFS_DS
+      let connection = try connect(to: cluster.peers[0])
+      let first = try RawClient(connection, parameters: parameters)
+      #expect(try nfsStatus { try first.lookup("env") } == .NFS4ERR_BADSESSION)
+      _ = try RawClient(connection, parameters: parameters).lookup("env")
+    }
+  }
+}
