@@ -484,7 +484,7 @@ let package = Package(
     tests(
       .tools, "ReportsTests", ["AdminAPI", "MetadataServer", "Reports", "Telemetry", "TestReports"]),
     tests(.daemon, "SettingsTests", ["Placement", "Settings", "Support", "TestSupport"]),
-    tests(.tools, "SetupTests", ["Settings", "Setup", "Support"]),
+    tests(.tools, "SetupTests", ["ClusterRPC", "Settings", "Setup", "Support"]),
     tests(
       .tools, "SimulationTests",
       ["LoadGenerator", "Placement", "Settings", "Simulation", "Support"],

@@ -7,7 +7,7 @@
 #   p2pnfsd --config mds.yml &
 #   p2pnfsd --config peer.yml &
 #   p2pnfs peers
-#   mount -t nfs4 -o port=20049,nosuid,nodev 127.0.0.1:/ /mnt
+#   mount -t nfs4 -o ro,port=20049,nosuid,nodev 127.0.0.1:/ /mnt
 role: mds
 listen: 127.0.0.1:20049
 exports:

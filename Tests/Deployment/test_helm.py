@@ -102,6 +102,14 @@ def test_the_mds_has_the_capabilities_of_its_systemd_unit():
     assert set(mds["securityContext"]["capabilities"]["add"]) == set(needed) - {"NET_BIND_SERVICE"}
 
 
+def test_only_the_volumes_of_a_read_only_export_are_mounted_read_only():
+    objects = render("--set", "exports.home.claimNamespaces={default}")
+    options = {name.split(".")[2]: set(item["spec"]["mountOptions"])
+               for (kind, name), item in objects.items() if kind == "PersistentVolume"}
+    assert options["models"] == options["home"] | {"ro"} and "ro" not in options["home"]
+    assert options["home"] >= {"nosuid", "nodev"}
+
+
 def test_with_existing_secrets_the_output_is_reproducible():
     own = "--set", "existingSecrets.key=a,existingSecrets.tokens=b"
     assert render(*own) == render(*own)

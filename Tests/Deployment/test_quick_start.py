@@ -50,6 +50,10 @@ def test_the_second_node_reads_from_the_first(hosts):
     assert all(node.address in report for node in nodes)
 
 
+def test_a_read_only_export_gets_a_read_only_entry_in_fstab(hosts):
+    assert " nfs4 ro,nosuid,nodev," in hosts[1].output("grep /mnt/data /etc/fstab")
+
+
 def test_a_second_run_changes_nothing(hosts):
     server, node, _ = hosts
     before = server.output(STATE), node.output(STATE)

@@ -84,7 +84,20 @@ public struct ProbeReply: Codable, Sendable {
 
 /// The result of CLIENT_STATUS: the metadata server's information about the calling host.
 public struct ClientStatus: Codable, Sendable {
-  /// The maximum length of each list.
+  /// An export that admits the caller.
+  public struct Export: Codable, Sendable {
+    /// The path that clients mount.
+    public var path: String
+    /// Whether the caller may write.
+    public var isWritable: Bool
+    public var servesMetadata: Bool
+
+    public init(path: String, isWritable: Bool, servesMetadata: Bool) {
+      (self.path, self.isWritable, self.servesMetadata) = (path, isWritable, servesMetadata)
+    }
+  }
+
+  /// The maximum number of data servers, and of problems.
   public static let entryLimit = 16
 
   /// Whether the server hands out layouts at all.
@@ -93,11 +106,28 @@ public struct ClientStatus: Codable, Sendable {
   public var dataServers: [HostPort]
   /// The server's problems that name the caller's address.
   public var problems: [Problem]
+  /// All exports that admit the caller; nil if they would take more than half of a message.
+  public var exports: [Export]?
 
-  public init(offersLayouts: Bool, dataServers: [HostPort], problems: [Problem]) {
+  public init(
+    offersLayouts: Bool, dataServers: [HostPort], problems: [Problem], exports: [Export] = []
+  ) {
+    let sizeBytes = exports.reduce(0) { $0 + 64 + 2 * $1.path.utf8.count }
+    self.exports = sizeBytes > REPORT1.limitBytes / 2 ? nil : exports
     self.offersLayouts = offersLayouts
     self.dataServers = Array(dataServers.prefix(Self.entryLimit))
     self.problems = Array(problems.prefix(Self.entryLimit))
+  }
+
+  /// Returns the exports that a mount of `path` shows: the one that contains the path, and those
+  /// below it.
+  public func exports(shownAt path: String) -> [Export] {
+    let parts = { (path: String) in path.split(separator: "/") }
+    let containing = exports?.filter { parts(path).starts(with: parts($0.path)) }
+      .max { $0.path.count < $1.path.count }
+    return (exports ?? []).filter {
+      $0.path == containing?.path || parts($0.path).starts(with: parts(path))
+    }
   }
 
   /// The XDR form, as the results of the call.

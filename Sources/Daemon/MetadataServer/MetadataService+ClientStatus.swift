@@ -12,11 +12,11 @@ extension MetadataService {
   /// Replies to CLIENT_STATUS, with which `p2pnfs doctor` on a client asks about its own host.
   ///
   /// The caller has no key. It must be admitted by an export, and learns only addresses that
-  /// GETDEVICEINFO would give it and the problems that concern it.
+  /// GETDEVICEINFO would give it, the exports that admit it and the problems that concern it.
   func replyWithClientStatus(to call: RPCCall, on connection: RPCConnection) {
     let address = connection.remoteHost
-    guard operations.fileSystem.hasExports(for: address), let host = IPAddress(bytes: address)
-    else {
+    let exports = operations.fileSystem.exports(for: address)
+    guard !exports.isEmpty, let host = IPAddress(bytes: address) else {
       return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK))
     }
     let client = operations.selector.location(of: address)
@@ -31,7 +31,12 @@ extension MetadataService {
       }
     let status = ClientStatus(
       offersLayouts: operations.policy.grantsLayouts, dataServers: dataServers,
-      problems: problems.active.filter { $0.mentions(host: "\(host)") })
+      problems: problems.active.filter { $0.mentions(host: "\(host)") },
+      exports: exports.map {
+        ClientStatus.Export(
+          path: $0.pseudo, isWritable: $0.isWritable && $0.isWriter(address),
+          servesMetadata: $0.servesMetadata)
+      })
     connection.reply(xid: call.xid, .success, results: status.results)
   }
 }

@@ -189,6 +189,11 @@ extension PosixTree: ExportPolicy {
     try permissions.commonAccess(to: object, for: caller)
   }
 
+  /// Returns the exports that admit an address.
+  public func exports(for address: HostAddress) -> [ExportDefinition] {
+    registry.exports.filter { !$0.isWithdrawn && $0.isAllowed(address) }.map(\.definition)
+  }
+
   /// Whether other exports are nested in a directory, so that its listing depends on the caller.
   public func containsExports(_ directory: PosixObject) -> Bool {
     registry.node(of: directory)?.children.isEmpty == false

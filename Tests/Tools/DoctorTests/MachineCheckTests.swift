@@ -65,7 +65,7 @@ import Testing
       """
     let findings = KernelCheck.findings(machine(["/proc/self/mounts": mounts])).dropFirst(3)
     #expect(findings.map(\.level) == [.advice, .good, .advice])
-    #expect(findings.first?.remedy == "mount -t nfs4 -o vers=4.2 m:/ /a")
+    #expect(findings.first?.remedy == "mount -t nfs4 -o vers=4.2,nosuid,nodev m:/ /a")
   }
 
   @Test("jumbo frames are recommended for a fast interface with a small MTU")

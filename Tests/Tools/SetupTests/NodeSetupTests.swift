@@ -1,3 +1,4 @@
+import ClusterRPC
 import Foundation
 import Settings
 import Testing
@@ -69,6 +70,22 @@ import Testing
   func cacheSize() {
     let mebibytes = [0, 1001, 9000, 900_000].map { PeerSetup.cacheBytes(free: $0 << 20) >> 20 }
     #expect(mebibytes == [16, 500, 4096, 102_400])
+  }
+
+  @Test(
+    "an fstab entry is read-only unless it shows a writable export",
+    arguments: [
+      ("/a", true), ("/a/b", true), ("/rw/ro", true), ("/rw/x", false), ("/", false),
+      ("/ab", false),
+    ])
+  func readOnly(path: String, isReadOnly: Bool) {
+    let exports = ["/a", "/rw", "/rw/ro"].map {
+      ClientStatus.Export(path: $0, isWritable: $0 == "/rw", servesMetadata: false)
+    }
+    let status = ClientStatus(offersLayouts: true, dataServers: [], problems: [], exports: exports)
+    var entry = MountEntry(server: Endpoint(host: "mds", port: 2049), export: path, directory: "/m")
+    entry.restrict(to: status.exports(shownAt: path))
+    #expect(entry.options.hasPrefix(isReadOnly ? "ro,nosuid,nodev," : "nosuid,nodev,"))
   }
 
   @Test("fstab gets one entry per mount point")

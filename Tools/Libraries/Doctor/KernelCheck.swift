@@ -67,7 +67,7 @@ public enum KernelCheck {
       guard version.hasPrefix("4."), version != "4.0" else {
         return Finding(
           .advice, "\(name) is mounted with NFS version \(version), which does not support pNFS",
-          remedy: "mount -t nfs4 -o vers=4.2 \(fields[0]) \(fields[1])")
+          remedy: "mount -t nfs4 -o vers=4.2,nosuid,nodev \(fields[0]) \(fields[1])")
       }
       return Finding(.good, "\(name) is mounted with NFS version \(version)")
     }

@@ -1,3 +1,4 @@
+import ClusterRPC
 import Glibc
 import NodeIdentity
 import Settings
@@ -29,6 +30,11 @@ extension MountEntry {
       source: "\(host):\(export.normalizedPath)", directory: directory.normalizedPath,
       options: "nosuid,nodev,noatime,x-systemd.after=p2pnfs-peer.service"
         + (server.port == 2049 ? "" : ",port=\(server.port)"))
+  }
+
+  /// Adds `ro` if this host may not write to any export that the mount shows.
+  mutating func restrict(to exports: [ClientStatus.Export]) {
+    if !exports.isEmpty, !exports.contains(where: \.isWritable) { options = "ro," + options }
   }
 
   private var port: Substring {

@@ -50,14 +50,15 @@ public struct PeerSetup: Sendable {
   public func run(force: Bool, starts: Bool) async throws {
     let unit = ServiceUnit.peer
     let (peer, text) = try configuration(in: unit.configurationFile, force: force)
-    let entry = mount.map { MountEntry(server: server, export: $0.export, directory: $0.directory) }
+    var entry = mount.map { MountEntry(server: server, export: $0.export, directory: $0.directory) }
     try entry?.check()
     if let entry, peer.cache.path.isWithin(entry.directory) {
       throw SetupError("the mount would hide the cache \(peer.cache.path); choose another --mount")
     }
     // An existing configuration may name a shared directory, whose owner must not be changed.
     if text != nil || Self.newOwner(of: peer.cache.path) != nil { try checkCache(peer.cache.path) }
-    let authority = try await verify()
+    let (authority, status) = try await verify()
+    entry?.restrict(to: status.exports(shownAt: mount?.export ?? "/"))
     let installed = (try? KeyFile.load(file: Self.keyFile).keys) ?? []
     let hasKeys = Set(installed).isSuperset(of: keys)
     let previous = try IdentityFile(cacheDirectory: peer.cache.path)?.issued?.ca
@@ -161,17 +162,17 @@ public struct PeerSetup: Sendable {
   }
 
   /// Checks that the server replies, admits this node's address and has the key.
-  /// - Returns: the certificate of the cluster's CA.
-  private func verify() async throws -> NodeCertificate {
+  /// - Returns: the certificate of the cluster's CA, and what the server says about this host.
+  private func verify() async throws -> (NodeCertificate, ClientStatus) {
     let group = MultiThreadedEventLoopGroup.singleton
     let reason: String
     do {
       let address = HostPort(host: server.host, port: server.port)
-      _ = try await Prober(group: group).clientStatus(at: address)
+      let status = try await Prober(group: group).clientStatus(at: address)
       let client = JoinClient(host: server.host, port: server.port, keys: keys, group: group)
       let authority = try await client.discoverCA()
       LocalHost.report("The metadata server \(server) accepts the key.")
-      return authority
+      return (authority, status)
     } catch JoinRefusal1.wrongKey {
       reason = "it does not accept the key. Run 'p2pnfs init' on it to print the current command."
     } catch let refusal as JoinRefusal1 {

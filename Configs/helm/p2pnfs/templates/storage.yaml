@@ -17,7 +17,7 @@ spec:
   persistentVolumeReclaimPolicy: Retain
   storageClassName: ""
   claimRef: {namespace: {{ quote $namespace }}, name: {{ $claim }}}
-  mountOptions: {{ toJson $csi.mountOptions }}
+  mountOptions: {{ include "p2pnfs.isWritable" $export | empty | ternary (append $csi.mountOptions "ro") $csi.mountOptions | toJson }}
   csi:
     driver: {{ $csi.driver }}
     volumeHandle: "{{ $server }}#{{ $name }}##{{ $namespace }}"
