@@ -73,7 +73,7 @@ final class MetadataService: RPCService {
       metrics: metrics, logger: logger, clock: { clock.now })
     let peers = PeerDirectory(
       member: cluster.member, signingKey: tree.blockSigner.publicKey,
-      origin: origin, connections: connections)
+      origin: origin, connections: connections, authority: authority)
     self.peers = peers
     let store = TimedRecoveryStore(reclaims, logger: logger)
     operations = MetadataOperations(
@@ -284,6 +284,8 @@ final class MetadataService: RPCService {
 }
 
 extension MetadataService: NodeAuthorityDelegate {
+  var mountAddress: HostAddress { operations.referrer.mountAddress }
+
   func keyWasRefused(on connection: RPCConnection) { diagnostics.keyWasRefused(on: connection) }
 
   func trustChanged(gossipKeys: [[UInt8]], excluded: Set<MemberID>) {
@@ -313,6 +315,10 @@ extension MetadataService: MetadataEvents {
     }
     logger.audit(.mount, by: caller, object: "export \(path)")
   }
+
+  func unreferredMountBegan(_ mount: UnreferredMount) { diagnostics.began(mount) }
+
+  func unreferredMountEnded(_ mount: UnreferredMount) { diagnostics.ended(mount) }
 
   func refusedOpen(of handle: NfsFh4, name: [UInt8]?, by caller: Caller) {
     let path = operations.fileSystem.paths.path(of: handle)

@@ -15,12 +15,14 @@ final class PeerDirectory: ClusterQueries {
   private let grantSecret = GrantSecret()
   private let origin: BlockOrigin<PosixTree>
   private let connections: Connections
+  private let authority: NodeAuthority
   private let lateGossip = Mutex<MetadataGossip?>(nil)
 
   init(
     member: MemberID, signingKey: [UInt8],
-    origin: BlockOrigin<PosixTree>, connections: Connections
+    origin: BlockOrigin<PosixTree>, connections: Connections, authority: NodeAuthority
   ) {
+    self.authority = authority
     self.connections = connections
     self.local = member
     self.signingKey = signingKey
@@ -46,6 +48,8 @@ final class PeerDirectory: ClusterQueries {
   func member(on connection: ConnectionID) -> MemberIdentity? {
     connections[connection]?.identity.member
   }
+
+  var peerAddresses: [HostAddress] { authority.peerAddresses }
 
   func localAddress(of connection: ConnectionID) -> HostAddress {
     connections[connection]?.localAddress?.hostAddress ?? .unknown

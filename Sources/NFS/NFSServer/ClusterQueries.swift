@@ -12,6 +12,9 @@ public protocol ClusterQueries: Sendable {
   /// Whether any peer caches a block of this version of a file.
   func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool
 
+  /// The addresses from which the cluster's peers last connected, whether or not they are running.
+  var peerAddresses: [HostAddress] { get }
+
   /// Returns the server's own address on a connection; `.unknown` if the connection is closed.
   func localAddress(of connection: ConnectionID) -> HostAddress
 
@@ -24,6 +27,8 @@ public protocol ClusterQueries: Sendable {
 }
 
 extension ClusterQueries {
+  public var peerAddresses: [HostAddress] { [] }
+
   public func localAddress(of connection: ConnectionID) -> HostAddress { .unknown }
 
   /// By default, grants are not signed, so a peer must request each one with PROXY_OPEN.

@@ -43,7 +43,7 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var writtenBytes = 0
 
   /// Whether the current filehandle is in a file system that the client must use at a peer.
-  var isAbsent: Bool { referral?.peer != nil }
+  var isAbsent: Bool { referral?.peers.isEmpty == false }
 
   /// Whether the client has mounted its peer, which relays this COMPOUND.
   var isRelayed: Bool { caller.relay != nil }

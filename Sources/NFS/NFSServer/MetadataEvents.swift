@@ -26,6 +26,12 @@ public protocol MetadataEvents: AnyObject, Sendable {
   /// - Parameter name: the last component of the export's path, or nil for the server's root.
   func mounted(export id: UInt32, named name: [UInt8]?, by caller: Caller)
 
+  /// A mount of an export with `serve.metadata` stays at the MDS.
+  func unreferredMountBegan(_ mount: UnreferredMount)
+
+  /// The client of such a mount is gone, or has been referred to its peer after all.
+  func unreferredMountEnded(_ mount: UnreferredMount)
+
   /// A caller lacked the permission to open a file, or the entry `name` of a directory.
   func refusedOpen(of handle: NfsFh4, name: [UInt8]?, by caller: Caller)
 
@@ -44,6 +50,8 @@ extension MetadataEvents {
   public func filesCleared(_ files: [NfsFh4]) {}
   public func clientsDropped(_ clients: [ClientRecord]) {}
   public func mounted(export id: UInt32, named name: [UInt8]?, by caller: Caller) {}
+  public func unreferredMountBegan(_ mount: UnreferredMount) {}
+  public func unreferredMountEnded(_ mount: UnreferredMount) {}
   public func refusedOpen(of handle: NfsFh4, name: [UInt8]?, by caller: Caller) {}
   public func refusedUnprivileged(_ caller: Caller) {}
   public func dataServerRegistered(on connection: ConnectionID, gossip: Netaddr4) {}

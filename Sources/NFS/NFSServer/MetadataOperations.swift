@@ -22,6 +22,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   public let admission: ReclaimAdmission<FileSystem>
   /// Chooses data servers for clients.
   public let selector: DataServerSelector<FileSystem>
+  /// Refers mounts to peers.
+  public let referrer: MountReferrer<FileSystem>
   /// Processes the results of callbacks.
   public let recalls: RecallTracker<FileSystem>
   /// Revokes state after a reload or on an operator's request.
@@ -98,6 +100,9 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     attributeProvider = AttributeProvider(
       serverState: serverState, policy: policy, cluster: cluster)
     selector = DataServerSelector(serverState: serverState, policy: policy, sessions: sessions)
+    referrer = MountReferrer(
+      serverState: serverState, sessions: sessions, selector: selector, directories: directories,
+      recovery: recovery, cluster: cluster)
     layoutMonitor = LayoutUsageMonitor(
       serverState: serverState, policy: policy, selector: selector, counters: counters)
     copier = BackgroundCopier(
@@ -238,6 +243,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     recalls.revokeOverdue()
     directories.advanceTime()
     keptFiles.expire()
+    referrer.expire(now: currentTime)
     let now = now()
     issue(withState { $0.noticeOverload(now: now) })
     layoutMonitor.checkArrivals()
@@ -254,6 +260,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     let local: [TableSize] = [
       TableSize("listings", listings.withLock { $0.count }),
       TableSize("rankings", selector.rankingCount),
+      TableSize("referrals", referrer.count),
       TableSize("kept_files", keptFiles.count),
       TableSize("offered_files", keptFiles.offeredCount),
     ]

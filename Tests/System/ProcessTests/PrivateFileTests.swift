@@ -65,7 +65,13 @@ private struct PrivateTestBed: Sendable {
     _ body: @escaping @Sendable (RawClient) throws -> Value
   ) async throws -> Value {
     try await cluster.mdsNode.inside {
-      try body(RawClient(to: cluster.mdsNode.address))
+      // The MDS would make a client that follows referrals wait for the peer of this node.
+      var parameters = RawClient.parameters(
+        ClientOwner4(verifier: 1, ownerid: Array("\(UInt64.random(in: 0...(.max)))".utf8)))
+      parameters.exchangeFlags = []
+      let client = try RawClient(RawConnection(to: cluster.mdsNode.address), parameters: parameters)
+      try client.completeReclaims()
+      return try body(client)
     }
   }
 

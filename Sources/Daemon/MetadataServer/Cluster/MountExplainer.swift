@@ -23,7 +23,7 @@ struct MountExplainer {
       reason: Self.notExported)
     guard directory.isExported(to: client.host) else { return document }
     let (isServed, reason) = distribution(of: directory, client: client)
-    let peer = service.operations.mountTarget(for: directory, client: client.host)
+    let peer = service.operations.referrer.targets(for: directory, client: client.host).last
       .flatMap { IPAddress(bytes: $0) }
     document.choice = (isServed ? peer.map { "\($0)" } : nil) ?? "mds"
     document.reason = reason
@@ -64,7 +64,7 @@ struct MountExplainer {
   /// Returns a sentence that says where a new mount goes; nil unless peers serve the metadata.
   func mount(of object: PosixObject, client: IPAddress) -> String? {
     guard object.isMetadataServedByPeers, object.isExported(to: client.host) else { return nil }
-    guard let peer = service.operations.mountTarget(for: object, client: client.host),
+    guard let peer = service.operations.referrer.targets(for: object, client: client.host).last,
       let address = IPAddress(bytes: peer)
     else {
       return "a new mount stays at the MDS: " + obstacle(toReferring: client, for: object)

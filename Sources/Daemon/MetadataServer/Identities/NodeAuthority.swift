@@ -30,6 +30,8 @@ extension Problem.Kind {
 
 /// The parts of the MDS that inform a `NodeAuthority` and carry out its decisions.
 protocol NodeAuthorityDelegate: AnyObject, Sendable {
+  /// The loopback address that a client with TLS expects in the certificate of its node's peer.
+  var mountAddress: HostAddress { get }
   func verifiedAddresses(of member: MemberID) -> [HostAddress]
   func keyWasRefused(on connection: RPCConnection)
   func trustChanged(gossipKeys: [[UInt8]], excluded: Set<MemberID>)
@@ -329,7 +331,14 @@ final class NodeAuthority: IdentitySource {
   private func addresses(of id: MemberID, on connection: RPCConnection) -> [HostAddress] {
     let source = connection.remoteHost.unmapped
     let others = (delegate?.verifiedAddresses(of: id) ?? []).map(\.unmapped).filter { $0 != source }
-    return Array(([source] + others).prefix(TRUST1res.addressLimit))
+    let mount = delegate.map { [$0.mountAddress] } ?? []
+    return ([source] + others).prefix(TRUST1res.addressLimit - 1) + mount
+  }
+
+  /// The addresses from which the peers that are still members last connected.
+  var peerAddresses: [HostAddress] {
+    state.withLock { $0.saved.table }.records.values
+      .filter { $0.kind != .temporary && !$0.isExcluded }.compactMap { IPAddress($0.address)?.host }
   }
 
   private func report(_ refusal: JoinRefusal1, of name: String, on connection: RPCConnection) {

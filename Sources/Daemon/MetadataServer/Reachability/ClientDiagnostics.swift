@@ -23,6 +23,10 @@ extension Problem.Kind {
     "client_cannot_reach_peer",
     summary: "a client did not reach its data server, so it is not sent to other hosts",
     remedy: "let the client reach the peers' TCP ports, or remove it from 'localities'")
+  static let mountNotReferred = Self(
+    "mount_not_referred",
+    summary: "a mount of an export with serve.metadata sends all lookups and opens to the MDS",
+    remedy: "start the node's peer and mount again, or mount below /.direct if this is intended")
   static let duplicateClientName = Self(
     "duplicate_client_name",
     summary: "two running clients use one name and cancel each other's opens and locks",
@@ -114,6 +118,22 @@ final class ClientDiagnostics: Sendable {
       guard let address = IPAddress(problem.subject), !isOutside(address.host) else { continue }
       problems.resolve(.clientOutsideLocalities, subject: problem.subject)
     }
+  }
+
+  // MARK: Mounts
+
+  func began(_ mount: UnreferredMount) {
+    let problem = Problem(
+      .mountNotReferred, subject: Self.subject(mount), detail: mount.reason.rawValue)
+    problems.report(problem, for: .seconds(Int32.max))
+  }
+
+  func ended(_ mount: UnreferredMount) {
+    problems.resolve(.mountNotReferred, subject: Self.subject(mount))
+  }
+
+  private static func subject(_ mount: UnreferredMount) -> String {
+    "/\(mount.path.joined(separator: "/")) on \(text(mount.client))"
   }
 
   // MARK: Duplicate names

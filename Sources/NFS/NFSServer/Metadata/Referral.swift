@@ -11,21 +11,22 @@ final class Referral: Sendable {
   ])
 
   private let paths: ReferralPaths
-  /// The peer that the client is sent to. If it is nil, the file system is present, but the client
-  /// may still ask for locations because an earlier COMPOUND referred it.
-  let peer: HostAddress?
+  /// The addresses of the peer that the client is sent to. If there are none, the file system is
+  /// present, but the client may still ask for locations because an earlier COMPOUND referred it.
+  let peers: [HostAddress]
 
-  init(_ paths: ReferralPaths, peer: HostAddress?) { (self.paths, self.peer) = (paths, peer) }
+  init(_ paths: ReferralPaths, peers: [HostAddress]) { (self.paths, self.peers) = (paths, peers) }
 
-  /// Returns two locations: the peer, and as a fallback the export's "/.direct" path at the MDS.
+  /// Returns the peer's locations, and as a fallback the export's "/.direct" path at the MDS.
   /// - Parameter server: the address of the MDS.
   func locations(server: HostAddress) -> FsLocations4 {
-    let both = [Self.location(peer, paths.path), Self.location(server, paths.directPath)]
-    return FsLocations4(fsRoot: paths.path, locations: both.compactMap { $0 })
+    let all =
+      peers.map { Self.location($0, paths.path) } + [Self.location(server, paths.directPath)]
+    return FsLocations4(fsRoot: paths.path, locations: all.compactMap { $0 })
   }
 
-  private static func location(_ host: HostAddress?, _ path: [String]) -> FsLocations4.Location? {
-    guard let host, let address = Uaddr(host: host, port: 0) else { return nil }
+  private static func location(_ host: HostAddress, _ path: [String]) -> FsLocations4.Location? {
+    guard let address = Uaddr(host: host, port: 0) else { return nil }
     // A universal address is the IP address followed by the port, here ".0.0".
     let text = String(decoding: address.netaddr.addr.dropLast(4), as: UTF8.self)
     return FsLocations4.Location(servers: [text], rootpath: path)

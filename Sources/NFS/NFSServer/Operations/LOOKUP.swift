@@ -7,13 +7,14 @@ extension MetadataOperations {
   func lookup(_ arguments: LOOKUP4args, _ context: inout Context) throws(Nfsstat4) -> Void4 {
     let directory = try context.object()
     let found = try object(named: arguments.objname, in: directory, context)
+    let isCrossing = found.exportID != directory.exportID
+    // This comes first, because an operation that is delayed must leave the context unchanged.
+    let referral =
+      isCrossing && !context.isRelayed
+      ? try referrer.referral(to: found, from: directory, context) : nil
     context.set(found)
-    if found.exportID != directory.exportID { recordMount(of: found, arguments.objname, context) }
-    if found.exportID != directory.exportID, !context.isRelayed,
-      let paths = exportPolicy.referralPaths(of: found, foundIn: directory)
-    {
-      context.referral = Referral(paths, peer: peerToMount(found, context))
-    }
+    context.referral = referral
+    if isCrossing { recordMount(of: found, arguments.objname, context) }
     return Void4()
   }
 
@@ -22,20 +23,6 @@ extension MetadataOperations {
     let (id, clientid) = (root.exportID, context.clientid)
     guard id != 0, sessions.withTable({ $0.recordMount(of: id, by: clientid) }) else { return }
     serverState.events?.mounted(export: id, named: name, by: context.caller)
-  }
-
-  /// Returns the address of the peer from which the client should mount an export, if any.
-  private func peerToMount(_ root: FileSystem.Object, _ context: Context) -> HostAddress? {
-    let clientid = context.clientid
-    guard sessions.withTable({ $0.client(clientid)?.followsReferrals == true }) else { return nil }
-    return mountTarget(for: root, client: context.caller.address)
-  }
-
-  /// Returns the address of the peer to which a client is referred for an object's export, if any.
-  public func mountTarget(for object: FileSystem.Object, client: HostAddress) -> HostAddress? {
-    selector.referralTargets(for: object, client: client).first {
-      directories.acceptsMounts($0.clientid)
-    }?.address
   }
 
   /// Looks up a name in a directory.

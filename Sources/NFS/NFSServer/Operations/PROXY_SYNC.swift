@@ -14,7 +14,11 @@ extension MetadataOperations {
     let (clientid, address) = (context.clientid, context.caller.address)
     let exports = exportPolicy.metadataExports(forPeerAt: address)
     // A peer that may no longer serve any export must still acknowledge the log.
-    guard !exports.isEmpty else { return directories.sync(arguments, from: clientid, as: nil) }
+    guard !exports.isEmpty else {
+      var reply = directories.sync(arguments, from: clientid, as: nil)
+      reply.mountAddress = referrer.mountAddress
+      return reply
+    }
     let peer = arguments.state == .released ? nil : try leaseHolder(context)
     try keptFiles.keep(arguments.open, in: exports, context)
     let long = sessions.identity.leaseSeconds
@@ -28,6 +32,7 @@ extension MetadataOperations {
     // Read the exports again, so that the list is at least as recent as the reply's epoch.
     reply.exports = Array(
       exportPolicy.metadataExports(forPeerAt: address).prefix(PROXY_SYNC.exportLimit))
+    reply.mountAddress = referrer.mountAddress
     return reply
   }
 

@@ -62,6 +62,8 @@ public struct DirectoryLog: Sendable {
     /// When its lease on each export ends.
     var leases: [UInt32: Instant] = [:]
     var isAccepting = false
+    /// See `PROXY_SYNC4args.host`.
+    var host: [UInt8] = []
     /// Whether the peer was told to read the log and has not done so yet.
     var isNotified = false
 
@@ -178,6 +180,7 @@ public struct DirectoryLog: Sendable {
     }
     (holder.sent, holder.isNotified) = (sent, false)
     holder.isAccepting = peer != nil && request.state == .accepting
+    holder.host = peer == nil ? [] : request.host
     holders[clientid] = holder
     return reply
   }
@@ -205,6 +208,11 @@ public struct DirectoryLog: Sendable {
   /// Whether a peer reads the log and accepts new mounts.
   public func acceptsMounts(_ clientid: Clientid4, now: Instant) -> Bool {
     holders[clientid].map { $0.isAccepting && $0.expiry > now } ?? false
+  }
+
+  /// Returns the `PROXY_SYNC4args.host` of each peer that reads the log from an address.
+  public func hosts(at address: HostAddress, now: Instant) -> [[UInt8]] {
+    holders.values.filter { $0.peer.address == address && $0.expiry > now }.map(\.host)
   }
 
   /// The number of peers that read the log.

@@ -21,6 +21,10 @@ public enum PROXY_SYNC: NfsOperation {
   /// The lease on an export that clients can change, in seconds. A writer may wait this long for a
   /// dead peer. With a shorter lease, a shorter outage of the MDS stops cached programs.
   public static let shortLeaseSeconds: UInt32 = 5
+  /// The first bytes of every cluster's mount address, which is a loopback address.
+  public static let mountNetwork: [UInt8] = [127, 80]
+  /// The maximum length of a host name, in bytes.
+  public static let hostNameLimitBytes = 255
 
   /// Returns the key of a directory in the log. Directories whose keys collide share a version.
   public static func key(of directory: NfsFh4) -> UInt64 { FileID(hashing: directory.bytes).high }
@@ -32,15 +36,17 @@ public enum PROXY_SYNC: NfsOperation {
 ///         uint32_t psa_state;
 ///         nfs_fh4  psa_open<256>;
 ///         uint32_t psa_leases<1024>;
+///         opaque   psa_host<255>;
 ///     };
 public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
   /// Whether the peer serves mounts.
   public enum State: UInt32, Sendable {
     /// The peer has stopped replying from directory objects and gives up its leases.
     case released = 0
-    /// The peer serves its existing mounts, but the MDS must not refer clients to it.
+    /// The peer serves its existing mounts, but the MDS must not refer clients to the
+    /// addresses that it has registered.
     case serving = 1
-    /// The peer also accepts new mounts on port 2049.
+    /// The peer also accepts new mounts on port 2049 of those addresses.
     case accepting = 2
   }
 
@@ -54,6 +60,8 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
   public var open: [NfsFh4]
   /// The exports on which the peer wants a lease.
   public var leases: [UInt32]
+  /// The peer's host name if it accepts new mounts at the cluster's mount address, or else empty.
+  public var host: [UInt8] = []
 
   public init(
     epoch: UInt64, position: UInt64, state: State, open: [NfsFh4] = [], leases: [UInt32] = []
@@ -72,6 +80,7 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
     leases = try decoder.array(limit: PROXY_SYNC.exportLimit) { d throws(XDRError) in
       try d.uint32()
     }
+    host = try decoder.bytes(limit: PROXY_SYNC.hostNameLimitBytes)
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -81,6 +90,7 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
     encoder.count(open.count)
     for file in open { file.encode(to: &encoder) }
     encoder.array(leases) { $1.uint32($0) }
+    encoder.opaque(host)
   }
 }
 
@@ -93,6 +103,7 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
 ///         uint32_t      psr_exports<1024>;
 ///         dirlog_entry4 psr_entries<2048>;
 ///         dirlease4     psr_leases<1024>;
+///         opaque        psr_mount_address<4>;
 ///     };
 public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
   /// Records that the objects of a directory with a version below `number` are outdated.
@@ -128,6 +139,8 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
   public var entries: [Entry]
   /// The leases that the peer may use once it has applied `entries`.
   public var leases: [Lease] = []
+  /// The loopback address at which clients mount this cluster's peer on their own host.
+  public var mountAddress = HostAddress.unknown
 
   public init(
     epoch: UInt64, position: UInt64, leaseSeconds: UInt32, exports: [UInt32], entries: [Entry]
@@ -148,6 +161,7 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
     leases = try decoder.array(limit: PROXY_SYNC.exportLimit) { d throws(XDRError) in
       Lease(export: try d.uint32(), seconds: try d.uint32())
     }
+    mountAddress = HostAddress(try decoder.bytes(limit: 4))
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -162,5 +176,6 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
       encoder.uint64(entry.number)
     }
     encoder.array(leases) { $1.uint32s($0.export, $0.seconds) }
+    encoder.opaque(mountAddress.bytes)
   }
 }

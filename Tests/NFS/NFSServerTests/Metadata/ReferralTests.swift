@@ -1,4 +1,5 @@
 import NFSServer
+import NFSServer
 import NFSv4
 import Support
 import Testing
@@ -26,12 +27,14 @@ import Testing
   /// Returns a peer that connects from 10.0.0.`host` and has its lease.
   @discardableResult
   private func peer(
-    _ host: UInt8, at address: String? = nil, state: PROXY_SYNC4args.State = .accepting
+    _ host: UInt8, at address: String? = nil, state: PROXY_SYNC4args.State = .accepting,
+    name: String = ""
   ) throws -> (client: TestClient, registration: Stateid4) {
     let peer = try TestClient(
       server, "peer", address: [10, 0, 0, host], flags: .SUPP_MOVED_REFER)
     let registration = try peer.register([address ?? "10.0.0.\(host).8.1"]).stateid
     var arguments = PROXY_SYNC4args(epoch: 0, position: 0, state: state)
+    arguments.host = Array(name.utf8)
     for _ in 0..<2 {
       let log = try peer.run(PROXY_SYNC.self, arguments)
       (arguments.epoch, arguments.position) = (log.epoch, log.position)
@@ -102,6 +105,56 @@ import Testing
   func notAccepting() throws {
     try peer(2, state: .serving)
     #expect(getfh(try client(2)) == .NFS4_OK)
+  }
+
+  @Test(
+    "only a client on the peer's own host is sent to the mount address",
+    arguments: [
+      ("Linux NFSv4.2 node", 2, true), ("Linux NFSv4.1 unique/node", 2, true),
+      ("Linux NFSv4.2 guest-node", 2, false), ("Linux NFSv4.2 node", 3, false),
+    ])
+  func mountAddress(owner: String, host: Int, isLocal: Bool) throws {
+    try peer(2, name: "node")
+    let client = try TestClient(
+      server, owner, address: [10, 0, 0, UInt8(host)], flags: .SUPP_MOVED_REFER)
+    let address = server.operations.referrer.mountAddress.map(String.init).joined(separator: ".")
+    let servers = try attributes(client, FATTR4.FS_LOCATIONS).fsLocations?.locations
+      .flatMap(\.servers)
+    #expect(servers == (isLocal ? [address] : []) + ["10.0.0.2", "10.0.0.100"])
+  }
+
+  @Test("a mount waits for the known peer of its node, and is referred when that arrives")
+  func latePeer() throws {
+    server.host.joined.withLock { $0 = [[10, 0, 0, 2]] }
+    let client = try client(3)
+    #expect(getfh(client) == .NFS4ERR_DELAY)
+    server.pass(.seconds(9))
+    #expect(getfh(client) == .NFS4ERR_DELAY)
+    try peer(2)
+    #expect(getfh(client) == .NFS4ERR_MOVED && server.unreferredReasons == [])
+  }
+
+  @Test("a mount waits once for a peer that stays away", arguments: [false, true])
+  func missingPeer(isRunning: Bool) throws {
+    server.host.joined.withLock { $0 = [[10, 0, 0, 2]] }
+    if isRunning { try peer(2, state: .serving) }
+    let client = try client(2)
+    #expect(getfh(client) == .NFS4ERR_DELAY)
+    server.pass(.seconds(isRunning ? 2 : 10))
+    #expect(getfh(client) == .NFS4_OK && getfh(client) == .NFS4_OK)
+    #expect(server.unreferredReasons == [isRunning ? .peerNotAccepting : .peerAbsent])
+  }
+
+  @Test("a mount at the MDS is reported until it is referred or its client is gone")
+  func unreferred() throws {
+    let (first, second) = (try client(2), try client(4))
+    #expect(getfh(first) == .NFS4_OK && getfh(second) == .NFS4_OK)
+    #expect(server.unreferredReasons == [.noPeer, .noPeer])
+    try peer(2)
+    #expect(getfh(first) == .NFS4ERR_MOVED && server.unreferredReasons == [.noPeer])
+    server.pass(.seconds(100_000))
+    server.operations.advanceTime()
+    #expect(server.unreferredReasons == [])
   }
 
   @Test("a peer that advertises another port gets mounts if it also accepts them on 2049")

@@ -22,6 +22,7 @@ final class TestServer: MetadataEvents {
   private let lost = Mutex<[ClientRecord]>([])
   private let clearedFiles = Mutex<[NfsFh4]>([])
   private let usage = Mutex<[LayoutUsageEvent]>([])
+  private let unreferred = Mutex<Set<UnreferredMount>>([])
   private let connections = Atomic<UInt64>(1)
 
   init(
@@ -49,6 +50,8 @@ final class TestServer: MetadataEvents {
     let deferrals = Atomic<Int>(0)
     /// Peers cache the files of these sizes.
     let heldSizes = Mutex<Set<UInt64>>([])
+    /// The addresses of the peers that have joined.
+    let joined = Mutex<[HostAddress]>([])
     fileprivate let clock = Mutex(Instant.seconds(1000))
     fileprivate let members = Mutex<[ConnectionID: MemberIdentity]>([:])
     fileprivate let background = Mutex<[@Sendable () -> Void]>([])
@@ -56,6 +59,8 @@ final class TestServer: MetadataEvents {
     func member(on connection: ConnectionID) -> MemberIdentity? {
       members.withLock { $0[connection] }
     }
+
+    var peerAddresses: [HostAddress] { joined.withLock { $0 } }
 
     func localAddress(of connection: ConnectionID) -> HostAddress { [10, 0, 0, 100] }
 
@@ -89,6 +94,16 @@ final class TestServer: MetadataEvents {
   func layoutUsageChanged(_ event: LayoutUsageEvent, of clientid: Clientid4) {
     usage.withLock { $0.append(event) }
   }
+
+  func unreferredMountBegan(_ mount: UnreferredMount) {
+    unreferred.withLock { _ = $0.insert(mount) }
+  }
+  func unreferredMountEnded(_ mount: UnreferredMount) {
+    unreferred.withLock { _ = $0.remove(mount) }
+  }
+
+  /// Why each of the current mounts that are not at a peer stayed at the MDS.
+  var unreferredReasons: [UnreferredMount.Reason] { unreferred.withLock { $0.map(\.reason) } }
 
   /// All changes in the use of pNFS that the server has reported.
   var layoutUsageEvents: [LayoutUsageEvent] { usage.withLock { $0 } }

@@ -8,7 +8,7 @@ import Testing
       PROXY_SYNC4args(
         epoch: 1 << 32 | 2, position: 3, state: .accepting, open: [NfsFh4(bytes([9]))],
         leases: [5]),
-      [1, 2, 0, 3, 2, 1, 4, 9, 1, 5], [Corruption(4, 3, .badValue("psa_state"))])
+      [1, 2, 0, 3, 2, 1, 4, 9, 1, 5, 0], [Corruption(4, 3, .badValue("psa_state"))])
   }
 
   @Test("results match the protocol's XDR definition")
@@ -17,6 +17,7 @@ import Testing
     var reply = PROXY_SYNC4resok(
       epoch: 2, position: 3, leaseSeconds: 90, exports: [5, 6], entries: [entry])
     reply.leases = [.init(export: 6, seconds: 4)]
-    expectWire(reply, [0, 2, 0, 3, 90, 2, 5, 6, 1, 7, 8, 0, 3, 1, 6, 4])
+    reply.mountAddress = [127, 80, 1, 2]
+    expectWire(reply, [0, 2, 0, 3, 90, 2, 5, 6, 1, 7, 8, 0, 3, 1, 6, 4, 4, 0x7f50_0102])
   }
 }

@@ -1,0 +1,169 @@
+import NFSSessions
+import NFSState
+import NFSv4
+import Placement
+import Support
+import VFS
+
+/// A mount of an export with `serve.metadata` that the MDS serves instead of a peer.
+public struct UnreferredMount: Hashable, Sendable {
+  /// Why the mount is not at a peer.
+  public enum Reason: String, Sendable {
+    case noPeer = "its node has no peer"
+    case peerAbsent = "the peer on its node was not running"
+    case peerNotAccepting = "the peer on its node did not accept mounts"
+    case peerNotReached = "it was referred, but could not mount the peer"
+  }
+
+  public let client: HostAddress
+  /// The components of the export's path.
+  public let path: [String]
+  public let reason: Reason
+}
+
+/// Decides where a client mounts an export with `serve.metadata`. Thread-safe; never blocks.
+///
+/// A client follows a referral only when it mounts. So the decision waits briefly for a peer that
+/// is starting, and a mount that stays at the MDS is reported.
+public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
+  private struct Key: Hashable {
+    let clientid: Clientid4
+    let export: UInt32
+  }
+
+  private enum Mount {
+    case waiting(since: Instant, until: Instant)
+    case referred(at: Instant, path: [String])
+    case unreferred(UnreferredMount)
+  }
+
+  /// How long a mount waits for a known peer that is not running, or that is waiting for the grace
+  /// period to end. It covers a restart. On a node whose peer is gone, each mount takes this long.
+  static var absentLimit: Duration { .seconds(10) }
+  /// How long a mount waits for a running peer, which opens its port right after its first call.
+  static var runningLimit: Duration { .seconds(2) }
+  /// The longest wait, including the grace period. systemd gives up on a mount after 90 seconds.
+  static var totalLimit: Duration { .seconds(60) }
+
+  public let serverState: ServerState<FileSystem>
+  /// The loopback address at which clients mount the peer on their own host. It differs between
+  /// clusters, so that their peers can share a node, and lasts as long as the filehandles do.
+  public let mountAddress: HostAddress
+  private let sessions: SessionService
+  private let selector: DataServerSelector<FileSystem>
+  private let directories: DirectoryLeases<FileSystem>
+  private let recovery: Recovery
+  private let cluster: any ClusterQueries
+  private let mounts = TableLock(BoundedCache<Key, Mount>(capacity: 16_384))
+
+  init(
+    serverState: ServerState<FileSystem>, sessions: SessionService,
+    selector: DataServerSelector<FileSystem>, directories: DirectoryLeases<FileSystem>,
+    recovery: Recovery, cluster: any ClusterQueries
+  ) {
+    (self.serverState, self.sessions, self.selector) = (serverState, sessions, selector)
+    (self.directories, self.recovery, self.cluster) = (directories, recovery, cluster)
+    let name = [0, 0] + sessions.identity.owner.majorId
+    mountAddress = HostAddress(PROXY_SYNC.mountNetwork + name.suffix(2))
+  }
+
+  var count: Int { mounts.withLock { $0.count } }
+
+  /// Returns the addresses to which a client is referred for an object's export, best first.
+  /// - Parameter owner: the client's `co_ownerid`; nil for any client at this address.
+  public func targets(
+    for object: FileSystem.Object, client: HostAddress, owner: [UInt8]? = nil
+  ) -> [HostAddress] {
+    // A client behind the node's address, such as a virtual machine, has another loopback
+    // interface, where any of its users could listen. Linux ends its owner with its host name.
+    let host = owner?.split { $0 == UInt8(ascii: " ") || $0 == UInt8(ascii: "/") }.last
+    let isLocal =
+      hosts(at: client).contains { !$0.isEmpty && (owner == nil || $0[...] == host) }
+      && serverState.exportPolicy.metadataExports(forPeerAt: client).contains(object.exportID)
+    let registered = selector.referralTargets(for: object, client: client).first {
+      directories.acceptsMounts($0.clientid)
+    }
+    return [isLocal ? mountAddress : nil, registered?.address].compactMap { $0 }
+  }
+
+  /// Returns the location of the export whose root a client has looked up in `directory`; nil
+  /// unless that leads to a referral when a peer is available.
+  /// - Throws: NFS4ERR_DELAY while the peer of the client's node may still arrive.
+  func referral(
+    to root: FileSystem.Object, from directory: FileSystem.Object,
+    _ context: Context
+  ) throws(Nfsstat4) -> Referral? {
+    let (address, now) = (context.caller.address, now())
+    let key = Key(clientid: context.clientid, export: root.exportID)
+    let previous = mounts.withLock { $0[key] }
+    guard let paths = serverState.exportPolicy.referralPaths(of: root, foundIn: directory) else {
+      // A client that comes to "/.direct" right after a referral is trying the last location.
+      if case .referred(let time, let path) = previous, now - time < Self.absentLimit {
+        set(key, .unreferred(UnreferredMount(client: address, path: path, reason: .peerNotReached)))
+      }
+      return nil
+    }
+    guard let client = sessions.withTable({ $0.client(key.clientid) }), client.followsReferrals
+    else { return Referral(paths, peers: []) }
+    let peers = targets(for: root, client: address, owner: client.owner.ownerid)
+    if !peers.isEmpty {
+      set(key, .referred(at: now, path: paths.path))
+      return Referral(paths, peers: peers)
+    }
+    var (since, until) = (now, now + Self.absentLimit)
+    switch previous {
+    case .unreferred: return Referral(paths, peers: [])
+    case .waiting(let start, let end): (since, until) = (start, end)
+    case .referred, nil: break
+    }
+    let reason = reason(for: address)
+    if reason == .peerNotAccepting {
+      until = min(until, now + Self.runningLimit)
+    } else if (try? recovery.admit(.share, by: nil)) == nil {
+      until = min(now + Self.absentLimit, since + Self.totalLimit)
+    }
+    guard reason == .noPeer || now >= until else {
+      set(key, .waiting(since: since, until: until))
+      throw .NFS4ERR_DELAY
+    }
+    set(key, .unreferred(UnreferredMount(client: address, path: paths.path, reason: reason)))
+    return Referral(paths, peers: [])
+  }
+
+  /// Forgets the mounts of clients that are gone, and waits that a client has abandoned.
+  func expire(now: Instant) {
+    for (key, mount) in mounts.withLock({ Array($0) }) {
+      let isOver =
+        switch mount {
+        case .waiting(_, let time), .referred(let time, _): now - time > Self.totalLimit
+        case .unreferred: !sessions.withTable { $0.knows(key.clientid) }
+        }
+      if isOver { set(key, nil) }
+    }
+  }
+
+  private func hosts(at address: HostAddress) -> [[UInt8]] {
+    let now = now()
+    return directories.withLog { $0.hosts(at: address, now: now) }
+  }
+
+  private func reason(for address: HostAddress) -> UnreferredMount.Reason {
+    let (peers, node) = (cluster.peerAddresses, selector.location(of: address).locality)
+    var local = peers.filter { $0 == address }
+    if local.isEmpty, node.node != nil {
+      local = peers.filter {
+        Distance(from: node, to: selector.location(of: $0).locality) == .sameNode
+      }
+    }
+    if local.isEmpty { return .noPeer }
+    return local.allSatisfy { hosts(at: $0).isEmpty } ? .peerAbsent : .peerNotAccepting
+  }
+
+  private func set(_ key: Key, _ mount: Mount?) {
+    let removed = mounts.withLock { mounts in
+      [mounts.removeValue(forKey: key), mount.flatMap { mounts.insert($0, forKey: key)?.value }]
+    }
+    for case .unreferred(let old)? in removed { serverState.events?.unreferredMountEnded(old) }
+    if case .unreferred(let new) = mount { serverState.events?.unreferredMountBegan(new) }
+  }
+}
