@@ -201,7 +201,7 @@ struct P2pnfsd: AsyncParsableCommand {
   private func supervise(_ settings: NodeSettings) throws -> Int32 {
     try Supervisor(
       arguments: CommandLine.arguments, logger: Self.logger(settings),
-      keptSocket: ServiceManager.storedSocket(), onKeep: { ServiceManager.store($0) },
+      keptSockets: ServiceManager.storedSockets(), onKeep: { ServiceManager.store($0) },
       onCheck: { ServiceManager.beat() }
     ).run()
   }

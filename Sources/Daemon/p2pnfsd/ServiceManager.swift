@@ -22,21 +22,20 @@ enum ServiceManager {
     }
   }
 
-  /// Returns the socket that `store` was given before the service was restarted.
-  static func storedSocket() -> Int32? {
+  /// Returns the sockets that `store` was given before the service was restarted.
+  static func storedSockets() -> [Int32] {
     func value(_ name: String) -> String? { getenv(name).map { String(cString: $0) } }
-    let first: Int32 = 3
-    guard value("LISTEN_PID") == "\(getpid())", value("LISTEN_FDNAMES") == "nfs",
-      fcntl(first, F_SETFD, FD_CLOEXEC) == 0
-    else { return nil }
-    return first
+    guard value("LISTEN_PID") == "\(getpid())", let names = value("LISTEN_FDNAMES") else {
+      return []
+    }
+    return zip(Int32(3)..., names.split(separator: ":"))
+      .filter { $1 == "nfs" && fcntl($0, F_SETFD, FD_CLOEXEC) == 0 }.map(\.0)
   }
 
-  /// Replaces the socket that the service manager keeps open during a restart of the service
-  /// (`FileDescriptorStoreMax=`).
+  /// Adds a socket to those that the service manager keeps open during a restart of the service
+  /// (`FileDescriptorStoreMax=`). Nil removes all of them.
   static func store(_ socket: Int32?) {
-    notify("FDSTOREREMOVE=1\nFDNAME=nfs")
-    if let socket { notify("FDSTORE=1\nFDNAME=nfs", attaching: socket) }
+    notify("\(socket == nil ? "FDSTOREREMOVE" : "FDSTORE")=1\nFDNAME=nfs", attaching: socket)
   }
 
   /// Sends `state` to the socket named by `$NOTIFY_SOCKET`. Does nothing if the variable is unset.

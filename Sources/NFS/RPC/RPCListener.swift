@@ -26,13 +26,16 @@ public final class RPCListener: Sendable {
   ///   - budget: the memory budget of all connections.
   ///   - security: offers TLS beside plain TCP on the same port. The service then learns of a
   ///     connection only when its first bytes have arrived or its handshake is complete.
+  ///   - servesAddress: whether a connection to this local address is served. Any other gets no
+  ///     reply, and is closed after a second.
   /// - Throws: `IOError` if the address cannot be bound.
   public static func bind(
     host: String, port: Int, socket: Int32? = nil, group: any EventLoopGroup,
     service: any RPCService,
     limits: RPCConnectionLimits, connectionLimit: Int,
     budget: ConnectionBudget = ConnectionBudget(), security: (any ConnectionSecurity)? = nil,
-    authenticator: any RPCAuthenticator = AuthSysAuthenticator(), logger: Logger
+    authenticator: any RPCAuthenticator = AuthSysAuthenticator(), logger: Logger,
+    servesAddress: @escaping @Sendable (SocketAddress?) -> Bool = { _ in true }
   ) async throws -> RPCListener {
     let possible = DescriptorLimit.connections(of: DescriptorLimit.raise())
     if possible < connectionLimit {
@@ -54,6 +57,11 @@ public final class RPCListener: Sendable {
         let host = HostKey(address: address.bytes)
         guard open.admit(host) else { return channel.close() }
         channel.closeFuture.whenComplete { _ in open.left(host) }
+        guard servesAddress(channel.localAddress) else {
+          // Linux connects again without a pause, a thousand times per second.
+          channel.eventLoop.scheduleTask(in: .seconds(1)) { channel.close(promise: nil) }
+          return channel.eventLoop.makeSucceededVoidFuture()
+        }
         return channel.eventLoop.makeCompletedFuture {
           try channel.setUp(security: security) { identity in
             RPCChannelHandler(

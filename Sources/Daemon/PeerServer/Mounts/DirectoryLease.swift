@@ -34,8 +34,11 @@ final class DirectoryLease: Sendable {
     var nextWait = Instant.zero
     var isDraining = false
     var mode = PROXY_SYNC4args.State.serving
-    /// The mode that was sent in the last PROXY_SYNC that completed or failed.
-    var sentMode: PROXY_SYNC4args.State?
+    /// See `PROXY_SYNC4args.host`.
+    var host: [UInt8] = []
+    /// What was sent in the last PROXY_SYNC that completed or failed.
+    var sent: (mode: PROXY_SYNC4args.State, host: [UInt8])?
+    var mountAddress = HostAddress.unknown
     var leaseSeconds: UInt32 = 0
     var lastSent: Instant?
     /// When the last request whose reply was applied was sent.
@@ -120,19 +123,23 @@ final class DirectoryLease: Sendable {
     requestSync()
   }
 
-  /// Sets whether the MDS may refer clients to this peer.
-  func setAccepting(_ isAccepting: Bool) {
+  /// The cluster's mount address; `.unknown` before the MDS's first reply.
+  var mountAddress: HostAddress { state.withLock { $0.mountAddress } }
+
+  /// Sets whether the MDS may refer clients to this peer's registered addresses, and the name of
+  /// the host whose clients it may refer to the mount address.
+  func setAccepting(_ isAccepting: Bool, host: [UInt8]) {
     let mode: PROXY_SYNC4args.State = isAccepting ? .accepting : .serving
     let isNew = state.withLock { state in
-      guard state.mode != mode, state.mode != .released else { return false }
-      state.mode = mode
+      guard (state.mode, state.host) != (mode, host), state.mode != .released else { return false }
+      (state.mode, state.host) = (mode, host)
       return true
     }
     if isNew { requestSync() }
   }
 
   /// Whether a PROXY_SYNC with the latest `setAccepting` value has completed or failed.
-  var hasSentMode: Bool { state.withLock { $0.sentMode == $0.mode } }
+  var hasSentMode: Bool { state.withLock { $0.sent?.mode == $0.mode && $0.sent?.host == $0.host } }
 
   /// Reads the log now, because the MDS has announced a new entry.
   func requestSync() { wakeUp.yield() }
@@ -186,8 +193,11 @@ final class DirectoryLease: Sendable {
   /// Returns a PROXY_SYNC request that reports the open files that are due, and asks for no lease.
   private func announcement() -> PROXY_SYNC4args {
     // Read the position first, so that the request has every file that was opened before it.
-    let (log, mode) = state.withLock { ($0.follower.acknowledged, $0.mode) }
-    return PROXY_SYNC4args(epoch: log.epoch, position: log.position, state: mode, open: dueFiles())
+    let (log, mode, host) = state.withLock { ($0.follower.acknowledged, $0.mode, $0.host) }
+    var request = PROXY_SYNC4args(
+      epoch: log.epoch, position: log.position, state: mode, open: dueFiles())
+    request.host = host
+    return request
   }
 
   /// Reports to the MDS the open files that have not yet been reported in this session.
@@ -218,9 +228,9 @@ final class DirectoryLease: Sendable {
         for waiter in waiters { waiter.resume() }
       }
       while session.connection != nil {
-        let mode = state.withLock { $0.mode }
+        let sent = state.withLock { ($0.mode, $0.host) }
         let continues = await sync(in: session)
-        if !continues { state.withLock { $0.sentMode = mode } }
+        if !continues { state.withLock { $0.sent = sent } }
         exchanged.yield()
         if !continues { break }
       }
@@ -233,7 +243,7 @@ final class DirectoryLease: Sendable {
     guard let (reply, sentAt, resets) = await send(in: session) else { return false }
     let hasNews = state.withLock { state -> Bool in
       guard state.follower.resets == resets else { return false }
-      state.currentAt = sentAt
+      (state.currentAt, state.mountAddress) = (sentAt, reply.mountAddress)
       if reply.leaseSeconds > 0 {
         state.leaseSeconds = reply.leaseSeconds
         grants.lease.setLease(seconds: reply.leaseSeconds)

@@ -1,35 +1,64 @@
+import Glibc
+import NFSv4
 import NIOCore
 import RPC
-import Telemetry
+import Settings
 import Support
+import Synchronization
+import Telemetry
 
 extension Problem.Kind {
   static let mountPortUnavailable = Problem.Kind(
     "mount_port_unavailable",
     summary: "cannot listen on port 2049, so this node's clients send metadata calls to the MDS",
-    remedy: "stop the other NFS server on this node, or give the peer an address of its own")
+    remedy: "stop the other NFS server on this node, or make it listen on specific addresses")
+  static let mountPortUnprotected = Problem.Kind(
+    "mount_port_unprotected",
+    summary: "while this peer is stopped, any local user could answer its mounts on port 2049",
+    remedy: "install nftables and run 'systemctl reload p2pnfs-peer', or load mount-port.nft")
 }
 
 /// Makes the peer reachable on port 2049 while an export has `serve.metadata`, also across
 /// restarts. Linux follows a referral only to that port.
 ///
+/// Clients on the peer's own host mount the cluster's mount address, a loopback address that no
+/// other cluster uses. Other clients of the node mount the `listen` address, which only one peer
+/// can have.
+///
 /// Without such an export the port closes with the process, which makes readers with layouts fall
 /// back to the MDS immediately.
-struct MountPort: Sendable {
+final class MountPort: Sendable {
   static let number = 2049
   /// The default port of a peer if another server has port 2049. It is fixed, because
   /// clients wait for a restarted data server at its previous port.
   static let fallbackNumber = 2050
+  private static let subject = "port \(number)"
 
   /// A listener, with its socket descriptor if it listens on port 2049.
   typealias Listening = (listener: RPCListener, socket: Int32?)
 
-  let mounts: MountServer
-  let keeper: SocketKeeper
-  let problems: ProblemTracker
-  /// Whether clients may be referred to this peer.
-  let mayServe: Bool
-  let listen: @Sendable (_ port: Int) async throws -> Listening
+  private let mounts: MountServer
+  private let keeper: SocketKeeper
+  private let problems: ProblemTracker
+  private let listenHost: String
+  private let mayServe: Bool
+  private let isDrained: @Sendable () -> Bool
+  private let listen: @Sendable (_ host: String) async throws -> Listening
+  /// Whether the peer has port 2049 of the `listen` address, and of the mount address.
+  private let ports = Mutex((node: false, loopback: false))
+
+  /// - Parameters:
+  ///   - mayServe: whether clients may be referred to this peer.
+  ///   - listen: starts a listener on port 2049.
+  init(
+    mounts: MountServer, keeper: SocketKeeper, problems: ProblemTracker, listenHost: String,
+    mayServe: Bool, isDrained: @escaping @Sendable () -> Bool,
+    listen: @escaping @Sendable (_ host: String) async throws -> Listening
+  ) {
+    (self.mounts, self.keeper, self.problems) = (mounts, keeper, problems)
+    (self.listenHost, self.mayServe) = (listenHost, mayServe)
+    (self.isDrained, self.listen) = (isDrained, listen)
+  }
 
   /// Runs until the task is cancelled.
   /// - Parameters:
@@ -37,37 +66,110 @@ struct MountPort: Sendable {
   ///   - onSettled: called whenever the MDS has been told whether this peer accepts mounts.
   func run(main: Int32?, onSettled: () -> Void) async {
     let lease = mounts.lease
-    var local: Listening?
+    var (node, hasTriedNode) = (Listening?.none, main != nil)
+    var loopback: (listening: Listening, lock: Int32, address: HostAddress)?
     var retryAt = Instant.zero
+    func open(node wantsNode: Bool, loopback address: HostAddress?) async throws {
+      defer {
+        ports.withLock { $0 = ((main ?? node?.socket) != nil, loopback != nil) }
+        announce()
+      }
+      // There is no second attempt, which would take the port from a peer that is being replaced.
+      if wantsNode, !hasTriedNode { (node, hasTriedNode) = (await bindNode(), true) }
+      guard let address, address.isMountAddress, address != loopback?.address,
+        MonotonicClock.now() >= retryAt
+      else { return }
+      retryAt = MonotonicClock.now() + .seconds(10)
+      let (previous, (listening, lock)) = (loopback, try await bindLoopback(address))
+      (loopback, retryAt) = ((listening, lock, address), .zero)
+      problems.resolve(.mountPortUnavailable, subject: Self.subject)
+      guard let previous else { return }
+      await previous.listening.listener.close()
+      close(previous.lock)
+    }
     // Bind at once: clients of the previous peer process may be waiting to reconnect.
-    if main == nil, keeper.isKept { local = await bind() }
-    lease.setAccepting(mayServe && (main ?? local?.socket) != nil)
+    let inherited = keeper.inheritedAddresses
+    try? await open(
+      node: inherited.contains { !$0.isMountAddress },
+      loopback: inherited.first(where: \.isMountAddress))
     // Otherwise bind only after the MDS has replied, because an MDS on this host may need the port.
     for await _ in lease.exchanges {
       let servesMetadata = mayServe && lease.exports?.isEmpty == false
-      if servesMetadata, main == nil, local == nil, MonotonicClock.now() >= retryAt {
-        local = await bind()
-        retryAt = MonotonicClock.now() + .seconds(10)
-        lease.setAccepting(local != nil)
-      }
-      keeper.keep(
-        servesMetadata || keeper.isKept && mounts.mayBeInUse ? main ?? local?.socket : nil)
+      // Mounts can outlast `serve.metadata`.
+      let wantsLoopback = servesMetadata || main != nil || mounts.hasMounts
+      do {
+        try await open(node: servesMetadata, loopback: wantsLoopback ? lease.mountAddress : nil)
+      } catch  where servesMetadata {
+        let reason = (error as? PeerListenError)?.reason ?? "\(error)"
+        problems.report(Problem(.mountPortUnavailable, subject: Self.subject, detail: reason))
+      } catch {}
+      let sockets = [main ?? node?.socket, loopback?.listening.socket].compactMap { $0 }
+      keeper.keep(servesMetadata || keeper.isKept && mounts.mayBeInUse ? sockets : [])
       if lease.hasSentMode { onSettled() }
     }
-    await local?.listener.close()
+    await node?.listener.close()
+    await loopback?.listening.listener.close()
+    if let loopback { close(loopback.lock) }
   }
 
-  private func bind() async -> Listening? {
-    let subject = "port \(Self.number)"
+  /// Follows a drain and the node's mounts. Call it about once a second.
+  func tick() {
+    announce()
+    if mounts.hasMounts, !Self.isProtected {
+      problems.report(Problem(.mountPortUnprotected, subject: Self.subject))
+    } else {
+      problems.resolve(.mountPortUnprotected, subject: Self.subject)
+    }
+  }
+
+  /// Tells the MDS at which addresses this peer accepts mounts.
+  private func announce() {
+    // A drained peer that has mounts accepts more. `mount -a` repeats every referred mount, and the
+    // kernel refuses the duplicate only if it leads to the same server.
+    let acceptsLocal = mayServe && (!isDrained() || mounts.hasMounts)
+    let host = Array(localHostName.utf8.prefix(PROXY_SYNC.hostNameLimitBytes))
+    ports.withLock { ports in
+      mounts.lease.setAccepting(
+        mayServe && ports.node, host: acceptsLocal && ports.loopback ? host : [])
+    }
+  }
+
+  private func bindNode() async -> Listening? {
     do {
-      let listening = try await listen(Self.number)
-      problems.resolve(.mountPortUnavailable, subject: subject)
-      return listening
+      return try await listen(listenHost)
     } catch {
-      let reason = (error as? PeerListenError)?.reason ?? "\(error)"
-      problems.report(
-        Problem(.mountPortUnavailable, subject: subject, detail: reason), for: .seconds(20))
+      problems.logger.notice(
+        "cannot listen on port 2049 of 'listen', so only clients on this host can mount this peer",
+        metadata: ["reason": "\((error as? PeerListenError)?.reason ?? "\(error)")"])
       return nil
+    }
+  }
+
+  /// The TCP port allows SO_REUSEPORT, so the UDP port serves as a lock against a second peer of
+  /// the same cluster.
+  private func bindLoopback(_ address: HostAddress) async throws -> (Listening, lock: Int32) {
+    let host = address.map(String.init).joined(separator: ".")
+    let lock: Int32
+    do {
+      lock = try MountSocket.make(SOCK_DGRAM, at: SocketAddress(ipAddress: host, port: Self.number))
+    } catch {
+      throw PeerListenError(Endpoint(host: host, port: Self.number), error)
+    }
+    do {
+      return (try await listen(host), lock)
+    } catch {
+      close(lock)
+      throw error
+    }
+  }
+
+  /// Whether the packet filter has the rules of Configs/mounts/mount-port.nft. Listing them needs
+  /// privileges, so one of them forbids a datagram that nothing else sends.
+  private static var isProtected: Bool {
+    let probe = socket(AF_INET, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    defer { close(probe) }
+    return MountSocket.unusedAddress.withSockAddr {
+      sendto(probe, nil, 0, Int32(MSG_DONTWAIT), $0, socklen_t($1)) < 0 && errno == EPERM
     }
   }
 }

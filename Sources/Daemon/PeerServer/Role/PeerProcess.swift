@@ -200,20 +200,27 @@ struct PeerProcess {
     }
   }
 
-  private func listen(_ server: DataServer, port: Int) async throws -> MountPort.Listening {
+  private func listen(
+    _ server: DataServer, host: String? = nil, port: Int
+  ) async throws -> MountPort.Listening {
+    let host = host ?? settings.listen.host
     do {
-      var socket: Int32?
+      var (socket, isWildcard) = (Int32?.none, false)
       if port == MountPort.number {
-        socket = try await keeper.socket(
-          boundTo: .makeAddressResolvingHost(settings.listen.host, port: port))
+        let address = try SocketAddress.makeAddressResolvingHost(host, port: port)
+        isWildcard = address.hostAddress?.isUnspecified == true
+        socket = try await keeper.socket(boundTo: address)
       }
+      // A wildcard also gets the mounts of another cluster while its peer is away. They keep trying
+      // if the connection is closed, whereas a reply would make their filehandles stale.
       let listener = try await RPCListener.bind(
-        host: settings.listen.host, port: port, socket: socket, group: group, service: server,
+        host: host, port: port, socket: socket, group: group, service: server,
         limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
-        security: credentials, logger: logger)
+        security: credentials, logger: logger,
+        servesAddress: { [isWildcard] in !isWildcard || $0?.isMountAddress != true })
       return (listener, socket)
     } catch {
-      throw PeerListenError(Endpoint(host: settings.listen.host, port: port), error)
+      throw PeerListenError(Endpoint(host: host, port: port), error)
     }
   }
 
@@ -228,8 +235,9 @@ struct PeerProcess {
     }
     let mountPort = MountPort(
       mounts: server.mounts, keeper: keeper, problems: problems,
-      mayServe: settings.serve && !isMapped,
-      listen: { try await listen(server, port: $0) })
+      listenHost: settings.listen.host, mayServe: settings.serve && !isMapped,
+      isDrained: { [.draining, .off].contains(reporter.status.service.reported) },
+      listen: { try await listen(server, host: $0, port: MountPort.number) })
     try await withThrowingTaskGroup(of: Void.self) { tasks in
       tasks.addTask { [ready] in
         await mountPort.run(main: main.socket) { ready.isMountPortSettled() }
@@ -260,6 +268,7 @@ struct PeerProcess {
           exchange.expire(now: MonotonicClock.now())
           server.reader.blocks.expire(now: MonotonicClock.now())
           cacheDirectory.tick()
+          mountPort.tick()
           credentials.tick()
         }
       }

@@ -1,20 +1,23 @@
 import Glibc
 import NIOCore
+import RPC
+import Support
 import Synchronization
 
-/// Has the `Supervisor` keep a listening socket open while this process is restarted.
+/// Has the `Supervisor` keep listening sockets open while this process is restarted.
 ///
 /// The kernel then queues a client's new connection. If it were refused, Linux would wait for three
 /// seconds or more before it tried again.
 final class SocketKeeper: Sendable {
-  /// The environment variable that holds two file descriptors: the channel to the supervisor, and
-  /// the listening socket of the previous process (-1 if there is none).
+  /// The environment variable that holds file descriptors: the channel to the supervisor, followed
+  /// by the listening sockets of the previous process.
   static let variable = "P2PNFSD_SOCKETS"
 
   private struct State {
-    /// The socket of the previous process, until it is taken.
-    var inherited: Int32?
-    var isKept: Bool
+    /// The sockets of the previous process, until they are taken.
+    var inherited: [SocketAddress: Int32] = [:]
+    /// The addresses of the sockets that the supervisor has.
+    var kept: Set<SocketAddress>
   }
 
   /// The Unix socket to the supervisor; nil if the process is not supervised.
@@ -26,55 +29,50 @@ final class SocketKeeper: Sendable {
     let descriptors = text.split(separator: " ").compactMap { Int32($0) }
       .filter { $0 > STDERR_FILENO && fcntl($0, F_SETFD, FD_CLOEXEC) == 0 }
     channel = descriptors.first
-    state = Mutex(State(inherited: descriptors.dropFirst().first, isKept: descriptors.count > 1))
+    var inherited: [SocketAddress: Int32] = [:]
+    for socket in descriptors.dropFirst() {
+      if let address = MountSocket.address(of: socket) { inherited[address] = socket }
+    }
+    state = Mutex(State(inherited: inherited, kept: Set(inherited.keys)))
   }
 
   /// Whether the supervisor has a socket.
-  var isKept: Bool { state.withLock { $0.isKept } }
+  var isKept: Bool { state.withLock { !$0.kept.isEmpty } }
 
-  /// Gives a socket to the supervisor, or makes it close the one that it has.
-  func keep(_ socket: Int32?) {
+  /// The addresses of the previous process's sockets that have not been taken.
+  var inheritedAddresses: [HostAddress] {
+    state.withLock { $0.inherited.keys.compactMap(\.hostAddress) }
+  }
+
+  /// Replaces the sockets that the supervisor has.
+  func keep(_ sockets: [Int32]) {
+    let addresses = Set(sockets.compactMap(MountSocket.address))
     state.withLock { state in
-      guard let channel, state.isKept != (socket != nil) else { return }
-      if DescriptorMessage.send([1], descriptor: socket, on: channel) { state.isKept.toggle() }
+      guard let channel, state.kept != addresses else { return }
+      // A message without a socket makes the supervisor close those that it has.
+      let messages: [Int32?] = [nil] + sockets
+      if messages.allSatisfy({ DescriptorMessage.send([1], descriptor: $0, on: channel) }) {
+        state.kept = addresses
+      }
     }
   }
 
-  /// Returns a socket that is bound to an address: that of the previous process, or a new one. The
+  /// Returns a socket that listens on an address: that of the previous process, or a new one. The
   /// caller must close it.
   /// - Throws: `IOError` if the address cannot be bound.
   func socket(boundTo address: SocketAddress) async throws -> Int32 {
-    if let inherited = state.withLock({ $0.inherited.take() }) {
-      if Self.isBound(inherited, to: address) { return inherited }
+    let previous = state.withLock { state in
+      state.inherited.keys.first { $0.isMountAddress == address.isMountAddress }
+        .flatMap { key in state.inherited.removeValue(forKey: key).map { (key, $0) } }
+    }
+    if let (previousAddress, inherited) = previous {
+      if previousAddress == address { return inherited }
       close(inherited)
-      keep(nil)
+      keep([])
       // Wait for the supervisor to close the old socket, whose address may conflict with the new
       // one.
       try await Task.sleep(for: .milliseconds(500))
     }
-    return try address.withSockAddr { address, size in
-      let family = Int32(address.pointee.sa_family)
-      let socket = Glibc.socket(family, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-      guard socket >= 0 else { throw IOError(errnoCode: errno, reason: "socket") }
-      var (on, off) = (Int32(1), Int32(0))
-      setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &on, 4)
-      if family == AF_INET6 { setsockopt(socket, Int32(IPPROTO_IPV6), IPV6_V6ONLY, &off, 4) }
-      guard bind(socket, address, socklen_t(size)) == 0 else {
-        let error = IOError(errnoCode: errno, reason: "bind")
-        close(socket)
-        throw error
-      }
-      return socket
-    }
-  }
-
-  private static func isBound(_ socket: Int32, to address: SocketAddress) -> Bool {
-    var (storage, length) = (sockaddr_storage(), socklen_t(MemoryLayout<sockaddr_storage>.size))
-    return withUnsafeMutablePointer(to: &storage) { storage in
-      storage.withMemoryRebound(to: sockaddr.self, capacity: 1) { local in
-        getsockname(socket, local, &length) == 0
-          && address.withSockAddr { $1 == Int(length) && memcmp($0, local, $1) == 0 }
-      }
-    }
+    return try MountSocket.listening(at: address)
   }
 }

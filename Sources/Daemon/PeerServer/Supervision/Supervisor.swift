@@ -11,40 +11,40 @@ import Synchronization
 /// it. `Supervision` makes the decisions.
 ///
 /// The child inherits the supervisor's descriptors, working directory, environment and process
-/// group. Termination and reload signals are forwarded to it, and it dies with the supervisor. A
-/// listening socket that it hands over (see `SocketKeeper`) is passed to the next child.
+/// group. Termination and reload signals are forwarded to it, and it dies with the supervisor. The
+/// listening sockets that it hands over (see `SocketKeeper`) are passed to the next child.
 public struct Supervisor {
   private let program: String
   private let arguments: [String]
   private let checkMilliseconds: Int32
   private let logger: Logger
   private let onCheck: @Sendable () -> Void
-  private let keptSocket: Int32?
+  private let keptSockets: [Int32]
   private let onKeep: @Sendable (Int32?) -> Void
 
   /// Creates a supervisor.
   /// - Parameters:
   ///   - program: the path of the executable.
   ///   - arguments: the argument vector, starting with the program name.
-  ///   - keptSocket: the socket that `onKeep` was given before the service was restarted.
-  ///   - onKeep: called with the socket that the child hands over, or nil when it withdraws it.
+  ///   - keptSockets: the sockets that `onKeep` was given before the service was restarted.
+  ///   - onKeep: called with each socket that the child hands over, or nil when it withdraws all.
   ///   - onCheck: called about once per second, for a watchdog that monitors the supervisor itself.
   public init(
     program: String = "/proc/self/exe", arguments: [String], logger: Logger,
-    keptSocket: Int32? = nil, onKeep: @escaping @Sendable (Int32?) -> Void = { _ in },
+    keptSockets: [Int32] = [], onKeep: @escaping @Sendable (Int32?) -> Void = { _ in },
     onCheck: @escaping @Sendable () -> Void = {}
   ) {
     self.init(
       program: program, arguments: arguments, checkMilliseconds: 1000, logger: logger,
-      keptSocket: keptSocket, onKeep: onKeep, onCheck: onCheck)
+      keptSockets: keptSockets, onKeep: onKeep, onCheck: onCheck)
   }
 
   init(
     program: String, arguments: [String], checkMilliseconds: Int32, logger: Logger,
-    keptSocket: Int32? = nil, onKeep: @escaping @Sendable (Int32?) -> Void = { _ in },
+    keptSockets: [Int32] = [], onKeep: @escaping @Sendable (Int32?) -> Void = { _ in },
     onCheck: @escaping @Sendable () -> Void = {}
   ) {
-    (self.keptSocket, self.onKeep) = (keptSocket, onKeep)
+    (self.keptSockets, self.onKeep) = (keptSockets, onKeep)
     self.onCheck = onCheck
     self.program = program
     self.arguments = arguments
@@ -67,8 +67,8 @@ public struct Supervisor {
     let signals = try SignalPipe()
     defer { signals.end() }
     var supervision = Supervision(restartStatus: restartStatus)
-    let sockets = try Sockets(kept: keptSocket ?? -1)
-    _ = supervision.handle(.keepsSocket(keptSocket != nil))
+    let sockets = try Sockets(kept: keptSockets)
+    _ = supervision.handle(.keepsSocket(!keptSockets.isEmpty))
     var child = try start(sockets)
     defer { child.heartbeat.close() }
     while true {
@@ -116,13 +116,13 @@ public struct Supervisor {
     let heartbeat: PipeEnd
   }
 
-  /// The channel to the child's `SocketKeeper`, and the socket that it has handed over, or -1.
+  /// The channel to the child's `SocketKeeper`, and the sockets that it has handed over.
   private final class Sockets {
     let local: Int32
     let child: Int32
-    var kept: Int32
+    var kept: [Int32]
 
-    init(kept: Int32) throws {
+    init(kept: [Int32]) throws {
       var ends: [Int32] = [-1, -1]
       let type = SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue
       guard socketpair(AF_UNIX, Int32(type), 0, &ends) == 0 else {
@@ -132,7 +132,7 @@ public struct Supervisor {
       (local, child, self.kept) = (ends[0], ends[1], kept)
     }
 
-    deinit { for descriptor in [local, child, kept] where descriptor >= 0 { close(descriptor) } }
+    deinit { for descriptor in [local, child] + kept { close(descriptor) } }
   }
 
   private func start(_ sockets: Sockets) throws -> Child {
@@ -142,7 +142,7 @@ public struct Supervisor {
     posix_spawn_file_actions_init(&actions)
     defer { posix_spawn_file_actions_destroy(&actions) }
     // Duplicating a descriptor onto itself clears close-on-exec, so that the child inherits it.
-    for descriptor in [writing, sockets.child, sockets.kept] where descriptor >= 0 {
+    for descriptor in [writing, sockets.child] + sockets.kept {
       posix_spawn_file_actions_adddup2(&actions, descriptor, descriptor)
     }
     var attributes = posix_spawnattr_t()
@@ -160,7 +160,8 @@ public struct Supervisor {
       &attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF))
     var environment = ProcessInfo.processInfo.environment
     environment[Heartbeat.variable] = "\(writing) \(getpid())"
-    environment[SocketKeeper.variable] = "\(sockets.child) \(sockets.kept)"
+    environment[SocketKeeper.variable] = ([sockets.child] + sockets.kept).map(String.init).joined(
+      separator: " ")
     let argv = arguments.map { strdup($0) } + [nil]
     let envp = environment.map { strdup("\($0.key)=\($0.value)") } + [nil]
     defer { for pointer in argv + envp { free(pointer) } }
@@ -198,8 +199,8 @@ public struct Supervisor {
       }
     }
     while let socket = DescriptorMessage.receive(on: sockets.local) {
-      if sockets.kept >= 0 { close(sockets.kept) }
-      sockets.kept = socket
+      if socket < 0 { for kept in sockets.kept { close(kept) } }
+      sockets.kept = socket < 0 ? [] : sockets.kept + [socket]
       onKeep(socket >= 0 ? socket : nil)
       events.append(.keepsSocket(socket >= 0))
     }
