@@ -2,6 +2,7 @@ import AdminServer
 import ArgumentParser
 import CLinux
 import CStaticRuntime
+import Dispatch
 import Glibc
 import Logging
 import MetadataServer
@@ -10,6 +11,7 @@ import PeerServer
 import ServiceLifecycle
 import Settings
 import Support
+import Synchronization
 import Telemetry
 
 /// The daemon. Each process runs one role, which the configuration file selects.
@@ -32,7 +34,9 @@ struct P2pnfsd: AsyncParsableCommand {
       admin=HOST:PORT`, and the usual line when it is elected. When its leadership ends, the child \
       is replaced by a new standby.
 
-      SIGTERM drains the node and exits with status 0. SIGHUP reloads the configuration and the \
+      SIGTERM drains the node and exits with status 0. A peer first keeps serving until its node \
+      has unmounted it, for at most 100 seconds. SIGINT does the same without that wait; use it \
+      for a restart. SIGHUP reloads the configuration and the \
       cluster keys, and logs any changes that require a restart. If the configuration is invalid, \
       the daemon prints one line per problem and exits with status 78. Any other failure exits \
       with status 1.
@@ -186,8 +190,29 @@ struct P2pnfsd: AsyncParsableCommand {
             service: role, successTerminationBehavior: .gracefullyShutdownGroup,
             failureTerminationBehavior: .gracefullyShutdownGroup)
         ],
-        gracefulShutdownSignals: [.sigterm, .sigint], logger: quiet))
+        gracefulShutdownSignals: role is PeerRole ? [.sigint] : [.sigterm, .sigint], logger: quiet))
+    let terminations = (role as? PeerRole).map { Self.onTermination(of: $0, in: group) }
+    defer { terminations?.cancel() }
     try await group.run()
+  }
+
+  /// Shuts a peer down after SIGTERM, once its mounts are gone.
+  private static func onTermination(
+    of peer: PeerRole, in group: ServiceGroup
+  ) -> any DispatchSourceSignal {
+    signal(SIGTERM, SIG_IGN)
+    let source = DispatchSource.makeSignalSource(signal: SIGTERM, queue: .global())
+    // systemd signals both processes, so the child gets the signal twice.
+    let isFirst = Atomic(true)
+    source.setEventHandler {
+      guard isFirst.exchange(false, ordering: .relaxed) else { return }
+      Task {
+        await peer.waitForUnmounts()
+        await group.triggerGracefulShutdown()
+      }
+    }
+    source.resume()
+    return source
   }
 
   private static func logger(_ settings: NodeSettings) -> Logger {

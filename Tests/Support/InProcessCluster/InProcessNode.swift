@@ -59,7 +59,7 @@ public final class InProcessNode {
     (port, adminPort) = (ports[0], ports[1])
   }
 
-  /// Stops the node as SIGTERM does, if it is running.
+  /// Stops the node as SIGINT does, if it is running.
   /// - Throws: the error that ended the node.
   public func stop() throws {
     guard let (services, end) = running else { return }

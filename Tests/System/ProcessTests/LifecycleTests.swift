@@ -23,7 +23,7 @@ extension ServiceTests {
       }
       let reader = try await cluster.stranger.connect(to: cluster.mdsNode.address, port: 2049)
       let other = try await cluster.stranger.connect(to: cluster.peerNode.address, port: 2049)
-      #expect(try await peer.terminate(within: .seconds(8)) == .code(0))
+      #expect(try await peer.terminate(with: SIGTERM, within: .seconds(8)) == .code(0))
       #expect(try await mds.terminate(within: .seconds(8)) == .code(0))
       withExtendedLifetime((reader, other)) {}
     }
@@ -45,7 +45,7 @@ extension ServiceTests {
       case .hanging: mds.stop()
       }
       // Each pending request to the MDS times out after a few seconds, one after another.
-      #expect(try await peer.terminate(within: .seconds(25)) == .code(0))
+      #expect(try await peer.terminate(with: SIGTERM, within: .seconds(25)) == .code(0))
     }
 
     @Test("a hung peer is killed, which resets its connections, and restarts automatically")
@@ -67,7 +67,7 @@ extension ServiceTests {
         let read = try PeerReader(cluster, owner: "reader").read()
         #expect(read.count == 64)
       }
-      #expect(try await peer.terminate(within: .seconds(8)) == .code(0))
+      #expect(try await peer.terminate(with: SIGTERM, within: .seconds(8)) == .code(0))
       #expect(mds.isRunning)
     }
 

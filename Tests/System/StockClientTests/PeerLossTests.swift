@@ -130,7 +130,7 @@ extension StockClients {
       let guest = try await cluster.client(0)
       let job = try await startReading("terminated", cluster, by: guest, through: peer)
       let otherBefore = try await other.readBytes()
-      #expect(try await peer.terminate() == .code(0))
+      #expect(try await peer.terminate(with: SIGTERM) == .code(0))
       #expect(
         try await cluster.mds.status().registeredAddresses == ["\(cluster.nodes[1].address):2049"])
       try await cluster.mds.node.limit(megabitsPerSecond: 4000)

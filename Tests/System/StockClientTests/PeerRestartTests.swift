@@ -68,7 +68,7 @@ extension WaitingClients {
       try await survive("the start") {}
       try await survive("SIGKILL") { #expect(kill(peer.pid, SIGKILL) == 0) }
       try await survive("SIGSTOP") { #expect(kill(peer.pid, SIGSTOP) == 0) }
-      try await survive("SIGTERM") {
+      try await survive("a restart") {
         try await cluster.peers[0].stop()
         try await cluster.peer(0)
       }

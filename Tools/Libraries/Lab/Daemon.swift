@@ -170,16 +170,21 @@ public final class Daemon: Sendable {
   /// The last lines of the daemon's log.
   public var logTail: String { Log.tail(of: logPath) }
 
-  /// Sends SIGTERM and waits for the daemon to exit.
+  /// Asks the daemon to shut down and waits for it to exit.
+  /// - Parameter signal: by default SIGTERM, but SIGINT for a peer, which would otherwise wait for
+  ///   its mounts.
   /// - Returns: its exit status.
   /// - Throws: ``LabError`` with the log's tail, after killing the daemon, if it has not exited
   ///   within `limit`.
   @discardableResult
-  public func terminate(within limit: Duration = .seconds(20)) async throws -> ChildProcess.Exit {
-    process.send(SIGTERM)
+  public func terminate(with signal: Int32? = nil, within limit: Duration = .seconds(20))
+    async throws -> ChildProcess.Exit
+  {
+    let signal = signal ?? (ready.role == "peer" ? SIGINT : SIGTERM)
+    process.send(signal)
     if let exit = await process.exit(within: limit) { return exit }
     process.send(SIGKILL, toGroup: true)
-    throw LabError("\(name) did not end within \(limit) of SIGTERM", logTail: logTail)
+    throw LabError("\(name) did not end within \(limit) of signal \(signal)", logTail: logTail)
   }
 
   /// Sends SIGKILL to the process group and waits for the daemon to exit.

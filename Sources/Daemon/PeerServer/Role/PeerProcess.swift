@@ -74,7 +74,7 @@ struct PeerProcess {
     self.events = events
   }
 
-  func run() async throws {
+  func run(unmounts: UnmountWait) async throws {
     let listening = Mutex<SocketAddress?>(nil)
     let listeningAddress = { @Sendable in listening.withLock { $0 } }
     let links = BlockLinks(local: member, security: credentials, group: group, logger: logger)
@@ -98,6 +98,7 @@ struct PeerProcess {
         store: grants, client: client, counters: counters, blockBytes: settings.cache.blockBytes),
       members: memberCalls(GossipCalls(gossip: { gossip }, next: exchange)),
       counters: counters, problems: problems, logger: logger)
+    unmounts.watch { [weak server] in server?.mounts.hasMounts == true }
     for loop in group.makeIterator() { server.watchBacklog(on: loop) }
     let main = try await listenOnConfiguredPort(server)
     let listener = main.listener

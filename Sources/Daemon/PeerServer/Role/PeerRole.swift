@@ -33,7 +33,7 @@ public struct PeerListenError: Error, Hashable, Sendable, CustomStringConvertibl
 ///
 /// On graceful shutdown the peer unregisters before closing its sockets, gives its clients up to
 /// two seconds to move to another server, and then ends its session with the MDS. Mounts of
-/// the peer stay, and wait until it is started again.
+/// the peer stay, and wait until it is started again; see ``waitForUnmounts()``.
 public struct PeerRole: Service {
   private let settings: PeerSettings
   private let live: LiveSettings
@@ -43,6 +43,7 @@ public struct PeerRole: Service {
   private let logger: Logger
   private let onListening: @Sendable () -> Void
   private let onReady: @Sendable (String) -> Void
+  private let unmounts = UnmountWait()
 
   /// How long a shutdown waits for clients to leave.
   static let drainLimit = Duration.seconds(2)
@@ -75,6 +76,10 @@ public struct PeerRole: Service {
     self.onReady = onReady
   }
 
+  /// Waits until the node has no mounts of this peer, for at most 100 seconds. Call it before a
+  /// graceful shutdown after which the peer may not be started again.
+  public func waitForUnmounts() async { await unmounts.wait(logger: logger) }
+
   /// Serves until graceful shutdown or cancellation.
   /// - Throws: `BlockStoreError`, `AdminError`, `PeerListenError` if the listen address cannot be
   ///   bound, or `MetadataClientError` if the MDS permanently rejects this peer.
@@ -104,7 +109,7 @@ public struct PeerRole: Service {
           threads: threads, group: group, problems: problems, credentials: credentials,
           live: live, logger: logger,
           onListening: onListening, onReady: onReady
-        ).run()
+        ).run(unmounts: unmounts)
         result = .success(())
       } catch {
         result = .failure(error)

@@ -77,7 +77,7 @@ struct RunningPeer {
     try await group.shutdownGracefully()
   }
 
-  /// Triggers a graceful shutdown, as SIGTERM does.
+  /// Triggers a graceful shutdown, as SIGINT does.
   func stop() async { await services.triggerGracefulShutdown() }
 
   /// Waits until `condition` is true or the test times out.

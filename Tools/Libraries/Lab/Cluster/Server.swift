@@ -113,7 +113,7 @@ extension Cluster {
       try await eventually("\(name) has reloaded") { try reloads() > before }
     }
 
-    /// Sends SIGTERM to the daemon if it is running, and waits until it has exited.
+    /// Shuts the daemon down if it is running, and waits until it has exited.
     /// - Throws: ``LabError`` if it had to be killed.
     public func stop() async throws {
       if isRunning { try await daemon.terminate() }
