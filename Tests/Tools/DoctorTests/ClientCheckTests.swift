@@ -90,6 +90,19 @@ import Testing
     #expect(levels == [.bad, .advice, .good])
   }
 
+  @Test("a mount of an export with serve.metadata is reported if it is at the MDS")
+  func unreferred() {
+    let paths = ["/env", "/env/lib", "/.direct/env", "/", "/envs"]
+    let table = paths.map { "[fd00::1]:\($0) /m nfs4 ro,vers=4.2,addr=fd00::1 0 0\n" }.joined()
+    let exports = ["/env", "/envs"].map {
+      ClientStatus.Export(path: $0, isWritable: false, servesMetadata: $0 == "/env")
+    }
+    let status = ClientStatus(offersLayouts: true, dataServers: [], problems: [], exports: exports)
+    let reported = NFSMount.all(machine(["/proc/self/mounts": table]))
+      .filter { MountCheck.unreferred($0, status) != nil }
+    #expect(reported.map(\.path) == ["/env", "/env/lib", "/.direct/env"])
+  }
+
   @Test("the servers that the kernel has sessions with are read for both address families")
   func servers() {
     let text = """

@@ -27,6 +27,7 @@ public enum MountCheck {
       findings += mounts.filter { $0.server == server }.map { finding(for: $0, status) }
       guard let status = try? status.get() else { continue }
       findings += status.problems.map { finding(for: $0, at: server) }
+      findings += mounts.filter { $0.server == server }.compactMap { unreferred($0, status) }
       offered += status.dataServers
       preferred.formUnion(status.dataServers.prefix(1))
     }
@@ -50,6 +51,12 @@ public enum MountCheck {
     -> Finding
   {
     switch (status, mount.layoutType) {
+    case (.failure(.notMember), _) where mount.isAtMountAddress:
+      Finding(.good, "\(mount.name) is served by this node's peer")
+    case (.failure(let fault), _) where mount.isAtMountAddress:
+      Finding(
+        .bad, "\(mount.name) waits for this node's peer, which does not reply: \(fault.text)",
+        remedy: "systemctl start p2pnfs-peer")
     case (.failure(.notMember), _):
       Finding(.good, "\(mount.name): \(mount.server) is not a p2pnfs metadata server")
     case (.failure(.wrongKey), _):
@@ -72,6 +79,18 @@ public enum MountCheck {
         .advice, "\(mount.name) does not use pNFS, because the server offers no layouts",
         remedy: "to read from peers, set 'layouts: files' and gossip.key_file on the server")
     }
+  }
+
+  /// The server forgets such mounts when it restarts, so this does not rely on its problems.
+  static func unreferred(_ mount: NFSMount, _ status: ClientStatus) -> Finding? {
+    let parts = mount.path.split(separator: "/").drop { $0 == ".direct" }
+    let isServedByPeers = status.exports(shownAt: parts.joined(separator: "/")).contains {
+      $0.servesMetadata && parts.starts(with: $0.path.split(separator: "/"))
+    }
+    guard isServedByPeers else { return nil }
+    return Finding(
+      .advice, "\(mount.name) sends all lookups and opens to the metadata server, not to a peer",
+      remedy: "start this node's peer, then unmount and mount again")
   }
 
   /// The server lists a wrong key for some minutes after it was corrected. That is no fault here,

@@ -6,8 +6,13 @@ struct NFSMount: Hashable {
   /// `SERVER:/PATH on DIRECTORY`.
   var name: String
   var server: HostPort
+  /// The path at the server.
+  var path = "/"
   /// The layout type in use, such as `LAYOUT_NFSV4_1_FILES`; nil without pNFS.
   var layoutType: String?
+
+  /// Whether the server is a cluster's mount address, and therefore the peer on this host.
+  var isAtMountAddress: Bool { server.host.hasPrefix("127.80.") }
 
   /// Reads /proc/self/mounts for the addresses and /proc/self/mountstats for the pNFS state.
   static func all(_ machine: Machine) -> [NFSMount] {
@@ -33,6 +38,7 @@ struct NFSMount: Hashable {
       return NFSMount(
         name: "\(fields[0]) on \(fields[1])",
         server: HostPort(host: address, port: port == 0 ? 2049 : port),
+        path: "/" + fields[0].drop { $0 != "/" }.dropFirst(),
         layoutType: layoutTypes[fields[1]])
     }
   }
