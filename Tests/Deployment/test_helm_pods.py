@@ -79,6 +79,11 @@ def test_nodes_read_through_their_own_peers_despite_masquerading(cluster):
     cluster.read_through_peers()
 
 
+def test_nodes_have_the_rules_that_protect_the_mount_port(cluster):
+    for node in cluster.nodes:
+        assert "990" in run(node.command("nft -n list set inet p2pnfs owners".split())).stdout
+
+
 def test_peers_have_the_locality_of_their_nodes(cluster):
     peers = cluster.follow("Operate the cluster")
     assert re.search("node1 .* a/01 ", peers) and re.search("node2 .* a/02 ", peers)

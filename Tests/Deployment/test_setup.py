@@ -44,7 +44,7 @@ def server(network, deb):
 
 @pytest.fixture(scope="module")
 def node(network, deb):
-    host = Container(network, "node")
+    host = Container(network, "node", "--capability=CAP_NET_ADMIN")
     host.install(deb)
     return host
 
@@ -139,6 +139,27 @@ def test_systemd_reloads_a_daemon_and_replaces_a_hung_one(server, node, role):
     host.run(f"kill -STOP {show('MainPID')}")
     wait_until(lambda: show("NRestarts") == "1", "the watchdog")
     wait_until(lambda: host.succeeds("p2pnfs status --ready"), "the new daemon")
+
+
+def test_no_other_user_can_answer_on_port_2049_while_the_peer_is_stopped(node):
+    def can_serve(user):
+        script = """if True:
+            import socket
+            with socket.create_server(("", 2049)):
+                socket.create_connection(("127.80.1.2", 2049), 2)"""
+        result = node.run(["runuser", "-u", user, "--", "python3", "-c", script], check=False)
+        assert result.returncode == 0 or "timed out" in result.stderr
+        return result.returncode == 0
+
+    node.run("nft list table inet p2pnfs; nft flush ruleset; systemctl stop p2pnfs-peer")
+    assert can_serve("p2pnfs") and can_serve("root") and not can_serve("nobody")
+    # A SYN cookie does not show whose socket listens.
+    cookies = "echo {} >/proc/sys/net/ipv4/tcp_syncookies"
+    run(["nsenter", "--net", "--target", node.pid, "sh", "-c", cookies.format(2)])
+    assert not can_serve("nobody")
+    run(["nsenter", "--net", "--target", node.pid, "sh", "-c", cookies.format(1)])
+    assert node.output("stat -c %U:%a /run/p2pnfs") == "p2pnfs:700"
+    node.run("systemctl start p2pnfs-peer")
 
 
 def test_a_node_moves_to_a_new_cluster_only_with_force(server, node):

@@ -38,7 +38,7 @@ Section: net
 Priority: optional
 Installed-Size: $(find usr -type f -printf '%s\n' | awk '{n += int($1 / 1024) + 1} END {print n}')
 Depends: ${depends#shlibs:Depends=}
-Recommends: nfs-common, systemd
+Recommends: nfs-common, nftables, systemd
 Suggests: python3
 Description: $summary
  ${P2PNFS_DESCRIPTION//$'\n'/$'\n' }
@@ -62,7 +62,7 @@ make_rpm() {
 
 make_tar() {
   cp -al "$stage/usr" "$name"
-  sed -i 's|/usr/bin/p2pnfs|/usr/local/bin/p2pnfs|' "$name"/lib/systemd/system/*
+  sed -i -E 's#/usr/(bin|share)/p2pnfs#/usr/local/\1/p2pnfs#' "$name"/lib/systemd/system/*
   install "$packaging/install.sh" "$name"
   install "$packaging/install.sh" "$name/share/p2pnfs"
   echo "$requirements" >"$name/REQUIREMENTS"
@@ -80,7 +80,8 @@ image_base() {
     -o Dir::State="$cache" -o Dir::State::status=/dev/null -o Dir::Cache="$PWD")
   "${apt[@]}" update
   # shellcheck disable=SC2086 # The list is split on purpose.
-  "${apt[@]}" install --download-only --no-install-recommends busybox curl jq $library_packages
+  "${apt[@]}" install --download-only --no-install-recommends busybox curl jq nftables \
+    $library_packages
   for package in archives/*.deb; do
     dpkg-deb --extract "$package" "$root"
     # Vulnerability scanners read this directory in images that have no package manager.

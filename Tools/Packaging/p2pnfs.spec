@@ -19,6 +19,7 @@ Requires: gzip
 Requires: tar
 Requires(pre): shadow-utils
 Recommends: nfs-utils
+Recommends: nftables
 
 %description
 %{getenv:P2PNFS_DESCRIPTION}

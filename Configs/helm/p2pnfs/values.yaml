@@ -95,6 +95,9 @@ peer:
   zoneLabel: topology.kubernetes.io/zone
   rackLabel: p2pnfs/rack
   runOnControlPlane: false
+  # Whether each node gets nftables rules that let only root and the peer serve TCP port 2049.
+  # Without them, any user of the node can answer its mounts while the peer is being replaced.
+  protectMountPort: true
   startupTaint:
     # Whether a peer removes this taint from its node when it is ready. The chart does not add it.
     enabled: false
@@ -121,6 +124,7 @@ scriptResources:
 csi:
   driver: nfs.csi.k8s.io
   clusterDomain: cluster.local
+  # The volumes of a read-only export also get "ro".
   mountOptions: [nfsvers=4.2, nosuid, nodev, noatime]
   # Whether deleting a claim of a StorageClass deletes its files: Delete or Retain.
   reclaimPolicy: Retain

@@ -69,10 +69,23 @@ spec:
             {{- include "p2pnfs.scriptMounts" . | nindent 12 }}
             - {name: config, mountPath: /etc/p2pnfs}
             - {name: cache, mountPath: /var/cache/p2pnfs}
+        {{- if $peer.protectMountPort }}
+        - name: protect-mount-port
+          {{- include "p2pnfs.container" (list . 0 "NET_ADMIN") | nindent 10 }}
+          # If the kernel lacks nftables, the peer runs anyway and reports mount_port_unprotected.
+          command: [sh, -c, "/usr/sbin/nft -f /run/scripts/mount-port.nft || true"]
+          resources: {{ toJson .Values.scriptResources }}
+          volumeMounts:
+            - {name: scripts, mountPath: /run/scripts, readOnly: true}
+        {{- end }}
       containers:
         - name: peer
           {{- include "p2pnfs.container" (list . 990) | nindent 10 }}
           args: [--config, /etc/p2pnfs/peer.yml, --auto-reload]
+          # A replaced pod must not wait for the node's mounts, which its successor serves. If
+          # systemd stops the container at shutdown, this hook does not run and the peer waits.
+          lifecycle:
+            preStop: {exec: {command: [sh, -c, kill -INT 1]}}
           ports:
             - {name: nfs, containerPort: {{ $peer.ports.nfs }}}
             - {name: gossip, containerPort: {{ $peer.ports.gossip }}, protocol: UDP}

@@ -1,0 +1,165 @@
+import ClusterRPC
+import Foundation
+import Glibc
+import Lab
+import LabTraits
+import NFSv4
+import NodeIdentity
+import RawNFS
+import Support
+import Testing
+
+extension ProcessTests {
+  @Suite("Addresses of a peer's mounts, starting and stopping", .timeLimit(.minutes(3)))
+  struct MountAddressTests {
+    /// The name of a Linux client on the peers' host.
+    private static let owner = "Linux NFSv4.2 \(localHostName)"
+
+    /// Returns the servers to which an MDS refers a client on the peer's node, without its own.
+    private static func referral(from mds: Node, _ cluster: Cluster) async throws -> [String] {
+      try await cluster.peerNode.inside {
+        let client = try RawClient(to: mds.address, owner: owner)
+        var results = try client.compound {
+          $0.append(PUTROOTFH.self, Void4())
+          $0.append(LOOKUP.self, LOOKUP4args(objname: Array("env".utf8)))
+          $0.append(
+            GETATTR.self, GETATTR4args(attrRequest: Bitmap4(attributes: [FATTR4.FS_LOCATIONS])))
+        }
+        // A client may have only a few sessions.
+        try client.alone(DESTROY_SESSION.self, DESTROY_SESSION4args(sessionid: client.session.id))
+        guard results.status == .NFS4_OK else { return [] }
+        _ = (try results.next(PUTROOTFH.self), try results.next(LOOKUP.self))
+        return try results.attributes().fsLocations?.locations.dropLast().flatMap(\.servers) ?? []
+      }
+    }
+
+    private static func mountAddress(of mds: Node, _ cluster: Cluster) async throws -> String {
+      try await eventually("the client is referred to a loopback address") {
+        try await referral(from: mds, cluster).first?.hasPrefix("127.80.") == true
+      }
+      return try #require(try await referral(from: mds, cluster).first)
+    }
+
+    /// Mounts the peer at an address, and returns the filehandle of a file.
+    @discardableResult
+    private static func mount(_ address: String, _ cluster: Cluster) async throws -> NfsFh4 {
+      try await cluster.peerNode.inside {
+        let client = try RawClient(to: address, owner: owner)
+        return try client.lookup("small", in: client.lookup("env"))
+      }
+    }
+
+    private static func unmount(_ address: String, _ cluster: Cluster) async throws {
+      try await cluster.peerNode.inside {
+        let client = try RawClient(RawConnection(to: address), owner: owner, verifier: 2)
+        try client.alone(
+          DESTROY_SESSION.self, DESTROY_SESSION4args(sessionid: client.session.id))
+        try client.alone(DESTROY_CLIENTID.self, DESTROY_CLIENTID4args(clientid: client.clientid))
+      }
+    }
+
+    private static func problems(of daemon: Daemon) async throws -> [String] {
+      try await daemon.status().problems.map(\.kind)
+    }
+
+    @Test(
+      "peers of two clusters on one node keep their own mounts while either is replaced",
+      arguments: ["0.0.0.0:2049", "0.0.0.0:2050"])
+    func twoClusters(listen: String) async throws {
+      let (cluster, _) = try await Cluster.startMDS { $0.serveMetadata() }
+      let otherMDS = cluster.makeMDS("other", on: cluster.stranger)
+      try await otherMDS.start { $0.serveMetadata() }
+      try await cluster.peer.start { $0.listen = listen }
+      let other = cluster.makePeer("other-peer", on: cluster.peerNode)
+      try await other.start {
+        ($0.mds, $0.listen) = ([otherMDS.node.address], "0.0.0.0:2051")
+        $0.gossip.listen = "0.0.0.0:7947"
+      }
+      var mounts: [(peer: Cluster.Server<PeerConfiguration>, address: String, file: NfsFh4)] = []
+      for (peer, mds) in [(cluster.peer, cluster.mdsNode), (other, otherMDS.node)] {
+        let address = try await Self.mountAddress(of: mds, cluster)
+        mounts.append((peer, address, try await Self.mount(address, cluster)))
+      }
+      try #require(mounts[0].address != mounts[1].address && mounts[0].file != mounts[1].file)
+      for replaced in mounts {
+        try await replaced.peer.stop()
+        await #expect(throws: (any Error).self, "the other cluster's peer must not reply") {
+          try await Self.mount(replaced.address, cluster)
+        }
+        try await replaced.peer.start()
+        for (_, address, file) in mounts { #expect(try await Self.mount(address, cluster) == file) }
+      }
+      let identity = try IdentityFile(cacheDirectory: cluster.cachePath)
+      let certified = identity?.issued?.certificate.member?.addresses ?? []
+      #expect(
+        certified.map { $0.map(String.init).joined(separator: ".") }.contains(mounts[0].address))
+    }
+
+    @Test("after SIGTERM a peer serves until it is unmounted, and SIGINT does not wait")
+    func terminate() async throws {
+      let (cluster, _, first) = try await Cluster.start { $0.serveMetadata() }
+      let address = try await Self.mountAddress(of: cluster.mdsNode, cluster)
+      let file = try await Self.mount(address, cluster)
+      #expect(try await first.terminate(with: SIGINT) == .code(0))
+      let peer = try await cluster.peer.start()
+      try await Self.mount(address, cluster)
+      async let exit = peer.terminate(with: SIGTERM, within: .seconds(60))
+      try await eventually("the peer waits") { peer.logTail.contains("until this node's mounts") }
+      #expect(try await Self.mount(address, cluster) == file)
+      try await Self.unmount(address, cluster)
+      #expect(try await exit == .code(0))
+    }
+
+    @Test("a drained peer gets new mounts only while it has others")
+    func drained() async throws {
+      let (cluster, mds, _) = try await Cluster.start { $0.serveMetadata() }
+      let address = try await Self.mountAddress(of: cluster.mdsNode, cluster)
+      try await Self.mount(address, cluster)
+      try await cluster.peer.command("drain", "--wait")
+      #expect(try await Self.referral(from: cluster.mdsNode, cluster) == [address])
+      try await Self.unmount(address, cluster)
+      try await eventually("the mount stays at the MDS, which says so") {
+        _ = try await Self.referral(from: cluster.mdsNode, cluster)
+        return try await Self.problems(of: mds).contains("mount_not_referred")
+      }
+    }
+
+    @Test("a restarted MDS delays a mount until the node's peer is back")
+    func order() async throws {
+      let (cluster, _, _) = try await Cluster.start { $0.serveMetadata() }
+      try await cluster.peer.stop()
+      try await cluster.mds.start()
+      let status = try await cluster.peerNode.inside {
+        let client = try RawClient(to: cluster.mdsNode.address, owner: "early")
+        return try nfsStatus { _ = try client.lookup("env") }
+      }
+      #expect(status == .NFS4ERR_DELAY)
+      try await cluster.peer.start()
+      _ = try await Self.mountAddress(of: cluster.mdsNode, cluster)
+    }
+
+    @Test("a peer with mounts says whether the packet filter keeps other users from its port")
+    func protection() async throws {
+      let (cluster, _, peer) = try await Cluster.start { $0.serveMetadata() }
+      let address = try await Self.mountAddress(of: cluster.mdsNode, cluster)
+      try await Self.mount(address, cluster)
+      try await eventually("the peer reports its port") {
+        try await Self.problems(of: peer).contains("mount_port_unprotected")
+      }
+      let file = URL(filePath: #filePath + "/../../../../Configs/mounts/mount-port.nft")
+        .standardized
+      // With other owners, this test is an ordinary user.
+      let rules = try String(contentsOf: file, encoding: .utf8)
+        .replacing(#"0, "p2pnfs""#, with: "1")
+      try cluster.write(rules, to: cluster.directory + "/rules")
+      try await cluster.peerNode.run(["nft", "-f", cluster.directory + "/rules"])
+      try await eventually("the peer notices the rules") {
+        try await !Self.problems(of: peer).contains("mount_port_unprotected")
+      }
+      let connect = "import socket; socket.create_connection(('\(address)', 2049), 1)"
+      await #expect(throws: LabError.self) {
+        try await cluster.peerNode.run(["python3", "-c", connect])
+      }
+    }
+  }
+}
