@@ -203,6 +203,7 @@ def test_a_mount_is_made_once_and_stays_on_its_peer_during_a_restart(network, pr
         assert changed(output, task) == ["client"]
     assert node.output("cat /mnt/images/a") == "contents"
     assert f",addr={mds.address}" not in node.output("findmnt -n -o OPTIONS /mnt/images")
+    assert " ro,nosuid,nodev,noatime," in node.output("grep /mnt/images /etc/fstab")
     assert not node.succeeds("grep /mnt/old /etc/fstab /proc/mounts")
     node.power_off()
 

@@ -21,6 +21,7 @@ p2pnfs_secrets: {}
 
 # Entries for /etc/fstab, which are also mounted. Each has src (HOST:/EXPORT), path, and optionally
 # opts, and "state: absent" to unmount and remove it. A changed entry applies at the next mount.
+# Each gets nosuid and nodev, and ro if the inventory shows that its export is read-only.
 p2pnfs_mounts: []
 
 # The longest wait for a peer to drain, and for a daemon to serve, in seconds.

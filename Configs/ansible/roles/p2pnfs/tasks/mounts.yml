@@ -1,10 +1,13 @@
-- name: Look for the NFS mount helper
+- name: Look for the NFS mount helper and the packet filter
   ansible.builtin.stat:
-    path: /sbin/mount.nfs4
-  register: p2pnfs_helper
+    path: "{{ item }}"
+  loop: [/sbin/mount.nfs4, /usr/sbin/nft]
+  register: p2pnfs_helpers
 
-- name: Install the NFS mount helper
-  when: not p2pnfs_helper.stat.exists
+- name: Install the missing programs
+  vars:
+    p2pnfs_lacks_nft: "{{ p2pnfs_role == 'peer' and not p2pnfs_helpers.results[1].stat.exists }}"
+  when: not p2pnfs_helpers.results[0].stat.exists or p2pnfs_lacks_nft
   block:
     - name: Find the package manager
       ansible.builtin.setup:
@@ -14,6 +17,17 @@
       ansible.builtin.package:
         name: "{{ 'nfs-common' if ansible_facts.pkg_mgr == 'apt' else 'nfs-utils' }}"
 
+    - name: Install nftables
+      ansible.builtin.package:
+        name: nftables
+      when: p2pnfs_lacks_nft
+
+    - name: Make the peer's service load the rules that protect its port
+      ansible.builtin.systemd:
+        name: "{{ p2pnfs_unit }}"
+        state: reloaded
+      when: p2pnfs_lacks_nft and not ansible_check_mode
+
 # The peer is only ordered before the mount. If it were required, its restart would unmount.
 - name: Update /etc/fstab
   ansible.builtin.lineinfile:
@@ -21,7 +35,8 @@
     regexp: '^\s*[^#\s]\S*\s+{{ p2pnfs_mount_point | regex_escape }}/?\s'
     line: >-
       {{ item.src | replace(' ', p2pnfs_space) }} {{ p2pnfs_mount_point }} nfs4
-      nosuid,nodev,{{ item.opts | default('noatime') }},x-systemd.after={{ p2pnfs_unit }} 0 0
+      {{ lookup('template', 'access.j2') | trim }}nosuid,nodev,{{
+        item.opts | default('noatime') }},x-systemd.after={{ p2pnfs_unit }} 0 0
     state: "{{ item.state | default('present') }}"
     backup: true
   vars:
