@@ -8,13 +8,14 @@ import subprocess
 
 import pytest
 from guests import Guest
-from support import run
+from support import run, wait_until
 
 EXAMPLES = "/usr/share/p2pnfs/mounts"
 FILE_BYTES = 2 << 20
 # The mount points of the examples. /data is a plain export, and /env has metadata on peers.
 PLAIN = ["/mnt/data", "/mnt/on-demand", "/nfs/data"]
 REFERRED = ["/mnt/env", "/opt/env", "/nfs/env", "/srv/env"]
+PEER = "the cluster's mount address"
 
 
 class Server:
@@ -88,7 +89,8 @@ def node(network, server, deb):
 def mounted_address(node, directory):
     """Uses `directory`, and returns the address of the server that the kernel sends calls to."""
     options = node.output(f"ls {directory}/ >/dev/null; findmnt -nt nfs4 -o OPTIONS {directory}")
-    return re.search(r",addr=([\d.]+)", options)[1]
+    address = re.search(r",addr=([\d.]+)", options)[1]
+    return PEER if address.startswith("127.80.") else address
 
 
 def bytes_from_peer(node):
@@ -103,8 +105,8 @@ def test_the_boot_has_no_failed_unit_and_no_ordering_cycle(node):
 
 @pytest.mark.parametrize("directory", PLAIN + REFERRED)
 def test_a_mount_reads_through_the_peer(network, server, node, directory):
-    export, host = ("env", node) if directory in REFERRED else ("data", network)
-    assert mounted_address(node, directory) == host.address
+    export, address = ("env", PEER) if directory in REFERRED else ("data", network.address)
+    assert mounted_address(node, directory) == address
     before = bytes_from_peer(node)
     server.assert_readable(node, directory, export)
     assert bytes_from_peer(node) - before >= FILE_BYTES
@@ -150,7 +152,32 @@ def test_an_upgrade_restarts_the_peer_without_unmounting(server, node, deb):
     assert after[0] != before[0] and after[1:] == before[1:]
     server.assert_readable(node, "/mnt/data", "data")
     server.assert_readable(node, "/mnt/env", "env")
-    assert mounted_address(node, "/mnt/env") == node.address
+    assert mounted_address(node, "/mnt/env") == PEER
+    assert "until this node's mounts are gone" not in node.output("journalctl -b -u p2pnfs-peer")
+
+
+def test_mount_a_adds_no_second_mount_even_if_the_peer_is_drained(node):
+    for command in "true", "p2pnfs drain --wait", "p2pnfs undrain":
+        node.run(f"{command}; mount -a")
+        assert node.output("grep -c ' /mnt/env nfs4 ' /proc/mounts") == "1"
+
+
+def test_doctor_says_that_a_kernel_without_nftables_leaves_the_port_unprotected(node):
+    assert not node.succeeds("nft list table inet p2pnfs")
+    findings = node.output("p2pnfs doctor --config /etc/p2pnfs/peer.yml --no-disk", check=False)
+    assert "any local user could answer" in findings and "served by this node's peer" in findings
+
+
+def test_a_peer_that_is_stopped_first_serves_until_it_is_unmounted(server, node):
+    node.run("systemctl stop --no-block p2pnfs-peer")
+    log = "journalctl -b -u p2pnfs-peer"
+    wait_until(lambda: "until this node's mounts are gone" in node.output(log), "the signal")
+    server.assert_readable(node, "/mnt/env", "env")
+    node.run("systemctl stop nfs-server autofs /mnt/env /opt/env /srv/env p2pnfs-peer")
+    assert "stopping with mounts" not in node.output(log)
+    assert node.output("systemctl show --value -p Result p2pnfs-peer") == "success"
+    node.run("systemctl start p2pnfs-peer nfs-server autofs /mnt/env")
+    assert mounted_address(node, "/mnt/env") == PEER
 
 
 def test_a_shutdown_unmounts_everything_before_the_peer_stops(node):
@@ -173,7 +200,9 @@ def test_a_shutdown_unmounts_everything_before_the_peer_stops(node):
 def change_peer(node):
     """Stops the peer and /opt/env, and applies a sed script to peer.yml for one test."""
     yield lambda script: node.run(f"""
-        systemctl stop opt-env.mount p2pnfs-peer
+        systemctl stop opt-env.mount
+        systemctl kill --kill-whom main --signal INT p2pnfs-peer || true
+        systemctl stop p2pnfs-peer
         sed -i.good '{script}' /etc/p2pnfs/peer.yml""")
     node.run("""
         systemctl stop opt-env.mount
@@ -188,6 +217,8 @@ def test_a_broken_peer_blocks_no_mount(network, server, node, change_peer, scrip
     assert node.output("systemctl is-active p2pnfs-peer", check=False) == state
     assert mounted_address(node, "/opt/env") == network.address
     server.assert_readable(node, "/opt/env", "env")
+    findings = node.output("p2pnfs doctor --config /etc/p2pnfs/peer.yml.good", check=False)
+    assert "/opt/env sends all lookups" in findings and "was not running" in findings
 
 
 @pytest.mark.quick
