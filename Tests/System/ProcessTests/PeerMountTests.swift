@@ -227,17 +227,18 @@ extension ProcessTests {
         try RawClient(to: cluster.mdsNode.address).lookup(
           "small", in: Self.root(of: "env", cluster))
       }
-      try await eventually("the peer has opened the file by itself") {
-        try await node.inside {
-          let client = try RawClient(to: node.address, owner: "holder")
+      try await node.inside {
+        let client = try RawClient(to: node.address, owner: "holder")
+        for _ in 0..<200 {
           let directory = try client.lookup("env")
+          let open = try client.perform(OPEN.self, client.opening("small"), on: directory)
+          // Only the peer's own stateids begin with this byte.
+          if open.stateid.other.high >> 56 == 0xff { return }
+          try client.close((handle, open.stateid))
           _ = try client.lookup("small", in: directory)
-          let stateid = try client.perform(OPEN.self, client.opening("small"), on: directory)
-            .stateid
-          if stateid.other.high >> 56 == 0xff { return true }
-          try client.close((handle, stateid))
-          return false
+          usleep(100_000)
         }
+        throw LabError("the peer does not open the file by itself")
       }
       try await eventually("the peer has named the file") {
         try await first.entries("kept_files") == 1

@@ -73,6 +73,27 @@ import Testing
     }
   }
 
+  @Test("a file that is open at the MDS is read from the cache, until another client writes it")
+  func grant() async throws {
+    try await withMount { cluster, client in
+      try Data([1]).write(to: URL(fileURLWithPath: cluster.directory.path + "/rw/file"))
+      let file = try client.open("rw/file")
+      let arguments = READ4args(stateid: file.stateid, offset: 0, count: 10)
+      func read() throws -> [UInt8] {
+        try client.perform(READ.self, arguments, on: file.handle).data.flatMap(\.readableBytesView)
+      }
+      try cluster.wait(for: "the peer to serve the READ") {
+        try read() == [1] && cluster.peers[0].counter("reads") > 0
+      }
+      let writer = try RawClient(connect(to: cluster.mds))
+      writer.credential = client.credential
+      try cluster.wait(for: "the write") {
+        try nfsStatus { try writer.overwrite("rw/file", with: [2]) } == .NFS4_OK
+      }
+      #expect(try read() == [2])
+    }
+  }
+
   @Test("a client can use neither the peer's operations nor the peer's slot")
   func reserved() async throws {
     try await withMount { _, client in

@@ -46,9 +46,12 @@ import Testing
   func layouts() throws {
     try TestClient(server, "peer").register(1)
     let (client, file) = (try TestClient(server, relay: 7), server.tree.add("file"))
-    let mask = GETATTR4args(attrRequest: Bitmap4(attributes: [FATTR4.FS_LAYOUT_TYPES]))
+    let mask = GETATTR4args(
+      attrRequest: Bitmap4(attributes: [FATTR4.SUPPORTED_ATTRS, FATTR4.FS_LAYOUT_TYPES]))
     let reply = try client.run(GETATTR.self, mask, on: file)
-    #expect(try FileAttributes(decoding: reply.objAttributes).fsLayoutTypes == [])
+    let attributes = try FileAttributes(decoding: reply.objAttributes)
+    #expect(attributes.fsLayoutTypes == [])
+    #expect(attributes.supportedAttrs?.contains(bit: FATTR4.MDSTHRESHOLD) == false)
     #expect(
       status { try client.layout(file, client.open(file).stateid) } == .NFS4ERR_LAYOUTUNAVAILABLE)
   }
