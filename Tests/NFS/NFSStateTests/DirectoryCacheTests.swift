@@ -22,7 +22,7 @@ import XDR
     (all.type, all.change, all.size, all.fileid, all.mountedOnFileid) = (.NF4REG, 1, 2, 3, 4)
     (all.mode, all.numlinks, all.spaceUsed) = (0o644, 5, 6)
     (all.fsid, all.rawdev) = (Fsid4(major: 7, minor: 8), Specdata4(specdata1: 9, specdata2: 10))
-    (all.owner, all.ownerGroup) = (OwnerName.id(12345), OwnerName(id: 1000))
+    (all.owner, all.ownerGroup) = (OwnerName.id(12345), OwnerName.id(1000))
     all.timeAccess = Nfstime4(seconds: 11, nseconds: 12)
     all.timeMetadata = Nfstime4(seconds: 13, nseconds: 14)
     all.timeModify = Nfstime4(seconds: 15, nseconds: 16)

@@ -265,7 +265,7 @@ extension ProcessTests {
         #expect(status == .NFS4ERR_PNFS_NO_LAYOUT)
         // A client of this member's own mount does entitle it to a private file.
         let mounted = try rogue.relayedClient(of: cluster.mdsNode.address, at: .unknown)
-        let file = try mounted.open("export/secret2")
+        let file = try mounted.open("secret2")
         var routed =
           stolen.fh.bytes.getSlice(at: stolen.fh.bytes.readerIndex, length: 8) ?? ByteBuffer()
         routed.writeImmutableBuffer(file.handle.bytes)
