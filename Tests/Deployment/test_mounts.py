@@ -176,7 +176,8 @@ def test_a_peer_that_is_stopped_first_serves_until_it_is_unmounted(server, node)
     node.run("systemctl stop nfs-server autofs /mnt/env /opt/env /srv/env p2pnfs-peer")
     assert "stopping with mounts" not in node.output(log)
     assert node.output("systemctl show --value -p Result p2pnfs-peer") == "success"
-    node.run("systemctl start p2pnfs-peer nfs-server autofs /mnt/env")
+    # Stopping /mnt/env also stopped this target, which orders the next test's shutdown.
+    node.run("systemctl start p2pnfs-peer nfs-server autofs remote-fs.target")
     assert mounted_address(node, "/mnt/env") == PEER
 
 
@@ -192,7 +193,7 @@ def test_a_shutdown_unmounts_everything_before_the_peer_stops(node):
                "[Service]\nExecStop=+/bin/cp /proc/1/mounts /var/cache/p2pnfs/mounts-at-stop\n")
     node.run("systemctl daemon-reload")
     node.reboot()
-    assert " nfs4 " not in node.output("cat /var/cache/p2pnfs/mounts-at-stop")
+    assert node.output("sed -n /nfs4/p /var/cache/p2pnfs/mounts-at-stop") == ""
     assert not re.search("timed out|not responding", node.console.read_text(errors="replace"))
 
 
