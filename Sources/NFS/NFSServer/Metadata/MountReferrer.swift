@@ -75,8 +75,9 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
     for object: FileSystem.Object, client: HostAddress, owner: [UInt8]? = nil
   ) -> [HostAddress] {
     // A client behind the node's address, such as a virtual machine, has another loopback
-    // interface, where any of its users could listen. Linux ends its owner with its host name.
-    let host = owner?.split { $0 == UInt8(ascii: " ") || $0 == UInt8(ascii: "/") }.last
+    // interface, where any of its users could listen. Linux ends its owner with its host name, and
+    // `ClientOwner4.qualified(by:)` may have appended a remark in parentheses.
+    let host = owner?.prefix { $0 != UInt8(ascii: "(") }.split { " /".utf8.contains($0) }.last
     let isLocal =
       hosts(at: client).contains { !$0.isEmpty && (owner == nil || $0[...] == host) }
       && serverState.exportPolicy.metadataExports(forPeerAt: client).contains(object.exportID)

@@ -111,6 +111,7 @@ import Testing
     "only a client on the peer's own host is sent to the mount address",
     arguments: [
       ("Linux NFSv4.2 node", 2, true), ("Linux NFSv4.1 unique/node", 2, true),
+      ("Linux NFSv4.2 node (xprtsec=tls)", 2, true),
       ("Linux NFSv4.2 guest-node", 2, false), ("Linux NFSv4.2 node", 3, false),
     ])
   func mountAddress(owner: String, host: Int, isLocal: Bool) throws {
