@@ -127,7 +127,9 @@ struct PeerSlot: Sendable {
       builder.append(
         SEQUENCE.self, session.nextSequence(isBehind: status == .NFS4ERR_SEQ_MISORDERED))
       build(&builder)
-      guard let compound = RelayedCompound(builder.finish()) else { break }
+      guard connection.channel.isActive, let compound = RelayedCompound(builder.finish()) else {
+        break
+      }
       let reply = await withCheckedContinuation { done in
         connection.eventLoop.execute {
           mounts.send(compound, as: user.credential, by: caller, on: relay, reason) {

@@ -17,7 +17,7 @@ import XDR
 /// It is `@unchecked Sendable` because only the client connection's event loop accesses it, apart
 /// from `isConnected`.
 final class Relay: @unchecked Sendable {
-  /// The results of a call, and when it was last sent.
+  /// Receives the result of a call and the time at which the call was last sent.
   typealias Completion = @Sendable (Result<ByteBuffer, RPCCallError>, _ sentAt: Instant) -> Void
 
   private struct Message {
@@ -113,6 +113,8 @@ final class Relay: @unchecked Sendable {
     guard connecting == nil else { return }
     connecting = Task {
       let result = await open()
+      // The event loop may have ended with the client's connection.
+      guard !Task.isCancelled else { return result?.close() ?? () }
       connection.eventLoop.execute { self.connected(result) }
     }
   }
