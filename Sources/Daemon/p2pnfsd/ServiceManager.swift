@@ -33,7 +33,7 @@ enum ServiceManager {
   }
 
   /// Adds a socket to those that the service manager keeps open during a restart of the service
-  /// (`FileDescriptorStoreMax=`). Nil removes all of them.
+  /// (`FileDescriptorStoreMax=`). Passing nil removes all stored sockets.
   static func store(_ socket: Int32?) {
     notify("\(socket == nil ? "FDSTOREREMOVE" : "FDSTORE")=1\nFDNAME=nfs", attaching: socket)
   }

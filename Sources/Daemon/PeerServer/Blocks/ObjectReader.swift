@@ -124,7 +124,7 @@ final class ObjectReader: Sendable {
   }
 
   /// Records an access and prefetches the blocks that the reader is likely to need next.
-  /// - Returns: whether the access is sparse.
+  /// - Returns: whether the access looks random, so that only the requested bytes are fetched.
   @discardableResult
   func recordAccess(_ bytes: Range<UInt64>, of file: BlockFile, by client: UInt64) -> Bool {
     let advice = blocks.advise(bytes, of: file, client: client)

@@ -35,7 +35,7 @@ enum Awaited: Sendable {
 struct Requester: Sendable {
   let caller: Caller
   let clientid: Clientid4
-  /// The session, if it is a mount's and therefore the MDS's.
+  /// The session, if the call came through a peer's mount. The MDS created that session.
   let mount: MountSession?
 }
 

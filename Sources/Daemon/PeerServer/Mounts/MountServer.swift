@@ -275,7 +275,7 @@ final class MountServer: Sendable {
 
   // MARK: Maintenance
 
-  /// Renews the leases of live clients at the MDS, and forgets dead ones. Call it about once a
+  /// Renews the MDS leases of active clients and removes expired clients. Call it about once a
   /// second.
   func expire(now: Instant) {
     sessions.expire()
