@@ -264,6 +264,19 @@ final class DataServer: RPCService {
         if context.hasLayout { try check(handle) }
       case .OP_READ:
         try read(run.arguments(READ.self), &context, &run.meter).encode(to: &encoder)
+      case .OP_READ_PLUS:
+        let wanted = try run.arguments(READ_PLUS.self)
+        let arguments = READ4args(
+          stateid: wanted.stateid, offset: wanted.offset, count: wanted.count)
+        let results = try read(arguments, &context, &run.meter)
+        // Holes are sent as zeros, in one data segment.
+        let segments = results.data.contains { $0.readableBytes > 0 } ? [results.data] : []
+        encoder.bool(results.eof)
+        encoder.array(segments) { data, encoder in
+          DataContent4.NFS4_CONTENT_DATA.encode(to: &encoder)
+          encoder.uint64(wanted.offset)
+          encoder.opaqueSlices(data)
+        }
       default: try mounts.operations.perform(opnum, &run, &context, &encoder)
       }
     } catch {
@@ -453,8 +466,8 @@ final class DataServer: RPCService {
     else { return divert(&call, .fail(.NFS4ERR_NOTSUPP)) }
     do throws(Detour) {
       try compound.translate {
-        [clientid = call.context.requester.clientid] stateid throws(Detour) in
-        try mounts.store.translate(stateid, of: clientid)
+        [clientid = call.context.requester.clientid] stateid, opnum throws(Detour) in
+        try mounts.store.translate(stateid, of: clientid, for: opnum)
       }
     } catch {
       return divert(&call, error)

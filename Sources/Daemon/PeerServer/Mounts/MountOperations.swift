@@ -33,7 +33,7 @@ final class MountOperations: Sendable {
   var unavailableCount: Int { unavailable.withLock { $0.count } }
   func expire(now: Instant) { unavailable.withLock { $0.expire(now: now) } }
 
-  /// Runs an operation other than PUTFH and READ, and encodes its results.
+  /// Runs an operation other than PUTFH, READ and READ_PLUS, and encodes its results.
   func perform(
     _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: inout Call.Context,
     _ encoder: inout XDREncoder
@@ -84,8 +84,7 @@ final class MountOperations: Sendable {
     case .OP_LOCK, .OP_LOCKU:
       // No other node can reach a file that the MDS has lost, so no lock on it conflicts.
       guard run.isLastOperation, removed(context) != nil else { throw .relay(.operation) }
-      let other = StateidOther(high: 0xfe << 56, low: .random(in: 1...(.max)))
-      var stateid = Stateid4(seqid: 0, other: other)
+      var stateid = Stateid4(seqid: 0, other: .randomOfPeer())
       if opnum == .OP_LOCKU {
         stateid = try run.arguments(LOCKU.self).lockStateid
       } else if case .lockOwner(let known) = try run.arguments(LOCK.self).locker {
@@ -314,11 +313,9 @@ final class MountOperations: Sendable {
     guard unavailable.withLock({ $0[handle] ?? now <= now }) else {
       throw .relay(.blockUnavailable)
     }
-    guard open != nil || stateid == .anonymous else {
-      // Only the MDS knows whether a lock or a delegation is still valid.
-      guard stateid.other != .zero, stateid.other != .ones else { throw .relay(.operation) }
-      return .grant(stateid)
-    }
+    // A lock or a delegation is valid while the MDS has no status flags for the client.
+    guard open != nil || stateid == .anonymous || stateid.other != .zero && !stateid.other.isOfPeer
+    else { throw .relay(.operation) }
     do throws(Detour) {
       let file = try listedFile(&context)
       guard file.type == .NF4REG, file.flags.contains(.worldReadable) else {
@@ -333,7 +330,9 @@ final class MountOperations: Sendable {
             ?? reader.contents(of: file),
           reader: file.size > DirectoryObject.wholeFileBytes ? clientid : nil,
           expires: now + DirectoryLease.reuseTime))
-    } catch .relay(let reason) where open != nil && reason != .draining && reason != .notCacheable {
+    } catch .relay(let reason)
+      where stateid != .anonymous && ![.draining, .notCacheable].contains(reason)
+    {
       return .grant(try store.translate(stateid, of: clientid))
     }
   }

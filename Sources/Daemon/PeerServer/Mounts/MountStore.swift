@@ -60,9 +60,11 @@ final class MountStore: Sendable {
   }
 
   /// See `MountTable.translate`.
-  func translate(_ stateid: Stateid4, of clientid: Clientid4) throws(Detour) -> Stateid4 {
+  func translate(_ stateid: Stateid4, of clientid: Clientid4, for opnum: NfsOpnum4 = .OP_READ)
+    throws(Detour) -> Stateid4
+  {
     try withTable { table in
-      Result { () throws(Detour) in try table.translate(stateid, of: clientid) }
+      Result { () throws(Detour) in try table.translate(stateid, of: clientid, for: opnum) }
     }.get()
   }
 

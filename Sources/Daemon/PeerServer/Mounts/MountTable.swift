@@ -92,8 +92,7 @@ struct MountTable: Sendable {
   /// The open files that no longer exist at the MDS, with their contents.
   private(set) var removed: [NfsFh4: (file: ListedFile, data: ByteBuffer)] = [:]
   private var pinnedBytes = 0
-  /// The stateids of the MDS have a small number in their first byte.
-  private var lastStateid = StateidOther(high: 0xff << 56, low: .random(in: 1...(.max)))
+  private var lastStateid = StateidOther.randomOfPeer()
   /// The changes that have not been saved yet.
   var changes: [Change] = []
 
@@ -243,7 +242,7 @@ struct MountTable: Sendable {
       let offset = known.map { $0.stateid.seqid &+ 1 &- stateid.seqid } ?? 0
       open.upstream = MountOpen.Upstream(other: stateid.other, seqidOffset: offset)
     }
-    // The client revalidates its cache with this reply.
+    // The client revalidates its cache with this reply, so the peer stops tracking its version.
     (open.isLocal, open.assumption, open.isMixed) = (open.isLocal && !reads, nil, false)
     return advance(open, to: stateid)
   }
@@ -273,8 +272,14 @@ struct MountTable: Sendable {
 
   /// Returns the MDS's stateid for one that a client has sent.
   /// - Throws: a wait if the MDS has to learn of the open first, or the status of the call.
-  func translate(_ stateid: Stateid4, of clientid: Clientid4) throws(Detour) -> Stateid4 {
+  func translate(_ stateid: Stateid4, of clientid: Clientid4, for opnum: NfsOpnum4) throws(Detour)
+    -> Stateid4
+  {
     guard let open = open(stateid.other, of: clientid) else { return stateid }
+    // A lock would give the client another stateid to read with.
+    guard !open.isMixed || ![.OP_READ, .OP_READ_PLUS, .OP_LOCK].contains(opnum) else {
+      throw .fail(.NFS4ERR_STALE)
+    }
     guard let upstream = open.upstream, !open.isLocal else {
       throw removed[open.key.handle] == nil
         ? .park(.reopening(stateid.other)) : .fail(.NFS4ERR_STALE)
@@ -311,6 +316,13 @@ struct MountTable: Sendable {
       opens.values[index].announcedAt = time
     }
   }
+}
+
+extension StateidOther {
+  /// Whether a peer has issued it. Those of the MDS have a small number in their first byte.
+  var isOfPeer: Bool { high >> 56 == 0xff }
+
+  static func randomOfPeer() -> Self { Self(high: 0xff << 56, low: .random(in: 1...(.max))) }
 }
 
 extension MountOpen {

@@ -66,12 +66,15 @@ struct RelayedCompound: Sendable {
   }
 
   /// Replaces every stateid that can be that of an open.
-  mutating func translate(_ stateid: (Stateid4) throws(Detour) -> Stateid4) throws(Detour) {
+  mutating func translate(_ stateid: (Stateid4, NfsOpnum4) throws(Detour) -> Stateid4)
+    throws(Detour)
+  {
     for operation in operations {
       for offset in Self.stateidOffsets(of: operation) {
         let position = index(of: operation.rest) + offset
         guard let bytes = arguments.getSlice(at: position, length: 16),
-          let sent = try? Stateid4(xdr: bytes), case let new = try stateid(sent), new != sent
+          let sent = try? Stateid4(xdr: bytes), case let new = try stateid(sent, operation.opnum),
+          new != sent
         else { continue }
         arguments.setBuffer(new.xdr, at: position)
       }

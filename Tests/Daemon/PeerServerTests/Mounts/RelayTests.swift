@@ -85,6 +85,14 @@ import Testing
       try cluster.wait(for: "the peer to serve the READ") {
         try read() == [1] && cluster.peers[0].counter("reads") > 0
       }
+      // Linux reads with READ_PLUS where it was built with that option.
+      let before = try cluster.peers[0].counter("reads")
+      for offset in [0, 1] as [UInt64] {
+        let plus = READ_PLUS4args(stateid: file.stateid, offset: offset, count: 10)
+        let reply = try client.perform(READ_PLUS.self, plus, on: file.handle)
+        #expect(reply.eof && reply.contents.count == 1 - Int(offset))
+      }
+      #expect(try cluster.peers[0].counter("reads") == before + 2)
       let writer = try RawClient(connect(to: cluster.mds))
       writer.credential = client.credential
       try cluster.wait(for: "the write") {
