@@ -68,10 +68,13 @@ final class MountStore: Sendable {
     }.get()
   }
 
-  /// Reports a journal that cannot be written, and tries again. Call it about once a second.
+  /// Replaces a journal that was removed or could not be written, and reports a failure. Call it
+  /// about once a second.
   func maintain() {
     let (journal, failure) = state.withLock { state in
-      if state.failure != nil { Self.rewrite(&state) }
+      var status = stat()
+      let isRemoved = fstat(state.descriptor, &status) == 0 && status.st_nlink == 0
+      if state.failure != nil || isRemoved { Self.rewrite(&state) }
       return (state.journal, state.failure)
     }
     guard let journal, let failure else { return }

@@ -140,7 +140,7 @@ import VFS
     }
   }
 
-  @Test("a journal that cannot be written is reported, and written once that is possible")
+  @Test("a journal that cannot be written is reported, and a missing one is written again")
   func unwritable() throws {
     try withTemporaryDirectory { directory in
       let problems = ProblemTracker(logger: quiet)
@@ -150,6 +150,8 @@ import VFS
       #expect(problems.active.map(\.kind) == ["mount_table_unwritable"])
       try FileManager.default.createDirectory(
         atPath: directory + "/missing", withIntermediateDirectories: false)
+      store.maintain()
+      try FileManager.default.removeItem(atPath: directory + "/missing/mounts")
       store.maintain()
       #expect(FileManager.default.fileExists(atPath: directory + "/missing/mounts"))
     }
