@@ -10,10 +10,14 @@ extension ServiceTests {
   struct DirectoryLeaseTests {
     private static let loaded = #"mount_objects_loaded_total{kind="directory"}"#
 
-    private func start() async throws -> (cluster: Cluster, mds: Daemon, peer: Daemon) {
+    /// - Parameter isUsed: whether a client uses the peer's mount.
+    private func start(isUsed: Bool = true) async throws -> (
+      cluster: Cluster, mds: Daemon, peer: Daemon
+    ) {
       let cluster = try await Cluster.create()
       try FileManager.default.createDirectory(
         atPath: cluster.exportPath + "/project/tree/old", withIntermediateDirectories: true)
+      try Noise.write(Cluster.largeBytes, seed: 1, to: cluster.exportPath + "/project/cold")
       let mds = try await cluster.mds.start {
         $0.serveMetadata()
         $0.leaseSeconds = 90
@@ -23,6 +27,7 @@ extension ServiceTests {
             overrides: ["serve: {exclude: ['*.tmp']}"]))
       }
       let peer = try await cluster.peer.start()
+      guard isUsed else { return (cluster, mds, peer) }
       try await eventually("the peer uses the directory's object") {
         try await Self.look(cluster)
         return try await peer.metric(Self.loaded) > 0
@@ -56,6 +61,52 @@ extension ServiceTests {
       let (cluster, _, peer) = try await start()
       await peer.kill()
       try await rename("small", in: "rw", cluster)
+    }
+
+    @Test("a dead peer that was never used holds no change for a lease, also after a reload")
+    func unusedPeer() async throws {
+      let (cluster, _, peer) = try await start(isUsed: false)
+      try await cluster.waitUntilRegistered(cluster.peer)
+      peer.stop()
+      try await rename("small", in: "rw", cluster)
+      let path = cluster.directory + "/unrelated"
+      try FileManager.default.createDirectory(
+        atPath: path + "/old", withIntermediateDirectories: true)
+      try await cluster.mds.apply {
+        $0.exports.append(Export(path: path, pseudo: "/other", isWritable: true, squash: .none))
+      }
+      try await rename("old", in: "other", cluster)
+      await peer.kill()
+    }
+
+    @Test("a change does not wait for a node's cold reads over a slow link")
+    func slowReader() async throws {
+      let (cluster, _, peer) = try await start()
+      let node = cluster.peerNode
+      try await eventually("the peer uses the object of the file's directory") {
+        try await node.inside {
+          let client = try RawClient(to: node.address)
+          _ = try client.lookup("project/cold", in: client.lookup("env"))
+        }
+        return try await peer.metric(Self.loaded) > 1
+      }
+      // At this rate, the reads take half a minute.
+      try await node.limit(megabitsPerSecond: 1)
+      let (isSent, isRead) = (Flag(), Flag())
+      async let reads: Void = node.inside {
+        let client = try RawClient(to: node.address, seconds: 60)
+        let file = try client.open("env/project/cold")
+        client.connection.onSent = { isSent.set() }
+        for offset in stride(from: 0, to: UInt64(Cluster.largeBytes), by: 1 << 20) {
+          try client.read(file.handle, file.stateid, offset: offset, count: 1 << 20)
+        }
+        isRead.set()
+      }
+      try await eventually("a READ is in progress") { isSent.isSet }
+      try await rename("tree", in: "rw/project", cluster)
+      #expect(!isRead.isSet)
+      try await node.limit(megabitsPerSecond: 1000)
+      try await reads
     }
 
     @Test("a directory that is renamed in an export with serve rules costs peers no other object")
