@@ -133,12 +133,7 @@ extension StockClients {
         """)
       // The peer gets the directory objects, but of the contents only the start of the large file.
       let start = "cd /mnt/env/unnoticed; "
-      try await eventually("the peer has the directories", within: .seconds(30)) {
-        let before = try await forwardedCalls(cluster)
-        let look = "echo 3 > /proc/sys/vm/drop_caches; \(start) stat */file && head -c 1 large/file"
-        guard try await guest.run(look).status == 0 else { return false }
-        return try await forwardedCalls(cluster) == before
-      }
+      try await cache("unnoticed", reading: "head -c 1 large/file", on: guest, cluster)
       try await cluster.onHost(
         """
         echo 'LIMIT = 1000000; VERSION = 2' > longer/file; echo V=2 > shorter/file; : > emptied/file
@@ -157,22 +152,109 @@ extension StockClients {
       }
     }
 
-    @Test(
-      "a partly cached program starts after a change on the server that keeps its contents",
-      arguments: ["chmod 775 bash", "ln bash other", "ln bash ../elsewhere"])
-    func sameContents(change: String) async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(0, cluster)
-      let folder = "same-" + change.filter(\.isLetter)
-      try await cluster.onHost("mkdir -p \(folder)/bin && cp /bin/bash \(folder)/bin")
-      let program = "/mnt/env/\(folder)/bin/bash"
-      try await eventually("the peer has the start of the program", within: .seconds(30)) {
+    /// Waits until the peer has the directories in a folder, and fills its cache with a command. It
+    /// does not look up the files, because the MDS would then keep them open for a while.
+    private func cache(
+      _ folder: String, reading command: String, on guest: Guest, _ cluster: StockCluster
+    ) async throws {
+      try await eventually("the peer has the directories", within: .seconds(30)) {
         let before = try await forwardedCalls(cluster)
-        let look = try await guest.run("echo 3 > /proc/sys/vm/drop_caches; head -c 1 \(program)")
+        let look = try await guest.run(
+          "echo 3 > /proc/sys/vm/drop_caches; cd /mnt/env/\(folder) && ls *")
         return try await forwardedCalls(cluster) == before && look.status == 0
       }
-      try await cluster.onHost(change, in: folder + "/bin")
-      #expect(try await guest.check("\(program) -c 'echo started'") == "started\n")
+      try await guest.check("cd /mnt/env/\(folder) && \(command)")
+      try await guest.dropCaches()
+    }
+
+    /// Makes a change on the server and starts a command before the MDS can report the change.
+    private func start(
+      _ command: String, on guest: Guest, racing change: String, in folder: String,
+      _ cluster: StockCluster
+    ) async throws -> Guest.Job {
+      let mds = try cluster.mds.daemon
+      mds.stop()
+      defer { mds.resume() }
+      try await cluster.onHost(change, in: folder)
+      let job = try guest.start("cd /mnt/env/\(folder); \(command)")
+      // The command may need the MDS, so the pause cannot last until it has ended.
+      try await Task.sleep(for: .seconds(1))
+      return job
+    }
+
+    @Test("a partly cached program starts after a change on the server that keeps its contents")
+    func sameContents() async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(0, cluster)
+      let changes = ["touch bash", "chmod 775 bash", "ln bash other", "ln bash ../elsewhere$$"]
+      try await cluster.onHost(
+        "for n in $(seq 0 \(2 * changes.count - 1)); do install -D /bin/bash same/$n/bash; done")
+      try await cache("same", reading: "head -c 1 */bash", on: guest, cluster)
+      for (number, change) in (changes + changes).enumerated() {
+        let (command, folder) = ("./bash -c 'echo started'", "same/\(number)")
+        let job: Guest.Job
+        if number < changes.count {
+          job = try await start(command, on: guest, racing: change, in: folder, cluster)
+        } else {
+          try await cluster.onHost(change, in: folder)
+          job = try guest.start("cd /mnt/env/\(folder); \(command)")
+        }
+        let result = try await job.output()
+        #expect(result.output == "started\n", "\(folder), \(change): \(result.error)")
+      }
+    }
+
+    @Test("a file that is replaced on the server around its open is later read as one version")
+    func replacedAroundOpen() async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(0, cluster)
+      // Each file is large or small, cached or not, and replaced before or after the open.
+      try await cluster.onHost(
+        """
+        mkdir replaced && cd replaced &&
+        for name in $(bash -c 'echo {1000,2000000}-{cached,cold}-{before,after}'); do
+          mkdir $name && for file in file next; do
+            head -c ${name%%-*} /dev/urandom > $name/$file && md5sum < $name/$file >> ../$name.sums
+          done
+        done
+        """)
+      try await cache("replaced", reading: "md5sum *-cached-*/file", on: guest, cluster)
+      func read(_ time: String) -> String {
+        """
+        for name in *-\(time); do
+          { touch /tmp/open-$name; sleep 5; echo $name $(md5sum); } < $name/file &
+        done; wait
+        """
+      }
+      func replace(_ time: String) -> String { "for d in *-\(time); do mv $d/next $d/file; done" }
+      let first = try guest.start("cd /mnt/env/replaced; " + read("after"))
+      try await guest.check("until [ $(ls /tmp/open-* | wc -l) = 4 ]; do sleep 0.01; done")
+      let second = try await start(
+        read("before"), on: guest, racing: replace("after") + "; " + replace("before"),
+        in: "replaced", cluster)
+      for job in [first, second] {
+        let lines = try await job.quietOutput(within: .seconds(60)).split(separator: "\n")
+        #expect(lines.count == 4)
+        for words in lines.map({ $0.split(separator: " ") }) {
+          let sums = try await cluster.onHost("cat \(words[0]).sums")
+          let allowed = words[0].hasSuffix("after") ? sums.prefix(32) : sums[...]
+          #expect(allowed.contains(words[1]), "\(words[0])")
+        }
+      }
+    }
+
+    @Test("a file that is created on the server is found by the first lookup after its report")
+    func createdOnServer() async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(0, cluster)
+      _ = try await referred(
+        0, cluster, at: "/mnt/fresh", options: "vers=4.2,noac,lookupcache=none")
+      try await cluster.onHost("mkdir -p created/in && touch created/in/old")
+      try await cache("created", reading: "true", on: guest, cluster)
+      try await cluster.onHost("echo new > new; touch later", in: "created/in")
+      // Linux remembers a failed lookup, so the wait uses another name and another mount.
+      try await guest.wait(for: "/mnt/fresh/created/in/later")
+      #expect(try await guest.check("cat /mnt/env/created/in/new") == "new\n")
     }
 
     /// Makes two versions of a package, as wheels and as trees, and three installations of the
