@@ -93,10 +93,12 @@ public struct ImportCluster: Sendable {
     let peerTraffic = try await PeerTraffic(of: peer)
     try originLog.take()
     let (counters, cpuSeconds) = (try await origin.counters(), try mds.cpuSeconds())
+    let peerCPUSeconds = try peer?.cpuSeconds() ?? 0
     run.seconds = try await withThrowingTaskGroup(of: Duration.self) { group in
       for index in indices { group.addTask { try await client(index) } }
       return try await group.reduce(.zero, max) / .seconds(1)
     }
+    run.peerCPUSeconds = try peer.map { try $0.cpuSeconds() - peerCPUSeconds }
     // Wait for the revocations that follow the unmount. The wait is bounded, because periodic
     // reports may keep the link busy.
     for _ in 0..<10 {

@@ -46,6 +46,8 @@ public struct ImportRun: Codable, Sendable {
   public var filesRead = 0
   /// The RPCs that an additional node's peer sent to other members, including the MDS.
   public var peerRequests: Int?
+  /// The CPU time of the node's peer. If several nodes run, this is the last one's.
+  public var peerCPUSeconds: Double?
   /// What the node's peer served and fetched. If several nodes run, this is the last one's.
   public var peer: PeerTraffic?
 
@@ -100,11 +102,12 @@ public struct ImportReport: Encodable, Sendable {
         "\(run.mode), \(run.stage)", "\(Int(run.rpcs.rounded()))", ratio(\.rpcs),
         Quantity.latency(run.cpuSeconds), ratio(\.cpuSeconds), Quantity.bytes(run.sentBytes),
         Quantity.latency(run.seconds), ratio(\.seconds), run.peerRequests.map { "\($0)" } ?? "",
-        amplification,
+        run.peerCPUSeconds.map(Quantity.latency) ?? "", amplification,
       ]
     }
     let header = [
-      "", "MDS RPCs", "", "MDS CPU", "", "MDS sent", "time", "", "peer's requests", "fetched/asked",
+      "", "MDS RPCs", "", "MDS CPU", "", "MDS sent", "time", "", "peer's requests", "peer's CPU",
+      "fetched/asked",
     ]
     return TextTable.lines([header] + rows)
   }
