@@ -12,6 +12,6 @@ struct BenchProgram: AsyncParsableCommand {
     subcommands: [
       CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
       FaultsCommand.self, SoakCommand.self, ImportCommand.self, ModelCommand.self,
-      SparseCommand.self, ReaderCommand.self, ReplayCommand.self,
+      SparseCommand.self, MountCommand.self, ReaderCommand.self, ReplayCommand.self,
     ])
 }
