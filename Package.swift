@@ -365,6 +365,7 @@ let package = Package(
         nioCore, nioPosix,
       ]),
     support("TestBlocks", ["BlockCache", "BlockStore", "Support", nioCore]),
+    support("TestHistory", ["Support"]),
     support(
       "TestMember",
       [
@@ -455,8 +456,8 @@ let package = Package(
         "AdminAPI", "Availability", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC",
         "ClusterWire", "InProcessCluster", "NFSClient", "NFSServer", "NFSSessions", "NFSState",
         "NFSv4", "NodeIdentity", "ONCRPC", "PeerServer", "Placement", "RPC", "RawNFS", "Settings",
-        "Support", "Swarm", "TestBlocks", "TestMember", "TestPKI", "TestSupport", "VFS", "XDR",
-        crypto, lifecycle, logging, nioCore, nioPosix,
+        "Support", "Swarm", "TestBlocks", "TestHistory", "TestMember", "TestPKI", "TestSupport",
+        "VFS", "XDR", crypto, lifecycle, logging, nioCore, nioPosix,
       ]),
     tests(.cluster, "PlacementTests", ["Placement", "Support"]),
     tests(
@@ -493,7 +494,10 @@ let package = Package(
       .system, "SmokeTests", ["Lab", "LabTraits", "LoadGenerator", logging, nioCore, nioPosix]),
     tests(
       .system, "StockClientTests",
-      ["AdminAPI", "Lab", "LabTraits", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "XDR", nioCore]),
+      [
+        "AdminAPI", "Lab", "LabTraits", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "TestHistory",
+        "XDR", nioCore,
+      ]),
     tests(.base, "SupportTests", ["Support"]),
     tests(
       .cluster, "SwarmTests", ["Availability", "Placement", "Support", "Swarm", "TestSupport"]),

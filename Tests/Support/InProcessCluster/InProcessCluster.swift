@@ -42,6 +42,8 @@ public final class InProcessCluster {
   public let mds: InProcessNode
   /// The peers.
   public private(set) var peers: [InProcessNode] = []
+  /// The link from each peer to the MDS.
+  public private(set) var links: [InProcessLink] = []
 
   /// Starts the nodes and waits until all peers know each other.
   /// - Throws: the error that ended a node, or ``Failure``.
@@ -66,11 +68,12 @@ public final class InProcessCluster {
     try mds.start()
     let network = "127.\(Int.random(in: 1...254)).\(Int.random(in: 0...255))"
     for number in 0..<configuration.peerCount {
+      links.append(try InProcessLink(to: mds))
       let peer = InProcessNode(
         address: "\(network).\(number + 1)", logger: configuration.logger,
         configuration: """
           role: peer
-          mds: \(mds.address):\(mds.port)
+          mds: 127.0.0.1:\(links[number].port)
           locality: {node: peer\(number)}
           cache:
             path: \(base)/cache\(number)
@@ -93,10 +96,11 @@ public final class InProcessCluster {
   /// Runs `body` with a new cluster on a thread that may block, and then stops the cluster.
   /// - Throws: the error of ``init(_:in:)`` or of `body`.
   public static func with(
-    _ configuration: Configuration = Configuration(), _ body: (InProcessCluster) throws -> Void
+    _ configuration: Configuration = Configuration(),
+    _ body: (InProcessCluster) async throws -> Void
   ) async throws {
     try await withTaskExecutorPreference(BlockingExecutor()) {
-      try body(InProcessCluster(configuration, in: TemporaryDirectory()))
+      try await body(InProcessCluster(configuration, in: TemporaryDirectory()))
     }
   }
 

@@ -1,77 +1,78 @@
 import Foundation
+import InProcessCluster
+import TestHistory
 import TestSupport
 import Testing
 
-/// Compares a peer's mount with plain NFS while a random tree changes. Set P2PNFS_TEST_SEED to run
+/// Compares peers' mounts with plain NFS while a random tree changes. Set P2PNFS_TEST_SEED to run
 /// another history.
 @Suite struct DifferentialTests {
-  private struct Difference: Error {
-    let text: String
-  }
-
   @Test("every result through a peer is one that the MDS could have given")
   func history() async throws {
-    let seed = ProcessInfo.processInfo.environment["P2PNFS_TEST_SEED"].flatMap { UInt64($0) } ?? 1
-    var history = MountHistory(seed: seed, stepCount: scaled(24, full: 96))
-    guard var text = try await difference(in: history) else { return }
-    print("seed \(seed): \(text); looking for a shorter history")
-    try await history.shrink { shorter in
-      let found = try await difference(in: shorter)
-      text = found ?? text
-      return found != nil
+    var configuration = InProcessCluster.Configuration(peerCount: 2)
+    // A writer may have to wait for this lease, and a client waits for a minute.
+    configuration.mds = "lease_seconds: 45"
+    configuration.exports = [
+      ("rw", "tree", "access: rw"), ("env", "tree", "serve: {metadata: true}"),
+      ("mirror-rw", "mirror", "access: rw"), ("mirror", "mirror", "access: ro"),
+    ]
+    let failure = try await HistoryRun.failure(episodeCount: scaled(24, full: 48)) { run in
+      try await InProcessCluster.with(configuration) { await run(try TestBed($0)) }
     }
-    Issue.record("seed \(seed): \(text), in the history \(history.steps)")
+    if let failure { Issue.record("\(failure)") }
   }
 
-  private func difference(in history: MountHistory) async throws -> String? {
-    do {
-      try await MountTestBed.with { bed in
-        for (directory, changes) in history.tree.enumerated() {
-          for change in changes { bed.changeOnServer(change, in: directory) }
-        }
-        for step in history.steps { try run(step, on: bed) }
-      }
-      return nil
-    } catch let difference as Difference {
-      return difference.text
-    }
-  }
+  private struct TestBed: HistoryTestBed {
+    let cluster: InProcessCluster
+    let paths: (tree: String, mirror: String)
+    let clients: [(tested: any HistoryClient, twin: any HistoryClient)]
+    let reference: any HistoryClient
+    private let mounts: [RawMount]
 
-  private func run(_ step: MountHistory.Step, on bed: MountTestBed) throws {
-    func check(_ seen: MountTestBed.View, isAmong allowed: [MountTestBed.View]) throws {
-      for (request, result) in seen where !allowed.contains(where: { $0[request] == result }) {
-        let expected = allowed.compactMap { $0[request] }
-        throw Difference(text: "at \(step), \(request) gave \"\(result)\" instead of \(expected)")
+    init(_ cluster: InProcessCluster) throws {
+      let (peers, mds) = (cluster.peers, cluster.mds)
+      let mounts = try [
+        (peers[0], "env"), (mds, "mirror"), (peers[1], "env"), (mds, "mirror"), (mds, "rw"),
+        (mds, "mirror-rw"), (mds, ".direct/env"),
+      ].map { try RawMount($1, from: $0, in: cluster) }
+      (self.cluster, self.mounts, reference) = (cluster, mounts, mounts[6])
+      clients = [0, 2, 4].map { (mounts[$0], mounts[$0 + 1]) }
+      paths = (cluster.directory.path + "/tree", cluster.directory.path + "/mirror")
+    }
+
+    func forwardedCalls(of node: Int) throws -> Int {
+      try cluster.peers[node].counter("mount_forwarded_calls")
+    }
+
+    /// Releases the locks and leases of a stopped MDS, as the end of its process would.
+    private func releaseLocks() throws {
+      let (setOpenFileLock, setLease): (Int32, Int32) = (37, 1024)
+      for name in try FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd") {
+        let path = try? FileManager.default.destinationOfSymbolicLink(
+          atPath: "/proc/self/fd/" + name)
+        guard let descriptor = Int32(name), let path,
+          path.hasPrefix(paths.tree) || path.hasPrefix(paths.mirror)
+        else { continue }
+        var whole = flock(l_type: Int16(F_UNLCK), l_whence: 0, l_start: 0, l_len: 0, l_pid: 0)
+        _ = (fcntl(descriptor, setOpenFileLock, &whole), fcntl(descriptor, setLease, F_UNLCK))
       }
     }
-    @discardableResult
-    func compare(_ directory: Int) throws -> MountTestBed.View {
-      let handle = try bed.handle(of: directory)
-      // The peer is asked first, so that it has no time to catch up.
-      let seen = try bed.view(of: handle, by: bed.mounted)
-      try check(seen, isAmong: [bed.view(of: handle, by: bed.plain)])
-      return seen
-    }
-    switch step {
-    case .restartPeer: try bed.restartPeer()
-    case .restartMDS: try bed.restartMDS()
-    case .throughNFS(let change, let directory):
-      try bed.distribute(directory)
-      try compare(directory)
-      try bed.changeThroughNFS(change, in: directory)
-      try compare(directory)
-    case .onServer(let change, let directory):
-      try bed.distribute(directory)
-      let (before, handle) = try (compare(directory), bed.handle(of: directory))
-      bed.changeOnServer(change, in: directory)
-      // Such a change may take effect a little later, but nothing else may be seen until then.
-      try bed.cluster.wait(for: "\(step) to take effect") {
-        let seen = try bed.view(of: handle, by: bed.mounted, reads: false)
-        let after = try bed.view(of: handle, by: bed.plain, reads: false)
-        try check(seen, isAmong: [before, after])
-        return seen == after
+
+    func inject(_ fault: MountHistory.Fault) throws {
+      switch fault {
+      case .restartPeer(let node): try cluster.peers[node].restart()
+      case .restartMDS:
+        try cluster.mds.stop()
+        try releaseLocks()
+        try cluster.mds.start()
+        for mount in mounts { try mount.recover() }
+      case .pauseMDS(let time):
+        for link in cluster.links { link.interrupt(for: time, breaksConnections: false) }
+      case .pausePeer(let node, let time):
+        cluster.links[node].interrupt(for: time, breaksConnections: false)
+      case .partition(let node, let time):
+        cluster.links[node].interrupt(for: time, breaksConnections: true)
       }
-      try compare(directory)
     }
   }
 }

@@ -1,0 +1,305 @@
+import Foundation
+
+/// A client in a ``MountHistory``.
+public protocol HistoryClient {
+  /// Returns a description of the result or of the error. That of `open` starts with "size" if it
+  /// succeeded, and that of `fstat` is "lost" if the file did not survive a restart of the MDS.
+  /// - Parameter user: an index of ``MountHistory/users``.
+  /// - Throws: if there is no result.
+  func perform(_ request: MountHistory.Request, in directory: Int, as user: Int) async throws
+    -> String
+}
+
+/// A cluster that serves a tree through two peers, and a mirror of the tree without peers.
+///
+/// Files that stay open are compared with the mirror. A reference client that kept the same file
+/// open would preserve it for the peers too, and hide their faults.
+public protocol HistoryTestBed {
+  /// The local paths of the tree and of the mirror.
+  var paths: (tree: String, mirror: String) { get }
+  /// The two nodes' mounts and the writer, each with its twin in the mirror.
+  var clients: [(tested: any HistoryClient, twin: any HistoryClient)] { get }
+  /// Reads the tree without peers.
+  var reference: any HistoryClient { get }
+  /// Returns how many calls of its mount a node's peer has passed to the MDS.
+  /// - Throws: if the peer does not respond.
+  func forwardedCalls(of node: Int) async throws -> Int
+  /// Starts a fault. Clients have recovered from a restart of the MDS when this returns.
+  /// - Throws: if a daemon does not start again.
+  func inject(_ fault: MountHistory.Fault) async throws
+}
+
+/// Runs a history, and checks that every result through a peer is one that plain NFS could give.
+public final class HistoryRun {
+  private typealias Request = MountHistory.Request
+  private typealias View = [(request: Request, user: Int, result: String)]
+
+  private struct Difference: Error, CustomStringConvertible {
+    let description: String
+  }
+
+  /// A change on the server that the peers need not have noticed yet. It is made in the mirror when
+  /// a result shows that it has taken effect.
+  private struct Unnoticed {
+    let change: MountHistory.Change
+    let directory: Int
+    let before: View
+    var isMirrored = false
+  }
+
+  private let bed: any HistoryTestBed
+  private var unnoticed: Unnoticed?
+  /// The open files of each client, by directory, and whether they may fail with ESTALE.
+  private var mayBeStale: [[Int: Bool]] = [[:], [:], [:]]
+
+  private init(_ bed: any HistoryTestBed) { self.bed = bed }
+
+  /// Runs the history of the seed P2PNFS_TEST_SEED. Shrinks it for up to five minutes if it fails.
+  /// - Parameter withTestBed: calls its argument with a new, empty test bed.
+  /// - Returns: a description of the failure, or nil.
+  /// - Throws: the error of setting up a test bed.
+  public static func failure(
+    episodeCount: Int, withTestBed: ((any HistoryTestBed) async -> Void) async throws -> Void
+  ) async throws -> String? {
+    let seed = ProcessInfo.processInfo.environment["P2PNFS_TEST_SEED"].flatMap { UInt64($0) } ?? 1
+    let history = MountHistory(seed: seed, episodeCount: episodeCount)
+    var (steps, text) = (history.steps, "")
+    func fails(_ candidate: [MountHistory.Step]) async throws -> Bool {
+      var found: (index: Int, text: String)?
+      try await withTestBed { found = await HistoryRun($0).run(candidate, in: history.tree) }
+      guard let found else { return false }
+      (steps, text) = (Array(candidate[...found.index]), found.text)
+      return true
+    }
+    guard try await fails(steps) else { return nil }
+    let notice = "seed \(seed), step \(steps.count): \(text); looking for a shorter history\n"
+    FileHandle.standardError.write(Data(notice.utf8))
+    let deadline = ContinuousClock.now + .seconds(300)
+    // The step before the last may have made a change that is checked late.
+    let suspects = steps.compactMap(\.directory).suffix(2)
+    for keepsFaults in [false, true] {
+      let related = steps.filter { $0.directory.map(suspects.contains) ?? keepsFaults }
+      if try await fails(related) { break }
+    }
+    // Removes halves, then quarters, and so on.
+    var length = steps.count
+    while length > 1 {
+      length = (length + 1) / 2
+      var start = 0
+      while start < steps.count, .now < deadline {
+        var shorter = steps
+        shorter.removeSubrange(start..<min(start + length, steps.count))
+        if try await !fails(shorter) { start += length }
+      }
+    }
+    let trees = Set(steps.compactMap(\.directory)).sorted().map { "\($0): \(history.tree[$0])" }
+    return (["seed \(seed): \(text), after"] + trees + steps.map { "\($0)" })
+      .joined(separator: "\n").replacing(#/TestHistory\.MountHistory\.\w+/#, with: "")
+  }
+
+  private func run(_ steps: [MountHistory.Step], in tree: [[MountHistory.Change]]) async -> (
+    index: Int, text: String
+  )? {
+    for root in [bed.paths.tree, bed.paths.mirror] {
+      for (directory, changes) in tree.enumerated() {
+        mkdir("\(root)/\(directory)", 0o755)
+        chmod("\(root)/\(directory)", 0o755)
+        for change in changes { change.apply(in: "\(root)/\(directory)") }
+      }
+    }
+    for (index, step) in steps.enumerated() {
+      do {
+        if !races(step) { try await settle() }
+        try await run(step)
+        if index == steps.count - 1 { try await settle() }
+      } catch { return (index, "\(error)") }
+    }
+    return nil
+  }
+
+  /// Whether a step may run before the latest change on the server has taken effect.
+  private func races(_ step: MountHistory.Step) -> Bool {
+    guard case .request(let request, unnoticed?.directory, let client, _) = step else {
+      return false
+    }
+    switch request {
+    case .open: return true
+    case .execute: return !isOverwriting
+    // A file that is overwritten after the open is read as a mixture with plain NFS too.
+    case .read: return !isOverwriting || mayBeStale[client][step.directory ?? 0] == true
+    default: return false
+    }
+  }
+
+  private var isOverwriting: Bool {
+    if case .write = unnoticed?.change { true } else { false }
+  }
+
+  private func run(_ step: MountHistory.Step) async throws {
+    switch step {
+    case .warm(let directory, let node, let byteCount):
+      // The twins may otherwise be idle for longer than their leases.
+      for client in bed.clients { _ = try await client.twin.perform(.list, in: directory, as: 0) }
+      try await distribute(directory)
+      guard byteCount > 0 else { return }
+      let heads = MountHistory.names.map { Request.head($0, byteCount: byteCount) }
+      let expected = try await view(heads, in: directory, users: [0], by: bed.reference)
+      try await check(node, in: directory, isAmong: [expected])
+    case .request(let request, let directory, let client, let user):
+      try await compare(request, in: directory, client: client, user: user)
+      if case .change = request { try await compare(directory) }
+    case .onServer(let change, let directory, let pausesMDS):
+      let before = try await view(Self.lookups, in: directory, by: bed.reference)
+      if pausesMDS { try await bed.inject(.pauseMDS(.milliseconds(300))) }
+      change.apply(in: "\(bed.paths.tree)/\(directory)")
+      unnoticed = Unnoticed(change: change, directory: directory, before: before)
+    case .fault(let fault):
+      try await bed.inject(fault)
+      guard case .restartMDS = fault else { return }
+      for (client, files) in mayBeStale.enumerated() {
+        let (tested, twin) = bed.clients[client]
+        for directory in files.keys
+        where try await twin.perform(.fstat, in: directory, as: 0) == "lost" {
+          for side in [tested, twin] { _ = try await side.perform(.close, in: directory, as: 0) }
+          mayBeStale[client][directory] = nil
+        }
+      }
+    }
+  }
+
+  // MARK: Comparison with the mirror
+
+  private func compare(_ request: Request, in directory: Int, client: Int, user: Int) async throws {
+    let (tested, twin) = bed.clients[client]
+    switch request {
+    case .open: guard mayBeStale[client][directory] == nil else { return }
+    case .read, .fstat, .toggleLock, .close:
+      guard mayBeStale[client][directory] != nil else { return }
+    default: break
+    }
+    let seen = try await tested.perform(request, in: directory, as: user)
+    let isExcused = seen.contains("STALE") && mayBeStale[client][directory] == true
+    if isExcused, request != .close { return }
+    var expected = [try await twin.perform(request, in: directory, as: user)]
+    if seen != expected[0], unnoticed?.isMirrored == false {
+      if case .open = request, expected[0].hasPrefix("size") {
+        _ = try await twin.perform(.close, in: directory, as: user)
+      }
+      mirrorChange()
+      expected.append(try await twin.perform(request, in: directory, as: user))
+    }
+    guard seen == expected.last || isExcused else {
+      throw Difference(
+        description: "\(request) in \(directory) by client \(client) as user \(user) gave "
+          + "\"\(seen)\" instead of \(expected)")
+    }
+    if case .open(let name) = request, seen.hasPrefix("size") {
+      mayBeStale[client][directory] = isOverwritten(name, in: directory)
+    }
+    if request == .close { mayBeStale[client][directory] = nil }
+  }
+
+  /// Whether the unnoticed change overwrites a file, under any of its names.
+  private func isOverwritten(_ name: String, in directory: Int) -> Bool {
+    guard case .write(let written, _) = unnoticed?.change else { return false }
+    return Self.status("\(bed.paths.tree)/\(directory)/\(name)").st_ino
+      == Self.status("\(bed.paths.tree)/\(directory)/\(written)").st_ino
+  }
+
+  private func mirrorChange() {
+    guard let unnoticed, !unnoticed.isMirrored else { return }
+    unnoticed.change.apply(in: "\(bed.paths.mirror)/\(unnoticed.directory)")
+    self.unnoticed?.isMirrored = true
+  }
+
+  // MARK: Comparison with the reference
+
+  /// The listing is last. It is the most likely to wait for the MDS, which lets a peer catch up.
+  private static let lookups = MountHistory.names.map(Request.stat) + [.list]
+
+  private func view(
+    _ requests: [Request], in directory: Int, users: [Int] = [2, 1, 0], by client: any HistoryClient
+  ) async throws -> View {
+    var view = View()
+    for user in users {
+      for request in requests {
+        view.append((request, user, try await client.perform(request, in: directory, as: user)))
+      }
+    }
+    return view
+  }
+
+  /// Repeats the requests of some views on a node, and checks that each result is in one of them.
+  /// - Returns: whether all results are those of the last view.
+  @discardableResult
+  private func check(_ node: Int, in directory: Int, isAmong views: [View]) async throws -> Bool {
+    var isLatest = true
+    for (index, (request, user, _)) in views[0].enumerated() {
+      let seen = try await bed.clients[node].tested.perform(request, in: directory, as: user)
+      let allowed = views.map { $0[index].result }
+      // A client can resolve a name before the change takes effect, and get attributes afterwards.
+      let inodes = [seen, allowed[0]].map { $0.firstMatch(of: #/inode \d+/#)?.output }
+      let isSplit = views.count > 1 && inodes[0] != nil && inodes[0] == inodes[1]
+      guard allowed.contains(seen) || isSplit else {
+        throw Difference(
+          description: "\(request) in \(directory) on node \(node) as user \(user) gave "
+            + "\"\(seen)\" instead of \(allowed)")
+      }
+      isLatest = isLatest && seen == allowed.last
+    }
+    return isLatest
+  }
+
+  /// Checks that both nodes see exactly what the reference sees.
+  private func compare(_ directory: Int) async throws {
+    let reads = MountHistory.names.flatMap { [Request.execute($0), .head($0, byteCount: .max)] }
+    // Reads are slow, so each directory has one user for them.
+    for (requests, users) in [(Self.lookups, [2, 1, 0]), (reads, [min(2, directory % 4)])] {
+      let expected = try await view(requests, in: directory, users: users, by: bed.reference)
+      for node in [0, 1] { try await check(node, in: directory, isAmong: [expected]) }
+    }
+  }
+
+  /// Waits until a change on the server has taken effect. Nothing else may be seen until then.
+  private func settle() async throws {
+    guard let (directory, before) = unnoticed.map({ ($0.directory, $0.before) }) else { return }
+    mirrorChange()
+    unnoticed = nil
+    let after = try await view(Self.lookups, in: directory, by: bed.reference)
+    for node in [0, 1] {
+      try await wait(for: "node \(node) to see the change in \(directory)") {
+        try await check(node, in: directory, isAmong: [before, after])
+      }
+    }
+    try await compare(directory)
+  }
+
+  /// Waits until the peers reply from a directory's object, if the directory can have one.
+  /// Otherwise a test would compare the MDS with itself.
+  private func distribute(_ directory: Int) async throws {
+    guard Self.status("\(bed.paths.tree)/\(directory)").st_mode & 0o555 == 0o555,
+      mayBeStale[MountHistory.writer][directory] == nil
+    else { return }
+    for node in [0, 1] {
+      try await wait(for: "peer \(node) to list \(directory) by itself") {
+        let before = try await bed.forwardedCalls(of: node)
+        _ = try await bed.clients[node].tested.perform(.list, in: directory, as: 0)
+        return try await bed.forwardedCalls(of: node) == before
+      }
+    }
+  }
+
+  private func wait(for event: String, until condition: () async throws -> Bool) async throws {
+    let deadline = ContinuousClock.now + .seconds(60)
+    while try await !condition() {
+      guard .now < deadline else { throw Difference(description: "no end of waiting for \(event)") }
+      try await Task.sleep(for: .milliseconds(20))
+    }
+  }
+
+  private static func status(_ path: String) -> stat {
+    var status = stat()
+    stat(path, &status)
+    return status
+  }
+}

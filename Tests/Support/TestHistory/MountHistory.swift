@@ -1,0 +1,202 @@
+import Glibc
+import Support
+
+/// A random tree and a sequence of reads, changes and faults, determined by a seed.
+public struct MountHistory {
+  /// A change in one directory. It may fail, for example because its file does not exist.
+  public enum Change: Hashable, Sendable {
+    /// Creates a file, or overwrites its start in place.
+    case write(String, byteCount: Int)
+    /// Writes a file in the parent directory and renames it.
+    case replace(String, byteCount: Int)
+    case remove(String)
+    case rename(String, to: String)
+    case link(String, as: String)
+    /// The empty name stands for the directory itself.
+    case chmod(String, mode: UInt32)
+    case touch(String)
+  }
+
+  /// What a client does in one directory, where it keeps at most one file open.
+  public enum Request: Hashable, Sendable {
+    case list
+    case stat(String)
+    case execute(String)
+    /// Opens a file, reads up to `byteCount` bytes and closes it.
+    case head(String, byteCount: Int)
+    /// The writer opens files for writing, and takes write locks.
+    case open(String)
+    case read, fstat, close
+    /// Takes a lock on the open file without waiting, or releases the one that it has.
+    case toggleLock
+    case change(Change)
+  }
+
+  /// A failure that ends by itself. The history goes on meanwhile.
+  public enum Fault {
+    case restartMDS
+    case restartPeer(Int)
+    case pauseMDS(Duration)
+    case pausePeer(Int, Duration)
+    /// Separates a peer from the MDS.
+    case partition(Int, Duration)
+  }
+
+  enum Step {
+    /// Waits until the peers have the directory, and reads the start of each file on one node.
+    case warm(directory: Int, node: Int, byteCount: Int)
+    case request(Request, directory: Int, client: Int, user: Int)
+    /// With a pause of the MDS, the next request wins the race with the notification of the change.
+    case onServer(Change, directory: Int, pausesMDS: Bool)
+    case fault(Fault)
+
+    var directory: Int? {
+      switch self {
+      case .warm(let number, _, _), .request(_, let number, _, _), .onServer(_, let number, _):
+        number
+      case .fault: nil
+      }
+    }
+  }
+
+  /// The client that uses a writable export at the MDS. Clients 0 and 1 are the nodes' mounts.
+  public static let writer = 2
+  /// The owner of all files, a member of their group, and another user.
+  public static let users = [(uid: geteuid(), gid: getegid()), (4321, getegid()), (4322, 4322)]
+  /// A changed directory is not distributed for a while, so the steps take turns among many.
+  public static let directoryCount = 24
+  /// The names that may exist in each directory.
+  static let names = ["a", "b", "c"]
+
+  /// The directories for three cases that chance would seldom produce. In the first two, a
+  /// partly cached file changes just before its open. The third's node is cut off beyond its lease.
+  private static let (overwritten, touched, cutOff) = (4, 16, 9)
+
+  /// The changes that create the files of each directory.
+  var tree: [[Change]] = []
+  var steps: [Step] = []
+  private var random: SplitMix64
+  private var writeCount = 0
+
+  /// Each episode opens a file close to a change. It uses the file again three episodes later.
+  init(seed: UInt64, episodeCount: Int) {
+    random = SplitMix64(seed: seed)
+    for directory in 0..<Self.directoryCount {
+      if [Self.overwritten, Self.touched].contains(directory) {
+        tree.append([.write("a", byteCount: 1_200_000)])
+        continue
+      }
+      tree.append([
+        .write("a", byteCount: size()), .write("b", byteCount: size()),
+        pick([.write("c", byteCount: 0), .link("a", as: "c"), change(of: "b")]),
+      ])
+    }
+    var endings: [[Step]] = [[], [], []]
+    for number in 0..<episodeCount {
+      let (start, ending) = episode(in: number % Self.directoryCount)
+      endings.append(ending)
+      steps += start + endings.removeFirst()
+      if number % 6 == 2 { steps.append(.fault(.restartPeer(pick([0, 1])))) }
+      if number % 12 == 6 { steps.append(.fault(.restartMDS)) }
+      if number % 4 == 1 {
+        let fault = Fault.partition(pick([0, 1]), .milliseconds(100))
+        steps.insert(.fault(fault), at: steps.count - pick([1, 3, 5]))
+      }
+    }
+    steps += endings.joined()
+  }
+
+  private mutating func pick<Element>(_ elements: [Element]) -> Element {
+    elements[Int.random(in: elements.indices, using: &random)]
+  }
+
+  /// A file is in a bundle, one block, or several. Its size is unique and identifies it.
+  private mutating func size() -> Int {
+    writeCount += 1
+    return pick([10, 5000, 100_000, 300_000, 300_000]) + writeCount
+  }
+
+  private mutating func change(of name: String) -> Change {
+    let other = pick(Self.names.filter { $0 != name })
+    return pick([
+      .write(name, byteCount: size()), .write(pick(Self.names), byteCount: size()),
+      .replace(name, byteCount: size()), .remove(name), .rename(name, to: other),
+      .rename(other, to: name), .link(name, as: other), .touch(name),
+      .chmod(name, mode: pick([0o600, 0o604, 0o644, 0o744, 0o750])),
+      .chmod("", mode: pick([0o700, 0o711, 0o750, 0o775])),
+    ])
+  }
+
+  private mutating func episode(in directory: Int) -> ([Step], ending: [Step]) {
+    let fixed: Change? = [
+      Self.overwritten: .write("a", byteCount: 800_000 + size()), Self.touched: .touch("a"),
+      Self.cutOff: .replace("a", byteCount: size()),
+    ][directory]
+    let (node, user, name) = (
+      pick([0, 1]), pick([0, 1, 2]), fixed == nil ? pick(["a", "b"]) : "a"
+    )
+    func reader(_ requests: Request...) -> [Step] {
+      requests.map { .request($0, directory: directory, client: node, user: user) }
+    }
+    func writer(_ requests: Request...) -> [Step] {
+      requests.map { .request($0, directory: directory, client: Self.writer, user: 0) }
+    }
+    let change = fixed ?? change(of: name)
+    let (open, throughNFS) = (reader(.open(name)), writer(.change(change)))
+    let onServer = [Step.onServer(change, directory: directory, pausesMDS: false)]
+    let unnoticed = [Step.onServer(change, directory: directory, pausesMDS: true)]
+    let (lock, write) = (reader(.toggleLock), writer(.open(name), .toggleLock))
+    let (read, either) = (pick([[], reader(.read)]), pick([throughNFS, onServer]))
+    var choices: [[[Step]]] = [
+      [open, throughNFS], [open, onServer, read], [unnoticed, open, read],
+      [unnoticed, reader(.execute(name)), open, read], [open, lock, either],
+      [open, lock, write, writer(.close), either], [write, open, lock, either],
+    ]
+    var cached = pick([0, 4096, .max])
+    if directory == Self.cutOff {
+      let outage = pick([Fault.pausePeer(node, .seconds(7)), .partition(node, .seconds(7))])
+      choices = [[open, [.fault(outage)], throughNFS]]
+    } else if fixed != nil {
+      // This loads the first block, and starts no read-ahead.
+      (choices, cached) = ([[unnoticed, open, reader(.read)]], 70_000)
+    }
+    let warm = Step.warm(directory: directory, node: node, byteCount: cached)
+    let ending = [reader(.read, .fstat), write, lock, writer(.close), reader(.close)]
+    return ([warm] + pick(choices).joined(), Array(ending.joined()))
+  }
+}
+
+extension MountHistory.Change {
+  /// The bytes that the change writes. The largest files are programs.
+  public var contents: [UInt8] {
+    switch self {
+    case .write(_, let count), .replace(_, let count):
+      var bytes = [UInt8](repeating: UInt8(count % 251), count: count)
+      let program = Glibc.open("/bin/true", O_RDONLY | O_CLOEXEC)
+      if count >= 300_000 { read(program, &bytes, count) }
+      close(program)
+      return bytes
+    default: return []
+    }
+  }
+
+  /// Makes the change in a local directory.
+  public func apply(in directory: String) {
+    func put(_ path: String) {
+      let (file, bytes) = (open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o755), contents)
+      Glibc.write(file, bytes, bytes.count)
+      close(file)
+    }
+    switch self {
+    case .write(let name, _): put("\(directory)/\(name)")
+    case .replace(let name, _):
+      put("\(directory)/../new")
+      Glibc.rename("\(directory)/../new", "\(directory)/\(name)")
+    case .remove(let name): unlink("\(directory)/\(name)")
+    case .rename(let name, let new): Glibc.rename("\(directory)/\(name)", "\(directory)/\(new)")
+    case .link(let name, let new): Glibc.link("\(directory)/\(name)", "\(directory)/\(new)")
+    case .chmod(let name, let mode): Glibc.chmod("\(directory)/\(name)", mode)
+    case .touch(let name): utimes("\(directory)/\(name)", nil)
+    }
+  }
+}
