@@ -1,0 +1,230 @@
+import Foundation
+import Lab
+import TestHistory
+import Testing
+
+extension StockClients {
+  /// The comparison of `DifferentialTests`, with Linux clients and real daemons. It
+  /// takes minutes, so `Tools/test` runs it only if `--filter` selects it.
+  @Suite struct MountHistoryTests {
+    @Test("programs get the same results from a peer's mount as on the server")
+    func history() async throws {
+      let failure = try await HistoryRun.failure(episodeCount: 24) { run in
+        try await Network.temporary { await run(try await TestBed(on: $0)) }
+      }
+      if let failure { Issue.record("\(failure)") }
+    }
+  }
+}
+
+/// The reference and the twins run on the server's own file system. An NFS client would see changes
+/// on the server late, and so could not say exactly what is right.
+private struct TestBed: HistoryTestBed {
+  let paths: (tree: String, mirror: String)
+  var clients: [(tested: any HistoryClient, twin: any HistoryClient)] = []
+  let reference: any HistoryClient
+  private let cluster: Cluster
+  private let guests: [Guest]
+  private let local: Daemon
+
+  init(on network: Network) async throws {
+    let cluster = try await Cluster(on: network, nodeCount: 2)
+    let (tree, mirror) = (cluster.exportPath, network.directory + "/mirror")
+    (self.cluster, paths) = (cluster, (tree, mirror))
+    mkdir(mirror, 0o755)
+    async let booted = cluster.bootGuests(userland: .whole, sharesNodeAddress: true)
+    try await cluster.mds.start {
+      $0.leaseSeconds = 30
+      $0.exports = [
+        Export(path: tree, pseudo: "/env", squash: .none, servesMetadata: true),
+        Export(path: tree, pseudo: "/rw", isWritable: true, squash: .none),
+      ]
+    }
+    try await cluster.startPeers()
+    guests = try await booted
+    let (mds, options) = (cluster.mds.node, "vers=4.2,actimeo=0")
+    local = try await Daemon.start("agent", on: mds, command: ["python3", "-c", Agent.program])
+    reference = try await Agent(tree, at: mds.address, from: mds)
+    for guest in guests {
+      try await guest.mountFromPeer(mds.address, path: "/env", at: "/mnt/env", options: options)
+      _ = try guest.start("python3 \(guest.put(Array(Agent.program.utf8), as: "agent"))")
+      let tested = try await Agent("/mnt/env", at: guest.address, from: guest.node)
+      clients.append((tested, try await Agent(mirror, at: mds.address, from: mds)))
+    }
+    // Changes have a mount of their own, or the client would rename the files that it has open
+    // instead of removing them.
+    let guest = guests[1]
+    for path in ["/mnt/locks", "/mnt/changes"] {
+      try await guest.mount(mds.address, path: "/rw", at: path, options: options + ",nosharecache")
+    }
+    var writer = try await Agent("/mnt/locks", at: guest.address, from: guest.node, writes: true)
+    var twin = try await Agent(mirror, at: mds.address, from: mds, writes: true)
+    twin.change = { $0.apply(in: "\(mirror)/\($1)") }
+    writer.change = { change, directory in
+      let data = try guest.put(change.contents, as: "data\(UInt64.random(in: 0...(.max)))")
+      func write(_ path: String) -> String {
+        "{ [ -e \(path) ] || install /dev/null \(path); } && cat \(data) 1<> \(path)"
+      }
+      let command =
+        switch change {
+        case .write(let name, _): write(name)
+        case .replace(let name, _): write("../new") + " && mv ../new \(name)"
+        case .remove(let name): "rm -f \(name)"
+        case .rename(let name, let new):
+          "[ ! -e \(name) -o \(name) -ef \(new) ] || mv \(name) \(new)"
+        case .link(let name, let new): "[ ! -e \(name) -o -e \(new) ] || ln \(name) \(new)"
+        case .chmod(let name, let mode):
+          "[ ! -e ./\(name) ] || chmod \(String(mode, radix: 8)) ./\(name)"
+        case .touch(let name): "touch -c \(name)"
+        }
+      try await guest.check("cd /mnt/changes/\(directory) && { \(command); }")
+    }
+    clients.append((writer, twin))
+  }
+
+  func forwardedCalls(of node: Int) async throws -> Int {
+    try await cluster.peers[node].daemon.metric("p2pnfs_mount_forwarded_calls_total")
+  }
+
+  func inject(_ fault: MountHistory.Fault) async throws {
+    func after(_ time: Duration, _ end: @escaping @Sendable () async throws -> Void) {
+      Task {
+        try await Task.sleep(for: time)
+        try await end()
+      }
+    }
+    func pause(_ daemon: Daemon, for time: Duration) {
+      daemon.stop()
+      after(time) { daemon.resume() }
+    }
+    switch fault {
+    case .restartPeer(let node):
+      kill(try cluster.peers[node].daemon.pid, SIGKILL)
+      try await guests[node].check("stat -f /mnt/env")
+    case .restartMDS:
+      await cluster.mds.kill()
+      try await cluster.mds.start()
+      kill(local.pid, SIGUSR1)
+      // An idle client would notice the restart only with its next renewal.
+      for guest in guests { try await guest.check("stat -f /mnt/*") }
+    case .pauseMDS(let time): pause(try cluster.mds.daemon, for: time)
+    case .pausePeer(let node, let time): pause(try cluster.peers[node].daemon, for: time)
+    case .partition(let index, let time):
+      let (node, mds) = (cluster.nodes[index], cluster.mds.node.address)
+      try await node.setFirewall(input: ["ip saddr \(mds) drop"], output: ["ip daddr \(mds) drop"])
+      after(time) { try await node.setFirewall() }
+    }
+  }
+}
+
+/// A client whose requests a Python program turns into system calls, in a guest or on the server.
+private struct Agent: HistoryClient {
+  /// Makes a change in a directory.
+  var change: (MountHistory.Change, Int) async throws -> Void = { _, _ in }
+  private let node: Node
+  private let socket: FileHandle
+  private let settings: String
+
+  init(_ root: String, at address: String, from node: Node, writes: Bool = false) async throws {
+    var descriptor: Int32?
+    try await eventually("the agent listens", within: .seconds(60)) {
+      descriptor = try? await node.inside {
+        try Node.connectHere(to: address, port: 7000, fromReservedPort: false, seconds: 120)
+      }
+      return descriptor != nil
+    }
+    socket = FileHandle(fileDescriptor: descriptor ?? -1, closeOnDealloc: true)
+    (self.node, settings) = (node, "\(root) \(writes ? 1 : 0)")
+  }
+
+  func perform(_ request: MountHistory.Request, in directory: Int, as user: Int) async throws
+    -> String
+  {
+    if case .change(let change) = request {
+      try await self.change(change, directory)
+      return "done"
+    }
+    // The description `head("a", byteCount: 1)` becomes `head a byteCount 1`.
+    let words = "\(request)".split { !$0.isLetter && !$0.isNumber }.joined(separator: " ")
+    let (uid, gid) = MountHistory.users[user]
+    try socket.write(contentsOf: Data("\(settings) \(uid) \(gid) \(directory) \(words)".utf8))
+    return try await node.inside { [socket] in
+      var reply = [UInt8](repeating: 0, count: 1024)
+      let count = recv(socket.fileDescriptor, &reply, reply.count, 0)
+      guard count > 0 else { throw LabError("no reply to \(words) in \(directory)") }
+      return String(decoding: reply[..<count], as: UTF8.self)
+    }
+  }
+
+  /// SIGUSR1 says that the MDS has restarted. With plain NFS, that ends the opens of files that
+  /// have lost their name or changed their permissions.
+  static let program = """
+    import errno, fcntl, mmap, os, select, signal, socket, subprocess, zlib
+    files, locked, lost = {}, set(), set()
+    def restarted(*_):
+      for key, (fd, mode) in files.items():
+        if os.fstat(fd).st_nlink == 0 or os.fstat(fd).st_mode != mode: lost.add(key)
+    signal.signal(signal.SIGUSR1, restarted)
+    def describe(s): return f'size {s.st_size}, mode {s.st_mode:o}'
+    def digest(data): return f'{len(data)} bytes with hash {zlib.crc32(data)}'
+    def mapped(fd, size):
+      r, w = os.pipe()
+      child = os.fork()
+      if child == 0:
+        try: os.write(w, digest(mmap.mmap(fd, size, prot=mmap.PROT_READ)[:]).encode())
+        except OSError as error: os.write(w, errno.errorcode[error.errno].encode())
+        finally: os._exit(0)
+      os.close(w)
+      with open(r) as pipe: return 'SIGBUS or ESTALE' if os.waitpid(child, 0)[1] else pipe.read()
+    def perform(key, is_local, writes, directory, verb, name='', _='', count=0):
+      path, fd = f'{directory}/{name}', files.get(key, [-1])[0]
+      if verb == 'list': return 'names ' + ' '.join(sorted(os.listdir(path)))
+      if verb == 'stat':
+        s = os.stat(path)
+        return f'{describe(s)}, links {s.st_nlink}, inode {s.st_ino}, ctime {s.st_ctime_ns}'
+      if verb == 'execute':
+        if not is_local: return f'status {subprocess.run([path]).returncode}'
+        # The server refuses to start a program that a client has open for writing.
+        if not os.stat(path) or not os.access(path, os.X_OK): return 'EACCES'
+        with open(path, 'rb') as f: return 'status 0' if f.read(4)[1:] == b'ELF' else 'ENOEXEC'
+      if verb == 'head':
+        with open(path, 'rb') as file: return digest(file.read(min(int(count), 1 << 22)))
+      if verb == 'open':
+        fd = os.open(path, os.O_WRONLY if writes else os.O_RDONLY)
+        s = os.fstat(fd)
+        files[key] = fd, s.st_mode
+        return describe(s)
+      if verb == 'read':
+        size = os.lseek(fd, 0, os.SEEK_END) if int(directory) % 2 else 0
+        return mapped(fd, size) if size else digest(os.pread(fd, 1 << 22, 0))
+      if verb == 'fstat':
+        if key in lost: return 'lost'
+        # On any mount, Linux fails fstat with ESTALE once it has seen that the file has no links.
+        s = os.fstat(fd)
+        return f'{describe(s)}, links {s.st_nlink}' if s.st_nlink else 'ESTALE'
+      if verb == 'toggleLock':
+        kind = fcntl.LOCK_UN if key in locked else fcntl.LOCK_EX if writes else fcntl.LOCK_SH
+        fcntl.flock(fd, kind | fcntl.LOCK_NB)
+        locked.symmetric_difference_update([key])
+      if verb == 'close':
+        del files[key]; locked.discard(key); lost.discard(key)
+        os.close(fd)
+      return 'done'
+    os.setgroups([])
+    sockets = [socket.create_server(('', 7000))]
+    print('ready role=agent', flush=True)
+    while True:
+      for ready in select.select(sockets, [], [])[0]:
+        if ready is sockets[0]:
+          sockets.append(ready.accept()[0])
+          continue
+        root, writes, uid, gid, *words = ready.recv(1024).decode().split()
+        os.chdir(root)
+        os.setresgid(int(gid), int(gid), 0); os.setresuid(int(uid), int(uid), 0)
+        is_local = not root.startswith('/mnt/')
+        try: result = perform((ready, words[0]), is_local, writes == '1', *words)
+        except OSError as error: result = errno.errorcode[error.errno]
+        os.setresuid(0, 0, 0); os.chdir('/')
+        ready.send(result.encode())
+    """
+}
