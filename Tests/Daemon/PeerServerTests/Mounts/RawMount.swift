@@ -70,6 +70,8 @@ final class RawMount: HistoryClient {
     let isCached = directory % 2 == 1
     switch (request, files[directory]) {
     case (.list, _):
+      // Linux revalidates a directory when it is opened.
+      try call(GETATTR.self, Self.getattr, on: parent)
       let arguments = READDIR4args(
         cookie: 0, cookieverf: 0, dircount: 0, maxcount: 8192, attrRequest: Self.getattr.attrRequest
       )
