@@ -204,6 +204,19 @@ extension StockClients {
       }
     }
 
+    @Test("a large file that no node has read can be read right after an append on the server")
+    func appended() async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(0, cluster)
+      try await cluster.onHost(
+        "mkdir -p appended/in && head -c 1000000 /dev/zero > appended/in/log")
+      try await cache("appended", reading: "true", on: guest, cluster)
+      let job = try await start(
+        "cat log | wc -c", on: guest, racing: "echo new >> log", in: "appended/in", cluster)
+      let result = try await job.output()
+      #expect(["1000000\n", "1000004\n"].contains(result.output), "\(result.error)")
+    }
+
     @Test("a file that is replaced on the server around its open is later read as one version")
     func replacedAroundOpen() async throws {
       let cluster = try await prepare()

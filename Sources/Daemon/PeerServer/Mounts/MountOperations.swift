@@ -228,12 +228,16 @@ final class MountOperations: Sendable {
     var assumption = MountOpen.Assumption(
       file: file, contents: reader.contents(of: file),
       openedAt: Nfstime4(seconds: Int64(time.tv_sec), nseconds: UInt32(time.tv_nsec)))
-    if file.flags.contains(.held) { return assumption }
-    guard file.size <= DirectoryObject.wholeFileBytes else { throw .relay(.notHeld) }
-    let range = assumption.contents.range(offset: 0, count: Int(file.size)).range
-    assumption.pinned = try reader.read(assumption.contents.object, range, by: nil, context).slices?
-      .joined()
-    guard assumption.pinned != nil else { throw .relay(.blockUnavailable) }
+    let isHeld = file.flags.contains(.held)
+    guard isHeld || file.size <= DirectoryObject.wholeFileBytes else { throw .relay(.notHeld) }
+    // The first block of a held file is needed to tell an append from an overwrite later.
+    let object = assumption.contents.object
+    let range = assumption.contents.range(offset: 0, count: isHeld ? 1 : Int(file.size)).range
+    if isHeld, reader.read(object, range).map(reader.isLocal) == true { return assumption }
+    guard let slices = try reader.read(object, range, by: nil, context).slices else {
+      throw .relay(.blockUnavailable)
+    }
+    if !isHeld { assumption.pinned = slices.joined() }
     return assumption
   }
 

@@ -66,9 +66,8 @@ struct PeerSlot: Sendable {
     else { return true }
     guard size >= assumed.file.size else { return false }
     if let pinned = assumed.pinned { return await matches(pinned, at: 0, of: open, stateid) }
-    // If the file has grown, only a comparison tells an append from new contents, which the client
-    // would cut off at the old size.
-    var isVerified = size == assumed.file.size
+    // The OPEN has loaded the first block, so there is normally something to compare.
+    var isVerified = false
     let (reader, contents) = (mounts.reader, assumed.contents)
     for offset in stride(from: 0, to: contents.size, by: reader.blocks.blockBytes) {
       let range = contents.range(offset: offset, count: reader.blocks.blockBytes).range
