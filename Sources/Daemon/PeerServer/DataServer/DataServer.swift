@@ -196,8 +196,9 @@ final class DataServer: RPCService {
   private func isForMount(_ run: CompoundRun) -> Bool {
     guard run.remainingOperations > 0, !isForLayout(run) else { return false }
     let first = run.decoder.nextUInt32.flatMap(NfsOpnum4.init)
-    return [.OP_PUTFH, .OP_PUTROOTFH, .OP_PUTPUBFH].contains(first)
-      && mounts.lease.exports?.isEmpty != true
+    // A mount can outlast `serve.metadata`, but no new one starts without it.
+    return first == .OP_PUTFH
+      || [.OP_PUTROOTFH, .OP_PUTPUBFH].contains(first) && mounts.lease.exports?.isEmpty != true
   }
 
   /// Handles a mount's call in a session of this data server. Linux uses one session for a mount

@@ -152,4 +152,17 @@ import Testing
       _ = try RawClient(connection, parameters: parameters).lookup("env")
     }
   }
+
+  @Test("a mount recovers at a peer that has forgotten it and serves no metadata any more")
+  func withoutMetadata() async throws {
+    var configuration = InProcessCluster.Configuration()
+    configuration.exports = [("rw", "rw", "access: rw")]
+    try await InProcessCluster.with(configuration) { cluster in
+      let root = try RawClient(connect(to: cluster.mds)).lookup("rw")
+      let connection = try connect(to: cluster.peers[0])
+      let first = try RawClient(connection, owner: "mount")
+      #expect(try nfsStatus { try first.change(of: root) } == .NFS4ERR_BADSESSION)
+      _ = try RawClient(connection, owner: "mount").change(of: root)
+    }
+  }
 }
