@@ -37,7 +37,7 @@ struct MountExplainer {
   ) -> (isServed: Bool, reason: String) {
     guard service.operations.fileSystem.serveRules.isPublic(directory) else {
       let cause = "it is private: not every user may read and search it, or search a parent"
-      return (false, "peers forward calls on the directory to the MDS: \(cause)")
+      return (false, "peers relay calls on the directory to the MDS: \(cause)")
     }
     if service.blocks.directories?.snapshot(of: directory.handle) != nil {
       return (true, "the directory is distributed to peers")
@@ -58,7 +58,7 @@ struct MountExplainer {
           + "ignores case or contains another export"
       }
     }
-    return (false, "peers forward calls on the directory to the MDS: \(cause)")
+    return (false, "peers relay calls on the directory to the MDS: \(cause)")
   }
 
   /// Returns a sentence that says where a new mount goes; nil unless peers serve the metadata.

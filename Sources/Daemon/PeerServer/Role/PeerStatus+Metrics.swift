@@ -80,7 +80,7 @@ extension PeerStatus {
         "mount_forwarded_calls_total", "COMPOUNDs sent to the MDS on behalf of mounts.", .counter,
         server.mounts.relayed.total),
       .family(
-        "mount_relayed_calls_total", "The same COMPOUNDs, by the reason for relaying them.",
+        "mount_relayed_calls_total", "COMPOUNDs sent to the MDS on behalf of mounts, by reason.",
         .counter, "reason", server.mounts.relayed.counts),
       .single(
         "mount_refused_calls_total", "COMPOUNDs refused because they came from another node.",
