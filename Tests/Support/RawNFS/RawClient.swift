@@ -239,12 +239,12 @@ public final class RawClient {
   }
 
   /// Locks a whole file.
-  public func lock(_ file: File, _ type: NfsLockType4) throws {
+  public func lock(_ file: File, _ type: NfsLockType4, reclaims: Bool = false) throws {
     let owner = OpenToLockOwner4(
       openSeqid: 0, openStateid: file.stateid, lockSeqid: 0,
       lockOwner: StateOwner4(clientid: clientid, owner: [1]))
     let arguments = LOCK4args(
-      locktype: type, reclaim: false, offset: 0, length: .max, locker: .openOwner(owner))
+      locktype: type, reclaim: reclaims, offset: 0, length: .max, locker: .openOwner(owner))
     try perform(LOCK.self, arguments, on: file.handle)
   }
 

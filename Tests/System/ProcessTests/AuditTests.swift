@@ -27,7 +27,9 @@ extension ServiceTests {
       }
     }
 
-    @Test("both roles record mounts and refusals, whatever the log level and despite a flood")
+    @Test(
+      "mounts and refusals are recorded, also through a peer, whatever the log level and despite a flood"
+    )
     func records() async throws {
       let cluster = try await Cluster.create()
       let (local, stranger) = (cluster.peerNode, cluster.stranger)
@@ -39,16 +41,16 @@ extension ServiceTests {
       }
       try await Self.refuse(stranger, at: cluster.mdsNode, times: 100)
       let caller = "caller=\(local.address) "
-      func use(_ daemon: Daemon) async throws {
+      func use(_ daemon: Daemon, clientCount: Int) async throws {
         try await Self.refuse(local, at: daemon.node, times: 2)
         try await Self.refuse(local, at: daemon.node, fromReservedPort: false)
-        #expect(daemon.logCount("audit=mount ", caller, "data") == 1, "\(daemon.logTail)")
-        #expect(daemon.logCount("audit=open_refused ", caller, "/secret uid=") == 2)
+        #expect(mds.logCount("audit=mount ", caller, "data") == clientCount, "\(mds.logTail)")
+        #expect(mds.logCount("audit=open_refused ", caller, "/secret uid=") == 2 * clientCount)
       }
       // Once the peer runs, the MDS refers the node's clients to it.
-      try await use(mds)
+      try await use(mds, clientCount: 1)
       let peer = try await cluster.peer.start()
-      try await use(peer)
+      try await use(peer, clientCount: 2)
       try await Self.refuse(stranger, at: local)
       #expect(peer.logCount("audit=host_refused ", "caller=\(stranger.address) ") == 1)
       #expect(mds.logCount("audit=open_refused ", "object=/data/secret ") >= 2)

@@ -28,7 +28,7 @@ extension ServiceTests {
       }
 
       // The client that opened the file for writing above never reclaims its open after this
-      // failover, so the peer has to forward its calls.
+      // failover, so the peer has to relay its calls.
       kill(server.pid, SIGKILL)
       leader = try await bed.leader(after: leader.epoch)
       let epoch = leader.epoch
@@ -44,10 +44,15 @@ extension ServiceTests {
     func followsLeader() async throws {
       let bed = try await PeerTestBed.start()
       #expect(try await bed.doctor().contains("as a standby does"))
-      try await bed.atPeer("holder") { try $0.lock($0.open("env/small"), .READ_LT) }
+      let locked = try await bed.atPeer("holder") { client in
+        let file = try client.open("env/small")
+        try client.lock(file, .READ_LT)
+        return file.handle
+      }
       let previous = try await bed.leader()
       try await previous.daemon.node.cut()
       let (server, epoch) = try await bed.leader(after: previous.epoch)
+      try await bed.reclaimLock(on: locked, as: "holder")
       try await eventually("the grace period ends") {
         try await bed.openForWriting(at: server) == .NFS4_OK
       }
@@ -138,12 +143,29 @@ private struct PeerTestBed: Sendable {
     try await outcome(at: server) { try $0.open("writable/small", access: OPEN4.SHARE_ACCESS_BOTH) }
   }
 
+  /// Recovers an open and its read lock through the peer, as a client does after a failover.
+  func reclaimLock(on file: NfsFh4, as owner: String) async throws {
+    let node = cluster.peerNode
+    try await node.inside {
+      let connection = try RawConnection(to: node.address, fromReservedPort: true)
+      connection.setTimeout(.seconds(60))
+      let identity = ClientOwner4(verifier: 1, ownerid: Array(owner.utf8))
+      let client = try RawClient(connection, parameters: RawClient.parameters(identity))
+      var open = client.opening("")
+      open.claim = .previous(.OPEN_DELEGATE_NONE)
+      let stateid = try client.perform(OPEN.self, open, on: file).stateid
+      try client.lock((file, stateid), .READ_LT, reclaims: true)
+      try client.completeReclaims()
+    }
+  }
+
   func readLarge() async throws {
     let bytes = try await atPeer { client -> [UInt8] in
-      let file = try client.open("env/large")
+      // An open would make the next leader wait for this client.
+      let file = try client.lookup("large", in: client.lookup("env"))
       var bytes: [UInt8] = []
       for offset in stride(from: 0, to: UInt64(Self.noise.count), by: 1 << 18) {
-        bytes += try client.read(file.handle, file.stateid, offset: offset, count: 1 << 18)
+        bytes += try client.read(file, offset: offset, count: 1 << 18)
       }
       return bytes
     }

@@ -11,7 +11,7 @@ extension Laboratory {
       mkdir -p $0/v1; echo '{"role":"peer"}' > $0/v1/status
       busybox httpd -f -p 80 -h $0 &
       until busybox wget -q -O /dev/null http://127.0.0.1/v1/status; do busybox usleep 10000; done
-      trap 'kill $!; exit 3' TERM
+      trap 'kill $!; exit 3' INT TERM
       echo noise
       echo "ready role=peer nfs=$1:2049 admin=127.0.0.1:80"
       while :; do wait; done
