@@ -227,19 +227,19 @@ extension ProcessTests {
         try RawClient(to: cluster.mdsNode.address).lookup(
           "small", in: Self.root(of: "env", cluster))
       }
+      // An open at the MDS would make the next grace period wait for this client.
+      try await eventually("the peer has the directory") {
+        try await node.inside {
+          let client = try RawClient(to: node.address)
+          _ = try client.lookup("small", in: client.lookup("env"))
+        }
+        return try await peer.metric(#"mount_objects_loaded_total{kind="directory"}"#) > 0
+      }
       try await node.inside {
         let client = try RawClient(to: node.address, owner: "holder")
-        for _ in 0..<200 {
-          let directory = try client.lookup("env")
-          let open = try client.perform(OPEN.self, client.opening("small"), on: directory)
-          // Only the peer's own stateids begin with this byte.
-          if open.stateid.other.high >> 56 == 0xff { return }
-          try client.close((handle, open.stateid))
-          _ = try client.lookup("small", in: directory)
-          usleep(100_000)
-        }
-        throw LabError("the peer does not open the file by itself")
+        try client.perform(OPEN.self, client.opening("small"), on: client.lookup("env"))
       }
+      #expect(try await first.entries("opens") == 0)
       try await eventually("the peer has named the file") {
         try await first.entries("kept_files") == 1
       }
