@@ -194,8 +194,9 @@ private struct MountTestBed {
       let alone = try hits.run().latencySeconds(50)
       mds.stop()
       DispatchQueue.global().asyncAfter(deadline: .now() + 2.5) { mds.resume() }
+      // The check uses each reader's median, because the OPEN has loaded the first of 128 blocks.
       let stalled = readers.map { reader in
-        Task { try await cluster.nodes[1].inside { try reader.value.run().latencySeconds(1) } }
+        Task { try await cluster.nodes[1].inside { try reader.value.run().latencySeconds(50) } }
       }
       try await Task.sleep(for: .milliseconds(500))
       let result = try hits.run()
