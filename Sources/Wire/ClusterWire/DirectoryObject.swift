@@ -25,7 +25,7 @@ import XDR
 ///         direntry1 entries<16384>;
 ///     };
 public struct DirectoryObject: XDRCodable, Hashable, Sendable {
-  /// The maximum number of entries. Peers forward calls on larger directories to the MDS.
+  /// The maximum number of entries. Peers relay calls on larger directories to the MDS.
   public static let entryLimit = 16_384
   /// The maximum size of an encoded object, in bytes.
   public static let limitBytes = 8 << 20

@@ -21,7 +21,7 @@ final class DirectoryExport: Sendable {
   /// The maximum total size of the objects, in bytes. Their snapshots use a similar amount.
   static let limitBytes = 64 << 20
   /// The minimum time between evictions, each of which frees an eighth of the table. In between,
-  /// peers forward calls on directories that do not fit, which costs far less than building an
+  /// peers relay calls on directories that do not fit, which costs far less than building an
   /// object for each call. A shorter interval adapts sooner to a new working set, but every peer
   /// must acknowledge each eviction.
   static let evictionInterval = Duration.seconds(30)

@@ -32,7 +32,7 @@ public struct DirectoryLog: Sendable {
   }
 
   /// How long the MDS waits before it rebuilds a directory object that a change has invalidated, so
-  /// that the retried change and later ones need not wait for peers again. Peers forward calls on
+  /// that the retried change and later ones need not wait for peers again. Peers relay calls on
   /// the directory meanwhile.
   public static let quietPeriod = Duration.seconds(2)
   /// The maximum size of `Backlog.outdated`. Beyond it, the table is cleared, and changes to all
