@@ -28,7 +28,7 @@ extension ServiceTests {
     }
 
     @Test(
-      "mounts and refusals are recorded, also through a peer, whatever the log level and despite a flood"
+      "mounts and refusals are recorded, also through a peer, at any log level and in a flood"
     )
     func records() async throws {
       let cluster = try await Cluster.create()
