@@ -32,7 +32,7 @@ struct InitCommand: AsyncParsableCommand {
   @Flag(help: "Let clients write. Without it, the export is read-only.")
   var writable = false
 
-  @Flag(help: "Let peers also serve names and attributes of a read-only export (serve.metadata).")
+  @Flag(help: "Let peers also serve names and attributes (serve.metadata).")
   var metadata = false
 
   @Option(help: "The TCP port for NFS. (default: 2049)")
@@ -61,7 +61,6 @@ struct InitCommand: AsyncParsableCommand {
     if describesExport, directory == nil || clients.isEmpty, isatty(STDIN_FILENO) != 1 {
       throw Self.missingExport
     }
-    if writable, metadata { throw ValidationError("--metadata needs a read-only export") }
     if port == 0 { throw ValidationError("--port must be between 1 and 65535") }
   }
 

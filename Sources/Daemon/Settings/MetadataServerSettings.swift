@@ -145,9 +145,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
   private func checkMetadataExports(_ exportSections: [Section], hasPeers: Bool) {
     for (export, section) in zip(exports, exportSections) where export.serve.metadata {
       let reason: String
-      if export.hasWriters {
-        reason = "the export has writers; give them a second export of the same path"
-      } else if export.pseudo == "/" {
+      if export.pseudo == "/" {
         reason = "only an export below the root can be referred to peers; set 'pseudo'"
       } else if let inner = exports.firstIndex(where: { $0.pseudo.hasPrefix(export.pseudo + "/") })
       {

@@ -21,8 +21,6 @@ import Testing
   @Test(
     "an export that cannot be referred is rejected with the reason",
     arguments: [
-      ([served + ", access: rw"], "has writers"),
-      ([served + ", clients: [{cidr: 10.0.0.0/8, access: rw}]"], "has writers"),
       (["path: /srv, serve: {metadata: true, peers: []}"], "admits no peer"),
       ([served + ", pseudo: /"], "below the root"),
       ([served, "path: /other, pseudo: /srv/inner"], "exports[1] is below this export"),

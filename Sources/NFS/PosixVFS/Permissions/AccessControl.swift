@@ -156,7 +156,9 @@ final class AccessControl: Sendable {
 
   /// See `PosixTree.commonAccess`.
   func commonAccess(to object: PosixObject, for caller: Caller) throws(Nfsstat4) -> UInt32? {
-    guard case .file(let file) = object.backing else { return nil }
+    guard case .file(let file) = object.backing, !file.export.definition.isWritable else {
+      return nil
+    }
     let status = try host.status(of: file.descriptor)
     let rights = try WorldRights(of: file.descriptor, status)
     // Root may search a directory whatever its mode.
