@@ -206,14 +206,16 @@ public final class Daemon: Sendable {
   public func resume() { process.send(SIGCONT, toGroup: true) }
 
   /// Returns the resident memory in bytes, from /proc.
+  /// - Parameter atPeak: returns the most that it has been since the daemon started.
   /// - Throws: the error of reading /proc, or ``LabError``, if the daemon has exited.
-  public func residentBytes() throws -> Int {
+  public func residentBytes(atPeak: Bool = false) throws -> Int {
+    let key = atPeak ? "VmHWM" : "VmRSS"
     let status = try String(contentsOfFile: "/proc/\(pid)/status", encoding: .utf8)
-    for line in status.split(separator: "\n") where line.hasPrefix("VmRSS:") {
+    for line in status.split(separator: "\n") where line.hasPrefix(key) {
       let words = line.split(separator: " ")
       if words.count > 1, let kibibytes = Int(words[1]) { return kibibytes * 1024 }
     }
-    throw LabError("/proc reports no VmRSS for \(name)")
+    throw LabError("/proc reports no \(key) for \(name)")
   }
 
   /// Returns the CPU time of all threads since the daemon started, without rounding to clock ticks.
