@@ -20,7 +20,12 @@ struct ImportCommand: AsyncParsableCommand {
       simulator. docs/reference/benchmarks.md explains the results.
       """)
 
-  @Option(parsing: .upToNextOption, help: "The workloads to run.")
+  @Option(
+    parsing: .upToNextOption,
+    help: """
+      The workloads to run, each as NAME[=COUNT][+writes]. To Tools/bench, 'sites' means all that \
+      model project and home directories.
+      """)
   var workloads = ["python", "libraries", "walk", "compiler"]
 
   @Option(help: "A shell command to run in --directory, instead of the workloads.")
@@ -87,7 +92,7 @@ struct ImportCommand: AsyncParsableCommand {
     } else {
       plan.workloads = try workloads.map { try ImportWorkload(named: $0) }
     }
-    return try await plan.run(progress) { [root = plan.workloads[0].root] run, calls, mds in
+    return try await plan.run(progress) { [root = plan.workloads[0].exported] run, calls, mds in
       guard record != nil, run.mode == .plain, run.stage == .cold else { return }
       try writeJSON(try await ImportTrace(calls, root: root, mds: mds), to: record)
     }

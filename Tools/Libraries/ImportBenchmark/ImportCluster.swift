@@ -51,13 +51,15 @@ public struct ImportCluster: Sendable {
   /// Starts an MDS and empty peers, measures the stages in order, and stops the daemons.
   /// - Parameters:
   ///   - root: the directory to export.
+  ///   - options: those of the workload, which decide how it is exported.
   ///   - client: mounts, works and unmounts on the node with an index, and returns the time until
   ///     the work was done. All nodes but the first run it concurrently.
   /// - Throws: `LabError` if a daemon does not start or become ready, or the error of `client` or
   ///   `report`.
   public func measure(
     _ stages: [ImportRun.Stage], of workload: String, _ mode: ImportMode, root: String,
-    roundTrip: Duration, client: @escaping @Sendable (Int) async throws -> Duration,
+    options: Set<ImportWorkload.Option> = [], roundTrip: Duration,
+    client: @escaping @Sendable (Int) async throws -> Duration,
     report: (ImportRun, [ObservedCall]) async throws -> Void
   ) async throws {
     do {
@@ -65,6 +67,8 @@ public struct ImportCluster: Sendable {
         $0.exports = [
           Export(path: root, pseudo: Self.exportPath, servesMetadata: mode == .metadata)
         ]
+        $0.exports[0].isWritable = options.contains(.writable)
+        $0.exports[0].servesPrivate = options.contains(.private) && mode != .plain
         $0.grantsLayouts = mode != .plain
       }
       let peers = mode == .plain ? [] : try await startPeers(root: root)
@@ -91,6 +95,8 @@ public struct ImportCluster: Sendable {
     let peer = indices.lowerBound == 0 ? peers.first : peers.last
     let peerRequests = try await Self.requestCount(of: peer)
     let peerTraffic = try await PeerTraffic(of: peer)
+    let node = nodes[indices.upperBound - 1]
+    let nodeCounters = try await node.counters()
     try originLog.take()
     let (counters, cpuSeconds) = (try await origin.counters(), try mds.cpuSeconds())
     let peerCPUSeconds = try peer?.cpuSeconds() ?? 0
@@ -111,13 +117,19 @@ public struct ImportCluster: Sendable {
     let bytes = try await origin.counters() - counters
     run.sentBytes = Int(bytes.sentBytes) / indices.count
     run.receivedBytes = Int(bytes.receivedBytes) / indices.count
+    run.drawnBytes = Int((try await node.counters() - nodeCounters).receivedBytes)
+    run.peakBytes = try mds.residentBytes(atPeak: true)
+    run.peerPeakBytes = try peer?.residentBytes(atPeak: true)
     let traffic = try originLog.take()
     run.datagrams = Double(traffic.datagramCount) * share
     var files: Set<NfsFh4> = []
     for call in traffic.calls {
       let name = call.name
       run.operations[name, default: 0] += 1
-      if name == "READ" || name == "READ_PLUS", let file = call.handle { files.insert(file) }
+      guard name == "READ" || name == "READ_PLUS", let file = call.handle else { continue }
+      files.insert(file)
+      let count = call.arguments(of: READ.self)?.count ?? call.arguments(of: READ_PLUS.self)?.count
+      run.readBytes += Int(count ?? 0)
     }
     for (name, total) in try await Self.memberCalls(of: mds) where total != memberCalls[name] {
       run.operations["member " + name, default: 0] += total - (memberCalls[name] ?? 0)
@@ -125,6 +137,7 @@ public struct ImportCluster: Sendable {
     run.operations = run.operations.mapValues { $0 * share }
     run.rpcs = run.operations.values.reduce(0, +)
     run.filesRead = files.count
+    run.readBytes /= indices.count
     run.peer = try await PeerTraffic(of: peer, since: peerTraffic)
     if indices.lowerBound > 0 {
       run.peerRequests = try await Self.requestCount(of: peer) - peerRequests

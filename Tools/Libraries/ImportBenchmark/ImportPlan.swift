@@ -7,12 +7,16 @@ public struct ImportPlan: Sendable {
   public var workloads: [ImportWorkload]
   public var modes: [ImportMode]
   public var stages = ImportRun.Stage.allCases
-  /// Options to add to `vers=4.2,ro`.
+  /// Options to add to `vers=4.2`, and to `ro` unless the export is writable.
   public var mountOptions: String?
   /// The round-trip time to the MDS in the stage `distant`.
   public var roundTrip = Duration.milliseconds(2)
 
-  private static let limit = Duration.seconds(900)
+  /// A guest, and where it has the workload's local directory.
+  private typealias Client = (guest: Guest, local: String?)
+
+  private static let limit = Duration.seconds(3600)
+  private static let user = Guest.User(uid: 4201, gid: 4201, groups: [4200])
 
   public init(workloads: [ImportWorkload], modes: [ImportMode]) {
     self.workloads = workloads
@@ -34,20 +38,21 @@ public struct ImportPlan: Sendable {
       let guests = try await [first, second]
       let release = try await guests[0].check("uname -r").trimmingCharacters(in: .newlines)
       var report = ImportReport(client: "Linux \(release)", roundTrip: roundTrip)
-      for workload in workloads {
-        let expected = try await cluster.origin.run(
-          ["sh", "-c", workload.script(in: workload.root)], within: Self.limit)
-        for mode in modes {
-          let root =
-            mode.isImage ? try await workload.makeImage(mode, on: cluster.origin) : workload.root
-          defer { if mode.isImage { try? FileManager.default.removeItem(atPath: root) } }
+      for (number, workload) in workloads.enumerated() {
+        let clients = try guests.map { guest in
+          (guest, try workload.local.map { try guest.put(copyOf: $0, as: "local\(number)") })
+        }
+        var writes: ImportRun.Cost?
+        // An image is read-only, and only root can mount it.
+        for mode in modes where !mode.isImage || workload.options.isEmpty {
           do {
-            try await cluster.measure(
-              stages.filter { $0.applies(to: mode) }, of: workload.name, mode, root: root,
-              roundTrip: roundTrip
-            ) { index in
-              try await run(workload, mode, in: guests[index], from: cluster.origin, expected)
-            } report: { run, calls in
+            if writes == nil {
+              writes = try await costOfWrites(of: workload, on: cluster, clients, progress)
+            }
+            try await measure(workload, mode, stages, on: cluster, clients, progress) {
+              run, calls in
+              var run = run
+              run.writes = writes
               progress.note(run.summary)
               report.runs.append(run)
               try await observer(run, calls, cluster.origin)
@@ -65,6 +70,49 @@ public struct ImportPlan: Sendable {
     }
   }
 
+  /// Runs a workload on the server to learn its output, and then measures its stages in one mode.
+  private func measure(
+    _ workload: ImportWorkload, _ mode: ImportMode, _ stages: [ImportRun.Stage],
+    on cluster: ImportCluster, _ clients: [Client], _ progress: ProgressLine,
+    report: (ImportRun, [ObservedCall]) async throws -> Void
+  ) async throws {
+    let origin = cluster.origin
+    let ticker = Task { [start = ContinuousClock.now] in
+      while (try? await Task.sleep(for: .seconds(progress.isTerminal ? 1 : 30))) != nil {
+        progress.show("\(workload.name), \(mode): \((.now - start).components.seconds) s so far")
+      }
+    }
+    defer { ticker.cancel() }
+    try await workload.resetHome(on: origin)
+    let script = workload.script(in: workload.exported, local: workload.local)
+    let expected = try await origin.run(["sh", "-c", script], within: Self.limit)
+    let root = mode.isImage ? try await workload.makeImage(mode, on: origin) : workload.exported
+    defer { if mode.isImage { try? FileManager.default.removeItem(atPath: root) } }
+    try await cluster.measure(
+      stages.filter { $0.applies(to: mode) }, of: workload.name, mode, root: root,
+      options: workload.options, roundTrip: roundTrip,
+      client: { try await run(workload, mode, in: clients[$0], from: origin, expected) },
+      report: report)
+  }
+
+  /// Returns what a workload's writes cost with plain NFS, apart from mounting and unmounting.
+  private func costOfWrites(
+    of workload: ImportWorkload, on cluster: ImportCluster, _ clients: [Client],
+    _ progress: ProgressLine
+  ) async throws -> ImportRun.Cost? {
+    guard let writes = workload.writes else { return nil }
+    var cost = ImportRun.Cost()
+    for (command, sign) in [(writes, 1.0), ("true", -1.0)] {
+      var part = workload
+      part.command = command
+      try await measure(part, .plain, [.cold], on: cluster, clients, progress) { run, _ in
+        cost.rpcs += sign * run.cost.rpcs
+        cost.bytes += sign * run.cost.bytes
+      }
+    }
+    return cost
+  }
+
   private static func boot(on node: Node, images: [String]) async throws -> Guest {
     try await Guest.boot(
       "client" + node.name, on: node, userland: .whole, sharesNodeAddress: true, memoryMiB: 768,
@@ -74,18 +122,22 @@ public struct ImportPlan: Sendable {
   /// Mounts, runs the command, unmounts and checks the output.
   /// - Returns: the time from the start of the mount to the end of the command.
   private func run(
-    _ workload: ImportWorkload, _ mode: ImportMode, in guest: Guest, from origin: Node,
+    _ workload: ImportWorkload, _ mode: ImportMode, in client: Client, from origin: Node,
     _ expected: String
   ) async throws -> Duration {
+    let (guest, local) = client
+    let access = workload.options.contains(.writable) ? "rw" : "ro"
     let start = ContinuousClock.now
     try await guest.mount(
       origin.address, path: ImportCluster.exportPath,
-      options: "vers=4.2,ro" + (mountOptions.map { "," + $0 } ?? ""))
+      options: "vers=4.2,\(access)" + (mountOptions.map { "," + $0 } ?? ""))
     let script =
       mode.isImage
       ? "mkdir -p /mnt/image && mount -t \(mode) -o loop,ro /mnt/nfs/image /mnt/image && "
-        + workload.script(in: "/mnt/image") : workload.script(in: "/mnt/nfs")
-    let result = try await guest.run(script, within: Self.limit)
+        + workload.script(in: "/mnt/image", local: local)
+      : workload.script(in: "/mnt/nfs", local: local)
+    let user = workload.options.contains(.user) ? Self.user : nil
+    let result = try await guest.run(script, as: user, within: Self.limit)
     let time = ContinuousClock.now - start
     let mounts = try await guest.check(
       """

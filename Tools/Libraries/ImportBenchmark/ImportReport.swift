@@ -27,6 +27,12 @@ public struct ImportRun: Codable, Sendable {
     }
   }
 
+  /// The RPCs and the bytes on the MDS's link, in both directions.
+  public struct Cost: Codable, Sendable {
+    public var rpcs = 0.0
+    public var bytes = 0.0
+  }
+
   public var workload: String
   public var mode: ImportMode
   public var stage: Stage
@@ -44,12 +50,29 @@ public struct ImportRun: Codable, Sendable {
   public var receivedBytes = 0
   /// The number of distinct files that were read at the MDS with NFS.
   public var filesRead = 0
+  /// The bytes that NFS READs asked of the MDS, other than through a peer.
+  public var readBytes = 0
+  /// The bytes that the node received from the MDS and from other nodes, including headers. If
+  /// several nodes run, this is the last one's.
+  public var drawnBytes = 0
+  /// The peak resident memory of the MDS and of the node's peer, since they started.
+  public var peakBytes = 0
+  public var peerPeakBytes: Int?
+  /// What the workload's log and results cost with plain NFS. The other figures include it.
+  public var writes: Cost?
   /// The RPCs that an additional node's peer sent to other members, including the MDS.
   public var peerRequests: Int?
   /// The CPU time of the node's peer. If several nodes run, this is the last one's.
   public var peerCPUSeconds: Double?
   /// What the node's peer served and fetched. If several nodes run, this is the last one's.
   public var peer: PeerTraffic?
+
+  /// The cost without ``writes``.
+  var cost: Cost {
+    Cost(
+      rpcs: rpcs - (writes?.rpcs ?? 0),
+      bytes: Double(sentBytes + receivedBytes) - (writes?.bytes ?? 0))
+  }
 
   /// One line of progress.
   public var summary: String {
@@ -60,10 +83,21 @@ public struct ImportRun: Codable, Sendable {
 
 /// The results of the benchmark.
 public struct ImportReport: Encodable, Sendable {
+  /// A run's costs divided by those of plain NFS. RPCs and bytes leave out ``ImportRun/writes``.
+  struct Ratios: Encodable {
+    var workload: String
+    var mode: ImportMode
+    var stage: ImportRun.Stage
+    var rpcs, bytes, cpu, time: Double
+  }
+
   /// The kind of client that ran.
   public var client: String
   public var roundTripSeconds: Double
-  public var runs: [ImportRun] = []
+  public var runs: [ImportRun] = [] {
+    didSet { ratios = runs.compactMap(compare) }
+  }
+  private var ratios: [Ratios] = []
   /// The modes that did not run or gave wrong output.
   public var failures: [String] = []
 
@@ -82,14 +116,46 @@ public struct ImportReport: Encodable, Sendable {
     return runs.first { $0.workload == run.workload && $0.mode == .plain && $0.stage == stage }
   }
 
-  /// Formats the costs and the RPCs by operation, as two tables per workload.
+  private func compare(_ run: ImportRun) -> Ratios? {
+    guard run.mode != .plain, let plain = baseline(of: run) else { return nil }
+    return Ratios(
+      workload: run.workload, mode: run.mode, stage: run.stage,
+      rpcs: run.cost.rpcs / plain.cost.rpcs, bytes: run.cost.bytes / plain.cost.bytes,
+      cpu: run.cpuSeconds / plain.cpuSeconds, time: run.seconds / plain.seconds)
+  }
+
+  /// Formats the costs and the RPCs by operation, as two tables per workload, and then a summary.
   public var lines: [String] {
     workloads.flatMap { workload -> [String] in
       let runs = runs.filter { $0.workload == workload }
       let files = runs.first { $0.mode == .plain }.map { ", \($0.filesRead) files read" } ?? ""
       let heading = ["", "\(workload) (\(client)\(files)): cost per node, and ratio to plain NFS"]
       return heading + costs(runs) + [""] + operations(runs)
-    } + failures.map { "FAILED: " + $0 }
+    } + summary + failures.map { "FAILED: " + $0 }
+  }
+
+  /// One row for each workload in the mode `metadata`.
+  private var summary: [String] {
+    let rows = workloads.compactMap { workload -> [String]? in
+      let runs = runs.filter { $0.workload == workload && $0.mode == .metadata }
+      guard let cold = runs.first(where: { $0.stage == .cold }), let further = compare(cold)
+      else { return nil }
+      let first = runs.first { $0.stage == .first }.flatMap(compare)
+      let ratios = [further.rpcs, further.bytes, further.time, first?.bytes, first?.cpu]
+      let sizes = [
+        cold.drawnBytes, baseline(of: cold)?.readBytes, runs.map(\.peakBytes).max(),
+        runs.compactMap(\.peerPeakBytes).max(),
+      ]
+      return [workload] + ratios.map { $0.map(Quantity.ratio) ?? "" }
+        + sizes.map { Quantity.bytes($0 ?? 0) }
+    }
+    guard !rows.isEmpty else { return [] }
+    let header = [
+      ["", "further node:", "", "", "first node:", "", "further node:", "", "peak RSS:", ""],
+      ["", "MDS RPCs", "MDS bytes", "time", "MDS bytes", "MDS CPU", "drew", "read", "MDS", "peer"],
+    ]
+    return ["", "Metadata on peers: ratios to plain NFS, without a job's log and results"]
+      + TextTable.lines(header + rows)
   }
 
   private func costs(_ runs: [ImportRun]) -> [String] {

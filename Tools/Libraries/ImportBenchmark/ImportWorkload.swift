@@ -7,11 +7,46 @@ public struct ImportWorkload: Sendable {
   public static let folder =
     ProcessInfo.processInfo.environment["P2PNFS_WORKLOADS"] ?? ".build-import"
 
+  /// A word in a workload's file `options`.
+  public enum Option: String, Sendable {
+    /// The command runs as an ordinary user, who is in the group 4200.
+    case user
+    /// The export has `serve.private`.
+    case `private`
+    /// The export is writable. It is the parent of the directory, and also holds an empty directory
+    /// `home` in which every user may create files.
+    case writable
+  }
+
+  /// What a job writes beside its program: a log while that runs, and results at the end. The
+  /// number of writes is fixed, so that their cost can be measured without the program.
+  private static func writing(around command: String) -> String {
+    """
+    job=$(mktemp -d ../home/XXXXXX)
+    for line in $(seq 20); do echo $line >>$job/log; sleep 0.5; done &
+    (
+    \(command)
+    )
+    wait $!
+    seq 150000 >$job/new; sync $job/new; mv $job/new $job/results; cat $job/log $job/results | cksum
+    """
+  }
+
   public var name: String
   /// The absolute path of the directory.
   public var root: String
   /// The command. Its output must be the same in any copy of the directory.
   public var command: String
+  var options: Set<Option> = []
+  /// A directory that is copied to each node. The command finds it in `$LOCAL`.
+  var local: String?
+  /// The part of the command that only writes, if its cost is to be left out.
+  var writes: String?
+
+  /// The exported directory, unless the mode is an image.
+  public var exported: String {
+    options.contains(.writable) ? URL(filePath: root).deletingLastPathComponent().path : root
+  }
 
   public init(name: String, root: String, command: String) {
     self.name = name
@@ -19,20 +54,46 @@ public struct ImportWorkload: Sendable {
     self.command = command
   }
 
-  /// Loads a workload that Tools/lib/workloads.sh has built.
-  /// - Throws: `LabError` if the workload has not been built.
+  /// Loads a workload that Tools/lib/workloads.sh has built. If the name ends in `+writes`, the
+  /// command also writes a log and results to the export.
+  /// - Throws: `LabError` if the workload has not been built or has an unknown option.
   public init(named name: String) throws {
-    let folder = Self.folder
-    guard let command = try? String(contentsOfFile: "\(folder)/\(name)/command", encoding: .utf8)
-    else { throw LabError("there is no workload \(name) in \(folder)") }
-    self.init(name: name, root: "\(folder)/\(name)/tree", command: command)
+    let folder = Self.folder + "/" + name.replacing(/\+writes$/, with: "")
+    guard let command = try? String(contentsOfFile: folder + "/command", encoding: .utf8)
+    else { throw LabError("there is no workload \(name) in \(Self.folder)") }
+    self.init(name: name, root: folder + "/tree", command: command)
+    let words = (try? String(contentsOfFile: folder + "/options", encoding: .utf8)) ?? ""
+    for word in words.split(whereSeparator: \.isWhitespace) {
+      guard let option = Option(rawValue: String(word)) else {
+        throw LabError("the workload \(name) has the unknown option \(word)")
+      }
+      options.insert(option)
+    }
+    if FileManager.default.fileExists(atPath: folder + "/local") {
+      local = URL(filePath: folder + "/local").path
+    }
+    guard name.hasSuffix("+writes") else { return }
+    options.insert(.writable)
+    self.command = Self.writing(around: command)
+    writes = Self.writing(around: "true")
   }
 
-  /// Returns a script that runs the command in a directory, with the same environment everywhere.
-  func script(in directory: String) -> String {
+  /// Returns a script that runs the command, with the same environment everywhere.
+  /// - Parameters:
+  ///   - export: where the machine has the exported directory.
+  ///   - local: where it has ``local``.
+  func script(in export: String, local: String?) -> String {
     func quoted(_ text: String) -> String { "'" + text.replacing("'", with: "'\\''") + "'" }
-    return "cd \(quoted(directory)) && env -i PATH=/usr/local/bin:/usr/bin:/bin HOME=/nonexistent "
-      + "/bin/sh -ec \(quoted(command))"
+    return "cd \(quoted(export + root.dropFirst(exported.count))) && "
+      + "env -i PATH=/usr/local/bin:/usr/bin:/bin HOME=/nonexistent "
+      + (local.map { "LOCAL=\(quoted($0)) " } ?? "") + "/bin/sh -ec \(quoted(command))"
+  }
+
+  /// Creates or empties the directory `home` of a writable export.
+  func resetHome(on node: Node) async throws {
+    guard options.contains(.writable) else { return }
+    try await node.run(["rm", "-rf", exported + "/home"], within: .seconds(300))
+    try await node.run(["mkdir", "-m", "1777", exported + "/home"])
   }
 
   /// Builds an image of the directory, and returns a new directory that holds it as `image`.
