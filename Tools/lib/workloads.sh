@@ -1,26 +1,36 @@
-# Builds the workloads of `Tools/bench import`. Needs common.sh.
+# Builds the workloads of `Tools/bench import`. Needs common.sh and conda.sh.
 #
 # A workload is a folder with the directory to export (tree) and a shell command that runs in that
-# directory (command). Each is built once; remove its folder to build it again.
+# directory (command). It may also have programs that are installed on the node (local), and
+# options (see ImportWorkload.swift). Each is built once; remove its folder to build it again.
 
-export P2PNFS_WORKLOADS=$repository/.build-import
+export P2PNFS_WORKLOADS=${P2PNFS_WORKLOADS:-$repository/.build-import}
 
-# need_workloads NAME...: builds the workloads that are missing.
+# The workloads that `--workloads sites` stands for.
+site_workloads=(python python-group python-acl python-writable ls directory directory-one scattered
+  cxx r node python+writes python-group+writes hdf5-repeat hdf5-many build)
+# The group of the user who runs a workload with the option "user".
+project_group=4200
+
+# need_workloads NAME[=COUNT][+writes]...: builds the workloads that are missing.
 need_workloads() {
-  local name folder
-  for name in "$@"; do
+  local name folder builder count
+  for name in "${@%+writes}"; do
     folder=$P2PNFS_WORKLOADS/$name
     [ ! -s "$folder/command" ] || continue
+    IFS='=' read -r builder count <<<"$name"
+    builder=workload_${builder//-/_}
+    declare -F "$builder" >/dev/null && [[ $count =~ ^([1-9][0-9]*)?$ ]] ||
+      die "There is no workload '$name'. docs/reference/benchmarks.md lists them."
     say "Preparing the workload $name"
     rm -rf "$folder"
-    mkdir -p "$folder/tree"
-    (cd "$folder/tree"; "workload_$name" >../command.new)
-    chmod -R a+rX "$folder"
+    (umask 022; mkdir -p "$folder/tree"; cd "$folder/tree"; "$builder" "$count" >../command.new)
     mv "$folder/command.new" "$folder/command"
   done
 }
 
-# Each function fills the current directory and prints the command.
+# Each function workload_NAME fills the current directory and prints the command. Its argument is
+# the COUNT, or empty.
 
 workload_python() {
   need_packages python3 python3-venv
@@ -73,6 +83,161 @@ workload_compiler() {
   echo 'int main(void) { return puts("hello") < 0; }' >>main.c
   echo "gcc -nostdinc -isystem $(gcc -print-file-name=include) -isystem include/$(
     gcc -print-multiarch) -isystem include -S -o - main.c | cksum"
+}
+
+options() { echo "$*" >../options; }
+
+# share_tree NAME: uses the tree of another workload, and changes to the parent directory.
+share_tree() {
+  need_workloads "$1"
+  cd ..
+  rmdir tree
+  ln -s "../$1/tree" tree
+}
+
+copy_python() {
+  need_workloads python
+  cp -a ../../python/tree/. .
+  cat ../../python/command
+}
+
+# close_to_others: gives the tree the modes of a project directory, 2770 and 0640 or 0750.
+close_to_others() {
+  chgrp -hR "$project_group" . || die 'Only root can prepare this workload.'
+  chmod -R g=u,g-w,o= .
+  find . -type d -exec chmod 2770 {} +
+}
+
+# copy_conda PACKAGE DIRECTORY: installs a package from conda-forge. The prefix that its files name
+# is removed, or a guest could read them from the host instead of the export.
+copy_conda() {
+  local prefix=${PWD%/*}/prefix
+  conda_install "$P2PNFS_WORKLOADS/conda" "$prefix" "$1" >&2 || die "Could not install $1."
+  cp -a "$prefix/." "$2"
+  chmod -R a+rX "$2"
+  rm -rf "$prefix"
+}
+
+workload_python_group() {
+  copy_python
+  close_to_others
+  options user private
+}
+
+workload_python_acl() {
+  need_packages acl
+  copy_python
+  setfacl -R -m "g:$project_group:rwX,d:g:$project_group:rwX" .
+  options user
+}
+
+workload_python_writable() {
+  options user writable
+  share_tree python
+  cat ../python/command
+}
+
+# Since coreutils 9.10, ls -l asks for the ACL and the extended attributes of every file.
+workload_ls() {
+  copy_conda coreutils==9.11 ../local
+  options user
+  share_tree python
+  echo "\$LOCAL/bin/ls -lR | awk '/^-/ { print substr(\$1, 1, 10), \$5, \$NF }' | cksum"
+}
+
+# small_files COUNT PER_DIRECTORY READ_COUNT: prints a command that reads evenly spaced files.
+small_files() {
+  need_packages python3
+  local step=$((($1 + $3 - 1) / $3))
+  /usr/bin/python3 "$repository/Tools/lib/make-files.py" "$1" "$2" "$step"
+  options user
+  echo "seq 0 $step $(($1 - 1)) | awk '{ d = int(\$1 / $2);" \
+    "print int(d / 100) \"/\" d % 100 \"/\" \$1 \".dat\" }' | xargs cat | cksum"
+}
+
+workload_directory() {
+  echo 'ls -f 0/0 | sort | cksum'
+  small_files "${1:-30000}" "${1:-30000}" 30000
+}
+
+workload_directory_one() {
+  options user
+  share_tree "directory${1:+=$1}"
+  echo "cksum 0/0/$((${1:-30000} / 2)).dat"
+}
+
+workload_scattered() { small_files "${1:-260000}" 100 1000; }
+
+# project_program PACKAGE: installs a package in a writable project directory.
+project_program() {
+  copy_conda "$1" .
+  close_to_others
+  options user private writable
+}
+
+workload_cxx() {
+  printf '#include <%s>\n' algorithm chrono filesystem iostream map random regex thread >main.cc
+  echo 'int main() { std::cout << std::map<int, int>{{1, 2}}.at(1) << std::endl; }' >>main.cc
+  project_program gxx==15.2.0
+  # shellcheck disable=SC2016 # The client expands it.
+  echo 'out=$(mktemp); bin/g++ -static-libstdc++ -o $out main.cc; $out; rm $out'
+}
+
+workload_r() {
+  project_program r-base==4.5.3
+  # The script bin/R contains the prefix.
+  echo "R_HOME=\$PWD/lib/R EDITOR=vi TZ=UTC lib/R/bin/exec/R --vanilla --no-echo <<'END'
+library(grid); library(parallel); library(splines); library(stats4); library(tools)
+print(round(coef(lm(dist ~ bs(speed), cars)), 3))
+END"
+}
+
+workload_node() {
+  project_program nodejs==26.10.0
+  # shellcheck disable=SC2016 # The client expands it.
+  echo 'bin/node bin/npm ls --global --all --offline --cache "$(mktemp -d)" --parseable |' \
+    'sed "s|^$PWD||" | sort | cksum'
+}
+
+# hdf5_files COUNT VALUES OPENS: prints a command that opens and reads each file OPENS times. h5py
+# is on the node, because importing it would cost more calls than the files do.
+hdf5_files() {
+  need_packages python3 python3-pip
+  /usr/bin/python3 -m pip install --quiet --root-user-action ignore --only-binary :all: \
+    --target ../local h5py==3.16.0 numpy==2.2.6 >&2
+  PYTHONPATH=../local /usr/bin/python3 -c "import h5py, numpy
+for n in range($1):
+  with h5py.File(f'{n}.h5', 'w') as file: file['x'] = numpy.random.randint(1 << 62, size=$2)"
+  options user
+  echo "PYTHONPATH=\$LOCAL /usr/bin/python3 -B -c \"import h5py
+for n in list(range($1)) * $3:
+  with h5py.File(f'{n}.h5', 'r') as file: print(file['x'][:].sum())\""
+}
+
+workload_hdf5_repeat() { hdf5_files 1 131072 "${1:-10}"; }
+
+workload_hdf5_many() { hdf5_files "${1:-500}" 16384 1; }
+
+# The archive holds the headers of the compiler workload, and a C file for each of its includes.
+workload_build() {
+  need_packages make
+  need_workloads compiler
+  mkdir ../local ../source
+  cp -a ../../compiler/tree/include ../source
+  (
+    cd ../source
+    grep '^#' ../../compiler/tree/main.c | split -l 1 -d --additional-suffix .c - part
+    printf '#include <stdio.h>\nint main(void) { return puts("hello") < 0; }\n' >main.c
+    echo "CFLAGS = -MD -nostdinc -I $(gcc -print-file-name=include) -I include/$(
+      gcc -print-multiarch) -I include
+main: $(echo ./*.c | sed 's/\.c/.o/g')" >Makefile
+    tar -czf ../local/source.tar.gz ./*
+  )
+  rm -r ../source
+  options user writable
+  # shellcheck disable=SC2016 # The client expands it.
+  echo 'cd "$(mktemp -d ../home/XXXXXX)"; tar -xf $LOCAL/source.tar.gz; make -s; ./main;' \
+    'cat *.o | cksum'
 }
 
 # need_models NAME...: prepares `Tools/bench model`. It installs the loader and its packages, and
