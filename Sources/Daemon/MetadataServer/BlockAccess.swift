@@ -16,9 +16,17 @@ import VFS
 /// `DistributedFiles`. This class is thread-safe.
 ///
 /// The export must admit the member's address. That is enough for a public file or directory. A
-/// private file also needs `serve.private`, and a grant to a client of that member or a `warm` job.
+/// private one also needs `serve.private`, and an admission of that member to its permission class.
+/// For a file, a grant to a client of that member or a `warm` job is enough too.
 final class BlockAccess: Sendable {
+  private struct Admission: Hashable {
+    let member: MemberID
+    let permissionClass: UInt64
+  }
+
   private struct State {
+    /// When each admission ends. It outlasts the verdict with which a peer starts a fetch.
+    var admissions = BoundedCache<Admission, Instant>(capacity: 262_144)
     var isWarming: @Sendable (MemberID, NfsFh4) -> Bool? = { _, _ in false }
     /// The `private_exports` that each member was last sent.
     var announced = BoundedCache<MemberID, [UInt32]>(capacity: 65_536)
@@ -43,28 +51,63 @@ final class BlockAccess: Sendable {
     state.withLock { $0.isWarming = body }
   }
 
+  /// Handles ADMIT from the user of a relayed connection. May block.
+  func admit(_ arguments: ADMIT1args, for caller: Caller) -> ADMIT1res {
+    guard let peer = caller.relay,
+      let object = try? tree.object(arguments.object, for: caller),
+      tree.metadataExports(forPeerAt: peer.address).contains(object.exportID),
+      let directory = try? tree.object(arguments.directory, for: caller),
+      let rights = try? tree.rights(to: object, in: directory, for: caller)
+    else { return ADMIT1res(.undecided) }
+    let id = rights.class.id
+    var result = ADMIT1res(.granted, permissionClass: id, access: rights.access)
+    if ![0, id].contains(arguments.permissionClass) {
+      directories?.suspect(file: arguments.object)
+    }
+    if rights.class.isPublic { return result }
+    guard rights.isReadable, object.servesPrivateFiles else {
+      result.admission = rights.isReadable ? .private : .denied
+      return result
+    }
+    guard knowsPrivateExport(peer.member, object.exportID) else { return ADMIT1res(.undecided) }
+    distributed.recordAdmission(of: peer.member, to: id, in: object.exportID)
+    let end = operations.currentTime + ADMIT1args.lifetime * 2
+    state.withLock { $0.admissions[Admission(member: peer.member, permissionClass: id)] = end }
+    return result
+  }
+
+  private func isAdmitted(_ member: MemberID, to id: UInt64) -> Bool {
+    let end = state.withLock { $0.admissions[Admission(member: member, permissionClass: id)] }
+    return operations.currentTime < end ?? .zero
+  }
+
+  /// A peer that has not heard of `serve.private` yet would pass the blocks on without PERMIT.
+  private func knowsPrivateExport(_ member: MemberID, _ export: UInt32) -> Bool {
+    state.withLock { $0.announced[member]?.contains(export) == true }
+  }
+
   /// Authorizes a member to fetch the blocks of a file version, a directory object or a bundle. May
   /// block.
-  /// - Returns: whether they are public.
+  /// - Returns: who else may have them for the same reason.
   @discardableResult
-  func admit(_ file: ExchangedFile, member: MemberID, caller: Caller) throws(OriginFailure) -> Bool
+  func admit(_ file: ExchangedFile, member: MemberID, caller: Caller) throws(OriginFailure)
+    -> Audience
   {
     let handle = NfsFh4(ByteBuffer(bytes: file.handle))
     if let name = ObjectName(handle: handle.bytes, change: file.version.change) {
-      try admit(name, as: file.version, caller)
-      return true
+      return try admit(name, as: file.version.file, member, caller)
     }
     do throws(Nfsstat4) {
       return try admit(handle, as: file.version, member, caller)
     } catch {
-      directories?.suspect(handle)
+      directories?.suspect(file: handle)
       throw OriginFailure(error)
     }
   }
 
   private func admit(
     _ handle: NfsFh4, as wanted: FileVersion, _ member: MemberID, _ caller: Caller
-  ) throws(Nfsstat4) -> Bool {
+  ) throws(Nfsstat4) -> Audience {
     let object = try tree.object(handle, for: caller)
     guard object.type == .NF4REG else { throw .NFS4ERR_ACCESS }
     let isPublic = try tree.serveRules.publicPath(of: object) != nil
@@ -74,49 +117,70 @@ final class BlockAccess: Sendable {
       throw .NFS4ERR_STALE
     }
     guard tree.mayBeServed(object, byPeerAt: caller.address) else { throw .NFS4ERR_ACCESS }
+    let rules = tree.serveRules
     if isPublic {
-      if !distributed.isPublic(wanted.file) {
-        try tree.serveRules.recordDistributed(wanted, of: [object])
-      }
-    } else if !distributed.isHolder(member, of: wanted) {
-      let isGranted = server(member).map { peer in
-        operations.withState { $0.delegations.stateid(on: handle, heldBy: peer.clientid) != nil }
-      }
-      let (isWarming, announced) = state.withLock { ($0.isWarming, $0.announced[member]) }
-      if isGranted != true {
-        guard let hasJob = isWarming(member, handle) else { throw .NFS4ERR_DELAY }
-        guard hasJob else { throw .NFS4ERR_ACCESS }
-      }
-      // A peer that has not heard of `serve.private` yet would pass the blocks on without PERMIT.
-      guard announced?.contains(wanted.file.export) == true else { throw .NFS4ERR_DELAY }
-      try tree.serveRules.recordDistributed(wanted, of: [object], to: member)
+      if !distributed.isPublic(wanted.file) { try rules.recordDistributed(wanted, of: object) }
+      return .everyone
     }
-    return isPublic
+    let listed = distributed.permissionClass(of: wanted)
+    let admitted = try rules.classes(of: object).map(\.id).filter { isAdmitted(member, to: $0) }
+    // A file with hard links can be in several classes. It stays listed under the first.
+    if let id = admitted.first(where: { $0 == listed ?? $0 }) {
+      if listed == nil { try rules.recordDistributed(wanted, of: object, to: .admitted(to: id)) }
+      return .admitted(to: id)
+    }
+    if distributed.isHolder(member, of: wanted) { return .member(member) }
+    let isGranted = server(member).map { peer in
+      operations.withState { $0.delegations.stateid(on: handle, heldBy: peer.clientid) != nil }
+    }
+    if isGranted != true, admitted.isEmpty {
+      let isWarming = state.withLock { $0.isWarming }
+      guard let hasJob = isWarming(member, handle) else { throw .NFS4ERR_DELAY }
+      guard hasJob else { throw .NFS4ERR_ACCESS }
+    }
+    guard knowsPrivateExport(member, wanted.file.export) else { throw .NFS4ERR_DELAY }
+    try rules.recordDistributed(wanted, of: object, to: .member(member))
+    return .member(member)
   }
 
   private func admit(
-    _ name: ObjectName, as wanted: FileVersion, _ caller: Caller
-  ) throws(OriginFailure) {
-    guard let directories,
-      tree.metadataExports(forPeerAt: caller.address).contains(wanted.file.export)
+    _ name: ObjectName, as file: FileID, _ member: MemberID, _ caller: Caller
+  ) throws(OriginFailure) -> Audience {
+    guard let directories, tree.metadataExports(forPeerAt: caller.address).contains(file.export)
     else { throw .refused }
-    var sources = [name.directory]
-    switch name.kind {
-    case .directory: _ = try directories.object(name, for: caller)
-    case .bundle: sources = try directories.members(of: name).map(\.handle)
-    }
+    let (directory, current): (PosixObject, PermissionClass?)
     do throws(Nfsstat4) {
-      let directory = try tree.object(name.directory, for: caller)
-      guard tree.serveRules.isPublic(directory) else { throw .NFS4ERR_ACCESS }
-      guard !distributed.isPublic(wanted.file) else { return }
-      var objects: [PosixObject] = []
-      for handle in sources { objects.append(try tree.object(handle, for: caller)) }
-      try tree.serveRules.recordDistributed(wanted, of: objects)
+      directory = try tree.object(name.directory, for: caller)
+      current = try tree.serveRules.classes(of: directory).first
     } catch {
-      // The directory's object is outdated.
-      sources.forEach(directories.suspect)
+      directories.suspect(name.directory, part: name.part)
+      throw OriginFailure(error)
+    }
+    let pack = name.kind == .bundle ? try directories.pack(of: name) : nil
+    guard let needed = pack?.0.permissionClass ?? current,
+      needed.isPublic || directory.servesPrivateFiles && isAdmitted(member, to: needed.id)
+    else { throw .refused }
+    let stated = if let pack { pack.1.permissionClass } else { try directories.object(name).1 }
+    // The permissions of a directory above it have changed since the object was built.
+    guard stated == current else {
+      directories.suspect(name.directory, part: 0)
+      throw .gone
+    }
+    // All versions of a directory's part, and all bundles of a pack, share one entry.
+    let version = FileVersion(file: file, change: 0)
+    let audience: Audience = needed.isPublic ? .everyone : .admitted(to: needed.id)
+    let isListed =
+      needed.isPublic
+      ? distributed.isPublic(file) : distributed.permissionClass(of: version) == needed.id
+    guard !isListed else { return audience }
+    do throws(Nfsstat4) {
+      try tree.serveRules.recordDistributed(
+        version, of: directory, to: audience,
+        pack: pack.map { DirectoryExport.locator(of: name, in: $0.1) } ?? [])
+    } catch {
       throw OriginFailure(error) == .busy ? OriginFailure.busy : OriginFailure.gone
     }
+    return audience
   }
 
   private func server(_ member: MemberID) -> RegisteredDataServer? {
@@ -124,22 +188,39 @@ final class BlockAccess: Sendable {
   }
 
   /// Returns the reply to PERMIT. May block if the arguments name a file.
-  func permit(_ arguments: PERMIT1args, uploader: MemberID, at host: HostAddress) -> PERMIT1res {
+  func permit(_ arguments: PERMIT1args, uploader: MemberID, at host: HostAddress) -> PERMIT1reply {
     let address = server(arguments.member)?.origin ?? arguments.address
     guard tree.registry.exportIDs(forPeerAt: host).contains(arguments.export),
       tree.registry.exportIDs(forPeerAt: address).contains(arguments.export)
-    else { return .PERMIT1_REFUSED }
-    guard let wire = arguments.file else { return .PERMIT1_MEMBER }
-    guard let file = ExchangedFile(wire) else { return .PERMIT1_REFUSED }
+    else { return PERMIT1reply(.PERMIT1_REFUSED) }
+    // A peer that accepts a request may have to fetch the blocks itself.
+    func permit(_ id: UInt64) -> PERMIT1res {
+      distributed.wasAdmitted(uploader, to: id) ? .PERMIT1_MEMBER : .PERMIT1_UNDECIDED
+    }
+    guard let wire = arguments.file else {
+      let id = arguments.permissionClass
+      guard id != 0 else { return PERMIT1reply(.PERMIT1_MEMBER) }
+      return PERMIT1reply(isAdmitted(arguments.member, to: id) ? permit(id) : .PERMIT1_REFUSED)
+    }
+    guard let file = ExchangedFile(wire) else { return PERMIT1reply(.PERMIT1_REFUSED) }
+    var reply = PERMIT1reply(.PERMIT1_UNDECIDED)
     do throws(OriginFailure) {
       let requester = Caller(principal: .none, address: address)
-      if try admit(file, member: arguments.member, caller: requester) { return .PERMIT1_PUBLIC }
+      switch try admit(file, member: arguments.member, caller: requester) {
+      case .everyone: return PERMIT1reply(.PERMIT1_PUBLIC)
+      case .admitted(let id): reply = PERMIT1reply(permit(id), permissionClass: id)
+      case .member: reply.permissionClass = distributed.permissionClass(of: file.version) ?? 0
+      }
     } catch {
-      return error == .refused ? .PERMIT1_REFUSED : .PERMIT1_UNDECIDED
+      return PERMIT1reply(error == .refused ? .PERMIT1_REFUSED : .PERMIT1_UNDECIDED)
     }
-    // A peer that accepts a request may have to fetch the blocks itself.
-    let local = try? admit(file, member: uploader, caller: Caller(principal: .none, address: host))
-    return local == nil ? .PERMIT1_UNDECIDED : .PERMIT1_MEMBER
+    let local = Caller(principal: .none, address: host)
+    if reply.result.isGranted || distributed.wasAdmitted(uploader, to: reply.permissionClass)
+      || (try? admit(file, member: uploader, caller: local)) != nil
+    {
+      reply.result = .PERMIT1_MEMBER
+    }
+    return reply
   }
 
   /// Adds the withdrawn files and the rules for uploads to a reply to KEEP. Never blocks.
@@ -174,10 +255,14 @@ final class BlockAccess: Sendable {
   }
 
   func expire(now: Instant) {
-    state.withLock { $0.announced.expire(unusedFor: .seconds(300), now: now) }
+    state.withLock { state in
+      state.announced.expire(unusedFor: .seconds(300), now: now)
+      state.admissions.expire(unusedFor: ADMIT1args.lifetime * 3, now: now)
+    }
   }
 
   var tableSizes: [TableSize] {
-    [TableSize("private_export_notices", state.withLock { $0.announced.count })]
+    let (notices, admissions) = state.withLock { ($0.announced.count, $0.admissions.count) }
+    return [TableSize("private_export_notices", notices), TableSize("admissions", admissions)]
   }
 }

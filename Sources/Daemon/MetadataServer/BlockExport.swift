@@ -109,7 +109,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
         block = try read(
           handle, key, blockBytes: file.blockBytes, following: following, for: caller)
       } catch {
-        if error == .gone { directories?.suspect(handle) }
+        if error == .gone { directories?.suspect(file: handle) }
         throw error
       }
     }
@@ -150,17 +150,16 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
       tree.metadataExports(forPeerAt: caller.address).contains(key.version.file.export)
     else { throw .refused }
     var directory: ByteBuffer?
-    var members: [DirectorySnapshot.Member] = []
     switch name.kind {
-    case .directory: directory = try directories.object(name, for: caller)
-    case .bundle: members = try directories.members(of: name)
+    case .directory: directory = try directories.object(name).0
+    case .bundle: _ = try directories.pack(of: name)
     }
     return try prepared.block(key, through: key.index) { _ throws(Failure) in
       let object: ByteBuffer
       if let directory {
         object = directory
       } else {
-        object = FramedObject.framing(try read(members, for: caller))
+        object = FramedObject.framing(try read(directories.members(of: name), for: caller))
       }
       let offset = Int(key.index) * blockBytes
       guard offset < object.readableBytes,
@@ -173,7 +172,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
 
   /// Returns the concatenated contents of a bundle's files.
   private func read(
-    _ members: [DirectorySnapshot.Member], for caller: Caller
+    _ members: [DirectoryScanner.Member], for caller: Caller
   ) throws(Failure) -> ByteBuffer {
     var (body, plain) = (ByteBuffer(), ByteBuffer())
     for member in members {
@@ -185,7 +184,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
         try confirm(version, of: file)
       } catch {
         guard error != .busy else { throw error }
-        directories?.suspect(member.handle)
+        directories?.suspect(file: member.handle)
         throw .gone
       }
       body.writeImmutableBuffer(plain)

@@ -135,7 +135,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     case .REPORT: reported(call)
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
     case .NULL, .IDENTIFY: call.refuse()
-    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS, .RELAY: call.refuse()
+    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS, .RELAY, .ADMIT: call.refuse()
     }
   }
 
@@ -247,7 +247,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       return call.reply(access.permit(arguments, uploader: call.member, at: call.address))
     }
     threads.submit(UInt64(arguments.export)) { turn in
-      guard case .now = turn else { return call.reply(PERMIT1res.PERMIT1_UNDECIDED) }
+      guard case .now = turn else { return call.reply(PERMIT1reply(.PERMIT1_UNDECIDED)) }
       call.reply(access.permit(arguments, uploader: call.member, at: call.address))
     }
   }

@@ -268,7 +268,11 @@ final class MetadataMaintenance: Sendable {
     for check in DistributionCheck.due(in: operations.fileSystem, except: busy, now: now) {
       _ = distributionChecks.withLock { $0.insert(check.export) }
       threads.submit(UInt64(check.export)) { turn in
-        if case .now = turn, check.run() { self.operations.revoker.rulesChanged(in: []) }
+        if case .now = turn, let directories = self.blocks.directories,
+          check.run(hasPack: directories.hasPack)
+        {
+          self.operations.revoker.rulesChanged(in: [])
+        }
         _ = self.distributionChecks.withLock { $0.remove(check.export) }
       }
     }

@@ -296,6 +296,7 @@ extension ExportDefinition {
     transports = export.transports
     servesMetadata = serve.metadata
     servesPrivateFiles = serve.privateFiles
+    checksEachFile = serve.checksEachFile
     let clients = export.clients.map(\.cidr)
     peerPrefixBits = { address in
       func widest(_ ranges: [CIDR]) -> Int {

@@ -47,6 +47,7 @@ final class MetadataService: RPCService {
   let connections: Connections
   private let clock: MonotonicClock
   private let hooks = Mutex(Hooks())
+  private let admitRequests: Counter
   let problems: ProblemTracker
   let logger: Logger
 
@@ -65,6 +66,8 @@ final class MetadataService: RPCService {
     var policy = policy
     policy.probesAddresses = true
     policy.delegatedFiles = tree.cache.budget.delegatedFiles
+    admitRequests = metrics.counter(
+      "admit_requests", "Requests from peers for a user's rights to a permission class.")
     blocks = BlockExport(tree: tree, signer: tree.blockSigner, metrics: metrics)
     origin = BlockOrigin(
       local: cluster.member, locality: cluster.locality, policy: placement, export: blocks,
@@ -218,6 +221,9 @@ final class MetadataService: RPCService {
     case BlockProtocol.program
     where call.vers == BlockProtocol.version && call.proc == BlockProtocol.Procedure.RELAY.rawValue:
       relay(call, on: connection)
+    case BlockProtocol.program
+    where call.vers == BlockProtocol.version && call.proc == BlockProtocol.Procedure.ADMIT.rawValue:
+      admit(call, on: connection)
     case BlockProtocol.program:
       if !authority.received(call, on: connection) { members.received(call, on: connection) }
     default: connection.reply(xid: call.xid, .progUnavail)
@@ -249,6 +255,24 @@ final class MetadataService: RPCService {
       connection.setCallsInFlight(RPCConnectionLimits().callsInFlight)
     }
     connection.reply(xid: call.xid, .success, results: [status.xdr])
+  }
+
+  private func admit(_ call: RPCCall, on connection: RPCConnection) {
+    guard connection.identity.member != nil,
+      var caller = connections.relayedClient(on: connection.id),
+      let principal = try? connection.authenticator.principal(for: call.cred)
+    else { return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK)) }
+    guard let arguments = try? ADMIT1args(xdr: call.arguments), let access = origin.access else {
+      return connection.reply(xid: call.xid, .garbageArgs)
+    }
+    caller.principal = principal
+    admitRequests.add(1)
+    let export = operations.fileSystem.exportID(of: arguments.object)
+    threads.submit(UInt64(export)) { [caller, xid = call.xid] turn in
+      let result =
+        if case .now = turn { access.admit(arguments, for: caller) } else { ADMIT1res(.undecided) }
+      connection.reply(xid: xid, .success, results: [result.xdr])
+    }
   }
 
   private func receivedNFS(_ call: RPCCall, on connection: RPCConnection) {

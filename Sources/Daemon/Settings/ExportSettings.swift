@@ -161,8 +161,13 @@ public struct ServeSettings: Hashable, Sendable {
   /// Whether peers also serve files that not every user may read (configuration key `private`);
   /// false by default.
   public var privateFiles: Bool
+  /// Whether peers ask for a user's rights to each file, instead of once for all files with the same
+  /// owner, group, mode and ACL; false by default.
+  public var checksEachFile: Bool
 
-  static let keys = ["include", "exclude", "max_size", "peers", "metadata", "private"]
+  static let keys = [
+    "include", "exclude", "max_size", "peers", "metadata", "private", "check_each_file",
+  ]
 
   /// Whether a peer with this address may serve files.
   public func admits(peer: HostAddress) -> Bool {
@@ -189,5 +194,6 @@ public struct ServeSettings: Hashable, Sendable {
     peers = section.list("peers", .cidr, orOne: true, mayBeEmpty: true) ?? CIDR.everyone
     metadata = section.optional("metadata", .boolean) ?? false
     privateFiles = section.optional("private", .boolean) ?? false
+    checksEachFile = section.optional("check_each_file", .boolean) ?? false
   }
 }

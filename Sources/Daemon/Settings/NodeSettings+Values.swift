@@ -58,6 +58,7 @@ extension MetadataServerSettings {
       values["\(key).serve.peers"] = list(export.serve.peers) ?? "[]"
       values["\(key).serve.metadata"] = "\(export.serve.metadata)"
       values["\(key).serve.private"] = "\(export.serve.privateFiles)"
+      values["\(key).serve.check_each_file"] = "\(export.serve.checksEachFile)"
       values["\(key).serve.max_size"] = export.serve.maxBytes.map { "\(ByteSize(bytes: $0))" }
     }
     values["peer_addresses"] = list(peerAddresses) ?? "[]"

@@ -262,7 +262,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       TableSize("rankings", selector.rankingCount),
       TableSize("referrals", referrer.count),
       TableSize("kept_files", keptFiles.count),
-      TableSize("offered_files", keptFiles.offeredCount),
+      TableSize("file_offers", keptFiles.offerCount),
     ]
     let parts: [[TableSize]] = [
       withState { $0.tableSizes }, recovery.tableSizes, rangeLocks.tableSizes,

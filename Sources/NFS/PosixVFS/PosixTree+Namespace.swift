@@ -181,12 +181,32 @@ extension PosixTree: ExportPolicy {
     registry.exports.contains { !$0.isWithdrawn && $0.isAllowed(address) }
   }
 
-  /// Returns the ACCESS bits for reading, searching and executing that every user has.
-  /// - Parameter caller: any caller that the export admits.
-  /// - Returns: nil unless the object is world-readable and those bits are the same for all users.
-  /// - Throws: I/O errors, and NFS4ERR_STALE if the object was deleted.
-  public func commonAccess(to object: PosixObject, for caller: Caller) throws(Nfsstat4) -> UInt32? {
-    try permissions.commonAccess(to: object, for: caller)
+  /// Returns a caller's ACCESS bits for an object, with its permission class.
+  /// - Parameter directory: the one that lists the object, or the object itself if it is one.
+  /// - Returns: also whether the caller may read the object and search all directories above it.
+  /// - Throws: the errors of ACCESS; NFS4ERR_DELAY if the permissions have changed meanwhile.
+  public func rights(
+    to object: PosixObject, in directory: PosixObject, for caller: Caller
+  ) throws(Nfsstat4) -> (class: PermissionClass, access: Access4, isReadable: Bool) {
+    let above = try DirectoryInspector(directory, in: self).path
+    guard case .file(let file) = object.backing, object.exportID == directory.exportID else {
+      throw .NFS4ERR_ACCESS
+    }
+    try permissions.checkAdmitted(caller, to: file.export)
+    let status = try host.liveStatus(of: object, file)
+    let (value, isReachable) = try serveRules.visibility.classify(
+      file, status,
+      at: object.handle == directory.handle ? above : Visibility.path(ofEntryIn: above),
+      for: permissions.identity(of: caller, in: file.export))
+    let wanted = Access4(rawValue: .max).applicable(to: object.type)
+    let access = Access4(rawValue: try access(to: object, wanted: wanted.rawValue, for: caller))
+    guard try host.status(of: file.descriptor).changed == status.changed else {
+      throw .NFS4ERR_DELAY
+    }
+    let isReadable =
+      object.type == .NF4DIR
+      ? access.isSuperset(of: [.READ, .LOOKUP]) : !access.isDisjoint(with: [.READ, .EXECUTE])
+    return (value, access, isReachable && isReadable)
   }
 
   /// Returns the exports that admit an address.

@@ -167,7 +167,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     changes = ChangeTracker(host: host, options: options)
     let storage = StableStorage(host: host)
     serveRules = ServeRules(
-      host: host,
+      host: host, key: key,
       distributed: DistributedFiles(store: store, problems: problems))
     let codec = FilehandleCodec(key: key, stateDirectory: stateInode, host: host)
     mountTracker = MountTracker(

@@ -27,10 +27,11 @@ import XDR
 ///             IDENTIFY1res  IDENTIFY(void) = 17;           /* unauthenticated */
 ///             JOIN1res      RENEW(JOIN1args) = 18;         /* MDS */
 ///             TRUST1res     TRUST(TRUST1args) = 19;        /* MDS */
-///             PERMIT1res    PERMIT(PERMIT1args) = 22;        /* MDS */
+///             PERMIT1reply  PERMIT(PERMIT1args) = 22;        /* MDS */
 ///             WITHDRAWN1res WITHDRAWN(WITHDRAWN1args) = 23;  /* MDS */
 ///             FETCH_RANGE1res FETCH_RANGE(FETCH_RANGE1args) = 24; /* MDS */
 ///             nfsstat4      RELAY(RELAY1args) = 25;          /* MDS */
+///             ADMIT1res     ADMIT(ADMIT1args) = 26;          /* MDS; after RELAY */
 ///         } = 4;
 ///     } = 0x20503250;
 ///
@@ -63,6 +64,7 @@ public enum BlockProtocol {
     case WITHDRAWN = 23
     case FETCH_RANGE = 24
     case RELAY = 25
+    case ADMIT = 26
   }
 
   /// The maximum number of members that one request can exclude.

@@ -1,32 +1,47 @@
 import NFSv4
 import NIOCore
+import Support
 import XDR
 
-/// A directory with the attributes of its entries, as the MDS distributes it to peers.
+/// One part of a directory with the attributes of its entries, as the MDS distributes it to peers.
 ///
-/// Only a directory that every user may read and search has an object. It lists all names, so a
-/// peer can also reply to lookups of missing ones.
+/// Part 0, the *head*, has all entries of a small directory. A large directory also has *pages*
+/// with its entries in the order of READDIR, and *shards* of an index from names to pages. Together
+/// the parts list all names, so a peer can also reply to lookups of missing ones.
 ///
+///     part     0       1 … pages        pages + 1 … pages + shards
+///              head    entries          index
+///
+///     struct class1 {
+///         uint64_t id;
+///         uint32_t flags;
+///         uint32_t access;
+///         fattr4   acl;
+///         uint64_t pack_high;
+///         uint32_t pack_low;
+///     };
+///     struct member1 { uint32_t position; uint32_t files; uint32_t offset; uint32_t bytes; };
 ///     struct direntry1 {
 ///         opaque   name<255>;
 ///         uint64_t cookie;
 ///         nfs_fh4  fh;
 ///         uint32_t flags;
-///         uint32_t access;
+///         uint32_t class;
 ///         fattr4   attributes;
 ///         opaque   target<4096>;
-///         uint32_t bundle;
-///         uint32_t offset;
+///         member1  *member;
 ///     };
-///     struct bundle1 { uint64_t high; uint64_t low; uint32_t bytes; };
 ///     struct directory1 {
-///         fattr4    attributes;
-///         bundle1   bundles<16384>;
-///         direntry1 entries<16384>;
+///         uint32_t  region;
+///         class1    classes<513>;
+///         direntry1 directory;
+///         direntry1 entries<512>;
+///         uint64_t  pages<>;
+///         uint64_t  index<>;
 ///     };
 public struct DirectoryObject: XDRCodable, Hashable, Sendable {
-  /// The maximum number of entries. Peers relay calls on larger directories to the MDS.
-  public static let entryLimit = 16_384
+  /// The maximum number of entries in one part.
+  public static let entryLimit = 512
   /// The maximum size of an encoded object, in bytes.
   public static let limitBytes = 8 << 20
 
@@ -48,11 +63,10 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
 
     /// The file is not being changed and is on the directory's file system, so its attributes are
     /// valid until the directory log invalidates this directory object. Without this flag, only the
-    /// name, the cookie and the filehandle are valid, and no other flag is set.
+    /// name, the cookie, the filehandle, the type and the file IDs are valid, and no flag is set.
     public static let stable = Flags(rawValue: 1 << 0)
-    /// Every user may read the object, and either all users or none may execute or search
-    /// it. `access` then holds for every user.
-    public static let worldReadable = Flags(rawValue: 1 << 1)
+    /// The file has changed recently, and another directory object may still list it as it was.
+    public static let relisted = Flags(rawValue: 1 << 1)
     /// The export's `serve` rules let peers cache the file's data.
     public static let cacheable = Flags(rawValue: 1 << 2)
     /// The file system supports extended attributes, and the object has none that clients can see.
@@ -64,26 +78,71 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     public init(rawValue: UInt32) { self.rawValue = rawValue }
   }
 
+  /// A permission class: the objects to which each user has the same rights, below directories to
+  /// which each user has the same rights. A peer learns those rights with ``ADMIT1args``.
+  public struct Class: Hashable, Sendable {
+    /// A digest of the permissions. It is never 0.
+    public var id: UInt64
+    /// Whether every user may read the objects and reach them, so that every peer may have them.
+    public var isPublic = false
+    /// Whether clients may write to the export, so that `access` can be incomplete.
+    public var isWritable = false
+    /// The ACCESS bits for reading and executing if they are the same for every user, or else 0.
+    public var access: UInt32 = 0
+    /// The result of a GETATTR for the ACL alone.
+    public var acl = Fattr4()
+    /// The small files of this class in this part of the directory.
+    public var pack = Pack(high: 0, low: 0)
+
+    public init(id: UInt64) { self.id = id }
+  }
+
+  /// Small files in the order of their names. Any run of them can travel as one object, a *bundle*.
+  ///
+  /// A pack is identified by the first 12 bytes of the SHA-256 of its files' filehandles, change
+  /// attributes and sizes. Its bundles therefore stay cached until one of those files changes.
+  public struct Pack: Hashable, Sendable {
+    /// The maximum size of a bundle, in bytes. A bundle and its length prefix fit in one block of
+    /// the default size.
+    public static let bundleLimitBytes = (256 << 10) - 128
+    /// The size of the largest file in a pack, in bytes.
+    public static let fileLimitBytes = 96 << 10
+
+    public var high: UInt64
+    public var low: UInt32
+
+    public init(high: UInt64, low: UInt32) { (self.high, self.low) = (high, low) }
+  }
+
+  /// The place of a file in its pack, and in the bundle that peers fetch once they read enough of
+  /// that. On the wire, `files` is the first position times 65,536 plus the number of files.
+  public struct Member: Hashable, Sendable {
+    public var position: UInt16
+    /// The positions of the bundle's files.
+    public var files: Range<UInt16>
+    /// The position of the file's first byte in the bundle, and the bundle's size in bytes.
+    public var offset, byteCount: UInt32
+
+    public init(position: UInt16, files: Range<UInt16>, offset: UInt32, byteCount: UInt32) {
+      (self.position, self.files) = (position, files)
+      (self.offset, self.byteCount) = (offset, byteCount)
+    }
+  }
+
   /// One name in the directory.
   public struct Entry: XDRCodable, Hashable, Sendable {
-    /// The value of `bundle` for a file that is in no bundle.
-    public static let noBundle = UInt32.max
-
     public var name: [UInt8]
     /// The MDS's READDIR cookie.
     public var cookie: UInt64
     public var handle: NfsFh4
     public var flags: Flags = []
-    /// The ACCESS bits that are granted, if the entry is `worldReadable`.
-    public var access: UInt32 = 0
-    /// The values of `entryAttributes`. They include the type even if the entry is not stable.
+    /// The index of its permission class in `classes`.
+    public var classIndex: UInt32 = 0
+    /// The values of `entryAttributes`.
     public var attributes: Fattr4
     /// The target of a symbolic link; empty for other types.
     public var target: [UInt8] = []
-    /// The index of the bundle that contains the file.
-    public var bundle = Self.noBundle
-    /// The position of the file's first byte in that bundle.
-    public var offset: UInt32 = 0
+    public var member: Member?
 
     public init(name: [UInt8], cookie: UInt64, handle: NfsFh4, attributes: Fattr4) {
       (self.name, self.cookie, self.handle, self.attributes) = (name, cookie, handle, attributes)
@@ -94,71 +153,101 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
       cookie = try decoder.uint64()
       handle = try NfsFh4(from: &decoder)
       flags = Flags(rawValue: try decoder.uint32())
-      access = try decoder.uint32()
+      classIndex = try decoder.uint32()
       attributes = try Fattr4(from: &decoder)
       target = try decoder.bytes(limit: 4096)
-      (bundle, offset) = try decoder.uint32s()
+      guard try decoder.bool() else { return }
+      let (position, files) = try decoder.uint32s()
+      let (first, end) = (files >> 16, files >> 16 + files & 0xffff)
+      guard (first..<end).contains(position), end <= DirectoryObject.entryLimit else {
+        throw .badValue("position in a pack")
+      }
+      member = Member(
+        position: UInt16(position), files: UInt16(first)..<UInt16(end),
+        offset: try decoder.uint32(), byteCount: try decoder.uint32())
     }
 
     public func encode(to encoder: inout XDREncoder) {
       encoder.opaque(name)
       encoder.uint64(cookie)
       handle.encode(to: &encoder)
-      encoder.uint32s(flags.rawValue, access)
+      encoder.uint32s(flags.rawValue, classIndex)
       attributes.encode(to: &encoder)
       encoder.opaque(target)
-      encoder.uint32s(bundle, offset)
+      encoder.optional(member) { member, encoder in
+        let files = UInt32(member.files.lowerBound) << 16 | UInt32(member.files.count)
+        encoder.uint32s(UInt32(member.position), files)
+        encoder.uint32s(member.offset, member.byteCount)
+      }
     }
   }
 
-  /// Small, world-readable files of the directory that travel as one object.
-  public struct Bundle: Hashable, Sendable {
-    /// The maximum size of a bundle, in bytes. A bundle and its length prefix fit in one block of
-    /// the default size.
-    public static let limitBytes = (256 << 10) - 128
-    /// The size of the largest file in a bundle, in bytes. A higher value saves requests, but
-    /// transfers more data that no client reads.
-    public static let fileLimitBytes = 96 << 10
-
-    /// The first 16 bytes of the SHA-256 of the members' filehandles, change attributes and sizes.
-    /// A bundle therefore keeps its name, and stays cached, until one of its files changes.
-    public var high, low: UInt64
-    /// The total size of the files, in bytes.
-    public var byteCount: UInt32
-
-    public init(high: UInt64, low: UInt64, byteCount: UInt32) {
-      (self.high, self.low, self.byteCount) = (high, low, byteCount)
-    }
-  }
-
-  /// The `entryAttributes` of the directory itself.
-  public var attributes: Fattr4
-  public var bundles: [Bundle]
+  /// The label of the `PROXY_SYNC.Region` whose lease a peer needs to use this object.
+  public var region = PROXY_SYNC.Region.allCold
+  /// The permission classes of the entries. The first is that of the directory.
+  public var classes: [Class]
+  /// The directory itself, with an empty name. In a head, its cookie is that of the first entry.
+  public var directory: Entry
   /// The entries in the order of READDIR.
-  public var entries: [Entry]
+  public var entries: [Entry] = []
+  /// In the head of a large directory, the cookie after which each page starts.
+  public var pages: [UInt64] = []
+  /// In a shard, or in a head without shards: for each name, its `fingerprint` in the upper 32 bits
+  /// and the part that lists it in the lower. The values are sorted.
+  public var index: [UInt64] = []
 
-  public init(attributes: Fattr4, bundles: [Bundle], entries: [Entry]) {
-    (self.attributes, self.bundles, self.entries) = (attributes, bundles, entries)
+  public init(directory: Entry, class: Class) { (self.directory, classes) = (directory, [`class`]) }
+
+  /// Returns the hash by which the index finds a name.
+  public static func fingerprint(of name: [UInt8]) -> UInt32 {
+    UInt32(truncatingIfNeeded: xxh3Hash64(ByteBuffer(bytes: name), seed: 0))
+  }
+
+  /// Returns the number of shards of a directory; 0 if its head has the whole index.
+  public static func shardCount(pageCount: Int) -> Int { pageCount > 16 ? pageCount / 16 : 0 }
+
+  /// Returns the part whose `index` has a fingerprint.
+  public static func shard(of fingerprint: UInt32, pageCount: Int) -> UInt32 {
+    let count = UInt64(shardCount(pageCount: pageCount))
+    return count == 0 ? 0 : UInt32(pageCount + 1) + UInt32((UInt64(fingerprint) * count) >> 32)
+  }
+
+  /// Returns the parts that may list a name, according to a sorted `index`.
+  public static func pages(of fingerprint: UInt32, in index: [UInt64]) -> [UInt32] {
+    let first = index.partitionPoint { $0 >> 32 >= UInt64(fingerprint) }
+    return index[first...].prefix { $0 >> 32 == UInt64(fingerprint) }
+      .map { UInt32(truncatingIfNeeded: $0) }
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    attributes = try Fattr4(from: &decoder)
-    bundles = try decoder.array(limit: Self.entryLimit) { d throws(XDRError) in
-      Bundle(high: try d.uint64(), low: try d.uint64(), byteCount: try d.uint32())
+    region = try decoder.uint32()
+    classes = try decoder.array(limit: Self.entryLimit + 1) { d throws(XDRError) in
+      var value = Class(id: try d.uint64())
+      let flags = try d.uint32()
+      (value.isPublic, value.isWritable) = (flags & 1 != 0, flags & 2 != 0)
+      (value.access, value.acl) = (try d.uint32(), try Fattr4(from: &d))
+      value.pack = Pack(high: try d.uint64(), low: try d.uint32())
+      return value
     }
+    directory = try Entry(from: &decoder)
     entries = try decoder.array(limit: Self.entryLimit) { d throws(XDRError) in try Entry(from: &d)
     }
+    pages = try decoder.array(limit: Self.limitBytes / 8) { d throws(XDRError) in try d.uint64() }
+    index = try decoder.array(limit: Self.limitBytes / 8) { d throws(XDRError) in try d.uint64() }
   }
 
   public func encode(to encoder: inout XDREncoder) {
-    attributes.encode(to: &encoder)
-    encoder.count(bundles.count)
-    for bundle in bundles {
-      encoder.uint64(bundle.high)
-      encoder.uint64(bundle.low)
-      encoder.uint32(bundle.byteCount)
+    encoder.uint32(region)
+    encoder.array(classes) { value, encoder in
+      encoder.uint64(value.id)
+      encoder.uint32s((value.isPublic ? 1 : 0) | (value.isWritable ? 2 : 0), value.access)
+      value.acl.encode(to: &encoder)
+      encoder.uint64(value.pack.high)
+      encoder.uint32(value.pack.low)
     }
-    encoder.count(entries.count)
-    for entry in entries { entry.encode(to: &encoder) }
+    directory.encode(to: &encoder)
+    encoder.array(entries) { $0.encode(to: &$1) }
+    encoder.array(pages) { $1.uint64($0) }
+    encoder.array(index) { $1.uint64($0) }
   }
 }

@@ -4,50 +4,74 @@ import NIOCore
 /// The name under which the block exchange moves a directory object or a bundle.
 ///
 /// The exchange treats an object as a file. Its `handle` is the directory's filehandle with the
-/// first byte replaced by the kind and eight bytes appended, so the export's ID stays in place.
+/// first byte replaced by the kind and twelve bytes appended, so the export's ID stays in place.
 public struct ObjectName: Hashable, Sendable {
   /// The kinds of object. No filehandle starts with one of these bytes.
   public enum Kind: UInt8, Sendable {
     /// A ``DirectoryObject``. `high` is the epoch of the directory log, and `low` is the number of
-    /// the directory's latest entry in it, or 0.
+    /// the latest entry in it for this part or for part 0, or else 0.
     case directory = 0xd1
-    /// The concatenated contents of small files of one directory. `high` and `low` are those of
-    /// its ``DirectoryObject/Bundle``.
+    /// The concatenated contents of consecutive files of a ``DirectoryObject/Pack``.
     case bundle = 0xd2
   }
 
   /// The first byte of the MDS's filehandles.
   public static let handleVersion: UInt8 = 2
+  /// The maximum length of `directory`, in bytes.
+  public static let directoryLimitBytes = 116
 
   public var kind: Kind
-  /// The directory's filehandle, of at most 120 bytes.
+  /// The directory's filehandle.
   public var directory: NfsFh4
+  /// The part of the directory; see ``DirectoryObject``.
+  public var part: UInt32
   public var high: UInt64
   /// The value that the block exchange uses as the object's change attribute.
   public var low: UInt64
 
-  public init(_ kind: Kind, directory: NfsFh4, high: UInt64, low: UInt64) {
-    (self.kind, self.directory, self.high, self.low) = (kind, directory, high, low)
+  public init(_ kind: Kind, directory: NfsFh4, part: UInt32 = 0, high: UInt64, low: UInt64) {
+    (self.kind, self.directory, self.part) = (kind, directory, part)
+    (self.high, self.low) = (high, low)
+  }
+
+  /// Names the bundle of some files of a pack. All bundles of a pack have the same `handle`.
+  public init(
+    files: Range<UInt16>, of pack: DirectoryObject.Pack, directory: NfsFh4, part: UInt32
+  ) {
+    let low = UInt64(pack.low) << 32 | UInt64(files.lowerBound) << 16 | UInt64(files.count)
+    self.init(.bundle, directory: directory, part: part, high: pack.high, low: low)
   }
 
   /// Decodes the handle and change attribute of a FETCH; nil if they name a file.
   public init?(handle: ByteBuffer, change: Changeid4) {
     var rest = handle
-    guard let kind = rest.readInteger(as: UInt8.self).flatMap(Kind.init), rest.readableBytes > 8,
-      let body = rest.readSlice(length: rest.readableBytes - 8),
-      let high = rest.readInteger(as: UInt64.self)
+    guard let kind = rest.readInteger(as: UInt8.self).flatMap(Kind.init), rest.readableBytes > 12,
+      let body = rest.readSlice(length: rest.readableBytes - 12),
+      let (part, high) = rest.readMultipleIntegers(as: (UInt32, UInt64).self)
     else { return nil }
     var directory = ByteBuffer(integer: Self.handleVersion)
     directory.writeImmutableBuffer(body)
-    self.init(kind, directory: NfsFh4(directory), high: high, low: change)
+    self.init(kind, directory: NfsFh4(directory), part: part, high: high, low: change)
   }
 
   /// The value that the block exchange uses as the object's filehandle.
   public var handle: NfsFh4 {
     var bytes = ByteBuffer(integer: kind.rawValue)
     bytes.writeBytes(directory.bytes.readableBytesView.dropFirst())
-    bytes.writeInteger(high)
+    bytes.writeMultipleIntegers(part, high)
     return NfsFh4(bytes)
+  }
+
+  /// The key of the directory's part in the directory log.
+  public var key: UInt64 { PROXY_SYNC.key(of: directory) &+ UInt64(part) }
+
+  /// The pack of a bundle.
+  public var pack: DirectoryObject.Pack { .init(high: high, low: UInt32(low >> 32)) }
+
+  /// The positions of a bundle's files in its pack.
+  public var files: Range<Int> {
+    let first = Int(low >> 16 & 0xffff)
+    return first..<first + Int(low & 0xffff)
   }
 
   /// Whether the bytes look like an MDS filehandle, judging by the version, kind and length.

@@ -9,12 +9,14 @@ import XDR
 ///         opaque   address<16>;  /* its source address, used if it is not registered */
 ///         uint32_t export;
 ///         file1    *file;        /* present if the export is in private_exports */
+///         uint64_t class;        /* instead of the file, its permission class; or else 0 */
 ///     };
 public struct PERMIT1args: XDRCodable, Hashable, Sendable {
   public var member: MemberID
   public var address: HostAddress
   public var export: UInt32
   public var file: BlockFile1?
+  public var permissionClass: UInt64 = 0
 
   public init(member: MemberID, address: HostAddress, export: UInt32, file: BlockFile1?) {
     (self.member, self.address, self.export, self.file) = (member, address, export, file)
@@ -25,6 +27,7 @@ public struct PERMIT1args: XDRCodable, Hashable, Sendable {
     address = HostAddress(try decoder.bytes(limit: 16))
     export = try decoder.uint32()
     if try decoder.bool() { file = try BlockFile1(from: &decoder) }
+    permissionClass = try decoder.uint64()
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -33,10 +36,34 @@ public struct PERMIT1args: XDRCodable, Hashable, Sendable {
     encoder.uint32(export)
     encoder.bool(file != nil)
     file?.encode(to: &encoder)
+    encoder.uint64(permissionClass)
   }
 }
 
 /// The result of PERMIT.
+///
+///     struct PERMIT1reply { PERMIT1res result; uint64_t class; };
+public struct PERMIT1reply: XDRCodable, Hashable, Sendable {
+  public var result: PERMIT1res
+  /// The permission class under which peers have a private file, or 0. A member that may have the
+  /// class may have the file.
+  public var permissionClass: UInt64
+
+  public init(_ result: PERMIT1res, permissionClass: UInt64 = 0) {
+    (self.result, self.permissionClass) = (result, permissionClass)
+  }
+
+  public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    (result, permissionClass) = (try PERMIT1res(from: &decoder), try decoder.uint64())
+  }
+
+  public func encode(to encoder: inout XDREncoder) {
+    result.encode(to: &encoder)
+    encoder.uint64(permissionClass)
+  }
+}
+
+/// The MDS's decision about an upload.
 ///
 ///     enum PERMIT1res {
 ///         PERMIT1_REFUSED = 0,    /* the requester has no right to the blocks */

@@ -43,9 +43,12 @@ import VFS
   private let operations: MetadataOperations<PosixTree>
   private let blocks: BlockExport<PosixTree>
   private let directories: DirectoryExport
+  private let access: BlockAccess
   private let peer = Caller(principal: .none, address: [127, 0, 0, 1])
 
-  init() throws {
+  init() throws { try self.init(servesPrivate: false) }
+
+  private init(servesPrivate: Bool, contentLimitBytes: Int = 1 << 20) throws {
     fixture = try TreeFixture()
     try fixture.directory("export/sub")
     try fixture.directory("export/closed", mode: 0o750)
@@ -59,7 +62,9 @@ import VFS
     // Set the clock far ahead, so that every version counts as settled.
     options.now = { (Int64.max / 4, 0) }
     var export = ExportDefinition(path: fixture.export, pseudo: "/env", squash: .none)
-    export.servesMetadata = true
+    (export.servesMetadata, export.servesPrivateFiles) = (true, servesPrivate)
+    export.mayServe = { path, _ in path != "sub/key" }
+    export.hasServeRules = true
     tree = try fixture.tree([export], options)
     let now: @Sendable () -> Instant = { [host] in host.clock.withLock { $0 } }
     operations = MetadataOperations(
@@ -76,21 +81,26 @@ import VFS
     blocks = BlockExport(tree: tree, signer: tree.blockSigner, metrics: metrics)
     directories = DirectoryExport(
       operations: operations, metrics: metrics,
-      problems: ProblemTracker(logger: Logger(label: "test")), directoryLimit: 16
+      problems: ProblemTracker(logger: Logger(label: "test")), directoryLimit: 16,
+      contentLimitBytes: contentLimitBytes
     ) { _, work in work(true) }
     blocks.directories = directories
+    access = BlockAccess(
+      operations: operations, directories: directories, logger: Logger(label: "test"))
   }
 
   /// Reads the log as a peer does, and returns a directory's current name.
-  private func name(_ path: String = "") throws -> ObjectName {
+  private func name(_ path: String = "", part: UInt32 = 0) throws -> ObjectName {
     let (handle, now) = (try tree.walk("env/" + path).handle, operations.currentTime)
     let reply = operations.directories.withLog {
       $0.sync(
         PROXY_SYNC4args(epoch: 0, position: 0, state: .serving), from: 1,
         as: DirectoryLog.Peer(owner: [1], address: [127, 0, 0, 1]), now: now)
     }
-    let version = reply.entries.first { $0.key == PROXY_SYNC.key(of: handle) }?.number
-    return ObjectName(.directory, directory: handle, high: reply.epoch, low: version ?? 0)
+    var name = ObjectName(.directory, directory: handle, part: part, high: reply.epoch, low: 0)
+    name.low =
+      reply.entries.last { [name.key, PROXY_SYNC.key(of: handle)].contains($0.key) }?.number ?? 0
+    return name
   }
 
   private func fetch(_ name: ObjectName) throws -> ByteBuffer {
@@ -107,15 +117,36 @@ import VFS
     return try #require(FramedObject.body(of: object))
   }
 
-  private func entries() throws -> [String: DirectoryObject.Entry] {
-    let entries = try DirectoryObject(xdr: try fetch(try name())).entries
+  private func object(_ path: String = "", part: UInt32 = 0) throws -> DirectoryObject {
+    try DirectoryObject(xdr: try fetch(try name(path, part: part)))
+  }
+
+  private func entries(_ path: String = "") throws -> [String: ListedFile] {
+    let entries = try #require(Directory(try object(path), named: try name(path))).entries
     return Dictionary(entries.map { (String(decoding: $0.name, as: UTF8.self), $0) }) { $1 }
   }
 
-  private func bundle() throws -> ObjectName {
-    let name = try name()
-    let bundle = try #require(try DirectoryObject(xdr: try fetch(name)).bundles.first)
-    return ObjectName(.bundle, directory: name.directory, high: bundle.high, low: bundle.low)
+  private func bundle(of file: String = "a", in path: String = "") throws -> ObjectName {
+    try #require(try entries(path)[file]?.bundles?.shared.name)
+  }
+
+  /// Returns whether the MDS lets member 7 fetch an object.
+  private func mayFetch(_ name: ObjectName) -> Bool {
+    let file = ExchangedFile(
+      handle: name.handle.bytes, change: name.low, size: 1, blockBytes: 65536)
+    return (try? access.admit(file, member: 7, caller: peer)) != nil
+  }
+
+  /// Sends ADMIT for a user of member 7.
+  private func admit(_ path: String, in directory: String, gid: UInt32) throws -> ADMIT1res {
+    var rules = KEEP1res(rules: 1, forbidden: [], exports: [try name().directory.exportID])
+    access.complete(&rules, to: KEEP1args(rules: 0, files: []), from: 7, at: peer.address)
+    var caller = Caller(principal: .sys(uid: 4321, gid: gid, gids: []), address: peer.address)
+    caller.relay = Caller.Relay(member: 7, address: peer.address)
+    let question = ADMIT1args(
+      object: try tree.walk("env/" + path).handle,
+      directory: try tree.walk("env/" + directory).handle, permissionClass: 0)
+    return access.admit(question, for: caller)
   }
 
   /// Repeats a change until it has moved an object's ctime, whose clock may be coarse.
@@ -135,10 +166,9 @@ import VFS
   @Test("an object lists all names and says what a peer may decide")
   func flags() throws {
     let entries = try entries()
-    let decided: DirectoryObject.Flags = [.stable, .worldReadable]
     #expect(entries.keys.sorted() == ["a", "b", "closed", "large", "link", "secret", "sub"])
     #expect(entries.values.allSatisfy { $0.flags.contains(.stable) })
-    let readable = entries.filter { $0.value.flags.isSuperset(of: decided) }
+    let readable = entries.filter { $0.value.permissions.value.access != 0 }
     #expect(readable.keys.sorted() == ["a", "b", "large", "link", "sub"])
     #expect(entries["link"]?.target == bytes("a"))
     #expect(entries["large"]?.flags.contains(.cacheable) == true)
@@ -157,15 +187,73 @@ import VFS
     try acl.withUnsafeReadableBytes {
       try Linux.setExtendedAttribute(PosixACL.accessName, of: file, to: $0, flags: 0)
     }
-    #expect(try entries()["a"]?.flags.intersection([.stable, .worldReadable]) == .stable)
+    let entries = try entries()
+    #expect(entries["a"]?.permissions.value.isPublic == false)
+    #expect(entries["a"]?.permissions.value.acl != entries["b"]?.permissions.value.acl)
   }
 
-  @Test("a bundle has the small world-readable files in the order of their names")
+  @Test("files share a class if their permissions and those of their guards are the same")
+  func classes() throws {
+    for path in ["sub/a", "closed/a", "closed/b"] { try fixture.file("export/" + path) }
+    let ids = try [("", "a"), ("sub", "a"), ("closed", "a"), ("closed", "b"), ("", "secret")].map {
+      try #require(try entries($0)[$1]).permissions.value.id
+    }
+    #expect(ids.map { ids.firstIndex(of: $0) } == [0, 0, 2, 2, 4])
+  }
+
+  @Test("a peer gets private names and data only while one of its users is admitted to them")
+  func admission() throws {
+    let bed = try Self(servesPrivate: true)
+    try bed.fixture.file("export/closed/open", "text")
+    let objects = try [
+      bed.name("closed"), bed.bundle(of: "open", in: "closed"), bed.bundle(of: "secret"),
+    ]
+    // The file's own mode would allow it, but the user cannot reach it.
+    let denied = try bed.admit("closed/open", in: "closed", gid: 4321)
+    #expect(denied.admission == .denied && denied.access.contains(.READ))
+    #expect(objects.map(bed.mayFetch) == [false, false, false])
+    #expect(try bed.admit("closed", in: "closed", gid: getegid()).admission == .granted)
+    #expect(objects.map(bed.mayFetch) == [true, false, false])
+    let granted = try bed.admit("closed/open", in: "closed", gid: getegid())
+    #expect(try granted.permissionClass == bed.entries("closed")["open"]?.permissions.value.id)
+    #expect(objects.map(bed.mayFetch) == [true, true, false])
+    bed.host.clock.withLock { $0 += ADMIT1args.lifetime * 2 }
+    #expect(objects.map(bed.mayFetch) == [false, false, false])
+  }
+
+  @Test("without serve.private, no user gets a peer admitted to a private directory")
+  func closed() throws {
+    #expect(try admit("closed", in: "closed", gid: getegid()).admission == .private)
+    #expect(try !mayFetch(name("closed")))
+  }
+
+  @Test("a bundle has small files of one class in the order of their names")
   func bundles() throws {
-    let bundled = try entries().filter { $0.value.bundle != DirectoryObject.Entry.noBundle }
-    #expect(bundled.mapValues(\.offset) == ["a": 0, "b": 5])
+    let entries = try entries()
+    #expect(entries.compactMapValues(\.member?.offset) == ["a": 0, "b": 5])
     let expected = ByteBuffer(string: "first" + String(repeating: "b", count: 70_000))
     #expect(try fetch(try bundle()) == expected)
+    #expect(
+      try fetch(try #require(entries["a"]?.bundles?.alone.name)) == ByteBuffer(string: "first"))
+  }
+
+  @Test(
+    "a pack is withdrawn once one of its files is gone, hidden or excluded, and not before",
+    arguments: ["touch new; chmod 600 new", "rm y", "chmod 600 y", "chmod 700 .", "mv y key"])
+  func withdrawnPack(command: String) throws {
+    for name in ["x", "y"] { try fixture.file("export/sub/" + name, name) }
+    let bundle = try bundle(of: "x", in: "sub")
+    try #require(mayFetch(bundle))
+    let shell = try Process.run(
+      URL(filePath: "/bin/sh"), arguments: ["-c", "cd \(fixture.export)/sub; \(command)"])
+    shell.waitUntilExit()
+    tree.serveRules.permissionsChanged(of: nil)
+    _ = try isLogged()
+    for check in DistributionCheck.due(in: tree, now: .zero) {
+      check.run(hasPack: directories.hasPack)
+    }
+    let isKept = tree.serveRules.distributed.mayKeep(FileID(hashing: bundle.handle.bytes).high, 7)
+    #expect(isKept == command.hasPrefix("touch"))
   }
 
   @Test("a bundle with a changed file is gone, and its directory is logged")
@@ -176,19 +264,13 @@ import VFS
     #expect(try isLogged())
   }
 
-  @Test("a directory that some users may not read is refused")
-  func closed() throws {
-    let name = try name("closed")
-    #expect(throws: OriginFailure.refused) { try fetch(name) }
-  }
-
   @Test("a full table replaces an eighth of its objects per interval, and declines the others")
   func full() throws {
     for number in 0..<40 { try fixture.directory("export/sub/\(number)") }
     func served() throws -> [Int] {
       try (0..<40).filter {
         let name = try name("sub/\($0)")
-        return (try? directories.object(name, for: peer)) != nil
+        return (try? directories.object(name).0) != nil
       }
     }
     var logged: UInt64 { operations.directories.withLog { $0.totalLogged } }
@@ -202,23 +284,67 @@ import VFS
     #expect(directories.tableSizes.contains(TableSize("directory_watches", 16)))
   }
 
-  @Test("a directory with too many entries is refused, and not read again for the next call")
-  func tooLarge() throws {
-    for number in 0...DirectoryObject.entryLimit {
-      try #require(link(fixture.path("export/b"), fixture.path("export/sub/\(number)")) == 0)
+  private func fill(count: Int) throws {
+    for number in 0..<count { try fixture.file("export/sub/\(number)") }
+  }
+
+  /// Returns the page that lists a name in `sub`, as a peer finds it.
+  private func page(of name: String) throws -> UInt32? {
+    let fingerprint = DirectoryObject.fingerprint(of: bytes(name))
+    let shard = DirectoryObject.shard(of: fingerprint, pageCount: try object("sub").pages.count)
+    return try DirectoryObject.pages(of: fingerprint, in: object("sub", part: shard).index).first
+  }
+
+  @Test("the index of a large directory leads to one page", arguments: [257, 8000])
+  func lookup(count: Int) throws {
+    try fill(count: count)
+    let part = try #require(try page(of: "200"))
+    #expect(try object("sub", part: part).entries.contains { $0.name == bytes("200") })
+    #expect(try page(of: "missing") == nil)
+    #expect(directories.tableSizes.contains(TableSize("directory_objects", 2)))
+  }
+
+  @Test("the pages of a large directory have the MDS's order and cookies")
+  func pages() throws {
+    try fill(count: 900)
+    var expected: [DirectoryEntry] = []
+    _ = try tree.readDirectory(tree.walk("env/sub"), after: 0, mask: Bitmap4(), for: peer) {
+      expected.append($0)
+      return true
     }
-    let name = try name("sub")
-    #expect(throws: OriginFailure.refused) { try fetch(name) }
-    unlink(fixture.path("export/sub/0"))
-    #expect(throws: OriginFailure.refused) { try fetch(name) }
+    let listed = try object("sub").pages.indices.flatMap {
+      try object("sub", part: UInt32($0 + 1)).entries
+    }
+    #expect(listed.map(\.name) == expected.map(\.name))
+    #expect(listed.map(\.cookie) == expected.map(\.cookie))
+  }
+
+  @Test("a write on the server ends only the page that lists the file")
+  func changedPage() throws {
+    try fill(count: 900)
+    let parts = try Array(0...UInt32(object("sub").pages.count))
+    for part in parts { _ = try object("sub", part: part) }
+    let changed = try page(of: "200")
+    try change("sub/200") { try fixture.file("export/sub/200", "other") }
+    directories.tick()
+    #expect(try parts.filter { try name("sub", part: $0).low > 0 } == [changed])
+  }
+
+  @Test("an object whose bytes were dropped gets a new name when it is requested again")
+  func dropped() throws {
+    let bed = try Self(servesPrivate: false, contentLimitBytes: 0)
+    let name = try bed.name()
+    _ = try bed.directories.object(name)
+    #expect(throws: OriginFailure.gone) { try bed.fetch(name) }
+    #expect(try bed.entries().count == 7)
   }
 
   @Test("only the current name is served, and it keeps its content")
   func names() throws {
     var name = try name()
-    let first = try directories.object(name, for: peer)
+    let first = try directories.object(name).0
     try fixture.file("export/new")
-    #expect(try directories.object(name, for: peer) == first)
+    #expect(try directories.object(name).0 == first)
     name.low += 1
     let next = name
     #expect(throws: OriginFailure.gone) { try fetch(next) }
@@ -227,7 +353,7 @@ import VFS
   @Test("an unchanged directory is not logged")
   func unchanged() throws {
     _ = try entries()
-    #expect(try !isLogged(after: DirectoryExport.sweepInterval))
+    #expect(try !isLogged(after: .seconds(30)))
   }
 
   @Test("a change on the server is logged without a sweep", arguments: ["", "b", "sub"])
@@ -265,7 +391,7 @@ import VFS
       try change()
       if !isNoticed {
         _ = tree.monitor.takeExportsWithChangedMounts()
-        host.clock.withLock { $0 += DirectoryExport.sweepInterval }
+        host.clock.withLock { $0 += .seconds(30) }
       }
       directories.tick()
       return try name().low > previous.low
@@ -282,7 +408,7 @@ import VFS
   func swept() throws {
     _ = try entries()
     try change("a") { try fixture.file("outside", "other") }
-    #expect(try isLogged(after: DirectoryExport.sweepInterval))
+    #expect(try isLogged(after: .seconds(30)))
   }
 
   @Test("a file that is open for writing becomes stable when it is closed", .needsRoot)

@@ -28,7 +28,7 @@ import Testing
     try paths.map { path in
       let object = try tree.walk(path)
       let file = FileID(hashing: object.handle.bytes)
-      try tree.serveRules.recordDistributed(FileVersion(file: file, change: 1), of: [object])
+      try tree.serveRules.recordDistributed(FileVersion(file: file, change: 1), of: object)
       tree.serveRules.distributed.queue.sync {}
       return file
     }
@@ -67,20 +67,6 @@ import Testing
     #expect(scanner.version == 0)
     scanner.walk(tree)
     #expect(![0, second].contains(scanner.version))
-  }
-
-  @Test("a bundle is withdrawn if the rules exclude one of its files")
-  func bundles() throws {
-    let fixture = try TreeFixture()
-    for name in ["a", "b", "key"] { try fixture.file("export/" + name) }
-    let tree = try fixture.tree([export(fixture) { path, _ in path != "key" }])
-    let ids = [FileID(high: 1, low: 0), FileID(high: 2, low: 0)]
-    for (id, names) in zip(ids, [["a", "b"], ["a", "key"]]) {
-      let objects = try names.map { try tree.walk($0) }
-      try tree.serveRules.recordDistributed(FileVersion(file: id, change: 1), of: objects)
-    }
-    scanner.walk(tree)
-    #expect(refused(ids, in: tree) == [ids[1]])
   }
 
   @Test("a file that a client moves or grows out of the rules is withdrawn without a scan")

@@ -11,7 +11,7 @@ private struct Follower {
   var position: UInt64 = 0
   var versions: [UInt64: UInt64] = [:]
   /// The leases that the peer asks for, and when those that it got end.
-  var wanted = [PROXY_SYNC4resok.Lease(export: 1, seconds: 90)]
+  var wanted = [PROXY_SYNC4resok.Lease(.init(export: 1), seconds: 90)]
   var expiry: [UInt32: Instant] = [:]
 
   /// Sends a request, and applies the reply unless it is lost.
@@ -26,18 +26,19 @@ private struct Follower {
     if reply.epoch != epoch { (versions, expiry) = ([:], [:]) }
     (epoch, position) = (reply.epoch, reply.position)
     for entry in reply.entries { versions[entry.key] = entry.number }
-    for lease in reply.leases { expiry[lease.export] = now + .seconds(Int64(lease.seconds)) }
+    for lease in reply.leases { expiry[lease.region.export] = now + .seconds(Int64(lease.seconds)) }
     return reply
   }
 }
 
 extension DirectoryLog {
   fileprivate mutating func distribute(
-    _ key: UInt64, _ fileids: Set<UInt64>, in export: UInt32 = 1, version: UInt64 = 0,
-    now: Instant = .zero
+    _ key: UInt64, _ fileids: Set<UInt64>, in export: UInt32 = 1, label: UInt32 = 4,
+    head: UInt64? = nil, version: UInt64 = 0, now: Instant = .zero
   ) -> Bool {
-    beginBuild(of: key, epoch: epoch, version: version, now: now)
-      && endBuild(of: key, in: export, describing: fileids)
+    let region = Region(export: export, label: label)
+    return beginBuild(of: key, head: head ?? key, epoch: epoch, version: version, now: now)
+      && endBuild(of: key, in: region, directory: fileids.min() ?? 0, describing: fileids)
   }
 
   /// Makes a whole change if it need not wait.
@@ -69,7 +70,7 @@ extension DirectoryLog {
 
   @Test("a change waits for an entry that was made earlier, and other changes do not")
   mutating func earlierEntry() {
-    log.log(1)
+    log.log(1, now: .zero)
     let results = [log.change(11), log.change(12)]
     #expect(results == [false, true])
   }
@@ -80,7 +81,7 @@ extension DirectoryLog {
     _ = log.distribute(3, [30])
     _ = log.change(11)
     let reply = peer.sync(&log)
-    #expect(reply.entries.map(\.key) == [1, 2])
+    #expect(reply.entries.map(\.key).sorted() == [1, 2])
   }
 
   @Test("the tables stay bounded however many directories are distributed and withdrawn")
@@ -90,7 +91,7 @@ extension DirectoryLog {
     var hasBuiltAll = true
     for key in UInt64(1)...2000 {
       hasBuiltAll = log.distribute(key, [0, 2 * key, 2 * key + 1]) && hasBuiltAll
-      log.log(key)
+      log.log(key, now: .zero)
       for _ in 0..<2 { peer.sync(&log) }
       log.expire(now: .zero)
     }
@@ -103,7 +104,7 @@ extension DirectoryLog {
   mutating func noAcknowledgement() {
     _ = log.change(11)
     let leases = [10, 50, 89].map { peer.sync(&log, now: .seconds($0), isLost: true).leaseSeconds }
-    let results = [log.change(11, now: .seconds(99)), log.change(11, now: .seconds(100))]
+    let results = [log.change(11, now: .seconds(89)), log.change(11, now: .seconds(90))]
     #expect(leases == [90, 0, 0])
     #expect(results == [false, true])
   }
@@ -122,19 +123,79 @@ extension DirectoryLog {
   @Test("a peer without a lease on the export neither delays a change nor is notified")
   mutating func otherExport() {
     _ = log.distribute(2, [20], in: 2)
-    let (isReady, notified) = (log.change(20), log.takeLagging(now: .zero))
+    let (isReady, notified) = (log.change(20), log.takeLagging())
     #expect(isReady && notified.isEmpty)
   }
 
   @Test("a dead peer delays a change until its lease on each export that describes the file ends")
   mutating func shortLease() {
     _ = log.distribute(2, [20, 11], in: 2)
-    peer.wanted = [.init(export: 2, seconds: 5)]
+    peer.wanted = [.init(.init(export: 2), seconds: 5)]
     peer.sync(&log)
     let results = [(20, 4), (20, 5), (11, 89), (11, 90)].map {
       log.change(UInt64($0), now: .seconds($1))
     }
     #expect(results == [false, true, false, true])
+  }
+
+  @Test("a change concerns only the peers whose leases cover its region", arguments: [4, 5])
+  func regions(label: UInt32) {
+    var log = DirectoryLog(epoch: 7, leaseSeconds: 90)
+    for wanted in UInt32(0)...7 {
+      var peer = Follower(clientid: Clientid4(wanted))
+      peer.wanted = [.init(.init(export: 1, label: wanted), seconds: 5)]
+      peer.sync(&log)
+    }
+    _ = log.distribute(1, [10], label: label)
+    let (isReady, notified) = (log.change(10), log.takeLagging())
+    #expect(!isReady && notified == [Clientid4(label & 1), Clientid4(label)])
+  }
+
+  @Test("a file's change ends only its page, and the directory's change ends all pages at once")
+  mutating func pagesOfHead() {
+    for key: UInt64 in [2, 3] { _ = log.distribute(key, [key * 10], head: 1) }
+    func distributed() -> [UInt64] {
+      [1, 2, 3].filter { log.isDistributed($0, head: 1, epoch: 7, version: 0) }
+    }
+    _ = log.change(20)
+    #expect(distributed() == [1, 3])
+    _ = log.change(10)
+    #expect(distributed().isEmpty)
+    let (isReady, reply) = (log.change(30), peer.sync(&log))
+    #expect(!isReady && reply.entries.map(\.key) == [2, 1])
+  }
+
+  @Test("a page is not distributed if its head has ended during its build")
+  mutating func orphanedPage() {
+    _ = log.beginBuild(of: 2, head: 1, epoch: 7, version: 0, now: .zero)
+    log.log(1, now: .zero)
+    _ = log.distribute(1, [10], version: 1)
+    let isValid = log.endBuild(of: 2, in: .init(export: 1, label: 4), directory: 10, describing: [])
+    #expect(!isValid)
+  }
+
+  @Test(
+    "a directory that keeps changing is distributed less and less often",
+    arguments: [(period: 3, builds: 2), (period: 7, builds: 3), (period: 60, builds: 100)])
+  func backoff(period: Int, builds: Int) {
+    var log = DirectoryLog(epoch: 7, leaseSeconds: 90)
+    var count = 0
+    for second in 0..<100 * period {
+      let now = Instant.seconds(second)
+      if second % period == period - 1 { _ = log.change(10, now: now) }
+      if !log.isBusy(10, now: now), second < 100 * period - 1,
+        log.distribute(1, [10], version: UInt64(count), now: now)
+      {
+        count += 1
+      }
+    }
+    #expect(count == builds)
+  }
+
+  @Test("a directory is hot for ten minutes after a client has changed one of its files")
+  mutating func hot() {
+    _ = log.change(11)
+    #expect([599, 600].map { log.isHot(10, now: .seconds($0)) } == [true, false])
   }
 
   @Test("a restarted peer takes over its lease")
@@ -151,7 +212,7 @@ extension DirectoryLog {
   mutating func pages() {
     for key in 100...UInt64(100 + PROXY_SYNC.entryLimit) {
       _ = log.distribute(key, [key])
-      log.log(key)
+      log.log(key, now: .zero)
     }
     var late = Follower(clientid: 2)
     let replies = [late.sync(&log), late.sync(&log)]
@@ -162,7 +223,7 @@ extension DirectoryLog {
   @Test("a logged directory has a new name, which is built only after the quiet period")
   mutating func quiet() {
     _ = log.change(11)
-    let later = Instant.zero + DirectoryLog.quietPeriod
+    let later = Instant.seconds(2)
     let results = [
       log.distribute(1, [10], version: 1), log.distribute(1, [10], version: 0, now: later),
       log.distribute(1, [10], version: 1, now: later),
@@ -191,7 +252,7 @@ extension DirectoryLog {
     }
     #expect(model.changeCount > 20 && model.objects.count > 10 && model.log.epoch > 1)
     model.log.renewEpoch()
-    model.log.expire(now: model.now + .seconds(100))
+    model.log.expire(now: model.now + .seconds(1000))
     for fileid in model.running { model.log.endChange(of: [fileid]) }
     let sizes = model.log.tableSizes
     let empty = DirectoryLog(epoch: 1, leaseSeconds: 1).tableSizes
@@ -235,17 +296,21 @@ private struct Model {
     let index = Int.random(in: 0..<3, using: &random)
     switch Int.random(in: 0..<100, using: &random) {
     case 0..<35:
-      peers[index].wanted = [.init(export: 0, seconds: 2), .init(export: 1, seconds: 10)]
+      peers[index].wanted = [
+        .init(.init(export: 0), seconds: 2), .init(.init(export: 1), seconds: 10),
+      ]
       if key > 2 { peers[index].wanted.remove(at: Int(key % 2)) }
       peers[index].sync(&log, now: now, isLost: key == 0)
     case 35..<50:
       let name = Name(key: key, epoch: peers[index].epoch, version: peers[index].versions[key] ?? 0)
-      if log.beginBuild(of: key, epoch: name.epoch, version: name.version, now: now) {
+      if log.beginBuild(of: key, head: key, epoch: name.epoch, version: name.version, now: now) {
         builds.append((name, content(of: key)))
       }
     case 50..<62:
       guard let (name, content) = builds.popLast(),
-        log.endBuild(of: name.key, in: UInt32(name.key % 2), describing: [name.key, name.key + 1])
+        log.endBuild(
+          of: name.key, in: .init(export: UInt32(name.key % 2), label: 4), directory: name.key,
+          describing: [name.key, name.key + 1])
       else { return }
       if objects.updateValue(content, forKey: name) != nil { hasTwoContents = true }
     case 62..<72:
@@ -255,7 +320,7 @@ private struct Model {
       files[Int(fileid)] += 1
       changeCount += 1
       log.endChange(of: [fileid])
-    case 87..<89: log.log(key)
+    case 87..<89: log.log(key, now: now)
     case 89..<92: log.expire(now: now)
     default: now += .seconds(index)
     }

@@ -166,7 +166,7 @@ extension TreeFixture {
       try fixture.file("export/" + name)
       let object = try tree.walk("data/" + name)
       let version = FileVersion(file: FileID(hashing: object.handle.bytes), change: 1)
-      try tree.serveRules.recordDistributed(version, of: [object])
+      try tree.serveRules.recordDistributed(version, of: object)
       return version.file.high
     }
     let first = try fixture.leader()

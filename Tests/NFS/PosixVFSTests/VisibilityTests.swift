@@ -72,7 +72,8 @@ import VFS
   ) throws -> UInt64 {
     let object = try tree.walk(path)
     let version = FileVersion(file: FileID(hashing: object.handle.bytes), change: 1)
-    try tree.serveRules.recordDistributed(version, of: [object], to: holder)
+    try tree.serveRules.recordDistributed(
+      version, of: object, to: holder.map { .member($0) } ?? .everyone)
     tree.serveRules.distributed.queue.sync {}
     return version.file.high
   }
@@ -123,7 +124,7 @@ import VFS
     var table = DistributionTable(limit: 2, position: .max)
     for id in UInt64(1)...3 {
       let source = Distributed.Source(handle: [], path: [], inode: id, changed: 0)
-      table.apply(Distributed(id: id, export: 1, sources: [source]))
+      table.apply(Distributed(id: id, export: 1, source: source))
     }
     #expect(table.weight == 2)
     #expect(table.withdrawn(since: .max) == [1])

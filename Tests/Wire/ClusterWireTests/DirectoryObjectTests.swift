@@ -9,23 +9,35 @@ import Testing
     let attributes = Fattr4(attrmask: Bitmap4(2), attrVals: bytes([5]))
     var entry = DirectoryObject.Entry(
       name: [0x61], cookie: 3, handle: NfsFh4(bytes([9])), attributes: attributes)
-    (entry.flags, entry.access, entry.target) = ([.stable, .cacheable], 0x21, [0x62])
-    (entry.bundle, entry.offset) = (0, 17)
-    let bundle = DirectoryObject.Bundle(high: 6, low: 7, byteCount: 8)
+    let own = entry
+    (entry.flags, entry.target) = ([.stable, .cacheable], [0x62])
+    entry.member = .init(position: 3, files: 2..<6, offset: 17, byteCount: 18)
+    var permissions = DirectoryObject.Class(id: 4)
+    (permissions.isWritable, permissions.access, permissions.acl) = (true, 0x21, attributes)
+    permissions.pack = .init(high: 6, low: 7)
+    var object = DirectoryObject(directory: own, class: permissions)
+    (object.region, object.entries, object.pages, object.index) = (11, [entry], [12], [13])
+    let name: [UInt32] = [1, 0x6100_0000, 0, 3, 4, 9]
     let words: [[UInt32]] = [
-      [1, 2, 4, 5], [1, 0, 6, 0, 7, 8], [1, 1, 0x6100_0000, 0, 3, 4, 9, 5, 0x21], [1, 2, 4, 5],
-      [1, 0x6200_0000, 0, 17],
+      [11], [1, 0, 4, 2, 0x21, 1, 2, 4, 5, 0, 6, 7], name, [0, 0, 1, 2, 4, 5, 0, 0], [1], name,
+      [5, 0, 1, 2, 4, 5, 1, 0x6200_0000], [1, 3, 0x2_0004, 17, 18], [1, 0, 12], [1, 0, 13],
     ]
+    expectWire(object, Array(words.joined()))
+  }
+
+  @Test("ADMIT matches the protocol's XDR definition")
+  func admit() {
+    let (object, directory) = (NfsFh4(bytes([9])), NfsFh4(bytes([8])))
     expectWire(
-      DirectoryObject(attributes: attributes, bundles: [bundle], entries: [entry]),
-      Array(words.joined()))
+      ADMIT1args(object: object, directory: directory, permissionClass: 7), [4, 9, 4, 8, 0, 7])
+    expectWire(ADMIT1res(.granted, permissionClass: 7, access: .LOOKUP), [3, 0, 7, 2])
   }
 
   @Test("an object's name survives the block exchange, and no filehandle is taken for one")
   func names() {
     let directory = NfsFh4(bytes([0x0201_0000, 0x0007_0102, 3]))
     for kind in [ObjectName.Kind.directory, .bundle] {
-      let name = ObjectName(kind, directory: directory, high: .max, low: 4)
+      let name = ObjectName(kind, directory: directory, part: 5, high: .max, low: 4)
       #expect(ObjectName(handle: name.handle.bytes, change: 4) == name)
     }
     #expect(ObjectName(handle: directory.bytes, change: 4) == nil)

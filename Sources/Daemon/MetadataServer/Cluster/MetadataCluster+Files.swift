@@ -22,8 +22,8 @@ extension MetadataCluster {
     var version: ContentVersion
     /// Why peers may not cache the file; nil if they may.
     var refusal: String?
-    /// The bundle that contains the file, if peers serve it from one.
-    var bundle: (name: ObjectName, byteCount: UInt32)?
+    /// The bundles that contain the file, if peers serve it from one.
+    var bundles: [ObjectName]
   }
 
   private func object(_ path: String) throws(AdminRefusal) -> PosixObject {
@@ -45,26 +45,19 @@ extension MetadataCluster {
       let version = try service.operations.fileSystem.version(of: object)
       return Found(
         object: object, version: version, refusal: service.operations.refusal(object, version),
-        bundle: bundle(of: object, at: path, change: version.change))
+        bundles: bundles(of: object, at: path))
     } catch {
       throw .absent("\(path): \(error)")
     }
   }
 
-  /// Returns the bundle that has this version of a file, according to its directory's object.
-  private func bundle(
-    of file: PosixObject, at path: String, change: Changeid4
-  ) -> (name: ObjectName, byteCount: UInt32)? {
-    guard file.isMetadataServedByPeers,
-      let parent = try? object("/" + path.split(separator: "/").dropLast().joined(separator: "/")),
-      let snapshot = service.blocks.directories?.snapshot(of: parent.handle),
-      let index = snapshot.members.firstIndex(where: { members in
-        members.contains { $0.handle == file.handle && $0.change == change }
-      })
-    else { return nil }
-    let bundle = snapshot.bundles[index]
-    let name = ObjectName(.bundle, directory: parent.handle, high: bundle.high, low: bundle.low)
-    return (name, bundle.byteCount)
+  /// Returns the bundles that have a file, according to its directory's object.
+  private func bundles(of file: PosixObject, at path: String) -> [ObjectName] {
+    let names = path.split(separator: "/")
+    guard file.isMetadataServedByPeers, let name = names.last,
+      let parent = try? object("/" + names.dropLast().joined(separator: "/"))
+    else { return [] }
+    return service.blocks.directories?.bundles(of: Array(name.utf8), in: parent.handle) ?? []
   }
 
   /// Returns every file at or below these paths that peers may cache.
@@ -126,7 +119,7 @@ extension MetadataCluster {
       guard isWhole else { throw Self.tooManyFiles }
       // A small file is also cached in a bundle of its directory.
       if action == .evict, top.type == .NF4REG, top.isMetadataServedByPeers,
-        let size = try? tree.version(of: top).size, size <= DirectoryObject.Bundle.fileLimitBytes
+        let size = try? tree.version(of: top).size, size <= DirectoryObject.Pack.fileLimitBytes
       {
         let parent = try object("/" + path.split(separator: "/").dropLast().joined(separator: "/"))
         let handle = Data(parent.handle.bytes.readableBytesView).base64EncodedString()
@@ -153,7 +146,7 @@ extension MetadataCluster {
   }
 
   /// Returns which peers hold which blocks of a file, at the block size with the most cached
-  /// blocks. A peer that has the file's whole bundle counts as holding all of them.
+  /// blocks. A peer that has a bundle with the file counts as holding all of them.
   private func holding(_ found: Found) -> Holding? {
     let all = Self.blockSizes.compactMap { blockBytes -> Holding? in
       let file = BlockFile(
@@ -173,15 +166,12 @@ extension MetadataCluster {
   }
 
   private func holdersOfBundle(of found: Found, blockBytes: Int) -> Set<MemberID> {
-    guard let (name, byteCount) = found.bundle else { return [] }
-    let file = BlockFile(
-      handle: name.handle, change: name.low, size: UInt64(byteCount), blockBytes: blockBytes)
-    let count = file.blockCount(blockBytes: blockBytes)
-    guard count > 0 else { return [] }
-    let holders = service.origin.withExchange {
-      $0.availability.holders(of: file.version, BlockRun(first: 0, last: count - 1))
+    let holders = found.bundles.flatMap { name in
+      let file = BlockFile(handle: name.handle, change: name.low, size: 1, blockBytes: blockBytes)
+      let key = BlockKey(version: file.version, index: 0)
+      return service.origin.withExchange { $0.availability.holders(of: key) }
     }
-    return Set(holders.filter { $0.blocks.count == Int(count) }.map(\.member))
+    return Set(holders)
   }
 
   func fileMap(_ path: String) throws(AdminRefusal) -> FileMapDocument {

@@ -22,7 +22,7 @@ struct MountExplainer {
       path: path, client: "\(client)", place: place, choice: "none",
       reason: Self.notExported)
     guard directory.isExported(to: client.host) else { return document }
-    let (isServed, reason) = distribution(of: directory, client: client)
+    let (isServed, reason) = distribution(of: directory)
     let peer = service.operations.referrer.targets(for: directory, client: client.host).last
       .flatMap { IPAddress(bytes: $0) }
     document.choice = (isServed ? peer.map { "\($0)" } : nil) ?? "mds"
@@ -32,30 +32,26 @@ struct MountExplainer {
   }
 
   /// Returns whether peers can serve a directory without the MDS, and the reason.
-  private func distribution(
-    of directory: PosixObject, client: IPAddress
-  ) -> (isServed: Bool, reason: String) {
-    guard service.operations.fileSystem.serveRules.isPublic(directory) else {
-      let cause = "it is private: not every user may read and search it, or search a parent"
-      return (false, "peers relay calls on the directory to the MDS: \(cause)")
+  private func distribution(of directory: PosixObject) -> (isServed: Bool, reason: String) {
+    guard
+      directory.servesPrivateFiles || service.operations.fileSystem.serveRules.isPublic(directory)
+    else {
+      let cause = "not every user may read and search it, and the export lacks 'serve.private'"
+      return (false, "peers relay calls on the directory to the MDS: it is private: \(cause)")
     }
     if service.blocks.directories?.snapshot(of: directory.handle) != nil {
       return (true, "the directory is distributed to peers")
     }
-    let scanner = DirectoryScanner(
-      operations: service.operations, caller: Caller(principal: .none, address: client.host))
     let cause: String
     do throws(DirectoryScanner.Failure) {
-      _ = try scanner.scan(directory.handle) { _ in nil }
+      var scanner = try DirectoryScanner(directory.handle, operations: service.operations)
+      _ = try scanner.scanHead()
       return (true, "the directory will be distributed when a peer asks for it")
     } catch {
       switch error {
-      case .changing: cause = "it was changed less than two seconds ago"
+      case .changing: cause = "it has changed recently, or keeps changing"
       case .status(let status): cause = "reading it fails with \(status)"
-      case .unsuitable:
-        cause =
-          "not every user may read and search it, or it has an ACL, has too many entries, "
-          + "ignores case or contains another export"
+      case .unsuitable: cause = "it ignores case, contains another export or has too many entries"
       }
     }
     return (false, "peers relay calls on the directory to the MDS: \(cause)")

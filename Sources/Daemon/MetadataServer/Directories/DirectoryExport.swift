@@ -11,83 +11,86 @@ import Synchronization
 import Telemetry
 import VFS
 
-/// Builds directory objects for peers and keeps each in memory while peers may use it. If a local
-/// process changes a directory, this class invalidates the object by adding an entry to the
+/// Builds directory objects for peers, and keeps a snapshot of each while peers may use it. If a
+/// local process changes a directory, this class invalidates the object by adding an entry to the
 /// directory log. This class is thread-safe.
 ///
 /// An `ObjectName` always identifies the same bytes. An object is rebuilt only after its directory
 /// has a new log entry, and that entry gives the new object a different name.
 final class DirectoryExport: Sendable {
-  /// The maximum total size of the objects, in bytes. Their snapshots use a similar amount.
-  static let limitBytes = 64 << 20
+  /// The maximum total size of the encoded objects that are kept, in bytes. Peers normally get an
+  /// older one from each other. If they ask for it, it is built again under a new name.
+  private let contentLimitBytes: Int
   /// The minimum time between evictions, each of which frees an eighth of the table. In between,
   /// peers relay calls on directories that do not fit, which costs far less than building an
   /// object for each call. A shorter interval adapts sooner to a new working set, but every peer
   /// must acknowledge each eviction.
   static let evictionInterval = Duration.seconds(30)
-  /// How often a directory is checked for changes that inotify did not report. Each check costs one
-  /// statx(2) per entry.
-  static let sweepInterval = Duration.seconds(30)
   /// How often a directory is checked while it has entries that are still being changed.
   private static let settlingInterval = Duration.seconds(3)
   /// How long an unsuitable directory is refused without being read again.
   private static let refusalMemory = Duration.seconds(10)
-  /// The maximum number of remembered refusals, and of files reported to `suspect`.
+  /// The maximum number of remembered refusals.
   private static let recordLimit = 4096
+  /// How long after the end of an object its packs are checked. The change comes a little later.
+  private static let packCheckDelay = Duration.seconds(3)
 
   /// A directory object that peers may be using, with the data needed to revalidate it.
   private final class Distribution: Sendable {
     let name: ObjectName
     let key: UInt64
-    /// The directory object with its length prefix (see `FramedObject`).
-    let bytes: ByteBuffer
     let snapshot: DirectorySnapshot
-    let caller: Caller
-    let interval: Duration
     /// Whether an event has caused a full validation since the last periodic one.
     let isBusy = Atomic(false)
 
-    init(name: ObjectName, bytes: ByteBuffer, snapshot: DirectorySnapshot, caller: Caller) {
-      (self.name, self.bytes, self.snapshot, self.caller) = (name, bytes, snapshot, caller)
-      key = PROXY_SYNC.key(of: name.directory)
-      interval =
-        snapshot.hasUnstableEntries
-        ? DirectoryExport.settlingInterval : DirectoryExport.sweepInterval
+    init(name: ObjectName, snapshot: DirectorySnapshot) {
+      (self.name, key, self.snapshot) = (name, name.key, snapshot)
     }
 
+    /// The amount that it counts toward `DirectoryScanner.entryLimit`.
+    var weight: Int { snapshot.marks.count + (snapshot.paged?.index.count ?? 0) / 4 }
+
     func isCurrent(in log: DirectoryLog) -> Bool {
-      log.isDistributed(key, epoch: name.high, version: name.low)
+      log.isDistributed(key, head: key &- UInt64(name.part), epoch: name.high, version: name.low)
+    }
+
+    func interval(sweep: Duration) -> Duration {
+      snapshot.hasUnstableEntries ? DirectoryExport.settlingInterval : sweep
     }
   }
 
-  /// Directories are identified by their key in the log.
+  /// Objects are identified by their key in the log.
   private struct Table {
     var distributed = BoundedCache<UInt64, Distribution>(capacity: .max)
-    var byteCount = 0
-    /// When each distributed directory is to be validated.
+    var weight = 0
+    /// The objects with their length prefixes (see `FramedObject`).
+    var contents = BoundedCache<UInt64, ByteBuffer>(capacity: .max)
+    var contentBytes = 0
+    /// When each distributed object is to be validated.
     var due: [UInt64: Instant] = [:]
     var builds: [UInt64: DispatchGroup] = [:]
     var refusedUntil = BoundedCache<UInt64, Instant>(capacity: DirectoryExport.recordLimit)
-    /// The hashes of the filehandles of which a peer has requested an outdated version.
-    var suspects: Set<UInt64> = []
     /// The exports whose directories are being validated.
     var validating: Set<UInt32> = []
-    /// The directories with events that have not been checked yet, and the exports in which such a
+    /// The objects with events that have not been checked yet, and the exports in which such a
     /// check is running. These checks do not wait for a sweep, which can take seconds.
     var reported: Set<UInt64> = []
     var checking: Set<UInt32> = []
-    /// The value of `DirectoryLog.revision` when invalidated objects were last released.
-    var revision: UInt64?
     var nextEviction = Instant.zero
     /// The offers of removed objects. Each lasts until all peers have acknowledged the revision at
     /// which its object was first seen to be invalid, and have thereby named their open files.
     var retired: [(offer: KeptFiles<PosixTree>.Offer, export: UInt32, revision: UInt64?)] = []
+    /// The packs of invalidated objects, by the upper halves of their IDs.
+    var outdatedPacks: [(ids: [UInt64], due: Instant)] = []
 
     mutating func remove(_ distribution: Distribution) {
       guard distributed[distribution.key] === distribution else { return }
       distributed.removeValue(forKey: distribution.key)
-      byteCount -= distribution.bytes.readableBytes
-      retired.append((distribution.snapshot.offer, distribution.name.directory.exportID, nil))
+      weight -= distribution.weight
+      contentBytes -= contents.removeValue(forKey: distribution.key)?.readableBytes ?? 0
+      if let offer = distribution.snapshot.offer {
+        retired.append((offer, distribution.name.directory.exportID, nil))
+      }
       if builds[distribution.key] == nil { due[distribution.key] = nil }
     }
   }
@@ -103,17 +106,17 @@ final class DirectoryExport: Sendable {
   private let directoryLimit: Int
 
   /// - Parameters:
-  ///   - directoryLimit: the maximum number of distributed directories.
+  ///   - directoryLimit: the maximum number of distributed objects.
   ///   - schedule: runs work on a thread of an export, and tells it whether it may use that export.
   init(
     operations: MetadataOperations<PosixTree>, metrics: MetricRegistry,
-    problems: ProblemTracker, directoryLimit: Int = 16_384,
+    problems: ProblemTracker, directoryLimit: Int = 262_144, contentLimitBytes: Int = 64 << 20,
     schedule: @escaping @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
   ) {
     self.operations = operations
     self.problems = problems
     self.schedule = schedule
-    self.directoryLimit = directoryLimit
+    (self.directoryLimit, self.contentLimitBytes) = (directoryLimit, contentLimitBytes)
     declined = metrics.counter(
       "directory_objects_declined", "Directory objects that were not built for lack of room.")
     built = metrics.counter("directory_objects_built", "Directory objects built for peers.")
@@ -123,14 +126,20 @@ final class DirectoryExport: Sendable {
 
   // MARK: Serving
 
-  /// Returns the framed object of a directory, and builds it on the first request. May block.
-  func object(_ name: ObjectName, for caller: Caller) throws(OriginFailure) -> ByteBuffer {
-    let key = PROXY_SYNC.key(of: name.directory)
+  /// Returns a framed directory object, and builds it on the first request. May block.
+  /// - Returns: also the permission class that the object states for its directory.
+  func object(_ name: ObjectName) throws(OriginFailure) -> (ByteBuffer, PermissionClass) {
+    let (key, head) = (name.key, current(name.directory))
+    if let head, head.name.high == name.high, head.name.low == name.low,
+      let object = head.snapshot.indexObject(part: name.part)
+    {
+      return (FramedObject.framing(object.xdr), head.snapshot.permissionClass)
+    }
     let group = DispatchGroup()
     group.enter()
     defer { group.leave() }
     while true {
-      if let known = current(key), known.name == name { return known.bytes }
+      if let known = try contents(of: name) { return known }
       let other = table.withLock { table -> DispatchGroup? in
         if let other = table.builds[key] { return other }
         table.builds[key] = group
@@ -146,70 +155,169 @@ final class DirectoryExport: Sendable {
       }
       checkReported()
     }
-    if let known = current(key), known.name == name { return known.bytes }
-    return try build(name, key, for: caller)
+    if let known = try contents(of: name) { return known }
+    return try build(name, head: head?.snapshot)
   }
 
-  /// Returns the files of a bundle.
+  private func contents(of name: ObjectName) throws(OriginFailure) -> (ByteBuffer, PermissionClass)?
+  {
+    guard let known = current(name.directory, part: name.part), known.name == name else {
+      return nil
+    }
+    let indexed = known.snapshot.indexObject(part: 0).map { FramedObject.framing($0.xdr) }
+    let kept = table.withLock {
+      $0.distributed[known.key] === known ? $0.contents.use(known.key) : nil
+    }
+    guard let bytes = indexed ?? kept else {
+      log(known)
+      throw .gone
+    }
+    return (bytes, known.snapshot.permissionClass)
+  }
+
+  /// Returns the pack of a bundle, with the snapshot that lists it.
   /// - Throws: `gone` unless the current object of its directory lists it.
-  func members(of name: ObjectName) throws(OriginFailure) -> [DirectorySnapshot.Member] {
-    guard let snapshot = self.snapshot(of: name.directory),
-      let index = snapshot.bundles.firstIndex(where: { $0.high == name.high && $0.low == name.low })
+  func pack(of name: ObjectName) throws(OriginFailure) -> (
+    DirectorySnapshot.Pack, DirectorySnapshot
+  ) {
+    guard let snapshot = snapshot(of: name.directory, part: name.part),
+      let pack = snapshot.packs.first(where: { $0.id == name.pack })
     else { throw .gone }
-    return snapshot.members[index]
+    return (pack, snapshot)
+  }
+
+  /// Returns the files of a bundle. May block.
+  func members(of name: ObjectName) throws(OriginFailure) -> [DirectoryScanner.Member] {
+    let (pack, snapshot) = try pack(of: name)
+    guard !name.files.isEmpty, name.files.upperBound <= pack.entries.count else { throw .refused }
+    let members: [DirectoryScanner.Member]
+    do throws(DirectoryScanner.Failure) {
+      members = try DirectoryScanner(name.directory, operations: operations)
+        .members(pack.entries[name.files], of: snapshot)
+    } catch {
+      suspect(name.directory, part: name.part)
+      throw OriginFailure(error)
+    }
+    guard members.reduce(0, { $0 + $1.size }) <= DirectoryObject.Pack.bundleLimitBytes else {
+      throw .refused
+    }
+    return members
+  }
+
+  /// Returns the bundles in which peers can have the current version of a file. May block.
+  func bundles(of file: [UInt8], in directory: NfsFh4) -> [ObjectName] {
+    guard let head = snapshot(of: directory),
+      let scanner = try? DirectoryScanner(directory, operations: operations)
+    else { return [] }
+    for part in [0] + head.pages(listing: file) {
+      guard let snapshot = snapshot(of: directory, part: part),
+        let entry = scanner.position(of: file, in: snapshot)
+      else { continue }
+      for pack in snapshot.packs {
+        guard let position = pack.entries.firstIndex(of: UInt16(entry)).map({ UInt16($0) }) else {
+          continue
+        }
+        return ([position..<position + 1] + pack.bundles.filter { $0.contains(position) }).map {
+          ObjectName(files: $0, of: pack.id, directory: directory, part: part)
+        }
+      }
+    }
+    return []
+  }
+
+  /// Returns the value by which `hasPack` finds the pack of a bundle.
+  static func locator(of name: ObjectName, in snapshot: DirectorySnapshot) -> [UInt8] {
+    var bytes = ByteBuffer()
+    bytes.writeMultipleIntegers(name.part, snapshot.start ?? 0, name.pack.high, name.pack.low)
+    return Array(bytes.readableBytesView)
+  }
+
+  /// Whether a directory still has the files of a pack, unchanged. May block.
+  func hasPack(in directory: NfsFh4, at locator: [UInt8]) -> Bool {
+    var bytes = ByteBuffer(bytes: locator)
+    guard
+      let (part, start, high, low) = bytes.readMultipleIntegers(
+        as: (UInt32, UInt64, UInt64, UInt32).self)
+    else { return false }
+    let id = DirectoryObject.Pack(high: high, low: low)
+    let known = table.withLock { $0.distributed[PROXY_SYNC.key(of: directory) &+ UInt64(part)] }
+    if let known, operations.directories.withLog({ known.isCurrent(in: $0) }) {
+      return known.snapshot.packs.contains { $0.id == id }
+    }
+    do throws(DirectoryScanner.Failure) {
+      var scanner = try DirectoryScanner(directory, operations: operations)
+      return try scanner.packs(from: part == 0 ? nil : start).contains(id)
+    } catch {
+      // After an I/O error, the pack stays until the next pass.
+      return OriginFailure(error) == .busy
+    }
   }
 
   /// Returns the snapshot of a directory's current object; nil if there is no such object.
-  func snapshot(of directory: NfsFh4) -> DirectorySnapshot? {
-    // The key is a weak hash, which an invented filehandle can match.
-    let known = current(PROXY_SYNC.key(of: directory))
-    return known?.name.directory == directory ? known?.snapshot : nil
+  func snapshot(of directory: NfsFh4, part: UInt32 = 0) -> DirectorySnapshot? {
+    current(directory, part: part)?.snapshot
   }
 
-  private func current(_ key: UInt64) -> Distribution? {
-    guard let known = table.withLock({ $0.distributed.use(key) }) else { return nil }
+  private func current(_ directory: NfsFh4, part: UInt32 = 0) -> Distribution? {
+    let key = PROXY_SYNC.key(of: directory) &+ UInt64(part)
+    // The key is a weak hash, which an invented filehandle can match.
+    guard let known = table.withLock({ $0.distributed.use(key) }),
+      known.name.directory == directory
+    else { return nil }
     return operations.directories.withLog { known.isCurrent(in: $0) } ? known : nil
   }
 
-  private func build(
-    _ name: ObjectName, _ key: UInt64, for caller: Caller
-  ) throws(OriginFailure) -> ByteBuffer {
-    let (directories, now) = (operations.directories, operations.currentTime)
+  private func build(_ name: ObjectName, head: DirectorySnapshot?) throws(OriginFailure)
+    -> (ByteBuffer, PermissionClass)
+  {
+    let (directories, now, key) = (operations.directories, operations.currentTime, name.key)
     if let until = table.withLock({ $0.refusedUntil[key] }), until > now { throw .refused }
     guard makeRoom(now: now) else {
       declined.add(1)
       throw .gone
     }
-    guard
-      directories.withLog({ $0.beginBuild(of: key, epoch: name.high, version: name.low, now: now) })
-    else { throw .gone }
-    let export = name.directory.exportID
-    let made: Distribution
-    do throws(OriginFailure) {
-      made = try scan(name, key, for: caller)
+    let sweep = directories.withLog { log -> Duration? in
+      let mayBuild = log.beginBuild(
+        of: key, head: key &- UInt64(name.part), epoch: name.high, version: name.low, now: now)
+      return mayBuild ? log.sweepInterval : nil
+    }
+    guard let sweep else { throw .gone }
+    let (scanned, bytes): (DirectoryScanner.Result, ByteBuffer)
+    do throws(DirectoryScanner.Failure) {
+      (scanned, bytes) = try scan(name, head: head)
     } catch {
-      _ = directories.withLog { $0.endBuild(of: key, in: export, describing: nil) }
-      if error == .refused { table.withLock { $0.refusedUntil[key] = now + Self.refusalMemory } }
-      throw error
+      directories.withLog { $0.cancelBuild(of: key) }
+      if case .unsuitable = error {
+        table.withLock { $0.refusedUntil[key] = now + Self.refusalMemory }
+      }
+      throw OriginFailure(error)
     }
-    let described = made.snapshot.described
-    guard directories.withLog({ $0.endBuild(of: key, in: export, describing: described) }) else {
-      throw .gone
+    let made = Distribution(name: name, snapshot: scanned.snapshot)
+    let isValid = directories.withLog { [described = scanned.described] in
+      $0.endBuild(
+        of: key, in: made.snapshot.region, directory: made.snapshot.fileid, describing: described)
     }
+    guard isValid else { throw .gone }
     built.add(1)
     let previous = table.withLock { table -> Distribution? in
       let previous = table.distributed[key]
       if let previous { table.remove(previous) }
-      table.distributed[key] = made
-      table.byteCount += made.bytes.readableBytes
+      (table.distributed[key], table.contents[key]) = (made, bytes)
+      table.weight += made.weight
+      table.contentBytes += bytes.readableBytes
+      while table.contentBytes > contentLimitBytes, let oldest = table.contents.removeOldest() {
+        table.contentBytes -= oldest.value.readableBytes
+      }
       // Keep an earlier validation time, which a change event during the build may have set.
-      table.due[key] = min(table.due[key] ?? now + made.interval, now + made.interval)
-      table.revision = nil
+      let due = now + made.interval(sweep: sweep)
+      table.due[key] = min(table.due[key] ?? due, due)
       return previous
     }
     // Release the previous object outside the lock, because that removes its inotify watches.
     withExtendedLifetime(previous) {}
-    return made.bytes
+    // `releaseLogged` may have missed an entry that was made since the end of the build.
+    if current(name.directory, part: name.part) == nil { table.withLock { $0.remove(made) } }
+    return (bytes, made.snapshot.permissionClass)
   }
 
   /// Evicts the least recently used objects if the table is full and `evictionInterval` has passed.
@@ -217,7 +325,7 @@ final class DirectoryExport: Sendable {
   private func makeRoom(now: Instant) -> Bool {
     let excess = table.withLock { table -> [Distribution]? in
       func isFilled(eighths: Int) -> Bool {
-        table.byteCount * 8 >= Self.limitBytes * eighths
+        table.weight * 8 >= DirectoryScanner.entryLimit * eighths
           || table.distributed.count * 8 >= directoryLimit * eighths
       }
       guard isFilled(eighths: 8) else { return [] }
@@ -233,29 +341,29 @@ final class DirectoryExport: Sendable {
     guard let excess, !excess.isEmpty else { return excess != nil }
     evicted.add(excess.count)
     operations.directories.logging { log in
-      for distribution in excess where distribution.isCurrent(in: log) { log.log(distribution.key) }
+      for distribution in excess where distribution.isCurrent(in: log) {
+        log.log(distribution.key, now: now)
+      }
     }
     return true
   }
 
-  private func scan(
-    _ name: ObjectName, _ key: UInt64, for caller: Caller
-  ) throws(OriginFailure) -> Distribution {
-    let scanned: (object: DirectoryObject, snapshot: DirectorySnapshot)
-    do throws(DirectoryScanner.Failure) {
-      scanned = try DirectoryScanner(operations: operations, caller: caller)
-        .scan(name.directory) { startWatching($0, key) }
-    } catch {
-      switch error {
-      case .changing: throw .gone
-      case .unsuitable: throw .refused
-      case .status(let status): throw OriginFailure(status)
-      }
+  private func scan(_ name: ObjectName, head: DirectorySnapshot?) throws(DirectoryScanner.Failure)
+    -> (DirectoryScanner.Result, ByteBuffer)
+  {
+    var scanner = try DirectoryScanner(name.directory, operations: operations) { [self] in
+      startWatching($0, name.key)
+    }
+    let scanned: DirectoryScanner.Result
+    if name.part == 0 {
+      scanned = try scanner.scanHead()
+    } else {
+      guard let head, head.mark == snapshot(of: name.directory)?.mark else { throw .changing }
+      scanned = try scanner.scanPage(name.part, of: head)
     }
     let body = scanned.object.xdr
-    guard body.readableBytes <= DirectoryObject.limitBytes else { throw .refused }
-    let bytes = FramedObject.framing(body)
-    return Distribution(name: name, bytes: bytes, snapshot: scanned.snapshot, caller: caller)
+    guard body.readableBytes <= DirectoryObject.limitBytes else { throw .unsuitable }
+    return (scanned, FramedObject.framing(body))
   }
 
   private func startWatching(_ directory: PosixObject, _ key: UInt64) -> DirectoryWatch.Watch? {
@@ -270,10 +378,11 @@ final class DirectoryExport: Sendable {
   /// Invalidates a directory object, and the others that contain attributes of the file IDs in
   /// `changed`. Does nothing if the object has already been invalidated.
   private func log(_ distribution: Distribution, changed: [UInt64] = []) {
+    let now = operations.currentTime
     operations.directories.logging { log in
       guard distribution.isCurrent(in: log) else { return }
-      log.log(distribution.key)
-      log.log(describing: changed)
+      log.log(distribution.key, now: now)
+      log.log(describing: changed, now: now)
     }
   }
 
@@ -285,7 +394,17 @@ final class DirectoryExport: Sendable {
 
   private func readEvents() {
     let changed = watch.takeChanged()
-    table.withLock { $0.reported.formUnion(changed) }
+    table.withLock { table in
+      for (key, names) in changed {
+        table.reported.insert(key)
+        // The head has the watch for the pages too.
+        guard let head = table.distributed[key]?.snapshot, let pages = head.paged?.pages else {
+          continue
+        }
+        let parts = names.isEmpty ? Array(1...UInt32(pages.count)) : names.flatMap(head.pages)
+        table.reported.formUnion(parts.map { key &+ UInt64($0) })
+      }
+    }
     checkReported()
   }
 
@@ -322,13 +441,26 @@ final class DirectoryExport: Sendable {
     }
   }
 
-  /// Schedules a check of the directories that list a file, because a peer has requested an
-  /// outdated version of it.
-  func suspect(_ file: NfsFh4) {
-    let hash = FileID(hashing: file.bytes).high
+  /// Schedules a check of the objects that list a file, because a peer has an outdated version of
+  /// it. May block.
+  func suspect(file: NfsFh4) {
+    let (tree, mask) = (operations.fileSystem, Bitmap4(attributes: [FATTR4.FILEID]))
+    guard table.withLock({ !$0.distributed.isEmpty }),
+      let fileid = try? tree.attributes(of: tree.objectUnchecked(file), mask: mask).fileid
+    else { return }
+    suspect(operations.directories.withLog { $0.keys(describing: fileid) })
+  }
+
+  /// Schedules a check of a directory object.
+  func suspect(_ directory: NfsFh4, part: UInt32) {
+    suspect([PROXY_SYNC.key(of: directory) &+ UInt64(part)])
+  }
+
+  private func suspect(_ keys: [UInt64]) {
     table.withLock { table in
-      guard !table.distributed.isEmpty, table.suspects.count < Self.recordLimit else { return }
-      table.suspects.insert(hash)
+      for key in keys where table.distributed[key] != nil || table.builds[key] != nil {
+        table.due[key] = .zero
+      }
     }
   }
 
@@ -340,20 +472,19 @@ final class DirectoryExport: Sendable {
     }
     readEvents()
     releaseOffers()
-    releaseLogged()
-    let now = operations.currentTime
-    let changed = takeSuspected() + takeRemounted()
+    let (now, sweep) = (operations.currentTime, operations.directories.withLog { $0.sweepInterval })
+    releaseLogged(now: now)
+    suspect(takeRemounted())
     let due = table.withLock { table -> [UInt32: [Distribution]] in
       table.refusedUntil.expire(now: now)
-      for key in changed where table.distributed[key] != nil || table.builds[key] != nil {
-        table.due[key] = now
-      }
       let due = table.due.compactMap { $1 <= now && table.builds[$0] == nil ? $0 : nil }
         .compactMap { table.distributed[$0] }
       let exports = Dictionary(grouping: due) { $0.name.directory.exportID }
         .filter { !table.validating.contains($0.key) }
       table.validating.formUnion(exports.keys)
-      for next in exports.values.joined() { table.due[next.key] = now + next.interval }
+      for next in exports.values.joined() {
+        table.due[next.key] = now + next.interval(sweep: sweep)
+      }
       return exports
     }
     for (export, distributions) in due {
@@ -367,18 +498,27 @@ final class DirectoryExport: Sendable {
     }
   }
 
-  private func releaseLogged() {
-    let revision = operations.directories.withLog { $0.revision }
-    let all = table.withLock { table -> [Distribution] in
-      defer { table.revision = revision }
-      return table.revision == revision ? [] : table.distributed.map(\.value)
+  private func releaseLogged(now: Instant) {
+    let invalidated = operations.directories.withLog { $0.takeInvalidated() }
+    let known = table.withLock { table in
+      invalidated.compactMap { key, isLogged in table.distributed[key].map { ($0, isLogged) } }
     }
-    guard !all.isEmpty else { return }
-    let logged = operations.directories.withLog { log in all.filter { !$0.isCurrent(in: log) } }
-    table.withLock { table in
-      for distribution in logged { table.remove(distribution) }
+    let ended = operations.directories.withLog { log in known.filter { !$0.0.isCurrent(in: log) } }
+    // The packs of the other objects wait for the next pass, because there can be very many.
+    let packs = ended.filter(\.1).flatMap { distribution, _ in
+      distribution.snapshot.packs.map { [name = distribution.name] in
+        let bundle = ObjectName(files: 0..<0, of: $0.id, directory: name.directory, part: name.part)
+        return FileID(hashing: bundle.handle.bytes).high
+      }
     }
-    withExtendedLifetime(logged) {}
+    let due = table.withLock { table in
+      for (distribution, _) in ended { table.remove(distribution) }
+      if !packs.isEmpty { table.outdatedPacks.append((packs, now + Self.packCheckDelay)) }
+      defer { table.outdatedPacks.removeAll { $0.due <= now } }
+      return table.outdatedPacks.filter { $0.due <= now }.flatMap(\.ids)
+    }
+    operations.fileSystem.serveRules.distributed.suspect(due)
+    withExtendedLifetime(ended) {}
   }
 
   private func releaseOffers() {
@@ -410,15 +550,6 @@ final class DirectoryExport: Sendable {
     }
   }
 
-  private func takeSuspected() -> [UInt64] {
-    let (suspects, all) = table.withLock { table -> (Set<UInt64>, [Distribution]) in
-      defer { table.suspects = [] }
-      return (table.suspects, table.suspects.isEmpty ? [] : table.distributed.map(\.value))
-    }
-    return all.filter { $0.snapshot.entries.contains { suspects.contains($0.handleHash) } }
-      .map(\.key)
-  }
-
   /// Returns the directories that may list a mount point that has appeared or disappeared.
   private func takeRemounted() -> [UInt64] {
     let exports = operations.fileSystem.monitor.takeExportsWithChangedMounts()
@@ -434,22 +565,32 @@ final class DirectoryExport: Sendable {
     // If no peer reads the log, the object is unused, so drop it instead of revalidating it.
     guard operations.directories.withLog({ $0.holderCount > 0 }) else { return log(distribution) }
     do throws(DirectoryScanner.Failure) {
-      let changed = try DirectoryScanner(operations: operations, caller: distribution.caller)
-        .differences(of: distribution.name.directory, from: distribution.snapshot, entries: entries)
+      var scanner = try DirectoryScanner(distribution.name.directory, operations: operations)
+      let changed = try scanner.differences(from: distribution.snapshot, entries: entries)
       if let changed { log(distribution, changed: changed) }
     } catch {
-      log(distribution, changed: [distribution.snapshot.directoryMark.fileid])
+      log(distribution, changed: [distribution.snapshot.fileid])
     }
   }
 
   var tableSizes: [TableSize] {
     let (count, notes) = table.withLock {
-      ($0.distributed.count, $0.refusedUntil.count + $0.suspects.count)
+      ($0.distributed.count, $0.refusedUntil.count + $0.outdatedPacks.count)
     }
     return [
       TableSize("directory_objects", count), TableSize("directory_notes", notes),
       TableSize("directory_watches", watch.count),
     ]
+  }
+}
+
+extension OriginFailure {
+  init(_ failure: DirectoryScanner.Failure) {
+    switch failure {
+    case .changing: self = .gone
+    case .unsuitable: self = .refused
+    case .status(let status): self.init(status)
+    }
   }
 }
 

@@ -7,29 +7,69 @@ import PosixVFS
 import Support
 import VFS
 
-/// What the MDS remembers of a directory object, to read its bundles and to notice changes.
+/// What the MDS remembers of a directory object, to read its bundles and to notice changes. It
+/// takes about 20 bytes for each entry, because it has no names.
 struct DirectorySnapshot: Sendable {
-  /// The attributes that reveal whether an object was changed, replaced or mounted over.
-  struct Mark: Hashable, Sendable {
-    var fileid: UInt64
-    var change: Changeid4
-    var fsid: Fsid4
-
-    static let mask = Bitmap4(attributes: [FATTR4.FILEID, FATTR4.CHANGE, FATTR4.FSID])
-
-    init?(_ attributes: FileAttributes) {
-      guard let fileid = attributes.fileid, let change = attributes.change,
-        let fsid = attributes.fsid
-      else { return nil }
-      (self.fileid, self.change, self.fsid) = (fileid, change, fsid)
-    }
+  /// The files of a `DirectoryObject.Pack`.
+  struct Pack: Sendable {
+    let id: DirectoryObject.Pack
+    let permissionClass: PermissionClass
+    /// The positions of its files in `marks`.
+    let entries: [UInt16]
+    /// The ranges of `entries` that peers fetch together.
+    let bundles: [Range<UInt16>]
   }
 
-  struct Entry: Sendable {
-    var mark: Mark
-    /// The upper half of the `FileID` of its filehandle.
-    var handleHash: UInt64
-    var isStable: Bool
+  /// The state of the directory itself.
+  let mark: UInt64
+  let fileid: UInt64
+  let permissionClass: PermissionClass
+  let region: PROXY_SYNC.Region
+  /// For a page, the cookie after which it starts.
+  var start: UInt64?
+  /// For each entry, its `Observation.version` if it is stable, and else its `identity`.
+  var marks: [UInt64] = []
+  /// Whether an entry lacks the `stable` flag but may qualify for it once its changes end.
+  var hasUnstableEntries = false
+  var packs: [Pack] = []
+  /// For the head of a large directory, the object with the whole index.
+  var paged: DirectoryObject?
+  /// The watches on the directory and its subdirectories, whose attributes it includes.
+  var watches: [DirectoryWatch.Watch] = []
+  /// The files that peers may open without asking.
+  var offer: KeptFiles<PosixTree>.Offer?
+
+  /// Returns the parts of a large directory that may list a name.
+  func pages(listing name: [UInt8]) -> [UInt32] {
+    DirectoryObject.pages(of: DirectoryObject.fingerprint(of: name), in: paged?.index ?? [])
+  }
+
+  /// Returns the head of a large directory, or one of its shards; nil for any other part.
+  func indexObject(part: UInt32) -> DirectoryObject? {
+    guard var object = paged else { return nil }
+    let (index, pageCount) = (object.index, object.pages.count)
+    let lastPart = pageCount + DirectoryObject.shardCount(pageCount: pageCount)
+    guard part == 0 || part > pageCount && part <= lastPart else { return nil }
+    func start(ofShard part: UInt32) -> Int {
+      index.partitionPoint {
+        DirectoryObject.shard(of: UInt32($0 >> 32), pageCount: pageCount) >= part
+      }
+    }
+    object.index = Array(index[start(ofShard: part)..<start(ofShard: part + 1)])
+    if part != 0 { object.pages = [] }
+    return object
+  }
+}
+
+/// Reads a directory to build its objects, or to compare it with them. May block.
+struct DirectoryScanner {
+  /// The reason why a directory has no object.
+  enum Failure: Error {
+    /// The directory is being changed.
+    case changing
+    /// The directory is too large, or does not look the same to all clients.
+    case unsuitable
+    case status(Nfsstat4)
   }
 
   /// A file in a bundle.
@@ -39,257 +79,353 @@ struct DirectorySnapshot: Sendable {
     var size: UInt64
   }
 
-  var directoryMark: Mark
-  /// The entries in the order of READDIR.
-  var entries: [Entry] = []
-  var bundles: [DirectoryObject.Bundle] = []
-  /// The files of each bundle, in order.
-  var members: [[Member]] = []
-  /// The watches on the directory and its subdirectories, whose attributes it includes.
-  var watches: [DirectoryWatch.Watch] = []
+  /// An object with the file IDs whose attributes peers rely on.
+  typealias Result = (object: DirectoryObject, snapshot: DirectorySnapshot, described: Set<UInt64>)
+  private typealias Name = (bytes: [UInt8], cookie: UInt64)
 
-  /// The files that peers may open without asking.
-  let offer: KeptFiles<PosixTree>.Offer
+  /// The number of entries up to which a directory has no pages. A peer that needs one entry makes
+  /// the MDS read all that are in the same part.
+  static let headEntryLimit = 256
+  /// The maximum number of entries in a directory, and in all distributed ones together.
+  static let entryLimit = 16 << 20
 
-  /// The file IDs of the objects whose attributes peers rely on.
-  var described: Set<UInt64> {
-    Set(entries.filter(\.isStable).map(\.mark.fileid) + [directoryMark.fileid])
-  }
-
-  /// Whether an entry lacks the `stable` flag but may qualify for it once its changes end.
-  var hasUnstableEntries: Bool {
-    entries.contains { !$0.isStable && $0.mark.fsid == directoryMark.fsid }
-  }
-}
-
-/// Reads a directory to build its object, or to compare it with that object. May block.
-struct DirectoryScanner {
-  /// The reason why a directory has no object.
-  enum Failure: Error {
-    /// The directory is being changed.
-    case changing
-    /// The directory is too large or private, or does not look the same to all users.
-    case unsuitable
-    case status(Nfsstat4)
-  }
-
-  let operations: MetadataOperations<PosixTree>
-  /// The peer that asked for the object, without a user's credentials.
-  let caller: Caller
+  private let operations: MetadataOperations<PosixTree>
+  private var inspector: DirectoryInspector
+  /// Starts to watch a directory for changes; nil if the result will not be distributed.
+  private let watch: ((PosixObject) -> DirectoryWatch.Watch?)?
   private var tree: PosixTree { operations.fileSystem }
 
-  private static let entryMask = DirectoryObject.entryAttributes.union(
-    Bitmap4(attributes: [FATTR4.FILEHANDLE]))
-  private static let directoryMask = DirectoryObject.entryAttributes.union(
-    Bitmap4(attributes: [FATTR4.XATTR_SUPPORT]))
+  init(
+    _ directory: NfsFh4, operations: MetadataOperations<PosixTree>,
+    watch: ((PosixObject) -> DirectoryWatch.Watch?)? = nil
+  ) throws(Failure) {
+    let tree = operations.fileSystem
+    inspector = try Self.attempt { () throws(Nfsstat4) in
+      try DirectoryInspector(tree.objectUnchecked(directory), in: tree)
+    }
+    (self.operations, self.watch) = (operations, watch)
+    guard !tree.containsExports(inspector.directory) else { throw .unsuitable }
+  }
 
-  private func attempt<Value>(_ body: () throws(Nfsstat4) -> Value) throws(Failure) -> Value {
+  private static func attempt<Value>(_ body: () throws(Nfsstat4) -> Value) throws(Failure) -> Value
+  {
     do throws(Nfsstat4) {
       return try body()
     } catch {
-      throw .status(error)
+      throw error == .NFS4ERR_NOENT ? .changing : .status(error)
     }
+  }
+
+  private func observe(_ name: [UInt8] = []) throws(Failure) -> DirectoryInspector.Observation {
+    try Self.attempt { () throws(Nfsstat4) in try inspector.observe(name) }
+  }
+
+  // MARK: Listing
+
+  /// Whether a page ends with an entry. It depends on the name, so that a new or removed entry
+  /// changes only its own page, and peers keep the bundles of the others.
+  private static func endsPage(_ fingerprint: UInt32, count: Int) -> Bool {
+    count >= 64 && fingerprint % 128 == 0 || count == DirectoryObject.entryLimit
+  }
+
+  /// Returns the names of a page, or those of a small directory if `start` is nil.
+  private func names(from start: UInt64?) throws(Failure) -> [Name] {
+    var names: [Name] = []
+    try Self.attempt { () throws(Nfsstat4) in
+      try inspector.list(after: start ?? 0) { name, cookie in
+        names.append((name, cookie))
+        return start == nil
+          ? names.count <= Self.headEntryLimit
+          : !Self.endsPage(DirectoryObject.fingerprint(of: name), count: names.count)
+      }
+    }
+    return names
+  }
+
+  /// Divides a large directory into pages, without reading the attributes of its entries.
+  private func addPages(to object: inout DirectoryObject) throws(Failure) {
+    var (pages, index, count, previous) = ([UInt64](), [UInt64](), 0, UInt64(0))
+    try Self.attempt { () throws(Nfsstat4) in
+      try inspector.list(after: 0) { name, cookie in
+        if count == 0 { pages.append(previous) }
+        let fingerprint = DirectoryObject.fingerprint(of: name)
+        index.append(UInt64(fingerprint) << 32 | UInt64(pages.count))
+        (count, previous) = (Self.endsPage(fingerprint, count: count + 1) ? 0 : count + 1, cookie)
+        return index.count <= Self.entryLimit
+      }
+    }
+    guard index.count <= Self.entryLimit else { throw .unsuitable }
+    (object.pages, object.index) = (pages, index.sorted())
   }
 
   // MARK: Building
 
-  /// - Parameter watch: starts to watch a directory for changes. It is called for the scanned
-  ///   directory and for its subdirectories.
-  func scan(
-    _ handle: NfsFh4, watch: (PosixObject) -> DirectoryWatch.Watch?
-  ) throws(Failure) -> (object: DirectoryObject, snapshot: DirectorySnapshot) {
-    let directory = try attempt { () throws(Nfsstat4) in try tree.object(handle, for: caller) }
-    guard directory.type == .NF4DIR, !tree.containsExports(directory),
-      tree.serveRules.isPublic(directory)
-    else { throw .unsuitable }
-    let directoryWatch = watch(directory)
-    let (attributes, version, access) = try attempt { () throws(Nfsstat4) in
-      (
-        try tree.attributes(of: directory, mask: Self.directoryMask),
-        try tree.version(of: directory),
-        try tree.commonAccess(to: directory, for: caller)
-      )
+  /// Builds part 0 of the directory.
+  mutating func scanHead() throws(Failure) -> Result {
+    let directoryWatch = watch?(inspector.directory)
+    let (own, before) = (try describe(([], 0)), try observe())
+    guard own.entry.flags.contains(.stable), before.version == own.seen.version else {
+      throw .changing
     }
-    guard access != nil, let directoryMark = DirectorySnapshot.Mark(attributes) else {
-      throw .unsuitable
+    var (object, snapshot) = makeHead(own.entry, before)
+    snapshot.watches = directoryWatch.map { [$0] } ?? []
+    let names = try names(from: nil)
+    object.directory.cookie = names.first?.cookie ?? 0
+    var result: Result = (object, snapshot, [before.fileid])
+    if names.count > Self.headEntryLimit {
+      try addPages(to: &result.object)
+      result.snapshot.paged = result.object
+      result.object = result.snapshot.indexObject(part: 0) ?? result.object
+    } else {
+      try add(names, to: &result)
     }
-    guard version.isSettled else { throw .changing }
-    var snapshot = DirectorySnapshot(
-      directoryMark: directoryMark, watches: directoryWatch.map { [$0] } ?? [],
-      offer: KeptFiles.Offer(of: operations.keptFiles))
-    var object = DirectoryObject(
-      attributes: Fattr4(attributes, mask: DirectoryObject.entryAttributes), bundles: [],
-      entries: [])
-    var small: [(index: Int, member: DirectorySnapshot.Member)] = []
-    for listed in try list(directory, mask: Self.entryMask) {
-      guard let handle = listed.attributes.filehandle,
-        let mark = DirectorySnapshot.Mark(listed.attributes)
-      else { throw .status(listed.attributes.rdattrError ?? .NFS4ERR_ACCESS) }
-      var entry = DirectoryObject.Entry(
-        name: listed.name, cookie: listed.cookie, handle: handle,
-        attributes: Fattr4(listed.attributes, mask: DirectoryObject.entryAttributes))
-      if mark.fsid == directoryMark.fsid,
-        let child = try? tree.lookup(listed.name, in: directory, for: caller),
-        child.handle == handle
-      {
-        if child.type == .NF4DIR, let added = watch(child) { snapshot.watches.append(added) }
-        entry = stable(entry, child, change: mark.change) ?? entry
-        if attributes.xattrSupport != true { entry.flags.remove(.noExtendedAttributes) }
-        if child.type == .NF4REG, entry.flags.isSuperset(of: [.worldReadable, .cacheable]),
-          snapshot.offer.add(
-            child, holds: listed.attributes.size ?? 0 > DirectoryObject.wholeFileBytes)
-        {
-          entry.flags.insert(.held)
-        }
-      }
-      if entry.flags.isSuperset(of: [.worldReadable, .cacheable]),
-        let size = listed.attributes.size, size > 0, size <= DirectoryObject.Bundle.fileLimitBytes
-      {
-        let member = DirectorySnapshot.Member(handle: handle, change: mark.change, size: size)
-        small.append((object.entries.count, member))
-      }
-      object.entries.append(entry)
-      snapshot.entries.append(
-        DirectorySnapshot.Entry(
-          mark: mark, handleHash: FileID(hashing: handle.bytes).high,
-          isStable: entry.flags.contains(.stable)))
+    guard try observe().version == before.version else { throw .changing }
+    let (known, letters) = (Set(names.map(\.bytes)), UInt8(ascii: "a")...UInt8(ascii: "z"))
+    let swapped = names.lazy.map { $0.bytes.map { letters.contains($0 | 0x20) ? $0 ^ 0x20 : $0 } }
+    // A peer compares bytes, but lookups ignore case on ext4 with `casefold` and on SMB shares.
+    let other = swapped.first { [result] in
+      !known.contains($0) && result.snapshot.pages(listing: $0).isEmpty
     }
-    guard try mark(of: directory) == directoryMark else { throw .changing }
-    guard !ignoresCase(directory, names: object.entries.map(\.name)) else { throw .unsuitable }
-    snapshot.members = Self.pack(small, into: &object)
-    snapshot.bundles = object.bundles
+    if let other, (try? inspector.observe(other)) != nil { throw .unsuitable }
+    return result
+  }
+
+  private func makeHead(_ entry: DirectoryObject.Entry, _ seen: DirectoryInspector.Observation)
+    -> (DirectoryObject, DirectorySnapshot)
+  {
+    let snapshot = DirectorySnapshot(
+      mark: seen.version ?? 0, fileid: seen.fileid, permissionClass: inspector.classes[0].value,
+      region: region(of: seen.fileid))
+    var object = DirectoryObject(directory: entry, class: wire(inspector.classes[0]))
+    object.region = snapshot.region.label
     return (object, snapshot)
   }
 
-  /// Whether lookups in the directory are case-insensitive, as on ext4 with `casefold` and on SMB
-  /// shares. A peer compares bytes, so it would report some valid names as missing.
-  private func ignoresCase(_ directory: PosixObject, names: [[UInt8]]) -> Bool {
-    let (known, letters) = (Set(names), UInt8(ascii: "a")...UInt8(ascii: "z"))
-    let swapped = names.lazy.map { $0.map { letters.contains($0 | 0x20) ? $0 ^ 0x20 : $0 } }
-    guard let other = swapped.first(where: { !known.contains($0) }) else { return false }
-    return (try? tree.lookup(other, in: directory, for: caller)) != nil
+  /// Builds a page of a large directory, from the snapshot of its head.
+  mutating func scanPage(_ part: UInt32, of head: DirectorySnapshot) throws(Failure) -> Result {
+    guard var object = head.paged, (1...object.pages.count).contains(Int(part)) else {
+      throw .unsuitable
+    }
+    let snapshot = DirectorySnapshot(
+      mark: head.mark, fileid: head.fileid, permissionClass: head.permissionClass,
+      region: head.region, start: object.pages[Int(part) - 1])
+    (object.pages, object.index) = ([], [])
+    var result: Result = (object, snapshot, [])
+    try add(names(from: snapshot.start), to: &result)
+    guard try observe().version == head.mark else { throw .changing }
+    return result
   }
 
-  private func list(_ directory: PosixObject, mask: Bitmap4) throws(Failure) -> [DirectoryEntry] {
-    var entries: [DirectoryEntry] = []
-    let isWhole = try attempt { () throws(Nfsstat4) in
-      try tree.readDirectory(directory, after: 0, mask: mask, for: caller) {
-        entries.append($0)
-        return entries.count <= DirectoryObject.entryLimit
+  /// Returns the packs of a page, or those of a small directory, whether or not it has settled.
+  mutating func packs(from start: UInt64?) throws(Failure) -> [DirectoryObject.Pack] {
+    let entries = try names(from: start).map { name throws(Failure) in try describe(name) }
+    return pack(entries).map(\.pack.id)
+  }
+
+  /// Returns the region of the directory. The first two levels below an export's root usually
+  /// separate projects, and within a project its software from its results.
+  private func region(of fileid: UInt64) -> PROXY_SYNC.Region {
+    let (now, fileids) = (operations.currentTime, [fileid, inspector.parentFileid ?? fileid])
+    let isHot = operations.directories.withLog { log in fileids.contains { log.isHot($0, now: now) }
+    }
+    let levels = inspector.path.split(separator: UInt8(ascii: "/")).prefix(isHot ? .max : 2)
+    let hash = xxh3Hash64(ByteBuffer(bytes: levels.joined(separator: [0])), seed: 0)
+    return PROXY_SYNC.Region(export: inspector.directory.exportID, hash: hash, isHot: isHot)
+  }
+
+  private func wire(_ known: DirectoryInspector.Class) -> DirectoryObject.Class {
+    var value = DirectoryObject.Class(id: known.value.id)
+    (value.isPublic, value.isWritable) = (known.value.isPublic, inspector.isWritable)
+    (value.access, value.acl) = (known.commonAccess, known.acl)
+    return value
+  }
+
+  private struct Described {
+    /// Its `classIndex` refers to the inspector's classes.
+    var entry: DirectoryObject.Entry
+    let seen: DirectoryInspector.Observation
+    let member: Member
+    /// A large file that peers may cache.
+    var held: PosixObject?
+    var watch: DirectoryWatch.Watch?
+  }
+
+  /// Reads one entry. It is stable unless its attributes may change unnoticed.
+  private mutating func describe(_ name: Name) throws(Failure) -> Described {
+    let (inspector, tree, watch) = (inspector, tree, name.bytes.isEmpty ? nil : watch)
+    var added: DirectoryWatch.Watch?
+    let (object, seen, attributes) = try Self.attempt { () throws(Nfsstat4) in
+      let object = try inspector.object(named: name.bytes)
+      if object.type == .NF4DIR { added = watch?(object) }
+      let seen = try inspector.observe(object)
+      return (object, seen, try tree.attributes(of: object, mask: DirectoryObject.entryAttributes))
+    }
+    var result = Described(
+      entry: DirectoryObject.Entry(
+        name: name.bytes, cookie: name.cookie, handle: object.handle,
+        attributes: Fattr4(attributes, mask: DirectoryObject.entryAttributes)),
+      seen: seen,
+      member: Member(
+        handle: object.handle, change: attributes.change ?? 0, size: attributes.size ?? 0),
+      watch: added)
+    guard seen.isSettled else { return result }
+    let now = operations.currentTime
+    let (isBusy, isDescribed, horizon) = operations.directories.withLog { [id = seen.fileid] in
+      ($0.isBusy(id, now: now), $0.isDescribed(id), $0.horizon)
+    }
+    let handles = object.type == .NF4REG ? [object.handle] + tree.otherHandles(of: object) : []
+    // Observe the file again last. That reveals a writer that has come after the other checks.
+    guard !isBusy,
+      !operations.withState({ handles.contains(where: $0.index.files.isClosedToReaders) }),
+      let details = try? self.inspector.details(of: object),
+      (try? inspector.observe(object))?.version == seen.version
+    else { return result }
+    result.entry.flags = .stable
+    (result.entry.classIndex, result.entry.target) = (UInt32(details.classIndex), details.target)
+    if details.hasNoExtendedAttributes { result.entry.flags.insert(.noExtendedAttributes) }
+    if details.isCacheable { result.entry.flags.insert(.cacheable) }
+    if details.age < horizon, isDescribed || object.type == .NF4DIR || attributes.numlinks != 1 {
+      result.entry.flags.insert(.relisted)
+    }
+    if details.isCacheable, result.member.size > DirectoryObject.wholeFileBytes {
+      result.held = object
+    }
+    return result
+  }
+
+  private mutating func add(_ names: [Name], to result: inout Result) throws(Failure) {
+    // The inspector of a page has not seen the directory, whose class comes first.
+    let offset = result.object.classes.count - inspector.classes.count
+    let entries = try names.map { name throws(Failure) in try describe(name) }
+    result.object.classes += inspector.classes.dropFirst(1 - offset).map(wire)
+    var offered: [UInt32: [UInt64]] = [:]
+    for described in entries {
+      var entry = described.entry
+      let version = entry.flags.contains(.stable) ? described.seen.version : nil
+      if version != nil { result.described.insert(described.seen.fileid) }
+      if version == nil, described.seen.version != nil { result.snapshot.hasUnstableEntries = true }
+      if entry.flags.contains(.cacheable) {
+        offered[entry.classIndex, default: []].append(FileID(hashing: entry.handle.bytes).high)
+      }
+      if version != nil { entry.classIndex += UInt32(offset) }
+      result.object.entries.append(entry)
+      result.snapshot.marks.append(version ?? described.seen.identity)
+    }
+    result.snapshot.watches += entries.compactMap(\.watch)
+    for (classIndex, pack, members) in pack(entries) {
+      result.object.classes[classIndex + offset].pack = pack.id
+      result.snapshot.packs.append(pack)
+      for (index, member) in zip(pack.entries, members) {
+        result.object.entries[Int(index)].member = member
       }
     }
-    guard isWhole else { throw .unsuitable }
-    return entries
-  }
-
-  private func mark(of object: PosixObject) throws(Failure) -> DirectorySnapshot.Mark? {
-    DirectorySnapshot.Mark(
-      try attempt { () throws(Nfsstat4) in
-        try tree.attributes(of: object, mask: DirectorySnapshot.Mark.mask)
-      })
-  }
-
-  /// Returns an entry with its flags and target; nil if its attributes may change unnoticed.
-  private func stable(
-    _ listed: DirectoryObject.Entry, _ object: PosixObject, change: Changeid4
-  ) -> DirectoryObject.Entry? {
-    var entry = listed
-    entry.flags = .stable
-    do throws(Nfsstat4) {
-      if object.type == .NF4LNK { entry.target = try tree.readLink(object, for: caller) }
-      if let access = try tree.commonAccess(to: object, for: caller) {
-        entry.flags.insert(.worldReadable)
-        entry.access = access
+    guard watch != nil, !offered.isEmpty else { return }
+    let groups = offered.map { [distributed = tree.serveRules.distributed] index, ids in
+      let value = inspector.classes[Int(index)].value
+      return KeptFiles<PosixTree>.Group(ids: ids) {
+        value.isPublic || distributed.wasAdmitted($0, to: value.id)
       }
-    } catch {
-      return nil
     }
-    if tree.mayBeServedByPeers(object) { entry.flags.insert(.cacheable) }
-    let isEmpty = try? tree.capabilities.xattrReading()
-      .listExtendedAttributes(of: object, after: 0, for: caller) { _, _ in false }
-    if isEmpty == true { entry.flags.insert(.noExtendedAttributes) }
-    // Check the version last, to prove that the file did not change during the reads above.
-    return isStable(object, change: change) ? entry : nil
+    let offer = KeptFiles.Offer(
+      groups, holding: entries.compactMap(\.held), of: operations.keptFiles)
+    result.snapshot.offer = offer
+    for index in entries.indices.filter({ entries[$0].held != nil }).prefix(offer.heldCount) {
+      result.object.entries[index].flags.insert(.held)
+    }
   }
 
-  private func isStable(_ object: PosixObject, change: Changeid4) -> Bool {
-    if object.type == .NF4REG {
-      let handles = [object.handle] + tree.otherHandles(of: object)
-      // Check for writers before reading the version. A later writer changes the version.
-      guard
-        !operations.withState({ handles.contains(where: $0.index.files.isClosedToReaders) }),
-        let file = try? tree.openUnchecked(object), !tree.isBeingWritten(file)
-      else { return false }
-    }
-    guard let version = try? tree.version(of: object) else { return false }
-    return version.isSettled && version.change == change
-  }
-
-  /// Packs small files into bundles in the order of their names, which keeps related files
+  /// Packs the small files of each class in the order of their names, which keeps related files
   /// together.
-  /// - Returns: the members of each bundle.
-  private static func pack(
-    _ files: [(index: Int, member: DirectorySnapshot.Member)], into object: inout DirectoryObject
-  ) -> [[DirectorySnapshot.Member]] {
-    let names = object.entries.map(\.name)
-    var bundles: [[DirectorySnapshot.Member]] = []
-    var filled: UInt64 = 0
-    for file in files.sorted(by: { names[$0.index].lexicographicallyPrecedes(names[$1.index]) }) {
-      if bundles.isEmpty || filled + file.member.size > DirectoryObject.Bundle.limitBytes {
-        bundles.append([])
-        filled = 0
+  private func pack(_ entries: [Described])
+    -> [(classIndex: Int, pack: DirectorySnapshot.Pack, members: [DirectoryObject.Member])]
+  {
+    let small = entries.indices.filter {
+      entries[$0].entry.flags.contains(.cacheable)
+        && (1...UInt64(DirectoryObject.Pack.fileLimitBytes)).contains(entries[$0].member.size)
+    }.sorted { entries[$0].entry.name.lexicographicallyPrecedes(entries[$1].entry.name) }
+    return Dictionary(grouping: small) { Int(entries[$0].entry.classIndex) }.map { index, files in
+      let permissionClass = inspector.classes[index].value
+      var text = ByteBuffer(integer: permissionClass.isPublic ? 0 : permissionClass.id)
+      var bundles: [(start: UInt16, offsets: [UInt32], byteCount: UInt32)] = []
+      for (position, file) in zip(UInt16(0)..., files.map { entries[$0].member }) {
+        text.writeInteger(UInt8(clamping: file.handle.bytes.readableBytes))
+        text.writeImmutableBuffer(file.handle.bytes)
+        text.writeMultipleIntegers(file.change, file.size)
+        let filled = bundles.last.map { UInt64($0.byteCount) + file.size } ?? .max
+        if filled > DirectoryObject.Pack.bundleLimitBytes { bundles.append((position, [], 0)) }
+        bundles[bundles.count - 1].offsets.append(bundles[bundles.count - 1].byteCount)
+        bundles[bundles.count - 1].byteCount += UInt32(file.size)
       }
-      object.entries[file.index].bundle = UInt32(bundles.count - 1)
-      object.entries[file.index].offset = UInt32(filled)
-      bundles[bundles.count - 1].append(file.member)
-      filled += file.member.size
+      var digest = ByteBuffer(bytes: text.withUnsafeReadableBytes { SHA256.hash(data: $0) })
+      let id = DirectoryObject.Pack(high: digest.readInteger() ?? 0, low: digest.readInteger() ?? 0)
+      let ranges = bundles.map { $0.start..<$0.start + UInt16($0.offsets.count) }
+      let members = zip(bundles, ranges).flatMap { bundle, range in
+        zip(range, bundle.offsets).map {
+          DirectoryObject.Member(
+            position: $0, files: range, offset: $1, byteCount: bundle.byteCount)
+        }
+      }
+      let pack = DirectorySnapshot.Pack(
+        id: id, permissionClass: permissionClass, entries: files.map { UInt16($0) }, bundles: ranges
+      )
+      return (index, pack, members)
     }
-    object.bundles = bundles.map { members in
-      var text = ByteBuffer()
-      for member in members {
-        text.writeInteger(UInt8(clamping: member.handle.bytes.readableBytes))
-        text.writeImmutableBuffer(member.handle.bytes)
-        text.writeMultipleIntegers(member.change, member.size)
-      }
-      let digest = Array(text.withUnsafeReadableBytes { SHA256.hash(data: $0) })
-      let words = [digest[0..<8], digest[8..<16]].map { bytes in
-        bytes.reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
-      }
-      let byteCount = members.reduce(UInt64(0)) { $0 + $1.size }
-      return DirectoryObject.Bundle(high: words[0], low: words[1], byteCount: UInt32(byteCount))
-    }
-    return bundles
   }
 
-  // MARK: Validating
+  // MARK: Using a snapshot
 
-  /// Compares a directory with its object.
+  /// Finds the files at some positions of a snapshot.
+  /// - Throws: `changing` unless they are still the same versions.
+  func members(_ positions: ArraySlice<UInt16>, of snapshot: DirectorySnapshot) throws(Failure)
+    -> [Member]
+  {
+    let names = try names(from: snapshot.start)
+    guard names.count == snapshot.marks.count else { throw .changing }
+    return try positions.map { position throws(Failure) in
+      try Self.attempt { () throws(Nfsstat4) in
+        let object = try inspector.object(named: names[Int(position)].bytes)
+        let version = try tree.version(of: object)
+        guard try inspector.observe(object).version == snapshot.marks[Int(position)] else {
+          throw .NFS4ERR_NOENT
+        }
+        return Member(handle: object.handle, change: version.change, size: version.size)
+      }
+    }
+  }
+
+  /// Returns the position of a file in a snapshot, if it is listed in its current version.
+  func position(of name: [UInt8], in snapshot: DirectorySnapshot) -> Int? {
+    (try? observe(name))?.version.flatMap(snapshot.marks.firstIndex)
+  }
+
+  /// Compares a directory with one of its objects.
   /// - Parameter entries: false to compare only the directory itself, which covers its names.
   /// - Returns: nil if the directory object is still valid. Otherwise the file IDs that have
-  ///   changed; the list is empty if only entries without the `stable` flag differ.
-  func differences(
-    of handle: NfsFh4, from snapshot: DirectorySnapshot, entries: Bool
-  ) throws(Failure) -> [UInt64]? {
-    let directory = try attempt { () throws(Nfsstat4) in try tree.object(handle, for: caller) }
-    guard try mark(of: directory) == snapshot.directoryMark, tree.serveRules.isPublic(directory)
-    else {
-      return [snapshot.directoryMark.fileid]
-    }
+  ///   changed; the list is empty if no stable entry differs.
+  mutating func differences(from snapshot: DirectorySnapshot, entries: Bool) throws(Failure)
+    -> [UInt64]?
+  {
+    guard try observe().version == snapshot.mark else { return [snapshot.fileid] }
     guard entries else { return nil }
-    let listed = try list(directory, mask: DirectorySnapshot.Mark.mask)
-    guard listed.count == snapshot.entries.count else { return [snapshot.directoryMark.fileid] }
+    let classes = try Self.attempt { [inspector, tree] () throws(Nfsstat4) in
+      try tree.serveRules.classes(of: inspector.directory)
+    }
+    guard classes.contains(snapshot.permissionClass) else { return [snapshot.fileid] }
+    guard snapshot.paged == nil else { return nil }
+    let names = try names(from: snapshot.start)
+    guard names.count == snapshot.marks.count else { return [snapshot.fileid] }
     var changed: [UInt64] = []
-    var isOutdated = false
-    for (current, previous) in zip(listed, snapshot.entries) {
-      let mark = DirectorySnapshot.Mark(current.attributes)
-      if previous.isStable {
-        if mark != previous.mark { changed.append(previous.mark.fileid) }
-      } else if mark?.fileid != previous.mark.fileid || mark?.fsid != previous.mark.fsid {
+    // A large directory stays in its region, because it is costly to distribute again.
+    var isOutdated =
+      snapshot.region.isHot && snapshot.start == nil && !region(of: snapshot.fileid).isHot
+    for (name, mark) in zip(names, snapshot.marks) {
+      let seen = try observe(name.bytes)
+      if mark & 1 == 1 {
+        if seen.version != mark { changed.append(seen.fileid) }
+      } else if seen.identity != mark {
         isOutdated = true
-      } else if !isOutdated, let mark, mark.fsid == snapshot.directoryMark.fsid,
-        let child = try? tree.lookup(current.name, in: directory, for: caller)
-      {
-        isOutdated = isStable(child, change: mark.change)
+      } else if !isOutdated, seen.isSettled {
+        isOutdated = try describe(name).entry.flags.contains(.stable)
       }
     }
     return isOutdated || !changed.isEmpty ? changed : nil

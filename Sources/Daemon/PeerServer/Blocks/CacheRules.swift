@@ -104,6 +104,7 @@ struct CacheRules: Sendable {
     guard let body = await call(.WITHDRAWN, WITHDRAWN1args(since: since)),
       let reply = try? WITHDRAWN1res(xdr: body)
     else { return false }
+    exchange.gate.forgetClasses(of: reply.files)
     return await apply(rules, among: reply.files.map { Set($0) })
   }
 

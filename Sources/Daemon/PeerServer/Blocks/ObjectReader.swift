@@ -87,24 +87,75 @@ struct ObjectRead: Sendable {
 final class ObjectReader: Sendable {
   let blocks: BlockReader
   private let exchange: BlockExchange
+  private let demand = TableLock(BundleDemand())
   private var counters: PeerCounters { exchange.counters }
 
   init(blocks: BlockReader, exchange: BlockExchange) {
     (self.blocks, self.exchange) = (blocks, exchange)
   }
 
+  var accountCount: Int { demand.withLock { $0.count } }
+
   /// Returns where to read a file of a directory object.
-  func contents(of listed: ListedFile) -> FileContents {
-    let file = BlockFile(
-      handle: listed.handle, change: listed.change, size: listed.size, blockBytes: blocks.blockBytes
-    )
-    // Skip the bundle if the file is cached individually, as it is after `warm` or `pin`.
-    guard let bundle = listed.bundle,
-      !exchange.store.contains(BlockKey(version: file.version, index: 0))
-    else { return FileContents(file) }
-    return FileContents(
-      handle: listed.handle, size: listed.size, object: .bundle(bundle),
-      start: UInt64(listed.bundleOffset))
+  /// - Parameter loaded: the object that the caller has just waited for, if any.
+  func contents(of listed: ListedFile, loaded: ObjectID?) -> FileContents {
+    var contents = FileContents(
+      BlockFile(
+        handle: listed.handle, change: listed.change, size: listed.size,
+        blockBytes: blocks.blockBytes))
+    // A small file is cached under its own name after `warm` or `pin`.
+    if let (alone, shared) = listed.bundles, let member = listed.member, !isCached(contents.object)
+    {
+      let isShared =
+        [.bundle(alone), .bundle(shared)].contains(loaded)
+        ? loaded == .bundle(shared) : prefersBundle(listed, member, alone: alone, shared: shared)
+      contents = FileContents(
+        handle: listed.handle, size: listed.size, object: .bundle(isShared ? shared : alone),
+        start: isShared ? UInt64(member.offset) : 0)
+    }
+    recordClass(listed.permissions, of: contents.object)
+    return contents
+  }
+
+  /// Whether to read a small file from its bundle. Any copy on this node is best, and any copy on
+  /// another peer is better than one from the MDS.
+  private func prefersBundle(
+    _ file: ListedFile, _ member: DirectoryObject.Member, alone: ListedFile.Bundle,
+    shared: ListedFile.Bundle
+  ) -> Bool {
+    if alone == shared || isCached(.bundle(shared)) { return true }
+    if isCached(.bundle(alone)) { return false }
+    let keys = [alone, shared].map { firstBlock(of: .bundle($0)) }
+    let isHeld = exchange.state.withLock { state in
+      keys.map { !state.exchange.availability.holders(of: $0).isEmpty }
+    }
+    if isHeld[0] != isHeld[1] { return isHeld[1] }
+    return demand.withLock {
+      $0.wantsBundle(of: member, byteCount: Int(alone.byteCount), in: file.permissions.value.pack)
+    }
+  }
+
+  /// Records that a client has opened a file, which tells whether bundles pay off.
+  func recordOpen(of file: ListedFile) {
+    guard file.member != nil else { return }
+    demand.withLock { $0.recordOpen(byteCount: Int(file.size), in: file.permissions.value.pack) }
+  }
+
+  /// Tells the upload gate an object's permission class, so that it need not ask the MDS for it.
+  func recordClass(_ permissions: ListedFile.Class, of object: ObjectID) {
+    let file = blockFile(of: object).file
+    exchange.gate.record(
+      permissions.value.isPublic ? 0 : permissions.value.id, of: file.version,
+      handle: file.handle.bytes.readableBytesView)
+  }
+
+  private func isCached(_ object: ObjectID) -> Bool {
+    let key = firstBlock(of: object)
+    return blocks.memory.contains(key) || blocks.isHeld(key)
+  }
+
+  private func firstBlock(of object: ObjectID) -> BlockKey {
+    BlockKey(version: blockFile(of: object).file.version, index: 0)
   }
 
   /// Starts a read with the blocks that are in RAM.
@@ -213,12 +264,13 @@ final class ObjectReader: Sendable {
     }
   }
 
-  /// Removes an object from RAM and disk.
-  /// - Returns: whether it was on disk.
-  func evict(_ object: ObjectID) -> Bool {
-    let version = blockFile(of: object).file.version
-    defer { exchange.forget(version) }
-    return exchange.store.contains(BlockKey(version: version, index: 0))
+  /// Removes bundles from RAM and disk.
+  /// - Returns: the number of their bytes that were on disk.
+  func evict(_ bundles: Set<ListedFile.Bundle>) -> Int {
+    let stored = bundles.filter { exchange.store.contains(firstBlock(of: .bundle($0))) }
+    let cached = bundles.filter { isCached(.bundle($0)) }
+    for bundle in cached { exchange.forget(firstBlock(of: .bundle(bundle)).version) }
+    return stored.reduce(0) { $0 + Int($1.byteCount) }
   }
 
   /// Returns the name under which the block exchange moves an object, and the size of its header.

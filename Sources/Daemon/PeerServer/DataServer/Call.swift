@@ -27,6 +27,8 @@ enum Awaited: Sendable {
   case data(ObjectRead)
   case directory(ObjectName)
   case lease
+  /// The MDS has to decide the caller's rights to a permission class.
+  case verdict(ADMIT1args)
   /// The MDS has to learn of this open.
   case reopening(StateidOther)
 }
@@ -61,6 +63,8 @@ struct Call: Sendable {
     var hasLayout = false
     /// The directory entry for `handle`, if it has been found since the call was last resumed.
     var file: ListedFile?
+    /// The caller's rights to `handle`, if the peer has just opened it.
+    var access: Access4?
     /// The current stateid (RFC 8881 §16.2.3.1.2).
     var stateid: Stateid4?
     /// The data that the current operation has waited for. It may no longer be in RAM.
@@ -74,6 +78,7 @@ struct Call: Sendable {
 
     mutating func set(_ handle: NfsFh4, file: ListedFile? = nil, hasLayout: Bool = false) {
       (self.handle, self.file, self.hasLayout, stateid) = (handle, file, hasLayout, nil)
+      access = nil
     }
 
     /// - Throws: NFS4ERR_NOFILEHANDLE.

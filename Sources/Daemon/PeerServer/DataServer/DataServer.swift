@@ -390,6 +390,8 @@ final class DataServer: RPCService {
           })
       }
     case .directory(let name): mounts.load(name) { resume(.success(nil)) }
+    case .verdict(let question):
+      mounts.ask(question, for: call) { resume($0 ? .success(nil) : .failure(.relay(.noLease))) }
     case .lease: mounts.lease.afterNextSync { resume(.success(nil)) }
     case .reopening(let stateid):
       // Like a relayed call, it waits for as long as the MDS is away.

@@ -23,6 +23,8 @@ enum RelayReason: String, CaseIterable, Sendable {
   case noDirectory = "no_directory"
   case changed
   case permissions
+  case `private`
+  case locks
   case notHeld = "not_held"
   case openAtMDS = "open_at_mds"
   case notCacheable = "not_cacheable"

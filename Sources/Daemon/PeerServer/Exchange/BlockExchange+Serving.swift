@@ -18,7 +18,7 @@ extension BlockExchange: MemberCallHandler {
     case .CANCEL: cancelRequested(call)
     case .STATUS: statusAsked(call)
     case .SYNC: syncAsked(call)
-    case .PERMIT, .WITHDRAWN, .FETCH_RANGE, .RELAY: call.refuse()
+    case .PERMIT, .WITHDRAWN, .FETCH_RANGE, .RELAY, .ADMIT: call.refuse()
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
     case .NULL, .IDENTIFY, .REPORT_CORRUPT, .REPORT, .KEEP: call.refuse()
     case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS: call.refuse()

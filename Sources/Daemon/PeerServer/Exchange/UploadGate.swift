@@ -12,8 +12,9 @@ import Telemetry
 /// Decides whether a member may have the blocks that it requests from this peer.
 ///
 /// The MDS's rules name a network whose members may have all public files, so most requests are
-/// decided here. The gate sends PERMIT once for each other member and export, and for each file of
-/// an export with `serve.private`. Without a reply the requester is left to ask the MDS itself.
+/// decided here. The gate sends PERMIT once for each other member and export. On an export with
+/// `serve.private`, it also asks for each member and private permission class, and for each file
+/// whose class it does not know. Without a reply the requester is left to ask the MDS itself.
 final class UploadGate: Sendable {
   private struct Waiter: Sendable {
     var resume: @Sendable (PERMIT1res) -> Void
@@ -24,6 +25,8 @@ final class UploadGate: Sendable {
     /// The cached replies to PERMIT. They are keyed by all arguments, because a forged filehandle
     /// can hash to another file's ID.
     var replies = BoundedCache<PERMIT1args, (reply: PERMIT1res, at: Instant)>(capacity: 65_536)
+    /// The permission class of each object, or 0 if it is public, by the upper half of its ID.
+    var classes = BoundedCache<UInt64, (version: FileVersion, id: UInt64)>(capacity: 262_144)
     var waiting: [PERMIT1args: [Waiter]] = [:]
     var waiterCounts: [MemberID: Int] = [:]
   }
@@ -32,6 +35,9 @@ final class UploadGate: Sendable {
   private static let waiterLimit = 1024
   /// How long a refusal is reused. A longer time delays a member that was granted access since.
   private static let refusalMemory = Duration.seconds(1)
+  /// How long a permission is reused. A longer time keeps a node admitted for longer after its
+  /// users have lost access.
+  private static let permissionMemory = Duration.seconds(300)
 
   private let state = TableLock(State())
   private let links: BlockLinks
@@ -45,8 +51,36 @@ final class UploadGate: Sendable {
   /// Applies the MDS's latest rules.
   func update(_ rules: KEEP1res) {
     state.withLock { state in
-      if state.rules?.rules != rules.rules || rules.rules == 0 { state.replies.removeAll() }
+      if state.rules?.rules != rules.rules || rules.rules == 0 {
+        state.replies.removeAll()
+        state.classes.removeAll()
+      }
       state.rules = rules
+    }
+  }
+
+  /// Records the permission class of an object, as the MDS has stated it.
+  /// - Parameter id: 0 if it is public.
+  func record(_ id: UInt64, of version: FileVersion, handle: some Collection<UInt8>) {
+    state.withLock { state in
+      guard state.rules?.privateExports.contains(version.file.export) == true else { return }
+      state.classes[version.file.high] = (Self.classified(version, handle), id)
+    }
+  }
+
+  /// Returns what a class is recorded for. All bundles of a pack have the same class.
+  private static func classified(_ version: FileVersion, _ handle: some Collection<UInt8>)
+    -> FileVersion
+  {
+    handle.first == ObjectName.Kind.bundle.rawValue
+      ? FileVersion(file: version.file, change: 0) : version
+  }
+
+  /// Forgets the classes of files that the MDS has withdrawn; nil stands for all.
+  func forgetClasses(of files: [UInt64]?) {
+    state.withLock { state in
+      guard let files else { return state.classes.removeAll() }
+      for file in files { state.classes[file] = nil }
     }
   }
 
@@ -59,13 +93,14 @@ final class UploadGate: Sendable {
     guard let rules = state.withLock({ $0.rules }) else { return completion(true) }
     let id = file.version.file
     guard rules.exports.contains(id.export) else { return completion(false) }
-    let isPerFile = rules.privateExports.contains(id.export)
-    let isAdmitted = rules.admits(call.address)
-    if isAdmitted, !isPerFile { return completion(true) }
-    let question = PERMIT1args(
-      member: call.member, address: call.address, export: id.export,
-      file: isPerFile ? file.wire : nil)
-    let waiter = Waiter { [logger] reply in
+    var permissionClass: UInt64? = 0
+    if rules.privateExports.contains(id.export) {
+      let known = state.withLock { $0.classes.use(id.high) }
+      permissionClass =
+        known?.version == Self.classified(file.version, file.handle) ? known?.id : nil
+    }
+    if permissionClass == 0, rules.admits(call.address) { return completion(true) }
+    let finish = Waiter { [logger] reply in
       if reply == .PERMIT1_REFUSED {
         logger.audit(
           .fetchRefused, caller: call.caller.name,
@@ -73,41 +108,51 @@ final class UploadGate: Sendable {
       }
       completion(reply.isGranted)
     }
+    let byFile = PERMIT1args(
+      member: call.member, address: call.address, export: id.export, file: file.wire)
+    guard let permissionClass else { return decide(byFile, under: rules.rules, finish) }
+    var byClass = byFile
+    (byClass.file, byClass.permissionClass) = (nil, permissionClass)
+    decide(
+      byClass, under: rules.rules,
+      Waiter { [self] reply in
+        // A member can also have a right to one file, by a grant or a `warm` job.
+        guard reply == .PERMIT1_REFUSED, permissionClass != 0 else { return finish.resume(reply) }
+        decide(byFile, under: rules.rules, finish)
+      })
+  }
+
+  private func decide(_ question: PERMIT1args, under rules: UInt64, _ waiter: Waiter) {
     let now = MonotonicClock.now()
     let (known, isFirst) = state.withLock { state -> (PERMIT1res?, Bool) in
-      if isAdmitted, let known = state.replies.use(Self.forAnyMember(question)) {
-        return (known.reply, false)
-      }
       if let known = state.replies.use(question),
-        known.reply.isGranted || now - known.at < Self.refusalMemory
+        now - known.at < (known.reply.isGranted ? Self.permissionMemory : Self.refusalMemory)
       {
         return (known.reply, false)
       }
-      guard state.waiterCounts[call.member, default: 0] < Self.waiterLimit else {
+      guard state.waiterCounts[question.member, default: 0] < Self.waiterLimit else {
         return (.PERMIT1_UNDECIDED, false)
       }
-      state.waiterCounts[call.member, default: 0] += 1
+      state.waiterCounts[question.member, default: 0] += 1
       state.waiting[question, default: []].append(waiter)
       return (nil, state.waiting[question]?.count == 1)
     }
     if let known { waiter.resume(known) }
-    if isFirst { ask(question, under: rules.rules) }
-  }
-
-  private static func forAnyMember(_ question: PERMIT1args) -> PERMIT1args {
-    PERMIT1args(member: 0, address: .unknown, export: question.export, file: question.file)
+    if isFirst { ask(question, under: rules) }
   }
 
   private func ask(_ question: PERMIT1args, under rules: UInt64) {
     // The timeout is shorter than that of the LOCATE that may be waiting.
     links.call(BlockLinks.originLink, .PERMIT, question, timeout: .seconds(3)) { result in
-      let reply = (try? PERMIT1res(xdr: result.get())) ?? .PERMIT1_UNDECIDED
-      let now = MonotonicClock.now()
+      let decoded = (try? PERMIT1reply(xdr: result.get())) ?? PERMIT1reply(.PERMIT1_UNDECIDED)
+      let (reply, now) = (decoded.result, MonotonicClock.now())
+      if reply == .PERMIT1_PUBLIC || decoded.permissionClass != 0,
+        let file = question.file.flatMap({ ExchangedFile($0) })
+      {
+        self.record(decoded.permissionClass, of: file.version, handle: file.handle)
+      }
       let waiters = self.state.withLock { state -> [Waiter] in
-        if state.rules?.rules == rules {
-          state.replies[question] = (reply, now)
-          if reply == .PERMIT1_PUBLIC { state.replies[Self.forAnyMember(question)] = (reply, now) }
-        }
+        if state.rules?.rules == rules { state.replies[question] = (reply, now) }
         let waiters = state.waiting.removeValue(forKey: question) ?? []
         let left = state.waiterCounts[question.member, default: 0] - waiters.count
         state.waiterCounts[question.member] = left > 0 ? left : nil
@@ -120,6 +165,9 @@ final class UploadGate: Sendable {
   func expire(now: Instant) { state.withLock { $0.replies.expire(now: now) } }
 
   var tableSizes: [TableSize] {
-    [TableSize("upload_permits", state.withLock { $0.replies.count + $0.waiting.count })]
+    [
+      TableSize(
+        "upload_permits", state.withLock { $0.replies.count + $0.waiting.count + $0.classes.count })
+    ]
   }
 }

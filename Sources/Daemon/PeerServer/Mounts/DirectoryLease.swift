@@ -1,3 +1,4 @@
+import ClusterWire
 import NFSClient
 import NFSState
 import NFSv4
@@ -26,12 +27,9 @@ final class DirectoryLease: Sendable {
   }
 
   private struct State: Sendable {
-    var cache = DirectoryCache()
-    var follower = DirectoryFollower()
+    var view = DirectoryView()
     /// The calls that wait for the next request to end.
     var waiters: [Waiter] = []
-    /// Calls do not wait for a lease before this time.
-    var nextWait = Instant.zero
     var isDraining = false
     var mode = PROXY_SYNC4args.State.serving
     /// See `PROXY_SYNC4args.host`.
@@ -61,32 +59,29 @@ final class DirectoryLease: Sendable {
     (exchanges, exchanged) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
   }
 
-  /// Calls `body` with the directory objects, and requests or renews the lease that they need. No
+  /// Calls `body` with the directory objects, and requests or renews the leases that they need. No
   /// log entry is applied while it runs.
   /// - Throws: what the call must do instead, if the objects may not be used for it now.
   func withObjects<Value>(
-    of export: UInt32, for caller: Caller, now: Instant,
-    _ body: (inout DirectoryCache) throws(Detour) -> Value
+    of export: UInt32, for caller: Caller,
+    _ body: (inout DirectoryView) throws(Detour) -> Value
   ) throws(Detour) -> Value {
     var isDue = false
     defer { if isDue { requestSync() } }
     return try state.withLock { state in
       Result { () throws(Detour) in
         guard !state.isDraining else { throw .relay(.draining) }
-        guard state.cache.exports?.contains(export) == true else { throw .relay(.noDirectory) }
-        isDue = state.follower.use(export, now: now)
-        guard state.cache.isAdmitted(caller, to: export) else { throw .relay(.firstUse) }
-        guard state.follower.hasLease(on: export, at: now + Self.reuseTime) else {
-          throw now < state.nextWait ? .relay(.noLease) : .park(.lease)
-        }
-        return try body(&state.cache)
+        guard state.view.cache.exports?.contains(export) == true else { throw .relay(.noDirectory) }
+        guard state.view.cache.isAdmitted(caller, to: export) else { throw .relay(.firstUse) }
+        defer { isDue = exchange(&state.view.isSyncDue, with: false) }
+        return try body(&state.view)
       }
     }.get()
   }
 
   /// Calls `body` with the cache locked, whether or not there is a lease.
   func withCache<Value>(_ body: (inout DirectoryCache) -> Value) -> Value {
-    state.withLock { body(&$0.cache) }
+    state.withLock { body(&$0.view.cache) }
   }
 
   /// Records attributes that the MDS is about to report to a client.
@@ -94,12 +89,18 @@ final class DirectoryLease: Sendable {
     let now = MonotonicClock.now()
     withCache { cache in
       for (handle, attributes) in files {
-        cache.record(attributes.change, of: handle, sentAt: sentAt, now: now)
-        if attributes.type == .NF4DIR, let mode = attributes.mode {
-          cache.record(mode: mode, ofDirectory: handle)
+        if let change = attributes.change {
+          cache.seen.record(change, of: FileID(hashing: handle.bytes), sentAt: sentAt, now: now)
         }
+        if attributes.type == .NF4DIR { cache.recordDirectory(handle, now: now) }
       }
     }
+    changes.wrappingAdd(1, ordering: .releasing)
+  }
+
+  /// Records the result of loading a directory object; nil if it was not available.
+  func insert(_ directory: Directory?, named name: ObjectName) {
+    withCache { $0.insert(directory, named: name, now: MonotonicClock.now()) }
     changes.wrappingAdd(1, ordering: .releasing)
   }
 
@@ -173,7 +174,7 @@ final class DirectoryLease: Sendable {
   func end() {
     state.withLock { state in
       state.lastSent = nil
-      state.follower.end(&state.cache)
+      state.view.follower.end(&state.view.cache)
     }
     changes.wrappingAdd(1, ordering: .releasing)
     store.withTable { $0.markAnnounced(nil, at: nil) }
@@ -193,7 +194,7 @@ final class DirectoryLease: Sendable {
   /// Returns a PROXY_SYNC request that reports the open files that are due, and asks for no lease.
   private func announcement() -> PROXY_SYNC4args {
     // Read the position first, so that the request has every file that was opened before it.
-    let (log, mode, host) = state.withLock { ($0.follower.acknowledged, $0.mode, $0.host) }
+    let (log, mode, host) = state.withLock { ($0.view.follower.acknowledged, $0.mode, $0.host) }
     var request = PROXY_SYNC4args(
       epoch: log.epoch, position: log.position, state: mode, open: dueFiles())
     request.host = host
@@ -216,14 +217,16 @@ final class DirectoryLease: Sendable {
   /// Sends PROXY_SYNC requests until the task is cancelled.
   func run(in session: ClientSession) async {
     for await _ in wakeUps {
-      let waiters = state.withLock { exchange(&$0.waiters, with: []) }
+      let (waiters, wanted) = state.withLock {
+        (exchange(&$0.waiters, with: []), $0.view.follower.wanted)
+      }
       defer {
         let now = MonotonicClock.now()
         state.withLock { state in
-          guard !waiters.isEmpty, !state.follower.hasLeases(at: now + Self.reuseTime) else {
-            return
+          let isGranted = wanted.allSatisfy {
+            state.view.follower.hasLease(on: $0, at: now + Self.reuseTime)
           }
-          state.nextWait = now + Self.refusalMemory
+          if !waiters.isEmpty, !isGranted { state.view.nextWait = now + Self.refusalMemory }
         }
         for waiter in waiters { waiter.resume() }
       }
@@ -242,13 +245,13 @@ final class DirectoryLease: Sendable {
   private func sync(in session: ClientSession) async -> Bool {
     guard let (reply, sentAt, resets) = await send(in: session) else { return false }
     let hasNews = state.withLock { state -> Bool in
-      guard state.follower.resets == resets else { return false }
+      guard state.view.follower.resets == resets else { return false }
       (state.currentAt, state.mountAddress) = (sentAt, reply.mountAddress)
       if reply.leaseSeconds > 0 {
         state.leaseSeconds = reply.leaseSeconds
         grants.lease.setLease(seconds: reply.leaseSeconds)
       }
-      return state.follower.apply(reply, sentAt: sentAt, to: &state.cache)
+      return state.view.follower.apply(reply, sentAt: sentAt, to: &state.view.cache)
     }
     changes.wrappingAdd(1, ordering: .releasing)
     guard hasNews else { return dueFiles().count == PROXY_SYNC.openLimit }
@@ -257,7 +260,7 @@ final class DirectoryLease: Sendable {
     while unannouncedCount > PROXY_SYNC.openLimit {
       guard await send(in: session) != nil else { return false }
     }
-    state.withLock { if $0.follower.resets == resets { $0.follower.acknowledge(reply) } }
+    state.withLock { if $0.view.follower.resets == resets { $0.view.follower.acknowledge(reply) } }
     return true
   }
 
@@ -268,11 +271,12 @@ final class DirectoryLease: Sendable {
     let resets = state.withLock { state -> Int? in
       guard state.mode != .released else { return nil }
       state.lastSent = now
-      return state.follower.resets
+      return state.view.follower.resets
     }
     guard let resets else { return nil }
     var request = announcement()
-    request.leases = state.withLock { $0.follower.wanted }
+    request.leases = Array(
+      state.withLock { $0.view.follower.wanted }.prefix(PROXY_SYNC.exportLimit))
     guard let reply = try? await session.call(PROXY_SYNC.self, request) else { return nil }
     store.withTable { $0.markAnnounced(Set(request.open), at: now) }
     return (reply, now, resets)

@@ -4,34 +4,57 @@ import NFSSessions
 import NFSState
 import NFSv4
 import NIOCore
+import ONCRPC
 import Support
 import VFS
 import XDR
 
 /// The operations that a peer answers for its mounts, with the MDS's filehandles, attributes and
-/// cookies. It answers only where the result is the same for every user, and leaves nearly all
-/// errors to the MDS.
+/// cookies. It applies the MDS's verdicts on permission classes, and leaves nearly all errors to the
+/// MDS.
 final class MountOperations: Sendable {
   /// What allows a READ to be served from the cache.
   enum Authority {
-    /// The file is in a directory object, and every user may read it.
+    /// The file is in a directory object, and the caller may read it.
     case directory(ReadSource)
     /// The peer needs a grant for this stateid of the MDS.
     case grant(Stateid4)
   }
+
+  /// The files of an export with the same extension, or the same name if they have none.
+  private struct FileKind: Hashable {
+    let user: RPCPrincipal
+    let export: UInt32
+    let suffix: ArraySlice<UInt8>
+
+    init(_ file: ListedFile, _ user: RPCPrincipal) {
+      (self.user, export) = (user, file.id.export)
+      suffix = file.name[(file.name.lastIndex(of: UInt8(ascii: ".")) ?? 0)...]
+    }
+  }
+
+  /// How long a lock makes the peer relay similar opens. Each time, one file costs the MDS three
+  /// calls more than with plain NFS. A longer time relays more opens that need no lock.
+  private static let lockMemory = Duration.seconds(300)
 
   private let lease: DirectoryLease
   private let store: MountStore
   private let reader: ObjectReader
   /// The files whose READs are relayed until some time, because the cache could not serve them.
   private let unavailable = TableLock(BoundedCache<NfsFh4, Instant>(capacity: 4096))
+  /// Until when each user's opens of a kind of file are relayed; see `recordLock`.
+  private let locked = TableLock(BoundedCache<FileKind, Instant>(capacity: 256))
 
   init(lease: DirectoryLease, reader: ObjectReader) {
     (self.lease, store, self.reader) = (lease, lease.store, reader)
   }
 
-  var unavailableCount: Int { unavailable.withLock { $0.count } }
-  func expire(now: Instant) { unavailable.withLock { $0.expire(now: now) } }
+  var unavailableCount: Int { unavailable.withLock { $0.count } + locked.withLock { $0.count } }
+
+  func expire(now: Instant) {
+    unavailable.withLock { $0.expire(now: now) }
+    locked.withLock { $0.expire(unusedFor: Self.lockMemory, now: now) }
+  }
 
   /// Runs an operation other than PUTFH, READ and READ_PLUS, and encodes its results.
   func perform(
@@ -42,11 +65,13 @@ final class MountOperations: Sendable {
     case .OP_GETFH: try context.currentHandle().encode(to: &encoder)
     case .OP_LOOKUP:
       let name = try run.arguments(LOOKUP.self).objname
-      let file = try withObjects(context) { cache throws(Detour) in try cache.lookup(name, context)
-      }
+      let file = try withObjects(context) { view throws(Detour) in try view.lookup(name, context) }
       context.set(file.handle, file: file)
     case .OP_GETATTR:
       let mask = try run.arguments(GETATTR.self).attrRequest
+      if mask == Bitmap4(attributes: [FATTR4.ACL]) {
+        return try file(&context).permissions.value.acl.encode(to: &encoder)
+      }
       guard mask.isSubset(of: ListedFile.attributeMask) else { throw .relay(.operation) }
       do throws(Detour) {
         try file(&context).encodeAttributes(mask, to: &encoder)
@@ -57,9 +82,10 @@ final class MountOperations: Sendable {
         Fattr4().encode(to: &encoder)
       }
     case .OP_ACCESS:
-      let (wanted, file) = (try run.arguments(ACCESS.self).access, try publicFile(&context))
+      let (wanted, file) = (try run.arguments(ACCESS.self).access, try file(&context))
       let supported = wanted.applicable(to: file.type)
-      ACCESS4resok(supported: supported, access: supported.intersection(file.access))
+      let granted = try access(to: file, includesWriting: true, context)
+      ACCESS4resok(supported: supported, access: supported.intersection(granted))
         .encode(to: &encoder)
     case .OP_READLINK:
       let file = try file(&context)
@@ -68,13 +94,12 @@ final class MountOperations: Sendable {
     case .OP_READDIR: try readdir(run.arguments(READDIR.self), run, context, &encoder)
     case .OP_GETXATTR:
       let name = try run.arguments(GETXATTR.self).name
-      guard (1...200).contains(name.count), !name.contains(0),
-        try publicFile(&context).flags.contains(.noExtendedAttributes)
+      guard (1...200).contains(name.count), !name.contains(0), try hasNoExtendedAttributes(&context)
       else { throw .relay(.operation) }
       throw .fail(.NFS4ERR_NOXATTR)
     case .OP_LISTXATTRS:
       let arguments = try run.arguments(LISTXATTRS.self)
-      guard arguments.maxcount >= 16, try publicFile(&context).flags.contains(.noExtendedAttributes)
+      guard arguments.maxcount >= 16, try hasNoExtendedAttributes(&context)
       else { throw .relay(.operation) }
       LISTXATTRS4resok(cookie: arguments.cookie, names: [], eof: true).encode(to: &encoder)
     case .OP_OPEN: try open(run.arguments(OPEN.self), run, &context).encode(to: &encoder)
@@ -82,6 +107,10 @@ final class MountOperations: Sendable {
       try close(run.arguments(CLOSE.self).openStateid, isLast: run.isLastOperation, context)
       Stateid4.invalid.encode(to: &encoder)
     case .OP_LOCK, .OP_LOCKU:
+      var decoder = run.decoder
+      if opnum == .OP_LOCK, case .openOwner(let locker) = try? LOCK4args(from: &decoder).locker {
+        recordLock(under: locker.openStateid, context)
+      }
       // No other node can reach a file that the MDS has lost, so no lock on it conflicts.
       guard run.isLastOperation, removed(context) != nil else { throw .relay(.operation) }
       var stateid = Stateid4(seqid: 0, other: .randomOfPeer())
@@ -99,16 +128,16 @@ final class MountOperations: Sendable {
   // MARK: Names and attributes
 
   private func withObjects<Value>(
-    _ context: Call.Context, _ body: (inout DirectoryCache) throws(Detour) -> Value
+    _ context: Call.Context, _ body: (inout DirectoryView) throws(Detour) -> Value
   ) throws(Detour) -> Value {
     try lease.withObjects(
-      of: context.currentHandle().exportID, for: context.caller, now: context.now, body)
+      of: context.currentHandle().exportID, for: context.caller, body)
   }
 
   /// Returns the directory entry of the current filehandle.
   private func listedFile(_ context: inout Call.Context) throws(Detour) -> ListedFile {
     if let file = context.file { return file }
-    let file = try withObjects(context) { [context] cache throws(Detour) in try cache.file(context)
+    let file = try withObjects(context) { [context] view throws(Detour) in try view.file(context)
     }
     context.file = file
     return file
@@ -124,17 +153,64 @@ final class MountOperations: Sendable {
     }
   }
 
-  /// Returns the current file if all users have the same rights to it.
-  private func publicFile(_ context: inout Call.Context) throws(Detour) -> ListedFile {
-    let file = try file(&context)
-    guard file.flags.contains(.worldReadable) else { throw .relay(.permissions) }
-    return file
-  }
-
+  /// Returns the current file if the MDS has lost it and the caller may read the peer's copy.
   private func removed(_ context: Call.Context) -> (file: ListedFile, data: ByteBuffer)? {
-    context.handle.flatMap { handle in store.withTable { $0.removed[handle] } }
+    guard let handle = context.handle, let found = store.withTable({ $0.removed[handle] }) else {
+      return nil
+    }
+    return removedAccess(to: found.file, context).isDisjoint(with: [.READ, .EXECUTE]) ? nil : found
   }
 
+  /// Returns the caller's rights to a file about which the MDS can no longer be asked.
+  private func removedAccess(to file: ListedFile, _ context: Call.Context) -> Access4 {
+    let (known, caller) = (file.permissions.value, context.caller)
+    if let verdict = lease.withCache({ $0.verdict(on: known.id, for: caller, now: context.now) }),
+      verdict.admission != .undecided, verdict.access.contains(.READ)
+    {
+      return verdict.access
+    }
+    if known.access != 0 { return Access4(rawValue: known.access) }
+    let isOpener = store.withTable { table in
+      table.opens.values.contains { $0.key.handle == file.handle && $0.opener == caller.principal }
+    }
+    return isOpener ? .READ : []
+  }
+
+  /// Returns the caller's ACCESS bits for the current file.
+  private func access(to file: ListedFile, includesWriting: Bool = false, _ context: Call.Context)
+    throws(Detour) -> Access4
+  {
+    if let access = context.access { return access }
+    guard file === context.file else { return removedAccess(to: file, context) }
+    return try withObjects(context) { view throws(Detour) in
+      try view.rights(to: file, includesWriting: includesWriting, context).access
+    }
+  }
+
+  /// Checks that the caller may read a regular file, and that the peer may fetch it.
+  /// - Returns: the caller's ACCESS bits.
+  private func requireData(
+    of file: ListedFile, includesWriting: Bool = false, _ context: Call.Context
+  )
+    throws(Detour) -> Access4
+  {
+    let rights = try withObjects(context) { view throws(Detour) in
+      try view.rights(to: file, includesWriting: includesWriting, context)
+    }
+    guard !rights.access.isDisjoint(with: [.READ, .EXECUTE]) else { throw .relay(.permissions) }
+    try rights.requireData()
+    guard file.flags.contains(.cacheable) else { throw .relay(.notCacheable) }
+    return rights.access
+  }
+
+  private func hasNoExtendedAttributes(_ context: inout Call.Context) throws(Detour) -> Bool {
+    let file = try file(&context)
+    guard file.flags.contains(.noExtendedAttributes) else { return false }
+    guard try access(to: file, context).contains(.READ) else { throw .relay(.permissions) }
+    return true
+  }
+
+  /// Returns at most the rest of one page, because the next one may not be loaded.
   private func readdir(
     _ arguments: READDIR4args, _ run: CompoundRun, _ context: Call.Context,
     _ encoder: inout XDREncoder
@@ -143,10 +219,13 @@ final class MountOperations: Sendable {
     guard mask.isSubset(of: ListedFile.attributeMask), arguments.cookieverf == 0 else {
       throw .relay(.operation)
     }
-    let directory = try withObjects(context) { cache throws(Detour) in try cache.listing(context) }
-    let entries = directory.entries
+    let (head, directory) = try withObjects(context) { view throws(Detour) in
+      let head = try view.head(allowing: [.READ, .LOOKUP], context)
+      return (head, try view.directory(head.handle, part: head.part(after: cookie), context))
+    }
+    let (entries, part) = (directory.entries, Int(directory.name.part))
     guard
-      let start = cookie == 0
+      let start = cookie == (part == 0 ? 0 : head.pages[part - 1])
         ? 0 : entries.firstIndex(where: { $0.cookie == cookie }).map({ $0 + 1 })
     else { throw .relay(.changed) }
     var writer = ReaddirWriter(
@@ -157,11 +236,14 @@ final class MountOperations: Sendable {
         entry.encodeAttributes(mask, to: &$0)
       }
     }
-    try withObjects(context) { cache throws(Detour) in
-      for entry in page { _ = try cache.usable(entry, now: context.now) }
+    try withObjects(context) { view throws(Detour) in
+      for entry in page where !mask.isSubset(of: ListedFile.lastingAttributes) {
+        view.cache.setParent(of: entry)
+        _ = try view.usable(entry, now: context.now)
+      }
     }
     do throws(Nfsstat4) {
-      try writer.finish(eof: true, to: &encoder)
+      try writer.finish(eof: part == head.pages.count, to: &encoder)
     } catch {
       throw .fail(error)
     }
@@ -190,8 +272,8 @@ final class MountOperations: Sendable {
     let file: ListedFile
     switch arguments.claim {
     case .null(let name):
-      file = try withObjects(context) { [context] cache throws(Detour) in
-        try cache.lookup(name, context)
+      file = try withObjects(context) { [context] view throws(Detour) in
+        try view.lookup(name, context)
       }
     case .fh: file = try listedFile(&context)
     case .previous(.OPEN_DELEGATE_NONE):
@@ -200,33 +282,47 @@ final class MountOperations: Sendable {
       return results
     default: throw .relay(.operation)
     }
+    guard file.type == .NF4REG else { throw .relay(.operation) }
+    let access = try requireData(of: file, includesWriting: true, context)
+    let kind = FileKind(file, context.caller.principal)
+    guard locked.withLock({ $0.isEmpty || $0[kind] ?? context.now <= context.now }) else {
+      throw .relay(.locks)
+    }
     let assumption = try assumption(file, context)
     key.handle = file.handle
     // Record the open under the lock that applies the log, so that the acknowledgement of a later
     // entry names the file.
-    results.stateid = try withObjects(context) { [context] cache throws(Detour) in
-      guard cache.isCurrent(file.source) else { throw .relay(.changed) }
+    results.stateid = try withObjects(context) { [context] view throws(Detour) in
+      guard view.cache.isCurrent(file.source) else { throw .relay(.changed) }
       let opener = context.caller.principal
       guard let stateid = store.withTable({ $0.open(key, by: opener, assuming: assumption) }) else {
         throw .relay(.openAtMDS)
       }
       return stateid
     }
+    reader.recordOpen(of: file)
     context.set(file.handle, file: file)
-    context.stateid = results.stateid
+    (context.stateid, context.access) = (results.stateid, access)
     return results
+  }
+
+  /// Learns from a lock on a file that the peer has opened by itself.
+  ///
+  /// Some libraries lock every file that they read. Without a delegation, each lock is a call to
+  /// the MDS and empties the client's page cache. A relayed OPEN gets the client a delegation.
+  private func recordLock(under stateid: Stateid4, _ context: Call.Context) {
+    let open = store.withTable { $0.open(stateid.other, of: context.requester.clientid) }
+    guard let open, let file = open.assumption?.file else { return }
+    locked.withLock { $0[FileKind(file, open.opener)] = context.now + Self.lockMemory }
   }
 
   private func assumption(_ file: ListedFile, _ context: Call.Context) throws(Detour)
     -> MountOpen.Assumption
   {
-    guard file.type == .NF4REG else { throw .relay(.operation) }
-    guard file.flags.contains(.worldReadable) else { throw .relay(.permissions) }
-    guard file.flags.contains(.cacheable) else { throw .relay(.notCacheable) }
     var time = timespec()
     clock_gettime(CLOCK_REALTIME, &time)
     var assumption = MountOpen.Assumption(
-      file: file, contents: reader.contents(of: file),
+      file: file, contents: reader.contents(of: file, loaded: context.loaded?.object),
       openedAt: Nfstime4(seconds: Int64(time.tv_sec), nseconds: UInt32(time.tv_nsec)))
     let isHeld = file.flags.contains(.held)
     guard isHeld || file.size <= DirectoryObject.wholeFileBytes else { throw .relay(.notHeld) }
@@ -322,21 +418,21 @@ final class MountOperations: Sendable {
     else { throw .relay(.operation) }
     do throws(Detour) {
       let file = try listedFile(&context)
-      guard file.type == .NF4REG, file.flags.contains(.worldReadable) else {
-        throw .relay(.permissions)
-      }
-      guard file.flags.contains(.cacheable) else { throw .relay(.notCacheable) }
+      guard file.type == .NF4REG else { throw .relay(.operation) }
+      // Each READ is checked, because another user of the node reads with the opener's stateid.
+      _ = try requireData(of: file, context)
       let assumed = open?.assumption
       guard assumed?.file.change ?? file.change == file.change else { throw .relay(.changed) }
       return .directory(
         ReadSource(
           contents: assumed.flatMap { $0.file === file ? $0.contents : nil }
-            ?? reader.contents(of: file),
+            ?? reader.contents(of: file, loaded: context.loaded?.object),
           reader: file.size > DirectoryObject.wholeFileBytes ? clientid : nil,
           expires: now + DirectoryLease.reuseTime))
     } catch .relay(let reason)
-      where stateid != .anonymous && ![.draining, .notCacheable].contains(reason)
+      where stateid != .anonymous && ![.draining, .notCacheable, .private].contains(reason)
     {
+      // The MDS decides. It lets the opener continue whatever the permissions are now.
       return .grant(try store.translate(stateid, of: clientid))
     }
   }
@@ -345,59 +441,12 @@ final class MountOperations: Sendable {
   func source(_ grant: Grant, _ context: Call.Context) throws(Detour) -> ReadSource {
     // A directory object may already have shown the client a newer version than the MDS has seen.
     let (file, now) = (grant.file, context.now)
-    guard lease.withCache({ $0.accepts(file.version.change, of: file.id, now: now) }) else {
-      throw .relay(.changed)
+    let isAccepted = lease.withCache {
+      $0.seen.accepts(file.version.change, of: file.id, remembers: true, now: now)
     }
+    guard isAccepted else { throw .relay(.changed) }
     return ReadSource(
       contents: FileContents(file), reader: grant.clientid,
       expires: min(grant.expires, now + DirectoryLease.reuseTime))
-  }
-}
-
-extension DirectoryCache {
-  fileprivate mutating func current(_ handle: NfsFh4, now: Instant) throws(Detour) -> Directory {
-    switch directory(handle, now: now) {
-    case .found(let directory): return directory
-    case .missing(let name): throw .park(.directory(name))
-    case .unavailable: throw .relay(.noDirectory)
-    }
-  }
-
-  /// Returns an entry if it is not being changed, and clients have not seen another version of it.
-  fileprivate mutating func usable(_ file: ListedFile, now: Instant) throws(Detour) -> ListedFile {
-    guard file.flags.contains(.stable), accepts(file.change, of: file.id, now: now) else {
-      throw .relay(.changed)
-    }
-    return file
-  }
-
-  /// Returns the object of the current filehandle.
-  fileprivate mutating func listing(_ context: Call.Context) throws(Detour) -> Directory {
-    guard context.file?.type ?? .NF4DIR == .NF4DIR else { throw .relay(.operation) }
-    let directory = try current(context.currentHandle(), now: context.now)
-    _ = try usable(directory.file, now: context.now)
-    return directory
-  }
-
-  fileprivate mutating func lookup(_ name: Component4, _ context: Call.Context) throws(Detour)
-    -> ListedFile
-  {
-    guard let file = try listing(context).byName[name] else {
-      throw (try? NFS4.checkName(name)) == nil ? .relay(.operation) : .fail(.NFS4ERR_NOENT)
-    }
-    setParent(of: file)
-    return try usable(file, now: context.now)
-  }
-
-  /// Returns the entry for the current filehandle, from the directory that last listed it.
-  fileprivate mutating func file(_ context: Call.Context) throws(Detour) -> ListedFile {
-    let handle = try context.currentHandle()
-    guard let parent = parent(of: handle) else { throw .relay(.noDirectory) }
-    let directory = try current(parent, now: context.now)
-    guard let file = parent == handle ? directory.file : directory.byHandle[handle] else {
-      setParent(of: handle, to: nil)
-      throw .relay(.changed)
-    }
-    return try usable(file, now: context.now)
   }
 }

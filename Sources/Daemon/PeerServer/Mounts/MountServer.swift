@@ -207,7 +207,7 @@ final class MountServer: Sendable {
     _ compound: RelayedCompound, as credential: OpaqueAuth, by caller: Caller, on relay: Relay,
     _ reason: RelayReason, completion: @escaping @Sendable (RelayedReply) -> Void
   ) -> UInt64 {
-    let isRoutine = [.session, .operation, .firstUse, .renewal].contains(reason)
+    let isRoutine = [.session, .operation, .firstUse, .renewal, .locks].contains(reason)
     relayed.record(reason, level: isRoutine ? .debug : .info)
     let epoch = lease.withCache { $0.epoch }
     return relay.send(compound.arguments, as: credential) { result, sentAt in
@@ -238,6 +238,22 @@ final class MountServer: Sendable {
 
   // MARK: Directory objects
 
+  /// Asks the MDS for the rights of a call's user, and records the reply. Call it on the call's
+  /// event loop.
+  /// - Parameter completion: called with false if the MDS is not reachable.
+  func ask(_ question: ADMIT1args, for call: Call, completion: @escaping @Sendable (Bool) -> Void) {
+    guard let relay = call.relay, relay.isConnected else { return completion(false) }
+    let (caller, epoch) = (call.context.caller, lease.withCache { $0.epoch })
+    _ = relay.send(question.xdr, to: .ADMIT, as: call.request.cred) { [lease] result, sentAt in
+      guard let verdict = try? ADMIT1res(xdr: result.get()) else { return completion(false) }
+      let now = MonotonicClock.now()
+      lease.withCache {
+        $0.record(verdict, to: question, for: caller, epoch: epoch, sentAt: sentAt, now: now)
+      }
+      completion(true)
+    }
+  }
+
   /// Loads a directory object into the cache, or records that it is not available.
   /// - Parameter completion: called on any thread.
   func load(_ name: ObjectName, completion: @escaping @Sendable () -> Void) {
@@ -245,32 +261,46 @@ final class MountServer: Sendable {
       threads.submit { [self] _ in
         defer { completion() }
         // Another call may have waited for the same object.
-        guard case .missing(name) = lookup(name.directory) else { return }
+        guard case .missing(name) = lookup(name.directory, part: name.part) else { return }
         let directory = body.flatMap { try? DirectoryObject(xdr: $0) }
           .flatMap { Directory($0, named: name) }
-        if directory != nil { counters.directories.add(1, ordering: .relaxed) }
-        lease.withCache { $0.insert(directory, named: name, now: MonotonicClock.now()) }
+        if let directory {
+          counters.directories.add(1, ordering: .relaxed)
+          reader.recordClass(directory.file.permissions, of: .directory(name))
+        }
+        lease.insert(directory, named: name)
       }
     }
   }
 
-  private func lookup(_ directory: NfsFh4) -> DirectoryCache.Lookup {
-    lease.withCache { $0.directory(directory, now: MonotonicClock.now()) }
+  private func lookup(_ directory: NfsFh4, part: UInt32) -> DirectoryCache.Lookup {
+    lease.withCache { $0.directory(directory, part: part, now: MonotonicClock.now()) }
   }
 
-  /// Loads a directory's object ahead of its first use. Not every directory has one.
-  func warm(_ directory: NfsFh4) async {
+  /// Loads all parts of a directory ahead of their first use. Not every directory has any.
+  /// - Parameter body: called with each part.
+  func warm(_ directory: NfsFh4, _ body: (Directory) -> Void = { _ in }) async {
     await lease.catchUp()
-    guard case .missing(let name) = lookup(directory) else { return }
-    await withCheckedContinuation { done in load(name) { done.resume() } }
+    var (part, lastPart) = (UInt32(0), 0)
+    while part <= lastPart, !Task.isCancelled {
+      if case .missing(let name) = lookup(directory, part: part) {
+        await withCheckedContinuation { done in load(name) { done.resume() } }
+      }
+      guard case .found(let object) = lookup(directory, part: part) else { return }
+      lastPart += object.pages.count + DirectoryObject.shardCount(pageCount: object.pages.count)
+      part += 1
+      body(object)
+    }
   }
 
-  /// Removes the bundles that a directory's current object lists.
+  /// Removes the bundles that a directory's current objects list.
   /// - Returns: the number of bytes that were on disk.
   func evictBundles(of directory: NfsFh4) async -> Int {
-    await warm(directory)
-    guard case .found(let object) = lookup(directory) else { return 0 }
-    return object.bundles.reduce(0) { $0 + (reader.evict(.bundle($1)) ? Int($1.byteCount) : 0) }
+    var bundles = Set<ListedFile.Bundle>()
+    await warm(directory) { object in
+      bundles.formUnion(object.entries.compactMap(\.bundles).flatMap { [$0.alone, $0.shared] })
+    }
+    return reader.evict(bundles)
   }
 
   // MARK: Maintenance
@@ -314,6 +344,7 @@ final class MountServer: Sendable {
       TableSize("mount_clients", clients + pending), TableSize("mount_open_files", opens),
       TableSize("mount_addresses", gate.count),
       TableSize("mount_unavailable_files", operations.unavailableCount),
+      TableSize("bundle_accounts", reader.accountCount),
     ]
   }
 }

@@ -21,6 +21,8 @@ final class Relay: @unchecked Sendable {
   typealias Completion = @Sendable (Result<ByteBuffer, RPCCallError>, _ sentAt: Instant) -> Void
 
   private struct Message {
+    /// Nil for a COMPOUND.
+    let procedure: BlockProtocol.Procedure?
     let arguments: ByteBuffer
     let credential: OpaqueAuth
     let completion: Completion
@@ -54,16 +56,19 @@ final class Relay: @unchecked Sendable {
 
   var isConnected: Bool { hasUpstream.load(ordering: .relaxed) }
 
-  /// Sends a COMPOUND to the MDS.
+  /// Sends a COMPOUND to the MDS, or a call of another procedure on behalf of the client.
   /// - Parameter completion: called once on the event loop, unless the call is cancelled.
   /// - Returns: a number for `cancel`.
-  func send(_ arguments: ByteBuffer, as credential: OpaqueAuth, completion: @escaping Completion)
-    -> UInt64
-  {
+  func send(
+    _ arguments: ByteBuffer, to procedure: BlockProtocol.Procedure? = nil,
+    as credential: OpaqueAuth,
+    completion: @escaping Completion
+  ) -> UInt64 {
     connection.eventLoop.assertInEventLoop()
     lastMessage += 1
     let number = lastMessage
-    messages[number] = Message(arguments: arguments, credential: credential, completion: completion)
+    messages[number] = Message(
+      procedure: procedure, arguments: arguments, credential: credential, completion: completion)
     if isClosed { fail(.closed) } else if upstream == nil { connect() } else { transmit(number) }
     return number
   }
@@ -94,8 +99,11 @@ final class Relay: @unchecked Sendable {
     guard let upstream, let message = messages[number] else { return }
     messages[number]?.wasSent = true
     let sentAt = MonotonicClock.now()
+    let (program, version, procedure) =
+      message.procedure.map { (BlockProtocol.program, BlockProtocol.version, $0.rawValue) }
+      ?? (NFS4.program, NFS4.version, NFS4.PROC_COMPOUND)
     upstream.call(
-      program: NFS4.program, version: NFS4.version, procedure: NFS4.PROC_COMPOUND,
+      program: program, version: version, procedure: procedure,
       credential: message.credential, arguments: message.arguments, timeout: Self.callTimeout
     ).whenComplete { result in
       let result = result.mapError { $0 as? RPCCallError ?? .closed }

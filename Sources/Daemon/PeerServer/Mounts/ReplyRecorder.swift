@@ -24,6 +24,8 @@ struct ReplyRecorder {
   private var parent: NfsFh4?
   /// An OPEN whose file is not known yet, and the position of its stateid in the reply.
   private var unnamedOpen: (arguments: OPEN4args, stateid: Stateid4, index: Int)?
+  /// Whether the previous operation has created the current object.
+  private var isCreated = false
   /// The current stateid, as the client knows it.
   private var stateid: Stateid4?
 
@@ -67,6 +69,7 @@ struct ReplyRecorder {
     if let handle, [.OP_GETATTR, .OP_ACCESS, .OP_LOOKUP, .OP_READDIR].contains(operation.opnum) {
       mounts.lease.withCache { $0.admit(caller, to: handle, epoch: epoch) }
     }
+    if operation.changesDirectory { postpone(handle) }
     switch operation.opnum {
     case .OP_SEQUENCE:
       let results = try SEQUENCE4resok(from: &decoder)
@@ -114,6 +117,7 @@ struct ReplyRecorder {
     default:
       try OperationCatalogue.skipResults(of: operation.opnum, from: &decoder)
       if [.OP_CREATE, .OP_SECINFO, .OP_SECINFO_NO_NAME].contains(operation.opnum) { move(to: nil) }
+      isCreated = operation.opnum == .OP_CREATE
       ended(by: operation)
     }
   }
@@ -147,13 +151,18 @@ struct ReplyRecorder {
     (handle, parent, unnamedOpen, stateid) = (file, directory, nil, nil)
   }
 
+  /// Keeps the peer from asking for the object of a directory that its client is filling.
+  private func postpone(_ directory: NfsFh4?) {
+    guard let directory else { return }
+    mounts.lease.withCache { $0.postpone(directory, now: MonotonicClock.now()) }
+  }
+
   private mutating func named(_ file: NfsFh4) {
     handle = file
+    if isCreated { postpone(file) }
     if let parent, parent.exportID == file.exportID {
       mounts.lease.withCache { cache in
-        if cache.parent(of: file) == nil, cache.mayHaveObject(parent) {
-          cache.setParent(of: file, to: parent.detached())
-        }
+        if cache.parent(of: file) == nil { cache.setParent(of: file, to: parent) }
       }
     }
     guard let open = unnamedOpen.take(), let clientid = session?.clientid else { return }
@@ -206,5 +215,16 @@ struct ReplyRecorder {
     mounts.store.withTable {
       if $0.open(other, of: clientid) != nil { $0.apply(.openEnded(other)) }
     }
+  }
+}
+
+extension RelayedCompound.Operation {
+  /// Whether it can add or remove a name in the current directory.
+  fileprivate var changesDirectory: Bool {
+    guard let open = arguments(OPEN.self) else {
+      return [.OP_CREATE, .OP_REMOVE, .OP_RENAME, .OP_LINK].contains(opnum)
+    }
+    if case .nocreate = open.openhow { return false }
+    return true
   }
 }

@@ -17,7 +17,7 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
   private struct Table {
     var log: DirectoryLog
     /// The points in the log that requests wait for.
-    var awaited: Set<DirectoryLog.Wait> = []
+    var awaited: Set<DirectoryLog.Serial> = []
   }
 
   public let serverState: ServerState<FileSystem>
@@ -37,8 +37,7 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
 
   /// Like `withLog`, but then notifies the lease holders of any new log entries.
   public func logging<Value: Sendable>(_ body: (inout DirectoryLog) -> Value) -> Value {
-    let now = now()
-    let (value, lagging) = withLog { log in (body(&log), log.takeLagging(now: now)) }
+    let (value, lagging) = withLog { log in (body(&log), log.takeLagging()) }
     issue(lagging.map { .announceDirectories(to: $0) })
     return value
   }
@@ -94,7 +93,7 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
     while true {
       let now = now()
       let outcome = table.withLock {
-        [isChecked] table -> (isTried: Bool, awaited: DirectoryLog.Wait?) in
+        [isChecked] table -> (isTried: Bool, awaited: DirectoryLog.Serial?) in
         guard isChecked || !table.log.isAffected(by: fileids) else { return (false, nil) }
         let awaited = table.log.beginChange(of: fileids, now: now)
         if let awaited { table.awaited.insert(awaited) }
@@ -142,9 +141,9 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
 
   /// Encodes a log position as a pseudo filehandle, because waiting requests are keyed by
   /// filehandle.
-  private static func token(for wait: DirectoryLog.Wait) -> NfsFh4 {
+  private static func token(for serial: DirectoryLog.Serial) -> NfsFh4 {
     var bytes = ByteBuffer(integer: tokenMark)
-    bytes.writeMultipleIntegers(wait.export, wait.serial)
+    bytes.writeInteger(serial)
     return NfsFh4(bytes)
   }
 
@@ -152,25 +151,16 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
   /// `awaited` is a real filehandle.
   public func isAcknowledged(_ awaited: NfsFh4) -> Bool? {
     var bytes = awaited.bytes
-    guard bytes.readableBytes == 13, bytes.readInteger(as: UInt8.self) == Self.tokenMark,
-      let (export, serial) = bytes.readMultipleIntegers(as: (UInt32, UInt64).self)
+    guard bytes.readableBytes == 9, bytes.readInteger(as: UInt8.self) == Self.tokenMark,
+      let serial = bytes.readInteger(as: UInt64.self)
     else { return nil }
     let now = now()
-    return withLog { $0.isAcknowledged(.init(export: export, serial: serial), now: now) }
+    return withLog { $0.isAcknowledged(serial, now: now) }
   }
 
   private func resumeWaiters(now: Instant) {
-    let cleared = table.withLock { table -> [DirectoryLog.Wait] in
-      var (cleared, blocked) = ([DirectoryLog.Wait](), Set<UInt32>())
-      // Each check visits all peers, so skip the rest of an export after its first failure.
-      let waits = table.awaited.sorted { $0.serial < $1.serial }
-      for wait in waits where !blocked.contains(wait.export) {
-        if table.log.isAcknowledged(wait, now: now) {
-          cleared.append(wait)
-        } else {
-          blocked.insert(wait.export)
-        }
-      }
+    let cleared = table.withLock { table -> [DirectoryLog.Serial] in
+      let cleared = table.awaited.sorted().filter { table.log.isAcknowledged($0, now: now) }
       table.awaited.subtract(cleared)
       return cleared
     }

@@ -6,63 +6,76 @@ import VFS
 /// The files that the MDS keeps readable on behalf of peers that serve metadata, even if they are
 /// removed or lose their permissions. This class is thread-safe.
 ///
-/// A directory object *offers* its world-readable files, so that peers open them without asking.
+/// A directory object *offers* its files, so that peers open them without asking.
 /// A peer then names its open files, and the MDS opens and *keeps* them. The `Offer` covers the
 /// time in between.
 public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
   /// The maximum number of files, each of which holds two descriptors. Others are not kept.
   static var limit: Int { 8192 }
 
+  /// Files of one permission class, by the upper halves of their `FileID`s.
+  public struct Group: Sendable {
+    public var ids: [UInt64]
+    /// Whether a peer may have let its users open them. It must not block.
+    public let isOffered: @Sendable (MemberID) -> Bool
+
+    public init(ids: [UInt64], isOffered: @escaping @Sendable (MemberID) -> Bool) {
+      (self.ids, self.isOffered) = (ids, isOffered)
+    }
+  }
+
   private struct Kept {
+    let handle: NfsFh4
     let file: FileSystem.OpenFile
     var expiry: Instant
-    /// Whether every user could open the file at a peer when it was named.
-    var wasOffered = false
+    /// The latest offers that have ended while the file was kept, without their files.
+    var offers: [Group] = []
   }
 
   /// The files of one directory object. They stop being offered when it is released.
   public final class Offer: Sendable {
     private let owner: KeptFiles
-    private let files = TableLock((ids: [FileID](), held: [FileSystem.OpenFile]()))
+    private let held: [FileSystem.OpenFile]
+    /// The number of files that are kept alive, from the start of `holding`.
+    public var heldCount: Int { held.count }
 
-    /// Creates an offer without files.
-    public init(of owner: KeptFiles) { self.owner = owner }
-
-    /// Adds a regular file that every user may read.
-    /// - Parameter holds: whether to keep the file alive too, which takes a descriptor.
-    /// - Returns: whether the file is held.
-    public func add(_ object: FileSystem.Object, holds: Bool) -> Bool {
-      let id = FileID(hashing: object.handle.bytes)
-      let isHeld = owner.offers.withLock { offers in
-        offers.counts[id, default: 0] += 1
-        guard holds, offers.heldCount < owner.holdLimit else { return false }
-        offers.heldCount += 1
-        return true
+    /// - Parameter holding: regular files to keep alive too, each of which takes a descriptor.
+    public init(_ groups: [Group], holding: [FileSystem.Object], of owner: KeptFiles) {
+      let count = owner.offers.withLock { offers in
+        let count = min(holding.count, owner.holdLimit - offers.heldCount)
+        offers.heldCount += count
+        return count
       }
-      let held = isHeld ? [owner.serverState.fileSystem.keepAlive(object)] : []
-      files.withLock { files in
-        files.ids.append(id)
-        files.held += held
-      }
-      return isHeld
+      (self.owner, held) = (
+        owner, holding.prefix(count).map(owner.serverState.fileSystem.keepAlive)
+      )
+      owner.offers.withLock { $0.groups[ObjectIdentifier(self)] = groups }
     }
 
     deinit {
-      let (ids, held) = files.withLock { $0 }
-      owner.offers.withLock { offers in
-        offers.heldCount -= held.count
-        for id in ids { offers.counts[id] = offers.counts[id].flatMap { $0 > 1 ? $0 - 1 : nil } }
+      let (id, count) = (ObjectIdentifier(self), held.count)
+      let groups = owner.offers.withLock { $0.groups[id] } ?? []
+      owner.files.withLock { files in
+        for group in groups where !files.isEmpty {
+          let ended = Group(ids: [], isOffered: group.isOffered)
+          for file in group.ids {
+            // The first offer is kept for the oldest open, and the last ones for newer opens.
+            if files[file]?.offers.count == 4 { files[file]?.offers.remove(at: 1) }
+            files[file]?.offers.append(ended)
+          }
+        }
       }
+      owner.offers.withLock { ($0.groups[id], $0.heldCount) = (nil, $0.heldCount - count) }
     }
   }
 
   public let serverState: ServerState<FileSystem>
   private let lifetime: Duration
-  private let files = TableLock<[NfsFh4: Kept]>([:])
+  private let files = TableLock<[UInt64: Kept]>([:])
   private let refusals = Atomic<Int>(0)
   private let holdLimit: Int
-  /// The number of offers of each file, and the number of held files.
-  private let offers = TableLock((counts: [FileID: Int](), heldCount: 0))
+  /// The files of each offer, and the number of held files.
+  private let offers = TableLock((groups: [ObjectIdentifier: [Group]](), heldCount: 0))
 
   /// - Parameter holdLimit: the maximum number of files that offers hold. Peers relay the opens of
   ///   other large files.
@@ -74,12 +87,16 @@ public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
   /// The number of kept files.
   public var count: Int { files.withLock { $0.count } }
 
-  var offeredCount: Int { offers.withLock { $0.counts.count } }
+  var offerCount: Int { offers.withLock { $0.groups.count } }
 
-  /// Whether any user may have opened a file at a peer, whatever its permissions are now.
-  func wasOffered(_ handle: NfsFh4) -> Bool {
-    offers.withLock { $0.counts[FileID(hashing: handle.bytes)] != nil }
-      || files.withLock { $0[handle]?.wasOffered == true }
+  private static func id(of handle: NfsFh4) -> UInt64 { FileID(hashing: handle.bytes).high }
+
+  /// Whether a peer may have opened a file for a user, whatever its permissions are now. It reads
+  /// all offers, so call it only for a user who has lost access.
+  func wasOffered(_ handle: NfsFh4, to peer: MemberID) -> Bool {
+    let id = Self.id(of: handle)
+    let current = offers.withLock { $0.groups }.values.joined().filter { $0.ids.contains(id) }
+    return (current + files.withLock { $0[id]?.offers ?? [] }).contains { $0.isOffered(peer) }
   }
 
   /// Returns how many files could not be kept since the last call.
@@ -91,11 +108,9 @@ public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
     guard !handles.isEmpty else { return }
     let (fileSystem, expiry) = (serverState.fileSystem, now() + lifetime)
     let allowed = handles.filter { exports.contains(fileSystem.exportID(of: $0)) }
-    let offered = Set(allowed.filter(wasOffered))
     let missing = files.withLock { files in
-      for handle in allowed { files[handle]?.expiry = expiry }
-      for handle in offered { files[handle]?.wasOffered = true }
-      return allowed.filter { files[$0] == nil }
+      for handle in allowed { files[Self.id(of: handle)]?.expiry = expiry }
+      return allowed.filter { files[Self.id(of: $0)] == nil }
     }
     guard missing.isEmpty || context.mayBlock else { throw .wouldBlock }
     for handle in missing {
@@ -109,10 +124,12 @@ public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
       guard object.type == .NF4REG else { continue }
       // If the open fails, `keepAlive` keeps the file readable, but not across an MDS restart.
       let file = (try? fileSystem.openUnchecked(object)) ?? fileSystem.keepAlive(object)
-      let kept = Kept(file: file, expiry: expiry, wasOffered: offered.contains(handle))
+      let (id, kept) = (
+        Self.id(of: handle), Kept(handle: object.handle, file: file, expiry: expiry)
+      )
       let isKept = files.withLock { files in
-        if files[handle] == nil, files.count < Self.limit { files[handle.detached()] = kept }
-        return files[handle] != nil
+        if files[id] == nil, files.count < Self.limit { files[id] = kept }
+        return files[id] != nil
       }
       if !isKept { refusals.add(1, ordering: .relaxed) }
     }
@@ -122,14 +139,15 @@ public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
   /// their exports' threads, because the last close of a removed file can block on disk I/O.
   func expire() {
     let now = now()
-    let expired = files.withLock { files in files.compactMap { $1.expiry <= now ? $0 : nil } }
+    let expired = files.withLock { files in files.compactMap { $1.expiry <= now ? $1.handle : nil }
+    }
     let fileSystem = serverState.fileSystem
     for (export, handles) in Dictionary(grouping: expired, by: { fileSystem.exportID(of: $0) }) {
       serverState.scheduler.runOnExportThread(export) { [self] in
         let released = files.withLock { files in
           handles.compactMap { handle -> FileSystem.OpenFile? in
-            guard let kept = files[handle], kept.expiry <= now else { return nil }
-            files[handle] = nil
+            guard let kept = files[Self.id(of: handle)], kept.expiry <= now else { return nil }
+            files[Self.id(of: handle)] = nil
             return kept.file
           }
         }

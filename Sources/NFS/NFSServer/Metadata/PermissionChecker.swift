@@ -144,7 +144,8 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
     guard try mayModify(object, context) else { throw .NFS4ERR_ACCESS }
   }
 
-  private func mayRead(_ object: FileSystem.Object, _ context: Context) throws(Nfsstat4) -> Bool {
+  /// Whether the caller may open a file for reading now.
+  func mayRead(_ object: FileSystem.Object, _ context: Context) throws(Nfsstat4) -> Bool {
     let wanted: Access4 = [.READ, .EXECUTE]
     return try fileSystem.access(to: object, wanted: wanted.rawValue, for: context.caller) != 0
   }

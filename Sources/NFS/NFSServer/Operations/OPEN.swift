@@ -208,9 +208,13 @@ extension MetadataOperations {
       let isOpen = try checkDelegation(claim.delegateStateid, on: object, context)
       return Found(object: try openable(object), isOwnerTrusted: true, isOpenToCaller: isOpen)
     case .fh:
-      return Found(
-        object: try openable(current), isOwnerTrusted: context.isReopening,
-        isOpenToCaller: context.isReopening && keptFiles.wasOffered(current.handle))
+      var found = Found(object: try openable(current), isOwnerTrusted: context.isReopening)
+      if context.isReopening, let peer = context.caller.relay?.member,
+        try !permissions.mayRead(current, context)
+      {
+        found.isOpenToCaller = keptFiles.wasOffered(current.handle, to: peer)
+      }
+      return found
     case .previous:
       return Found(object: try openable(current), isOwnerTrusted: true)
     case .delegCurFh(let stateid):

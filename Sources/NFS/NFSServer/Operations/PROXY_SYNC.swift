@@ -23,8 +23,12 @@ extension MetadataOperations {
     try keptFiles.keep(arguments.open, in: exports, context)
     let long = sessions.identity.leaseSeconds
     let short = min(long, PROXY_SYNC.shortLeaseSeconds)
-    let leases = exports.filter(Set(arguments.leases).contains).map {
-      PROXY_SYNC4resok.Lease(export: $0, seconds: exportPolicy.hasWriters($0) ? short : long)
+    let wanted = Dictionary(grouping: arguments.leases, by: \.export)
+    let leases = exports.flatMap { export -> [PROXY_SYNC4resok.Lease] in
+      guard let regions = wanted[export] else { return [] }
+      if exportPolicy.hasWriters(export) { return regions.map { .init($0, seconds: short) } }
+      // With no writer to delay, one lease may as well cover the whole export.
+      return Set(regions.map(\.covering)).map { .init($0, seconds: long) }
     }
     var reply = directories.sync(arguments, from: clientid, as: peer, granting: leases)
     // Grant no lease if the client was dropped meanwhile, because its recovery record is gone.

@@ -4,43 +4,48 @@ import NIOCore
 import Support
 import XDR
 
-/// A verified directory object, indexed for lookups.
+/// A verified directory object, indexed for lookups. See `DirectoryObject` for its fields.
 package final class Directory: Sendable {
   package let name: ObjectName
   package var handle: NfsFh4 { name.directory }
-  /// The number of the directory's latest log entry when this object was built, or 0.
   package var version: UInt64 { name.low }
+  package let region: PROXY_SYNC.Region
   /// The directory itself.
   package let file: ListedFile
-  /// The entries in the order of READDIR.
   package let entries: [ListedFile]
-  package let bundles: [ListedFile.Bundle]
+  package let pages: [UInt64]
+  package let index: [UInt64]
   package let byName: [[UInt8]: ListedFile]
   package let byHandle: [NfsFh4: ListedFile]
   /// The object's size in the cache, in entries. The directory's own attributes count as four.
   package let weight: Int
 
-  /// - Returns: nil if any attributes are malformed.
+  /// - Returns: nil if it is malformed.
   package init?(_ object: DirectoryObject, named name: ObjectName) {
-    // Only a directory that every user may read and search has an object.
-    var local = DirectoryObject.Entry(
-      name: [], cookie: 0, handle: name.directory, attributes: object.attributes)
-    local.flags = [.stable, .worldReadable]
-    local.access = Access4([.READ, .LOOKUP, .XAREAD, .XALIST]).rawValue
-    let bundles = object.bundles.map {
-      ListedFile.Bundle(
-        name: ObjectName(.bundle, directory: name.directory, high: $0.high, low: $0.low),
-        byteCount: $0.byteCount)
+    let classes = object.classes.map(ListedFile.Class.init)
+    func listed(_ entry: DirectoryObject.Entry) -> ListedFile? {
+      classes.dropFirst(Int(entry.classIndex)).first.flatMap { ListedFile(entry, $0, in: name) }
     }
-    let entries = object.entries.compactMap {
-      ListedFile($0, in: name, bundle: bundles.dropFirst(Int($0.bundle)).first)
+    entries = object.entries.compactMap(listed)
+    guard let file = listed(object.directory), entries.count == object.entries.count else {
+      return nil
     }
-    guard let file = ListedFile(local, in: name, bundle: nil), entries.count == object.entries.count
-    else { return nil }
-    (self.name, self.file, self.entries, self.bundles) = (name, file, entries, bundles)
+    (self.name, self.file, pages, index) = (name, file, object.pages, object.index)
+    region = PROXY_SYNC.Region(export: name.directory.exportID, label: object.region)
     byName = Dictionary(entries.map { ($0.name, $0) }) { first, _ in first }
     byHandle = Dictionary(entries.map { ($0.handle, $0) }) { first, _ in first }
-    weight = entries.reduce(4) { $0 + 1 + $1.target.count / 512 }
+    let otherBytes = 8 * (pages.count + index.count) + classes.reduce(0) { $0 + $1.aclBytes }
+    weight = entries.reduce(4 + otherBytes / 512) { $0 + 1 + $1.target.count / 512 }
+  }
+
+  /// Returns the part of a directory in which a READDIR probably continues. Call it on the head.
+  ///
+  /// Most file systems list entries in ascending or descending order of their cookies.
+  package func part(after cookie: UInt64) -> UInt32 {
+    guard pages.count > 1, cookie != 0 else { return pages.isEmpty ? 0 : 1 }
+    if let page = pages.firstIndex(of: cookie) { return UInt32(page + 1) }
+    let isAscending = file.cookie < pages[1]
+    return UInt32(pages.partitionPoint { $0 != 0 && ($0 > cookie) == isAscending })
   }
 }
 
@@ -58,8 +63,24 @@ package final class ListedFile: Sendable {
     }
   }
 
+  /// A permission class that the files of one directory object share.
+  package final class Class: Sendable {
+    package let value: DirectoryObject.Class
+    fileprivate var aclBytes: Int { value.acl.attrVals.readableBytes }
+
+    package init(_ decoded: DirectoryObject.Class) {
+      var copy = decoded
+      copy.acl.attrVals = ByteBuffer(bytes: decoded.acl.attrVals.readableBytesView)
+      value = copy
+    }
+  }
+
   /// The attributes that `encodeAttributes` can provide.
   package static let attributeMask = DirectoryObject.entryAttributes.union(addedAttributes)
+  /// The attributes that are valid even if the entry is not stable.
+  package static let lastingAttributes = Bitmap4(attributes: [
+    FATTR4.RDATTR_ERROR, FATTR4.TYPE, FATTR4.FILEID, FATTR4.MOUNTED_ON_FILEID,
+  ])
   private static let addedAttributes = Bitmap4(attributes: [FATTR4.RDATTR_ERROR, FATTR4.FILEHANDLE])
 
   /// The directory object that lists the file.
@@ -69,24 +90,22 @@ package final class ListedFile: Sendable {
   package let handle: NfsFh4
   package let id: FileID
   package let flags: DirectoryObject.Flags
-  package let access: Access4
+  package let permissions: Class
   package let target: [UInt8]
-  package let bundle: Bundle?
-  package let bundleOffset: UInt32
+  package let member: DirectoryObject.Member?
   package let type: NfsFtype4
   package let change: Changeid4
   package let size: UInt64
   package let modified: Nfstime4?
   private let attributes: Fattr4
 
-  package init?(_ entry: DirectoryObject.Entry, in source: ObjectName, bundle: Bundle?) {
+  package init?(_ entry: DirectoryObject.Entry, _ permissions: Class, in source: ObjectName) {
     guard entry.attributes.attrmask.isSubset(of: DirectoryObject.entryAttributes),
       let decoded = try? FileAttributes(decoding: entry.attributes)
     else { return nil }
-    (self.source, self.bundle, bundleOffset) = (source, bundle, entry.offset)
-    (name, cookie, target) = (entry.name, entry.cookie, entry.target)
+    (self.source, self.permissions, member) = (source, permissions, entry.member)
+    (name, cookie, target, flags) = (entry.name, entry.cookie, entry.target, entry.flags)
     (handle, id) = (entry.handle.detached(), FileID(hashing: entry.handle.bytes))
-    (flags, access) = (entry.flags, Access4(rawValue: entry.access))
     (type, change, size) = (decoded.type ?? .NF4REG, decoded.change ?? 0, decoded.size ?? 0)
     modified = decoded.timeModify
     attributes = Fattr4(
@@ -100,8 +119,22 @@ package final class ListedFile: Sendable {
     decoded.numlinks = 0
     var entry = DirectoryObject.Entry(
       name: [], cookie: 0, handle: handle, attributes: Fattr4(decoded))
-    (entry.flags, entry.access) = (flags, access.rawValue)
-    return ListedFile(entry, in: source, bundle: nil)
+    entry.flags = flags
+    return ListedFile(entry, permissions, in: source)
+  }
+
+  /// The bundle of a small file alone, and the one that it shares with its neighbours.
+  package var bundles: (alone: Bundle, shared: Bundle)? {
+    guard let member else { return nil }
+    func bundle(_ files: Range<UInt16>, _ byteCount: UInt32) -> Bundle {
+      let name = ObjectName(
+        files: files, of: permissions.value.pack, directory: source.directory, part: source.part)
+      return Bundle(name: name, byteCount: byteCount)
+    }
+    return (
+      bundle(member.position..<member.position + 1, UInt32(clamping: size)),
+      bundle(member.files, member.byteCount)
+    )
   }
 
   /// Encodes a `fattr4` with those of the attributes in `mask` that the file has.

@@ -4,7 +4,7 @@ import Support
 import VFS
 
 /// The peer's copy of the MDS's directory log, and the directory objects that are current according
-/// to it. An object may be used only under a lease on its export.
+/// to it. An object may be used only under a lease on its region.
 package struct DirectoryCache: Sendable {
   /// What the cache knows about a directory.
   package enum Lookup: Sendable {
@@ -28,32 +28,31 @@ package struct DirectoryCache: Sendable {
     }
   }
 
-  /// How long the peer relays calls on a directory before it asks for its object again.
+  private struct Question: Hashable {
+    let caller: Caller
+    let permissionClass: UInt64
+  }
+
+  /// How long the peer relays calls on a directory before it asks for its object again. The time
+  /// doubles with each failure, up to eight times as long.
   package static let retryInterval = Duration.seconds(2)
-  /// How long an object may still be in use after a change on the server. It covers the MDS's
-  /// periodic check and the default lease.
-  package static let changeHorizon = Duration.seconds(120)
 
   /// The epoch of the log; 0 if the peer has no copy.
   package private(set) var epoch: UInt64 = 0
   /// The exports whose metadata the peer may serve; nil before the MDS's first reply.
   package private(set) var exports: [UInt32]?
   private var versions: [UInt64: UInt64] = [:]
-  private var directories: BoundedCache<NfsFh4, Directory>
+  /// The objects by their keys in the log.
+  private var directories: BoundedCache<UInt64, Directory>
   private var entryCount = 0
   private let entryLimit: Int
-  /// The last known parent directory of each file. It is only a hint, so `reset` keeps it.
-  private var parents: BoundedCache<FileID, NfsFh4>
-  /// The latest change attribute of each file that a client may have seen, and when it was
-  /// recorded.
-  private var changes: BoundedCache<FileID, (change: Changeid4, since: Instant)>
-  /// Until this time, the MDS must be asked about files that are not in `changes`, because an
-  /// evicted entry may have been newer than the cached directory object.
-  private var forgottenUntil = Instant.zero
-  /// When directories that had no object, or were evicted, may be requested again.
-  private var retries = BoundedCache<ObjectName, Instant>(capacity: 4096)
-  /// The directories that some user may not read or search, and that therefore have no object.
-  private var closed = BoundedCache<FileID, Bool>(capacity: 16_384)
+  /// These are only hints, so `reset` keeps them.
+  private var parents: ParentHints
+  private var classes = BoundedCache<FileID, (id: UInt64, isPublic: Bool)>(capacity: 65_536)
+  package var seen: SeenVersions
+  /// When objects that were not available may be requested again.
+  private var retries = BoundedCache<ObjectName, (at: Instant, wait: Duration)>(capacity: 4096)
+  private var verdicts = BoundedCache<Question, (ADMIT1res, until: Instant)>(capacity: 16_384)
   private var admissions = BoundedCache<Admission, Bool>(capacity: 4096)
 
   /// - Parameter entryLimit: the maximum number of entries in all cached directories. Each takes
@@ -61,8 +60,8 @@ package struct DirectoryCache: Sendable {
   package init(entryLimit: Int = 131_072) {
     self.entryLimit = entryLimit
     directories = BoundedCache(capacity: entryLimit)
-    changes = BoundedCache(capacity: entryLimit)
-    parents = BoundedCache(capacity: 2 * entryLimit)
+    seen = SeenVersions(capacity: entryLimit)
+    parents = ParentHints(capacity: 96 * entryLimit)
   }
 
   /// Applies a reply to PROXY_SYNC.
@@ -70,6 +69,7 @@ package struct DirectoryCache: Sendable {
   package mutating func apply(_ reply: PROXY_SYNC4resok) -> Bool {
     if reply.epoch != epoch { reset() }
     (epoch, exports) = (reply.epoch, reply.exports)
+    seen.horizon = .seconds(Int64(reply.horizonSeconds))
     for entry in reply.entries {
       versions[entry.key] = max(entry.number, versions[entry.key] ?? 0)
     }
@@ -83,7 +83,7 @@ package struct DirectoryCache: Sendable {
     (epoch, versions, entryCount) = (0, [:], 0)
     directories.removeAll()
     retries.removeAll()
-    closed.removeAll()
+    verdicts.removeAll()
     admissions.removeAll()
   }
 
@@ -97,111 +97,141 @@ package struct DirectoryCache: Sendable {
     if epoch == self.epoch, epoch != 0 { admissions[Admission(caller, handle.exportID)] = true }
   }
 
-  package mutating func directory(_ handle: NfsFh4, now: Instant) -> Lookup {
-    let version = versions[PROXY_SYNC.key(of: handle)] ?? 0
-    if let known = directories.use(handle), known.version == version { return .found(known) }
-    guard epoch != 0, mayHaveObject(handle) else { return .unavailable }
-    let name = ObjectName(.directory, directory: handle.detached(), high: epoch, low: version)
-    return retries[name].map { now < $0 } == true ? .unavailable : .missing(name)
+  // MARK: Permissions
+
+  /// Returns the MDS's latest reply about a caller's rights to a permission class, if it is recent.
+  package mutating func verdict(on id: UInt64, for caller: Caller, now: Instant) -> ADMIT1res? {
+    verdicts.use(Question(caller: caller, permissionClass: id)).flatMap { now < $1 ? $0 : nil }
+  }
+
+  /// Records the reply to an ADMIT that was sent in `epoch`.
+  package mutating func record(
+    _ verdict: ADMIT1res, to question: ADMIT1args, for caller: Caller, epoch: UInt64,
+    sentAt: Instant, now: Instant
+  ) {
+    guard epoch == self.epoch else { return }
+    let (id, expected) = (verdict.permissionClass, question.permissionClass)
+    // Leave the calls to the MDS until the peer has an object with the new class.
+    if id != expected, expected != 0 {
+      verdicts[Question(caller: caller, permissionClass: expected)] =
+        (ADMIT1res(.undecided), now + Self.retryInterval)
+    }
+    guard id != 0 else {
+      return expected == 0 ? postpone(question.directory, now: now) : ()
+    }
+    verdicts[Question(caller: caller, permissionClass: id)] =
+      (verdict, sentAt + ADMIT1args.lifetime)
+    if id != expected, question.object == question.directory {
+      classes[FileID(hashing: question.object.bytes)] = (id, false)
+    }
+  }
+
+  /// Returns the last known permission class of a directory.
+  package mutating func permissionClass(of directory: NfsFh4) -> (id: UInt64, isPublic: Bool)? {
+    classes.use(FileID(hashing: directory.bytes))
+  }
+
+  // MARK: Objects
+
+  private func version(of key: UInt64, part: UInt32) -> UInt64 {
+    max(versions[key] ?? 0, part == 0 ? 0 : versions[key &- UInt64(part)] ?? 0)
+  }
+
+  private func name(of directory: NfsFh4, part: UInt32) -> ObjectName {
+    var name = ObjectName(
+      .directory, directory: directory.detached(), part: part, high: epoch, low: 0)
+    name.low = version(of: name.key, part: part)
+    return name
+  }
+
+  package mutating func directory(_ handle: NfsFh4, part: UInt32 = 0, now: Instant) -> Lookup {
+    let key = PROXY_SYNC.key(of: handle) &+ UInt64(part)
+    if let known = directories.use(key), known.version == version(of: key, part: part),
+      known.handle == handle
+    {
+      return .found(known)
+    }
+    guard epoch != 0, handle.bytes.readableBytes <= ObjectName.directoryLimitBytes else {
+      return .unavailable
+    }
+    let name = name(of: handle, part: part)
+    return now < retries[name]?.at ?? .zero ? .unavailable : .missing(name)
   }
 
   /// Records the result of loading an object.
   /// - Parameter directory: nil if it could not be loaded.
   package mutating func insert(_ directory: Directory?, named name: ObjectName, now: Instant) {
     guard name.high == epoch else { return }
-    guard let directory else { return retries[name] = now + Self.retryInterval }
+    guard let directory else {
+      let wait = retries[name].map { min($0.wait * 2, Self.retryInterval * 8) }
+      retries[name] = (now + (wait ?? Self.retryInterval), wait ?? Self.retryInterval)
+      return classes[FileID(hashing: name.directory.bytes)] = nil
+    }
     guard isCurrent(name) else { return }
-    if let old = directories.removeValue(forKey: name.directory) { entryCount -= old.weight }
+    if let old = directories.removeValue(forKey: name.key) { entryCount -= old.weight }
     while entryCount + directory.weight > entryLimit, let oldest = directories.removeOldest() {
       entryCount -= oldest.value.weight
-      // Delay reloading the evicted object, so that a large working set does not thrash the cache.
-      retries[oldest.value.name] = now + Self.retryInterval
     }
-    directories[name.directory] = directory
+    directories[name.key] = directory
     entryCount += directory.weight
-    for entry in directory.entries {
-      setParent(of: entry)
-      if entry.type == .NF4DIR, entry.flags.contains(.stable) {
-        closed[entry.id] = entry.flags.contains(.worldReadable) ? nil : true
-      }
-    }
+    recordClass(of: directory.file)
+    // A client may know these files from before a restart of the peer.
+    if parents.count < entryLimit { for entry in directory.entries { setParent(of: entry) } }
+  }
+
+  /// Relays the calls on a directory for a while, because it has just been changed.
+  package mutating func postpone(_ directory: NfsFh4, now: Instant) {
+    let name = name(of: directory, part: 0)
+    let known = retries[name] ?? (now, Self.retryInterval)
+    retries[name] = (max(known.at, now + Self.retryInterval), known.wait)
   }
 
   /// Whether an object is still the current one of its directory.
   package func isCurrent(_ name: ObjectName) -> Bool {
-    name.high == epoch && name.low == versions[PROXY_SYNC.key(of: name.directory)] ?? 0
+    name.high == epoch && name.low == version(of: name.key, part: name.part)
   }
 
-  /// Whether a directory is not known to lack an object for good.
-  package func mayHaveObject(_ handle: NfsFh4) -> Bool {
-    closed[FileID(hashing: handle.bytes)] == nil
-  }
+  // MARK: Hints
 
-  /// Records the mode that the MDS has just reported for a directory.
-  package mutating func record(mode: UInt32, ofDirectory handle: NfsFh4) {
-    let (id, isOpen) = (FileID(hashing: handle.bytes), mode & 0o555 == 0o555)
-    closed[id] = isOpen ? nil : true
-    // No parent is known for an export's root, or for a directory that a client looked up before
-    // this process started. Use the directory's own object for its attributes.
-    if isOpen, parents[id] == nil { parents[id] = handle.detached() }
-  }
-
-  /// Returns the directory whose object probably contains the attributes of `handle`. If `handle`
-  /// is a directory, the result may be `handle` itself.
-  package mutating func parent(of handle: NfsFh4) -> NfsFh4? {
-    parents.use(FileID(hashing: handle.bytes))
+  /// Returns the directory object that probably contains the attributes of `handle`. If `handle` is
+  /// a directory, that may be its own head.
+  package mutating func parent(of handle: NfsFh4) -> (directory: NfsFh4, part: UInt32)? {
+    parents.parent(of: FileID(hashing: handle.bytes))
   }
 
   package mutating func setParent(of handle: NfsFh4, to directory: NfsFh4?) {
-    parents[FileID(hashing: handle.bytes)] = directory
+    parents.set(directory.map { ($0, 0) }, of: FileID(hashing: handle.bytes))
   }
 
-  package mutating func setParent(of file: ListedFile) { parents[file.id] = file.source.directory }
+  /// Records where a client has found a file.
+  package mutating func setParent(of file: ListedFile) {
+    parents.set((file.source.directory, file.source.part), of: file.id)
+    recordClass(of: file)
+  }
 
-  /// Records a change attribute that the MDS has just reported.
-  /// - Parameter sentAt: when the request was sent. Replies to overlapping requests can arrive in
-  ///   any order, so the higher value counts among those.
-  package mutating func record(
-    _ change: Changeid4?, of handle: NfsFh4, sentAt: Instant? = nil, now: Instant
-  ) {
-    guard let change else { return }
-    let id = FileID(hashing: handle.bytes)
-    if let known = changes.use(id) {
-      guard known.change != change, known.change < change || known.since <= sentAt ?? now else {
-        return
-      }
+  /// Records that the MDS has reported the attributes of a directory. If no object of its parent
+  /// is cached, as for an export's root, the directory's own object provides them from now on.
+  package mutating func recordDirectory(_ handle: NfsFh4, now: Instant) {
+    if let (parent, part) = parent(of: handle),
+      case .found = directory(parent, part: part, now: now)
+    {
+      return
     }
-    store(change, of: id, now: now)
+    setParent(of: handle, to: handle)
   }
 
-  private mutating func store(_ change: Changeid4, of id: FileID, now: Instant) {
-    guard let evicted = changes.insert((change, now), forKey: id) else { return }
-    forgottenUntil = max(forgottenUntil, evicted.value.since + Self.changeHorizon)
-  }
-
-  /// Whether the peer may serve a change attribute from a directory object. It may if clients last
-  /// saw the same value, or have seen none. Otherwise the peer must ask the MDS.
-  ///
-  /// A change on the server reaches the log late, so a client can learn of it first from a
-  /// relayed call or another object. If it then got the previous contents, it would cache them
-  /// under the new change attribute and keep them indefinitely.
-  package mutating func accepts(_ change: Changeid4?, of handle: NfsFh4, now: Instant) -> Bool {
-    change.map { accepts($0, of: FileID(hashing: handle.bytes), now: now) } ?? false
-  }
-
-  package mutating func accepts(_ change: Changeid4, of id: FileID, now: Instant) -> Bool {
-    if let latest = changes.use(id) { return latest.change == change }
-    guard now >= forgottenUntil else { return false }
-    store(change, of: id, now: now)
-    return true
+  private mutating func recordClass(of file: ListedFile) {
+    guard file.type == .NF4DIR, file.flags.contains(.stable) else { return }
+    classes[file.id] = (file.permissions.value.id, file.permissions.value.isPublic)
   }
 
   package var tableSizes: [TableSize] {
     [
       TableSize("directory_log", versions.count), TableSize("directory_entries", entryCount),
-      TableSize("directory_parents", parents.count),
-      TableSize("directory_retries", retries.count + closed.count),
-      TableSize("mount_admissions", admissions.count), TableSize("mount_changes", changes.count),
+      TableSize("directory_parents", parents.count + classes.count),
+      TableSize("directory_retries", retries.count),
+      TableSize("mount_admissions", admissions.count + verdicts.count),
+      TableSize("mount_changes", seen.count),
     ]
   }
 }

@@ -8,6 +8,8 @@ import Support
 /// since, so that an idle peer delays no writer. A long one is always renewed, so that cached
 /// programs start during an outage of the MDS.
 package struct DirectoryFollower: Sendable {
+  package typealias Region = PROXY_SYNC.Region
+
   private struct Lease {
     var end = Instant.zero
     /// From this time on, a use causes an immediate request; nil if one has been made.
@@ -19,30 +21,43 @@ package struct DirectoryFollower: Sendable {
   package private(set) var acknowledged = (epoch: UInt64(0), position: UInt64(0))
   /// The number of lost sessions. A reply must be ignored if this has changed since its request.
   package private(set) var resets = 0
-  /// The leases by export, including those that have ended.
-  private var leases: [UInt32: Lease] = [:]
+  /// The number of leases on an export's cold, or hot, regions at which the peer takes one lease on
+  /// all of them. A higher value costs more requests, and fewer changes concern the peer.
+  static let escalationCount = 8
+
+  /// The leases that are running or wanted.
+  private var leases: [Region: Lease] = [:]
 
   package init() {}
 
-  /// The exports on which the next request asks for a lease.
-  package var wanted: [UInt32] { leases.compactMap { $1.isWanted ? $0 : nil } }
-
-  /// Whether the peer may use an export's directory objects at this time.
-  package func hasLease(on export: UInt32, at time: Instant) -> Bool {
-    time < leases[export]?.end ?? .zero
+  /// The regions on which the next request asks for a lease.
+  package var wanted: [Region] {
+    let regions = leases.compactMap { $1.isWanted ? $0 : nil }
+    return regions.sorted { ($0.export, $0.label) < ($1.export, $1.label) }
   }
 
-  /// Whether the peer has all leases that calls have needed.
-  package func hasLeases(at time: Instant) -> Bool {
-    leases.values.allSatisfy { !$0.isWanted || time < $0.end }
+  /// Whether the peer may use a region's directory objects at this time.
+  package func hasLease(on region: Region, at time: Instant) -> Bool {
+    time < leases[region.covering]?.end ?? .zero || time < leases[region]?.end ?? .zero
   }
 
-  /// Records that a call needs the lease on an export that the MDS has listed.
+  /// Whether the peer has any lease in an export, so that its copy of the log is recent.
+  package func hasLease(in export: UInt32, at time: Instant) -> Bool {
+    leases.contains { $0.export == export && time < $1.end }
+  }
+
+  /// Records that a call needs the lease on a region, in an export that the MDS has listed.
   /// - Returns: whether to send a request now, instead of waiting for the periodic one.
-  package mutating func use(_ export: UInt32, now: Instant) -> Bool {
-    leases[export, default: Lease()].isWanted = true
-    guard let renewal = leases[export]?.renewal, renewal <= now else { return false }
-    leases[export]?.renewal = nil
+  package mutating func use(_ needed: Region, now: Instant) -> Bool {
+    let covering = needed.covering
+    let isEscalated =
+      leases[covering] != nil
+      || leases[needed] == nil
+        && leases.keys.count { $0.covering == covering } >= Self.escalationCount
+    let region = isEscalated ? covering : needed
+    leases[region, default: Lease()].isWanted = true
+    guard let renewal = leases[region]?.renewal, renewal <= now else { return false }
+    leases[region]?.renewal = nil
     return true
   }
 
@@ -60,11 +75,15 @@ package struct DirectoryFollower: Sendable {
     if reply.epoch != acknowledged.epoch { endLeases() }
     for lease in reply.leases {
       let duration = Duration.seconds(Int64(lease.seconds)) * (1 - LeaseClock.margin)
-      leases[lease.export] = Lease(
+      leases[lease.region] = Lease(
         end: sentAt + duration, renewal: sentAt + duration / 3,
         isWanted: lease.seconds > PROXY_SYNC.shortLeaseSeconds)
     }
-    leases = leases.filter { reply.exports.contains($0.key) }
+    let granted = Set(reply.leases.map(\.region))
+    leases = leases.filter { region, lease in
+      reply.exports.contains(region.export) && (lease.isWanted || sentAt < lease.end)
+        && (region == region.covering || !granted.contains(region.covering))
+    }
     return (reply.epoch, reply.position) != acknowledged
   }
 

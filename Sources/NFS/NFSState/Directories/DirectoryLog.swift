@@ -8,7 +8,7 @@ import Support
 /// that a change to a file begins only when no peer can start a reply from an object that describes
 /// the file, and that no such object is distributed until the change has ended.
 ///
-/// A lease covers the objects of one export. A peer without one delays no change there, because it
+/// A lease covers the objects of one region. A peer without one delays no change there, because it
 /// has to read the log to its end before it gets a lease.
 ///
 ///     beginChange → 1. each distributed directory that describes the object gets a log entry
@@ -16,28 +16,19 @@ import Support
 ///                   3. ready: the operation makes its change
 ///     endChange   → builds that overlapped the change cannot be committed
 ///
-/// Objects are identified by file ID, which is the same through every export of a file system. A
-/// collision between file systems only causes a needless entry. Directories are identified by
-/// `PROXY_SYNC.key(of:)`.
+/// Files are identified by file ID, which is the same through every export of a file system. A
+/// collision only causes a needless entry. Directory objects are identified by `ObjectName.key`. An
+/// entry for the head of a large directory also invalidates its pages.
 public struct DirectoryLog: Sendable {
   /// A point in the log. Unlike the number of an entry, it keeps increasing across epochs.
   public typealias Serial = UInt64
+  public typealias Region = PROXY_SYNC.Region
 
-  /// The point in the log that the holders of leases on an export must acknowledge.
-  public struct Wait: Hashable, Sendable {
-    public var export: UInt32
-    public var serial: Serial
-
-    public init(export: UInt32, serial: Serial) { (self.export, self.serial) = (export, serial) }
-  }
-
-  /// How long the MDS waits before it rebuilds a directory object that a change has invalidated, so
-  /// that the retried change and later ones need not wait for peers again. Peers relay calls on
-  /// the directory meanwhile.
-  public static let quietPeriod = Duration.seconds(2)
-  /// The maximum size of `Backlog.outdated`. Beyond it, the table is cleared, and changes to all
-  /// files wait until the export's lease holders have acknowledged the entries made so far.
-  static let outdatedLimit = 1 << 20
+  /// The maximum number of leases of one peer.
+  static let leaseLimit = 4096
+  /// The number of entries that the MDS compares with the file system each second, to find changes
+  /// that inotify has missed. A higher value finds them sooner in a large tree, and costs more CPU.
+  static let sweepRate = 20_000
   /// The maximum number of files that may change during a build before the build is abandoned.
   static let overlapLimit = 1 << 16
 
@@ -59,46 +50,46 @@ public struct DirectoryLog: Sendable {
     var sent: Serial
     /// When the peer is forgotten. None of its leases lasts longer.
     var expiry: Instant
-    /// When its lease on each export ends.
-    var leases: [UInt32: Instant] = [:]
+    /// When its lease on each region ends.
+    var leases: [Region: Instant] = [:]
     var isAccepting = false
     /// See `PROXY_SYNC4args.host`.
     var host: [UInt8] = []
     /// Whether the peer was told to read the log and has not done so yet.
     var isNotified = false
 
-    func hasLease(on export: UInt32, now: Instant) -> Bool { leases[export] ?? now > now }
+    func leaseEnd(on region: Region) -> Instant {
+      max(leases[region] ?? .zero, leases[region.covering] ?? .zero)
+    }
   }
 
-  /// The entries for one export that its lease holders may not have acknowledged yet.
-  private struct Backlog {
-    /// The serial of the latest of them.
-    var latest: Serial = 0
-    /// The position up to which all lease holders have acknowledged the log.
-    var settled: Serial = 0
-    /// The value of `settled` when `outdated` was last pruned.
-    var pruned: Serial = 0
-    /// The position that they must acknowledge before any change may begin.
-    var floor: Serial = 0
-    /// For each file ID in an invalidated directory object, the position that they must acknowledge
-    /// before the file may change.
-    var outdated: [UInt64: Serial] = [:]
+  /// A directory object that peers may be using.
+  private struct Object {
+    let key: UInt64
+    let region: Region
+    /// The file ID of its directory.
+    let directory: UInt64
+    /// The files that it describes; see `Describers.hash`.
+    let files: [UInt32]
+    /// The key of its head, if it is a page; or the keys of its distributed pages.
+    let head: UInt64?
+    var pages: Set<UInt64> = []
+    /// The entry that has invalidated it.
+    var ended: Serial?
+  }
 
-    mutating func add(_ fileids: [UInt64], at serial: Serial) {
-      latest = serial
-      for fileid in fileids { outdated[fileid] = serial }
-      if outdated.count > DirectoryLog.outdatedLimit { (outdated, floor) = ([:], serial) }
-    }
-
-    mutating func prune() {
-      // Prune only if `settled` has changed, because an unresponsive peer keeps `outdated` large.
-      if pruned != settled { outdated = outdated.filter { [settled] in $0.value > settled } }
-      pruned = settled
-    }
+  /// An entry that some lease holders have not acknowledged.
+  private struct Pending {
+    /// The objects that it has invalidated.
+    let objects: [UInt32]
+    /// When the lease of each of those peers was to end. A later lease comes with the entry.
+    var holders: [(clientid: Clientid4, leaseEnd: Instant)]
   }
 
   private struct Build {
     let epoch: UInt64
+    /// The number of the head, if the object is a page.
+    let head: UInt32?
     /// The file IDs whose changes ended during the build; nil if there were too many.
     var changed: Set<UInt64>? = []
   }
@@ -117,11 +108,19 @@ public struct DirectoryLog: Sendable {
   private var entries: [PROXY_SYNC4resok.Entry] = []
   private var holders: [Clientid4: Holder] = [:]
 
-  /// The file IDs that each distributed directory describes, and the reverse index.
-  private var described: [UInt64: (export: UInt32, fileids: [UInt64])] = [:]
-  private var describers: [UInt64: [UInt64]] = [:]
-  private var backlogs: [UInt32: Backlog] = [:]
-  private var quietUntil: [UInt64: Instant] = [:]
+  /// The objects that are distributed or have a pending entry, by a number of their own.
+  private var objects: [UInt32: Object] = [:]
+  private var lastObject: UInt32 = 0
+  /// The number of each distributed object, by its key.
+  private var distributed: [UInt64: UInt32] = [:]
+  private var describers = Describers()
+  private var pending: [Serial: Pending] = [:]
+  /// The peers that have to be told of new entries.
+  private var lagging: Set<Clientid4> = []
+  /// The keys of the objects that were invalidated since the last `takeInvalidated`.
+  private var invalidated: [(key: UInt64, isLogged: Bool)] = []
+  /// The files that clients are changing, and the objects that those changes have invalidated.
+  private var activity = (files: ChangeActivity(), objects: ChangeActivity())
   private var builds: [UInt64: Build] = [:]
   /// The number of changes in progress for each file ID.
   private var changing: [UInt64: Int] = [:]
@@ -150,7 +149,9 @@ public struct DirectoryLog: Sendable {
     var reply = PROXY_SYNC4resok(
       epoch: epoch, position: isCurrent ? request.position : 0, leaseSeconds: 0, exports: [],
       entries: [])
-    var holder = holders.removeValue(forKey: clientid) ?? peer.flatMap { takeOver(from: $0) }
+    reply.horizonSeconds = UInt32(horizon.components.seconds)
+    var holder =
+      holders.removeValue(forKey: clientid) ?? peer.flatMap { takeOver(from: $0, as: clientid) }
     if let expiry = holder?.expiry, expiry <= now { holder = nil }
     guard request.state != .released, holder != nil || peer != nil else { return reply }
 
@@ -170,12 +171,13 @@ public struct DirectoryLog: Sendable {
     guard var holder else { return reply }
     if mayRenew {
       holder.expiry = max(holder.expiry, now + .seconds(Int64(leaseSeconds)))
-      (reply.leaseSeconds, reply.leases) = (leaseSeconds, leases)
       holder.leases = holder.leases.filter { $0.value > now }
-      for lease in leases {
+      reply.leaseSeconds = leaseSeconds
+      for lease in leases where holder.leases.count < Self.leaseLimit {
         assert(lease.seconds <= leaseSeconds)
         let end = now + .seconds(Int64(lease.seconds))
-        holder.leases[lease.export] = max(end, holder.leases[lease.export] ?? end)
+        holder.leases[lease.region] = max(end, holder.leases[lease.region] ?? end)
+        reply.leases.append(lease)
       }
     }
     (holder.sent, holder.isNotified) = (sent, false)
@@ -186,8 +188,13 @@ public struct DirectoryLog: Sendable {
   }
 
   /// Removes and returns the lease that a peer obtained under an earlier client ID.
-  private mutating func takeOver(from peer: Peer) -> Holder? {
-    holders.first { $0.value.peer == peer }.flatMap { holders.removeValue(forKey: $0.key) }
+  private mutating func takeOver(from peer: Peer, as clientid: Clientid4) -> Holder? {
+    guard let previous = holders.first(where: { $0.value.peer == peer })?.key else { return nil }
+    pending = pending.mapValues { entry in
+      let renamed = entry.holders.map { ($0 == previous ? clientid : $0, $1) }
+      return Pending(objects: entry.objects, holders: renamed)
+    }
+    return holders.removeValue(forKey: previous)
   }
 
   private func appendEntries(to reply: inout PROXY_SYNC4resok) {
@@ -219,27 +226,28 @@ public struct DirectoryLog: Sendable {
   public var holderCount: Int { holders.count }
 
   /// Returns the peers to notify: every peer after a new epoch, and otherwise those with a lease on
-  /// an export that has new entries. A peer is not returned again until it has read the log.
-  public mutating func takeLagging(now: Instant) -> [Clientid4] {
-    let lagging = holders.filter { _, holder in
-      guard !holder.isNotified, holder.acknowledged < head else { return false }
-      return holder.acknowledged < start
-        || backlogs.contains {
-          holder.acknowledged < $1.latest && holder.hasLease(on: $0, now: now)
-        }
-    }.keys
-    for clientid in lagging { holders[clientid]?.isNotified = true }
-    return lagging.sorted()
+  /// a region that has new entries. A peer is not returned again until it has read the log.
+  public mutating func takeLagging() -> [Clientid4] {
+    let due = exchange(&lagging, with: []).filter { holders[$0]?.isNotified == false }
+    for clientid in due { holders[clientid]?.isNotified = true }
+    return due.sorted()
   }
 
-  /// Whether no peer can still use the export's objects that the log had invalidated at that point.
-  public mutating func isAcknowledged(_ wait: Wait, now: Instant) -> Bool {
-    guard let known = backlogs[wait.export]?.settled, known < wait.serial else { return true }
-    let settled = holders.values.reduce(head) {
-      $1.hasLease(on: wait.export, now: now) ? min($0, $1.acknowledged) : $0
+  /// Whether no peer can still use the objects that an entry has invalidated.
+  public mutating func isAcknowledged(_ serial: Serial, now: Instant) -> Bool {
+    guard var entry = pending.removeValue(forKey: serial) else { return true }
+    // Stop at the first peer that is missing, because every acknowledgement causes a check.
+    while let (clientid, leaseEnd) = entry.holders.last {
+      guard leaseEnd <= now || holders[clientid]?.acknowledged ?? serial >= serial else {
+        pending[serial] = entry
+        return false
+      }
+      entry.holders.removeLast()
     }
-    backlogs[wait.export]?.settled = max(known, settled)
-    return wait.serial <= settled
+    for number in entry.objects {
+      describers.remove(objects.removeValue(forKey: number)?.files ?? [], of: number)
+    }
+    return true
   }
 
   /// Releases ended leases and everything that has been acknowledged. Call it about once a second.
@@ -247,11 +255,9 @@ public struct DirectoryLog: Sendable {
     if holders.values.contains(where: { $0.expiry <= now }) {
       holders = holders.filter { $0.value.expiry > now }
     }
-    for wait in backlogs.map({ Wait(export: $0, serial: $1.latest) }) {
-      if isAcknowledged(wait, now: now) { backlogs[wait.export] = nil }
-      backlogs[wait.export]?.prune()
-    }
-    if !quietUntil.isEmpty { quietUntil = quietUntil.filter { $0.value > now } }
+    for serial in Array(pending.keys) { _ = isAcknowledged(serial, now: now) }
+    activity.files.expire(now: now)
+    activity.objects.expire(now: now)
   }
 
   // MARK: Entries
@@ -264,43 +270,65 @@ public struct DirectoryLog: Sendable {
     holders.values.reduce(head) { min($0, $1.acknowledged) }
   }
 
+  /// How often each distributed directory is compared with the file system.
+  public var sweepInterval: Duration { .seconds(max(30, describers.count / Self.sweepRate)) }
+
+  /// How long an object may still be in use after a change on the server.
+  public var horizon: Duration { sweepInterval * 2 + .seconds(Int64(max(60, leaseSeconds))) }
+
   /// Starts a new epoch, which invalidates all directory objects.
   public mutating func renewEpoch() {
     epoch = max(1, epoch &+ 1)
     head += 1
     start = head
-    for (export, fileids) in described.values {
-      backlogs[export, default: Backlog()].add(fileids, at: head)
-    }
-    (versions, entries, described, describers) = ([:], [], [:], [:])
+    (versions, entries) = ([:], [])
+    end(Array(distributed.keys), logged: nil) { $0.leases.values.max() ?? .zero }
+    lagging.formUnion(holders.keys)
   }
 
-  /// Invalidates a directory's object by adding a log entry. Does nothing if it is not distributed.
-  public mutating func log(_ key: UInt64) {
-    guard let (export, fileids) = described[key] else { return }
+  /// Invalidates a directory object by adding a log entry. Does nothing if it is not distributed.
+  public mutating func log(_ key: UInt64, now: Instant) {
+    guard let object = distributed[key].flatMap({ objects[$0] }) else { return }
     totalLogged += 1
     guard versions[key] != nil || versions.count < keyLimit else { return renewEpoch() }
-    described[key] = nil
     head += 1
     versions[key] = head - start
     entries.append(PROXY_SYNC4resok.Entry(key: key, number: head - start))
     if entries.count > 2 * versions.count {
       entries.removeAll { [versions] in versions[$0.key] != $0.number }
     }
-    for fileid in fileids {
-      describers[fileid]?.removeAll { $0 == key }
-      if describers[fileid]?.isEmpty == true { describers[fileid] = nil }
+    if let number = object.head.flatMap({ distributed[$0] }) { objects[number]?.pages.remove(key) }
+    end([key] + object.pages, logged: key) { holder in
+      let end = holder.leaseEnd(on: object.region)
+      return end > now ? end : .zero
     }
-    backlogs[export, default: Backlog()].add(fileids, at: head)
+  }
+
+  /// Makes the latest entry wait for the peers that may be using these objects.
+  /// - Parameter leaseEnd: returns until when a peer may use them; zero if it may not.
+  private mutating func end(_ keys: [UInt64], logged: UInt64?, leaseEnd: (Holder) -> Instant) {
+    let numbers = keys.compactMap { distributed.removeValue(forKey: $0) }
+    for number in numbers { objects[number]?.ended = head }
+    invalidated += keys.map { ($0, $0 == logged) }
+    let awaited = holders.map { ($0, leaseEnd($1)) }.filter { $0.1 > .zero }
+    lagging.formUnion(awaited.map(\.0))
+    pending[head] = Pending(objects: numbers, holders: awaited)
+  }
+
+  /// Returns the objects that were invalidated since the last call, and whether each has an entry
+  /// of its own. Call it about once a second.
+  public mutating func takeInvalidated() -> [(key: UInt64, isLogged: Bool)] {
+    exchange(&invalidated, with: [])
+  }
+
+  /// Returns the keys of the distributed objects that describe a file.
+  public func keys(describing fileid: UInt64) -> [UInt64] {
+    describers[fileid].compactMap { objects[$0].flatMap { $0.ended == nil ? $0.key : nil } }
   }
 
   /// Invalidates the directory objects that describe any of these file IDs.
-  /// - Returns: their keys.
-  @discardableResult
-  public mutating func log(describing fileids: [UInt64]) -> [UInt64] {
-    let keys = Set(fileids.flatMap { describers[$0] ?? [] }).sorted()
-    for key in keys { log(key) }
-    return keys
+  public mutating func log(describing fileids: [UInt64], now: Instant) {
+    for key in fileids.flatMap(keys) { log(key, now: now) }
   }
 
   // MARK: Changes
@@ -316,19 +344,26 @@ public struct DirectoryLog: Sendable {
 
   /// Whether changing these files could invalidate a directory object or a build in progress.
   public func isAffected(by fileids: [UInt64]) -> Bool {
-    !builds.isEmpty || fileids.contains { describers[$0] != nil }
+    !builds.isEmpty || fileids.contains { !keys(describing: $0).isEmpty }
   }
 
   /// Invalidates the directory objects that contain attributes of files that are about to change.
   /// - Returns: nil if the change has begun, and `endChange` must follow. Otherwise try again when
   ///   the result `isAcknowledged`.
-  public mutating func beginChange(of fileids: [UInt64], now: Instant) -> Wait? {
-    for key in log(describing: fileids) { quietUntil[key] = now + Self.quietPeriod }
-    let waits = backlogs.map { export, backlog in
-      let serial = fileids.reduce(backlog.floor) { max($0, backlog.outdated[$1] ?? 0) }
-      return Wait(export: export, serial: serial)
+  public mutating func beginChange(of fileids: [UInt64], now: Instant) -> Serial? {
+    for fileid in fileids {
+      let described = keys(describing: fileid)
+      activity.files.record(fileid, hasInvalidated: !described.isEmpty, now: now)
+      for key in described {
+        guard let object = distributed[key].flatMap({ objects[$0] }) else { continue }
+        activity.objects.record(key, hasInvalidated: true, now: now)
+        activity.files.touch(object.directory, now: now)
+        log(key, now: now)
+      }
     }
-    for wait in waits where !isAcknowledged(wait, now: now) { return wait }
+    for number in fileids.flatMap({ describers[$0] }) {
+      if let serial = objects[number]?.ended, !isAcknowledged(serial, now: now) { return serial }
+    }
     for fileid in fileids { changing[fileid, default: 0] += 1 }
     return nil
   }
@@ -344,55 +379,84 @@ public struct DirectoryLog: Sendable {
     }
   }
 
-  // MARK: Objects
-
-  /// Whether this version of a directory's object has been built and is still valid.
-  public func isDistributed(_ key: UInt64, epoch: UInt64, version: UInt64) -> Bool {
-    isCurrent(key, epoch: epoch, version: version) && described[key] != nil
+  /// Whether a file keeps changing, so that no directory object should describe it yet.
+  public func isBusy(_ fileid: UInt64, now: Instant) -> Bool {
+    activity.files.isBusy(fileid, now: now)
   }
 
-  private func isCurrent(_ key: UInt64, epoch: UInt64, version: UInt64) -> Bool {
-    epoch == self.epoch && version == versions[key] ?? 0
+  /// Whether clients have recently changed a directory or one of its entries.
+  public func isHot(_ directory: UInt64, now: Instant) -> Bool {
+    activity.files.isRecent(directory, now: now)
+  }
+
+  // MARK: Objects
+
+  /// Whether peers may be using an object that describes a file.
+  public func isDescribed(_ fileid: UInt64) -> Bool { !describers[fileid].isEmpty }
+
+  /// Whether this version of a directory object has been built and is still valid.
+  /// - Parameter head: the key of the directory's head, which is `key` unless the object is a page.
+  public func isDistributed(_ key: UInt64, head: UInt64, epoch: UInt64, version: UInt64) -> Bool {
+    isCurrent(key, head: head, epoch: epoch, version: version) && distributed[key] != nil
+  }
+
+  private func isCurrent(_ key: UInt64, head: UInt64, epoch: UInt64, version: UInt64) -> Bool {
+    epoch == self.epoch && version == max(versions[key] ?? 0, versions[head] ?? 0)
   }
 
   /// Starts to build a directory object. Call it before reading the directory.
   /// - Returns: whether this version is current, has not been built yet and may be built now. If
   ///   so, `endBuild` must follow.
   public mutating func beginBuild(
-    of key: UInt64, epoch: UInt64, version: UInt64, now: Instant
+    of key: UInt64, head: UInt64, epoch: UInt64, version: UInt64, now: Instant
   ) -> Bool {
-    guard isCurrent(key, epoch: epoch, version: version) else { return false }
+    guard isCurrent(key, head: head, epoch: epoch, version: version) else { return false }
     isTracking = true
-    guard untrackedCount == 0, described[key] == nil, builds[key] == nil,
-      quietUntil[key] ?? now <= now
+    guard untrackedCount == 0, distributed[key] == nil, builds[key] == nil,
+      key == head || distributed[head] != nil, !activity.objects.isBusy(key, now: now)
     else { return false }
-    builds[key] = Build(epoch: epoch)
+    builds[key] = Build(epoch: epoch, head: key == head ? nil : distributed[head])
     return true
   }
 
-  /// Ends a build, and distributes the directory unless a change overlapped it.
-  /// - Parameter fileids: the directory and the entries whose attributes peers may rely on; nil if
-  ///   the build failed.
+  /// Ends a build that has failed.
+  public mutating func cancelBuild(of key: UInt64) { builds[key] = nil }
+
+  /// Ends a build, and distributes the object unless a change overlapped it.
+  /// - Parameters:
+  ///   - directory: the file ID of its directory.
+  ///   - fileids: the files whose attributes peers may rely on. For a head, they include the
+  ///     directory. A page is in the region of its head.
   /// - Returns: whether the object may be sent to peers.
   public mutating func endBuild(
-    of key: UInt64, in export: UInt32, describing fileids: Set<UInt64>?
+    of key: UInt64, in region: Region, directory: UInt64, describing fileids: Set<UInt64>
   ) -> Bool {
-    guard let build = builds.removeValue(forKey: key), build.epoch == epoch, let fileids,
+    guard let build = builds.removeValue(forKey: key), build.epoch == epoch,
       build.changed?.isDisjoint(with: fileids) == true,
       !changing.keys.contains(where: fileids.contains)
     else { return false }
-    described[key] = (export, Array(fileids))
-    for fileid in fileids { describers[fileid, default: []].append(key) }
+    let head = build.head.flatMap { objects[$0] }
+    if let number = build.head {
+      guard let head, head.ended == nil else { return false }
+      assert(head.region == region)
+      objects[number]?.pages.insert(key)
+    }
+    repeat { lastObject &+= 1 } while objects[lastObject] != nil
+    let files = Array(Set(fileids.map(Describers.hash)))
+    objects[lastObject] = Object(
+      key: key, region: region, directory: directory, files: files, head: head?.key)
+    distributed[key] = lastObject
+    describers.insert(files, of: lastObject)
     return true
   }
 
   /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
-    let outdatedCount = backlogs.values.reduce(0) { $0 + $1.outdated.count }
-    return [
-      TableSize("directory_log", entries.count + quietUntil.count),
+    [
+      TableSize("directory_log", entries.count + pending.count),
       TableSize("directory_leases", holders.count),
-      TableSize("described_files", describers.count + outdatedCount + changing.count),
+      TableSize("described_files", describers.count + changing.count),
+      TableSize("changing_files", activity.files.count + activity.objects.count),
     ]
   }
 }

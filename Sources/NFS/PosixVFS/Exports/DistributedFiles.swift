@@ -24,7 +24,7 @@ public final class DistributedFiles: Sendable {
   }
 
   static let document = "distributed"
-  private static let formatVersion: UInt32 = 1
+  private static let formatVersion: UInt32 = 2
   let table: TableLock<DistributionTable>
   let queue = DispatchQueue(label: "p2pnfs.DistributedFiles")
   /// The records that await writing; nil if there were too many.
@@ -98,8 +98,31 @@ public final class DistributedFiles: Sendable {
   /// Whether a member may keep the blocks whose `FileID` has this upper half.
   public func mayKeep(_ id: UInt64, _ member: MemberID) -> Bool {
     guard isLoaded.load(ordering: .acquiring) else { return true }
-    return entry(id).map { $0.privateChange == nil || $0.holders.contains(member) } ?? false
+    guard let entry = entry(id) else { return false }
+    return entry.privateChange == nil || entry.holders.contains(member)
+      || entry.permissionClass.map { wasAdmitted(member, to: $0) } == true
   }
+
+  /// Records that a member has been admitted to the permission class with this ID.
+  public func recordAdmission(of member: MemberID, to id: UInt64, in export: UInt32) {
+    guard table.withLock({ $0.use(id)?.holders.contains(member) }) != true else { return }
+    apply(Distributed(id: id, export: export, privateChange: 0, holders: [member]))
+  }
+
+  /// Whether a member has ever been admitted to the permission class with this ID.
+  public func wasAdmitted(_ member: MemberID, to id: UInt64) -> Bool {
+    entry(id)?.holders.contains(member) == true
+  }
+
+  /// Returns the ID of the permission class under which a version is listed, if there is one.
+  public func permissionClass(of version: FileVersion) -> UInt64? {
+    entry(version.file.high).flatMap {
+      $0.privateChange == version.change ? $0.permissionClass : nil
+    }
+  }
+
+  /// Schedules a check whether peers may still hold the entries with these upper halves of IDs.
+  public func suspect(_ ids: [UInt64]) { table.withLock { $0.suspect(ids) } }
 
   /// Whether a file is listed as public.
   public func isPublic(_ file: FileID) -> Bool {
@@ -116,24 +139,16 @@ public final class DistributedFiles: Sendable {
   /// - Returns: how many of them were listed.
   public func withdraw(_ ids: [UInt64]) -> Int {
     let listed = ids.compactMap { entry($0) }
-    for entry in listed { apply(Distributed(id: entry.id, export: entry.export, sources: [])) }
+    for entry in listed { apply(Distributed(id: entry.id, export: entry.export)) }
     return listed.count
   }
 
-  /// Withdraws files, and the bundles that contain them. Blocks until the journal is loaded, and
-  /// takes time proportional to the whole list.
-  /// - Parameter files: the upper halves of the files' IDs, sorted.
-  /// - Returns: the number of entries withdrawn.
+  /// Like `withdraw`, but blocks until the journal is loaded, and also checks the packs soon.
   public func withdraw(revealing files: [UInt64]) -> Int {
     guard !files.isEmpty else { return 0 }
     queue.sync {}
-    let entries = table.withLock { $0.entries }
-    let revealing = entries.filter { entry in
-      entry.value.sources.contains { source in
-        files.hasSorted(FileID(hashing: ByteBuffer(bytes: source.handle)).high)
-      }
-    }
-    return withdraw(revealing.map(\.key))
+    table.withLock { $0.suspectAll() }
+    return withdraw(files)
   }
 
   func entry(_ id: UInt64) -> Distributed? { table.withLock { $0.entries[id] } }

@@ -20,39 +20,49 @@ public struct DistributionCheck: Sendable {
 
   /// Withdraws the files that peers may no longer hold. Blocks on the file system. After an I/O
   /// error a file stays listed until the next pass.
+  /// - Parameter hasPack: returns whether a directory still has the files of a `pack` that was
+  ///   passed to `ServeRules.recordDistributed`, unchanged and in the same class.
   /// - Returns: whether a withdrawn file still exists, so that clients may hold layouts for it.
   @discardableResult
-  public func run() -> Bool {
+  public func run(hasPack: (_ directory: NfsFh4, _ pack: [UInt8]) -> Bool = { _, _ in true })
+    -> Bool
+  {
     var isAnyHidden = false
     for entry in entries {
       var next = entry
       do throws(Nfsstat4) {
-        for (index, source) in entry.sources.enumerated() {
-          next.sources[index] = try current(source, isPrivate: entry.privateChange != nil)
-        }
+        next.source = try currentSource(of: entry, hasPack)
       } catch {
         guard error == .NFS4ERR_STALE || error == .NFS4ERR_ACCESS else { continue }
         isAnyHidden = isAnyHidden || error == .NFS4ERR_ACCESS
-        next.sources = []
+        next = Distributed(id: entry.id, export: entry.export)
       }
       if next != entry { tree.serveRules.distributed.apply(next, replacing: entry) }
     }
     return isAnyHidden
   }
 
-  /// - Throws: NFS4ERR_STALE if the source was deleted, NFS4ERR_ACCESS if it is private now.
-  private func current(
-    _ source: Distributed.Source, isPrivate: Bool
-  ) throws(Nfsstat4) -> Distributed.Source {
+  /// - Throws: NFS4ERR_STALE if the source was deleted, NFS4ERR_ACCESS if fewer users may read it.
+  private func currentSource(
+    of entry: Distributed, _ hasPack: (NfsFh4, [UInt8]) -> Bool
+  ) throws(Nfsstat4) -> Distributed.Source? {
     guard let export = tree.registry.export(id: self.export) else { throw .NFS4ERR_STALE }
+    let isPrivate = entry.privateChange != nil
     if isPrivate, !export.definition.servesPrivateFiles { throw .NFS4ERR_ACCESS }
+    guard let source = entry.source else { return nil }
     let visibility = tree.serveRules.visibility
     // Try the path first, because resolving a handle displaces a cached object and pins its mount.
-    if let named = try visibility.open(source.path, in: export) {
-      let status = try tree.host.status(of: named)
-      if status.ino == source.inode, status.changed == source.changed {
-        if isPrivate { return source }
+    if entry.pack.isEmpty, let named = try visibility.open(source.path, in: export),
+      case let status = try tree.host.status(of: named), status.ino == source.inode,
+      status.changed == source.changed
+    {
+      if !isPrivate {
         if try visibility.isPublic(named, status, at: source.path, in: export) { return source }
+      } else if entry.permissionClass == nil {
+        return source
+      } else if try visibility.guards(above: source.path, in: export)?.reduce(0, ^) == source.guards
+      {
+        return source
       }
     }
     let handle = NfsFh4(ByteBuffer(bytes: source.handle))
@@ -60,6 +70,10 @@ public struct DistributionCheck: Sendable {
     guard let decoded = try? tree.registry.decode(handle),
       (try? tree.mountTracker.mount(id: decoded.mountID, export)) != nil
     else { return source }
-    return try tree.serveRules.source(tree.objectUnchecked(handle), isPrivate: isPrivate)
+    guard entry.pack.isEmpty else {
+      guard hasPack(handle, entry.pack) else { throw .NFS4ERR_STALE }
+      return source
+    }
+    return try tree.serveRules.source(tree.objectUnchecked(handle), for: entry)
   }
 }

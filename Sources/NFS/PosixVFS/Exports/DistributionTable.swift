@@ -2,7 +2,8 @@ import NFSv4
 import Support
 import XDR
 
-/// A file, bundle or directory object whose blocks the MDS has given to peers.
+/// A file, pack or directory object whose blocks the MDS has given to peers, or a permission class
+/// to which it has admitted peers.
 struct Distributed: Hashable, Sendable {
   /// An exported file or directory whose contents the blocks reveal, as the MDS last saw it.
   struct Source: Hashable, Sendable {
@@ -11,50 +12,62 @@ struct Distributed: Hashable, Sendable {
     var inode: UInt64
     /// The ctime in nanoseconds.
     var changed: Int64
+    /// A digest of the guards of `path`, if the entry has a permission class.
+    var guards: UInt64 = 0
   }
 
-  /// The upper half of the entry's `FileID`.
+  /// The upper half of the entry's `FileID`, or the ID of the class.
   var id: UInt64
   var export: UInt32
-  var sources: [Source]
+  /// Nil for a class. A record without a source and without holders removes the entry.
+  var source: Source?
   /// The version that `holders` may have; nil if the entry is public.
   var privateChange: Changeid4?
   var holders: Set<MemberID> = []
+  /// The class whose holders may have that version too.
+  var permissionClass: UInt64?
+  /// See `ServeRules.recordDistributed`.
+  var pack: [UInt8] = []
 
   /// The amount that this entry counts toward `DistributionTable.limit`.
-  var weight: Int { sources.count + holders.count / 16 }
+  var weight: Int { 1 + holders.count / 16 }
+  /// The inode whose changes by clients cause an early check.
+  fileprivate var checkedInode: UInt64? { pack.isEmpty ? source?.inode : nil }
 }
 
 extension Distributed: XDRCodable {
   init(from decoder: inout XDRDecoder) throws(XDRError) {
     id = try decoder.uint64()
     export = try decoder.uint32()
-    sources = try decoder.array(limit: 1 << 16) { d throws(XDRError) in
+    source = try decoder.optional { d throws(XDRError) in
       Source(
         handle: try d.bytes(limit: 128), path: try d.bytes(limit: 4096), inode: try d.uint64(),
-        changed: try d.int64())
+        changed: try d.int64(), guards: try d.uint64())
     }
     if try decoder.bool() { privateChange = try decoder.uint64() }
     let members: [MemberID] = try decoder.array(limit: 1 << 20) { d throws(XDRError) in
       MemberID(try d.uint64())
     }
     holders = Set(members)
+    if try decoder.bool() { permissionClass = try decoder.uint64() }
+    pack = try decoder.bytes(limit: 256)
   }
 
   func encode(to encoder: inout XDREncoder) {
     encoder.uint64(id)
     encoder.uint32(export)
-    encoder.count(sources.count)
-    for source in sources {
+    encoder.optional(source) { source, encoder in
       encoder.opaque(source.handle)
       encoder.opaque(source.path)
       encoder.uint64(source.inode)
       encoder.int64(source.changed)
+      encoder.uint64(source.guards)
     }
-    encoder.bool(privateChange != nil)
-    if let privateChange { encoder.uint64(privateChange) }
+    encoder.optional(privateChange) { $1.uint64($0) }
     encoder.count(holders.count)
     for holder in holders { encoder.uint64(holder.rawValue) }
+    encoder.optional(permissionClass) { $1.uint64($0) }
+    encoder.opaque(pack)
   }
 }
 
@@ -64,11 +77,13 @@ struct DistributionTable: Sendable {
   static let logLimit = 8192
   /// The usual time between the starts of two passes through all entries.
   static let passInterval = Duration.seconds(30)
-  /// The number of sources that a pass checks per second. A higher value notices changes on the
+  /// The number of files that a pass checks per second. A higher value notices changes on the
   /// server sooner, and puts more load on the exported file systems.
   static let checksPerRound = 1000
+  /// The number of files that the check of a pack typically reads.
+  private static let filesPerPack = 50
 
-  /// The maximum number of sources, of about 400 bytes each.
+  /// The maximum number of entries, of about 400 bytes each.
   let limit: Int
   private(set) var entries = BoundedCache<UInt64, Distributed>(capacity: .max)
   private(set) var weight = 0
@@ -89,27 +104,30 @@ struct DistributionTable: Sendable {
   /// - Parameter position: a random number, so that positions of an earlier run are not valid.
   init(limit: Int, position: UInt64) { (self.limit, self.position) = (limit, position) }
 
-  /// Adds or replaces an entry, or removes it if the record has no sources. The holders of one
-  /// version accumulate.
+  /// Adds, replaces or removes an entry. The holders of one version accumulate.
   /// - Returns: the number of entries that were withdrawn to make room.
   @discardableResult
   mutating func apply(_ record: Distributed) -> Int {
     var entry = record
     let isPrivate = record.privateChange != nil
+    let isRemoval = record.source == nil && record.holders.isEmpty
     if isPrivate { privateExports.insert(record.export) }
     if let previous = remove(record.id) {
-      if previous.privateChange == record.privateChange {
+      let isSameVersion = previous.privateChange == record.privateChange
+      if isSameVersion {
         entry.holders.formUnion(previous.holders)
+        if record.permissionClass == nil, previous.permissionClass != nil {
+          (entry.permissionClass, entry.source) = (previous.permissionClass, previous.source)
+        }
       }
-      if record.sources.isEmpty || isPrivate && previous.privateChange != record.privateChange {
-        logWithdrawal(of: record.id)
-      }
+      let isReclassified = previous.permissionClass.map { $0 != entry.permissionClass } ?? false
+      if isRemoval || isPrivate && !isSameVersion || isReclassified { logWithdrawal(of: record.id) }
     }
-    guard !entry.sources.isEmpty else { return 0 }
+    guard !isRemoval else { return 0 }
     entries[entry.id] = entry
     weight += entry.weight
     byExport[entry.export, default: []].insert(entry.id)
-    for source in entry.sources { byInode[source.inode, default: []].append(entry.id) }
+    if let inode = entry.checkedInode { byInode[inode, default: []].append(entry.id) }
     var evicted = 0
     while weight > limit, let oldest = entries.oldest?.key {
       _ = remove(oldest)
@@ -124,9 +142,9 @@ struct DistributionTable: Sendable {
     weight -= entry.weight
     byExport[entry.export]?.remove(id)
     if byExport[entry.export]?.isEmpty == true { byExport[entry.export] = nil }
-    for source in entry.sources {
-      let others = (byInode[source.inode] ?? []).filter { $0 != id }
-      byInode[source.inode] = others.isEmpty ? nil : others
+    if let inode = entry.checkedInode {
+      byInode[inode]?.removeAll { $0 == id }
+      if byInode[inode]?.isEmpty == true { byInode[inode] = nil }
     }
     return entry
   }
@@ -144,11 +162,16 @@ struct DistributionTable: Sendable {
   }
 
   /// Schedules the entries with this inode number for the next round of checks.
-  mutating func suspect(inode: UInt64) {
-    for id in byInode[inode] ?? [] {
+  mutating func suspect(inode: UInt64) { suspect(byInode[inode] ?? []) }
+
+  mutating func suspect(_ ids: [UInt64]) {
+    for id in ids {
       if let export = entries[id]?.export { suspects[export, default: []].insert(id) }
     }
   }
+
+  /// Makes an entry the last one to be withdrawn for lack of room.
+  mutating func use(_ id: UInt64) -> Distributed? { entries.use(id) }
 
   /// Starts the next pass early.
   mutating func suspectAll() { nextPass = min(nextPass, lastPass + .seconds(5)) }
@@ -165,7 +188,7 @@ struct DistributionTable: Sendable {
       var budget = Self.checksPerRound
       while budget > 0, let id = passes[export]?.popLast() {
         ids.insert(id)
-        budget -= entries[id]?.sources.count ?? 0
+        budget -= entries[id].map { $0.pack.isEmpty ? 1 : Self.filesPerPack } ?? 0
       }
       if passes[export]?.isEmpty == true { passes[export] = nil }
       let listed = ids.compactMap { entries[$0] }
@@ -176,7 +199,7 @@ struct DistributionTable: Sendable {
 
   /// The records from which `apply` rebuilds this table.
   var records: [Distributed] {
-    privateExports.map { Distributed(id: 0, export: $0, sources: [], privateChange: 0) }
+    privateExports.map { Distributed(id: 0, export: $0, privateChange: 0) }
       + entries.map(\.value)
   }
 }

@@ -55,6 +55,8 @@ public struct ExportDefinition: Sendable {
   public var servesMetadata = false
   /// Whether peers also serve files that not every user of the export may read.
   public var servesPrivateFiles = false
+  /// Whether objects with the same owner, group, mode and ACL can give a user different rights.
+  public var checksEachFile = false
   /// For an address that `isPeerAllowed` admits, the prefix length of a network around it that is
   /// admitted entirely.
   public var peerPrefixBits: @Sendable (_ address: HostAddress) -> Int = { 8 * $0.count }

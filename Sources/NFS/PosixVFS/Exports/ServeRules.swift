@@ -1,6 +1,17 @@
+import Crypto
 import NFSv4
 import Support
 import Synchronization
+
+/// The peers that may have a file, a directory object or a bundle.
+public enum Audience: Hashable, Sendable {
+  /// All peers that the export admits.
+  case everyone
+  /// One peer, because of a grant or a `warm` job.
+  case member(MemberID)
+  /// The peers that have been admitted to the permission class with this ID.
+  case admitted(to: UInt64)
+}
 
 /// Applies the exports' `serve` rules, which decide the files that peers may cache.
 public final class ServeRules: Sendable {
@@ -14,10 +25,10 @@ public final class ServeRules: Sendable {
   public let distributed: DistributedFiles
   let visibility: Visibility
 
-  init(host: HostFiles, distributed: DistributedFiles) {
+  init(host: HostFiles, key: SymmetricKey, distributed: DistributedFiles) {
     self.host = host
     self.distributed = distributed
-    visibility = Visibility(host: host)
+    visibility = Visibility(host: host, key: key)
   }
 
   func mayBeServedByPeers(_ object: PosixObject) -> Bool {
@@ -31,34 +42,62 @@ public final class ServeRules: Sendable {
   /// Returns a path below the export by which every user can read an object; nil if it is private.
   /// - Throws: I/O errors.
   public func publicPath(of object: PosixObject) throws(Nfsstat4) -> [UInt8]? {
-    try visibility.publicPath(of: object) {
-      distributed.entry(FileID(hashing: object.handle.bytes).high)?.sources.first?.path
-    }
+    try visibility.publicPath(of: object) { recordedPath(of: object) }
   }
 
-  /// Records that peers receive blocks of `version`, which reveal the contents of `objects`.
-  /// - Parameter holder: the member that receives a private file; nil if all objects are public.
-  /// - Throws: NFS4ERR_STALE if an object was deleted, NFS4ERR_ACCESS if it should be public but
-  ///   is not.
+  /// Returns an object's permission classes, one for each of its known paths.
+  /// - Throws: I/O errors, and NFS4ERR_STALE if it was deleted.
+  public func classes(of object: PosixObject) throws(Nfsstat4) -> [PermissionClass] {
+    try names(of: object).map(\.permissionClass)
+  }
+
+  private func names(of object: PosixObject) throws(Nfsstat4) -> [Visibility.Name] {
+    try visibility.names(of: object) { recordedPath(of: object) }
+  }
+
+  private func recordedPath(of object: PosixObject) -> [UInt8]? {
+    distributed.entry(FileID(hashing: object.handle.bytes).high)?.source?.path
+  }
+
+  /// Records that peers receive blocks of `version`, which reveal the contents of `object`.
+  /// - Parameters:
+  ///   - audience: which peers may have them.
+  ///   - pack: for bundles, what `DistributionCheck.run` needs to find their files in `object`.
+  /// - Throws: NFS4ERR_STALE if the object was deleted, NFS4ERR_ACCESS if the audience may not
+  ///   have it.
   public func recordDistributed(
-    _ version: FileVersion, of objects: [PosixObject], to holder: MemberID? = nil
+    _ version: FileVersion, of object: PosixObject, to audience: Audience = .everyone,
+    pack: [UInt8] = []
   ) throws(Nfsstat4) {
-    var record = Distributed(id: version.file.high, export: version.file.export, sources: [])
-    for object in objects { record.sources.append(try source(object, isPrivate: holder != nil)) }
-    if let holder { (record.privateChange, record.holders) = (version.change, [holder]) }
+    var record = Distributed(id: version.file.high, export: version.file.export, pack: pack)
+    if audience != .everyone { record.privateChange = version.change }
+    if case .member(let holder) = audience { record.holders = [holder] }
+    if case .admitted(let id) = audience { record.permissionClass = id }
+    record.source = try source(object, for: record)
     distributed.apply(record)
   }
 
-  func source(_ object: PosixObject, isPrivate: Bool) throws(Nfsstat4) -> Distributed.Source {
+  /// Returns the current state of a record's source.
+  func source(_ object: PosixObject, for record: Distributed) throws(Nfsstat4) -> Distributed.Source
+  {
     guard case .file(let file) = object.backing else { throw .NFS4ERR_ACCESS }
     let status = try host.status(of: file.descriptor)
     guard status.nlink > 0 else { throw .NFS4ERR_STALE }
+    var source = Distributed.Source(
+      handle: Array(object.handle.bytes.readableBytesView), path: [], inode: status.ino,
+      changed: status.changed)
+    guard record.pack.isEmpty else { return source }
+    if let id = record.permissionClass {
+      guard let name = try names(of: object).first(where: { $0.permissionClass.id == id }),
+        let guards = try visibility.guards(above: name.path, in: file.export)
+      else { throw .NFS4ERR_ACCESS }
+      (source.path, source.guards) = (name.path, guards.reduce(0, ^))
+      return source
+    }
     let path = try publicPath(of: object)
-    guard isPrivate || path != nil else { throw .NFS4ERR_ACCESS }
-    return Distributed.Source(
-      handle: Array(object.handle.bytes.readableBytesView),
-      path: path ?? file.export.relativePath(of: file.descriptor, host.procFD) ?? [],
-      inode: status.ino, changed: status.changed)
+    guard record.privateChange != nil || path != nil else { throw .NFS4ERR_ACCESS }
+    source.path = path ?? file.export.relativePath(of: file.descriptor, host.procFD) ?? []
+    return source
   }
 
   /// Called after a client has moved an object or changed its permissions, or with nil after the

@@ -106,7 +106,7 @@ final class ObjectResolver: Sendable {
       object.visibility.withLock({ $0.publicPath == nil })
     {
       let path = export.relativePath(of: descriptor, host.procFD)
-      object.visibility.withLock { ($0.stamp, $0.otherPath) = (nil, path) }
+      object.visibility.withLock { ($0.stamp, $0.names, $0.otherPath) = (nil, nil, path) }
     }
     return object
   }

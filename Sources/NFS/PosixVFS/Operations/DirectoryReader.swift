@@ -32,7 +32,7 @@ final class DirectoryReader: Sendable {
     self.attributeReader = attributeReader
   }
 
-  private static let cookieOffset: UInt64 = 3
+  fileprivate static let cookieOffset: UInt64 = 3
 
   private static let pseudoCookies: UInt64 = 1 << 63 + 0x1000
 
@@ -65,7 +65,10 @@ final class DirectoryReader: Sendable {
     if cookie != 0, let waiting = cache.streams.withLock({ $0.take(key) }) {
       stream = waiting
     } else {
-      stream = try openStream(file, status, at: cookie, as: identity)
+      if case .checking = host.callers, !identity.isGranted(R_OK, by: status) {
+        throw .NFS4ERR_ACCESS
+      }
+      stream = try openStream(file, at: cookie, as: identity)
     }
     let hidden = node?.children.map(\.directory.name)
     var listing = Listing(
@@ -84,13 +87,10 @@ final class DirectoryReader: Sendable {
     return isEnd
   }
 
-  private func openStream(
-    _ file: PosixObject.File, _ status: FileStatus, at cookie: UInt64,
-    as identity: CallerIdentity
+  /// - Parameter identity: nil for the server's own.
+  func openStream(
+    _ file: PosixObject.File, at cookie: UInt64, as identity: CallerIdentity?
   ) throws(Nfsstat4) -> DirectoryStream {
-    if case .checking = host.callers, !identity.isGranted(R_OK, by: status) {
-      throw .NFS4ERR_ACCESS
-    }
     let descriptor = try host.reopen(
       file.descriptor, flags: O_RDONLY | O_DIRECTORY | O_CLOEXEC, as: identity)
     if cookie != 0 {
@@ -157,7 +157,7 @@ final class DirectoryReader: Sendable {
       while true {
         var last = cookie
         while let continues = stream.buffer.next({ record -> (isConsumed: Bool, result: Bool) in
-          let next = UInt64(bitPattern: record.nextOffset) &+ DirectoryReader.cookieOffset
+          let next = record.cookie
           // A skipped entry does not advance the cookie, because the client never saw its cookie.
           guard let entry = entry(record, next, &seen) else { return (true, true) }
           guard body(entry) else { return (false, false) }
@@ -195,4 +195,9 @@ final class DirectoryReader: Sendable {
       return DirectoryEntry(name: name, cookie: cookie, attributes: attributes)
     }
   }
+}
+
+extension DirectoryRecord {
+  /// The READDIR cookie that continues after this entry.
+  var cookie: UInt64 { UInt64(bitPattern: nextOffset) &+ DirectoryReader.cookieOffset }
 }

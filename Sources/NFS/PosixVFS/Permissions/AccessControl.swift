@@ -154,33 +154,24 @@ final class AccessControl: Sendable {
     return isReadable
   }
 
-  /// See `PosixTree.commonAccess`.
-  func commonAccess(to object: PosixObject, for caller: Caller) throws(Nfsstat4) -> UInt32? {
-    guard case .file(let file) = object.backing, !file.export.definition.isWritable else {
-      return nil
-    }
+  /// Returns the ACCESS bits for reading and executing a world-readable object if they are the same
+  /// for all users, or else 0.
+  func commonAccess(to object: PosixObject) throws(Nfsstat4) -> UInt32 {
+    guard case .file(let file) = object.backing else { return 0 }
     let status = try host.status(of: file.descriptor)
-    let rights = try WorldRights(of: file.descriptor, status)
     // Root may search a directory whatever its mode.
     let isExecutable = status.isDirectory || status.mode & 0o111 != 0
-    guard rights == (isExecutable ? [.read, .execute] : .read), !hasUnlistedACL(file, status)
-    else { return nil }
+    guard
+      try WorldRights(of: file.descriptor, status) == (isExecutable ? [.read, .execute] : .read)
+    else { return 0 }
     // The mount's options and the server of a network file system can still withhold rights.
-    let needed = Access.read | (status.isDirectory ? Access.lookup : 0)
-    let wanted = needed | Access.execute | Access.readXattr | Access.listXattr
-    let granted = try access(to: object, wanted: wanted, for: caller)
-    return granted & needed == needed ? granted : nil
-  }
-
-  /// Whether an object may have an ACL of an SMB server, which listxattr(2) does not show.
-  private func hasUnlistedACL(_ file: PosixObject.File, _ status: FileStatus) -> Bool {
-    guard !file.mount.isLocal, status.type != .NF4LNK else { return false }
-    do throws(Errno) {
-      _ = try Linux.extendedAttribute(Array("system.cifs_acl".utf8), of: file.descriptor)
-      return true
-    } catch {
-      return error.code != ENODATA && error.code != EOPNOTSUPP
+    let anonymous = try file.export.identity(of: .none, groups: groups)
+    guard try isGranted(R_OK, to: anonymous, object, file, seen: status) else { return 0 }
+    let read = Access.read | Access.readXattr | Access.listXattr
+    guard try isGranted(X_OK, to: anonymous, object, file, seen: status) else {
+      return status.isDirectory ? 0 : read
     }
+    return read | (status.isDirectory ? Access.lookup : Access.execute)
   }
 
   private func askKernel(

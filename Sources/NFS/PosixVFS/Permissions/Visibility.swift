@@ -1,3 +1,4 @@
+import Crypto
 import Glibc
 import NFSv4
 import ONCRPC
@@ -6,6 +7,9 @@ import Synchronization
 
 /// Decides which objects are *public*: every user of the export may read the object and search all
 /// directories from the export's root to one of its names. All other objects are *private*.
+///
+/// A directory that not every user may search *guards* the objects below it. An object's
+/// ``PermissionClass`` consists of its own `Permissions` and those of its guards.
 ///
 /// Changes to the object itself and changes by clients take effect immediately. Changes that local
 /// processes make to the directories above it take effect within a second, which is before peers
@@ -24,6 +28,14 @@ final class Visibility: Sendable {
     var publicPath: [UInt8]?
     /// The path of the object's latest lookup, which its descriptor may not report.
     var otherPath: [UInt8]?
+    /// The result of `names`, with the stamp and the ctime for which it holds.
+    var names: (stamp: Stamp, changed: Int64, list: [Name])?
+  }
+
+  /// A path of an object below its export, and the object's class at that path.
+  struct Name: Sendable {
+    var path: [UInt8]
+    var permissionClass: PermissionClass
   }
 
   private struct Directory: Hashable, Sendable {
@@ -33,11 +45,12 @@ final class Visibility: Sendable {
 
   private static let slash = UInt8(ascii: "/")
   private let host: HostFiles
+  private let hmac: HMAC<SHA256>
   private let generation = Atomic<Int>(0)
   private let directories = TableLock(
-    BoundedCache<Directory, (stamp: Stamp, isSearchable: Bool)>(capacity: 4096))
+    BoundedCache<Directory, (stamp: Stamp, guards: [UInt64])>(capacity: 4096))
 
-  init(host: HostFiles) { self.host = host }
+  init(host: HostFiles, key: SymmetricKey) { (self.host, hmac) = (host, HMAC(key: key)) }
 
   private var stamp: Stamp {
     Stamp(second: HostClock.uptime, generation: generation.load(ordering: .acquiring))
@@ -59,10 +72,8 @@ final class Visibility: Sendable {
     if status.nlink > 0 {
       let local = export.relativePath(of: file.descriptor, host.procFD)
       for case let path? in [memo.publicPath, local, memo.otherPath, hint()] {
-        guard !RemovedFiles.keeps(path),
-          try isPublic(file.descriptor, status, at: path, in: export),
-          let named = try open(path, in: export),
-          try InodeKey(host.status(of: named)) == InodeKey(status)
+        guard try isPublic(file.descriptor, status, at: path, in: export),
+          try leads(path, to: status, in: export)
         else { continue }
         found = path
         break
@@ -78,32 +89,136 @@ final class Visibility: Sendable {
   func isPublic(
     _ object: Descriptor, _ status: FileStatus, at path: [UInt8], in export: Export
   ) throws(Nfsstat4) -> Bool {
-    guard try isReachable(path, in: export) else { return false }
-    return try allowsEveryUser(status.isDirectory ? R_OK | X_OK : R_OK, object, status, export)
+    guard try guards(above: path, in: export) == [] else { return false }
+    return try isWorldReadable(object, status, export)
   }
 
-  /// Whether every user may search all directories above a path.
-  private func isReachable(_ path: [UInt8], in export: Export) throws(Nfsstat4) -> Bool {
+  private func leads(_ path: [UInt8], to status: FileStatus, in export: Export) throws(Nfsstat4)
+    -> Bool
+  {
+    guard !RemovedFiles.keeps(path), let named = try open(path, in: export) else { return false }
+    return try InodeKey(host.status(of: named)) == InodeKey(status)
+  }
+
+  // MARK: Permission classes
+
+  /// Returns a path that has the guards of any entry of a directory.
+  static func path(ofEntryIn directory: [UInt8]) -> [UInt8] {
+    (directory.isEmpty ? [] : directory + [slash]) + "x".utf8
+  }
+
+  /// Returns the known paths of an object. A file with hard links can have a class for each.
+  /// - Parameter hint: see `publicPath`.
+  func names(of object: PosixObject, hint: () -> [UInt8]?) throws(Nfsstat4) -> [Name] {
+    guard case .file(let file) = object.backing else { return [] }
+    let (stamp, status) = (self.stamp, try host.liveStatus(of: object, file))
+    let memo = object.visibility.withLock { $0 }
+    if let known = memo.names, known.stamp == stamp, known.changed == status.changed,
+      !known.list.isEmpty
+    {
+      return known.list
+    }
+    let permissions = try permissions(of: file.descriptor, status, file.export, file.mount)
+    let local = file.export.relativePath(of: file.descriptor, host.procFD)
+    var names: [Name] = []
+    for case let path? in [local, memo.otherPath, hint()] {
+      guard !names.contains(where: { $0.path == path }),
+        try leads(path, to: status, in: file.export),
+        let value = try classify(permissions, file, status, at: path)
+      else { continue }
+      names.append(Name(path: path, permissionClass: value))
+    }
+    object.visibility.withLock { [names] in $0.names = (stamp, status.changed, names) }
+    return names
+  }
+
+  /// Returns an object's class at a path; nil if the path cannot be resolved.
+  func classify(
+    _ permissions: Permissions, _ file: PosixObject.File, _ status: FileStatus, at path: [UInt8]
+  ) throws(Nfsstat4) -> PermissionClass? {
+    guard let guards = try guards(above: path, in: file.export) else { return nil }
+    return try classify(permissions, file, status, below: guards)
+  }
+
+  /// Returns an object's class at a path, and whether a user may search its guards. It uses no
+  /// cached result, so that both results describe the same permissions.
+  /// - Throws: NFS4ERR_DELAY if a directory on the path is being changed.
+  func classify(
+    _ file: PosixObject.File, _ status: FileStatus, at path: [UInt8], for identity: CallerIdentity
+  ) throws(Nfsstat4) -> (PermissionClass, isReachable: Bool) {
+    var (guards, isReachable) = (Set<UInt64>(), true)
+    for above in Self.directories(above: path) {
+      guard let opened = try open(above, in: file.export) else { throw .NFS4ERR_DELAY }
+      guard let digest = try guardDigest(of: opened, file.export) else { continue }
+      if try !allows(identity, X_OK, opened, host.status(of: opened)) { isReachable = false }
+      guard try guardDigest(of: opened, file.export) == digest else { throw .NFS4ERR_DELAY }
+      guards.insert(digest)
+    }
+    let permissions = try permissions(of: file.descriptor, status, file.export, file.mount)
+    return (try classify(permissions, file, status, below: guards.sorted()), isReachable)
+  }
+
+  private func classify(
+    _ permissions: Permissions, _ file: PosixObject.File, _ status: FileStatus,
+    below guards: [UInt64]
+  ) throws(Nfsstat4) -> PermissionClass {
+    PermissionClass(
+      id: digest(permissions, below: guards),
+      isPublic: guards.isEmpty ? try isWorldReadable(file.descriptor, status, file.export) : false)
+  }
+
+  private func permissions(
+    of object: Descriptor, _ status: FileStatus, _ export: Export, _ mount: FileSystemMount?
+  ) throws(Nfsstat4) -> Permissions {
+    try Permissions(
+      of: object, status, names: Permissions.attributeNames(of: object), export, mount)
+  }
+
+  private func digest(_ permissions: Permissions, below guards: [UInt64]) -> UInt64 {
+    var hmac = hmac
+    hmac.update(data: permissions.encoded(below: guards))
+    return max(1, hmac.finalize().withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) })
+  }
+
+  /// Returns the digest of a directory's permissions; nil if every user may search it.
+  private func guardDigest(of directory: Descriptor, _ export: Export) throws(Nfsstat4) -> UInt64? {
+    let status = try host.status(of: directory)
+    if try allowsEveryUser(X_OK, directory, status, export) { return nil }
+    return digest(try permissions(of: directory, status, export, nil), below: [])
+  }
+
+  /// Returns the paths of the directories above a path, nearest first.
+  private static func directories(above path: [UInt8]) -> some Sequence<[UInt8]> {
+    sequence(first: path) { $0.isEmpty ? nil : Array($0[..<($0.lastIndex(of: slash) ?? 0)]) }
+      .dropFirst()
+  }
+
+  /// Returns the distinct digests of a path's guards, sorted; nil if they cannot be read.
+  func guards(above path: [UInt8], in export: Export) throws(Nfsstat4) -> [UInt64]? {
     let stamp = self.stamp
-    var unknown: [Directory] = []
-    var (rest, isSearchable) = (path[...], true)
-    while !rest.isEmpty {
-      rest = rest[..<(rest.lastIndex(of: Self.slash) ?? 0)]
-      let key = Directory(export: export.id, path: Array(rest))
+    var (unknown, guards) = ([Directory](), [UInt64]())
+    for above in Self.directories(above: path) {
+      let key = Directory(export: export.id, path: above)
       if let known = directories.withLock({ $0[key] }), known.stamp == stamp {
-        isSearchable = known.isSearchable
+        guards = known.guards
         break
       }
       unknown.append(key)
     }
     for key in unknown.reversed() {
-      if isSearchable {
-        guard let opened = try open(key.path, in: export) else { return false }
-        isSearchable = try allowsEveryUser(X_OK, opened, host.status(of: opened), export)
+      guard let opened = try open(key.path, in: export) else { return nil }
+      do throws(Nfsstat4) {
+        if let digest = try guardDigest(of: opened, export), !guards.contains(digest) {
+          guards = (guards + [digest]).sorted()
+        }
+      } catch {
+        // The server of a network file system may not show the ACL of a private directory.
+        if error == .NFS4ERR_ACCESS || error == .NFS4ERR_PERM { return nil }
+        throw error
       }
-      directories.withLock { [isSearchable] in $0[key] = (stamp, isSearchable) }
+      directories.withLock { [guards] in $0[key] = (stamp, guards) }
     }
-    return isSearchable
+    return guards
   }
 
   /// Opens a path below an export; nil if the path cannot be resolved.
@@ -117,20 +232,31 @@ final class Visibility: Sendable {
     }
   }
 
+  private func isWorldReadable(_ object: Descriptor, _ status: FileStatus, _ export: Export)
+    throws(Nfsstat4) -> Bool
+  {
+    try allowsEveryUser(status.isDirectory ? R_OK | X_OK : R_OK, object, status, export)
+  }
+
   /// - Parameter wanted: a combination of `R_OK` and `X_OK`.
   private func allowsEveryUser(
     _ wanted: Int32, _ descriptor: Descriptor, _ status: FileStatus, _ export: Export
   ) throws(Nfsstat4) -> Bool {
     let rule = export.definition.identityRule
+    // The anonymous user is the export's only user.
     if rule.squash == .all {
-      // The anonymous user is the export's only user.
-      let identity = CallerIdentity(.none, rule)
-      if case .checking = host.callers { return identity.isGranted(wanted, by: status) }
-      return try host.callers.run(as: identity) { () throws(Errno) in
-        try Linux.isAccessible(descriptor, mode: wanted)
-      }
+      return try allows(CallerIdentity(.none, rule), wanted, descriptor, status)
     }
     return try WorldRights(of: descriptor, status).isSuperset(of: WorldRights(rawValue: wanted))
+  }
+
+  private func allows(
+    _ identity: CallerIdentity, _ wanted: Int32, _ descriptor: Descriptor, _ status: FileStatus
+  ) throws(Nfsstat4) -> Bool {
+    if case .checking = host.callers { return identity.isGranted(wanted, by: status) }
+    return try host.callers.run(as: identity) { () throws(Errno) in
+      try Linux.isAccessible(descriptor, mode: wanted)
+    }
   }
 
   func expire(now: Instant) { directories.withLock { $0.expire(now: now) } }

@@ -108,11 +108,11 @@ public final class DirectoryWatch: Sendable {
     }
   }
 
-  /// Returns the tokens of the directories that had events since the last call, or all tokens if
-  /// the kernel has dropped events.
-  public func takeChanged() -> Set<UInt64> {
-    guard let instance = table.withLock({ $0.instance }) else { return [] }
-    var numbers: Set<Int32> = []
+  /// Returns the tokens of the directories that had events since the last call, each with the names
+  /// in those events. If the kernel has dropped events, it returns all tokens, without names.
+  public func takeChanged() -> [UInt64: Set<[UInt8]>] {
+    guard let instance = table.withLock({ $0.instance }) else { return [:] }
+    var names: [Int32: Set<[UInt8]>] = [:]
     var buffer = [UInt8](repeating: 0, count: 64 << 10)
     buffer.withUnsafeMutableBytes { bytes in
       // The limit keeps a fast writer from occupying the caller. The rest waits for the next call.
@@ -121,16 +121,21 @@ public final class DirectoryWatch: Sendable {
         guard count > 0 else { return }
         var offset = 0
         while offset + Self.headerBytes <= count {
-          numbers.insert(bytes.loadUnaligned(fromByteOffset: offset, as: Int32.self))
+          let number = bytes.loadUnaligned(fromByteOffset: offset, as: Int32.self)
           let nameBytes = bytes.loadUnaligned(fromByteOffset: offset + 12, as: UInt32.self)
+          let name = bytes[(offset + Self.headerBytes)...].prefix(Int(nameBytes)).prefix { $0 != 0 }
+          names[number, default: []].insert(Array(name))
           offset += Self.headerBytes + Int(nameBytes)
         }
       }
     }
-    return table.withLock { [numbers] table in
+    return table.withLock { [names] table in
       // IN_Q_OVERFLOW has the watch descriptor -1.
-      numbers.contains(-1)
-        ? Set(table.tokens.values.joined()) : Set(numbers.flatMap { table.tokens[$0] ?? [] })
+      let changed =
+        names[-1] == nil
+        ? names.flatMap { number, names in (table.tokens[number] ?? []).map { ($0, names) } }
+        : table.tokens.values.joined().map { ($0, []) }
+      return Dictionary(changed) { $0.union($1) }
     }
   }
 }

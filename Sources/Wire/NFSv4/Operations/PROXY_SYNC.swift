@@ -15,8 +15,8 @@ public enum PROXY_SYNC: NfsOperation {
   /// The maximum number of log entries in one reply.
   public static let entryLimit = 2048
   /// The maximum number of directories in the log. The MDS starts a new epoch beyond it.
-  public static let logLimit = 65_536
-  /// The maximum number of exports in one reply.
+  public static let logLimit = 262_144
+  /// The maximum number of exports, and of leases, in one message.
   public static let exportLimit = 1024
   /// The lease on an export that clients can change, in seconds. A writer may wait this long for a
   /// dead peer. With a shorter lease, a shorter outage of the MDS stops cached programs.
@@ -25,6 +25,37 @@ public enum PROXY_SYNC: NfsOperation {
   public static let mountNetwork: [UInt8] = [127, 80]
   /// The maximum length of a host name, in bytes.
   public static let hostNameLimitBytes = 255
+
+  /// The directory objects that one lease covers. A change waits only for the leases on the regions
+  /// that describe the file, so it concerns only the peers that work nearby.
+  ///
+  /// A *hot* region has an odd label. It is one directory in which clients are making changes. A
+  /// *cold* region is the rest of a subtree near the export's root.
+  ///
+  ///     struct dirregion4 { uint32_t dr_export; uint32_t dr_label; };
+  public struct Region: Hashable, Sendable {
+    /// The label that covers all cold regions of an export. Adding 1 gives that for all hot ones.
+    public static let allCold: UInt32 = 0
+    /// A label without objects. Its lease only shows that the peer's copy of the log is recent.
+    public static let empty: UInt32 = 2
+
+    public var export: UInt32
+    public var label: UInt32
+
+    public init(export: UInt32, label: UInt32 = allCold) {
+      (self.export, self.label) = (export, label)
+    }
+
+    /// Creates the region with a hash of its path.
+    public init(export: UInt32, hash: UInt64, isHot: Bool) {
+      let label = max(4, UInt32(truncatingIfNeeded: hash)) & ~1
+      self.init(export: export, label: isHot ? label | 1 : label)
+    }
+
+    public var isHot: Bool { label & 1 == 1 }
+    /// The region that covers this one and all others of its kind.
+    public var covering: Region { Region(export: export, label: label & 1) }
+  }
 
   /// Returns the key of a directory in the log. Directories whose keys collide share a version.
   public static func key(of directory: NfsFh4) -> UInt64 { FileID(hashing: directory.bytes).high }
@@ -35,7 +66,7 @@ public enum PROXY_SYNC: NfsOperation {
 ///         uint64_t psa_position;
 ///         uint32_t psa_state;
 ///         nfs_fh4  psa_open<256>;
-///         uint32_t psa_leases<1024>;
+///         dirregion4 psa_leases<1024>;
 ///         opaque   psa_host<255>;
 ///     };
 public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
@@ -58,13 +89,14 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
   /// Files that are open on the node. The MDS keeps each readable for two lease periods, even if
   /// it is removed. It does that before it processes the acknowledgement.
   public var open: [NfsFh4]
-  /// The exports on which the peer wants a lease.
-  public var leases: [UInt32]
+  /// The regions on which the peer wants a lease.
+  public var leases: [PROXY_SYNC.Region]
   /// The peer's host name if it accepts new mounts at the cluster's mount address, or else empty.
   public var host: [UInt8] = []
 
   public init(
-    epoch: UInt64, position: UInt64, state: State, open: [NfsFh4] = [], leases: [UInt32] = []
+    epoch: UInt64, position: UInt64, state: State, open: [NfsFh4] = [],
+    leases: [PROXY_SYNC.Region] = []
   ) {
     (self.epoch, self.position, self.state) = (epoch, position, state)
     (self.open, self.leases) = (open, leases)
@@ -78,7 +110,7 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
       try NfsFh4(from: &d)
     }
     leases = try decoder.array(limit: PROXY_SYNC.exportLimit) { d throws(XDRError) in
-      try d.uint32()
+      PROXY_SYNC.Region(export: try d.uint32(), label: try d.uint32())
     }
     host = try decoder.bytes(limit: PROXY_SYNC.hostNameLimitBytes)
   }
@@ -89,13 +121,13 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
     encoder.uint32(state.rawValue)
     encoder.count(open.count)
     for file in open { file.encode(to: &encoder) }
-    encoder.array(leases) { $1.uint32($0) }
+    encoder.array(leases) { $1.uint32s($0.export, $0.label) }
     encoder.opaque(host)
   }
 }
 
 ///     struct dirlog_entry4 { uint64_t dle_key; uint64_t dle_number; };
-///     struct dirlease4 { uint32_t dl_export; uint32_t dl_seconds; };
+///     struct dirlease4 { dirregion4 dl_region; uint32_t dl_seconds; };
 ///     struct PROXY_SYNC4resok {
 ///         uint64_t      psr_epoch;
 ///         uint64_t      psr_position;
@@ -104,6 +136,7 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
 ///         dirlog_entry4 psr_entries<2048>;
 ///         dirlease4     psr_leases<1024>;
 ///         opaque        psr_mount_address<4>;
+///         uint32_t      psr_horizon;
 ///     };
 public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
   /// Records that the objects of a directory with a version below `number` are outdated.
@@ -116,13 +149,15 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
     public init(key: UInt64, number: UInt64) { (self.key, self.number) = (key, number) }
   }
 
-  /// The right to reply from the directory objects of one export.
+  /// The right to reply from the directory objects of one region.
   public struct Lease: Hashable, Sendable {
-    public var export: UInt32
+    public var region: PROXY_SYNC.Region
     /// How long the lease lasts, from the time when the peer *sent* its request.
     public var seconds: UInt32
 
-    public init(export: UInt32, seconds: UInt32) { (self.export, self.seconds) = (export, seconds) }
+    public init(_ region: PROXY_SYNC.Region, seconds: UInt32) {
+      (self.region, self.seconds) = (region, seconds)
+    }
   }
 
   /// The log's epoch, which is never 0. If it differs from the request's, the entries start at the
@@ -141,6 +176,8 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
   public var leases: [Lease] = []
   /// The loopback address at which clients mount this cluster's peer on their own host.
   public var mountAddress = HostAddress.unknown
+  /// How long a directory object may still be in use after a change on the server, in seconds.
+  public var horizonSeconds: UInt32 = 0
 
   public init(
     epoch: UInt64, position: UInt64, leaseSeconds: UInt32, exports: [UInt32], entries: [Entry]
@@ -159,9 +196,10 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
       Entry(key: try d.uint64(), number: try d.uint64())
     }
     leases = try decoder.array(limit: PROXY_SYNC.exportLimit) { d throws(XDRError) in
-      Lease(export: try d.uint32(), seconds: try d.uint32())
+      Lease(.init(export: try d.uint32(), label: try d.uint32()), seconds: try d.uint32())
     }
     mountAddress = HostAddress(try decoder.bytes(limit: 4))
+    horizonSeconds = try decoder.uint32()
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -175,7 +213,11 @@ public struct PROXY_SYNC4resok: XDRCodable, Hashable, Sendable {
       encoder.uint64(entry.key)
       encoder.uint64(entry.number)
     }
-    encoder.array(leases) { $1.uint32s($0.export, $0.seconds) }
+    encoder.array(leases) { lease, encoder in
+      encoder.uint32s(lease.region.export, lease.region.label)
+      encoder.uint32(lease.seconds)
+    }
     encoder.opaque(mountAddress.bytes)
+    encoder.uint32(horizonSeconds)
   }
 }

@@ -38,7 +38,7 @@ import VFS
       name: [1], cookie: 3, handle: key.handle, attributes: Fattr4())
     let name = ObjectName(.directory, directory: key.handle, high: 1, low: 0)
     let assumption = MountOpen.Assumption(
-      file: try #require(ListedFile(entry, in: name, bundle: nil)),
+      file: try #require(ListedFile(entry, .init(.init(id: 1)), in: name)),
       contents: FileContents(BlockFile(handle: key.handle, change: 1, size: 1, blockBytes: 4096)),
       openedAt: Nfstime4(seconds: 0, nseconds: 0),
       pinned: ByteBuffer(repeating: 1, count: byteCount))

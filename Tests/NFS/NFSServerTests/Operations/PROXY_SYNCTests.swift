@@ -14,7 +14,8 @@ import Testing
     let peer: TestClient
     let writer: TestClient
     let directory, file, link, other, source: MemoryTree.Object
-    private var request = PROXY_SYNC4args(epoch: 0, position: 0, state: .accepting, leases: [1, 2])
+    private var request = PROXY_SYNC4args(
+      epoch: 0, position: 0, state: .accepting, leases: [.init(export: 1), .init(export: 2)])
     var directories: DirectoryLeases<MemoryTree> { server.operations.directories }
 
     init(history: ReclaimHistory = ReclaimHistory()) throws {
@@ -48,8 +49,8 @@ import Testing
       let (epoch, now) = (try sync().epoch, server.now)
       let fileids: Set = [directory.id, file.id, link.id]
       let isDistributed = directories.withLog {
-        $0.beginBuild(of: 1, epoch: epoch, version: 0, now: now)
-          && $0.endBuild(of: 1, in: 1, describing: fileids)
+        $0.beginBuild(of: 1, head: 1, epoch: epoch, version: 0, now: now)
+          && $0.endBuild(of: 1, in: .init(export: 1), directory: directory.id, describing: fileids)
       }
       try #require(isDistributed)
     }
@@ -111,7 +112,7 @@ import Testing
     let bench = try Bench()
     let reply = try bench.sync()
     #expect(reply.leaseSeconds == TestServer.leaseSeconds && reply.exports == [1])
-    #expect(reply.leases == [.init(export: 1, seconds: PROXY_SYNC.shortLeaseSeconds)])
+    #expect(reply.leases == [.init(.init(export: 1), seconds: PROXY_SYNC.shortLeaseSeconds)])
     #expect(bench.directories.acceptsMounts(bench.peer.clientid))
     func records() -> Int {
       for _ in 0..<2 { bench.server.operations.admission.forgetIdleClients() }

@@ -43,7 +43,11 @@ extension CoherenceTree: NamespaceMutation {
         if isStable(object) { entry.flags = .stable }
         return entry
       }
-    return DirectoryObject(attributes: described(directory), bundles: [], entries: entries)
+    let own = DirectoryObject.Entry(
+      name: [], cookie: 0, handle: Object(id: directory).handle, attributes: described(directory))
+    var object = DirectoryObject(directory: own, class: DirectoryObject.Class(id: 1))
+    object.entries = entries
+    return object
   }
 
   func listing(of directory: UInt64) -> [[UInt8]: UInt64] {

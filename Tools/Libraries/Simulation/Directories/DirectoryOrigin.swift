@@ -44,20 +44,26 @@ final class DirectoryOrigin {
     let key = PROXY_SYNC.key(of: name.directory)
     releaseLogged()
     if let known = objects.first(where: { $0.name == name }) { return completion(known.object) }
-    guard
-      directories.withLog({ $0.beginBuild(of: key, epoch: name.high, version: name.low, now: now) })
-    else { return completion(nil) }
+    let mayBuild = directories.withLog {
+      $0.beginBuild(of: key, head: key, epoch: name.high, version: name.low, now: now)
+    }
+    guard mayBuild else { return completion(nil) }
+    let isHot = directories.withLog { $0.isHot(directory, now: now) }
+    let region = PROXY_SYNC.Region(export: 1, hash: directory * 4, isHot: isHot)
     world.post(after: world.latency, on: server.host) { [self] in
       var described: Set = [directory]
-      let object = server.tree.scan(directory) { entry in
+      var object = server.tree.scan(directory) { entry in
         let isStable = !server.operations.withState {
           $0.index.files.isClosedToReaders(entry.handle)
         }
         if isStable { described.insert(entry.id) }
         return isStable
       }
-      world.post(after: world.latency, on: server.host) { [self, described] in
-        let isValid = directories.withLog { $0.endBuild(of: key, in: 1, describing: described) }
+      object.region = region.label
+      world.post(after: world.latency, on: server.host) { [self, described, object] in
+        let isValid = directories.withLog {
+          $0.endBuild(of: key, in: region, directory: directory, describing: described)
+        }
         if !isValid { oracle.count(.spoiledBuild) }
         guard isValid || flaw == .sendsSpoiledObjects else { return completion(nil) }
         world.note("the server builds version \(name.low) of directory \(directory)")
@@ -74,7 +80,7 @@ final class DirectoryOrigin {
     epoch = current
     objects.removeAll { name, _ in
       !server.operations.directories.withLog {
-        $0.isDistributed(PROXY_SYNC.key(of: name.directory), epoch: name.high, version: name.low)
+        $0.isDistributed(name.key, head: name.key, epoch: name.high, version: name.low)
       }
     }
   }
@@ -85,6 +91,6 @@ final class DirectoryOrigin {
     guard objects.count > objectLimit else { return }
     oracle.count(.eviction)
     let key = PROXY_SYNC.key(of: objects.removeFirst().name.directory)
-    server.operations.directories.logging { $0.log(key) }
+    server.operations.directories.logging { [now = world.now] in $0.log(key, now: now) }
   }
 }

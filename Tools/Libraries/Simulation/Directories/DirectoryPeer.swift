@@ -6,7 +6,7 @@ import VFS
 import Support
 
 /// A simulated peer whose mounts keep listing directories. It uses the real follower, lease and
-/// cache, and mirrors the steps of `DirectoryLease` and `ReplicaNamespace`.
+/// cache, and mirrors the steps of `DirectoryLease` and `DirectoryView`.
 final class DirectoryPeer: CoherenceParty {
   let host: CoherenceHost
   let session: CoherenceSession
@@ -128,12 +128,15 @@ final class DirectoryPeer: CoherenceParty {
   private func cached(_ id: UInt64) -> DirectoryCache.Lookup {
     let (now, export) = (now, CoherenceTree.Object(id: id).exportID)
     guard cache.exports?.contains(export) == true else { return .unavailable }
-    if follower.use(export, now: now) { requestSync() }
-    guard follower.hasLease(on: export, at: now) || flaw == .repliesAfterLapse else {
+    let found = cache.directory(CoherenceTree.Object(id: id).handle, now: now)
+    var region = PROXY_SYNC.Region(export: export, label: PROXY_SYNC.Region.empty)
+    if case .found(let directory) = found { region.label = directory.region.label }
+    if follower.use(region, now: now) { requestSync() }
+    guard follower.hasLease(on: region, at: now) || flaw == .repliesAfterLapse else {
       oracle.count(.callWithoutLease)
       return .unavailable
     }
-    return cache.directory(CoherenceTree.Object(id: id).handle, now: now)
+    return found
   }
 
   /// Calls `completion` with the directory's current object, or with nil if the call is forwarded.

@@ -92,11 +92,7 @@ private struct ColdPeer {
 
   mutating func serve(_ step: ImportTrace.Step) {
     let directory = step.operation == .readdir ? step.path : Self.parent(of: step.path)
-    if entries[directory, default: []].count > DirectoryObject.entryLimit {
-      call(isForwarded: true)
-    } else {
-      load(directory: directory)
-    }
+    load(directory: directory)
     guard step.operation == .read, let size = trace.files[step.path],
       case let start = Int(clamping: step.offset ?? 0), start < size, let count = step.count,
       count > 0
@@ -122,9 +118,9 @@ private struct ColdPeer {
     for path in entries[directory] ?? [] {
       bytes += Self.entryBytes + path.utf8.count - directory.utf8.count
       bytes += trace.links[path]?.utf8.count ?? 0
-      guard let size = trace.files[path], (1...DirectoryObject.Bundle.fileLimitBytes).contains(size)
+      guard let size = trace.files[path], (1...DirectoryObject.Pack.fileLimitBytes).contains(size)
       else { continue }
-      if bundleBytes[bundle].map({ $0 + size > DirectoryObject.Bundle.limitBytes }) ?? true {
+      if bundleBytes[bundle].map({ $0 + size > DirectoryObject.Pack.bundleLimitBytes }) ?? true {
         bundle = "bundle from " + path
       }
       bundles[path] = bundle
