@@ -365,7 +365,7 @@ let package = Package(
         nioCore, nioPosix,
       ]),
     support("TestBlocks", ["BlockCache", "BlockStore", "Support", nioCore]),
-    support("TestHistory", ["Support"]),
+    support("TestHistory", ["CLinux", "Support"]),
     support(
       "TestMember",
       [

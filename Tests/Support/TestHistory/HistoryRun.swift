@@ -19,6 +19,8 @@ public protocol HistoryTestBed {
   var paths: (tree: String, mirror: String) { get }
   /// The two nodes' mounts and the writer, each with its twin in the mirror.
   var clients: [(tested: any HistoryClient, twin: any HistoryClient)] { get }
+  /// Whether the peers serve private files too, and clients may write through them.
+  var isPrivate: Bool { get }
   /// Reads the tree without peers.
   var reference: any HistoryClient { get }
   /// Returns how many calls of its mount a node's peer has passed to the MDS.
@@ -59,10 +61,11 @@ public final class HistoryRun {
   /// - Returns: a description of the failure, or nil.
   /// - Throws: the error of setting up a test bed.
   public static func failure(
-    episodeCount: Int, withTestBed: ((any HistoryTestBed) async -> Void) async throws -> Void
+    episodeCount: Int, isPrivate: Bool,
+    withTestBed: ((any HistoryTestBed) async -> Void) async throws -> Void
   ) async throws -> String? {
     let seed = ProcessInfo.processInfo.environment["P2PNFS_TEST_SEED"].flatMap { UInt64($0) } ?? 1
-    let history = MountHistory(seed: seed, episodeCount: episodeCount)
+    let history = MountHistory(seed: seed, episodeCount: episodeCount, isPrivate: isPrivate)
     var (steps, text) = (history.steps, "")
     func fails(_ candidate: [MountHistory.Step]) async throws -> Bool {
       var found: (index: Int, text: String)?
@@ -173,7 +176,7 @@ public final class HistoryRun {
     let (tested, twin) = bed.clients[client]
     switch request {
     case .open: guard mayBeStale[client][directory] == nil else { return }
-    case .read, .fstat, .toggleLock, .close:
+    case .read, .readAsAnother, .fstat, .toggleLock, .close:
       guard mayBeStale[client][directory] != nil else { return }
     default: break
     }
@@ -277,7 +280,7 @@ public final class HistoryRun {
   /// Waits until the peers reply from a directory's object, if the directory can have one.
   /// Otherwise a test would compare the MDS with itself.
   private func distribute(_ directory: Int) async throws {
-    guard Self.status("\(bed.paths.tree)/\(directory)").st_mode & 0o555 == 0o555,
+    guard bed.isPrivate || Self.isPublic("\(bed.paths.tree)/\(directory)"),
       mayBeStale[MountHistory.writer][directory] == nil
     else { return }
     for node in [0, 1] {
@@ -296,6 +299,8 @@ public final class HistoryRun {
       try await Task.sleep(for: .milliseconds(20))
     }
   }
+
+  private static func isPublic(_ path: String) -> Bool { status(path).st_mode & 0o555 == 0o555 }
 
   private static func status(_ path: String) -> stat {
     var status = stat()

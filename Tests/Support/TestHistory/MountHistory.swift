@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 import Support
 
@@ -15,6 +16,10 @@ public struct MountHistory {
     /// The empty name stands for the directory itself.
     case chmod(String, mode: UInt32)
     case touch(String)
+    /// Gives a file or the directory to the group of the last user.
+    case chgrp(String)
+    /// Sets an ACL that gives rights only to the owner and the last user.
+    case setfacl(String)
   }
 
   /// What a client does in one directory, where it keeps at most one file open.
@@ -27,6 +32,8 @@ public struct MountHistory {
     /// The writer opens files for writing, and takes write locks.
     case open(String)
     case read, fstat, close
+    /// Reads the open file with the credential of a user who need not have opened it.
+    case readAsAnother
     /// Takes a lock on the open file without waiting, or releases the one that it has.
     case toggleLock
     case change(Change)
@@ -62,7 +69,9 @@ public struct MountHistory {
   /// The client that uses a writable export at the MDS. Clients 0 and 1 are the nodes' mounts.
   public static let writer = 2
   /// The owner of all files, a member of their group, and another user.
-  public static let users = [(uid: geteuid(), gid: getegid()), (4321, getegid()), (4322, 4322)]
+  public static let users: [(uid: UInt32, gid: UInt32)] = [
+    (geteuid(), getegid()), (4321, getegid()), (4322, 4322),
+  ]
   /// A changed directory is not distributed for a while, so the steps take turns among many.
   public static let directoryCount = 24
   /// The names that may exist in each directory.
@@ -79,7 +88,8 @@ public struct MountHistory {
   private var writeCount = 0
 
   /// Each episode opens a file close to a change. It uses the file again three episodes later.
-  init(seed: UInt64, episodeCount: Int) {
+  /// - Parameter isPrivate: whether most directories start closed to others, and one is large.
+  init(seed: UInt64, episodeCount: Int, isPrivate: Bool) {
     random = SplitMix64(seed: seed)
     for directory in 0..<Self.directoryCount {
       if [Self.overwritten, Self.touched].contains(directory) {
@@ -90,6 +100,11 @@ public struct MountHistory {
         .write("a", byteCount: size()), .write("b", byteCount: size()),
         pick([.write("c", byteCount: 0), .link("a", as: "c"), change(of: "b")]),
       ])
+      guard isPrivate else { continue }
+      tree[directory] += ["", "a", "b"].map {
+        pick([.chmod($0, mode: 0o750), .chmod($0, mode: 0o755), .setfacl($0)])
+      }
+      if directory % 8 == 3 { tree[directory] += (0..<400).map { .write("\($0)", byteCount: 1) } }
     }
     var endings: [[Step]] = [[], [], []]
     for number in 0..<episodeCount {
@@ -123,7 +138,8 @@ public struct MountHistory {
       .replace(name, byteCount: size()), .remove(name), .rename(name, to: other),
       .rename(other, to: name), .link(name, as: other), .touch(name),
       .chmod(name, mode: pick([0o600, 0o604, 0o644, 0o744, 0o750])),
-      .chmod("", mode: pick([0o700, 0o711, 0o750, 0o775])),
+      .chmod("", mode: pick([0o700, 0o711, 0o750, 0o775])), .chgrp(pick([name, ""])),
+      .setfacl(pick([name, ""])),
     ])
   }
 
@@ -161,12 +177,21 @@ public struct MountHistory {
       (choices, cached) = ([[unnoticed, open, reader(.read)]], 70_000)
     }
     let warm = Step.warm(directory: directory, node: node, byteCount: cached)
-    let ending = [reader(.read, .fstat), write, lock, writer(.close), reader(.close)]
+    // Another user of the node reads with the opener's stateid.
+    let other = [
+      Step.request(.readAsAnother, directory: directory, client: node, user: pick([1, 2]))
+    ]
+    let ending = [reader(.read, .fstat), other, write, lock, writer(.close), reader(.close)]
     return ([warm] + pick(choices).joined(), Array(ending.joined()))
   }
 }
 
 extension MountHistory.Change {
+  /// The masks and names of the NFSv4 ACEs that allow what `setfacl` does.
+  public static let aces: [(mask: UInt32, who: String)] = [
+    (0x16_01e7, "OWNER@"), (0x12_00a1, "4322"),
+  ]
+
   /// The bytes that the change writes. The largest files are programs.
   public var contents: [UInt8] {
     switch self {
@@ -197,6 +222,12 @@ extension MountHistory.Change {
     case .link(let name, let new): Glibc.link("\(directory)/\(name)", "\(directory)/\(new)")
     case .chmod(let name, let mode): Glibc.chmod("\(directory)/\(name)", mode)
     case .touch(let name): utimes("\(directory)/\(name)", nil)
+    case .chgrp(let name): chown("\(directory)/\(name)", .max, MountHistory.users[2].gid)
+    case .setfacl(let name):
+      // user::rwx, user:4322:r-x, group::---, mask::r-x, other::---
+      let (user, none) = (MountHistory.users[2].uid, UInt32.max)
+      let acl = [2, 0x7_0001, none, 0x5_0002, user, 0x0_0004, none, 0x5_0010, none, 0x0_0020, none]
+      _ = clinux_setxattr("\(directory)/\(name)", "system.posix_acl_access", acl, 4 * acl.count, 0)
     }
   }
 }

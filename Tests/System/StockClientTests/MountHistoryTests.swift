@@ -7,10 +7,12 @@ extension StockClients {
   /// The comparison of `DifferentialTests`, with Linux clients and real daemons. It
   /// takes minutes, so `Tools/test` runs it only if `--filter` selects it.
   @Suite struct MountHistoryTests {
-    @Test("programs get the same results from a peer's mount as on the server")
-    func history() async throws {
-      let failure = try await HistoryRun.failure(episodeCount: 24) { run in
-        try await Network.temporary { await run(try await TestBed(on: $0)) }
+    @Test(
+      "programs get the same results from a peer's mount as on the server",
+      arguments: [false, true])
+    func history(isPrivate: Bool) async throws {
+      let failure = try await HistoryRun.failure(episodeCount: 24, isPrivate: isPrivate) { run in
+        try await Network.temporary { await run(try await TestBed(on: $0, isPrivate: isPrivate)) }
       }
       if let failure { Issue.record("\(failure)") }
     }
@@ -22,12 +24,14 @@ extension StockClients {
 private struct TestBed: HistoryTestBed {
   let paths: (tree: String, mirror: String)
   var clients: [(tested: any HistoryClient, twin: any HistoryClient)] = []
+  let isPrivate: Bool
   let reference: any HistoryClient
   private let cluster: Cluster
   private let guests: [Guest]
   private let local: Daemon
 
-  init(on network: Network) async throws {
+  init(on network: Network, isPrivate: Bool) async throws {
+    self.isPrivate = isPrivate
     let cluster = try await Cluster(on: network, nodeCount: 2)
     let (tree, mirror) = (cluster.exportPath, network.directory + "/mirror")
     (self.cluster, paths) = (cluster, (tree, mirror))
@@ -36,9 +40,11 @@ private struct TestBed: HistoryTestBed {
     try await cluster.mds.start {
       $0.leaseSeconds = 30
       $0.exports = [
-        Export(path: tree, pseudo: "/env", squash: .none, servesMetadata: true),
+        Export(
+          path: tree, pseudo: "/env", isWritable: isPrivate, squash: .none, servesMetadata: true),
         Export(path: tree, pseudo: "/rw", isWritable: true, squash: .none),
       ]
+      $0.exports[0].servesPrivate = isPrivate
     }
     try await cluster.startPeers()
     guests = try await booted
@@ -65,6 +71,10 @@ private struct TestBed: HistoryTestBed {
       func write(_ path: String) -> String {
         "{ [ -e \(path) ] || install /dev/null \(path); } && cat \(data) 1<> \(path)"
       }
+      let aces = MountHistory.Change.aces.map {
+        "struct.pack('>4I\(($1.count + 3) / 4 * 4)s', 0, 0, \($0), \($1.count), b'\($1)')"
+      }
+      let acl = "struct.pack('>I', \(aces.count)) + " + aces.joined(separator: " + ")
       let command =
         switch change {
         case .write(let name, _): write(name)
@@ -76,6 +86,10 @@ private struct TestBed: HistoryTestBed {
         case .chmod(let name, let mode):
           "[ ! -e ./\(name) ] || chmod \(String(mode, radix: 8)) ./\(name)"
         case .touch(let name): "touch -c \(name)"
+        case .chgrp(let name): "[ ! -e ./\(name) ] || chgrp \(MountHistory.users[2].gid) ./\(name)"
+        case .setfacl(let name):
+          "[ ! -e ./\(name) ] || python3 -c \"import os, struct; "
+            + "os.setxattr('./\(name)', 'system.nfs4_acl', \(acl))\""
         }
       try await guest.check("cd /mnt/changes/\(directory) && { \(command); }")
     }
@@ -144,6 +158,8 @@ private struct Agent: HistoryClient {
       try await self.change(change, directory)
       return "done"
     }
+    // A program that has a descriptor reads with the credential of its opener.
+    if request == .readAsAnother { return "done" }
     // The description `head("a", byteCount: 1)` becomes `head a byteCount 1`.
     let words = "\(request)".split { !$0.isLetter && !$0.isNumber }.joined(separator: " ")
     let (uid, gid) = MountHistory.users[user]
@@ -178,7 +194,7 @@ private struct Agent: HistoryClient {
       with open(r) as pipe: return 'SIGBUS or ESTALE' if os.waitpid(child, 0)[1] else pipe.read()
     def perform(key, is_local, writes, directory, verb, name='', _='', count=0):
       path, fd = f'{directory}/{name}', files.get(key, [-1])[0]
-      if verb == 'list': return 'names ' + ' '.join(sorted(os.listdir(path)))
+      if verb == 'list': return digest(' '.join(os.listdir(path)).encode())
       if verb == 'stat':
         s = os.stat(path)
         return f'{describe(s)}, links {s.st_nlink}, inode {s.st_ino}, ctime {s.st_ctime_ns}'

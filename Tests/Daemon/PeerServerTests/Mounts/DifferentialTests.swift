@@ -7,17 +7,25 @@ import Testing
 /// Compares peers' mounts with plain NFS while a random tree changes. Set P2PNFS_TEST_SEED to run
 /// another history.
 @Suite struct DifferentialTests {
-  @Test("every result through a peer is one that the MDS could have given")
-  func history() async throws {
+  @Test(
+    "every result through a peer is one that the MDS could have given", arguments: [false, true])
+  func history(isPrivate: Bool) async throws {
     var configuration = InProcessCluster.Configuration(peerCount: 2)
     // A writer may have to wait for this lease, and a client waits for a minute.
     configuration.mds = "lease_seconds: 45"
+    let options =
+      isPrivate ? "access: rw, serve: {metadata: true, private: true}" : "serve: {metadata: true}"
     configuration.exports = [
-      ("rw", "tree", "access: rw"), ("env", "tree", "serve: {metadata: true}"),
-      ("mirror-rw", "mirror", "access: rw"), ("mirror", "mirror", "access: ro"),
+      ("rw", "tree", "access: rw"), ("env", "tree", options),
+      ("mirror-rw", "mirror", "access: rw"),
+      ("mirror", "mirror", isPrivate ? "access: rw" : "access: ro"),
     ]
-    let failure = try await HistoryRun.failure(episodeCount: scaled(24, full: 48)) { run in
-      try await InProcessCluster.with(configuration) { await run(try TestBed($0)) }
+    let failure = try await HistoryRun.failure(
+      episodeCount: scaled(24, full: 48), isPrivate: isPrivate
+    ) { run in
+      try await InProcessCluster.with(configuration) {
+        await run(try TestBed($0, isPrivate: isPrivate))
+      }
     }
     if let failure { Issue.record("\(failure)") }
   }
@@ -26,15 +34,20 @@ import Testing
     let cluster: InProcessCluster
     let paths: (tree: String, mirror: String)
     let clients: [(tested: any HistoryClient, twin: any HistoryClient)]
+    let isPrivate: Bool
     let reference: any HistoryClient
     private let mounts: [RawMount]
 
-    init(_ cluster: InProcessCluster) throws {
+    init(_ cluster: InProcessCluster, isPrivate: Bool) throws {
+      self.isPrivate = isPrivate
       let (peers, mds) = (cluster.peers, cluster.mds)
       let mounts = try [
-        (peers[0], "env"), (mds, "mirror"), (peers[1], "env"), (mds, "mirror"), (mds, "rw"),
+        (peers[0], "env"), (mds, "mirror"), (peers[1], "env"), (mds, "mirror"),
+        isPrivate ? (peers[1], "env") : (mds, "rw"),
         (mds, "mirror-rw"), (mds, ".direct/env"),
-      ].map { try RawMount($1, from: $0, in: cluster) }
+      ].enumerated().map {
+        try RawMount($1.1, from: $1.0, in: cluster, writes: $0 / 2 == MountHistory.writer)
+      }
       (self.cluster, self.mounts, reference) = (cluster, mounts, mounts[6])
       clients = [0, 2, 4].map { (mounts[$0], mounts[$0 + 1]) }
       paths = (cluster.directory.path + "/tree", cluster.directory.path + "/mirror")

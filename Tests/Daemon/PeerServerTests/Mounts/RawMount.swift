@@ -47,9 +47,11 @@ final class RawMount: HistoryClient {
   /// The file that is open in each directory.
   private var files: [Int: OpenState] = [:]
 
-  init(_ export: String, from server: InProcessNode, in cluster: InProcessCluster) throws {
+  init(
+    _ export: String, from server: InProcessNode, in cluster: InProcessCluster, writes: Bool = false
+  ) throws {
     (self.export, self.server, self.cluster) = (export, server, cluster)
-    isWriter = export.hasSuffix("rw")
+    isWriter = writes
     client = try RawClient(Self.connect(to: server))
   }
 
@@ -72,11 +74,16 @@ final class RawMount: HistoryClient {
     case (.list, _):
       // Linux revalidates a directory when it is opened.
       try call(GETATTR.self, Self.getattr, on: parent)
-      let arguments = READDIR4args(
+      var arguments = READDIR4args(
         cookie: 0, cookieverf: 0, dircount: 0, maxcount: 8192, attrRequest: Self.getattr.attrRequest
       )
-      return try call(READDIR.self, arguments, on: parent).entries
-        .map { String(decoding: $0.name, as: UTF8.self) }.sorted().joined(separator: " ")
+      var names: [String] = []
+      while true {
+        let reply = try call(READDIR.self, arguments, on: parent)
+        names += reply.entries.map { String(decoding: $0.name, as: UTF8.self) }
+        guard !reply.eof, let last = reply.entries.last else { return names.joined(separator: " ") }
+        arguments.cookie = last.cookie
+      }
     case (.stat(let name), _):
       let found = try lookup(name, in: parent).attributes
       return describe(found)
@@ -100,7 +107,7 @@ final class RawMount: HistoryClient {
       files[directory] = nil
       try close(state)
     case (_, let state?) where state.isLost: return "lost"
-    case (.read, let state?): return try read(state, byteCount: .max)
+    case (.read, let state?), (.readAsAnother, let state?): return try read(state, byteCount: .max)
     case (.fstat, let state?):
       let reply = try call(GETATTR.self, Self.getattr, on: state.handle)
       let found = try FileAttributes(decoding: reply.objAttributes)
@@ -346,6 +353,14 @@ final class RawMount: HistoryClient {
       try run(LINK.self, LINK4args(newname: Array(new.utf8)), saved: file)
     case .chmod(let name, let mode):
       attributes.mode = mode
+      try set(name)
+    case .chgrp(let name):
+      attributes.ownerGroup = .id(MountHistory.users[2].gid)
+      try set(name)
+    case .setfacl(let name):
+      attributes.acl = MountHistory.Change.aces.map {
+        Nfsace4(type: ACE4.ACCESS_ALLOWED_ACE_TYPE, flag: 0, accessMask: $0, who: Array($1.utf8))
+      }
       try set(name)
     case .touch(let name):
       attributes.timeModifySet = .serverTime
