@@ -92,7 +92,9 @@ def status(host):
 
 @pytest.fixture(scope="module")
 def site(network, programs, deb):
-    mds, *peers = [Container(network, name) for name in ("mds", "node1", "node2")]
+    # The peer's unit needs this capability to load its nftables rules.
+    capability = "--capability=CAP_NET_ADMIN"
+    mds, *peers = [Container(network, name, capability) for name in ("mds", "node1", "node2")]
     site = Site(network, programs, deb, [mds], peers)
     site.peer["cache"]["path"] = "/srv/local disk/cache"
     assert changed(site.play("--check --limit mds,node1"))
@@ -170,6 +172,25 @@ def test_a_package_that_cannot_be_installed_leaves_the_peer_serving(site):
     output = site.play("--limit p2pnfs_peers", fails=True, p2pnfs_package="empty.deb")
     assert changed(output, "Drain the peer") == ["node1"]
     wait_until(lambda: site.peers[0].succeeds("p2pnfs status --ready"), "the peer")
+
+
+def test_a_peer_with_mounts_gets_nftables_and_loads_its_rules_without_a_restart(site):
+    node, before = site.peers[0], site.processes()
+    run("apt-get download nftables; mv nftables_*.deb nftables.deb", cwd=site.directory)
+    node.copy(site.directory / "nftables.deb", "/var/local/apt/nftables.deb")
+    node.run("""
+        cd /var/local/apt
+        dpkg-deb --field nftables.deb >Packages
+        stat --printf 'Filename: %n\\nSize: %s\\n' ./nftables.deb >>Packages
+        echo SHA256: $(sha256sum nftables.deb | cut -c -64) >>Packages
+        echo "deb [trusted=yes] file:$PWD ./" >/etc/apt/sources.list
+        apt-get update
+        nft flush ruleset
+        dpkg --purge nftables""")
+    output = site.play("--limit node1", p2pnfs_mounts=[{**site.mounts[0], "state": "absent"}])
+    assert changed(output, "Install nftables") == ["node1"]
+    node.run("nft list table inet p2pnfs")
+    assert site.processes() == before
 
 
 def test_an_upgrade_drains_and_restarts_one_batch_after_another(site, newer_deb):
