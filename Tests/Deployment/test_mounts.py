@@ -36,6 +36,9 @@ class Server:
             role: mds
             state_dir: {directory}/state
             gossip: {{key_file: {directory}/key}}
+            admin: {{metrics_listen: "127.0.0.1:9700"}}
+            # Every other guest counts as a virtual machine on the node.
+            localities: [{{cidr: {network.cidr}, node: node}}]
             exports:
               - {{path: {directory}/data, pseudo: /data, clients: [{network.cidr}]}}
               - {{path: {directory}/env, pseudo: /env, clients: [{network.cidr}],
@@ -93,9 +96,13 @@ def mounted_address(node, directory):
     return PEER if address.startswith("127.80.") else address
 
 
+def metric(host, name):
+    metrics = host.run("curl -fsS --noproxy '*' http://127.0.0.1:9700/metrics").stdout
+    return sum(map(float, re.findall(rf"^p2pnfs_{name}\S* (\S+)", metrics, re.M)))
+
+
 def bytes_from_peer(node):
-    metrics = node.output("curl -fsS http://127.0.0.1:9700/metrics")
-    return sum(map(float, re.findall(r"^p2pnfs_read_bytes_total\S* (\S+)", metrics, re.M)))
+    return metric(node, "read_bytes_total")
 
 
 def test_the_boot_has_no_failed_unit_and_no_ordering_cycle(node):
@@ -156,10 +163,35 @@ def test_an_upgrade_restarts_the_peer_without_unmounting(server, node, deb):
     assert "until this node's mounts are gone" not in node.output("journalctl -b -u p2pnfs-peer")
 
 
-def test_mount_a_adds_no_second_mount_even_if_the_peer_is_drained(node):
+@pytest.fixture(params=["node", "virtual machine"])
+def client(request, network, node):
+    """A host whose /etc/fstab has mounted the node's peer on /mnt/env."""
+    if request.param == "node":
+        yield node
+        return
+    client = Guest(network, f"vm{os.urandom(2).hex()}", memory_mib=256)
+    client.write("/etc/fstab", f"{network.address}:/env /mnt/env nfs4 ro,X-mount.mkdir 0 0\n")
+    client.run("mount -a")
+    assert mounted_address(client, "/mnt/env") == node.address
+    yield client
+    client.power_off()
+
+
+def test_mount_a_adds_no_second_mount_even_if_the_peer_is_drained_or_stopped(network, node, client):
+    count = "grep -c ' /mnt/env nfs4 ' /proc/mounts"
     for command in "true", "p2pnfs drain --wait", "p2pnfs undrain":
-        node.run(f"{command}; mount -a")
-        assert node.output("grep -c ' /mnt/env nfs4 ' /proc/mounts") == "1"
+        node.run(command)
+        client.run("mount -a")
+        assert client.output(count) == "1", command
+
+    # With expired attributes, mount.nfs would wait for the peer before it calls the MDS.
+    client.run("stat --cached=never /mnt/env")
+    node.run("systemctl kill --kill-whom main --signal INT p2pnfs-peer; systemctl stop p2pnfs-peer")
+    before = metric(network, "referrals_total")
+    mount = network.spawn(client.command("mount -a"), stdin=subprocess.DEVNULL)
+    wait_until(lambda: mount.poll() is not None or metric(network, "referrals_total") > before)
+    node.run("systemctl start p2pnfs-peer")
+    assert mount.wait(timeout=180) == 0 and client.output(count) == "1"
 
 
 def test_doctor_says_that_a_kernel_without_nftables_leaves_the_port_unprotected(node):
@@ -199,10 +231,9 @@ def test_a_shutdown_unmounts_everything_before_the_peer_stops(node):
 
 @pytest.fixture
 def change_peer(node):
-    """Stops the peer and /opt/env, and applies a sed script to peer.yml for one test."""
+    """Stops the peer and its mounts, and applies a sed script to peer.yml for one test."""
     yield lambda script: node.run(f"""
-        systemctl stop opt-env.mount
-        systemctl kill --kill-whom main --signal INT p2pnfs-peer || true
+        systemctl stop nfs-server autofs /mnt/env /opt/env /srv/env
         systemctl stop p2pnfs-peer
         sed -i.good '{script}' /etc/p2pnfs/peer.yml""")
     node.run("""

@@ -242,7 +242,7 @@ final class MetadataService: RPCService {
     var client = Caller(
       principal: .none, address: arguments.address.isEmpty ? peer : arguments.address.unmapped,
       isPrivileged: arguments.isPrivileged, transport: arguments.transport)
-    client.relay = Caller.Relay(member: member, address: peer)
+    client.relay = Caller.Relay(member: member, address: peer, mounted: arguments.mounted.unmapped)
     var status = Nfsstat4.NFS4_OK
     if ![4, 16].contains(client.address.count)
       || connections.relayedClient(on: connection.id) != nil

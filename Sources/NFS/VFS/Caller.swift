@@ -8,9 +8,11 @@ public struct Caller: Hashable, Sendable {
     public var member: MemberID
     /// The peer's source address.
     public var address: HostAddress
+    /// The peer's address to which the client has connected, according to the peer.
+    public var mounted: HostAddress
 
-    public init(member: MemberID, address: HostAddress) {
-      (self.member, self.address) = (member, address)
+    public init(member: MemberID, address: HostAddress, mounted: HostAddress = .unknown) {
+      (self.member, self.address, self.mounted) = (member, address, mounted)
     }
   }
 

@@ -8,7 +8,9 @@ import XDR
 /// NFS4ERR_INVAL if it is malformed or the connection is already in use as a relay.
 ///
 ///     enum xprtsec1 { XPRTSEC1_NONE = 0, XPRTSEC1_TLS = 1, XPRTSEC1_MTLS = 2 };
-///     struct RELAY1args { opaque address<16>; bool privileged; xprtsec1 xprtsec; bool query; };
+///     struct RELAY1args {
+///         opaque address<16>; bool privileged; xprtsec1 xprtsec; bool query; opaque mounted<16>;
+///     };
 public struct RELAY1args: XDRCodable, Hashable, Sendable {
   /// The lease time that the MDS reports to relayed clients, in seconds. An idle client calls its
   /// peer after two thirds of it, and so notices a restart of the peer or the MDS. The client's
@@ -24,13 +26,15 @@ public struct RELAY1args: XDRCodable, Hashable, Sendable {
   public var transport: TransportSecurity
   /// Whether to check the address only, and leave the connection as it is.
   public var isQuery: Bool
+  /// The peer's IP address to which the client has connected; empty in a query.
+  public var mounted: HostAddress
 
   public init(
     address: HostAddress, isPrivileged: Bool = false, transport: TransportSecurity = .plain,
-    isQuery: Bool = false
+    isQuery: Bool = false, mounted: HostAddress = .unknown
   ) {
     (self.address, self.isPrivileged) = (address, isPrivileged)
-    (self.transport, self.isQuery) = (transport, isQuery)
+    (self.transport, self.isQuery, self.mounted) = (transport, isQuery, mounted)
   }
 
   /// The values of `xprtsec1`, by number.
@@ -45,6 +49,7 @@ public struct RELAY1args: XDRCodable, Hashable, Sendable {
     }
     transport = Self.transports[Int(number)]
     isQuery = try decoder.bool()
+    mounted = HostAddress(try decoder.bytes(limit: 16))
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -52,5 +57,6 @@ public struct RELAY1args: XDRCodable, Hashable, Sendable {
     encoder.bool(isPrivileged)
     encoder.uint32(UInt32(Self.transports.firstIndex(of: transport) ?? 0))
     encoder.bool(isQuery)
+    encoder.opaque(mounted.bytes)
   }
 }

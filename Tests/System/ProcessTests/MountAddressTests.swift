@@ -110,7 +110,7 @@ extension ProcessTests {
       #expect(try await exit == .code(0))
     }
 
-    @Test("a drained peer gets new mounts only while it has others")
+    @Test("a drained peer gets new mounts only from a client that has others")
     func drained() async throws {
       let (cluster, mds, _) = try await Cluster.start { $0.serveMetadata() }
       let address = try await Self.mountAddress(of: cluster.mdsNode, cluster)

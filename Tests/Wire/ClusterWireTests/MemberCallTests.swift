@@ -19,8 +19,10 @@ import Testing
   @Test("the arguments of RELAY match the protocol's XDR definition")
   func relay() {
     expectWire(
-      RELAY1args(address: [10, 0, 0, 7], isPrivileged: true, transport: .mtls),
-      [4, 0x0a00_0007, 1, 2, 0], [Corruption(3, 3, .badEnumeration(type: "xprtsec1", value: 3))])
+      RELAY1args(
+        address: [10, 0, 0, 7], isPrivileged: true, transport: .mtls, mounted: [10, 0, 0, 2]),
+      [4, 0x0a00_0007, 1, 2, 0, 4, 0x0a00_0002],
+      [Corruption(3, 3, .badEnumeration(type: "xprtsec1", value: 3))])
   }
 
   @Test("SYNC carries a message of at most 64 KiB")

@@ -124,9 +124,7 @@ final class MountPort: Sendable {
 
   /// Tells the MDS at which addresses this peer accepts mounts.
   private func announce() {
-    // A drained peer that has mounts accepts more. `mount -a` repeats every referred mount, and the
-    // kernel refuses the duplicate only if it leads to the same server.
-    let acceptsLocal = mayServe && (!isDrained() || mounts.hasMounts)
+    let acceptsLocal = mayServe && !isDrained()
     let host = Array(localHostName.utf8.prefix(PROXY_SYNC.hostNameLimitBytes))
     ports.withLock { ports in
       mounts.lease.setAccepting(

@@ -131,7 +131,8 @@ final class Relay: @unchecked Sendable {
   private func open() async -> RPCConnection? {
     let arguments = RELAY1args(
       address: connection.isFromThisHost ? .unknown : connection.remoteHost,
-      isPrivileged: connection.identity.hasReservedPort, transport: connection.identity.transport)
+      isPrivileged: connection.identity.hasReservedPort, transport: connection.identity.transport,
+      mounted: connection.localAddress?.hostAddress ?? .unknown)
     var hasFailed = false
     while !Task.isCancelled {
       // The MDS may need the registration to know that another address is on this node.

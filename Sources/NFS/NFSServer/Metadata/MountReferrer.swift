@@ -106,7 +106,10 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
     }
     guard let client = sessions.withTable({ $0.client(key.clientid) }), client.followsReferrals
     else { return Referral(paths, peers: []) }
-    let peers = targets(for: root, client: address, owner: client.owner.ownerid)
+    var peers = targets(for: root, client: address, owner: client.owner.ownerid)
+    if let mounted = mountedPeer(of: client, for: root), !peers.contains(mounted) {
+      peers.append(mounted)
+    }
     if !peers.isEmpty {
       set(key, .referred(at: now, path: paths.path))
       return Referral(paths, peers: peers)
@@ -141,6 +144,22 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
         }
       if isOver { set(key, nil) }
     }
+  }
+
+  /// Returns the address at which a client has a mount of its peer already.
+  ///
+  /// `mount -a` repeats every referred mount, and Linux refuses the duplicate only if it leads to
+  /// the same server. So this address is a location even if the peer is drained or stopped. If the
+  /// client has unmounted by force, the closed port sends it on to the MDS.
+  private func mountedPeer(of client: ClientRecord, for root: FileSystem.Object) -> HostAddress? {
+    guard let relayed = sessions.withTable({ $0.relayedClient(owner: client.owner) }),
+      let relay = relayed.relay, !relay.mounted.isEmpty,
+      serverState.exportPolicy.metadataExports(forPeerAt: relay.address).contains(root.exportID),
+      // Every peer that has served a layout to the client knows its owner, and could imitate it.
+      relayed.address == client.address
+        || selector.isOnNode(client.address, of: relay.member, at: relay.address)
+    else { return nil }
+    return relay.mounted
   }
 
   private func hosts(at address: HostAddress) -> [[UInt8]] {

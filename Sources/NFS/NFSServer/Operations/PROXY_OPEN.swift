@@ -18,7 +18,7 @@ extension MetadataOperations {
     guard arguments.access == OPEN4.SHARE_ACCESS_READ else { throw .NFS4ERR_INVAL }
     // The client_owner4 includes the transport used at the data server: see `qualified(by:)`.
     guard let client = sessions.withTable({ $0.client(owner: arguments.client) }),
-      client.relay ?? member == member
+      client.relay?.member ?? member == member
     else { throw .NFS4ERR_BAD_STATEID }
     let reader = client.clientid
     layoutMonitor.recordArrival(

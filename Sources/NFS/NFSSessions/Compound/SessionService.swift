@@ -276,7 +276,7 @@ public final class SessionService: Sendable {
         return try self.change { table throws(Nfsstat4) in
           try table.exchangeId(
             arguments, principal: caller.principal, address: caller.address, now: now,
-            isPrivileged: caller.isPrivileged, member: caller.member, relay: caller.relay?.member,
+            isPrivileged: caller.isPrivileged, member: caller.member, relay: caller.relay,
             transport: caller.transport, hasState: self.hasState, isNameTaken: self.isNameTaken)
         }
       }

@@ -70,6 +70,7 @@ extension SessionTable {
     }
     unconfirmedByOwner[record.owner.ownerid] = nil
     confirmedByOwner[record.owner.ownerid] = clientid
+    if record.relay != nil { relayedByOwner[record.owner.unrelayed] = clientid }
     clients[clientid]?.isConfirmed = true
     clients[clientid]?.mayReclaim = mayReclaim(record)
   }

@@ -2,6 +2,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import Support
+import VFS
 
 /// The server's record of one client ID (RFC 8881 §2.4).
 ///
@@ -46,7 +47,7 @@ public struct ClientRecord: Sendable {
   /// The cluster member that created the client ID; nil for an NFS client.
   public internal(set) var member: MemberID?
   /// The peer that relays all of the client's calls to this server; nil for a direct client.
-  public internal(set) var relay: MemberID?
+  public internal(set) var relay: Caller.Relay?
   /// The transport security of all of the client's connections: see `Caller.transport`.
   public internal(set) var transport: TransportSecurity?
   /// Whether the client has said that it follows referrals (SUPP_MOVED_REFER).

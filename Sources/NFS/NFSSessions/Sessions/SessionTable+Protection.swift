@@ -40,7 +40,7 @@ extension SessionTable {
       guard let index = clients.index(forKey: clientid) else { return false }
       return clients.values[index].member != caller.member
         || clients.values[index].transport != caller.transport
-        || clients.values[index].relay != caller.relay?.member
+        || clients.values[index].relay?.member != caller.relay?.member
     case .session(let sessionid):
       return clientid(of: sessionid).map { isForeign(.client($0), to: caller) } ?? false
     }
@@ -86,6 +86,12 @@ extension ClientOwner4 {
   /// - Throws: NFS4ERR_INVAL if the result is too long for an owner.
   public func relayed(by member: MemberID) throws(Nfsstat4) -> ClientOwner4 {
     try appending(Self.relayMark + "\(String(member.rawValue, radix: 16)))".utf8)
+  }
+
+  /// The inverse of `relayed(by:)`, for an owner that it has returned.
+  var unrelayed: ClientOwner4 {
+    let end = ownerid.lastIndex(of: UInt8(ascii: "(")) ?? 0
+    return ClientOwner4(verifier: verifier, ownerid: ownerid.prefix(end).dropLast())
   }
 
   private static var relayMark: [UInt8] { Array(" (via ".utf8) }

@@ -19,6 +19,8 @@ public struct SessionTable: Sendable {
   /// An owner has at most one confirmed and one unconfirmed record.
   var confirmedByOwner: [[UInt8]: Clientid4] = [:]
   var unconfirmedByOwner: [[UInt8]: Clientid4] = [:]
+  /// The latest confirmed record that a peer relays, by the owner of the same host's direct calls.
+  var relayedByOwner: [ClientOwner4: Clientid4] = [:]
   var sessions: [Sessionid4: Session] = [:]
   /// Each session's fore channel slots with their reply cache. They are allocated only up to the
   /// highest slot used, because most clients use one of their 64.
@@ -64,6 +66,11 @@ public struct SessionTable: Sendable {
       record.owner.verifier == owner.verifier
     else { return nil }
     return record
+  }
+
+  /// Returns the client ID that the host with this owner and verifier has through a peer.
+  public func relayedClient(owner: ClientOwner4) -> ClientRecord? {
+    relayedByOwner[owner].flatMap { clients[$0] }
   }
 
   /// Returns the client for a recovery key, unless one of its requests is running.
@@ -237,6 +244,9 @@ public struct SessionTable: Sendable {
     if byHost[record.host]?.count == 0 { byHost[record.host] = nil }
     if confirmedByOwner[record.owner.ownerid] == clientid {
       confirmedByOwner[record.owner.ownerid] = nil
+    }
+    if record.relay != nil, relayedByOwner[record.owner.unrelayed] == clientid {
+      relayedByOwner[record.owner.unrelayed] = nil
     }
     if unconfirmedByOwner[record.owner.ownerid] == clientid {
       unconfirmedByOwner[record.owner.ownerid] = nil

@@ -171,6 +171,26 @@ import Testing
     #expect(getfh(client) == .NFS4_OK)
   }
 
+  @Test("a client with a mount of an absent peer is referred to it until that mount's lease ends")
+  func mounted() throws {
+    _ = try TestClient(server, "client 2 true", address: [10, 0, 0, 2], relay: 7)
+    let servers = try attributes(client(2), FATTR4.FS_LOCATIONS).fsLocations?.locations
+    #expect(servers?.flatMap(\.servers) == ["127.80.0.1", "10.0.0.100"])
+    server.pass(.seconds(100_000))
+    server.operations.advanceTime()
+    #expect(getfh(try client(2)) == .NFS4_OK)
+  }
+
+  @Test(
+    "a mount from an earlier boot, or one that another node claims, causes no referral",
+    arguments: [(2, 2, false), (1, 4, false), (1, 3, true)])
+  func notMounted(verifier: Int, host: Int, isReferred: Bool) throws {
+    _ = try TestClient(
+      server, "client 2 true", verifier: Verifier4(verifier), address: [10, 0, 0, UInt8(host)],
+      relay: 7)
+    #expect(getfh(try client(2)) == (isReferred ? .NFS4ERR_MOVED : .NFS4_OK))
+  }
+
   @Test("if the peer leaves after a referral, the MDS is the only location")
   func peerLeaves() throws {
     let (peer, client) = (try peer(2), try client(2))

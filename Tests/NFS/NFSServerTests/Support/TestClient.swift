@@ -34,7 +34,7 @@ final class TestClient {
     var caller = Caller(
       principal: sys(uid), address: address, isPrivileged: isPrivileged, member: member)
     if let relay {
-      caller.relay = Caller.Relay(member: relay, address: address)
+      caller.relay = Caller.Relay(member: relay, address: address, mounted: [127, 80, 0, 1])
       server.prove(connection, member: relay.rawValue)
     }
     var parameters = SessionParameters.test(owner)
