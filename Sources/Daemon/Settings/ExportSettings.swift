@@ -161,8 +161,8 @@ public struct ServeSettings: Hashable, Sendable {
   /// Whether peers also serve files that not every user may read (configuration key `private`);
   /// false by default.
   public var privateFiles: Bool
-  /// Whether peers ask for a user's rights to each file, instead of once for all files with the same
-  /// owner, group, mode and ACL; false by default.
+  /// Whether peers ask for a user's rights to each file, instead of once for all files with the
+  /// same owner, group, mode and ACL; false by default.
   public var checksEachFile: Bool
 
   static let keys = [

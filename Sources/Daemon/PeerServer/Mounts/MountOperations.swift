@@ -10,8 +10,8 @@ import VFS
 import XDR
 
 /// The operations that a peer answers for its mounts, with the MDS's filehandles, attributes and
-/// cookies. It applies the MDS's verdicts on permission classes, and leaves nearly all errors to the
-/// MDS.
+/// cookies. It applies the MDS's verdicts on permission classes, and leaves nearly all errors to
+/// the MDS.
 final class MountOperations: Sendable {
   /// What allows a READ to be served from the cache.
   enum Authority {

@@ -72,6 +72,7 @@ public struct DirectoryInspector {
 
   /// Calls `body` with each name after a READDIR cookie and with its own cookie, until it returns
   /// false.
+  /// - Throws: I/O errors.
   public func list(after cookie: UInt64, _ body: ([UInt8], UInt64) -> Bool) throws(Nfsstat4) {
     var stream = try tree.directoryReader.openStream(file, at: cookie, as: nil)
     while true {
@@ -88,6 +89,8 @@ public struct DirectoryInspector {
     }
   }
 
+  /// Observes the entry with a name.
+  /// - Throws: NFS4ERR_NOENT; I/O errors.
   public func observe(_ name: [UInt8]) throws(Nfsstat4) -> Observation {
     try observe { () throws(Nfsstat4) in
       guard !name.isEmpty else { return try tree.host.liveStatus(of: directory, file) }
@@ -111,11 +114,14 @@ public struct DirectoryInspector {
   }
 
   /// Observes an object that was found in the directory.
+  /// - Throws: I/O errors.
   public func observe(_ object: PosixObject) throws(Nfsstat4) -> Observation {
     guard case .file(let entry) = object.backing else { throw .NFS4ERR_ACCESS }
     return try observe { () throws(Nfsstat4) in try tree.host.status(of: entry.descriptor) }
   }
 
+  /// Looks up a name.
+  /// - Throws: NFS4ERR_NOENT; I/O errors.
   public func object(named name: [UInt8]) throws(Nfsstat4) -> PosixObject {
     guard !name.isEmpty else { return directory }
     let child = try tree.host.open(name, file, as: nil)
@@ -128,6 +134,7 @@ public struct DirectoryInspector {
 
   /// Reads what peers need to know about an object. Observe it before and afterwards.
   /// - Returns: nil if a local process has it open for writing.
+  /// - Throws: NFS4ERR_ACCESS if its permissions cannot be read; I/O errors.
   public mutating func details(of object: PosixObject) throws(Nfsstat4) -> Details? {
     guard case .file(let entry) = object.backing else { return nil }
     let status = try tree.host.status(of: entry.descriptor)

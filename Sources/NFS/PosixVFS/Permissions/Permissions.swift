@@ -59,7 +59,10 @@ struct Permissions: Hashable, Sendable {
       UInt64(status.uid) << 32 | UInt64(status.gid),
       UInt64(status.mode) << 32 | status.attributes & Self.inodeFlags,
     ]
-    if isIndividual { numbers += [status.ino, UInt64(bitPattern: status.changed)] }
+    // A guard keeps its digest when its entries change, or all classes below it would change too.
+    if isIndividual {
+      numbers += [status.ino, mount == nil ? 0 : UInt64(bitPattern: status.changed)]
+    }
   }
 
   /// Returns the names of an object's extended attributes.
