@@ -83,6 +83,15 @@ private struct PrivateTestBed: Sendable {
     }
   }
 
+  /// Returns the name of the first object of a directory.
+  func name(of directory: NfsFh4) async throws -> ObjectName {
+    let epoch = try await cluster.stranger.inside { () throws -> UInt64 in
+      try rogue.client(of: cluster.mdsNode.address)
+        .perform(PROXY_SYNC.self, PROXY_SYNC4args(epoch: 0, position: 0, state: .released)).epoch
+    }
+    return ObjectName(.directory, directory: directory, high: epoch, low: 0)
+  }
+
   /// Returns the reply that the compromised member gets to a FETCH.
   func fetch(_ file: BlockFile1, from node: Node) async throws -> FETCH1res {
     try await cluster.stranger.inside {
@@ -171,13 +180,9 @@ extension ProcessTests {
     }
 
     private func expectNoPrivateListing(_ bed: PrivateTestBed) async throws {
-      let epoch = try await bed.cluster.stranger.inside { () throws -> UInt64 in
-        try bed.rogue.client(of: bed.cluster.mdsNode.address)
-          .perform(PROXY_SYNC.self, PROXY_SYNC4args(epoch: 0, position: 0, state: .released)).epoch
-      }
       for path in ["env", "env/home", "env/home/open"] {
         var object = try await bed.file(path)
-        object.fh = ObjectName(.directory, directory: object.fh, high: epoch, low: 0).handle
+        object.fh = try await bed.name(of: object.fh).handle
         object.change = 0
         let expected: [String] = path == "env" ? ["mds", "peer"] : []
         #expect(try await bed.sources(of: object) == expected, "\(path)")
@@ -226,6 +231,39 @@ extension ProcessTests {
       #expect(try bytes == Array(bed.content("export/secret2").prefix(64)))
       #expect(try await bed.mds.metric("blocks_served_total") == served)
       _ = try await second.terminate()
+    }
+
+    @Test("a member gets a private listing only once one of its users may list it and reach it")
+    func byClass() async throws {
+      let bed = try await PrivateTestBed.start(servesPrivate: true)
+      let (cluster, mds) = (bed.cluster, bed.cluster.mdsNode.address)
+      try await eventually("the peer has the file, and therefore its directory") {
+        try await Task.sleep(for: .milliseconds(200))
+        _ = try? await cluster.peerNode.inside {
+          let client = try RawClient(to: cluster.peerNode.address)
+          let directory = try client.lookup("env/home/open")
+          _ = try client.change(of: directory)
+          try client.perform(OPEN.self, client.opening("file"), on: directory)
+        }
+        return try await bed.peer.metric(#"mount_objects_loaded_total{kind="bundle"}"#) > 0
+      }
+      var object = try await bed.file("env/home/open")
+      let directory = object.fh
+      (object.fh, object.change) = (try await bed.name(of: directory).handle, 0)
+      for (uid, expected) in [(4321, []), (0, ["mds", "peer"])] as [(UInt32, [String])] {
+        try await cluster.stranger.inside {
+          _ = try bed.rogue.connect(to: mds).call(.KEEP, KEEP1args(rules: 0, files: []).xdr)
+          let connection = try bed.rogue.relayedClient(of: mds, at: .unknown).connection
+          let question = ADMIT1args(object: directory, directory: directory, permissionClass: 0)
+          var call = connection.blockCall(.ADMIT, question.xdr)
+          call.cred = AuthsysParms(uid: uid, gid: uid).credential
+          #expect(try ADMIT1res(xdr: connection.results(of: call)).access.contains(.READ))
+        }
+        try await eventually("the peer has forgotten its refusal") { [object] in
+          try await bed.sources(of: object) == expected
+        }
+      }
+      #expect(try await bed.sources(of: bed.file("env/secret")).isEmpty)
     }
 
     @Test("with serve.private, only a grant or a warm job gets a member a private file")

@@ -17,7 +17,7 @@ extension WorkingClients {
       }))
   struct ExportOptionTests {
     /// False in a user namespace with a single user, where files cannot have other owners.
-    private static let hasOtherUsers =
+    static let hasOtherUsers =
       (try? String(contentsOfFile: "/proc/self/uid_map", encoding: .utf8))?.contains("4294967295")
       == true
 
@@ -91,28 +91,12 @@ extension WorkingClients {
       .enabled(if: hasOtherUsers, "needs real root"))
     func manageGroups() async throws {
       let cluster = try SharedCluster.get()
-      let directory = cluster.network.directory
       let groups = (1...20).map { UInt32(5000 + $0) }
       for group in groups {
         #expect(chown(cluster.exportPath + "/groups/\(group - 5000)", 0, group) == 0)
       }
       let changed = ContinuousClock.now
-      try "member:x:1234:1234::/:/bin/sh\n"
-        .write(toFile: directory + "/passwd", atomically: true, encoding: .utf8)
-      try groups.map { "group\($0):x:\($0):member\n" }.joined()
-        .write(toFile: directory + "/group", atomically: true, encoding: .utf8)
-      // The MDS has a mount namespace of its own, so the host's files are not affected.
-      let pid = try cluster.mds.daemon.pid
-      let namespaces = try ["self", "\(pid)"].map {
-        try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\($0)/ns/mnt")
-      }
-      try #require(namespaces[0] != namespaces[1])
-      for name in ["passwd", "group"] {
-        try await cluster.mds.node.run([
-          "nsenter", "-t", "\(pid)", "-m", "mount", "--bind", "\(directory)/\(name)",
-          "/etc/\(name)",
-        ])
-      }
+      try await cluster.setGroupsOfMember(groups)
       let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
       let member = Guest.User(uid: 1234, gid: 1234, groups: groups)
       let folder = mountPoint + "/groups"
@@ -127,6 +111,29 @@ extension WorkingClients {
       // Groups that only the client claims do not count.
       let claimant = Guest.User(uid: 1235, gid: 1235, groups: [5001])
       #expect(try await guest.run("cat \(folder)/1", as: claimant).status != 0)
+    }
+  }
+}
+
+extension StockCluster {
+  /// Gives the MDS a user database in which the user 1234 has these groups. The MDS must run in a
+  /// mount namespace of its own.
+  func setGroupsOfMember(_ groups: [UInt32]) async throws {
+    let directory = self.network.directory
+    try "member:x:1234:1234::/:/bin/sh\n"
+      .write(toFile: directory + "/passwd", atomically: false, encoding: .utf8)
+    try groups.map { "group\($0):x:\($0):member\n" }.joined()
+      .write(toFile: directory + "/group", atomically: false, encoding: .utf8)
+    let pid = try self.mds.daemon.pid
+    let namespaces = try ["self", "\(pid)"].map {
+      try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\($0)/ns/mnt")
+    }
+    try #require(namespaces[0] != namespaces[1])
+    for name in ["passwd", "group"] {
+      try await self.mds.node.run([
+        "nsenter", "-t", "\(pid)", "-m", "mount", "--bind", "\(directory)/\(name)",
+        "/etc/\(name)",
+      ])
     }
   }
 }
