@@ -82,12 +82,16 @@ exports:
       # peers: [10.1.0.0/16]
       # Whether the peer on a client's node also serves names and attributes, so that programs that
       # open many small files do not load this server. Such a mount waits while its peer is down.
-      # The export must be read-only, below the root, and have no export below it. See "Metadata on
+      # The export must be below the root, and have no export below it. See "Metadata on
       # peers" in docs/reference/exports.md. Default false.
       # metadata: true
       # Whether peers also serve files that not every user may read. They are then stored
       # unencrypted on the cache disks. See "Private files" in docs/guides/securing-a-cluster.md. Default false.
       # private: true
+      # Whether a peer asks for a user's rights to each file. By default it asks once for all files
+      # with the same owner, group, mode, ACL and SELinux label. Set it if a filer or a security
+      # module decides by anything else. Default false.
+      # check_each_file: true
 
 # The directory for persistent state: the secret that authenticates filehandles and blocks, client
 # recovery records, and the filehandle index. Put it on a local disk and back it up. If it is lost,
