@@ -50,7 +50,8 @@ extension ProcessTests {
         in: folder)
       try #require(live.map(\.mode) == ["plain", "layouts"])
       #expect(live[0].filesRead == 5 && live[0].sentBytes > 500_000)
-      #expect(live[0].readBytes == 500_000 && live[0].drawnBytes > 500_000)
+      // The client asks for whole pages.
+      #expect(live[0].readBytes == 512_000 && live[0].drawnBytes > 500_000)
       #expect(live[0].operations["OPEN"] == 5 && live[0].peerRequests == 0)
       #expect(live[1].operations.keys.contains { $0.hasPrefix("member ") })
       #expect(live[1].peerRequests ?? 0 > 0)
