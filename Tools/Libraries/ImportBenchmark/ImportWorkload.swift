@@ -28,7 +28,7 @@ public struct ImportWorkload: Sendable {
     \(command)
     )
     wait $!
-    seq 150000 >$job/new; sync $job/new; mv $job/new $job/results; cat $job/log $job/results | cksum
+    seq 150000 >$job/new; sync $job/new; mv $job/new $job/results; stat -c %s $job/log $job/results
     """
   }
 
