@@ -75,7 +75,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     directories = DirectoryLeases(serverState: serverState, leaseSeconds: identity.leaseSeconds)
     keptFiles = KeptFiles(
       serverState: serverState, leaseSeconds: identity.leaseSeconds,
-      holdLimit: min(4096, policy.delegatedFiles / 4))
+      holdLimit: min(65_536, policy.delegatedFiles / 4))
     reaper = ClientReaper(
       serverState: serverState, recovery: recovery, directories: directories,
       lease: .seconds(Int64(identity.leaseSeconds)))
