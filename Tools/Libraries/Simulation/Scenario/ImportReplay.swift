@@ -1,5 +1,6 @@
 import ClusterWire
 import LoadGenerator
+import NFSState
 import Swarm
 
 /// The directory objects, bundles and blocks that a peer with an empty cache must load to serve a
@@ -51,7 +52,7 @@ public struct ImportReplay: Sendable {
   }
 }
 
-/// Models what `ReplicaNamespace` and `ReplicaContents` load for each operation of a client.
+/// Models what `DirectoryView` and `ObjectReader` load for each operation of a client.
 private struct ColdPeer {
   /// The approximate size of an encoded `DirectoryObject.Entry` without its name and target.
   private static let entryBytes = 236
@@ -66,6 +67,7 @@ private struct ColdPeer {
   /// The bundle of each small file whose directory has been loaded.
   private var bundles: [String: String] = [:]
   private var bundleBytes: [String: Int] = [:]
+  private var demand = BundleDemand()
   /// The blocks of each element of `files`, by its name.
   private var blocks: [String: Range<Int>] = [:]
   private var blockCount = 0
@@ -98,7 +100,7 @@ private struct ColdPeer {
       count > 0
     else { return }
     if let bundle = bundles[step.path] {
-      return load(object: bundle, bytes: bundleBytes[bundle] ?? 0)
+      return load(step.path, bytes: size, from: bundle, in: directory)
     }
     let all = add("file " + step.path, bytes: size)
     let end = min(size, start + Int(count))
@@ -109,6 +111,24 @@ private struct ColdPeer {
     load(
       start / blockBytes..<(end - 1) / blockBytes + 1, of: all, bytes: size,
       prefetch: advice.prefetch.map { all.lowerBound + Int($0) })
+  }
+
+  /// Loads a small file, alone or with its bundle.
+  private mutating func load(_ path: String, bytes: Int, from bundle: String, in directory: String)
+  {
+    guard blocks["file " + path] == nil else { return }
+    let first = blocks["directory " + directory]?.lowerBound ?? 0
+    let pack = DirectoryObject.Pack(high: UInt64(first), low: 0)
+    let position = UInt16(clamping: entries[directory]?.firstIndex { bundles[$0] == bundle } ?? 0)
+    let member = DirectoryObject.Member(
+      position: position, files: position..<position, offset: 0,
+      byteCount: UInt32(bundleBytes[bundle] ?? 0))
+    if blocks[bundle] != nil || demand.wantsBundle(of: member, byteCount: bytes, in: pack) {
+      load(object: bundle, bytes: Int(member.byteCount))
+    } else {
+      load(object: "file " + path, bytes: bytes)
+    }
+    demand.recordOpen(byteCount: bytes, in: pack)
   }
 
   /// Loads a directory's object, and packs its small files as `DirectoryScanner` does.
