@@ -412,7 +412,8 @@ let package = Package(
         "Support", "TestMember", "TestPKI", "TestSupport", nioCore, nioPosix,
       ]),
     tests(.cluster, "AvailabilityTests", ["Availability", "Support"]),
-    tests(.wire, "ClusterWireTests", ["ClusterWire", "NFSv4", "TestWire", "XDR", nioCore]),
+    tests(
+      .wire, "ClusterWireTests", ["ClusterWire", "NFSv4", "Support", "TestWire", "XDR", nioCore]),
     tests(.tools, "DoctorTests", ["ClusterRPC", "Doctor", "TestSupport"]),
     tests(.daemon, "EtcdTests", ["Etcd"]),
     tests(.cluster, "GossipCipherTests", ["GossipCipher", "Support"]),

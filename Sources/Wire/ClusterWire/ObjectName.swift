@@ -1,5 +1,6 @@
 import NFSv4
 import NIOCore
+import Support
 
 /// The name under which the block exchange moves a directory object or a bundle.
 ///
@@ -83,5 +84,21 @@ public struct ObjectName: Hashable, Sendable {
   /// Whether a handle in the block exchange identifies a directory object or bundle, not a file.
   public static func isObject(_ handle: NfsFh4) -> Bool {
     handle.bytes.readableBytesView.first.flatMap(Kind.init) != nil
+  }
+}
+
+extension FileVersion {
+  /// Creates the cache key of a file version, a directory object or a bundle.
+  ///
+  /// The upper half of its ID, by which the MDS withdraws it, depends only on the handle. The lower
+  /// half includes the block size, because the same index means other bytes with another one. It
+  /// also tells the bundles of a pack apart, because a cache keeps few versions of one file.
+  public init(handle: ByteBuffer, change: Changeid4, blockBytes: Int) {
+    var id = FileID(hashing: handle)
+    id.low ^= UInt64(blockBytes)
+    if handle.readableBytesView.first == ObjectName.Kind.bundle.rawValue {
+      id.low ^= change & 0xffff_ffff
+    }
+    self.init(file: id, change: change)
   }
 }

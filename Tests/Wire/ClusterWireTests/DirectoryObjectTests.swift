@@ -1,5 +1,6 @@
 import ClusterWire
 import NFSv4
+import Support
 import TestWire
 import Testing
 
@@ -23,6 +24,16 @@ import Testing
       [5, 0, 1, 2, 4, 5, 1, 0x6200_0000], [1, 3, 0x2_0004, 17, 18], [1, 0, 12], [1, 0, 13],
     ]
     expectWire(object, Array(words.joined()))
+  }
+
+  @Test("the bundles of a pack are different files to a cache, and are withdrawn together")
+  func bundles() {
+    let ids = [0..<1, 1..<2, 0..<2].map { (files: Range<UInt16>) in
+      let name = ObjectName(
+        files: files, of: .init(high: 1, low: 2), directory: NfsFh4(bytes([2, 3])), part: 0)
+      return FileVersion(handle: name.handle.bytes, change: name.low, blockBytes: 4096).file
+    }
+    #expect(Set(ids).count == 3 && Set(ids.map { [$0.high, UInt64($0.export)] }).count == 1)
   }
 
   @Test("ADMIT matches the protocol's XDR definition")

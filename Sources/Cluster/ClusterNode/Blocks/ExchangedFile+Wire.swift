@@ -19,13 +19,10 @@ extension ExchangedFile {
       blockBytes: Int(wire.blockBytes))
   }
 
-  /// Creates a file version from the MDS's filehandle. The block size is part of the file ID,
-  /// because the same index refers to different bytes under a different block size.
+  /// Creates a file version from the MDS's filehandle.
   public init(handle: ByteBuffer, change: Changeid4, size: UInt64, blockBytes: Int) {
-    let id = FileID(hashing: handle)
     self.init(
-      version: FileVersion(
-        file: FileID(high: id.high, low: id.low ^ UInt64(blockBytes)), change: change),
+      version: FileVersion(handle: handle, change: change, blockBytes: blockBytes),
       handle: Array(handle.readableBytesView), size: size, blockBytes: blockBytes)
   }
 

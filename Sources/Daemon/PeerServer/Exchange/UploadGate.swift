@@ -26,7 +26,8 @@ final class UploadGate: Sendable {
     /// can hash to another file's ID.
     var replies = BoundedCache<PERMIT1args, (reply: PERMIT1res, at: Instant)>(capacity: 65_536)
     /// The permission class of each object, or 0 if it is public, by the upper half of its ID.
-    var classes = BoundedCache<UInt64, (version: FileVersion, id: UInt64)>(capacity: 262_144)
+    /// A pack has no version, because all of its bundles are in one class.
+    var classes = BoundedCache<UInt64, (version: FileVersion?, id: UInt64)>(capacity: 262_144)
     var waiting: [PERMIT1args: [Waiter]] = [:]
     var waiterCounts: [MemberID: Int] = [:]
   }
@@ -64,16 +65,9 @@ final class UploadGate: Sendable {
   func record(_ id: UInt64, of version: FileVersion, handle: some Collection<UInt8>) {
     state.withLock { state in
       guard state.rules?.privateExports.contains(version.file.export) == true else { return }
-      state.classes[version.file.high] = (Self.classified(version, handle), id)
+      let isBundle = handle.first == ObjectName.Kind.bundle.rawValue
+      state.classes[version.file.high] = (isBundle ? nil : version, id)
     }
-  }
-
-  /// Returns what a class is recorded for. All bundles of a pack have the same class.
-  private static func classified(_ version: FileVersion, _ handle: some Collection<UInt8>)
-    -> FileVersion
-  {
-    handle.first == ObjectName.Kind.bundle.rawValue
-      ? FileVersion(file: version.file, change: 0) : version
   }
 
   /// Forgets the classes of files that the MDS has withdrawn; nil stands for all.
@@ -96,8 +90,7 @@ final class UploadGate: Sendable {
     var permissionClass: UInt64? = 0
     if rules.privateExports.contains(id.export) {
       let known = state.withLock { $0.classes.use(id.high) }
-      permissionClass =
-        known?.version == Self.classified(file.version, file.handle) ? known?.id : nil
+      permissionClass = known?.version ?? file.version == file.version ? known?.id : nil
     }
     if permissionClass == 0, rules.admits(call.address) { return completion(true) }
     let finish = Waiter { [logger] reply in

@@ -1,3 +1,4 @@
+import ClusterWire
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -44,8 +45,7 @@ package struct BlockFile: Hashable, Sendable {
   package init(handle: NfsFh4, change: Changeid4, size: UInt64, blockBytes: Int) {
     self.handle = handle.detached()
     id = FileID(hashing: handle.bytes)
-    version = FileVersion(
-      file: FileID(high: id.high, low: id.low ^ UInt64(blockBytes)), change: change)
+    version = FileVersion(handle: handle.bytes, change: change, blockBytes: blockBytes)
     self.size = size
   }
 
