@@ -15,7 +15,7 @@ protocol CallbackPath: Sendable {
   /// Calls a procedure on the client. Thread-safe.
   func call(
     program: UInt32, version: UInt32, procedure: UInt32, credential: OpaqueAuth,
-    arguments: ByteBuffer, timeout: TimeAmount
+    arguments: ByteBuffer, payload: [ByteBuffer], timeout: TimeAmount
   ) -> EventLoopFuture<ByteBuffer>
 }
 
@@ -243,7 +243,7 @@ final class CallbackSender: Sendable {
     job.directive.append(to: &compound, layoutType: layoutType)
     connection.call(
       program: ticket.program, version: NFS4.cbVersion, procedure: NFS4.CB_COMPOUND,
-      credential: ticket.credential, arguments: compound.finish(),
+      credential: ticket.credential, arguments: compound.finish(), payload: [],
       timeout: min(Self.replyTimeout, max(.milliseconds(1), job.deadline - now()))
     ).whenComplete { result in
       self.finish(job, ticket: ticket, Self.reply(result, to: job.directive))

@@ -465,7 +465,8 @@ final class RPCChannelHandler: ChannelDuplexHandler {
 
   /// - Parameter promises: one for each expected reply, in the order of their XIDs.
   func sendCall(
-    _ call: RPCCall, timeout: TimeAmount, promises: some Collection<EventLoopPromise<ByteBuffer>>
+    _ call: RPCCall, payload: [ByteBuffer] = [], timeout: TimeAmount,
+    promises: some Collection<EventLoopPromise<ByteBuffer>>
   ) {
     guard let context, outstanding.count + promises.count <= limits.callsOutstanding else {
       let error: RPCCallError = self.context == nil ? .closed : .tooManyCalls
@@ -483,11 +484,13 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     }
     watchForOverdue(at: deadline, context)
     writeGathered(context)
-    var head = context.channel.allocator.buffer(capacity: 128 + call.arguments.readableBytes)
+    let copiedBytes = payload.reduce(0) { $0 + min($1.readableBytes, Self.copyLimitBytes) }
+    var head = context.channel.allocator.buffer(
+      capacity: 128 + call.arguments.readableBytes + copiedBytes)
     head.writeInteger(UInt32(0))
     var encoder = XDREncoder(head)
     call.encode(to: &encoder)
-    write(headed: &encoder, payload: [], context)
+    write(headed: &encoder, payload: payload, context)
     if !isReading, !isCorked { flushIfNeeded(context) }
   }
 

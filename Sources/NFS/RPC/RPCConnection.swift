@@ -195,21 +195,24 @@ public final class RPCConnection: Sendable {
   }
 
   /// Calls a procedure on the remote side. Thread-safe.
+  /// - Parameter payload: further bytes of the arguments. Large buffers are not copied.
   /// - Returns: the results that follow the header of a successful reply. Fails with
   ///   `RPCCallError`.
   public func call(
     program: UInt32, version: UInt32, procedure: UInt32, credential: OpaqueAuth = .none,
-    arguments: ByteBuffer, timeout: TimeAmount
+    arguments: ByteBuffer, payload: [ByteBuffer] = [], timeout: TimeAmount
   ) -> EventLoopFuture<ByteBuffer> {
     let promise = eventLoop.makePromise(of: ByteBuffer.self)
     let call = RPCCall(
       xid: 0, prog: program, vers: version, proc: procedure, cred: credential,
       arguments: arguments)
     if eventLoop.inEventLoop {
-      handler.value.sendCall(call, timeout: timeout, promises: CollectionOfOne(promise))
+      handler.value.sendCall(
+        call, payload: payload, timeout: timeout, promises: CollectionOfOne(promise))
     } else {
       eventLoop.execute {
-        self.handler.value.sendCall(call, timeout: timeout, promises: CollectionOfOne(promise))
+        self.handler.value.sendCall(
+          call, payload: payload, timeout: timeout, promises: CollectionOfOne(promise))
       }
     }
     return promise.futureResult

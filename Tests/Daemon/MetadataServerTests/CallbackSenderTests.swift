@@ -44,7 +44,7 @@ private final class ScriptedPath: CallbackPath {
 
   func call(
     program: UInt32, version: UInt32, procedure: UInt32, credential: OpaqueAuth,
-    arguments: ByteBuffer, timeout: TimeAmount
+    arguments: ByteBuffer, payload: [ByteBuffer], timeout: TimeAmount
   ) -> EventLoopFuture<ByteBuffer> {
     var decoder = XDRDecoder(arguments)
     guard (try? CbCompoundArguments(from: &decoder)) != nil, (try? decoder.uint32()) != nil,

@@ -244,7 +244,7 @@ final class MountServer: Sendable {
   func ask(_ question: ADMIT1args, for call: Call, completion: @escaping @Sendable (Bool) -> Void) {
     guard let relay = call.relay, relay.isConnected else { return completion(false) }
     let (caller, epoch) = (call.context.caller, lease.withCache { $0.epoch })
-    _ = relay.send(question.xdr, to: .ADMIT, as: call.request.cred) { [lease] result, sentAt in
+    _ = relay.send([question.xdr], to: .ADMIT, as: call.request.cred) { [lease] result, sentAt in
       guard let verdict = try? ADMIT1res(xdr: result.get()) else { return completion(false) }
       let now = MonotonicClock.now()
       lease.withCache {

@@ -23,7 +23,7 @@ final class Relay: @unchecked Sendable {
   private struct Message {
     /// Nil for a COMPOUND.
     let procedure: BlockProtocol.Procedure?
-    let arguments: ByteBuffer
+    let arguments: [ByteBuffer]
     let credential: OpaqueAuth
     let completion: Completion
     var wasSent = false
@@ -60,7 +60,7 @@ final class Relay: @unchecked Sendable {
   /// - Parameter completion: called once on the event loop, unless the call is cancelled.
   /// - Returns: a number for `cancel`.
   func send(
-    _ arguments: ByteBuffer, to procedure: BlockProtocol.Procedure? = nil,
+    _ arguments: [ByteBuffer], to procedure: BlockProtocol.Procedure? = nil,
     as credential: OpaqueAuth,
     completion: @escaping Completion
   ) -> UInt64 {
@@ -104,7 +104,8 @@ final class Relay: @unchecked Sendable {
       ?? (NFS4.program, NFS4.version, NFS4.PROC_COMPOUND)
     upstream.call(
       program: program, version: version, procedure: procedure,
-      credential: message.credential, arguments: message.arguments, timeout: Self.callTimeout
+      credential: message.credential, arguments: ByteBuffer(), payload: message.arguments,
+      timeout: Self.callTimeout
     ).whenComplete { result in
       let result = result.mapError { $0 as? RPCCallError ?? .closed }
       switch result {
@@ -180,7 +181,7 @@ final class Relay: @unchecked Sendable {
     func received(_ call: RPCCall, on connection: RPCConnection) {
       client.call(
         program: call.prog, version: call.vers, procedure: call.proc, credential: call.cred,
-        arguments: call.arguments, timeout: MetadataClient.requestTimeout
+        arguments: ByteBuffer(), payload: [call.arguments], timeout: MetadataClient.requestTimeout
       ).whenComplete { connection.reply(xid: call.xid, RelayedReply($0)) }
     }
   }

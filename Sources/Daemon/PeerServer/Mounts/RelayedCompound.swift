@@ -15,8 +15,11 @@ struct RelayedCompound: Sendable {
     }
   }
 
-  /// The bytes to send.
-  private(set) var arguments: ByteBuffer
+  /// A copy of the start of the arguments, up to the last field that has been rewritten.
+  private var rewritten = ByteBuffer()
+  /// The rest, which is not copied because it can hold the data of a WRITE.
+  private var unchanged: ByteBuffer
+  private let byteCount: Int
   let minorversion: UInt32
   /// The operations up to the first one that cannot be decoded.
   private(set) var operations: [Operation] = []
@@ -28,7 +31,7 @@ struct RelayedCompound: Sendable {
   init?(_ arguments: ByteBuffer) {
     var decoder = XDRDecoder(arguments)
     guard let header = try? CompoundArguments(from: &decoder) else { return nil }
-    (self.arguments, minorversion) = (arguments, header.minorversion)
+    (unchanged, byteCount, minorversion) = (arguments, arguments.readableBytes, header.minorversion)
     let countIndex = index(of: decoder) - 4
     while operations.count < header.operationCount {
       let opnum = (try? decoder.uint32()).flatMap(NfsOpnum4.init) ?? .OP_ILLEGAL
@@ -40,7 +43,7 @@ struct RelayedCompound: Sendable {
       let operation = Operation(opnum: opnum, rest: decoder)
       guard (try? OperationCatalogue.skipArguments(of: opnum, from: &decoder)) == true else {
         // The MDS reports the error. It must not run anything that the peer has not seen.
-        self.arguments.setInteger(UInt32(operations.count + 1), at: countIndex)
+        replace(at: countIndex, with: ByteBuffer(integer: UInt32(operations.count + 1)))
         break
       }
       operations.append(operation)
@@ -48,10 +51,14 @@ struct RelayedCompound: Sendable {
     // The peer keeps a slot for its own calls.
     if let first = operations.first, let wanted = first.arguments(CREATE_SESSION.self) {
       let slots = wanted.foreChanAttrs.maxrequests
-      self.arguments.setInteger(
-        slots == 0 ? 0 : max(slots, slots &+ 1), at: index(of: first.rest) + 36)
+      replace(
+        at: index(of: first.rest) + 36,
+        with: ByteBuffer(integer: slots == 0 ? 0 : max(slots, slots &+ 1)))
     }
   }
+
+  /// The bytes to send.
+  var arguments: [ByteBuffer] { [rewritten, unchanged] }
 
   /// Whether the COMPOUND changes nothing, so that it does no harm if it runs late.
   var isReadOnly: Bool {
@@ -71,12 +78,12 @@ struct RelayedCompound: Sendable {
   {
     for operation in operations {
       for offset in Self.stateidOffsets(of: operation) {
-        let position = index(of: operation.rest) + offset
-        guard let bytes = arguments.getSlice(at: position, length: 16),
+        let rest = operation.rest.remainder
+        guard let bytes = rest.getSlice(at: rest.readerIndex + offset, length: 16),
           let sent = try? Stateid4(xdr: bytes), case let new = try stateid(sent, operation.opnum),
           new != sent
         else { continue }
-        arguments.setBuffer(new.xdr, at: position)
+        replace(at: index(of: operation.rest) + offset, with: new.xdr)
       }
     }
   }
@@ -96,7 +103,12 @@ struct RelayedCompound: Sendable {
     }
   }
 
-  private func index(of decoder: XDRDecoder) -> Int {
-    arguments.writerIndex - decoder.remainingBytes
+  private func index(of decoder: XDRDecoder) -> Int { byteCount - decoder.remainingBytes }
+
+  private mutating func replace(at index: Int, with bytes: ByteBuffer) {
+    let missing = max(0, index + bytes.readableBytes - rewritten.readableBytes)
+    guard let start = unchanged.readSlice(length: missing) else { return }
+    rewritten.writeImmutableBuffer(start)
+    rewritten.setBuffer(bytes, at: index)
   }
 }
