@@ -487,8 +487,9 @@ final class DataServer: RPCService {
       sessions.release(call.run)
       call.connection.reply(xid: call.request.xid, reply)
     }
-    waiting.limitStalls { [isReadOnly = compound.isReadOnly] in
-      relay.cancel(message, evenIfSent: isReadOnly)
+    // After NFS4ERR_DELAY the client sends a new call, which the MDS would run a second time.
+    waiting.limitStalls { [isReadOnly = compound.isReadOnly, ticket = call.run.ticket] in
+      (isReadOnly || ticket?.isRetry == false) && relay.cancel(message, evenIfSent: isReadOnly)
     } giveUp: { [self] in
       delay(&$0)
     }

@@ -26,7 +26,8 @@ final class Relay: @unchecked Sendable {
     let arguments: [ByteBuffer]
     let credential: OpaqueAuth
     let completion: Completion
-    var wasSent = false
+    /// Whether the MDS may have received the call.
+    var wasSent: Bool
   }
 
   /// How long a call may take before the connection is replaced, as in Linux's default `timeo`.
@@ -49,6 +50,7 @@ final class Relay: @unchecked Sendable {
   private var messages: [UInt64: Message] = [:]
   private var lastMessage: UInt64 = 0
   private var isClosed = false
+  private var hasEverConnected = false
 
   init(for connection: RPCConnection, client: MetadataClient) {
     (self.connection, self.client) = (connection, client)
@@ -67,8 +69,10 @@ final class Relay: @unchecked Sendable {
     connection.eventLoop.assertInEventLoop()
     lastMessage += 1
     let number = lastMessage
+    // A client starts a connection with its unanswered calls, which another relay may have sent.
     messages[number] = Message(
-      procedure: procedure, arguments: arguments, credential: credential, completion: completion)
+      procedure: procedure, arguments: arguments, credential: credential, completion: completion,
+      wasSent: !hasEverConnected)
     if isClosed { fail(.closed) } else if upstream == nil { connect() } else { transmit(number) }
     return number
   }
@@ -162,7 +166,7 @@ final class Relay: @unchecked Sendable {
       opened?.close()
       return fail(.refused(.authError(.AUTH_TOOWEAK)))
     }
-    upstream = opened
+    (upstream, hasEverConnected) = (opened, true)
     opened.resetUnlessConfirmed(within: Self.silenceLimit)
     for number in messages.keys.sorted() { transmit(number) }
     opened.channel.closeFuture.whenComplete { _ in

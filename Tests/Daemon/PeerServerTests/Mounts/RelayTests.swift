@@ -6,6 +6,8 @@ import ONCRPC
 import RawNFS
 import Testing
 
+@testable import PeerServer
+
 /// Calls of a mount that the peer passes to the MDS. The export /rw is writable.
 @Suite struct RelayTests {
   private func withMount(_ body: (InProcessCluster, RawClient) throws -> Void) async throws {
@@ -139,6 +141,57 @@ import Testing
       try cluster.mds.start()
       #expect(try statuses(47) == [.NFS4ERR_BADSESSION])
     }
+  }
+
+  @Test("a stalled change on a new connection keeps its slot, because the MDS may have run it")
+  func stalledRetry() async throws {
+    try await withMount { cluster, first in
+      let directory = try first.lookup("rw")
+      try cluster.mds.stop()
+      let client = RawClient(try connect(to: cluster.peers[0]), sharing: first)
+      let calls = client.session.slots.indices.map { slot in
+        client.call(
+          client.request(slot: slot) {
+            guard slot < 62 else { return $0.append(PUTROOTFH.self, Void4()) }
+            $0.append(PUTFH.self, PUTFH4args(object: directory))
+            $0.append(REMOVE.self, REMOVE4args(target: Array("file".utf8)))
+          })
+      }
+      for call in calls { client.connection.sendRecord(call.record) }
+      let reply = try #require(try client.connection.receiveRecord())
+      #expect(reply.getInteger(at: reply.readerIndex) == calls.last?.xid)
+    }
+  }
+
+  @Test("a call whose length is not a multiple of four is relayed")
+  func unaligned() async throws {
+    try await withMount { _, client in
+      let call = client.call(client.request(slot: 0) { $0.append(PUTROOTFH.self, Void4()) })
+      var record = call.record
+      record.writeInteger(UInt8(0))
+      client.connection.sendRecord(record)
+      _ = try #require(try client.connection.receiveRecord())
+    }
+  }
+
+  @Test("a WRITE's stateid is replaced without a copy of its data")
+  func translated() throws {
+    func arguments(seqid: UInt32) -> ByteBuffer {
+      var builder = CompoundBuilder(minorversion: 2)
+      let stateid = Stateid4(seqid: seqid, other: Stateid4.anonymous.other)
+      let data = ByteBuffer(repeating: 1, count: 1 << 20)
+      builder.append(
+        WRITE.self, WRITE4args(stateid: stateid, offset: 0, stable: .UNSTABLE4, data: data))
+      return builder.finish()
+    }
+    func end(of bytes: ByteBuffer?) -> Int? {
+      bytes?.withUnsafeReadableBytes { Int(bitPattern: $0.baseAddress) + $0.count }
+    }
+    let received = arguments(seqid: 1)
+    var compound = try #require(RelayedCompound(received))
+    try compound.translate { stateid, _ in Stateid4(seqid: 2, other: stateid.other) }
+    #expect(compound.arguments.joined() == arguments(seqid: 2))
+    #expect(end(of: compound.arguments.last) == end(of: received))
   }
 
   @Test("a data server's session is replaced by the MDS's when its client mounts the peer")
