@@ -102,6 +102,13 @@ def test_the_mds_has_the_capabilities_of_its_systemd_unit():
     assert set(mds["securityContext"]["capabilities"]["add"]) == set(needed) - {"NET_BIND_SERVICE"}
 
 
+def test_only_a_peer_that_relays_writes_has_a_capability():
+    for export, added in ("models", None), ("home", ["SYS_RESOURCE"]):
+        objects = render("--set", f"exports.{export}.options.serve.metadata=true")
+        peer = objects["DaemonSet", "p2pnfs-peer"]["spec"]["template"]["spec"]["containers"][0]
+        assert peer["securityContext"]["capabilities"].get("add") == added
+
+
 def test_only_the_volumes_of_a_read_only_export_are_mounted_read_only():
     objects = render("--set", "exports.home.claimNamespaces={default}")
     options = {name.split(".")[2]: set(item["spec"]["mountOptions"])

@@ -328,9 +328,10 @@ def test_a_cluster_runs_from_the_image(dist, scratch):
         skopeo copy oci-archive:{artefact(dist, 'oci')} oci:layout:test
         mkdir rootfs
         for layer in $(skopeo inspect oci:layout:test | jq -r '.Layers[]' | tr : /); do
-          tar -xf layout/blobs/$layer -C rootfs
+          tar --xattrs --xattrs-include=security.capability -xf layout/blobs/$layer -C rootfs
         done
         umoci raw runtime-config --image layout:test --rootfs rootfs config.json""", cwd=bundle)
+    assert "cap_sys_resource=p" in run("/usr/sbin/getcap rootfs/usr/bin/p2pnfsd", cwd=bundle).stdout
     defaults = (bundle / "config.json").read_text()
     assert json.loads(defaults)["process"]["args"] == ["/usr/bin/p2pnfsd"]
     assert json.loads(defaults)["process"]["user"]["uid"] == 990

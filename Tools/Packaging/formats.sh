@@ -110,14 +110,20 @@ image_base() {
 }
 
 make_oci() {
-  need_packages umoci jq
+  need_packages umoci jq fakeroot libcap2-bin
   image_base base
   archive -C base . >base.tar
   # A new volume inherits its mount point's owner.
   mkdir -p owned/var/cache/p2pnfs
   tar --append -f base.tar --mtime="@$SOURCE_DATE_EPOCH" --owner=990 --group=990 --numeric-owner \
     -C owned ./var/cache/p2pnfs
-  archive -C "$stage" --no-recursion usr/bin/{p2pnfsd,p2pnfs} \
+  # A user other than root gets a container's capability only if the program's file permits it too.
+  # fakeroot shows that attribute to tar without changing the file.
+  # shellcheck disable=SC2016 # The inner shell expands these.
+  SOURCE_DATE_EPOCH=$SOURCE_DATE_EPOCH fakeroot bash -ec "$(declare -f archive)"'
+    cd "$0"; /usr/sbin/setcap cap_sys_resource=p "$1"
+    archive --xattrs --xattrs-include=security.capability --pax-option=delete=atime,delete=ctime \
+      --no-recursion "$@"' "$stage" usr/bin/{p2pnfsd,p2pnfs} \
     usr/share/doc/p2pnfs/{,copyright,THIRD-PARTY-NOTICES,sbom.cdx.json} >programs.tar
 
   local label=--config.label=org.opencontainers.image created digest layer

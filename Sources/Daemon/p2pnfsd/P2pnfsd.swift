@@ -224,7 +224,8 @@ struct P2pnfsd: AsyncParsableCommand {
   /// Runs this program as a child process under the watchdog.
   /// - Returns: the exit status.
   private func supervise(_ settings: NodeSettings) throws -> Int32 {
-    try Supervisor(
+    IOFlusher.enable()
+    return try Supervisor(
       arguments: CommandLine.arguments, logger: Self.logger(settings),
       keptSockets: ServiceManager.storedSockets(), onKeep: { ServiceManager.store($0) },
       onCheck: { ServiceManager.beat() }

@@ -1,6 +1,13 @@
 {{- $name := include "p2pnfs.name" . }}
 {{- $peer := .Values.peer }}
 {{- $labels := include "p2pnfs.podLabels" (list . "peer") }}
+{{- /* A peer that relays writes needs the capability for PR_SET_IO_FLUSHER. */}}
+{{- $privileges := list . 990 }}
+{{- range .Values.exports }}
+{{- if and (include "p2pnfs.isWritable" .) (regexMatch `[".]metadata":true` (toJson .options)) }}
+{{- $privileges = list $ 990 "SYS_RESOURCE" }}
+{{- end }}
+{{- end }}
 {{- $nodes := list (dict "key" "kubernetes.io/os" "operator" "In" "values" (list "linux")) }}
 {{- if not $peer.runOnControlPlane }}
 {{- $nodes = append $nodes (dict "key" "node-role.kubernetes.io/control-plane" "operator" "DoesNotExist") }}
@@ -80,7 +87,7 @@ spec:
         {{- end }}
       containers:
         - name: peer
-          {{- include "p2pnfs.container" (list . 990) | nindent 10 }}
+          {{- include "p2pnfs.container" $privileges | nindent 10 }}
           args: [--config, /etc/p2pnfs/peer.yml, --auto-reload]
           # A replaced pod must not wait for the node's mounts, which its successor serves. If
           # systemd stops the container at shutdown, this hook does not run and the peer waits.

@@ -475,6 +475,11 @@ final class DataServer: RPCService {
     } catch {
       return divert(&call, error)
     }
+    if !IOFlusher.isEnabled, compound.operations.contains(where: { $0.opnum == .OP_WRITE }),
+      call.connection.isFromThisHost
+    {
+      problems.report(Problem(.mountWritesMayHang, subject: "this host"), for: .seconds(600))
+    }
     let waiting = WaitingCall(call)
     let message = mounts.send(
       compound, as: call.request.cred, by: call.context.caller, on: relay, reason
