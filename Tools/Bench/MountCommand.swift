@@ -11,7 +11,7 @@ import Terminal
 struct MountCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "mount",
-    abstract: "Measure READs through a peer's mount, and how changes and faults affect it.",
+    abstract: "Measure a peer's mount: READs, WRITEs, and the effect of changes and faults.",
     discussion: "The clients run in user space. docs/reference/benchmarks.md explains the results.")
 
   @Option(help: "The number of times that each measurement is repeated.")
@@ -26,14 +26,16 @@ struct MountCommand: AsyncParsableCommand {
     try await report(json: json) {
       try await Network.temporary { network in
         let bed = try await MountTestBed(on: network, rounds: rounds)
-        return try await bed.cachedReads() + bed.newFiles() + bed.deadNode() + bed.stalledReads()
+        let rates = try await bed.cachedReads() + bed.writes()
+        return try await rates + bed.newFiles() + bed.deadNode() + bed.stalledReads()
       }
     }
   }
 }
 
 /// /env has the files that are read. /shared has one directory for each change, and is writable as
-/// /rw. The first peer holds a whole file in RAM, and the second almost nothing.
+/// /rw. /out has the files that are written. The first peer holds a whole file in RAM, and the second
+/// almost nothing.
 private struct MountTestBed {
   /// Passes a client from the thread that connected it to the one thread that uses it.
   private struct Moved<Value>: @unchecked Sendable {
@@ -54,11 +56,15 @@ private struct MountTestBed {
       try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
       try Data().write(to: URL(filePath: path + "/old"))
     }
+    let out = network.directory + "/out"
+    try FileManager.default.createDirectory(atPath: out, withIntermediateDirectories: true)
+    for name in ["mount", "plain"] { try Data().write(to: URL(filePath: "\(out)/\(name)")) }
     try await cluster.mds.start {
       $0.exports = [
         Export(path: cluster.exportPath, pseudo: "/env", servesMetadata: true),
         Export(path: shared, pseudo: "/shared", servesMetadata: true),
         Export(path: shared, pseudo: "/rw", isWritable: true, squash: .none),
+        Export(path: out, pseudo: "/out", isWritable: true, squash: .none, servesMetadata: true),
       ]
     }
     cluster.peers[1].configuration.cache.memoryBytes = 1 << 20
@@ -70,10 +76,10 @@ private struct MountTestBed {
     ClientIdentity(name: UUID().uuidString, verifier: 1, uid: 0)
   }
 
-  private func session(at node: Node) async throws -> PlainSession {
+  private func session(at node: Node, slots: Int = 1) async throws -> PlainSession {
     try await node.inside {
       let client = PlainClient(ServerAddress(host: node.address), as: Self.identity())
-      return Moved(value: try client.session(slotCount: 1))
+      return Moved(value: try client.session(slotCount: slots))
     }.value
   }
 
@@ -150,6 +156,25 @@ private struct MountTestBed {
         })
     }
     return metrics
+  }
+
+  func writes() async throws -> [Metric] {
+    let mount = try await session(at: cluster.nodes[0], slots: 8)
+      .writeLoad("mount", in: "/out", seconds: 2)
+    let plain = try await cluster.nodes[0].inside {
+      let client = PlainClient(ServerAddress(host: cluster.mds.node.address), as: Self.identity())
+      return Moved(
+        value: try client.session(slotCount: 8).writeLoad("plain", in: "/.direct/out", seconds: 2))
+    }.value
+    return Metric.medians(
+      try (0..<rounds).map { _ in
+        let (first, second) = try (mount.run().turnsPerSecond, plain.run().turnsPerSecond)
+        return [
+          Metric("write_1m_mount", "1 MiB WRITEs per second, mount", first, .number),
+          Metric("write_1m_plain", "  plain NFS", second, .number),
+          Metric("write_1m_ratio", "  mount over plain NFS", first / second, .ratio),
+        ]
+      })
   }
 
   func newFiles() async throws -> [Metric] {
