@@ -23,6 +23,8 @@ struct SharedCluster: SuiteTrait, TestScoping {
   var breaks = 0
   /// Whether each client uses its node's address, as its peer does.
   var sharesAddresses = false
+  /// Whether the export has `serve.metadata` and `serve.private`, and each client mounts its peer.
+  var mountsPeers = false
   /// Changes the cluster before the MDS starts.
   var prepare: @Sendable (Cluster) -> Void = { _ in }
 
@@ -53,6 +55,7 @@ actor StockCluster {
   nonisolated let tree: Tree
   /// Breaks the clients' connections to the MDS.
   private var relay: Relay?
+  private let mountsPeers: Bool
   private var mountedOptions: [Int: String] = [:]
   private var expectations: [[String]: String] = [:]
 
@@ -62,9 +65,9 @@ actor StockCluster {
 
   fileprivate init(_ plan: SharedCluster, on network: Network) async throws {
     let base = try await Cluster(on: network, nodeCount: plan.nodeCount, racks: plan.racks)
-    self.base = base
+    (self.base, mountsPeers) = (base, plan.mountsPeers)
     async let booted = base.bootGuests(
-      userland: .whole, sharesNodeAddress: plan.sharesAddresses,
+      userland: .whole, sharesNodeAddress: plan.sharesAddresses || plan.mountsPeers,
       modules: Guest.supportsTLS ? Guest.tlsModules : [])
     tree = try await Tree.build(
       at: base.exportPath + "/tree", fileCount: plan.fileCount, byteCount: plan.byteCount,
@@ -73,6 +76,8 @@ actor StockCluster {
     let settled = ContinuousClock.now + Cluster.settlingTime
     base.mds.configuration.exports[0].isWritable = plan.isWritable
     base.mds.configuration.exports[0].squash = plan.squash
+    base.mds.configuration.exports[0].servesMetadata = plan.mountsPeers
+    base.mds.configuration.exports[0].servesPrivate = plan.mountsPeers
     base.mds.configuration.leaseSeconds = plan.leaseSeconds
     plan.prepare(base)
     try await base.mds.start()
@@ -116,10 +121,21 @@ actor StockCluster {
     let options = wanted ?? mountedOptions[index] ?? "vers=4.2"
     if mountedOptions[index] == options { return guests[index] }
     if mountedOptions[index] != nil { try await unmount(index) }
-    try await guests[index].mount(
-      base.mds.node.address, path: "/export", options: options, port: relay == nil ? 2049 : 2050)
+    let (guest, mds) = (guests[index], base.mds.node.address)
+    if mountsPeers {
+      try await peer(index)
+      try await guest.mountFromPeer(mds, path: "/export", at: mountPoint, options: options)
+    } else {
+      try await guest.mount(
+        mds, path: "/export", options: options, port: relay == nil ? 2049 : 2050)
+    }
     mountedOptions[index] = options
-    return guests[index]
+    return guest
+  }
+
+  /// Returns an ordinary user's shell on ``client(_:options:)``.
+  func user(_ index: Int, options: String? = nil) async throws -> UserShell {
+    UserShell(guest: try await client(index, options: options))
   }
 
   func unmount(_ index: Int, within limit: Duration = .seconds(60)) async throws {
@@ -132,6 +148,14 @@ actor StockCluster {
     let host = base.exportPath + "/" + name
     try FileManager.default.createDirectory(atPath: host, withIntermediateDirectories: true)
     return (mountPoint + "/" + name, host)
+  }
+
+  /// Creates a directory like ``makeFolder(_:)`` that only the group of ``UserShell`` may use.
+  nonisolated func makeProject(_ name: String) throws -> (guest: String, host: String) {
+    let paths = try makeFolder(name)
+    try FileManager.default.setAttributes(
+      [.groupOwnerAccountID: UserShell.id, .posixPermissions: 0o2770], ofItemAtPath: paths.host)
+    return paths
   }
 
   /// Runs a shell command on the host, in a directory of the export.
@@ -156,6 +180,27 @@ actor StockCluster {
     within limit: Duration = .seconds(120)
   ) async throws -> String {
     try await guest.start(command, in: folder).check(within: limit)
+  }
+}
+
+/// Runs commands in a guest as an ordinary user.
+struct UserShell {
+  /// The user and group ID. In a user namespace, the MDS can act only as root.
+  static let id: UInt32 = WorkingClients.ExportOptionTests.hasOtherUsers ? 1000 : 0
+
+  let guest: Guest
+
+  func start(_ command: String) throws -> Guest.Job {
+    try guest.start(command, as: Guest.User(uid: Self.id, gid: Self.id))
+  }
+
+  func run(_ command: String, within limit: Duration = .seconds(60)) async throws -> CommandOutput {
+    try await start(command).output(within: limit)
+  }
+
+  @discardableResult
+  func check(_ command: String, within limit: Duration = .seconds(60)) async throws -> String {
+    try await start(command).check(within: limit)
   }
 }
 

@@ -17,9 +17,9 @@ extension WorkingClients.WorkTests {
   @Test("a C library is extracted and built on the mount, and runs on another client")
   func compile() async throws {
     let cluster = try SharedCluster.get()
-    let inside = try cluster.makeFolder("compile").guest
-    let (first, second) = (try await cluster.client(0), try await cluster.client(1))
-    let source = try first.put(copyOf: try librarySource(), as: "yaml")
+    let inside = try cluster.makeProject("compile").guest
+    let (first, second) = (try await cluster.user(0), try await cluster.user(1))
+    let source = try first.guest.put(copyOf: try librarySource(), as: "yaml")
     let made = try await first.check(
       """
       set -e; tar -C \(source) -cf /tmp/yaml.tar .; cd \(inside); tar xf /tmp/yaml.tar
@@ -74,8 +74,8 @@ extension WorkingClients.WorkTests {
   @Test("fio verifies every block that it wrote, on the same client and on another one")
   func fio() async throws {
     let cluster = try SharedCluster.get()
-    let inside = try cluster.makeFolder("fio").guest
-    let guests = [try await cluster.client(0), try await cluster.client(1)]
+    let inside = try cluster.makeProject("fio").guest
+    let clients = [try await cluster.user(0), try await cluster.user(1)]
     func command(_ index: Int, _ more: String) -> String {
       """
       fio --name=job --filename=\(inside)/file\(index) --size=8m --bsrange=512-128k --rw=randwrite \
@@ -83,22 +83,22 @@ extension WorkingClients.WorkTests {
         --minimal \(more) > /dev/null
       """
     }
-    let writing = try guests.enumerated().map { try $1.start(command($0, "--do_verify=1")) }
+    let writing = try clients.enumerated().map { try $1.start(command($0, "--do_verify=1")) }
     for job in writing { try await job.check(within: .seconds(120)) }
-    let reading = try guests.enumerated().map { try $1.start(command(1 - $0, "--verify_only")) }
+    let reading = try clients.enumerated().map { try $1.start(command(1 - $0, "--verify_only")) }
     for job in reading { try await job.check(within: .seconds(120)) }
   }
 
   @Test("when two clients race to rename the same files, exactly one wins each file")
   func renameRace() async throws {
     let cluster = try SharedCluster.get()
-    let inside = try cluster.makeFolder("race").guest
-    let guests = [try await cluster.client(0), try await cluster.client(1)]
-    try await guests[0].check(
+    let inside = try cluster.makeProject("race").guest
+    let clients = [try await cluster.user(0), try await cluster.user(1)]
+    try await clients[0].check(
       "cd \(inside); mkdir pool 0 1; for n in $(seq 200); do echo $n > pool/$n; done")
     // Unlike mv, Perl does not check the file before it renames it.
-    let jobs = try guests.indices.map { index in
-      try guests[index].start(
+    let jobs = try clients.indices.map { index in
+      try clients[index].start(
         """
         cd \(inside)
         perl -e 'for (1..200) { $taken++ if rename("pool/$_", "\(index)/$_") } print "$taken\n"'

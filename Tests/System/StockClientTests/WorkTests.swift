@@ -12,9 +12,9 @@ extension WorkingClients {
     @Test("git commits, clones, packs and checks a repository of thousands of objects")
     func git() async throws {
       let cluster = try SharedCluster.get()
-      let inside = try cluster.makeFolder("git").guest
+      let inside = try cluster.makeProject("git").guest
       let peer = try await cluster.peer(0)
-      let (first, second) = (try await cluster.client(0), try await cluster.client(1))
+      let (first, second) = (try await cluster.user(0), try await cluster.user(1))
       let identity = "-c user.name=lab -c user.email=lab@localhost -c gc.auto=0"
       try await first.check(
         """
@@ -41,7 +41,8 @@ extension WorkingClients {
         """, within: .seconds(240))
       #expect(checked == "2000\n3 2 1 one 3\n")
       let host = try await cluster.onHost(
-        "cd git/clone && git fsck --full --strict 2>&1; git status --porcelain")
+        "cd git/clone; export SUDO_UID=\(UserShell.id); git fsck --full --strict 2>&1; git status -s"
+      )
       #expect(host == "")
       #expect(try await peer.readBytes() > 0)
     }
@@ -66,12 +67,12 @@ extension WorkingClients {
     @Test("a database that two clients write concurrently loses no row and is not corrupted")
     func database() async throws {
       let cluster = try SharedCluster.get()
-      let inside = try cluster.makeFolder("database").guest
-      let guests = [try await cluster.client(0), try await cluster.client(1)]
-      try await guests[0].check(
+      let inside = try cluster.makeProject("database").guest
+      let clients = [try await cluster.user(0), try await cluster.user(1)]
+      try await clients[0].check(
         "sqlite3 \(inside)/db 'create table t (who int, number int, text text)'")
-      let jobs = try guests.enumerated().map { index, guest in
-        try guest.start(
+      let jobs = try clients.enumerated().map { index, client in
+        try client.start(
           """
           set -e
           for number in $(seq 30); do
@@ -82,9 +83,9 @@ extension WorkingClients {
       }
       for job in jobs { try await job.check(within: .seconds(180)) }
       let query = "pragma integrity_check; select who, count(distinct number) from t group by who"
-      for guest in guests {
+      for client in clients {
         #expect(
-          try await guest.check("sqlite3 \(inside)/db '\(query)'") == "ok\n0|30\n1|30\n")
+          try await client.check("sqlite3 \(inside)/db '\(query)'") == "ok\n0|30\n1|30\n")
       }
       #expect(try await cluster.onHost("sqlite3 database/db '\(query)'") == "ok\n0|30\n1|30\n")
     }

@@ -15,10 +15,10 @@ extension WorkingClients {
       arguments: ["4.1", "4.2"])
     func content(version: String) async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try cluster.makeFolder("content\(version)")
-      let guest = try await cluster.client(0, options: "vers=\(version)")
+      let (inside, outside) = try cluster.makeProject("content\(version)")
+      let client = try await cluster.user(0, options: "vers=\(version)")
       let local = "/tmp/content\(version)"
-      let seen = try await guest.check(
+      let seen = try await client.check(
         """
         set -e
         for folder in \(inside) \(local); do
@@ -73,9 +73,9 @@ extension WorkingClients {
     @Test("a file that is replaced or removed while open stays readable and writable")
     func open() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try cluster.makeFolder("open")
-      let guest = try await cluster.client(0)
-      let seen = try await guest.check(
+      let (inside, outside) = try cluster.makeProject("open")
+      let client = try await cluster.user(0)
+      let seen = try await client.check(
         """
         set -e; cd \(inside)
         echo old > replaced; echo new > newer; exec 3< replaced; mv newer replaced
@@ -91,8 +91,8 @@ extension WorkingClients {
     @Test("a client with a file open sees another client's replacement by name immediately")
     func replacedElsewhere() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, _) = try cluster.makeFolder("elsewhere")
-      let (reader, writer) = (try await cluster.client(0), try await cluster.client(1))
+      let (inside, _) = try cluster.makeProject("elsewhere")
+      let (reader, writer) = (try await cluster.user(0), try await cluster.user(1))
       try await writer.check("cd \(inside); echo old > file; sleep 2.5")
       let before = try await reader.check(
         """
@@ -149,10 +149,10 @@ extension WorkingClients {
     @Test("extended attributes, holes, allocated space and copies match on the host")
     func minorTwo() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try cluster.makeFolder("minortwo")
-      let guest = try await cluster.client(0, options: "vers=4.2")
-      let before = try await guest.operationCounts()
-      let seen = try await guest.check(
+      let (inside, outside) = try cluster.makeProject("minortwo")
+      let client = try await cluster.user(0, options: "vers=4.2")
+      let before = try await client.guest.operationCounts()
+      let seen = try await client.check(
         """
         set -e; cd \(inside)
         cp \(mountPoint)/source file
@@ -174,7 +174,7 @@ extension WorkingClients {
         .split(separator: "\n").compactMap { Int($0) }
       try #require(blocks.count == 2)
       #expect(blocks[0] - blocks[1] >= 2048)
-      let after = try await guest.operationCounts()
+      let after = try await client.guest.operationCounts()
       let operations = [
         "SETXATTR", "GETXATTR", "LISTXATTRS", "REMOVEXATTR", "ALLOCATE", "DEALLOCATE", "COPY",
       ]
@@ -186,13 +186,13 @@ extension WorkingClients {
     @Test("the server copies a large file with a single asynchronous COPY")
     func longCopy() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try cluster.makeFolder("long")
-      let guest = try await cluster.client(0)
+      let (inside, outside) = try cluster.makeProject("long")
+      let client = try await cluster.user(0)
       try await cluster.onHost("head -c 150000000 /dev/urandom > \(outside)/file")
-      let before = try await guest.operationCounts()["COPY"] ?? 0
-      try await guest.check("cp \(inside)/file \(inside)/copy", within: .seconds(60))
+      let before = try await client.guest.operationCounts()["COPY"] ?? 0
+      try await client.check("cp \(inside)/file \(inside)/copy", within: .seconds(60))
       // A synchronous COPY is limited to 64 MiB, so this file would need three.
-      #expect(try await guest.operationCounts()["COPY"] == before + 1)
+      #expect(try await client.guest.operationCounts()["COPY"] == before + 1)
       let same = "cmp \(outside)/file \(outside)/copy && rm -r \(outside) && echo same"
       #expect(try await cluster.onHost(same) == "same\n")
     }
@@ -200,8 +200,8 @@ extension WorkingClients {
     @Test("one client's lock blocks another client until it is released")
     func locks() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try cluster.makeFolder("locks")
-      let (first, second) = (try await cluster.client(0), try await cluster.client(1))
+      let (inside, outside) = try cluster.makeProject("locks")
+      let (first, second) = (try await cluster.user(0), try await cluster.user(1))
       let holder = try first.start(
         """
         exec 9>> \(inside)/lock; flock -x 9 && touch \(inside)/taken
@@ -236,14 +236,14 @@ extension WorkingClients {
     @Test("a client reclaims its lock after the server is killed, and others cannot take it")
     func locksReclaimed() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try cluster.makeFolder("reclaimed")
-      try Data(count: 1000).write(to: URL(fileURLWithPath: outside + "/file"))
-      let (first, second) = (try await cluster.client(0), try await cluster.client(1))
-      for guest in [first, second] { try await guest.check("rm -f /tmp/give /tmp/taken") }
-      let lock = "\(try first.put(Array(Self.locker.utf8), as: "locker")) \(inside)/file"
-      let same = "\(try second.put(Array(Self.locker.utf8), as: "locker")) \(inside)/file"
+      let inside = try cluster.makeProject("reclaimed").guest
+      let (first, second) = (try await cluster.user(0), try await cluster.user(1))
+      try await first.check("head -c 1000 /dev/zero > \(inside)/file")
+      for client in [first, second] { try await client.check("rm -f /tmp/give /tmp/taken") }
+      let lock = "\(try first.guest.put(Array(Self.locker.utf8), as: "locker")) \(inside)/file"
+      let same = "\(try second.guest.put(Array(Self.locker.utf8), as: "locker")) \(inside)/file"
       let holder = try first.start("perl \(lock)")
-      try await first.wait(for: "/tmp/taken")
+      try await first.guest.wait(for: "/tmp/taken")
       #expect(try await second.run("perl \(same)").status == 3)
 
       try await cluster.crashMDS()
@@ -262,12 +262,12 @@ extension WorkingClients {
     @Test("two clients that append to one file under a lock lose no line")
     func sharedAppend() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, outside) = try cluster.makeFolder("append")
+      let (inside, outside) = try cluster.makeProject("append")
       var jobs: [Guest.Job] = []
       for index in 0..<2 {
-        let guest = try await cluster.client(index)
+        let client = try await cluster.user(index)
         jobs.append(
-          try guest.start(
+          try client.start(
             """
             exec 9>> \(inside)/lock
             for number in $(seq 40); do
@@ -281,6 +281,50 @@ extension WorkingClients {
       #expect(Set(lines).count == 80)
     }
 
+    @Test("when two clients race to create the same files exclusively, exactly one wins each")
+    func exclusiveCreate() async throws {
+      let cluster = try SharedCluster.get()
+      let (inside, outside) = try cluster.makeProject("exclusive")
+      let clients = [try await cluster.user(0), try await cluster.user(1)]
+      // Each client first caches that the names are missing, and waits for the other.
+      let jobs = try clients.enumerated().map { index, client in
+        try client.start(
+          """
+          cd \(inside); perl -MFcntl -e '-e $_ for 1..50; mkdir "ready\(index)";
+            1 until grep(/ready/, glob "*") == 2;
+            for (1..50) {
+              if (sysopen(F, $_, O_WRONLY | O_CREAT | O_EXCL)) { print F \(index); print "$_:\(index)\\n" }
+              else { $!{EEXIST} or die $! }
+            }'
+          """)
+      }
+      var won = ""
+      for job in jobs { won += try await job.check() }
+      #expect(sorted(won) == sorted(try await cluster.onHost("cd \(outside); grep . $(seq 50)")))
+      #expect(won.count(where: \.isNewline) == 50)
+    }
+
+    @Test("after fsync, another client reads the data of a file that is still open")
+    func fsync() async throws {
+      let cluster = try SharedCluster.get()
+      let inside = try cluster.makeProject("fsync").guest
+      let (writer, reader) = (try await cluster.user(0), try await cluster.user(1))
+      let job = try writer.start(
+        """
+        perl -MIO::Handle -e 'open(F, ">", "\(inside)/file") or die $!;
+          for (1..3) {
+            syswrite(F, $_ x 1500000) and F->sync and mkdir "/tmp/synced$_" or die $!;
+            select(undef, undef, undef, 0.05) while -e "/tmp/synced$_";
+          }'
+        """)
+      for round in 1...3 {
+        try await writer.guest.wait(for: "/tmp/synced\(round)")
+        #expect(try await reader.check("tr -cd \(round) < \(inside)/file | wc -c") == "1500000\n")
+        try await writer.check("rmdir /tmp/synced\(round)")
+      }
+      try await job.check()
+    }
+
     /// Returns a command that prints the version on every line, so that a reader can detect mixed
     /// versions.
     private func versionCommand(_ number: Int) -> String {
@@ -292,9 +336,9 @@ extension WorkingClients {
     @Test("a client that opens a file after a writer closed it reads the new data from its peer")
     func closeToOpen() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, _) = try cluster.makeFolder("versions")
+      let (inside, _) = try cluster.makeProject("versions")
       let peer = try await cluster.peer(1)
-      let (writer, reader) = (try await cluster.client(0), try await cluster.client(1))
+      let (writer, reader) = (try await cluster.user(0), try await cluster.user(1))
       let look = "uniq -c \(inside)/file | sed 's/^ *//'"
       // Write in place, by truncation and by replacement, each after the peer has served the
       // previous version.
@@ -310,7 +354,7 @@ extension WorkingClients {
         // The MDS serves the file until it is old enough for peers to cache.
         try await eventually("the peer serves version \(number)") {
           let before = try await peer.readBytes()
-          try await reader.dropCaches()
+          try await reader.guest.dropCaches()
           let seen = try await reader.check(look).trimmingCharacters(in: .newlines)
           #expect(seen == wholeVersion(number))
           return try await peer.readBytes() > before
@@ -321,12 +365,12 @@ extension WorkingClients {
     @Test("a reader never goes back to an older version while another client replaces a file")
     func replacing() async throws {
       let cluster = try SharedCluster.get()
-      let (inside, _) = try cluster.makeFolder("replacing")
+      let (inside, _) = try cluster.makeProject("replacing")
       let peer = try await cluster.peer(1)
-      let (writer, reader) = (try await cluster.client(0), try await cluster.client(1))
+      let (writer, reader) = (try await cluster.user(0), try await cluster.user(1))
       try await writer.check(versionCommand(1000) + " > \(inside)/file")
       try await eventually("the peer has the oldest version") {
-        try await reader.dropCaches()
+        try await reader.guest.dropCaches()
         return try await peer.served { try await reader.check("md5sum \(inside)/file") } > 0
       }
       let writing = try writer.start(
