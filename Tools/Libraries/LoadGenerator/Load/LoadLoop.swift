@@ -92,7 +92,7 @@ final class LoadLoop {
 
   /// Waits for replies or for the next turn to be due, and processes them.
   private func takeReplies() throws {
-    if connections.count == 1, plan.rate == nil {
+    if connections.count == 1, plan.rate == nil, connections[0].isFlushed {
       _ = try connections[0].receive(waits: true)
       return try settle(connections[0], now: monotonicNanoseconds())
     }
