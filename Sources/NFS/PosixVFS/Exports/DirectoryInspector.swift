@@ -162,13 +162,17 @@ public struct DirectoryInspector {
       let reading = try tree.host.reopen(entry.descriptor, flags: flags, as: nil)
       if WriterWatch.isBeingWritten(reading) { return nil }
     }
+    // The server of a network file system may withhold a private file from this one.
+    let isAvailable =
+      classes[index].value.isPublic
+      || object.servesPrivateFiles
+        && (entry.mount.isLocal || (try? Linux.isAccessible(entry.descriptor, mode: R_OK)) == true)
     let age = entry.mount.isLocal ? tree.options.now().seconds &- status.ctime.seconds : 0
     return Details(
       classIndex: index, target: target,
       hasNoExtendedAttributes: entry.mount.hasExtendedAttributes
         && !names.contains { $0.starts(with: "user.".utf8) },
-      isCacheable: (object.servesPrivateFiles || classes[index].value.isPublic)
-        && tree.serveRules.isSelected(object),
+      isCacheable: isAvailable && tree.serveRules.isSelected(object),
       age: .seconds(age))
   }
 
