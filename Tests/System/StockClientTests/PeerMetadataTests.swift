@@ -343,6 +343,37 @@ extension StockClients {
     }
 
     @Test(
+      "a program that locks a file at each of ten opens costs the MDS no more than without peers")
+    func locksToRead() async throws {
+      let cluster = try await prepare()
+      try await cluster.onHost(
+        "mkdir locked && cp tree/blocks locked/a.h5 && cp tree/blocks locked/b.h5")
+      let (guest, peer) = (try await referred(1, cluster), try await cluster.peer(1))
+      try await guest.mount(cluster.mds.node.address, path: "/.direct/env", at: "/mnt/control")
+      try await eventually("the peer has the directory") {
+        try await guest.dropCaches()
+        let before = try await peer.metric("p2pnfs_mount_forwarded_calls_total")
+        try await guest.check("ls -l /mnt/env/locked")
+        return try await peer.metric("p2pnfs_mount_forwarded_calls_total") == before
+      }
+      func read(_ file: String, at mount: String) async throws -> [String: Int] {
+        let before = try await guest.operationCounts(at: mount)
+        try await guest.check(
+          "for i in $(seq 10); do (flock -s 0 && cat > /dev/null) < \(mount)/locked/\(file); done")
+        return try await guest.operationCounts(at: mount).merging(before, uniquingKeysWith: -)
+      }
+      func relayed() async throws -> Int {
+        try await peer.metric("p2pnfs_mount_forwarded_calls_total")
+          - peer.metric(#"p2pnfs_mount_relayed_calls_total{reason="renewal"}"#)
+      }
+      let before = try await relayed()
+      #expect(try await read("a.h5", at: "/mnt/env")["LOCK"] == 1)
+      let cost = try await relayed() - before
+      #expect(try await read("b.h5", at: "/mnt/env")["LOCK"] == 0)
+      #expect(try await cost <= read("a.h5", at: "/mnt/control").values.reduce(0, +))
+    }
+
+    @Test(
       "a read lock excludes writers until it is closed, across restarts of the MDS and the peer")
     func locks() async throws {
       let cluster = try await prepare()
