@@ -6,7 +6,8 @@ import Support
 /// A client can know millions of files, so a hint takes only about 12 bytes. It can be wrong, and
 /// the caller must look the file up in that object.
 struct ParentHints: Sendable {
-  /// Hashes of objects by hashes of files. When `recent` is full, it replaces `older`.
+  /// Maps a file's hash to that of the directory object that lists it. When `recent` is full, it
+  /// becomes `older`, and the previous `older` is dropped.
   private typealias Shard = (recent: [UInt32: UInt32], older: [UInt32: UInt32])
 
   /// The table is split, so that growing it never takes long.

@@ -21,8 +21,8 @@ package struct SeenVersions: Sendable {
   var count: Int { changes.count }
 
   /// Records a change attribute that the MDS has just reported.
-  /// - Parameter sentAt: when the request was sent. Replies to overlapping requests can arrive in
-  ///   any order, so the higher value counts among those.
+  /// - Parameter sentAt: when the request was sent. If requests have overlapped, their replies may
+  ///   be out of order, so the higher change attribute is kept.
   package mutating func record(_ change: Changeid4, of id: FileID, sentAt: Instant, now: Instant) {
     if let known = changes.use(id) {
       guard known.change != change, known.change < change || known.since <= sentAt else { return }

@@ -424,9 +424,10 @@ public struct DirectoryLog: Sendable {
 
   /// Ends a build, and distributes the object unless a change overlapped it.
   /// - Parameters:
+  ///   - region: all parts of a directory must have the same one.
   ///   - directory: the file ID of its directory.
   ///   - fileids: the files whose attributes peers may rely on. For a head, they include the
-  ///     directory. A page is in the region of its head.
+  ///     directory.
   /// - Returns: whether the object may be sent to peers.
   public mutating func endBuild(
     of key: UInt64, in region: Region, directory: UInt64, describing fileids: Set<UInt64>

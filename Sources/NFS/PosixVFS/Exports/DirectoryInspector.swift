@@ -70,8 +70,8 @@ public struct DirectoryInspector {
     path.isEmpty ? nil : (try? Linux.status(of: "..", in: file.descriptor)).map(file.mount.fileid)
   }
 
-  /// Calls `body` with each name after a READDIR cookie and with its own cookie, until it returns
-  /// false.
+  /// Lists the directory from a READDIR cookie on. Calls `body` with each name and its cookie,
+  /// until that returns false.
   /// - Throws: I/O errors.
   public func list(after cookie: UInt64, _ body: ([UInt8], UInt64) -> Bool) throws(Nfsstat4) {
     var stream = try tree.directoryReader.openStream(file, at: cookie, as: nil)

@@ -2,8 +2,8 @@ import NFSv4
 import Support
 import XDR
 
-/// A file, pack or directory object whose blocks the MDS has given to peers, or a permission class
-/// to which it has admitted peers.
+/// A record of something that peers may cache: a file, a pack of small files or a directory object.
+/// A record can instead list the peers that have been admitted to a permission class.
 struct Distributed: Hashable, Sendable {
   /// An exported file or directory whose contents the blocks reveal, as the MDS last saw it.
   struct Source: Hashable, Sendable {
