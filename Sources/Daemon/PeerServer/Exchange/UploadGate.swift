@@ -17,14 +17,14 @@ import Telemetry
 /// whose class it does not know. Without a reply the requester is left to ask the MDS itself.
 final class UploadGate: Sendable {
   private struct Waiter: Sendable {
-    var resume: @Sendable (PERMIT1res) -> Void
+    var resume: @Sendable (PERMIT1reply) -> Void
   }
 
   private struct State: Sendable {
     var rules: KEEP1res?
     /// The cached replies to PERMIT. They are keyed by all arguments, because a forged filehandle
     /// can hash to another file's ID.
-    var replies = BoundedCache<PERMIT1args, (reply: PERMIT1res, at: Instant)>(capacity: 65_536)
+    var replies = BoundedCache<PERMIT1args, (reply: PERMIT1reply, at: Instant)>(capacity: 65_536)
     /// The permission class of each object, or 0 if it is public, by the upper half of its ID.
     /// A pack has no version, because all of its bundles are in one class.
     var classes = BoundedCache<UInt64, (version: FileVersion?, id: UInt64)>(capacity: 262_144)
@@ -93,38 +93,47 @@ final class UploadGate: Sendable {
       permissionClass = known?.version ?? file.version == file.version ? known?.id : nil
     }
     if permissionClass == 0, rules.admits(call.address) { return completion(true) }
+    let procedure = call.procedure
     let finish = Waiter { [logger] reply in
-      if reply == .PERMIT1_REFUSED {
+      if reply.result == .PERMIT1_REFUSED {
         logger.audit(
           .fetchRefused, caller: call.caller.name,
           object: "file \(String(id.high, radix: 16)) of export \(id.export)")
       }
-      completion(reply.isGranted)
+      completion(reply.allows(procedure))
     }
     let byFile = PERMIT1args(
       member: call.member, address: call.address, export: id.export, file: file.wire)
-    guard let permissionClass else { return decide(byFile, under: rules.rules, finish) }
+    guard let permissionClass else {
+      return decide(byFile, for: procedure, under: rules.rules, finish)
+    }
     var byClass = byFile
     (byClass.file, byClass.permissionClass) = (nil, permissionClass)
     decide(
-      byClass, under: rules.rules,
+      byClass, for: procedure, under: rules.rules,
       Waiter { [self] reply in
         // A member can also have a right to one file, by a grant or a `warm` job.
-        guard reply == .PERMIT1_REFUSED, permissionClass != 0 else { return finish.resume(reply) }
-        decide(byFile, under: rules.rules, finish)
+        guard reply.result == .PERMIT1_REFUSED, permissionClass != 0 else {
+          return finish.resume(reply)
+        }
+        decide(byFile, for: procedure, under: rules.rules, finish)
       })
   }
 
-  private func decide(_ question: PERMIT1args, under rules: UInt64, _ waiter: Waiter) {
+  private func decide(
+    _ question: PERMIT1args, for procedure: BlockProtocol.Procedure, under rules: UInt64,
+    _ waiter: Waiter
+  ) {
     let now = MonotonicClock.now()
-    let (known, isFirst) = state.withLock { state -> (PERMIT1res?, Bool) in
+    let (known, isFirst) = state.withLock { state -> (PERMIT1reply?, Bool) in
       if let known = state.replies.use(question),
-        now - known.at < (known.reply.isGranted ? Self.permissionMemory : Self.refusalMemory)
+        now - known.at
+          < (known.reply.allows(procedure) ? Self.permissionMemory : Self.refusalMemory)
       {
         return (known.reply, false)
       }
       guard state.waiterCounts[question.member, default: 0] < Self.waiterLimit else {
-        return (.PERMIT1_UNDECIDED, false)
+        return (PERMIT1reply(.PERMIT1_UNDECIDED), false)
       }
       state.waiterCounts[question.member, default: 0] += 1
       state.waiting[question, default: []].append(waiter)
@@ -137,12 +146,12 @@ final class UploadGate: Sendable {
   private func ask(_ question: PERMIT1args, under rules: UInt64) {
     // The timeout is shorter than that of the LOCATE that may be waiting.
     links.call(BlockLinks.originLink, .PERMIT, question, timeout: .seconds(3)) { result in
-      let decoded = (try? PERMIT1reply(xdr: result.get())) ?? PERMIT1reply(.PERMIT1_UNDECIDED)
-      let (reply, now) = (decoded.result, MonotonicClock.now())
-      if reply == .PERMIT1_PUBLIC || decoded.permissionClass != 0,
+      let reply = (try? PERMIT1reply(xdr: result.get())) ?? PERMIT1reply(.PERMIT1_UNDECIDED)
+      let now = MonotonicClock.now()
+      if reply.result == .PERMIT1_PUBLIC || reply.permissionClass != 0,
         let file = question.file.flatMap({ ExchangedFile($0) })
       {
-        self.record(decoded.permissionClass, of: file.version, handle: file.handle)
+        self.record(reply.permissionClass, of: file.version, handle: file.handle)
       }
       let waiters = self.state.withLock { state -> [Waiter] in
         if state.rules?.rules == rules { state.replies[question] = (reply, now) }
@@ -162,5 +171,13 @@ final class UploadGate: Sendable {
       TableSize(
         "upload_permits", state.withLock { $0.replies.count + $0.waiting.count + $0.classes.count })
     ]
+  }
+}
+
+extension PERMIT1reply {
+  /// Whether the requester may proceed. A reply with a class says that the requester may have the
+  /// object. This peer can then be its tracker, even if it may not have the object itself.
+  fileprivate func allows(_ procedure: BlockProtocol.Procedure) -> Bool {
+    result.isGranted || procedure == .LOCATE && permissionClass != 0
   }
 }
