@@ -88,14 +88,16 @@ final class BlockAccess: Sendable {
 
   /// Authorizes a member to fetch the blocks of a file version, a directory object or a bundle. May
   /// block.
+  /// - Parameter isPatient: false to fail instead of waiting long for another thread's build.
   /// - Returns: who else may have them for the same reason.
   @discardableResult
-  func admit(_ file: ExchangedFile, member: MemberID, caller: Caller) throws(OriginFailure)
+  func admit(_ file: ExchangedFile, member: MemberID, caller: Caller, isPatient: Bool = true)
+    throws(OriginFailure)
     -> Audience
   {
     let handle = NfsFh4(ByteBuffer(bytes: file.handle))
     if let name = ObjectName(handle: handle.bytes, change: file.version.change) {
-      return try admit(name, as: file.version.file, member, caller)
+      return try admit(name, as: file.version.file, member, caller, isPatient: isPatient)
     }
     do throws(Nfsstat4) {
       return try admit(handle, as: file.version, member, caller)
@@ -144,7 +146,7 @@ final class BlockAccess: Sendable {
   }
 
   private func admit(
-    _ name: ObjectName, as file: FileID, _ member: MemberID, _ caller: Caller
+    _ name: ObjectName, as file: FileID, _ member: MemberID, _ caller: Caller, isPatient: Bool
   ) throws(OriginFailure) -> Audience {
     guard let directories, tree.metadataExports(forPeerAt: caller.address).contains(file.export)
     else { throw .refused }
@@ -160,7 +162,10 @@ final class BlockAccess: Sendable {
     guard let needed = pack?.0.permissionClass ?? current,
       needed.isPublic || directory.servesPrivateFiles && isAdmitted(member, to: needed.id)
     else { throw .refused }
-    let stated = if let pack { pack.1.permissionClass } else { try directories.object(name).1 }
+    let stated =
+      if let pack { pack.1.permissionClass } else {
+        try directories.permissionClass(of: name, isPatient: isPatient)
+      }
     // The permissions of a directory above it have changed since the object was built.
     guard stated == current else {
       directories.suspect(name.directory, part: 0)
@@ -200,13 +205,14 @@ final class BlockAccess: Sendable {
     guard let wire = arguments.file else {
       let id = arguments.permissionClass
       guard id != 0 else { return PERMIT1reply(.PERMIT1_MEMBER) }
-      return PERMIT1reply(isAdmitted(arguments.member, to: id) ? permit(id) : .PERMIT1_REFUSED)
+      guard isAdmitted(arguments.member, to: id) else { return PERMIT1reply(.PERMIT1_REFUSED) }
+      return PERMIT1reply(permit(id), permissionClass: id)
     }
     guard let file = ExchangedFile(wire) else { return PERMIT1reply(.PERMIT1_REFUSED) }
     var reply = PERMIT1reply(.PERMIT1_UNDECIDED)
     do throws(OriginFailure) {
       let requester = Caller(principal: .none, address: address)
-      switch try admit(file, member: arguments.member, caller: requester) {
+      switch try admit(file, member: arguments.member, caller: requester, isPatient: false) {
       case .everyone: return PERMIT1reply(.PERMIT1_PUBLIC)
       case .admitted(let id): reply = PERMIT1reply(permit(id), permissionClass: id)
       case .member: reply.permissionClass = distributed.permissionClass(of: file.version) ?? 0
@@ -216,7 +222,7 @@ final class BlockAccess: Sendable {
     }
     let local = Caller(principal: .none, address: host)
     if reply.result.isGranted || distributed.wasAdmitted(uploader, to: reply.permissionClass)
-      || (try? admit(file, member: uploader, caller: local)) != nil
+      || (try? admit(file, member: uploader, caller: local, isPatient: false)) != nil
     {
       reply.result = .PERMIT1_MEMBER
     }

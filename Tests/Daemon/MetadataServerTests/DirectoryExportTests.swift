@@ -48,7 +48,9 @@ import VFS
 
   init() throws { try self.init(servesPrivate: false) }
 
-  private init(servesPrivate: Bool, contentLimitBytes: Int = 1 << 20) throws {
+  private init(servesPrivate: Bool, contentLimitBytes: Int = 1 << 20, holdLimit: Int = 100) throws {
+    var policy = MetadataPolicy(leaseSeconds: 90) { _ in Locality() }
+    policy.delegatedFiles = 4 * holdLimit
     fixture = try TreeFixture()
     try fixture.directory("export/sub")
     try fixture.directory("export/closed", mode: 0o750)
@@ -69,7 +71,7 @@ import VFS
     let now: @Sendable () -> Instant = { [host] in host.clock.withLock { $0 } }
     operations = MetadataOperations(
       fileSystem: tree, exportPolicy: tree,
-      policy: MetadataPolicy(leaseSeconds: 90) { _ in Locality() },
+      policy: policy,
       identity: ServerIdentity(
         owner: ServerOwner4(minorId: 0, majorId: [1]), scope: [2], roles: .USE_PNFS_MDS,
         implementation: nil, instance: 1, leaseSeconds: 90),
@@ -239,7 +241,9 @@ import VFS
 
   @Test(
     "a pack is withdrawn once one of its files is gone, hidden or excluded, and not before",
-    arguments: ["touch new; chmod 600 new", "rm y", "chmod 600 y", "chmod 700 .", "mv y key"])
+    arguments: [
+      "touch new; chmod 600 new", "rm y", "chmod 600 y", "chmod 700 .", "chmod 700 ..", "mv y key",
+    ])
   func withdrawnPack(command: String) throws {
     for name in ["x", "y"] { try fixture.file("export/sub/" + name, name) }
     let bundle = try bundle(of: "x", in: "sub")
@@ -282,6 +286,41 @@ import VFS
     #expect(logged == 6)
     #expect(directories.tableSizes.contains(TableSize("directory_objects", 16)))
     #expect(directories.tableSizes.contains(TableSize("directory_watches", 16)))
+  }
+
+  @Test("the files that an old object holds give way to those of a new one")
+  func heldFiles() throws {
+    let bed = try Self(servesPrivate: false, holdLimit: 2)
+    let contents = String(repeating: "l", count: 300_000)
+    for path in ["sub/old", "sub/older", "new"] { try bed.fixture.file("export/" + path, contents) }
+    #expect(try bed.entries("sub")["old"]?.flags.contains(.held) == true)
+    #expect(try bed.entries()["new"]?.flags.contains(.held) == false)
+    for _ in 0..<4 {
+      _ = try bed.isLogged(after: DirectoryExport.evictionInterval)
+      let (epoch, now) = (try bed.name().high, bed.operations.currentTime)
+      bed.operations.directories.withLog {
+        let request = PROXY_SYNC4args(epoch: epoch, position: $0.revision, state: .serving)
+        _ = $0.sync(request, from: 1, as: .init(owner: [1], address: [127, 0, 0, 1]), now: now)
+      }
+    }
+    #expect(try bed.entries()["new"]?.flags.contains(.held) == true)
+  }
+
+  @Test("a peer that is not admitted to a class learns that it may track it, but not upload it")
+  func tracker() throws {
+    let bed = try Self(servesPrivate: true)
+    let id = try bed.admit("closed", in: "closed", gid: getegid()).permissionClass
+    let pairs: [(MemberID, MemberID)] = [(7, 7), (7, 8), (8, 7)]
+    let replies = try pairs.map { requester, uploader -> PERMIT1reply in
+      var question = PERMIT1args(
+        member: requester, address: peer.address,
+        export: try bed.name().directory.exportID,
+        file: nil)
+      question.permissionClass = id
+      return bed.access.permit(question, uploader: uploader, at: peer.address)
+    }
+    #expect(replies.map(\.result) == [.PERMIT1_MEMBER, .PERMIT1_UNDECIDED, .PERMIT1_REFUSED])
+    #expect(replies.map(\.permissionClass) == [id, id, 0])
   }
 
   private func fill(count: Int) throws {

@@ -18,8 +18,8 @@ import VFS
 /// An `ObjectName` always identifies the same bytes. An object is rebuilt only after its directory
 /// has a new log entry, and that entry gives the new object a different name.
 final class DirectoryExport: Sendable {
-  /// The maximum total size of the encoded objects that are kept, in bytes. Peers normally get an
-  /// older one from each other. If they ask for it, it is built again under a new name.
+  /// How many bytes of encoded objects the MDS caches. Peers get evicted ones from each other. If
+  /// one asks the MDS, the object is invalidated and built again.
   private let contentLimitBytes: Int
   /// The minimum time between evictions, each of which frees an eighth of the table. In between,
   /// peers relay calls on directories that do not fit, which costs far less than building an
@@ -30,6 +30,9 @@ final class DirectoryExport: Sendable {
   private static let settlingInterval = Duration.seconds(3)
   /// How long an unsuitable directory is refused without being read again.
   private static let refusalMemory = Duration.seconds(10)
+  /// The highest average rate at which one large directory is listed again and again, in entries
+  /// per second. While such a directory keeps changing, relaying its calls costs less.
+  private static let indexRate = 20_000
   /// The maximum number of remembered refusals.
   private static let recordLimit = 4096
   /// How long after the end of an object its packs are checked. The change comes a little later.
@@ -77,6 +80,8 @@ final class DirectoryExport: Sendable {
     var reported: Set<UInt64> = []
     var checking: Set<UInt32> = []
     var nextEviction = Instant.zero
+    /// When held files may be released for others; nil while no new object has lacked any.
+    var nextRelease: Instant?
     /// The offers of removed objects. Each lasts until all peers have acknowledged the revision at
     /// which its object was first seen to be invalid, and have thereby named their open files.
     var retired: [(offer: KeptFiles<PosixTree>.Offer, export: UInt32, revision: UInt64?)] = []
@@ -127,8 +132,11 @@ final class DirectoryExport: Sendable {
   // MARK: Serving
 
   /// Returns a framed directory object, and builds it on the first request. May block.
+  /// - Parameter isPatient: false to throw `busy` if another thread's build takes long.
   /// - Returns: also the permission class that the object states for its directory.
-  func object(_ name: ObjectName) throws(OriginFailure) -> (ByteBuffer, PermissionClass) {
+  func object(_ name: ObjectName, isPatient: Bool = true) throws(OriginFailure) -> (
+    ByteBuffer, PermissionClass
+  ) {
     let (key, head) = (name.key, current(name.directory))
     if let head, head.name.high == name.high, head.name.low == name.low,
       let object = head.snapshot.indexObject(part: name.part)
@@ -146,7 +154,8 @@ final class DirectoryExport: Sendable {
         return nil
       }
       guard let other else { break }
-      other.wait()
+      let deadline: DispatchTime = isPatient ? .distantFuture : .now() + .milliseconds(50)
+      guard other.wait(timeout: deadline) == .success else { throw .busy }
     }
     defer {
       table.withLock { table in
@@ -157,6 +166,16 @@ final class DirectoryExport: Sendable {
     }
     if let known = try contents(of: name) { return known }
     return try build(name, head: head?.snapshot)
+  }
+
+  /// Like `object`, but returns only the class, which needs no bytes that may have been dropped.
+  func permissionClass(of name: ObjectName, isPatient: Bool) throws(OriginFailure)
+    -> PermissionClass
+  {
+    if let known = current(name.directory, part: name.part), known.name == name {
+      return known.snapshot.permissionClass
+    }
+    return try object(name, isPatient: isPatient).1
   }
 
   private func contents(of name: ObjectName) throws(OriginFailure) -> (ByteBuffer, PermissionClass)?
@@ -242,7 +261,13 @@ final class DirectoryExport: Sendable {
     let id = DirectoryObject.Pack(high: high, low: low)
     let known = table.withLock { $0.distributed[PROXY_SYNC.key(of: directory) &+ UInt64(part)] }
     if let known, operations.directories.withLog({ known.isCurrent(in: $0) }) {
-      return known.snapshot.packs.contains { $0.id == id }
+      // A client may have closed a directory above it, which invalidates no object here.
+      let tree = operations.fileSystem
+      let classes = try? tree.serveRules.classes(of: tree.objectUnchecked(directory))
+      if classes?.contains(known.snapshot.permissionClass) != false {
+        return known.snapshot.packs.contains { $0.id == id }
+      }
+      log(known)
     }
     do throws(DirectoryScanner.Failure) {
       var scanner = try DirectoryScanner(directory, operations: operations)
@@ -271,7 +296,7 @@ final class DirectoryExport: Sendable {
     -> (ByteBuffer, PermissionClass)
   {
     let (directories, now, key) = (operations.directories, operations.currentTime, name.key)
-    if let until = table.withLock({ $0.refusedUntil[key] }), until > now { throw .refused }
+    if let until = table.withLock({ $0.refusedUntil[key] }), until > now { throw .gone }
     guard makeRoom(now: now) else {
       declined.add(1)
       throw .gone
@@ -304,6 +329,9 @@ final class DirectoryExport: Sendable {
       if let previous { table.remove(previous) }
       (table.distributed[key], table.contents[key]) = (made, bytes)
       table.weight += made.weight
+      if made.snapshot.unheldCount > 0, table.nextRelease == nil {
+        table.nextRelease = now + Self.evictionInterval
+      }
       table.contentBytes += bytes.readableBytes
       while table.contentBytes > contentLimitBytes, let oldest = table.contents.removeOldest() {
         table.contentBytes -= oldest.value.readableBytes
@@ -354,6 +382,12 @@ final class DirectoryExport: Sendable {
     var scanner = try DirectoryScanner(name.directory, operations: operations) { [self] in
       startWatching($0, name.key)
     }
+    defer {
+      let end = operations.currentTime + .seconds(scanner.indexedCount / Self.indexRate)
+      if scanner.indexedCount >= Self.indexRate {
+        table.withLock { $0.refusedUntil[name.key] = end }
+      }
+    }
     let scanned: DirectoryScanner.Result
     if name.part == 0 {
       scanned = try scanner.scanHead()
@@ -397,7 +431,7 @@ final class DirectoryExport: Sendable {
     table.withLock { table in
       for (key, names) in changed {
         table.reported.insert(key)
-        // The head has the watch for the pages too.
+        // A large directory has one inotify watch, so pass each event on to the page with the name.
         guard let head = table.distributed[key]?.snapshot, let pages = head.paged?.pages else {
           continue
         }
@@ -473,10 +507,11 @@ final class DirectoryExport: Sendable {
     readEvents()
     releaseOffers()
     let (now, sweep) = (operations.currentTime, operations.directories.withLog { $0.sweepInterval })
+    releaseHeldFiles(now: now)
     releaseLogged(now: now)
     suspect(takeRemounted())
     let due = table.withLock { table -> [UInt32: [Distribution]] in
-      table.refusedUntil.expire(now: now)
+      table.refusedUntil.expire(unusedFor: .seconds(600), now: now)
       let due = table.due.compactMap { $1 <= now && table.builds[$0] == nil ? $0 : nil }
         .compactMap { table.distributed[$0] }
       let exports = Dictionary(grouping: due) { $0.name.directory.exportID }
@@ -495,6 +530,22 @@ final class DirectoryExport: Sendable {
         }
         _ = table.withLock { $0.validating.remove(export) }
       }
+    }
+  }
+
+  /// Invalidates the oldest objects that hold files, if newer ones could not hold theirs. One walk
+  /// of a large tree would otherwise use up the limit for good.
+  private func releaseHeldFiles(now: Instant) {
+    let all = table.withLock { table -> [Distribution] in
+      guard let due = table.nextRelease, due <= now else { return [] }
+      table.nextRelease = nil
+      return table.distributed.map(\.value)
+    }
+    var wanted = all.reduce(7) { $0 + ($1.snapshot.offer?.heldCount ?? 0) } / 8
+    for known in all where wanted > 0 {
+      guard let count = known.snapshot.offer?.heldCount, count > 0 else { continue }
+      log(known)
+      wanted -= count
     }
   }
 

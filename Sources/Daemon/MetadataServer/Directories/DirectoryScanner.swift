@@ -29,7 +29,7 @@ struct DirectorySnapshot: Sendable {
   var start: UInt64?
   /// For each entry, its `Observation.version` if it is stable, and else its `identity`.
   var marks: [UInt64] = []
-  /// Whether an entry lacks the `stable` flag but may qualify for it once its changes end.
+  /// Whether an entry was still being changed during the scan, so that it must be checked often.
   var hasUnstableEntries = false
   var packs: [Pack] = []
   /// For the head of a large directory, the object with the whole index.
@@ -38,6 +38,8 @@ struct DirectorySnapshot: Sendable {
   var watches: [DirectoryWatch.Watch] = []
   /// The files that peers may open without asking.
   var offer: KeptFiles<PosixTree>.Offer?
+  /// The number of its large files that the MDS had no room to hold.
+  var unheldCount = 0
 
   /// Returns the parts of a large directory that may list a name.
   func pages(listing name: [UInt8]) -> [UInt32] {
@@ -93,6 +95,8 @@ struct DirectoryScanner {
   private var inspector: DirectoryInspector
   /// Starts to watch a directory for changes; nil if the result will not be distributed.
   private let watch: ((PosixObject) -> DirectoryWatch.Watch?)?
+  /// The number of entries of a large directory that have been listed for its index.
+  private(set) var indexedCount = 0
   private var tree: PosixTree { operations.fileSystem }
 
   init(
@@ -143,7 +147,7 @@ struct DirectoryScanner {
   }
 
   /// Divides a large directory into pages, without reading the attributes of its entries.
-  private func addPages(to object: inout DirectoryObject) throws(Failure) {
+  private mutating func addPages(to object: inout DirectoryObject) throws(Failure) {
     var (pages, index, count, previous) = ([UInt64](), [UInt64](), 0, UInt64(0))
     try Self.attempt { () throws(Nfsstat4) in
       try inspector.list(after: 0) { name, cookie in
@@ -154,6 +158,7 @@ struct DirectoryScanner {
         return index.count <= Self.entryLimit
       }
     }
+    indexedCount = index.count
     guard index.count <= Self.entryLimit else { throw .unsuitable }
     (object.pages, object.index) = (pages, index.sorted())
   }
@@ -329,6 +334,7 @@ struct DirectoryScanner {
     let offer = KeptFiles.Offer(
       groups, holding: entries.compactMap(\.held), of: operations.keptFiles)
     result.snapshot.offer = offer
+    result.snapshot.unheldCount = entries.count { $0.held != nil } - offer.heldCount
     for index in entries.indices.filter({ entries[$0].held != nil }).prefix(offer.heldCount) {
       result.object.entries[index].flags.insert(.held)
     }
@@ -374,8 +380,8 @@ struct DirectoryScanner {
 
   // MARK: Using a snapshot
 
-  /// Finds the files at some positions of a snapshot.
-  /// - Throws: `changing` unless they are still the same versions.
+  /// Returns the files at these indices of a snapshot's listing.
+  /// - Throws: `changing` if one has changed since the scan.
   func members(_ positions: ArraySlice<UInt16>, of snapshot: DirectorySnapshot) throws(Failure)
     -> [Member]
   {
@@ -401,7 +407,8 @@ struct DirectoryScanner {
   /// Compares a directory with one of its objects.
   /// - Parameter entries: false to compare only the directory itself, which covers its names.
   /// - Returns: nil if the directory object is still valid. Otherwise the file IDs that have
-  ///   changed; the list is empty if no stable entry differs.
+  ///   changed. An empty list means that the object should be built again, although none of the
+  ///   attributes that peers use has changed.
   mutating func differences(from snapshot: DirectorySnapshot, entries: Bool) throws(Failure)
     -> [UInt64]?
   {
@@ -418,6 +425,8 @@ struct DirectoryScanner {
     // A large directory stays in its region, because it is costly to distribute again.
     var isOutdated =
       snapshot.region.isHot && snapshot.start == nil && !region(of: snapshot.fileid).isHot
+    let unheldCount = snapshot.unheldCount
+    if unheldCount > 0, unheldCount <= operations.keptFiles.spareHoldCount { isOutdated = true }
     for (name, mark) in zip(names, snapshot.marks) {
       let seen = try observe(name.bytes)
       if mark & 1 == 1 {

@@ -87,6 +87,9 @@ public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
   /// The number of kept files.
   public var count: Int { files.withLock { $0.count } }
 
+  /// The number of further files that offers may hold.
+  public var spareHoldCount: Int { holdLimit - offers.withLock { $0.heldCount } }
+
   var offerCount: Int { offers.withLock { $0.groups.count } }
 
   private static func id(of handle: NfsFh4) -> UInt64 { FileID(hashing: handle.bytes).high }
