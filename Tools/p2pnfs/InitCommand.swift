@@ -10,7 +10,8 @@ struct InitCommand: AsyncParsableCommand {
     discussion: """
       Writes mds.yml, a cluster key and an admin token to /etc/p2pnfs, starts the service \
       p2pnfs-mds, and prints the command that joins a node. On a terminal, it asks for the \
-      directory and the clients if they are not given.
+      directory and the clients if they are not given. It samples the directory for a few \
+      seconds, and says what peers cannot serve with these options.
 
         p2pnfs init /srv/data --clients 10.0.0.0/24
 
@@ -35,6 +36,11 @@ struct InitCommand: AsyncParsableCommand {
   @Flag(help: "Let peers also serve names and attributes (serve.metadata).")
   var metadata = false
 
+  @Flag(
+    name: .customLong("private"),
+    help: "Let peers also serve and store files that not every user may read (serve.private).")
+  var servesPrivate = false
+
   @Option(help: "The TCP port for NFS. (default: 2049)")
   var port: UInt16?
 
@@ -55,7 +61,9 @@ struct InitCommand: AsyncParsableCommand {
       "give a directory and its clients, as in: p2pnfs init /srv/data --clients 10.0.0.0/24")
   }
 
-  private var describesExport: Bool { directory != nil || !clients.isEmpty || writable || metadata }
+  private var describesExport: Bool {
+    directory != nil || !clients.isEmpty || writable || metadata || servesPrivate
+  }
 
   func validate() throws {
     if describesExport, directory == nil || clients.isEmpty, isatty(STDIN_FILENO) != 1 {
@@ -76,7 +84,7 @@ struct InitCommand: AsyncParsableCommand {
       }
       requested = try ServerConfiguration(
         directory: path, clients: ranges, isWritable: writable, servesMetadata: metadata,
-        port: Int(port ?? 2049))
+        servesPrivate: servesPrivate, port: Int(port ?? 2049))
     }
     try await ServerSetup.run(requested, address: address, force: force, starts: !noStart)
   }

@@ -17,6 +17,22 @@ import Testing
       port: 2049)
   }
 
+  @Test("a sample of a tree names the share that needs --private", arguments: [false, true])
+  func sample(servesPrivate: Bool) throws {
+    try LocalHost.makeDirectory(folder + "/tree")
+    try LocalHost.makeDirectory(folder + "/tree/group", mode: 0o750)
+    _ = try LocalHost.write("1", to: folder + "/tree/open", mode: 0o644)
+    _ = try LocalHost.write("123", to: folder + "/tree/group/file", mode: 0o644)
+    let settings = try ServerConfiguration(
+      directory: folder + "/tree", clients: ["10.0.0.0/8"], isWritable: true, servesMetadata: true,
+      servesPrivate: servesPrivate, port: 2049
+    ).settings()
+    guard case .mds(let server) = settings else { throw SetupError("not a metadata server") }
+    let lines = TreeSample(of: server.exports[0], timeLimit: .seconds(600)).lines
+    let expected = servesPrivate ? "all 2 sampled" : "50% of the files, 75% of the bytes"
+    #expect(lines.map { $0.contains(expected) } == [true])
+  }
+
   private func server(_ clients: String) throws -> MetadataServerSettings {
     guard case .mds(let server) = try configuration(clients).settings() else {
       throw SetupError("not a metadata server")

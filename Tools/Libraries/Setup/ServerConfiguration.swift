@@ -65,7 +65,8 @@ extension ServerConfiguration {
   /// - Parameter clients: addresses or ranges. Each element may be a comma-separated list.
   /// - Throws: ``SetupError`` if a relative path does not exist or a range is malformed.
   public init(
-    directory: String, clients: [String], isWritable: Bool, servesMetadata: Bool, port: Int
+    directory: String, clients: [String], isWritable: Bool, servesMetadata: Bool,
+    servesPrivate: Bool = false, port: Int
   ) throws {
     let path = directory.hasPrefix("/") ? directory : LocalHost.canonical(directory)
     guard path.hasPrefix("/") else { throw SetupError("'\(path)' does not exist; create it first") }
@@ -77,7 +78,9 @@ extension ServerConfiguration {
       }
       export.clients.append((range, isWritable))
     }
-    if servesMetadata { export.options.append("serve: {metadata: true}") }
+    let serve =
+      (servesMetadata ? ["metadata: true"] : []) + (servesPrivate ? ["private: true"] : [])
+    if !serve.isEmpty { export.options.append("serve: {\(serve.joined(separator: ", "))}") }
     self.init(exports: [export], port: port)
   }
 }

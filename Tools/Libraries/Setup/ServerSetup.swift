@@ -55,6 +55,8 @@ public enum ServerSetup {
     for export in server.exports {
       let clients = export.clients.map(\.description).joined(separator: ", ")
       LocalHost.report("Export \(export.pseudo) (\(export.access.rawValue)) admits \(clients)")
+      let sample = TreeSample(of: export, timeLimit: .seconds(3) / server.exports.count)
+      for line in sample.lines { LocalHost.report("  " + line) }
     }
     if hasChanged, running != nil, server.exports.contains(where: \.serve.metadata) {
       LocalHost.report("Mounts made before serve.metadata was set use it only after a new mount.")
@@ -112,7 +114,7 @@ public enum ServerSetup {
     if mode & 0o111 != 0o111, !export.serve.privateFiles, export.squash != .all {
       LocalHost.report(
         "Warning: not every user may enter \(export.path), so peers will not cache its files. "
-          + "Run 'chmod a+rx' on it, or see 'p2pnfs config explain serve.private'.")
+          + "Add --private (serve.private), or run 'chmod a+rx' on it.")
     }
     if export.hasWriters, export.squash == .root, mode & 0o002 == 0 {
       LocalHost.report(

@@ -1,0 +1,75 @@
+import Glibc
+import Settings
+
+/// A sample of an export's files, which predicts what peers will be unable to serve. It goes by
+/// modes only, so it misses files that are private because of an ACL.
+struct TreeSample {
+  private typealias Counts = (files: Int, bytes: Double)
+
+  private let export: ExportSettings
+  private var (all, excluded, closed): (Counts, Counts, Counts) = ((0, 0), (0, 0), (0, 0))
+
+  /// Visits directories in random order, so that no single subtree fills the sample.
+  init(of export: ExportSettings, entryLimit: Int = 20_000, timeLimit: Duration) {
+    self.export = export
+    let (deadline, mode) = (ContinuousClock.now + timeLimit, LocalHost.status(of: export.path))
+    var pending = [(path: "", isOpen: (mode?.st_mode ?? 0) & 0o111 == 0o111)]
+    var remaining = entryLimit
+    while remaining > 0, .now < deadline, let index = pending.indices.randomElement() {
+      let (directory, isOpen) = pending.remove(at: index)
+      guard let stream = opendir(export.path + "/" + directory) else { continue }
+      defer { closedir(stream) }
+      for _ in 0..<min(remaining, 500) {
+        guard .now < deadline, let entry = readdir(stream) else { break }
+        let start = UnsafeRawPointer(entry) + (MemoryLayout<dirent>.offset(of: \.d_name) ?? 0)
+        let name = String(cString: start.assumingMemoryBound(to: CChar.self))
+        var status = stat()
+        guard name != ".", name != "..",
+          fstatat(dirfd(stream), name, &status, AT_SYMLINK_NOFOLLOW) == 0
+        else { continue }
+        remaining -= 1
+        if status.st_mode & S_IFMT == S_IFDIR {
+          pending.append((directory + name + "/", isOpen && status.st_mode & 0o111 == 0o111))
+        } else if status.st_mode & S_IFMT == S_IFREG {
+          let isPublic = isOpen && status.st_mode & 0o444 == 0o444 || export.squash == .all
+          add(directory + name, bytes: UInt64(clamping: status.st_size), isPublic: isPublic)
+        }
+      }
+    }
+  }
+
+  private mutating func add(_ path: String, bytes: UInt64, isPublic: Bool) {
+    func grown(_ counts: Counts) -> Counts { (counts.files + 1, counts.bytes + Double(bytes)) }
+    all = grown(all)
+    if !export.serve.allows(path, bytes: bytes) {
+      excluded = grown(excluded)
+    } else if !isPublic, !export.serve.privateFiles {
+      closed = grown(closed)
+    }
+  }
+
+  /// What peers cannot serve, and the options that change it.
+  var lines: [String] {
+    func refusal(_ counts: Counts, _ reason: String) -> String? {
+      let (files, bytes) = (
+        100 * counts.files / max(1, all.files), counts.bytes / max(1, all.bytes)
+      )
+      return counts.files == 0
+        ? nil
+        : "Peers cannot serve \(counts.files) of \(all.files) sampled files (\(files)% of the "
+          + "files, \(Int(100 * bytes))% of the bytes): \(reason)"
+    }
+    return [
+      refusal(
+        closed,
+        "not every user may read them. With --private (serve.private) they can, and store them "
+          + "unencrypted on the nodes' cache disks."),
+      refusal(excluded, "serve.include, serve.exclude or serve.max_size excludes them."),
+      all.files > 0 && closed.files + excluded.files == 0
+        ? "Peers can serve all \(all.files) sampled files." : nil,
+      export.serve.metadata
+        ? nil
+        : "Every lookup and open goes to this server. --metadata (serve.metadata) changes that.",
+    ].compactMap { $0 }
+  }
+}
