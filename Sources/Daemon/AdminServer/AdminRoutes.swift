@@ -149,7 +149,8 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
     }
     router.get("v1/why") { request, context in
       await respond(request, context) { cluster, query throws(AdminRefusal) in
-        let choice = try await cluster.why(try query("path"), client: try query("client"))
+        let choice = try await cluster.why(
+          try query("path"), client: try query("client"), user: try? query("user"))
         return { try choice.json() }
       }
     }

@@ -24,7 +24,9 @@ private final class Cluster: ClusterSource {
     return FileMapDocument(path: path, sizeBytes: 5, change: .max, isServable: true, reason: nil)
   }
 
-  func why(_ path: String, client: String) async throws(AdminRefusal) -> ChoiceDocument {
+  func why(_ path: String, client: String, user: String?) async throws(AdminRefusal)
+    -> ChoiceDocument
+  {
     throw .conflict("not today")
   }
 

@@ -42,6 +42,8 @@ public struct ChoiceDocument: Codable, Hashable, Sendable {
   public var reason: String
   /// For an export with `serve.metadata`, a sentence that says where a new mount goes and why.
   public var mount: String?
+  /// If a user was given, a sentence that says whether they may read the path, and who answers.
+  public var user: String?
   /// The candidates, best first and ineligible ones last.
   public var candidates: [Candidate]
 

@@ -36,9 +36,10 @@ public protocol ClusterSource: TuningSource {
   ///   cannot be resolved.
   func map(_ path: String) async throws(AdminRefusal) -> FileMapDocument
   /// Handles `GET /v1/why`: returns the data server that a client would use for a file, and why.
-  /// - Throws: `invalid` for a malformed path or address, or `absent` if the path cannot be
-  ///   resolved.
-  func why(_ path: String, client: String) async throws(AdminRefusal) -> ChoiceDocument
+  /// - Parameter user: a uid, a gid and further gids, separated by commas.
+  /// - Throws: `invalid` for a malformed argument, or `absent` if the path cannot be resolved.
+  func why(_ path: String, client: String, user: String?) async throws(AdminRefusal)
+    -> ChoiceDocument
   /// Handles `GET /v1/clients`.
   func clients() -> [ClientDocument]
   /// Handles `DELETE /v1/clients/ADDRESS`: revokes all state of the clients at that address.

@@ -7,6 +7,7 @@ import FoundationEssentials
 import NFSServer
 import NFSState
 import NFSv4
+import ONCRPC
 import Placement
 import Settings
 import Support
@@ -214,9 +215,7 @@ extension MetadataCluster {
     let location = service.operations.selector.location(
       of: client.host, isRestricted: restriction != nil)
     let explainer = MountExplainer(service: service)
-    if case let directory = try object(path), directory.type == .NF4DIR,
-      directory.isMetadataServedByPeers
-    {
+    if case let directory = try object(path), directory.type == .NF4DIR {
       return explainer.choice(
         ofDirectory: directory, at: path, client: client, place: Self.words(location.locality))
     }
@@ -274,6 +273,20 @@ extension MetadataCluster {
         : "the export's 'serve.peers' includes no registered peer"
     }
     return document
+  }
+
+  /// - Parameter ids: a uid, a gid and further gids.
+  func rights(of ids: [UInt32], to path: String, client: IPAddress) throws(AdminRefusal) -> String {
+    let target = try object(path)
+    let isDirectory = target.type == .NF4DIR
+    let parent = "/" + path.split(separator: "/").dropLast().joined(separator: "/")
+    let caller = Caller(
+      principal: .sys(uid: ids[0], gid: ids[1], gids: Array(ids[2...])), address: client.host)
+    let verdict = MountExplainer(service: service).rights(
+      of: caller, to: target, in: isDirectory ? target : try object(parent), client: client,
+      refusal: isDirectory ? nil : try find(path).refusal)
+    let groups = Set(ids.dropFirst()).sorted().map(String.init).joined(separator: ", ")
+    return "uid \(ids[0]) (groups \(groups)) \(verdict)"
   }
 
   private func restriction(ofClientsAt address: HostAddress) -> LayoutUsage.Restriction? {

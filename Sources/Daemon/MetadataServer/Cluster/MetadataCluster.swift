@@ -209,12 +209,17 @@ final class MetadataCluster: ClusterSource {
     try await onThread { () throws(AdminRefusal) in try self.fileMap(path) }.get()
   }
 
-  func why(_ path: String, client: String) async throws(AdminRefusal) -> ChoiceDocument {
+  func why(_ path: String, client: String, user: String?) async throws(AdminRefusal)
+    -> ChoiceDocument
+  {
     guard let address = IPAddress(client) else {
       throw .invalid("client must be an IPv4 or IPv6 address")
     }
+    let ids: [UInt32]? = if let user { try MountExplainer.ids(of: user) } else { nil }
     return try await onThread { () throws(AdminRefusal) in
-      try self.choice(path, client: address)
+      var document = try self.choice(path, client: address)
+      if let ids { document.user = try self.rights(of: ids, to: path, client: address) }
+      return document
     }.get()
   }
 

@@ -1,4 +1,5 @@
 import AdminAPI
+import AdminServer
 import NFSServer
 import NFSState
 import NFSv4
@@ -14,7 +15,7 @@ struct MountExplainer {
 
   static let notExported = "the export's 'clients' list does not include this address"
 
-  /// Explains which server handles calls on a directory of an export with `serve.metadata`.
+  /// Explains which server handles calls on a directory.
   func choice(
     ofDirectory directory: PosixObject, at path: String, client: IPAddress, place: String
   ) -> ChoiceDocument {
@@ -31,8 +32,58 @@ struct MountExplainer {
     return document
   }
 
+  /// Parses a uid, a gid and further gids.
+  static func ids(of user: String) throws(AdminRefusal) -> [UInt32] {
+    let words = user.split(separator: ",", omittingEmptySubsequences: false)
+    let ids = words.compactMap { UInt32($0) }
+    guard ids.count == words.count, (2...18).contains(ids.count) else {
+      throw .invalid("user must be a uid, a gid and up to 16 further gids, separated by commas")
+    }
+    return ids
+  }
+
+  /// Says whether a user may read an object, and whether the peer on their node answers for them.
+  /// - Parameters:
+  ///   - directory: the object if it is a directory, or else its parent.
+  ///   - refusal: why peers may not cache the object's data.
+  func rights(
+    of caller: Caller, to object: PosixObject, in directory: PosixObject, client: IPAddress,
+    refusal: String?
+  ) -> String {
+    guard object.isExported(to: client.host) else { return "may not read it: \(Self.notExported)" }
+    let (tree, mayList) = (service.operations.fileSystem, Access4([.READ, .LOOKUP]))
+    let isListable: Bool
+    do throws(Nfsstat4) {
+      let rights = try tree.rights(to: object, in: directory, for: caller)
+      guard rights.isReadable else {
+        let isAllowed =
+          object.type == .NF4DIR
+          ? rights.access.isSuperset(of: mayList)
+          : !rights.access.isDisjoint(with: [.READ, .EXECUTE])
+        return "may not read it: "
+          + (isAllowed ? "they may not search a directory above it" : "its mode or ACL forbids it")
+      }
+      isListable = try tree.rights(to: directory, in: directory, for: caller).isReadable
+    } catch {
+      return "cannot be checked now: \(error)"
+    }
+    let (isServed, reason) = distribution(of: directory)
+    guard isServed else { return "may read it; " + reason }
+    if service.operations.referrer.targets(for: object, client: client.host).isEmpty {
+      return "may read it; the MDS answers: " + obstacle(toReferring: client, for: object)
+    }
+    guard isListable else {
+      return "may read it; the node's peer relays: they may not list its directory"
+    }
+    return "may read it; the node's peer "
+      + (refusal.map { "relays opens and reads: " + $0 } ?? "answers for them")
+  }
+
   /// Returns whether peers can serve a directory without the MDS, and the reason.
   private func distribution(of directory: PosixObject) -> (isServed: Bool, reason: String) {
+    guard directory.isMetadataServedByPeers else {
+      return (false, "the MDS serves all directories of an export without 'serve.metadata'")
+    }
     guard
       directory.servesPrivateFiles || service.operations.fileSystem.serveRules.isPublic(directory)
     else {

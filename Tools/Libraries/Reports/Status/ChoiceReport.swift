@@ -17,7 +17,7 @@ public struct ChoiceReport: Sendable {
         : "\(choice.client) reads \(path) from \(choice.choice)",
       TextTable.printable(choice.reason), "client locality: \(choice.place)",
     ]
-    if let mount = choice.mount { lines.append(TextTable.printable(mount)) }
+    lines += [choice.mount, choice.user].compactMap { $0.map(TextTable.printable) }
     guard !choice.candidates.isEmpty else { return lines.joined(separator: "\n") }
     lines.append("")
     lines += TextTable.lines(
