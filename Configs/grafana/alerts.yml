@@ -6,7 +6,7 @@ groups:
     rules:
       # The excluded kinds are expected after a restart, or have a rule of their own below.
       - alert: P2pnfsProblem
-        expr: max by (kind, node, subject, summary, remedy) (p2pnfs_problem{kind!~"grace_period|export_unresponsive|recovery_store_failing|cache_disk_failing|not_registered|no_leader|no_standby|etcd_unreachable"})
+        expr: max by (kind, node, subject, summary, remedy) (p2pnfs_problem{kind!~"grace_period|export_not_shared|export_unresponsive|recovery_store_failing|cache_disk_failing|not_registered|no_leader|no_standby|etcd_unreachable"})
         labels: {severity: warning}
         annotations:
           summary: "On {{ $labels.node }}: {{ $labels.summary }} ({{ $labels.subject }})."
@@ -139,6 +139,14 @@ groups:
         annotations:
           summary: The metadata server sends more than half of what clients read.
           action: "p2pnfs why PATH --client ADDRESS explains why a client reads from the server. Files that are read only once cannot be shared. If p2pnfs_cache_evictions_total is rising, the caches are too small."
+
+      - alert: P2pnfsExportNotShared
+        expr: (p2pnfs_export_unshared_ratio{reason=~"no_metadata|private|direct_mount|no_peer"} > 0.1 and on (instance, export_id) p2pnfs_export_not_shared == 1) * on (instance, export_id) group_left (export) p2pnfs_export_info
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Peers cannot take {{ $value | humanizePercentage }} of the {{ $labels.unit }} of export {{ $labels.export }} ({{ $labels.reason }})."
+          action: "{{ if eq $labels.reason `private` }}Set serve.private on the export and reload the MDS.{{ else if eq $labels.reason `no_metadata` }}Set serve.metadata on the export, reload the MDS and mount again.{{ else if eq $labels.reason `direct_mount` }}Mount the export again, on nodes that run a peer.{{ else }}Start peers, or check serve.peers and localities.{{ end }} p2pnfs status lists all reasons."
 
       - alert: P2pnfsPeersOverloaded
         expr: p2pnfs_data_servers{state="overloaded"} > 0

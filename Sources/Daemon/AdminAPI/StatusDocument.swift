@@ -100,6 +100,8 @@ public struct StatusDocument: Codable, Hashable, Sendable {
   public var problems: [Problem] = []
   /// The state of the election; nil unless the node is an MDS with a `failover` section.
   public var failover: Failover?
+  /// What peers could not take, for each export that was used recently; nil except on the MDS.
+  public var sharing: [SharingDocument]?
 
   /// Creates a status document.
   public init(

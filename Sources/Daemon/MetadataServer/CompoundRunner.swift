@@ -20,6 +20,7 @@ final class CompoundRunner: Sendable {
   /// in this time, whereas a client's backoff could double the wait.
   private static let leaseTimeout = TimeAmount.seconds(Int64(PROXY_SYNC.shortLeaseSeconds) + 2)
 
+  let sharing: SharingMonitor
   private let waiting = DelayedRequests<Job>()
   /// The number of clients' COMPOUNDs that have left their event loop and have no reply yet.
   private let jobCount = Atomic<Int>(0)
@@ -43,6 +44,7 @@ final class CompoundRunner: Sendable {
     loop: any EventLoop, clock: MonotonicClock
   ) {
     sessions = operations.sessions
+    sharing = SharingMonitor(operations: operations)
     self.operations = operations
     self.threads = threads
     self.connections = connections
@@ -184,6 +186,7 @@ final class CompoundRunner: Sendable {
   ) {
     operations.dropIfGone(work)
     var results = operations.close(&work)
+    sharing.record(work)
     guard let server = work.registeredServer else {
       return reply(&results, to: xid, on: connection)
     }

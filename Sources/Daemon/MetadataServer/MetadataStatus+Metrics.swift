@@ -14,6 +14,7 @@ extension MetadataStatus {
       service.sessions.metrics(role: "mds", paths: exportPaths), trafficMetrics, stateMetrics,
       recoveryMetrics, MetricFamily.memberCalls, registry.families(), service.gossipMetrics,
       [MetricFamily(countsOf: service.problems)], credentials.metrics,
+      service.runner.sharing.metrics,
     ]
     return Array(parts.joined())
   }

@@ -77,7 +77,7 @@ struct MetadataStatus: AdminSource {
     let counters = operations.counters
     let blocks = service.blocks
     let recovery = operations.recovery.standing
-    return StatusDocument(
+    var document = StatusDocument(
       role: "mds", name: name, version: programVersion, nfs: nfs,
       uptimeSeconds: Int((ContinuousClock.now - start).components.seconds),
       bytesBySource: [
@@ -111,6 +111,8 @@ struct MetadataStatus: AdminSource {
         "gossip": JSONValue(service.gossipMetrics, without: "p2pnfs_gossip_"),
         "policy": JSONValue(localPolicy()),
       ])
+    document.sharing = service.runner.sharing.summary.map(\.document)
+    return document
   }
 
   /// The address at which clients reach a data server, or the first that it advertises.
@@ -157,6 +159,7 @@ struct MetadataStatus: AdminSource {
       let seconds = Int(recovery.graceSecondsLeft.rounded(.up))
       problems.append(Problem(.gracePeriod, subject: nfs, detail: "\(seconds) seconds left"))
     }
+    problems += service.runner.sharing.summary.compactMap(\.problem)
     return problems + service.problems.active + peerProblems()
   }
 

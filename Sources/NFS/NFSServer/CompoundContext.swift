@@ -41,6 +41,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var readBytes = 0
   /// The bytes of file data that the COMPOUND has stored.
   var writtenBytes = 0
+  /// Whether the COMPOUND has tried to change something.
+  var isChange = false
 
   /// Whether the current filehandle is in a file system that the client must use at a peer.
   var isAbsent: Bool { referral?.peers.isEmpty == false }

@@ -1,4 +1,5 @@
 import NFSSessions
+import NFSState
 import NFSv4
 import XDR
 
@@ -27,6 +28,7 @@ extension MetadataOperations {
     _ opnum: NfsOpnum4, _ run: inout CompoundRun, _ context: inout Context,
     _ encoder: inout XDREncoder
   ) throws(OperationFailure) {
+    if opnum.isChange { context.isChange = true }
     switch opnum {
     // RFC 8881: filehandles and names
     case .OP_PUTFH: try row(PUTFH.self, putfh, [.inline, .allowedIfExcluded])

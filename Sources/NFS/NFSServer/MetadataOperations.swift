@@ -130,6 +130,10 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     public var isDone: Bool { run.remainingOperations == 0 }
     /// When the COMPOUND arrived.
     public var began: Instant { context.began }
+    /// The object of the current filehandle.
+    public var object: FileSystem.Object? { context.current }
+    /// Whether the COMPOUND has tried to change something.
+    public var isChange: Bool { context.isChange }
 
     fileprivate mutating func updateMeter() {
       run.meter.exportID = context.current?.exportID ?? 0

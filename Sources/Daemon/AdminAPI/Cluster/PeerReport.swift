@@ -40,12 +40,30 @@ public struct PeerReport: Codable, Hashable, Sendable {
     public var mountCalls: Int?
     /// The number of COMPOUNDs that the peer sent to the MDS on behalf of those clients.
     public var forwardedCalls: Int?
+    /// The calls and reads of the busiest exports.
+    public var exports: [ExportCounts]?
 
     /// Creates counters that are all zero.
     public init() {}
 
     /// File data sent to clients.
     public var readBytes: Int { bytesBySource.values.reduce(0, +) }
+  }
+
+  /// Cumulative counters of one export.
+  public struct ExportCounts: Codable, Hashable, Sendable {
+    /// The maximum number of exports in a report.
+    public static let limit = 100
+
+    public var id: UInt32
+    /// The COMPOUNDs that the peer answered itself, and the file data that they returned.
+    public var calls = 0
+    public var readBytes = 0
+    /// The COMPOUNDs that it relayed, by reason, except those that change something.
+    public var relayed: [String: Int] = [:]
+
+    /// Creates counters that are all zero.
+    public init(id: UInt32) { self.id = id }
   }
 
   /// The usage of the disk cache.

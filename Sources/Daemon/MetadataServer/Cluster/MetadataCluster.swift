@@ -84,6 +84,7 @@ final class MetadataCluster: ClusterSource {
       let reports = state.reports
       state.policies.forgetPeers { reports.name(of: $0, now: now) == nil }
     }
+    service.runner.sharing.table.withLock { $0.tick(now: now) }
     tickTuning(now)
     documents.tick(self)
   }
@@ -121,12 +122,14 @@ final class MetadataCluster: ClusterSource {
     let (now, time) = (now, EventLog.wallClock())
     let reads = report.reads.take()
     let decisions = report.decisions.take()
-    let work = state.withLock { state in
+    let (work, exports) = state.withLock { state in
       let isKnown = state.reports.reported(report, by: member, now: now)
       if let reads { state.reads.reported(reads, by: member, time: time, now: now) }
       if let decisions { state.decisions.reported(decisions, by: "\(member.rawValue)", time: time) }
-      return state.reply(to: report, by: member, isKnown: isKnown, now: now)
+      let exports = isKnown ? state.reports.entries[member]?.exports : nil
+      return (state.reply(to: report, by: member, isKnown: isKnown, now: now), exports)
     }
+    service.runner.sharing.record(exports ?? [])
     let reply = addressed(work, to: server)
     guard let encoded = last?.reply == reply ? last?.json : try? reply.json() else { return nil }
     // Do not cache a reply with jobs or a policy: the MDS resends those until they are confirmed.
@@ -318,10 +321,11 @@ final class MetadataCluster: ClusterSource {
 
 extension MetadataCluster {
   var tableSizes: [TableSize] {
-    state.withLock { state -> [TableSize] in
+    let sharing = [TableSize("sharing_counts", service.runner.sharing.table.withLock { $0.count })]
+    return state.withLock { state -> [TableSize] in
       let parts = [
         state.reports.tableSizes, state.jobs.tableSizes, state.policies.tableSizes,
-        state.reads.tableSizes,
+        state.reads.tableSizes, sharing,
       ]
       return Array(parts.joined())
     }

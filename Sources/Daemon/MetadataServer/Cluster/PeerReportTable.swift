@@ -34,6 +34,8 @@ struct PeerReportTable: Sendable {
     var readLatencies: [String: Latencies] = [:]
     var flows: [String: Double] = [:]
     var files: [PeerReport.FileUse] = []
+    /// The growth of the exports' counters since the previous report.
+    var exports: [PeerReport.ExportCounts] = []
     var seconds = 0.0
     /// The uptime in the peer's last full report, and the time at which that report arrived.
     var uptime: (seconds: Int, at: Instant) = (0, .zero)
@@ -124,6 +126,7 @@ struct PeerReportTable: Sendable {
       readLatencies[tier.key] = tier.value - (latencies[tier.key] ?? Latencies())
     }
     entry.files = report.files
+    entry.exports = delta.exports ?? []
     entry.uptime = (report.uptimeSeconds, now)
     entries[peer] = entry
     count(delta, to: report.rackName)
@@ -276,6 +279,13 @@ struct PeerReportTable: Sendable {
     delta.fetchedBytes = now.fetchedBytes.growth(since: before.fetchedBytes)
     delta.mountCalls = now.mountCalls?.growth(since: before.mountCalls ?? 0)
     delta.forwardedCalls = now.forwardedCalls?.growth(since: before.forwardedCalls ?? 0)
+    delta.exports = now.exports?.prefix(PeerReport.ExportCounts.limit).map { export in
+      var grown = before.exports?.first { $0.id == export.id } ?? .init(id: export.id)
+      grown.calls = export.calls.growth(since: grown.calls)
+      grown.readBytes = export.readBytes.growth(since: grown.readBytes)
+      grown.relayed = growth(export.relayed, grown.relayed)
+      return grown
+    }
     return delta
   }
 }

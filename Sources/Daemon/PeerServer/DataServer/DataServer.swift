@@ -480,6 +480,11 @@ final class DataServer: RPCService {
     {
       problems.report(Problem(.mountWritesMayHang, subject: "this host"), for: .seconds(600))
     }
+    if let export = call.context.handle?.exportID, !compound.isChange {
+      mounts.counters.relayed.withLock {
+        $0[export, default: [:]][reason.rawValue, default: 0] += 1
+      }
+    }
     let waiting = WaitingCall(call)
     let message = mounts.send(
       compound, as: call.request.cred, by: call.context.caller, on: relay, reason
@@ -501,6 +506,9 @@ final class DataServer: RPCService {
   }
 
   private func reply(_ call: inout Call) {
+    if !call.context.hasLayout, let handle = call.context.handle {
+      call.run.meter.exportID = handle.exportID
+    }
     call.connection.reply(xid: call.request.xid, .success, results: sessions.close(&call.run))
     guard call.context.reads.total > 0 else { return }
     counters.took(MonotonicClock.now() - call.began, reads: call.context.reads)

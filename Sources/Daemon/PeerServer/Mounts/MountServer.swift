@@ -25,6 +25,8 @@ final class MountCounters: Sendable {
   let directories = Atomic<Int>(0)
   /// The bundles that were loaded.
   let bundles = Atomic<Int>(0)
+  /// The relayed COMPOUNDs by export and reason, for `PeerReport.ExportCounts`.
+  let relayed = TableLock(BoundedCache<UInt32, [String: Int]>(capacity: 1024))
 }
 
 /// The part of ``DataServer`` that concerns mounts on the peer's own node. It keeps track of their
@@ -344,6 +346,7 @@ final class MountServer: Sendable {
       TableSize("mount_clients", clients + pending), TableSize("mount_open_files", opens),
       TableSize("mount_addresses", gate.count),
       TableSize("mount_unavailable_files", operations.unavailableCount),
+      TableSize("mount_relayed_exports", counters.relayed.withLock { $0.count }),
       TableSize("bundle_accounts", reader.accountCount),
     ]
   }

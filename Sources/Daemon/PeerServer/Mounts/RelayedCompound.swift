@@ -1,3 +1,4 @@
+import NFSState
 import NFSv4
 import NIOCore
 import XDR
@@ -70,6 +71,11 @@ struct RelayedCompound: Sendable {
       default: false
       }
     }
+  }
+
+  /// Whether the COMPOUND changes a file, a name or a lock.
+  var isChange: Bool {
+    operations.contains { $0.opnum.isChange || $0.arguments(OPEN.self)?.isChange == true }
   }
 
   /// Replaces every stateid that can be that of an open.

@@ -141,6 +141,20 @@ extension PeerStatus {
     return Endpoint(host: "\(host)", port: Int(address.port)).description
   }
 
+  private var exportCounts: [PeerReport.ExportCounts] {
+    var counts: [UInt32: PeerReport.ExportCounts] = [:]
+    for export in traffic().exports {
+      var answered = PeerReport.ExportCounts(id: export.id)
+      (answered.calls, answered.readBytes) = (export.usage.requests, export.usage.readBytes)
+      counts[export.id] = answered
+    }
+    for (id, relayed) in server.mounts.counters.relayed.withLock({ Array($0) }) {
+      counts[id, default: .init(id: id)].relayed = relayed
+    }
+    let sorted = counts.values.sorted { ($0.calls, $0.id) > ($1.calls, $1.id) }
+    return Array(sorted.prefix(PeerReport.ExportCounts.limit))
+  }
+
   /// Returns the peer's current report for the MDS.
   func report(boot: UInt64) -> PeerReport {
     var report = PeerReport(
@@ -167,6 +181,7 @@ extension PeerStatus {
       report.counts.mountCalls = calls
       report.counts.forwardedCalls = server.mounts.relayed.total
     }
+    report.counts.exports = exportCounts
     report.policy = exchange.policy
     report.capacityBytesPerSecond = exchange.capacityBytesPerSecond
     report.egressLimitBytesPerSecond = settings.limits.egressBytesPerSecond

@@ -47,6 +47,12 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
     return (ranked, current)
   }
 
+  /// Whether any data server may serve an object's export to the client at an address.
+  public func hasDataServer(for object: FileSystem.Object, client: HostAddress) -> Bool {
+    let generation = withState { $0.devices.choiceGeneration }
+    return !ranked(for: object, location(of: client), at: generation).ranked.isEmpty
+  }
+
   /// The locality of a client, and how far from it a data server may be.
   /// - Parameter isRestricted: whether the client has failed to reach a data server.
   public func location(of address: HostAddress, isRestricted: Bool = false) -> ClientLocation {

@@ -7,14 +7,17 @@ extension MetadataOperations {
     let file = try context.object().handle
     let stateid = try context.resolve(arguments.openStateid)
     let clientid = context.clientid
+    var wasWriting = false
     let step = try withState { state throws(Nfsstat4) -> Closing in
       let open = try state.opens.find(stateid, clientid: clientid, file: file)
+      wasWriting = open.access & OPEN4.SHARE_ACCESS_WRITE != 0
       try state.copies.cancelAll(by: open.stateid.other)
       guard state.locks.count(under: open.stateid.other) == 0,
         !capabilities.isUncommitted(open.openFile)
       else { return .begun(open.openFile) }
       return .done(try state.close(stateid, clientid: clientid, file: file).1)
     }
+    if wasWriting { context.isChange = true }
     switch step {
     case .done(let directives): issue(directives)
     case .begun(let opened):

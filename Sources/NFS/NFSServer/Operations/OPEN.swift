@@ -12,6 +12,7 @@ extension MetadataOperations {
   /// and modifies the file only afterwards. If the client allows it, a read delegation takes the
   /// place of the open (RFC 9754 §4).
   func open(_ arguments: OPEN4args, _ context: inout Context) throws(Nfsstat4) -> OPEN4resok {
+    if arguments.isChange { context.isChange = true }
     do throws(Nfsstat4) {
       return try attemptOpen(arguments, &context)
     } catch {

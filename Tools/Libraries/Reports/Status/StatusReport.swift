@@ -107,7 +107,19 @@ public struct StatusReport: Sendable {
           return ["  \(name)", Quantity.bytes(bytes), "\(share / 10).\(share % 10)%"]
         }, alignedRight: [1, 2])
     }
+    lines += (document.sharing ?? []).flatMap(Self.lines)
     return lines.map(TextTable.printable).joined(separator: "\n")
+  }
+
+  private static func lines(of export: SharingDocument) -> [String] {
+    var rows = export.reasons.map {
+      ["  " + $0.name, Quantity.percent($0.bytes), Quantity.percent($0.calls), $0.advice]
+    }
+    let title =
+      "\(export.path) in the last 5 minutes: \(Quantity.bytes(export.readBytes)) read, "
+      + "\(export.calls) calls, of which \(Quantity.percent(export.changes)) are changes"
+    if !rows.isEmpty { rows.insert(["  NOT SHARED", "BYTES", "CALLS", ""], at: 0) }
+    return ["", title] + (rows.isEmpty ? [] : TextTable.lines(rows, alignedRight: [1, 2]))
   }
 
   /// A table of the raw counters.

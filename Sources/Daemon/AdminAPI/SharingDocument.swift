@@ -1,0 +1,35 @@
+/// What peers could not take of an export's calls and reads in the last five minutes.
+public struct SharingDocument: Codable, Hashable, Sendable {
+  /// The calls and reads that reached the MDS for one reason.
+  public struct Reason: Codable, Hashable, Sendable {
+    /// A stable identifier, such as `private`.
+    public var name: String
+    /// The share of the export's calls, from 0 to 1.
+    public var calls: Double
+    /// The share of the bytes that clients read from the export, from 0 to 1.
+    public var bytes: Double
+    /// The setting or the action that changes it, or else an explanation.
+    public var advice: String
+
+    /// Creates an entry.
+    public init(name: String, calls: Double, bytes: Double, advice: String) {
+      (self.name, self.calls, self.bytes, self.advice) = (name, calls, bytes, advice)
+    }
+  }
+
+  /// The export's ID, as in metrics.
+  public var id: UInt32
+  /// The path that clients mount.
+  public var path: String
+  /// The number of COMPOUNDs that clients sent, to the MDS or to peers.
+  public var calls = 0
+  /// The bytes that clients read, from the MDS or from peers.
+  public var readBytes = 0
+  /// The share of the calls that change something, which peers can never take.
+  public var changes = 0.0
+  /// The reasons for all other calls and reads at the MDS, largest share first.
+  public var reasons: [Reason] = []
+
+  /// Creates the entry of an idle export.
+  public init(id: UInt32, path: String) { (self.id, self.path) = (id, path) }
+}

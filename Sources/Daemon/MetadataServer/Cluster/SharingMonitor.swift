@@ -1,0 +1,104 @@
+import AdminAPI
+import NFSServer
+import NFSSessions
+import PosixVFS
+import Support
+import Telemetry
+import VFS
+
+/// Finds out why calls reach the MDS instead of a peer. Thread-safe.
+final class SharingMonitor: Sendable {
+  let table = TableLock(SharingTable())
+  private let operations: MetadataOperations<PosixTree>
+
+  init(operations: MetadataOperations<PosixTree>) { self.operations = operations }
+
+  /// Counts a COMPOUND that has ended. Call it on the thread that ran its last operation.
+  func record(_ work: MetadataOperations<PosixTree>.Work) {
+    let (caller, meter) = (work.run.caller, work.run.meter)
+    guard meter.exportID != 0, caller.member == nil || caller.relay != nil,
+      work.run.status != .NFS4ERR_DELAY, let object = work.object
+    else { return }
+    let reading = meter.readBytes > 0 ? reason(forReading: object, by: caller) : nil
+    let route: SharingTable.Route =
+      if work.isChange {
+        .change
+      } else if caller.relay != nil {
+        // A peer cannot tell this, because it knows nothing about what is in a private directory.
+        lacksServePrivate(object) ? .private : .relayed
+      } else {
+        reading ?? (object.isMetadataServedByPeers ? .directMount : .noMetadata)
+      }
+    table.withLock { table in
+      table.add(route, export: meter.exportID, calls: 1)
+      if let reading { table.add(reading, export: meter.exportID, bytes: meter.readBytes) }
+    }
+  }
+
+  private func lacksServePrivate(_ object: PosixObject) -> Bool {
+    let tree = operations.fileSystem
+    return !object.servesPrivateFiles && !tree.serveRules.isPublic(object)
+      && (try? tree.version(of: object))?.hasName == true
+  }
+
+  private func reason(forReading file: PosixObject, by caller: Caller) -> SharingTable.Route {
+    let tree = operations.fileSystem
+    guard tree.serveRules.isSelected(file) else { return .notCacheable }
+    if lacksServePrivate(file) { return .private }
+    guard let version = try? tree.version(of: file), version.isSettled, version.hasName else {
+      return .changed
+    }
+    guard caller.relay == nil else { return .fallback }
+    guard version.size >= operations.policy.minFileBytes else { return .smallFile }
+    let hasPeer = operations.selector.hasDataServer(for: file, client: caller.address)
+    return hasPeer ? .fallback : .noPeer
+  }
+
+  /// Adds the growth of a peer's counters.
+  func record(_ counts: [PeerReport.ExportCounts]) {
+    let known = counts.filter { operations.fileSystem.registry.export(id: $0.id) != nil }
+    table.withLock { for export in known { $0.add(export) } }
+  }
+
+  /// See `SharingTable.summary`.
+  var summary: [(document: SharingDocument, problem: Problem?)] {
+    let all = operations.fileSystem.registry.exports
+    let exports = all.map { export in
+      let (definition, path) = (export.definition, export.definition.pseudo)
+      var entry = SharingTable.Export(id: export.id, path: path)
+      if definition.servesMetadata { entry.cured.insert(.noMetadata) }
+      if definition.servesPrivateFiles { entry.cured.insert(.private) }
+      // Such an export cannot have `serve.metadata`.
+      if path == "/" || all.contains(where: { $0.definition.pseudo.hasPrefix(path + "/") }) {
+        entry.avoidable.remove(.noMetadata)
+      }
+      if !operations.policy.grantsLayouts { entry.avoidable = [] }
+      return entry
+    }
+    return table.withLock { $0 }.summary(of: exports)
+  }
+
+  var metrics: [MetricFamily] {
+    var (ratios, problems) = ([MetricFamily.Sample](), [(String, Int)]())
+    for (export, problem) in summary {
+      problems.append(("\(export.id)", problem == nil ? 0 : 1))
+      var shares = [("change", "calls", export.changes)]
+      for reason in export.reasons {
+        shares += [(reason.name, "calls", reason.calls), (reason.name, "bytes", reason.bytes)]
+      }
+      ratios += shares.map { reason, unit, share in
+        let labels = [("export_id", "\(export.id)"), ("reason", reason), ("unit", unit)]
+        return MetricFamily.Sample(labels: labels.map { .init($0, $1) }, value: share)
+      }
+    }
+    return [
+      MetricFamily(
+        name: "p2pnfs_export_unshared_ratio",
+        help: "Share of an export's calls or read bytes that the MDS served in the last 5 minutes.",
+        kind: .gauge, samples: ratios),
+      .family(
+        "export_not_shared", "1 while an export has the problem export_not_shared.", .gauge,
+        "export_id", problems),
+    ]
+  }
+}
