@@ -34,8 +34,8 @@ struct MountCommand: AsyncParsableCommand {
 }
 
 /// /env has the files that are read. /shared has one directory for each change, and is writable as
-/// /rw. /out has the files that are written. The first peer holds a whole file in RAM, and the second
-/// almost nothing.
+/// /rw. /out has the files that are written. The first peer holds a whole file in RAM, and the
+/// second almost nothing.
 private struct MountTestBed {
   /// Passes a client from the thread that connected it to the one thread that uses it.
   private struct Moved<Value>: @unchecked Sendable {

@@ -5,11 +5,11 @@ extension WorkingClients.WorkTests {
   @Test("random operations have the same results on the mount as on a local file system")
   func exercised() async throws {
     let cluster = try SharedCluster.get()
-    let inside = try cluster.makeProject("exercised").guest
-    let clients = [try await cluster.user(0), try await cluster.user(1)]
-    let jobs = try clients.enumerated().map { index, client in
-      let program = try client.guest.install("p2pnfs-exercise")
-      return try client.start(
+    let inside = try cluster.makeFolder("exercised").guest
+    let guests = [try await cluster.client(0), try await cluster.client(1)]
+    let jobs = try guests.enumerated().map { index, guest in
+      let program = try guest.install("p2pnfs-exercise")
+      return try guest.start(
         """
         mkdir -p \(inside)/\(index) /tmp/local
         exec \(program) --seed \(index + 1) --operations 5000 \(inside)/\(index) /tmp/local

@@ -22,7 +22,7 @@ extension WorkingClients.WorkTests {
     let source = try first.guest.put(copyOf: try librarySource(), as: "yaml")
     let made = try await first.check(
       """
-      set -e; tar -C \(source) -cf /tmp/yaml.tar .; cd \(inside); tar xf /tmp/yaml.tar
+      set -e; tar -C \(source) -cf /tmp/yaml.tar include src; cd \(inside); tar xf /tmp/yaml.tar
       cat > main.c <<'END'
       #include <yaml.h>
       #include <stdio.h>

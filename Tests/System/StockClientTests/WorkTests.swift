@@ -41,8 +41,10 @@ extension WorkingClients {
         """, within: .seconds(240))
       #expect(checked == "2000\n3 2 1 one 3\n")
       let host = try await cluster.onHost(
-        "cd git/clone; export SUDO_UID=\(UserShell.id); git fsck --full --strict 2>&1; git status -s"
-      )
+        """
+        cd git/clone; export SUDO_UID=\(UserShell.id)
+        git fsck --full --strict 2>&1; git status --porcelain
+        """)
       #expect(host == "")
       #expect(try await peer.readBytes() > 0)
     }

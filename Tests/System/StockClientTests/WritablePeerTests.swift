@@ -150,8 +150,11 @@ private enum Changes {
     let clients = [try await cluster.user(0), try await cluster.user(1)]
     let jobs = try clients.enumerated().map { index, client in
       try client.start(
-        "rm -f /tmp/stop; cd \(inside); /usr/bin/python3 - \(index) \(victim) <<'END'\n\(program)\nEND"
-      )
+        """
+        rm -f /tmp/stop; cd \(inside); /usr/bin/python3 - \(index) \(victim) <<'END'
+        \(program)
+        END
+        """)
     }
     func contents(_ name: String) -> Data {
       FileManager.default.contents(atPath: outside + "/" + name) ?? Data()

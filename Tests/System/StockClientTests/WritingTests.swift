@@ -293,8 +293,8 @@ extension WorkingClients {
           cd \(inside); perl -MFcntl -e '-e $_ for 1..50; mkdir "ready\(index)";
             1 until grep(/ready/, glob "*") == 2;
             for (1..50) {
-              if (sysopen(F, $_, O_WRONLY | O_CREAT | O_EXCL)) { print F \(index); print "$_:\(index)\\n" }
-              else { $!{EEXIST} or die $! }
+              sysopen(F, $_, O_WRONLY | O_CREAT | O_EXCL) or $!{EEXIST} ? next : die $!;
+              print F \(index); print "$_:\(index)\\n";
             }'
           """)
       }
