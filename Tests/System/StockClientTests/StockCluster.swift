@@ -150,11 +150,12 @@ actor StockCluster {
     return (mountPoint + "/" + name, host)
   }
 
-  /// Creates a directory like ``makeFolder(_:)`` that only the group of ``UserShell`` may use.
+  /// Creates a directory like ``makeFolder(_:)`` that belongs to the group of ``UserShell``.
+  /// Others may read it only if peers would not serve its files otherwise.
   nonisolated func makeProject(_ name: String) throws -> (guest: String, host: String) {
-    let paths = try makeFolder(name)
+    let (paths, mode) = (try makeFolder(name), mountsPeers ? 0o2770 : 0o2775)
     try FileManager.default.setAttributes(
-      [.groupOwnerAccountID: UserShell.id, .posixPermissions: 0o2770], ofItemAtPath: paths.host)
+      [.groupOwnerAccountID: UserShell.id, .posixPermissions: mode], ofItemAtPath: paths.host)
     return paths
   }
 
