@@ -1,3 +1,4 @@
+import CLinux
 import Foundation
 
 /// A client in a ``MountHistory``.
@@ -53,6 +54,10 @@ public final class HistoryRun {
   private var unnoticed: Unnoticed?
   /// The open files of each client, by directory, and whether they may fail with ESTALE.
   private var mayBeStale: [[Int: Bool]] = [[:], [:], [:]]
+
+  /// The directories in which a stopped MDS had a file open for writing. If it ran in this process,
+  /// the file is still open, and peers cannot rely on its attributes.
+  private var writtenByOldMDS: Set<Int> = []
 
   private init(_ bed: any HistoryTestBed) { self.bed = bed }
 
@@ -159,6 +164,7 @@ public final class HistoryRun {
     case .fault(let fault):
       try await bed.inject(fault)
       guard case .restartMDS = fault else { return }
+      writtenByOldMDS.formUnion(mayBeStale[MountHistory.writer].keys)
       for (client, files) in mayBeStale.enumerated() {
         let (tested, twin) = bed.clients[client]
         for directory in files.keys
@@ -281,7 +287,7 @@ public final class HistoryRun {
   /// Otherwise a test would compare the MDS with itself.
   private func distribute(_ directory: Int) async throws {
     guard bed.isPrivate || Self.isPublic("\(bed.paths.tree)/\(directory)"),
-      mayBeStale[MountHistory.writer][directory] == nil
+      mayBeStale[MountHistory.writer][directory] == nil, !writtenByOldMDS.contains(directory)
     else { return }
     for node in [0, 1] {
       try await wait(for: "peer \(node) to list \(directory) by itself") {
@@ -300,7 +306,10 @@ public final class HistoryRun {
     }
   }
 
-  private static func isPublic(_ path: String) -> Bool { status(path).st_mode & 0o555 == 0o555 }
+  private static func isPublic(_ path: String) -> Bool {
+    status(path).st_mode & 0o555 == 0o555
+      && clinux_getxattr(path, "system.posix_acl_access", nil, 0) < 0
+  }
 
   private static func status(_ path: String) -> stat {
     var status = stat()
