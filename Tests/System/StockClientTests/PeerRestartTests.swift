@@ -78,8 +78,9 @@ extension WaitingClients {
           + "until [ -e /tmp/unlock ]; do sleep 0.05; done; cat <&3 > /dev/null")
       try await guest.wait(for: "/tmp/locked")
       try await survive("drain") { try await cluster.peers[0].command("drain", "--wait") }
+      // A client that has mounted the peer is still referred to it, because of `mount -a`.
       try await guest.mount(cluster.mds.node.address, path: "/env", at: "/mnt/later")
-      #expect(try await mountCount(from: node, on: guest) == 2)
+      #expect(try await mountCount(from: node, on: guest) == 3)
       try await guest.check("cmp /mnt/idle/locked /mnt/other/locked")
       try await survive("a restart of the MDS") { try await cluster.crashMDS() }
       try await guest.check(
