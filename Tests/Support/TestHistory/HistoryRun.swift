@@ -55,8 +55,8 @@ public final class HistoryRun {
   /// The open files of each client, by directory, and whether they may fail with ESTALE.
   private var mayBeStale: [[Int: Bool]] = [[:], [:], [:]]
 
-  /// The directories in which a stopped MDS had a file open for writing. If it ran in this process,
-  /// the file is still open, and peers cannot rely on its attributes.
+  /// The directories in which a stopped MDS may have had a file open for writing, or for a write
+  /// lock. If it ran in this process, the file is still open, and its attributes are never final.
   private var writtenByOldMDS: Set<Int> = []
 
   private init(_ bed: any HistoryTestBed) { self.bed = bed }
@@ -164,7 +164,7 @@ public final class HistoryRun {
     case .fault(let fault):
       try await bed.inject(fault)
       guard case .restartMDS = fault else { return }
-      writtenByOldMDS.formUnion(mayBeStale[MountHistory.writer].keys)
+      writtenByOldMDS.formUnion(mayBeStale.flatMap(\.keys))
       for (client, files) in mayBeStale.enumerated() {
         let (tested, twin) = bed.clients[client]
         for directory in files.keys
