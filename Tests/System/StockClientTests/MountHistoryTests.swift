@@ -177,9 +177,10 @@ private struct Agent: HistoryClient {
   static let program = """
     import errno, fcntl, mmap, os, select, signal, socket, subprocess, zlib
     files, locked, lost = {}, set(), set()
+    def rights(fd): return os.fstat(fd).st_mode, os.fstat(fd).st_gid, os.listxattr(fd)
     def restarted(*_):
-      for key, (fd, mode) in files.items():
-        if os.fstat(fd).st_nlink == 0 or os.fstat(fd).st_mode != mode: lost.add(key)
+      for key, (fd, opened) in files.items():
+        if os.fstat(fd).st_nlink == 0 or rights(fd) != opened: lost.add(key)
     signal.signal(signal.SIGUSR1, restarted)
     def describe(s): return f'size {s.st_size}, mode {s.st_mode:o}'
     def digest(data): return f'{len(data)} bytes with hash {zlib.crc32(data)}'
@@ -208,7 +209,7 @@ private struct Agent: HistoryClient {
       if verb == 'open':
         fd = os.open(path, os.O_WRONLY if writes else os.O_RDONLY)
         s = os.fstat(fd)
-        files[key] = fd, s.st_mode
+        files[key] = fd, is_local and rights(fd)
         return describe(s)
       if verb == 'read':
         size = os.lseek(fd, 0, os.SEEK_END) if int(directory) % 2 else 0
