@@ -54,6 +54,8 @@ struct Broadcaster: Sendable {
     }
     context.statistics.delivered += 1
     context.directives.append(.delivered(payload, from: origin))
+    // The MDS only listens, because the purpose of the cluster is to keep its link free.
+    guard context.local.record.role != .mds else { return }
     let rumor = EncodedRumor.payload(origin: origin, bootTag: bootTag, sequence: sequence, payload)
     context.spread(rumor, on: .payload(origin, sequence), in: .broadcasts, random: &random)
   }

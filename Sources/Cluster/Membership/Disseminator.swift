@@ -113,7 +113,11 @@ struct Disseminator: Sendable {
     let end = writer.count + budget
     let most = settings.retransmissions(memberCount: clusterSize)
     claims.take(into: &writer, budget: end - writer.count, copies: copies, most: most)
-    broadcasts.take(into: &writer, budget: end - writer.count, copies: copies, most: most)
+    // Broadcasts are large, and their receivers detect and repair a loss. So a member never sends
+    // more copies of one than there are other members.
+    broadcasts.take(
+      into: &writer, budget: end - writer.count, copies: copies,
+      most: min(most, max(1, clusterSize - 1)))
     loads.take(into: &writer, budget: end - writer.count, copies: copies, most: most)
   }
 }

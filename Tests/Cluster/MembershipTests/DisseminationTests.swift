@@ -53,6 +53,22 @@ private func isDelivered(_ event: SwimDirective) -> Bool {
     #expect(cluster.nodes[0].swim.statistics.duplicates > 0)
   }
 
+  @Test("the MDS forwards no broadcast, and a peer sends at most one copy for each other member")
+  func broadcastCost() {
+    let cluster = VirtualCluster(2, seed: 3)
+    var server = record(2)
+    server.role = .mds
+    cluster.add(server)
+    #expect(cluster.joinAll())
+    cluster.run(for: .seconds(5))
+    var copies = [0, 0, 0]
+    cluster.onSend = { sender, _, bytes in if bytes.count > 900 { copies[sender] += 1 } }
+    cluster.call(0) { $0.broadcast(Array(repeating: 7, count: 900), now: cluster.now, random: &$1) }
+    cluster.run(for: .seconds(5))
+    #expect(cluster.count(isDelivered) == 2)
+    #expect(copies == [2, 2, 0])
+  }
+
   @Test("only probes are sent once all rumors have spread")
   func quiet() {
     let cluster = VirtualCluster(8, seed: 3)
