@@ -300,7 +300,9 @@ extension MetadataOperations {
     }
   }
 
-  /// - Returns: whether the delegation replaces an open by the caller.
+  /// - Returns: whether the claim stands for an open that the client already has. Any of its users
+  ///   may have opened the file under the delegation. If the claim were refused after a local
+  ///   chmod, Linux 6.1 would never return the delegation.
   private func checkDelegation(
     _ stateid: Stateid4, on object: FileSystem.Object, _ context: Context
   ) throws(Nfsstat4) -> Bool {
@@ -311,8 +313,8 @@ extension MetadataOperations {
       return try state.use(
         resolved, clientid: clientid, file: file, access: OPEN4.SHARE_ACCESS_READ)
     }
-    guard case .readDelegation(let openFile, let opener) = use else { return false }
-    return opener == context.caller.principal && !fileSystem.isReplaced(openFile)
+    guard case .readDelegation(let openFile, _) = use else { return false }
+    return !fileSystem.isReplaced(openFile)
   }
 
   // MARK: Opening the file
