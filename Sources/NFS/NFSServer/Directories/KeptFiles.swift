@@ -98,8 +98,22 @@ public final class KeptFiles<FileSystem: VirtualFileSystem>: StateAccess {
   /// all offers, so call it only for a user who has lost access.
   func wasOffered(_ handle: NfsFh4, to peer: MemberID) -> Bool {
     let id = Self.id(of: handle)
-    let current = offers.withLock { $0.groups }.values.joined().filter { $0.ids.contains(id) }
-    return (current + files.withLock { $0[id]?.offers ?? [] }).contains { $0.isOffered(peer) }
+    return (groups(offering: id) + files.withLock { $0[id]?.offers ?? [] })
+      .contains { $0.isOffered(peer) }
+  }
+
+  /// Keeps a file that is about to lose its name, if a peer that cannot be asked may have it open.
+  /// That peer's own copy does not outlive its process. It reads all offers.
+  func keepIfOffered(_ object: FileSystem.Object, _ context: Context) throws(Nfsstat4) {
+    // Leave half of the table to the files that are known to be open.
+    guard object.type == .NF4REG, count < Self.limit / 2,
+      !groups(offering: Self.id(of: object.handle)).isEmpty
+    else { return }
+    try keep([object.handle], in: [object.exportID], context)
+  }
+
+  private func groups(offering id: UInt64) -> [Group] {
+    offers.withLock { $0.groups }.values.joined().filter { $0.ids.contains(id) }
   }
 
   /// Returns how many files could not be kept since the last call.

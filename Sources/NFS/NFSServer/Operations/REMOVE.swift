@@ -15,9 +15,16 @@ extension MetadataOperations {
       try permissions.checkRemovable(victim)
     }
     defer { barrier.endChange(of: changed) }
-    try permissions.checkRemovable(victim)
+    try prepareRemoval(of: victim, context)
     let change = try capabilities.namespace().remove(
       arguments.target, in: directory, expecting: .object(victim.handle), for: context.caller)
     return REMOVE4resok(cinfo: change)
+  }
+
+  /// Checks that an object may lose its name, and keeps it readable for the mounts of absent peers.
+  func prepareRemoval(of victim: FileSystem.Object, _ context: Context) throws(Nfsstat4) {
+    try permissions.checkRemovable(victim)
+    guard directories.withLog({ [now = now()] in $0.hasSilentHolder(now: now) }) else { return }
+    try keptFiles.keepIfOffered(victim, context)
   }
 }

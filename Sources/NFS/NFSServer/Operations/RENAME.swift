@@ -20,7 +20,7 @@ extension MetadataOperations {
       if let replaced { try permissions.checkRemovable(replaced) }
     }
     defer { barrier.endChange(of: changed) }
-    if let replaced { try permissions.checkRemovable(replaced) }
+    if let replaced { try prepareRemoval(of: replaced, context) }
     let change = try capabilities.namespace().rename(
       arguments.oldname, in: source, to: arguments.newname, in: target,
       expecting: .object(moved.handle),

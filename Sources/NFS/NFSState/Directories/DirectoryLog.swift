@@ -270,6 +270,12 @@ public struct DirectoryLog: Sendable {
     holders.values.reduce(head) { min($0, $1.acknowledged) }
   }
 
+  /// Whether a peer has not been heard from since its lease ended, and has missed a change. It may
+  /// have opened files that it has not named.
+  public func hasSilentHolder(now: Instant) -> Bool {
+    holders.values.contains { $0.acknowledged < head && $0.leases.values.contains { $0 <= now } }
+  }
+
   /// How often each distributed directory is compared with the file system.
   public var sweepInterval: Duration { .seconds(max(30, describers.count / Self.sweepRate)) }
 
