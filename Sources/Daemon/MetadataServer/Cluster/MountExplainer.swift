@@ -62,7 +62,9 @@ struct MountExplainer {
           : !rights.access.isDisjoint(with: [.READ, .EXECUTE])
         return "may not read it: "
           + (isAllowed ? "they may not search a directory above it" : "its mode or ACL forbids it")
+          + Self.caveat(for: caller)
       }
+      guard rights.access.contains(.READ) else { return "may execute it, but not read it" }
       isListable = try tree.rights(to: directory, in: directory, for: caller).isReadable
     } catch {
       return "cannot be checked now: \(error)"
@@ -77,6 +79,13 @@ struct MountExplainer {
     }
     return "may read it; the node's peer "
       + (refusal.map { "relays opens and reads: " + $0 } ?? "answers for them")
+  }
+
+  /// Returns why the MDS may see a user differently from the node.
+  private static func caveat(for caller: Caller) -> String {
+    guard case .sys(let uid, _, let gids) = caller.principal else { return "" }
+    if uid == 0 { return " (root is an anonymous user unless the export sets 'squash: none')" }
+    return gids.count < 16 ? "" : " (NFS sends only 16 groups; see the export's 'manage_gids')"
   }
 
   /// Returns whether peers can serve a directory without the MDS, and the reason.
