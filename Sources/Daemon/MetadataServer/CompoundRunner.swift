@@ -144,6 +144,12 @@ final class CompoundRunner: Sendable {
     }
     let mayWait = NIODeadline.now() < job.deadline
     let file = operations.advance(&job.work, mayWait: mayWait, on: queue)
+    if job.work.isSettling {
+      let pause = TimeAmount(max(.milliseconds(5), (operations.currentTime - job.work.began) / 8))
+      job.deadline = .now() + pause + DelayedRequests<Job>.timeout
+      loop.scheduleTask(in: pause) { [job] in self.submit(job) }
+      return
+    }
     var ticket: UInt64?
     if let file {
       adjustDeadline(of: &job, awaiting: file)

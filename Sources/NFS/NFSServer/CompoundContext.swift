@@ -30,6 +30,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   /// Whether `mdsthreshold` told the client to read the file from the MDS until it closes it. See
   /// `FirstReads`.
   var isReadHere = false
+  /// Whether the running operation may be suspended, and whether it was for `EarlyReaders`.
+  var mayWait = false, isSettling = false
   /// The data server that this COMPOUND has registered.
   var registeredServer: UInt64?
   /// Whether the running operation is PROXY_REOPEN.

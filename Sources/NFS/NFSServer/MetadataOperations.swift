@@ -40,6 +40,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   public let counters = MetadataCounters()
   /// The buffer pool for large READs. Return each buffer once its reply is sent.
   public let buffers: ReplyBuffers
+  let earlyReaders = TableLock(EarlyReaders())
   /// The optional parts of the file system.
   let capabilities: FileSystemCapabilities<FileSystem.Object, FileSystem.OpenFile>
   /// The export rules for peers and delegations.
@@ -134,6 +135,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     public var object: FileSystem.Object? { context.current }
     /// Whether the COMPOUND has tried to change something.
     public var isChange: Bool { context.isChange }
+    /// Whether `advance` has stopped for a new file. No event ends that wait, so poll.
+    public var isSettling: Bool { context.isSettling }
 
     fileprivate mutating func updateMeter() {
       run.meter.exportID = context.current?.exportID ?? 0
@@ -194,7 +197,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     while work.run.remainingOperations > 0 {
       if let queue, queue != self.queue(for: work) { return nil }
       let mark = work.run.mark
-      work.context.awaited = nil
+      (work.context.awaited, work.context.isSettling) = (nil, false)
+      work.context.mayWait = mayWait
       work.run.step { opnum, run, encoder throws(OperationFailure) in
         try self.perform(opnum, &run, &work.context, &encoder)
       }
@@ -265,6 +269,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       TableSize("listings", listings.withLock { $0.count }),
       TableSize("rankings", selector.rankingCount),
       TableSize("referrals", referrer.count),
+      TableSize("early_readers", earlyReaders.withLock { $0.count }),
       TableSize("kept_files", keptFiles.count),
       TableSize("file_offers", keptFiles.offerCount),
     ]

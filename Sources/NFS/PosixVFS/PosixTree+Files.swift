@@ -32,7 +32,9 @@ extension PosixTree: FileReading {
 
   public func version(of file: PosixFile) throws(Nfsstat4) -> ContentVersion {
     if isReplaced(file) { throw .NFS4ERR_STALE }
-    return try changes.version(try host.status(of: file.descriptor), file.backing.mount) {
+    return try changes.version(
+      try host.status(of: file.descriptor), file.backing.mount, file.descriptor
+    ) {
       () throws(Nfsstat4) in
       try host.status(of: file.descriptor)
     }

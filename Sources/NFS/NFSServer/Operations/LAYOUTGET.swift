@@ -39,6 +39,7 @@ extension MetadataOperations {
     try admission.admitLayout()
     let version = try currentVersion(of: object)
     guard version.size >= policy.minFileBytes else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
+    try awaitSettling(of: object, version, &context)
     let isServable = version.size > 0 && version.isSettled
     let file = object.handle.detached()
     let layoutBytes = policy.layoutDriver.layoutByteCount(

@@ -7,7 +7,7 @@ extension MetadataOperations {
   /// PROXY_OPEN. A data server asks whether it may serve a file to a client with the given
   /// principal and stateid.
   func proxyOpen(
-    _ arguments: PROXY_OPEN4args, _ context: Context
+    _ arguments: PROXY_OPEN4args, _ context: inout Context
   ) throws(Nfsstat4) -> PROXY_OPEN4resok {
     let server = context.clientid
     guard let member = cluster.member(on: context.ticket.connection)?.id,
@@ -38,6 +38,7 @@ extension MetadataOperations {
     let version = try fileSystem.version(of: openFile)
     let file = object.handle.detached()
     serverState.observe(version.change, of: file)
+    try awaitSettling(of: object, version, &context)
     guard version.isSettled else { throw .NFS4ERR_PNFS_NO_LAYOUT }
     // A data server sends PROXY_OPEN on a client's first READ, so this counts as a read.
     try updateAccessTime(of: openFile, context)

@@ -106,7 +106,7 @@ public struct DirectoryInspector {
     bytes.writeMultipleIntegers(first.mnt_id, first.device, first.ino)
     let version =
       first.mnt_id == status.mnt_id && first.device == status.device
-      ? try tree.changes.version(first, file.mount, read) : nil
+      ? try tree.changes.version(first, file.mount, nil, read) : nil
     return Observation(
       fileid: file.mount.fileid(first), identity: xxh3Hash64(bytes, seed: 0) & ~1,
       version: version.map { xxh3Hash64(bytes, seed: $0.change) | 1 },

@@ -9,6 +9,13 @@ enum HostClock {
     return Int64(time.tv_sec) &* 1_000_000_000 &+ Int64(time.tv_nsec)
   }
 
+  /// The time of the kernel's last tick. A change that starts now gets no earlier timestamp.
+  static var coarse: SettlingClock.Time {
+    var time = timespec()
+    clock_gettime(CLOCK_REALTIME_COARSE, &time)
+    return (Int64(time.tv_sec), UInt32(time.tv_nsec))
+  }
+
   /// The monotonic time, in seconds.
   static var uptime: Int64 {
     var time = timespec()

@@ -164,20 +164,44 @@ final class ChangeTracker: Sendable {
       return ContentVersion(
         change: node.directory.change, size: 0, isSettled: true)
     case .file(let file):
-      return try version(try host.liveStatus(of: object, file), file.mount) { () throws(Nfsstat4) in
+      return try version(try host.liveStatus(of: object, file), file.mount, file.descriptor) {
+        () throws(Nfsstat4) in
         try host.liveStatus(of: object, file)
       }
     }
   }
 
+  /// - Parameter file: if given, a large file can settle early.
   func version(
-    _ first: FileStatus, _ mount: FileSystemMount, _ read: () throws(Nfsstat4) -> FileStatus
+    _ first: FileStatus, _ mount: FileSystemMount, _ file: Descriptor?,
+    _ read: () throws(Nfsstat4) -> FileStatus
   ) throws(Nfsstat4) -> ContentVersion {
     let (status, change) = try consistentStatus(first, mount, read)
+    let hasSettled =
+      isSettled(status, isLocal: mount.isLocal) || mount.isLocal && isFinished(status, file)
     return ContentVersion(
       change: mount.generation.changeAttribute(change), size: status.size,
-      isSettled: isSettled(status, isLocal: mount.isLocal) && !mount.generation.isOverwritten,
+      isSettled: hasSettled && !mount.generation.isOverwritten,
       hasName: status.nlink > 0, changedAt: max(change, mount.servedSince))
+  }
+
+  /// Whether a large file on a local file system can change only with a new timestamp: the kernel's
+  /// coarse clock has passed the current one, and after that the file had no writer. The probe
+  /// costs four system calls, so small files simply wait.
+  private func isFinished(_ status: FileStatus, _ file: Descriptor?) -> Bool {
+    // Without nanoseconds, the file system may count in whole seconds. Others count in 10 ms or
+    // less.
+    guard let file, status.type == .NF4REG, status.size >= ContentVersion.largeBytes,
+      status.ctime.nanoseconds != 0
+    else { return false }
+    let hasPassed = [options.now(), HostClock.coarse].allSatisfy { now in
+      let seconds = min(2, max(-2, now.seconds &- status.ctime.seconds))
+      return seconds * 1_000_000_000 + Int64(now.nanoseconds) - Int64(status.ctime.nanoseconds)
+        >= 10_000_000
+    }
+    let flags = O_RDONLY | O_NONBLOCK | O_CLOEXEC
+    return hasPassed
+      && (try? host.reopen(file, flags: flags, as: nil)).map(WriterWatch.hasNoWriter) == true
   }
 
   /// - Parameter isLocal: whether the file system's timestamps come from this machine's clock.

@@ -1,4 +1,5 @@
 import CLinux
+import Glibc
 import Dispatch
 import NFSv4
 import Synchronization
@@ -100,6 +101,14 @@ public enum WriterWatch {
       }
       return clinux_is_open_for_writing(descriptor.number) != 0
     }
+  }
+
+  /// Whether it is certain that no process has a file open or mapped for writing. It is not where
+  /// leases are unsupported or not permitted.
+  /// - Parameter descriptor: open for reading only, and without a lease.
+  static func hasNoWriter(_ descriptor: Descriptor) -> Bool {
+    defer { clinux_give_lease_back(descriptor.number) }
+    return fcntl(descriptor.number, Int32(clinux_set_lease), Int32(F_RDLCK)) == 0
   }
 
   /// Whether any descriptor holds a lease on a file.

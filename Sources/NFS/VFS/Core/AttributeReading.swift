@@ -36,6 +36,9 @@ extension AttributeReading {
 
 /// Identifies the content of a file at one moment.
 public struct ContentVersion: Hashable, Sendable {
+  /// The size from which a new file is worth an effort to let its first readers share one copy.
+  public static let largeBytes: UInt64 = 1 << 20
+
   public var change: Changeid4
   public var size: UInt64
   /// False while the last change is so recent that another change could leave the change attribute
