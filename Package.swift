@@ -248,8 +248,9 @@ let package = Package(
     library(
       .daemon, "MetadataServer",
       [
-        "AdminAPI", "AdminServer", "Availability", "BlockCache", "CLinux", "ClusterNode",
-        "ClusterRPC", "ClusterWire", "Etcd", "GossipCipher", "Membership", "NFSServer",
+        "AdminAPI", "AdminServer", "Availability", "BlockCache", "BlockStore", "CLinux",
+        "ClusterNode", "ClusterRPC", "ClusterWire", "Etcd", "GossipCipher", "Membership",
+        "NFSServer",
         "NFSSessions",
         "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "Placement", "PosixVFS", "RPC", "Settings",
         "Support", "Swarm", "Telemetry", "VFS", crypto, deque, grdb, lifecycle, logging, nioCore,

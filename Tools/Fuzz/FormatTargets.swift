@@ -123,13 +123,13 @@ enum FormatTargets {
     }
 
     var index = BlockIndex(limits: BlockIndexLimits(quotaBytes: 1 << 20, freeSpaceFloorBytes: 0))
-    _ = index.restore(
+    _ = index.table.restore(
       header, queue: header.queue, bytes: checkpoint.map { Int($0.coveredBytes) } ?? input.count,
       recordCount: checkpoint.map { Int($0.recordCount) } ?? scan.recordCount,
       blocks: checkpoint?.blocks ?? scan.blocks, isCheckpointed: checkpoint != nil)
-    index.finishRestoring(nextNumber: 0)
-    _ = index.checkpoint(of: header.number)
-    for key in index.keys { _ = index.remove(key) }
+    index.table.finishRestoring(nextNumber: 0)
+    _ = index.table.checkpoint(of: header.number)
+    for key in index.table.keys { index.table.remove(key) }
     return !scan.blocks.isEmpty
   }
 

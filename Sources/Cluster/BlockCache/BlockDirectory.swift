@@ -149,6 +149,11 @@ struct BlockDirectory: Sendable {
     return found
   }
 
+  /// The files that have more than one version. Iterates over all files.
+  var crowdedFiles: [FileID] {
+    files.compactMap { versions[Int($0.value)].older == Self.none ? nil : $0.key }
+  }
+
   /// Returns the version to evict before a block of `version` can be added, or nil if the file is
   /// below its version limit.
   func versionToEvict(of version: FileVersion) -> FileVersion? {

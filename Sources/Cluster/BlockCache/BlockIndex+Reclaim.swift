@@ -8,10 +8,13 @@ extension BlockIndex {
 
   mutating func beginReclaim(keeping: Bool) -> BlockIndexStep {
     guard let victim = chooseVictim() else { return .refuse(.noCapacity) }
-    if activeProbation == victim.row { activeProbation = nil }
-    if activeMain == victim.row { activeMain = nil }
-    reclaim = Reclaim(
-      victim: victim.row, kept: keeping ? victim.kept : [], target: victim.target)
+    table.deactivate(victim.row)
+    let isHome = table.segments[Int(victim.row)]?.queue == .home
+    let wanted = Set(victim.kept)
+    let kept = table.liveSlots(of: victim.row).filter {
+      wanted.contains($0) || !isHome && table.entries[Int($0)][.home]
+    }
+    reclaim = Reclaim(victim: victim.row, kept: keeping ? kept : [], target: victim.target)
     return continueReclaim()
   }
 
@@ -20,14 +23,18 @@ extension BlockIndex {
     var cursor = reclaim.cursor
     while cursor < reclaim.kept.count {
       let slot = reclaim.kept[cursor]
-      if entries[Int(slot)].segment == reclaim.victim, let key = directory.key(of: slot),
-        let source = location(of: slot)
+      if table.entries[Int(slot)].segment == reclaim.victim,
+        let key = table.directory.key(of: slot),
+        let source = table.location(of: slot)
       {
-        guard
-          chargedBytes + growth(reclaim.target, source.recordBytes) <= limits.quotaBytes
-        else { break }
+        let isAdopted =
+          table.entries[Int(slot)][.home] && table.segments[Int(reclaim.victim)]?.queue != .home
+        let queue = isAdopted ? .home : reclaim.target
+        guard table.chargedBytes + growth(queue, source.recordBytes) <= limits.quotaBytes else {
+          break
+        }
         self.reclaim?.cursor = cursor
-        switch allocate(source.recordBytes, in: reclaim.target) {
+        switch allocate(source.recordBytes, in: queue) {
         case .at(let target):
           return .move(BlockMove(key: key, source: source, target: target))
         case .first(let step): return step
@@ -41,55 +48,83 @@ extension BlockIndex {
 
   /// Evicts the blocks that remain in the segment and returns the step that deletes its files.
   mutating func discard(_ row: UInt32) -> BlockIndexStep {
-    guard let segment = segments[Int(row)] else { return .idle }
-    for slot in liveSlots(of: row) {
-      if segment.queue == .probation, let key = directory.key(of: slot) { ghosts.add(key) }
+    guard let segment = table.segments[Int(row)] else { return .idle }
+    for slot in table.liveSlots(of: row) {
+      guard let key = table.directory.key(of: slot) else { continue }
+      if segment.queue == .probation { ghosts.add(key.whole, now: table.now) }
       evictedCount += 1
-      forget(slot)
+      table.forget(slot)
     }
-    emptied.removeAll { $0 == row }
+    if segment.queue == .home, home.isDisplacing {
+      home.vacatedBytes = min(max(0, homeLimitBytes - table.homeBytes), limits.segmentBytes)
+      home.isDisplacing = table.homeBytes > homeLimitBytes
+    }
+    table.emptied.removeAll { $0 == row }
     return .discard(segment: segment.header.number)
   }
 
   private mutating func chooseVictim() -> Victim? {
     if let sparse = sparsestSegment() {
       return Victim(
-        row: sparse, kept: liveSlots(of: sparse), target: segments[Int(sparse)]?.queue ?? .main)
+        row: sparse, kept: table.liveSlots(of: sparse),
+        target: table.segments[Int(sparse)]?.queue ?? .main)
     }
-    return eviction == .sieve ? sieve() : s3FIFO()
+    while home.isDisplacing, table.homeBytes > homeLimitBytes, let row = stalestHome() {
+      if let victim = sift(row) { return victim }
+    }
+    if let victim = eviction == .sieve ? sieve() : s3FIFO() { return victim }
+    return stalestHome().map { Victim(row: $0, kept: mostRead(of: $0), target: .main) }
   }
 
   private mutating func s3FIFO() -> Victim? {
-    // Segments of pinned blocks are skipped, but only a bounded number of times.
-    var passes = segments.count
+    // Segments of the main log are skipped only a bounded number of times.
+    var passes = table.segments.count
+    let share = max(limits.quotaBytes / 20, (limits.quotaBytes - table.homeBytes) / 10)
     while true {
-      let probation = oldestSegment(of: .probation)
-      if let row = probation.row,
-        probation.chargedBytes > limits.quotaBytes / 10 || oldestSegment(of: .main).row == nil
-      {
-        let read = wanted(of: row)
-        guard let segment = segments[Int(row)], read.bytes > 0, read.bytes >= segment.bytes / 2
-        else { return Victim(row: row, kept: read.slots, target: .main) }
-        promote(row)
-      } else if let row = oldestSegment(of: .main).row {
-        if passes > 0, isMostlyPinned(row) {
-          passes -= 1
-          promote(row)
-          continue
+      let (probation, main) = (oldestSegment(of: .probation), oldestSegment(of: .main).row)
+      if let row = probation.row, probation.chargedBytes > share || main == nil || passes == 0 {
+        if let victim = sift(row) { return victim }
+      } else if main != nil, let row = stalestHome(unusedFor: Home.idleLimit) {
+        if let victim = sift(row) { return victim }
+      } else if let main {
+        guard passes > 0, table.isMostlyPinned(main) || isReserved(main) else {
+          return Victim(row: main, kept: mostRead(of: main), target: .main)
         }
-        return Victim(row: row, kept: mostRead(of: row), target: .main)
+        passes -= 1
+        relabel(main, as: .main)
       } else {
         return nil
       }
     }
   }
 
+  /// Whether a segment of the main log has blocks for which the home log leaves room.
+  private func isReserved(_ row: UInt32) -> Bool {
+    table.homeBytes > 0 && table.visitedBytes <= visitedReserveBytes
+      && 2 * wanted(of: row).bytes >= table.segments[Int(row)]?.bytes ?? 0
+  }
+
+  /// Decides about a segment that leaves the probation or the home log.
+  /// - Returns: nil if so much of it is kept that it has joined another log unchanged.
+  private mutating func sift(_ row: UInt32) -> Victim? {
+    guard let segment = table.segments[Int(row)] else { return nil }
+    let read = wanted(of: row)
+    let adopted = table.liveSlots(of: row).map { table.entries[Int($0)] }.filter { $0[.home] }
+    if segment.queue != .home, adopted.reduce(0, { $0 + $1.recordBytes }) > segment.bytes / 8 * 7 {
+      relabel(row, as: .home)
+    } else if read.bytes > 0, read.bytes >= segment.bytes / 2 {
+      relabel(row, as: .main)
+    } else {
+      return Victim(row: row, kept: read.slots, target: .main)
+    }
+    return nil
+  }
+
   /// Returns the segment with the smallest share of live data, if that share is below a quarter.
   private func sparsestSegment() -> UInt32? {
     var found: (row: UInt32, share: Double)?
-    for (row, segment) in segments.enumerated() {
-      guard let segment, segment.liveBytes < segment.bytes / 4, UInt32(row) != activeProbation,
-        UInt32(row) != activeMain
+    for (row, segment) in table.segments.enumerated() {
+      guard let segment, segment.liveBytes < segment.bytes / 4, !table.isActive(UInt32(row))
       else { continue }
       let share = Double(segment.liveBytes) / Double(segment.bytes)
       if share < found?.share ?? 1 { found = (UInt32(row), share) }
@@ -100,7 +135,7 @@ extension BlockIndex {
   func oldestSegment(of queue: SegmentQueue) -> (row: UInt32?, chargedBytes: Int) {
     var found: (row: UInt32, order: UInt64)?
     var chargedBytes = 0
-    for (row, segment) in segments.enumerated() {
+    for (row, segment) in table.segments.enumerated() {
       guard let segment, segment.queue == queue else { continue }
       chargedBytes += segment.chargedBytes
       if segment.order < found?.order ?? .max { found = (UInt32(row), segment.order) }
@@ -110,36 +145,41 @@ extension BlockIndex {
 
   /// Returns the blocks of a segment that were read or are pinned.
   func wanted(of row: UInt32) -> (slots: [UInt32], bytes: Int) {
-    let slots = liveSlots(of: row).filter { entries[Int($0)].visits > 0 || isPinned($0) }
-    return (slots, slots.reduce(0) { $0 + entries[Int($1)].recordBytes })
+    let slots = table.liveSlots(of: row).filter {
+      table.entries[Int($0)].visits > 0 || table.isPinned($0)
+    }
+    return (slots, slots.reduce(0) { $0 + table.entries[Int($1)].recordBytes })
   }
 
-  /// Makes a segment the newest of the main log without rewriting it. Visit counts are reset, so
-  /// its blocks must be read again to survive the next pass.
-  mutating func promote(_ row: UInt32) {
-    if activeProbation == row { activeProbation = nil }
-    for slot in liveSlots(of: row) { entries[Int(slot)].visits = 0 }
-    segments[Int(row)]?.queue = .main
-    segments[Int(row)]?.order = nextOrder
-    segments[Int(row)]?.changed = true
-    nextOrder += 1
+  /// Makes a segment the newest of a log without rewriting it.
+  mutating func relabel(_ row: UInt32, as queue: SegmentQueue) {
+    table.deactivate(row)
+    if queue == .home || table.segments[Int(row)]?.queue == .home {
+      for slot in table.liveSlots(of: row) { table.update(slot) { $0[.home] = queue == .home } }
+    }
+    table.segments[Int(row)]?.queue = queue
+    table.segments[Int(row)]?.order = table.nextOrder
+    table.segments[Int(row)]?.usedAt = table.now
+    table.segments[Int(row)]?.changed = true
+    table.nextOrder += 1
   }
 
   /// Returns the blocks to keep when a main segment is reclaimed: those that were read, most
   /// visited first, up to half of the segment.
   func mostRead(of row: UInt32) -> [UInt32] {
-    guard let segment = segments[Int(row)] else { return [] }
-    var live = liveSlots(of: row)
-    var kept = isMostlyPinned(row) ? [] : live.filter(isPinned)
-    live.removeAll(where: isPinned)
-    var remainingBytes = segment.bytes / 2 - kept.reduce(0) { $0 + entries[Int($1)].recordBytes }
+    guard let segment = table.segments[Int(row)] else { return [] }
+    var live = table.liveSlots(of: row)
+    var kept = table.isMostlyPinned(row) ? [] : live.filter(table.isPinned)
+    live.removeAll(where: table.isPinned)
+    var remainingBytes =
+      segment.bytes / 2 - kept.reduce(0) { $0 + table.entries[Int($1)].recordBytes }
     for visits in stride(from: Self.maximumVisits, to: 0, by: -1) {
-      for slot in live where entries[Int(slot)].visits == visits {
-        guard entries[Int(slot)].recordBytes <= remainingBytes else { continue }
-        remainingBytes -= entries[Int(slot)].recordBytes
+      for slot in live where table.entries[Int(slot)].visits == visits {
+        guard table.entries[Int(slot)].recordBytes <= remainingBytes else { continue }
+        remainingBytes -= table.entries[Int(slot)].recordBytes
         kept.append(slot)
       }
     }
-    return kept.sorted { entries[Int($0)].offset < entries[Int($1)].offset }
+    return kept.sorted { table.entries[Int($0)].offset < table.entries[Int($1)].offset }
   }
 }

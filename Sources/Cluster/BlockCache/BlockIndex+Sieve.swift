@@ -13,10 +13,11 @@ extension BlockIndex {
   mutating func sieve() -> Victim? {
     // Every segment may be skipped once because it was read. Pinned segments always count as read,
     // so the number of passes is bounded.
-    var passes = 2 * segments.count
+    var passes = 2 * table.segments.count
     while true {
       restartSweepIfFinished()
-      guard let row = oldestSegment(of: .probation).row, let segment = segments[Int(row)] else {
+      guard let row = oldestSegment(of: .probation).row, let segment = table.segments[Int(row)]
+      else {
         return nil
       }
       guard passes > 0 else { return Victim(row: row, kept: mostRead(of: row), target: .main) }
@@ -25,30 +26,31 @@ extension BlockIndex {
         return Victim(row: row, kept: read.slots, target: .main)
       }
       passes -= 1
-      promote(row)
+      for slot in read.slots { table.update(slot) { $0.visits = 0 } }
+      relabel(row, as: .main)
     }
   }
 
   /// Restarts the sweep if the hand has passed every segment except the one being written.
   private mutating func restartSweepIfFinished() {
     var behind: [Int] = []
-    for (row, segment) in segments.enumerated() {
+    for (row, segment) in table.segments.enumerated() {
       guard let segment else { continue }
       if segment.queue == .main {
         behind.append(row)
-      } else if UInt32(row) != activeProbation {
+      } else if segment.queue == .probation, !table.isActive(UInt32(row)) {
         return
       }
     }
     guard !behind.isEmpty else { return }
     for row in behind {
-      segments[row]?.queue = .probation
-      segments[row]?.changed = true
+      table.segments[row]?.queue = .probation
+      table.segments[row]?.changed = true
     }
-    activeMain = nil
-    if let activeProbation {
-      segments[Int(activeProbation)]?.order = nextOrder
-      nextOrder += 1
+    table.active[.main] = nil
+    if let row = table.active[.probation] {
+      table.segments[Int(row)]?.order = table.nextOrder
+      table.nextOrder += 1
     }
   }
 }

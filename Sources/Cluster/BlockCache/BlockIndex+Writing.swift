@@ -9,14 +9,12 @@ extension BlockIndex {
     for block: (key: BlockKey, recordBytes: Int)?, diskFreeBytes: Int
   ) -> BlockIndexStep {
     if reclaim != nil { return continueReclaim() }
-    while let row = emptied.popLast() {
-      if let segment = segments[Int(row)], segment.liveCount == 0, row != activeProbation,
-        row != activeMain
-      {
+    while let row = table.emptied.popLast() {
+      if let segment = table.segments[Int(row)], segment.liveCount == 0, !table.isActive(row) {
         return discard(row)
       }
     }
-    if chargedBytes > limits.quotaBytes { return beginReclaim(keeping: false) }
+    if table.chargedBytes > limits.quotaBytes { return beginReclaim(keeping: false) }
     guard let block else { return .idle }
     guard !contains(block.key) else { return .present }
     guard block.recordBytes >= RecordHeader.encodedBytes,
@@ -24,7 +22,7 @@ extension BlockIndex {
       chargeOfEmptyCache(with: block.recordBytes) <= limits.quotaBytes
     else { return .refuse(.tooLarge) }
     let queue = queue(for: block.key)
-    if chargedBytes + growth(queue, block.recordBytes) + headroomBytes > limits.quotaBytes {
+    if table.chargedBytes + growth(queue, block.recordBytes) + headroomBytes > limits.quotaBytes {
       return beginReclaim(keeping: true)
     }
     if diskFreeBytes < limits.freeSpaceFloorBytes
@@ -53,16 +51,17 @@ extension BlockIndex {
     behind first: BlockLocation, for blocks: some Sequence<(key: BlockKey, recordBytes: Int)>,
     diskFreeBytes: Int
   ) -> [BlockLocation] {
-    guard let row = rowsByNumber[first.segment], let segment = segments[Int(row)],
+    guard let row = table.rowsByNumber[first.segment], let segment = table.segments[Int(row)],
       diskFreeBytes >= limits.freeSpaceFloorBytes
     else { return [] }
     let availableBytes = min(
-      limits.quotaBytes - chargedBytes - headroomBytes, diskFreeBytes - limits.freeSpaceFloorBytes)
+      limits.quotaBytes - table.chargedBytes - headroomBytes,
+      diskFreeBytes - limits.freeSpaceFloorBytes)
     var locations: [BlockLocation] = []
     var end = first.offset + first.recordBytes
     for (key, recordBytes) in blocks {
       let recordCount = segment.recordCount + locations.count + 2
-      guard !contains(key), active(queue(for: key)) == row,
+      guard !contains(key), table.active[queue(for: key)] == row,
         (RecordHeader.encodedBytes...RecordHeader.maximumRecordBytes).contains(recordBytes),
         recordCount <= BlockIndexLimits.recordsPerSegment, end <= limits.segmentBytes - recordBytes,
         growth(from: segment.chargedBytes, to: end + recordBytes, recordCount) <= availableBytes
@@ -74,58 +73,69 @@ extension BlockIndex {
   }
 
   private func queue(for key: BlockKey) -> SegmentQueue {
-    eviction == .s3FIFO && ghosts.contains(key) ? .main : .probation
+    if isHome(key) { return .home }
+    return eviction == .s3FIFO && ghosts.age(of: key.whole, now: table.now) != nil
+      ? .main : .probation
   }
 
-  /// Reports that the segment was created and its header written.
-  public mutating func created(_ header: SegmentHeader) {
-    let row = addSegment(header, queue: header.queue, bytes: SegmentHeader.encodedBytes)
-    setActive(row, header.queue)
-  }
-
-  /// Reports that the record of `key` was written at `location`, as the last step directed. If this
-  /// evicts an old version of the file, returns that version's records, which the caller must mark
-  /// as removed.
-  public mutating func appended(_ key: BlockKey, at location: BlockLocation) -> [BlockLocation] {
-    guard let row = rowsByNumber[location.segment], !contains(key),
-      let offset = UInt32(exactly: location.offset)
+  /// Reports that the record of `key` was written at `location`, as the last step directed.
+  /// - Returns: false if the record is useless, because what it belongs to has left meanwhile.
+  @discardableResult
+  public mutating func appended(
+    _ key: BlockKey, at location: BlockLocation, content: RecordContent = RecordContent()
+  ) -> Bool {
+    guard let row = table.rowsByNumber[location.segment], !contains(key),
+      let offset = UInt32(exactly: location.offset), !key.isPart || contains(key.whole),
+      !content.isLink || content.fingerprint == 0
+        || table.contents.holder(of: content.fingerprint) != nil
     else {
-      appendedDead(at: location)
-      return []
-    }
-    let old = directory.versionToEvict(of: key.version)
-    let removed = old.map { remove(version: $0) } ?? []
-    _ = ghosts.take(key)
-    floorReclaimedFor = nil
-    let entry = Entry(segment: row, offset: offset, packed: UInt32(location.recordBytes))
-    grow(row, to: location.offset + location.recordBytes, entry: enter(key, entry))
-    return removed
-  }
-
-  /// Reports that a record was written at `location` for a block that has since been removed.
-  public mutating func appendedDead(at location: BlockLocation) {
-    guard let row = rowsByNumber[location.segment] else { return }
-    grow(row, to: location.offset + location.recordBytes, entry: nil)
-  }
-
-  /// Reports that the record was copied. Returns true if the block now lives at the target.
-  /// Otherwise it was removed during the copy, and the caller must mark the copy as removed.
-  public mutating func moved(_ move: BlockMove) -> Bool {
-    reclaim?.cursor += 1
-    guard let slot = directory.slot(of: move.key), location(of: slot) == move.source,
-      let row = rowsByNumber[move.target.segment], let target = segments[Int(row)],
-      let offset = UInt32(exactly: move.target.offset)
-    else {
-      appendedDead(at: move.target)
+      table.appendedDead(at: location)
       return false
     }
-    let old = entries[Int(slot)]
-    let came = segments[Int(old.segment)]?.queue
-    leave(old.segment, recordBytes: old.recordBytes)
-    var entry = Entry(segment: row, offset: offset, packed: UInt32(move.target.recordBytes))
-    if came == target.queue { entry.visits = old.visits > 0 ? old.visits - 1 : 0 }
-    entries[Int(slot)] = entry
-    grow(row, to: move.target.offset + move.target.recordBytes, entry: slot)
+    let (old, isHome) = (table.directory.versionToEvict(of: key.version), isHome(key))
+    // The parts of a block still need its ghost, to follow it into the same log.
+    if !content.isLink || content.fingerprint != 0 { _ = ghosts.take(key) }
+    (home.expected[key], floorReclaimedFor) = (nil, nil)
+    let entry = RecordTable.Entry(
+      segment: row, offset: offset, packed: UInt32(location.recordBytes))
+    let slot = table.enter(key, entry, content)
+    table.grow(row, to: location.offset + location.recordBytes, entry: slot)
+    if let slot {
+      table.savedBytes += table.saving(by: slot)
+      if isHome { setHome(slot) }
+      // The data has to stay about as long as the link.
+      if let holder = table.holder(for: slot) {
+        table.update(holder) { $0.visits = max(1, $0.visits) }
+      }
+    }
+    if let old { table.remove(version: old) }
+    return true
+  }
+
+  /// Reports that the record was copied. Returns false if it was removed during the copy.
+  @discardableResult
+  public mutating func moved(_ move: BlockMove) -> Bool {
+    let slot = reclaim.map { $0.kept[$0.cursor] }
+    reclaim?.cursor += 1
+    guard let slot, table.location(of: slot) == move.source,
+      let row = table.rowsByNumber[move.target.segment], let target = table.segments[Int(row)],
+      let offset = UInt32(exactly: move.target.offset)
+    else {
+      table.appendedDead(at: move.target)
+      return false
+    }
+    table.leave(slot)
+    var entry = table.entries[Int(slot)]
+    if table.segments[Int(entry.segment)]?.queue == target.queue {
+      entry.visits -= min(1, entry.visits)
+    } else if eviction == .sieve {
+      entry.visits = 0
+    }
+    (entry.segment, entry.offset) = (row, offset)
+    (entry[.home], entry[.read]) = (target.queue == .home, false)
+    table.entries[Int(slot)] = entry
+    table.grow(row, to: move.target.offset + move.target.recordBytes, entry: slot)
+    if table.directory.key(of: slot) != move.key { table.mark(move.target, .nameless) }
     movedCount += 1
     return true
   }
@@ -135,25 +145,6 @@ extension BlockIndex {
     reclaim?.cursor += 1
   }
 
-  /// Reports that the segment's files were deleted.
-  public mutating func discarded(_ number: UInt64) {
-    if let row = rowsByNumber[number] { dropSegment(row) }
-  }
-
-  /// Reports that the segment's files could not be deleted. They still count against the quota, and
-  /// the next step retries.
-  public mutating func notDiscarded(_ number: UInt64) {
-    if let row = rowsByNumber[number] { emptied.append(row) }
-  }
-
-  /// Stops appending to a segment whose tail is in an unknown state.
-  public mutating func abandon(_ number: UInt64) {
-    guard let row = rowsByNumber[number] else { return }
-    if activeProbation == row { activeProbation = nil }
-    if activeMain == row { activeMain = nil }
-    if segments[Int(row)]?.liveCount == 0 { emptied.append(row) }
-  }
-
   enum Allocation {
     case at(BlockLocation)
     case first(BlockIndexStep)
@@ -161,22 +152,22 @@ extension BlockIndex {
 
   /// Returns the location for the next record of a log, or the step that must be performed first.
   mutating func allocate(_ recordBytes: Int, in queue: SegmentQueue) -> Allocation {
-    if let row = active(queue), let segment = segments[Int(row)] {
+    if let row = table.active[queue], let segment = table.segments[Int(row)] {
       if hasCapacity(segment, for: recordBytes) {
         return .at(
           BlockLocation(
             segment: segment.header.number, offset: segment.bytes, recordBytes: recordBytes))
       }
-      setActive(nil, queue)
-      if segment.liveCount == 0 { emptied.append(row) }
+      table.active[queue] = nil
+      if segment.liveCount == 0 { table.emptied.append(row) }
       return .first(.seal(segment: segment.header.number))
     }
-    let number = nextNumber
-    nextNumber += 1
+    let number = table.nextNumber
+    table.nextNumber += 1
     return .first(.create(number: number, queue: queue))
   }
 
-  func hasCapacity(_ segment: Segment, for recordBytes: Int) -> Bool {
+  func hasCapacity(_ segment: RecordTable.Segment, for recordBytes: Int) -> Bool {
     segment.recordCount < BlockIndexLimits.recordsPerSegment
       && (segment.bytes == SegmentHeader.encodedBytes
         || segment.bytes <= limits.segmentBytes - recordBytes)
@@ -184,7 +175,7 @@ extension BlockIndex {
 
   /// Returns how much the quota usage grows if one more record is appended to a log.
   func growth(_ queue: SegmentQueue, _ recordBytes: Int) -> Int {
-    guard let row = active(queue), let segment = segments[Int(row)],
+    guard let row = table.active[queue], let segment = table.segments[Int(row)],
       hasCapacity(segment, for: recordBytes)
     else { return growth(from: 0, to: SegmentHeader.encodedBytes + recordBytes, 1) }
     return growth(
@@ -194,8 +185,9 @@ extension BlockIndex {
   /// Returns how much the quota usage grows if a segment now charged `chargedBytes` reaches `bytes`
   /// and `recordCount` records.
   private func growth(from chargedBytes: Int, to bytes: Int, _ recordCount: Int) -> Int {
-    Segment.charge(bytes: bytes, recordCount: recordCount) - chargedBytes
-      + Self.reserve(records: max(mostRecords, recordCount)) - Self.reserve(records: mostRecords)
+    RecordTable.Segment.charge(bytes: bytes, recordCount: recordCount) - chargedBytes
+      + RecordTable.reserve(records: max(table.mostRecords, recordCount))
+      - RecordTable.reserve(records: table.mostRecords)
   }
 
   /// The space kept free for moving records: one segment, plus the first pages of another.
@@ -204,15 +196,7 @@ extension BlockIndex {
   }
 
   private func chargeOfEmptyCache(with recordBytes: Int) -> Int {
-    Self.reserve(records: max(mostRecords, 1)) + headroomBytes
-      + Segment.charge(bytes: SegmentHeader.encodedBytes + recordBytes, recordCount: 1)
-  }
-
-  private func active(_ queue: SegmentQueue) -> UInt32? {
-    queue == .main ? activeMain : activeProbation
-  }
-
-  private mutating func setActive(_ row: UInt32?, _ queue: SegmentQueue) {
-    if queue == .main { activeMain = row } else { activeProbation = row }
+    RecordTable.reserve(records: max(table.mostRecords, 1)) + headroomBytes
+      + RecordTable.Segment.charge(bytes: SegmentHeader.encodedBytes + recordBytes, recordCount: 1)
   }
 }

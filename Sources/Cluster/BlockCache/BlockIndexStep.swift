@@ -3,19 +3,19 @@ import Support
 /// An operation that ``BlockIndex/step(for:diskFreeBytes:)`` directs the disk cache's writer to
 /// perform. The writer performs it, reports the result and requests the next one.
 public enum BlockIndexStep: Hashable, Sendable {
-  /// Create this segment, with a salt, and report ``BlockIndex/created(_:)``.
+  /// Create this segment, with a salt, and report ``RecordTable/created(_:)``.
   case create(number: UInt64, queue: SegmentQueue)
-  /// Write the block's record here and report ``BlockIndex/appended(_:at:)``, or
-  /// ``BlockIndex/appendedDead(at:)`` if the block was removed in the meantime.
+  /// Write the block's record here and report ``BlockIndex/appended(_:at:content:)``, or
+  /// ``RecordTable/appendedDead(at:)`` if the block was removed in the meantime.
   case append(BlockLocation)
   /// Copy a record, with a header for its new segment, and report ``BlockIndex/moved(_:)`` or
   /// ``BlockIndex/notMoved(_:)``.
   case move(BlockMove)
-  /// The segment is full: write its checkpoint (``BlockIndex/checkpoint(of:)``). No report is
+  /// The segment is full: write its checkpoint (``RecordTable/checkpoint(of:)``). No report is
   /// needed.
   case seal(segment: UInt64)
-  /// Delete the segment and its checkpoint and report ``BlockIndex/discarded(_:)`` or
-  /// ``BlockIndex/notDiscarded(_:)``. Its blocks have already left the index.
+  /// Delete the segment and its checkpoint and report ``RecordTable/discarded(_:)`` or
+  /// ``RecordTable/notDiscarded(_:)``. Its blocks have already left the index.
   case discard(segment: UInt64)
   /// The block is already cached.
   case present
@@ -43,6 +43,9 @@ public struct BlockMove: Hashable, Sendable {
   public var source: BlockLocation
   /// The record's new location.
   public var target: BlockLocation
+
+  /// Whether only the record's data is still needed. Its header has the key that it once had.
+  public var isNameless: Bool { key.isNameless }
 
   /// Creates a step that moves `key` from `source` to `target`.
   public init(key: BlockKey, source: BlockLocation, target: BlockLocation) {

@@ -1,49 +1,45 @@
 import Support
 
-/// Stores 32-bit fingerprints of blocks that were evicted without being read again. A block that
-/// returns while its fingerprint is here was evicted too early.
+/// Remembers when blocks were evicted or turned away, by 32-bit fingerprints of their keys.
 ///
 /// The table is direct-mapped and has a fixed size, so entries age by being overwritten. A false
 /// positive only makes the cache keep one block longer than it should.
 struct GhostTable: Sendable {
-  private var fingerprints: ContiguousArray<UInt32>
-  private let mask: UInt64
+  private static let tick = Duration.milliseconds(10)
+  private var slots: ContiguousArray<(fingerprint: UInt32, ticks: UInt32)>
 
-  /// Creates a table for about `expectedCount` blocks, with 1,024 to 1,048,576 slots of 4 bytes.
+  /// Creates a table for about `expectedCount` blocks, with 1,024 to 1,048,576 slots of 8 bytes.
   init(expectedCount: Int) {
-    var slotCount = 1024
-    while slotCount < expectedCount, slotCount < 1 << 20 { slotCount *= 2 }
-    fingerprints = ContiguousArray(repeating: 0, count: slotCount)
-    mask = UInt64(slotCount - 1)
+    slots = ContiguousArray(repeating: (0, 0), count: min(max(expectedCount, 1024), 1 << 20))
   }
 
-  mutating func add(_ key: BlockKey) {
+  mutating func add(_ key: BlockKey, now: Instant = .zero) {
     let (index, fingerprint) = locate(key)
-    fingerprints[index] = fingerprint
+    slots[index] = (fingerprint, Self.ticks(now))
   }
 
-  /// Returns whether the table contains `key`.
-  func contains(_ key: BlockKey) -> Bool {
+  /// Returns an upper bound on the time since `key` was added; nil if the table lacks it.
+  func age(of key: BlockKey, now: Instant) -> Duration? {
     let (index, fingerprint) = locate(key)
-    return fingerprints[index] == fingerprint
+    guard slots[index].fingerprint == fingerprint else { return nil }
+    return Self.tick * (Int(Self.ticks(now) &- slots[index].ticks) + 1)
   }
 
   /// Removes `key` and returns whether it was present.
   mutating func take(_ key: BlockKey) -> Bool {
     let (index, fingerprint) = locate(key)
-    guard fingerprints[index] == fingerprint else { return false }
-    fingerprints[index] = 0
+    guard slots[index].fingerprint == fingerprint else { return false }
+    slots[index] = (0, 0)
     return true
   }
 
-  private func locate(_ key: BlockKey) -> (index: Int, fingerprint: UInt32) {
-    var hash = key.version.file.low ^ key.version.file.high.multipliedFullWidth(by: odd).low
-    hash ^= key.version.change &* 0xC2B2_AE3D_27D4_EB4F
-    hash ^= UInt64(key.index) &* 0x1656_67B1_9E37_79F9
-    hash = (hash ^ hash >> 33) &* odd
-    hash ^= hash >> 29
-    return (Int(hash & mask), UInt32(truncatingIfNeeded: hash >> 32) | 1)
+  private static func ticks(_ time: Instant) -> UInt32 {
+    UInt32(truncatingIfNeeded: Int(time.sinceOrigin / tick))
   }
 
-  private var odd: UInt64 { 0x9E37_79B1_85EB_CA87 }
+  private func locate(_ key: BlockKey) -> (index: Int, fingerprint: UInt32) {
+    let file = mix64(mix64(key.version.file.high) ^ key.version.file.low)
+    let hash = mix64(mix64(file ^ key.version.change) ^ UInt64(key.index))
+    return (Int(hash & 0xFFFF_FFFF) % slots.count, UInt32(hash >> 32) | 1)
+  }
 }

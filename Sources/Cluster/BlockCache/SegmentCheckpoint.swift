@@ -9,7 +9,7 @@ import Support
 ///     8   segment number (8)   16  covered bytes (4)   20  record count (4)
 ///     24  block count (4)      28  zero (4)
 ///     32  block count × { file high (8), file low (8), change (8), index (4), offset (4),
-///         record bytes (4), visits (1), zero (3) }
+///         record bytes (4), visits (1), flags (1: link, 2: home), zero (2), fingerprint (8) }
 ///     …   XXH3-64 of all preceding bytes, seeded with the segment's salt (8)
 ///
 /// Integers are big-endian.
@@ -24,6 +24,10 @@ public struct SegmentCheckpoint: Hashable, Sendable {
     public var recordBytes: UInt32
     /// How often the block was read, up to ``BlockIndex/maximumVisits``.
     public var visits: UInt8
+    /// What the record says about its data.
+    public var content = RecordContent()
+    /// Whether the peer keeps the block for the cluster.
+    public var isHome = false
 
     /// Creates the entry of a block whose record of `recordBytes` bytes begins at `offset`.
     public init(key: BlockKey, offset: UInt32, recordBytes: UInt32, visits: UInt8 = 0) {
@@ -35,9 +39,9 @@ public struct SegmentCheckpoint: Hashable, Sendable {
   }
 
   static let magic: UInt32 = 0x5032_5343
-  static let formatVersion: UInt8 = 1
+  static let formatVersion: UInt8 = 2
   static let fixedBytes = 40
-  static let blockBytes = 40
+  static let blockBytes = 48
   /// The maximum size of a checkpoint; a larger file is ignored. A 4 GiB segment of minimum-size
   /// records would exceed it and is scanned instead.
   public static let longestBytes = 1 << 30
@@ -85,9 +89,11 @@ public struct SegmentCheckpoint: Hashable, Sendable {
     buffer.writeInteger(UInt32(clamping: blocks.count))
     buffer.writeInteger(0 as UInt32)
     for block in blocks {
+      let flags: UInt8 = (block.content.isLink ? 1 : 0) | (block.isHome ? 2 : 0)
       buffer.writeMultipleIntegers(
         block.key.version.file.high, block.key.version.file.low, block.key.version.change,
-        block.key.index, block.offset, block.recordBytes, UInt32(block.visits) << 24)
+        block.key.index, block.offset, block.recordBytes, block.visits, flags, UInt16(0),
+        block.content.fingerprint)
     }
     buffer.writeInteger(xxh3Hash64(buffer, seed: salt))
     return buffer
@@ -123,21 +129,24 @@ public struct SegmentCheckpoint: Hashable, Sendable {
     blocks.reserveCapacity(Int(blockCount))
     for _ in 0..<blockCount {
       guard
-        let (high, low, change, index, offset, recordBytes, visits) =
-          buffer.readMultipleIntegers(
-            as: (UInt64, UInt64, UInt64, UInt32, UInt32, UInt32, UInt32).self)
+        let (high, low, change, index, offset, recordBytes) =
+          buffer.readMultipleIntegers(as: (UInt64, UInt64, UInt64, UInt32, UInt32, UInt32).self),
+        let (visits, flags, zero, fingerprint) =
+          buffer.readMultipleIntegers(as: (UInt8, UInt8, UInt16, UInt64).self)
       else { throw .truncated }
-      guard visits & 0xFF_FFFF == 0, visits >> 24 <= UInt32(BlockIndex.maximumVisits),
+      guard zero == 0, flags < 4, visits <= BlockIndex.maximumVisits,
         recordBytes >= RecordHeader.encodedBytes,
         recordBytes <= RecordHeader.maximumRecordBytes,
         offset >= SegmentHeader.encodedBytes, offset <= coveredBytes,
         recordBytes <= coveredBytes - offset
       else { throw .fieldOutOfRange }
       let version = FileVersion(file: FileID(high: high, low: low), change: change)
-      blocks.append(
-        Block(
-          key: BlockKey(version: version, index: index), offset: offset,
-          recordBytes: recordBytes, visits: UInt8(visits >> 24)))
+      var block = Block(
+        key: BlockKey(version: version, index: index), offset: offset, recordBytes: recordBytes,
+        visits: visits)
+      (block.content.isLink, block.isHome) = (flags & 1 != 0, flags & 2 != 0)
+      block.content.fingerprint = fingerprint
+      blocks.append(block)
     }
     self.init(
       number: number, queue: queue, coveredBytes: coveredBytes, recordCount: recordCount,

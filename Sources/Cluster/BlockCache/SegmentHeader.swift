@@ -1,13 +1,15 @@
 import NIOCore
 import Support
 
-/// Which of the two logs of the cache a segment belongs to (S3-FIFO's queues).
+/// Which log of the cache a segment belongs to. The first two are S3-FIFO's queues.
 public enum SegmentQueue: UInt8, Sendable, CaseIterable {
   /// The log for new blocks. A one-time scan of a large tree stays here and does not disturb the
   /// main log.
   case probation = 0
   /// The log for blocks that were read again or returned soon after eviction.
   case main = 1
+  /// The log for blocks that this peer keeps for the cluster.
+  case home = 2
 }
 
 /// The first bytes of a segment file.
@@ -20,7 +22,7 @@ public struct SegmentHeader: Hashable, Sendable {
   /// The length of the header in bytes. The first record follows immediately.
   public static let encodedBytes = 32
   /// The format version. Segments with a different version are deleted.
-  public static let formatVersion: UInt8 = 5
+  public static let formatVersion: UInt8 = 6
   static let magic: UInt32 = 0x5032_5347
 
   /// The segment's number. Numbers increase and are never reused within a directory.

@@ -1,4 +1,5 @@
 import NIOCore
+import Support
 
 /// Finds the records in the part of a segment that no checkpoint covers. The caller reads the bytes
 /// that ``step`` requests and passes them in:
@@ -57,9 +58,11 @@ public struct SegmentScan: Sendable {
       step = .finished
       return
     }
-    if verifying, !header.isRemoved {
+    if verifying, header.state != .removed {
       pending = header
-      step = .payload(offset: offset + RecordHeader.encodedBytes, bytes: header.storedBytes)
+      step = .payload(
+        offset: offset + RecordHeader.encodedBytes, bytes: header.manifestBytes + header.storedBytes
+      )
     } else {
       keep(header, isGood: true)
     }
@@ -72,17 +75,20 @@ public struct SegmentScan: Sendable {
       return
     }
     pending = nil
-    keep(header, isGood: header.verifies(payload))
+    keep(header, isGood: (try? header.block(in: payload)) != nil)
   }
 
   private mutating func keep(_ header: RecordHeader, isGood: Bool) {
     recordCount += 1
     if !isGood {
       corruptCount += 1
-    } else if !header.isRemoved, let offset = UInt32(exactly: endOffset) {
-      blocks.append(
-        SegmentCheckpoint.Block(
-          key: header.key, offset: offset, recordBytes: UInt32(header.recordBytes)))
+    } else if header.state != .removed, let offset = UInt32(exactly: endOffset) {
+      let nameless = BlockKey(version: BlockKey.namelessVersion, index: 0)
+      var block = SegmentCheckpoint.Block(
+        key: header.state == .live ? header.key : nameless, offset: offset,
+        recordBytes: UInt32(header.recordBytes))
+      block.content = header.content
+      blocks.append(block)
     }
     endOffset += header.recordBytes
     advance()

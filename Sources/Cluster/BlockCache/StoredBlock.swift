@@ -16,6 +16,10 @@ public struct StoredBlock: Hashable, Sendable {
   /// The MDS's signed manifest, with which other peers verify the block; empty if there is none. It
   /// is opaque here, and at most ``BlockLimits/manifestBytes`` long.
   public var manifest: [UInt8]
+  /// A cryptographic digest of the uncompressed bytes, ``BlockLimits/digestBytes`` long; empty if
+  /// it is unknown. Blocks with the same digest share their bytes on disk, so set it only after
+  /// those very bytes were hashed.
+  public var digest: [UInt8] = []
 
   /// Creates a block from its fields without validating them.
   public init(

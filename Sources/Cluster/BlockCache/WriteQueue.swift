@@ -21,6 +21,8 @@ public struct WriteQueue: Sendable {
 
   private var order = Deque<BlockKey>()
   private var blocks: [BlockKey: StoredBlock] = [:]
+  /// A queued block with each digest.
+  private var keysByDigest: [[UInt8]: BlockKey] = [:]
   /// The blocks being written. The value is false if the block was removed in the meantime.
   private var inFlight: [BlockKey: Bool] = [:]
 
@@ -37,6 +39,11 @@ public struct WriteQueue: Sendable {
     inFlight[key] == false ? nil : blocks[key]
   }
 
+  /// Returns a queued block with this digest.
+  public func block(withDigest digest: [UInt8]) -> StoredBlock? {
+    keysByDigest[digest].flatMap(block(for:))
+  }
+
   /// Returns whether a block of one of these versions is queued or being written.
   public func contains(anyOf versions: Set<FileVersion>) -> Bool {
     blocks.keys.contains { versions.contains($0.version) }
@@ -44,16 +51,23 @@ public struct WriteQueue: Sendable {
 
   /// Queues `block`. Returns false if it is already queued or if the queue is full, which counts as
   /// a drop.
-  public mutating func offer(_ block: StoredBlock, for key: BlockKey) -> Bool {
-    guard blocks[key] == nil else { return false }
-    let charge = Self.charge(block)
+  /// - Parameter parts: the block's data, if it is a link without a digest. They are queued too.
+  public mutating func offer(_ block: StoredBlock, parts: [StoredBlock] = [], for key: BlockKey)
+    -> Bool
+  {
+    let all = [(key, block)] + parts.enumerated().map { (key.part($0), $1) }
+    guard all.allSatisfy({ blocks[$0.0] == nil }) else { return false }
+    let charge = all.reduce(0) { $0 + Self.charge($1.1) }
     guard charge <= limitBytes - bytes else {
       droppedCount += 1
       return false
     }
     bytes += charge
-    blocks[key] = block
-    order.append(key)
+    for (key, block) in all {
+      blocks[key] = block
+      order.append(key)
+      if !block.digest.isEmpty { keysByDigest[block.digest] = key }
+    }
     return true
   }
 
@@ -86,10 +100,12 @@ public struct WriteQueue: Sendable {
   }
 
   private mutating func forget(_ key: BlockKey) {
-    if let block = blocks.removeValue(forKey: key) { bytes -= Self.charge(block) }
+    guard let block = blocks.removeValue(forKey: key) else { return }
+    bytes -= Self.charge(block)
+    if keysByDigest[block.digest] == key { keysByDigest[block.digest] = nil }
   }
 
   private static func charge(_ block: StoredBlock) -> Int {
-    block.bytes.storageCapacity + blockOverheadBytes
+    block.bytes.storageCapacity + block.manifest.count + blockOverheadBytes
   }
 }

@@ -55,10 +55,9 @@ extension BlockStore.State {
   /// Replaces the segment files. Pinned files stay pinned; all references to the old segments are
   /// dropped.
   mutating func replace(index newIndex: BlockIndex, files newFiles: [UInt64: SegmentFile]) {
-    let pinned = index.pinnedFiles
+    let pinned = index.table.pinnedFiles
     (index, files) = (newIndex, newFiles)
-    for file in pinned { index.setPinned(true, file) }
-    marks = []
+    for file in pinned { index.table.setPinned(true, file) }
     (retryAt, fullAt) = (nil, nil)
   }
 }

@@ -10,17 +10,17 @@ extension BlockStore {
   /// - Returns: whether the change was persisted. If not, nothing changed.
   public func setPinned(_ isPinned: Bool, _ file: FileID) -> Bool {
     writer.dispatchQueue.sync {
-      let before = state.withLock { $0.index.pinnedFiles }
+      let before = state.withLock { $0.index.table.pinnedFiles }
       let after = isPinned ? before.union([file]) : before.subtracting([file])
       guard after != before else { return true }
       guard keep(after) else { return false }
-      state.withLock { $0.index.setPinned(isPinned, file) }
+      state.withLock { $0.index.table.setPinned(isPinned, file) }
       return true
     }
   }
 
   /// The total size of the cached blocks of pinned files. Iterates over all of them.
-  public var pinnedBytes: Int { state.withLock { $0.index.pinnedBytes } }
+  public var pinnedBytes: Int { state.withLock { $0.index.table.pinnedBytes } }
 
   /// Restores the pins that were in effect when the cache was closed.
   func restorePins() {
@@ -31,13 +31,13 @@ extension BlockStore {
         let high = UInt64(String(decoding: digits[..<16], as: UTF8.self), radix: 16),
         let low = UInt64(String(decoding: digits[16...], as: UTF8.self), radix: 16)
       else { continue }
-      state.withLock { $0.index.setPinned(true, FileID(high: high, low: low)) }
+      state.withLock { $0.index.table.setPinned(true, FileID(high: high, low: low)) }
     }
   }
 
   /// Writes the pinned files to a directory that was set up again. Runs on the writer's queue.
   func savePins() {
-    let files = state.withLock { $0.index.pinnedFiles }
+    let files = state.withLock { $0.index.table.pinnedFiles }
     guard !files.isEmpty, !keep(files) else { return }
     logger.warning(
       "cannot write the list of pinned files; pin them again after the next restart",

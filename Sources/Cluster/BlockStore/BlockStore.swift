@@ -3,6 +3,7 @@ import Dispatch
 import Glibc
 import Logging
 import NIOCore
+import ONCRPC
 import RPC
 import Support
 import Synchronization
@@ -45,10 +46,6 @@ public final class BlockStore: Sendable {
     var index: BlockIndex
     var queue: WriteQueue
     var files: [UInt64: SegmentFile] = [:]
-    /// Maps a queued block to the block that it replaces once it is on disk.
-    var replaced: [BlockKey: BlockKey] = [:]
-    /// Records whose block was removed, to be marked on disk; at most one for each record.
-    var marks: [BlockLocation] = []
     var isWriterScheduled = false
     var isWriterLingering = false
     var isClosed = false
@@ -143,39 +140,79 @@ public final class BlockStore: Sendable {
     state.withLock { !$0.isClosed && !$0.isStuck && $0.queue.contains(anyOf: versions) }
   }
 
-  /// The same block of another version of its file, if that is on disk.
-  public func otherVersion(of key: BlockKey) -> BlockKey? {
-    state.withLock { state in state.isClosed ? nil : state.index.otherVersion(of: key) }
+  /// Returns whether data with this digest is probably cached. Never blocks on disk I/O.
+  public func contains(digest: [UInt8]) -> Bool {
+    state.withLock { state in
+      state.queue.block(withDigest: digest) != nil
+        || state.index.table.location(ofData: RecordContent(digest: digest).fingerprint) != nil
+    }
   }
 
   /// Like `contains`, but counts as a read, so unread blocks are evicted before this one.
-  public func use(_ key: BlockKey) -> Bool {
+  /// - Parameter isLocal: see `BlockIndex.visit`.
+  @discardableResult
+  public func use(_ key: BlockKey, isLocal: Bool = true) -> Bool {
     state.withLock { state in
-      !state.isClosed && (state.queue.block(for: key) != nil || state.index.visit(key) != nil)
+      state.index.table.now = MonotonicClock.now()
+      return !state.isClosed
+        && (state.index.visit(key, isLocal: isLocal) != nil || state.queue.block(for: key) != nil)
+    }
+  }
+
+  /// Starts to keep blocks for the cluster; see `BlockIndex.adopt`.
+  public func adopt(_ blocks: [(key: BlockKey, bytes: Int)], isForced: Bool = false) -> Bool {
+    state.withLock { state in
+      state.index.table.now = MonotonicClock.now()
+      return !state.isClosed && !state.isPassingThrough
+        && state.index.adopt(blocks, isForced: isForced)
+    }
+  }
+
+  /// The quota, and the part of it that is unused, in bytes.
+  public var space: (quotaBytes: Int, freeBytes: Int) {
+    state.withLock {
+      ($0.index.limits.quotaBytes, $0.index.limits.quotaBytes - $0.index.table.chargedBytes)
     }
   }
 
   /// Returns the keys of all blocks on disk, in no particular order, for announcing them after
   /// startup. Allocates memory for all keys.
   public func heldKeys() -> [BlockKey] {
-    state.withLock { state in state.isClosed ? [] : state.index.keys }
+    state.withLock { state in state.isClosed ? [] : state.index.table.keys }
   }
 
   /// Returns the blocks evicted, removed or found corrupt since the last call. Returns nil if there
   /// were too many to track; use `heldKeys` then.
-  public func takeForgotten() -> [BlockKey]? { state.withLock { $0.index.takeForgotten() } }
+  public func takeForgotten() -> [BlockKey]? { state.withLock { $0.index.table.takeForgotten() } }
 
-  /// Returns the block, or nil. Blocks on disk I/O for at most two seconds. This method verifies
-  /// the record's checksums and key.
-  public func read(_ key: BlockKey) -> StoredBlock? {
-    switch find(key) {
-    case .waiting(let block): counted(block)
-    case .onDisk(let location, let file): counted(record(of: key, at: location, in: file))
-    case .nowhere: counted(nil)
+  /// Returns the block, or nil. Blocks on disk I/O for at most two seconds for each record. This
+  /// method verifies the records' checksums, key and digest.
+  ///
+  /// A block that was stored in parts is returned uncompressed and without a digest.
+  /// - Parameter isLocal: see `BlockIndex.visit`.
+  public func read(_ key: BlockKey, isLocal: Bool = true) -> StoredBlock? {
+    guard use(key, isLocal: isLocal), var block = named(key) else { return counted(nil) }
+    guard block.isLink else { return counted(block) }
+    var plain = BufferPool.buffer(capacity: block.uncompressedBytes)
+    for position in 0..<BlockLimits.parts where plain.readableBytes < block.uncompressedBytes {
+      guard (try? named(key.part(position))?.decompress(into: &plain)) != nil else {
+        if !isSilent { remove(key) }
+        return counted(nil)
+      }
     }
+    (block.encoding, block.bytes) = (.plain, plain)
+    return counted(block)
   }
 
-  /// Returns the block's uncompressed bytes, or nil. Blocks like ``read(_:)``.
+  /// Returns the block with its manifest but without its bytes, or nil. Blocks like `read`.
+  public func describe(_ key: BlockKey) -> StoredBlock? {
+    record(at: { $0.find(key) }, key: key, withData: false)?.link
+  }
+
+  /// Returns the data with this digest, without a manifest, or nil. Blocks like `read`.
+  public func read(digest: [UInt8]) -> StoredBlock? { data(digest, for: nil) }
+
+  /// Returns the block's uncompressed bytes, or nil. Blocks like `read`.
   public func readPlain(_ key: BlockKey) -> ByteBuffer? {
     guard let block = read(key) else { return nil }
     let plain = try? block.decompressed()
@@ -204,13 +241,16 @@ public final class BlockStore: Sendable {
   }
 
   /// Like ``enqueue(_:for:)``, but does not wake the writer, which is the most expensive part.
+  /// - Parameter parts: the block's data in pieces, each of which is stored once; or none.
   /// - Returns: whether the caller must call `scheduleWriterSoon`.
-  public func offer(_ block: StoredBlock, for key: BlockKey) -> Bool {
+  public func offer(_ block: StoredBlock, parts: [StoredBlock] = [], for key: BlockKey) -> Bool {
+    var block = block
+    if !parts.isEmpty { (block.bytes, block.digest) = (ByteBuffer(), []) }
     let isAccepted = state.withLock { state in
       if state.isClosed || state.index.contains(key) || state.queue.block(for: key) != nil {
         return true
       }
-      return !state.isPassingThrough && state.queue.offer(block, for: key)
+      return !state.isPassingThrough && state.queue.offer(block, parts: parts, for: key)
     }
     if !isAccepted { rejected.wrappingAdd(1, ordering: .relaxed) }
     return isAccepted
@@ -225,26 +265,19 @@ public final class BlockStore: Sendable {
   /// Detects a hung write and retries a failed disk. Call it periodically.
   public func checkWriter() { writer.checkProgress() }
 
-  /// Removes a block that failed verification and counts it as corrupt.
+  /// Removes a block that failed verification, with all that share its data, and counts it as
+  /// corrupt.
   public func drop(_ key: BlockKey) {
+    state.withLock { _ = $0.index.table.drop(key) }
     remove(key)
     corruption.report()
-  }
-
-  /// Removes a block as soon as its replacement is on disk.
-  public func remove(_ key: BlockKey, replacedBy new: BlockKey) {
-    let isWritten = state.withLock { state in
-      if state.queue.block(for: new) != nil { state.replaced[new] = key }
-      return state.index.contains(new)
-    }
-    if isWritten { remove(key) }
   }
 
   /// Removes one block from the index now and from the disk shortly after.
   public func remove(_ key: BlockKey) {
     state.withLock { state in
       state.queue.remove { $0 == key }
-      if let location = state.index.remove(key) { state.marks.append(location) }
+      state.index.table.remove(key)
     }
     scheduleWriter()
   }
@@ -255,12 +288,7 @@ public final class BlockStore: Sendable {
   /// Removes several files. The lock is released between files so that readers are not held up.
   public func remove(files: Set<FileID>) {
     state.withLock { $0.queue.remove { files.contains($0.version.file) } }
-    for file in files {
-      state.withLock { state in
-        let marks = state.index.remove(file: file)
-        state.marks += marks
-      }
-    }
+    for file in files { state.withLock { $0.index.table.remove(file: file) } }
     scheduleWriter()
   }
 
@@ -268,7 +296,7 @@ public final class BlockStore: Sendable {
   public func remove(version: FileVersion) {
     state.withLock { state in
       state.queue.remove { $0.version == version }
-      state.marks += state.index.remove(version: version)
+      state.index.table.remove(version: version)
     }
     scheduleWriter()
   }
@@ -303,10 +331,12 @@ public final class BlockStore: Sendable {
   public var statistics: BlockStoreStatistics {
     var statistics = state.withLock { state in
       var statistics = BlockStoreStatistics()
-      statistics.blocks = state.index.count + state.queue.count
-      statistics.bytes = state.index.chargedBytes
-      statistics.liveBytes = state.index.liveBytes
-      statistics.segments = state.index.segmentCount
+      statistics.blocks = state.index.table.count + state.queue.count
+      statistics.bytes = state.index.table.chargedBytes
+      statistics.liveBytes = state.index.table.liveBytes
+      statistics.savedBytes = max(0, state.index.table.savedBytes)
+      statistics.homeBytes = state.index.table.homeBytes
+      statistics.segments = state.index.table.segmentCount
       statistics.waitingBytes = state.queue.bytes
       statistics.evicted = state.index.evictedCount
       statistics.moved = state.index.movedCount
@@ -323,71 +353,104 @@ public final class BlockStore: Sendable {
     return statistics
   }
 
-  private enum Found {
-    case waiting(StoredBlock)
-    case onDisk(BlockLocation, SegmentFile)
-    case nowhere
+  /// Returns a block or a part. If its own record is a link to other data, that is filled in.
+  private func named(_ key: BlockKey) -> StoredBlock? {
+    guard let own = record(at: { $0.find(key) }, key: key) else { return nil }
+    guard own.isLink, !own.digest.isEmpty else { return own }
+    var block = data(own.digest, for: key)
+    block?.manifest = own.manifest
+    return block
   }
 
-  private func find(_ key: BlockKey) -> Found {
-    state.withLock { state in
-      if let block = state.queue.block(for: key) { return .waiting(block) }
-      guard let location = state.index.visit(key), let file = state.files[location.segment]
-      else { return .nowhere }
-      return .onDisk(location, file)
+  /// - Parameter link: a block that refers to the data. It is removed if the data is unusable.
+  private func data(_ digest: [UInt8], for link: BlockKey?) -> StoredBlock? {
+    let found = record(at: { $0.find(digest) }, key: nil, for: link)
+    guard var block = found, block.digest == digest, !block.isLink else {
+      if found != nil, let link { remove(link) }
+      return nil
     }
+    block.manifest = []
+    return block
   }
 
+  /// Reads one record, and drops it from the index if that fails.
+  /// - Parameters:
+  ///   - key: the key that the record must have; nil if only its data is wanted.
+  ///   - link: the block through which such data was found.
   private func record(
-    of key: BlockKey, at location: BlockLocation, in file: SegmentFile
+    at find: (State) -> State.Found, key: BlockKey?, for link: BlockKey? = nil,
+    withData: Bool = true
   ) -> StoredBlock? {
+    let (location, file): (BlockLocation, SegmentFile)
+    switch state.withLock({ find($0) }) {
+    case .waiting(let block): return block
+    case .onDisk(let found, let segment): (location, file) = (found, segment)
+    case .nowhere: return nil
+    }
+    let manifestEnd = RecordHeader.encodedBytes + BlockLimits.manifestBytes
+    let byteCount = withData ? location.recordBytes : min(location.recordBytes, manifestEnd)
     let io = options.io
     // Try the page cache first, to avoid a round trip to the thread that performs blocking reads.
     let cached =
       reads.areOff
       ? nil
-      : io.readCached(location.recordBytes, from: file.file.descriptor, at: location.offset)
+      : io.readCached(byteCount, from: file.file.descriptor, at: location.offset)
     let outcome: Result<ByteBuffer, BlockFileError>? =
       cached.map { .success($0) }
       ?? reads.run {
         Result { () throws(BlockFileError) in
-          try io.read(location.recordBytes, from: file.file.descriptor, at: location.offset)
+          try io.read(byteCount, from: file.file.descriptor, at: location.offset)
         }
       }
+    func forget() -> Bool {
+      defer { scheduleWriter() }
+      return (key ?? link).map { key in state.withLock { $0.index.table.drop(key, at: location) } }
+        == true
+    }
     switch outcome {
     case .success(let record):
       do throws(RecordError) {
-        return try StoredBlock(record: record, key: key, in: file.header)
+        return try StoredBlock(record: record, key: key, in: file.header, withData: withData)
       } catch {
-        forget(key, at: location, isCorrupt: error != .removed)
+        // A checkpoint can be older than a removal. The record's data may still be in use then.
+        if error == .removed, let key {
+          remove(key)
+        } else if forget(), error != .removed {
+          corruption.report()
+        }
       }
     case .failure(let error):
       // `passThrough` logs the disk failure, so no corruption warning is needed.
-      if forget(key, at: location, isCorrupt: false) { corruption.add(1) }
+      if forget() { corruption.add(1) }
       writer.passThrough(after: error)
     // The read timed out. The block stays in the index.
     case nil: break
     }
     return nil
   }
-
-  /// Removes a block that could not be read, unless it was removed or moved during the read.
-  /// - Returns: whether the block was still at `location`.
-  @discardableResult
-  public func forget(_ key: BlockKey, at location: BlockLocation, isCorrupt: Bool) -> Bool {
-    let isGone = state.withLock { state in
-      guard state.index.remove(key, at: location) else { return false }
-      state.marks.append(location)
-      return true
-    }
-    guard isGone else { return false }
-    if isCorrupt { corruption.report() }
-    scheduleWriter()
-    return true
-  }
 }
 
 extension BlockStore.State {
+  fileprivate enum Found {
+    case waiting(StoredBlock)
+    case onDisk(BlockLocation, SegmentFile)
+    case nowhere
+  }
+
+  fileprivate func find(_ key: BlockKey) -> Found {
+    queue.block(for: key).map { .waiting($0) } ?? found(at: index.table.location(of: key))
+  }
+
+  fileprivate func find(_ digest: [UInt8]) -> Found {
+    queue.block(withDigest: digest).map { .waiting($0) }
+      ?? found(at: index.table.location(ofData: RecordContent(digest: digest).fingerprint))
+  }
+
+  private func found(at location: BlockLocation?) -> Found {
+    guard let location, let file = files[location.segment] else { return .nowhere }
+    return .onDisk(location, file)
+  }
+
   /// Whether the directory is lost, or the disk failed and the retry is not yet due.
   var isPassingThrough: Bool {
     if isDetached { return true }
@@ -400,10 +463,10 @@ extension BlockStore {
   public var tableSizes: [TableSize] {
     state.withLock { state -> [TableSize] in
       [
-        TableSize("disk_blocks", state.index.count),
+        TableSize("disk_blocks", state.index.table.count),
         TableSize("disk_segments", state.files.count),
-        TableSize("disk_writes", state.queue.count + state.replaced.count + state.marks.count),
-        TableSize("pinned_files", state.index.pinnedFiles.count),
+        TableSize("disk_writes", state.queue.count),
+        TableSize("pinned_files", state.index.table.pinnedFiles.count),
       ]
     }
   }

@@ -6,6 +6,10 @@ public struct BlockStoreStatistics: Hashable, Sendable {
   public var bytes = 0
   /// The total size of the block records on disk, in bytes.
   public var liveBytes = 0
+  /// The bytes that the blocks would take in addition if identical ones were stored separately.
+  public var savedBytes = 0
+  /// The part of `liveBytes` that the peer keeps for the cluster.
+  public var homeBytes = 0
   /// The number of segment files.
   public var segments = 0
   /// The bytes queued for writing.

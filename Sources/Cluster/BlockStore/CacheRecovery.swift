@@ -2,6 +2,7 @@ import BlockCache
 import Glibc
 import Logging
 import NIOCore
+import Support
 
 /// Rebuilds the index of a cache directory: reads each segment's checkpoint, then scans the records
 /// written after it. It fails if a file cannot be opened, for example for lack of permission or
@@ -25,10 +26,11 @@ struct CacheRecovery {
     io = options.io
     bytesToVerify = options.verifiedBytes
     index = BlockIndex(limits: limits, eviction: options.eviction)
+    index.table.now = MonotonicClock.now()
     try run()
     let metadata: Logger.Metadata = [
-      "path": "\(path)", "blocks": "\(index.count)",
-      "segments": "\(index.segmentCount)", "scanned": "\(scannedCount)",
+      "path": "\(path)", "blocks": "\(index.table.count)",
+      "segments": "\(index.table.segmentCount)", "scanned": "\(scannedCount)",
       "corrupt": "\(corruptCount)", "torn_bytes": "\(tornBytes)",
     ]
     if corruptCount > 0 || tornBytes > 0 {
@@ -40,7 +42,7 @@ struct CacheRecovery {
 
   private mutating func run() throws(BlockStoreError) {
     let numbers = try directory.segments()
-    index.prepareToRestore(blockCount: expectedBlockCount(numbers))
+    index.table.prepareToRestore(blockCount: expectedBlockCount(numbers))
     for number in numbers {
       let path = directory.segmentPath(number)
       let file: OpenFile
@@ -56,7 +58,7 @@ struct CacheRecovery {
         throw .refused(operation: error.operation, path: path, errno: error.errno)
       }
     }
-    index.finishRestoring(nextNumber: (numbers.last ?? 0) + 1)
+    index.table.finishRestoring(nextNumber: (numbers.last ?? 0) + 1)
   }
 
   /// Estimates the block count from the checkpoint sizes. The estimate is too low if blocks
@@ -98,7 +100,7 @@ struct CacheRecovery {
     scannedCount += scan.recordCount
     corruptCount += scan.corruptCount
     let isCheckpointed = checkpoint != nil && scan.recordCount == 0
-    _ = index.restore(
+    _ = index.table.restore(
       header, queue: checkpoint?.queue ?? header.queue, bytes: fileBytes,
       recordCount: Int(checkpoint?.recordCount ?? 0) + scan.recordCount,
       blocks: (checkpoint?.blocks ?? []) + scan.blocks, isCheckpointed: isCheckpointed)

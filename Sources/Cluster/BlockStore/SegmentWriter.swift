@@ -153,15 +153,7 @@ final class SegmentWriter: Sendable {
       }
       guard let (key, block) = next else { return false }
       let isStored = store(block, for: key)
-      let wantedCount = state.withLock { state in
-        let wantedCount = state.queue.finish()
-        // Blocks that were dropped or removed before they were written leave entries behind.
-        if state.replaced.count > state.queue.count {
-          let queue = state.queue
-          state.replaced = state.replaced.filter { queue.block(for: $0.key) != nil }
-        }
-        return wantedCount
-      }
+      let wantedCount = state.withLock { $0.queue.finish() }
       if !isStored { drops.wrappingAdd(UInt64(wantedCount), ordering: .relaxed) }
       applyMarks()
     }
@@ -181,9 +173,7 @@ final class SegmentWriter: Sendable {
   /// Stores one block, possibly batched with those queued after it. Returns whether they are now on
   /// disk.
   private func store(_ block: StoredBlock, for key: BlockKey) -> Bool {
-    guard !state.withLock({ $0.isPassingThrough }),
-      let header = RecordHeader(of: block, key: key)
-    else { return false }
+    guard !state.withLock({ $0.isPassingThrough }), block.isStorable else { return false }
     while true {
       let freeBytes: Int
       do throws(BlockFileError) {
@@ -192,13 +182,16 @@ final class SegmentWriter: Sendable {
         passThrough(after: error)
         return false
       }
-      let step = state.withLock { state in
-        state.index.step(for: (key, header.recordBytes), diskFreeBytes: freeBytes)
+      // A step may evict the data that the block could have shared, so decide again each time.
+      let (stored, step) = state.withLock { state in
+        let stored = state.stored(block)
+        state.index.table.now = MonotonicClock.now()
+        return (stored, state.index.step(for: (key, stored.recordBytes), diskFreeBytes: freeBytes))
       }
       switch step {
       case .append(let location):
-        let first = Record(header: header, payload: block.bytes, location: location)
-        return append([first] + takeRun(after: location, freeBytes: freeBytes))
+        let first = Record(stored, for: key, at: location)
+        return append([first] + takeRun(after: first, freeBytes: freeBytes))
       case .present:
         return true
       case .refuse(.belowFreeSpaceFloor):
@@ -214,37 +207,44 @@ final class SegmentWriter: Sendable {
 
   private struct Record {
     var header: RecordHeader
-    var payload: ByteBuffer
+    var block: StoredBlock
     var location: BlockLocation
+
+    /// Checksums the block, so do not call it under the lock.
+    init(_ block: StoredBlock, for key: BlockKey, at location: BlockLocation) {
+      guard let header = RecordHeader(of: block, key: key) else {
+        preconditionFailure("no header for a validated block of \(block.uncompressedBytes) bytes")
+      }
+      (self.header, self.block, self.location) = (header, block, location)
+    }
   }
 
   /// Returns the queued blocks that can be written directly after a record, and marks them as in
   /// flight.
-  private func takeRun(after location: BlockLocation, freeBytes: Int) -> [Record] {
+  private func takeRun(after first: Record, freeBytes: Int) -> [Record] {
     let run = state.withLock { state in
-      var blocks: [(key: BlockKey, recordBytes: Int)] = []
-      var byteCount = 0
-      for (key, block) in state.queue.waiting.prefix(Self.runLimit.count) {
+      var (blocks, byteCount) = ([(key: BlockKey, block: StoredBlock)](), 0)
+      var digests: Set = [first.block.digest]
+      for (key, queued) in state.queue.waiting.prefix(Self.runLimit.count) {
+        let isRepeated = !queued.digest.isEmpty && !digests.insert(queued.digest).inserted
+        let block = isRepeated ? queued.link : state.stored(queued)
         byteCount += block.bytes.readableBytes
-        guard byteCount <= Self.runLimit.bytes, (try? block.checkLengths()) != nil else { break }
-        blocks.append((key, RecordHeader.encodedBytes + block.bytes.readableBytes))
+        guard byteCount <= Self.runLimit.bytes, queued.isStorable else { break }
+        blocks.append((key, block))
       }
-      return state.index.batchLocations(behind: location, for: blocks, diskFreeBytes: freeBytes)
-        .compactMap { target in state.queue.take().map { ($0.key, $0.block, target) } }
+      let targets = state.index.batchLocations(
+        behind: first.location, for: blocks.map { ($0.key, $0.block.recordBytes) },
+        diskFreeBytes: freeBytes)
+      for _ in targets { _ = state.queue.take() }
+      return zip(blocks, targets)
     }
-    // Build the headers outside the lock, because each one checksums its payload.
-    return run.map { key, block, target in
-      guard let header = RecordHeader(of: block, key: key) else {
-        preconditionFailure("no header for a validated block of \(block.uncompressedBytes) bytes")
-      }
-      return Record(header: header, payload: block.bytes, location: target)
-    }
+    return run.map { Record($0.block, for: $0.key, at: $1) }
   }
 
   private func append(_ run: [Record]) -> Bool {
     guard write(run) else { return false }
     let wantedCount = state.withLock { state in
-      run.count { state.appended($0.header.key, at: $0.location) }
+      run.count { state.appended($0.header, at: $0.location) }
     }
     writes.wrappingAdd(UInt64(wantedCount), ordering: .relaxed)
     endPassThrough()
@@ -265,12 +265,12 @@ final class SegmentWriter: Sendable {
       do throws(BlockFileError) {
         try directory.delete(number)
       } catch {
-        state.withLock { $0.index.notDiscarded(number) }
+        state.withLock { $0.index.table.notDiscarded(number) }
         passThrough(after: error)
         return false
       }
       state.withLock { state in
-        state.index.discarded(number)
+        state.index.table.discarded(number)
         state.files[number] = nil
       }
       return true
@@ -291,7 +291,7 @@ final class SegmentWriter: Sendable {
         throw error
       }
       state.withLock { state in
-        state.index.created(header)
+        state.index.table.created(header)
         state.files[number] = SegmentFile(header: header, file: file)
       }
       return true
@@ -304,32 +304,29 @@ final class SegmentWriter: Sendable {
   /// Copies a record to its new segment with a new header. An unreadable record is skipped.
   private func copy(_ move: BlockMove) -> Bool {
     let source = state.withLock { $0.files[move.source.segment] }
-    guard let source, let (header, payload) = readRecord(move, from: source) else {
+    guard let source, let record = readRecord(move, from: source) else {
       state.withLock { $0.index.notMoved(move) }
-      corruption.report()
       return true
     }
-    guard write([Record(header: header, payload: payload, location: move.target)]) else {
-      state.withLock { $0.index.notMoved(move) }
-      return false
-    }
-    state.withLock { state in
-      if !state.index.moved(move) { state.marks.append(move.target) }
-    }
-    return true
+    let isWritten = write([record])
+    state.withLock { if isWritten { _ = $0.index.moved(move) } else { $0.index.notMoved(move) } }
+    return isWritten
   }
 
-  private func readRecord(
-    _ move: BlockMove, from source: SegmentFile
-  ) -> (RecordHeader, ByteBuffer)? {
-    let record = try? options.io.read(
+  private func readRecord(_ move: BlockMove, from source: SegmentFile) -> Record? {
+    let bytes = try? options.io.read(
       move.source.recordBytes, from: source.file.descriptor, at: move.source.offset)
-    guard var payload = record,
-      let header = try? RecordHeader(decoding: &payload, in: source.header),
-      header.key == move.key, !header.isRemoved, header.recordBytes == move.source.recordBytes,
-      header.verifies(payload)
-    else { return nil }
-    return (header, payload)
+    do throws(RecordError) {
+      let block = try StoredBlock(
+        record: bytes ?? ByteBuffer(), key: move.isNameless ? nil : move.key, in: source.header)
+      guard block.isStorable else { throw .fieldOutOfRange }
+      var record = Record(block, for: move.key, at: move.target)
+      if move.isNameless { record.header.state = .nameless }
+      return record
+    } catch {
+      if error != .removed { corruption.report() }
+      return nil
+    }
   }
 
   /// Writes consecutive records. For the index, either all of them are written or none.
@@ -340,9 +337,13 @@ final class SegmentWriter: Sendable {
     }
     guard let segment else { return false }
     do throws(BlockFileError) {
+      let pieces = run.map { record in
+        var head = record.header.encoded(in: segment.header)
+        head.writeBytes(record.block.manifest)
+        return (head, record.block.bytes)
+      }
       try options.io.append(
-        run.map { ($0.header.encoded(in: segment.header), $0.payload) }, to: segment.file,
-        at: location.offset,
+        pieces, to: segment.file, at: location.offset,
         allowsBuffering: waitingBytes > options.queueBytes / 2)
       return true
     } catch {
@@ -350,7 +351,7 @@ final class SegmentWriter: Sendable {
       do throws(BlockFileError) {
         try options.io.truncate(segment.file.descriptor, to: location.offset)
       } catch {
-        state.withLock { $0.index.abandon(location.segment) }
+        state.withLock { $0.index.table.abandon(location.segment) }
       }
       passThrough(after: error)
       return false
@@ -361,19 +362,16 @@ final class SegmentWriter: Sendable {
   /// excludes files from peers expects them to be gone from the disks. If a mark cannot be written,
   /// the block merely reappears after a restart.
   private func applyMarks() {
-    let marks = state.withLock { state in
-      defer { state.marks = [] }
-      return state.marks
-    }
-    let removed = ByteBuffer(integer: RecordHeader.removedState)
-    for record in marks {
+    for mark in state.withLock({ $0.index.table.takeMarks() }) {
+      let (record, byte) = (mark.location, ByteBuffer(integer: mark.state.rawValue))
       let file = state.withLock { state in
         if state.writingSince != nil { state.writingSince = .now }
         return state.files[record.segment]?.file
       }
       guard let file else { continue }
       try? options.io.writeThroughCache(
-        [(removed, ByteBuffer())], to: file, at: record.offset + RecordHeader.stateOffset)
+        [(byte, ByteBuffer())], to: file, at: record.offset + RecordHeader.stateOffset)
+      guard mark.state == .removed else { continue }
       let payload = record.offset + RecordHeader.encodedBytes
       options.io.erase(payload..<(record.offset + record.recordBytes), of: file)
     }
@@ -382,7 +380,7 @@ final class SegmentWriter: Sendable {
   /// Writes the outdated checkpoints, stopping at the first failure.
   func writeCheckpoints(includingVisits: Bool) {
     let numbers = state.withLock {
-      $0.index.outdatedCheckpoints(includingVisits: includingVisits)
+      $0.index.table.outdatedCheckpoints(includingVisits: includingVisits)
     }
     for number in numbers {
       guard writeCheckpoint(of: number, flushes: true) else { return }
@@ -391,7 +389,7 @@ final class SegmentWriter: Sendable {
 
   @discardableResult
   private func writeCheckpoint(of number: UInt64, flushes: Bool) -> Bool {
-    guard let (checkpoint, salt) = state.withLock({ $0.index.checkpoint(of: number) }) else {
+    guard let (checkpoint, salt) = state.withLock({ $0.index.table.checkpoint(of: number) }) else {
       return true
     }
     let bytes = checkpoint.encoded(salt: salt)
@@ -406,7 +404,7 @@ final class SegmentWriter: Sendable {
       return true
     } catch {
       unlink(path)
-      state.withLock { $0.index.notCheckpointed(number) }
+      state.withLock { $0.index.table.notCheckpointed(number) }
       passThrough(after: error)
       return false
     }
@@ -442,18 +440,24 @@ final class SegmentWriter: Sendable {
 }
 
 extension BlockStore.State {
-  /// Records that a block was written.
+  /// Returns a link to a block's data if that is on disk already, and otherwise the block.
+  fileprivate func stored(_ block: StoredBlock) -> StoredBlock {
+    let fingerprint = RecordContent(digest: block.digest).fingerprint
+    return index.table.location(ofData: fingerprint) == nil ? block : block.link
+  }
+
+  /// Records that a block was written. It replaces the same block of an earlier version.
   /// - Returns: false if the block was removed during the write.
-  fileprivate mutating func appended(_ key: BlockKey, at location: BlockLocation) -> Bool {
-    let previous = replaced.removeValue(forKey: key)
+  fileprivate mutating func appended(_ header: RecordHeader, at location: BlockLocation) -> Bool {
     // A removal during the write takes precedence.
-    guard queue.block(for: key) != nil else {
-      index.appendedDead(at: location)
-      marks.append(location)
+    guard queue.block(for: header.key) != nil else {
+      index.table.appendedDead(at: location)
       return false
     }
-    marks += index.appended(key, at: location)
-    if let previous, let old = index.remove(previous) { marks.append(old) }
+    guard index.appended(header.key, at: location, content: header.content) else { return false }
+    if !header.digest.isEmpty, let old = index.table.otherVersion(of: header.key) {
+      index.table.remove(old)
+    }
     return true
   }
 }

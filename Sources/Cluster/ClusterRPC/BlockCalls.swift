@@ -60,12 +60,6 @@ public struct MemberCall: Sendable {
     reply(encoder.finish(), promise: promise)
   }
 
-  /// Returns the parts of a block that the FETCH reply needs. The data is omitted if the caller
-  /// already holds identical bytes.
-  public func needed(of block: Block1) -> Block1 {
-    (try? FETCH1args(xdr: body))?.needed(of: block) ?? block
-  }
-
   /// Replies with GARBAGE_ARGS.
   public func refuse() { connection.reply(xid: xid, .garbageArgs) }
 }

@@ -3,9 +3,9 @@ import Support
 
 extension MemberRecord {
   /// The minimum size of an encoded record.
-  static let minimumBytes = 8 + 8 + 5 + 6 + 2 + 4
+  static let minimumBytes = 8 + 8 + 5 + 6 + 2 + 4 + 1
   /// The maximum size of an encoded record.
-  static let limitBytes = 8 + 8 + 5 + 2 * 18 + 4 * (1 + textLimitBytes)
+  static let limitBytes = 8 + 8 + 5 + 2 * 18 + 4 * (1 + textLimitBytes) + 5
 
   /// The bits of the shape byte, which describes how the endpoints are encoded.
   private enum Shape {
@@ -21,6 +21,7 @@ extension MemberRecord {
   ///     id (8)   boot (8)   role (1)   flags (1)   versions: minimum, maximum (2)   shape (1)
   ///     gossip: address (4 or 16), port (2)     service: address (0, 4 or 16), port (2)
   ///     name, zone, rack, node: each a count (1) and UTF-8 bytes; empty is nil
+  ///     cache size in MiB (a varint)
   func encode(into writer: inout ByteWriter) {
     let oneAddress = service.hasAddress(of: gossip)
     var shape: UInt8 = gossip.isIPv6 ? Shape.gossipIPv6 : 0
@@ -44,6 +45,7 @@ extension MemberRecord {
     writer.text(zone ?? "")
     writer.text(rack ?? "")
     writer.text(node ?? "")
+    writer.varint(UInt64(cacheMiB))
   }
 
   /// Decodes a record, which must consume all of the reader's bytes.
@@ -77,6 +79,8 @@ extension MemberRecord {
     zone = try Self.optional(try reader.text(limit: Self.textLimitBytes))
     rack = try Self.optional(try reader.text(limit: Self.textLimitBytes))
     node = try Self.optional(try reader.text(limit: Self.textLimitBytes))
+    guard let cacheMiB = UInt32(exactly: try reader.varint()) else { throw .badValue }
+    self.cacheMiB = cacheMiB
     try reader.finish()
   }
 

@@ -66,6 +66,8 @@ public struct MemberRecord: Hashable, Sendable {
   public var rack: String?
   public var node: String?
   public var flags: MemberFlags
+  /// The capacity of its disk cache in MiB, which is its weight as the home of blocks.
+  public var cacheMiB: UInt32 = 0
   public var versions: VersionRange
   /// A random number chosen at process start, which distinguishes a restarted member from its
   /// previous process.

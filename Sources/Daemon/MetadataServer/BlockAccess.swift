@@ -181,7 +181,7 @@ final class BlockAccess: Sendable {
     do throws(Nfsstat4) {
       try tree.serveRules.recordDistributed(
         version, of: directory, to: audience,
-        pack: pack.map { DirectoryExport.locator(of: name, in: $0.1) } ?? [])
+        pack: pack.map { DirectoryExport.locator(of: $0.0, part: name.part, in: $0.1) } ?? [])
     } catch {
       throw OriginFailure(error) == .busy ? OriginFailure.busy : OriginFailure.gone
     }

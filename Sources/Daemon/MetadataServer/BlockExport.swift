@@ -47,15 +47,20 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   /// The value of `blocks` when it was last seen to change, and the time of that.
   private let lastActivity = Mutex((blocks: 0, at: Instant.zero))
   private let lateDirectories = Mutex<DirectoryExport?>(nil)
-  private let objectBlocks: Counter
+  private let objectBlocks, describedBlocks, mismatches: Counter
+  let manifests: ManifestStore?
   /// Indexed by the raw value of the encoding.
   private let encodedBlocks: [Counter]
   let blocks: Counter
   let uncompressedBytes: Counter
   let storedBytes: Counter
 
-  init(tree: Tree, signer: BlockSigner, metrics: MetricRegistry) {
-    self.tree = tree
+  init(tree: Tree, signer: BlockSigner, manifests: ManifestStore? = nil, metrics: MetricRegistry) {
+    (self.tree, self.manifests) = (tree, manifests)
+    describedBlocks = metrics.counter(
+      "blocks_described", "Blocks whose digests were sent to peers without the data.")
+    mismatches = metrics.counter(
+      "digest_mismatches", "Times that a file's data differed although its version was the same.")
     self.signer = signer
     blocks = metrics.counter("blocks_served", "Blocks sent to peers.")
     objectBlocks = metrics.counter(
@@ -80,7 +85,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   /// Releases the prepared blocks when none was sent for 30 seconds. Call it about once a second.
   func expire(now: Instant) {
     BufferPool.releaseIfIdle()
-    let sent = Int(clamping: blocks.value)
+    let sent = Int(clamping: blocks.value &+ describedBlocks.value)
     let isIdle = lastActivity.withLock { last in
       if last.blocks != sent { last = (sent, now) }
       return now - last.at >= .seconds(30)
@@ -94,57 +99,45 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   /// Reads a block of a file version, a directory object or a bundle. May block on disk I/O.
   ///
   /// The version is checked before and after the read.
-  /// - Parameter following: how many of the next blocks may be read and signed with this one.
+  /// - Parameters:
+  ///   - following: how many of the next blocks may be read and signed with this one.
+  ///   - needsData: false if the manifest is enough. The result may then have no bytes.
   func read(
-    _ file: ExchangedFile, _ index: UInt32, following: Int = 0, for caller: Caller
+    _ file: ExchangedFile, _ index: UInt32, following: Int = 0, needsData: Bool = true,
+    for caller: Caller
   ) throws(Failure) -> Block1 {
     let handle = NfsFh4(ByteBuffer(bytes: file.handle))
     let key = BlockKey(version: file.version, index: index)
     let block: StoredBlock
     if let name = ObjectName(handle: handle.bytes, change: file.version.change) {
-      block = try read(name, key, blockBytes: file.blockBytes, for: caller)
-      objectBlocks.add(1)
+      block = try read(name, key, blockBytes: file.blockBytes, needsData: needsData, for: caller)
+      if needsData { objectBlocks.add(1) }
     } else {
       do throws(Failure) {
         block = try read(
-          handle, key, blockBytes: file.blockBytes, following: following, for: caller)
+          handle, key, blockBytes: file.blockBytes, following: following, needsData: needsData,
+          for: caller)
       } catch {
         if error == .gone { directories?.suspect(file: handle) }
         throw error
       }
     }
     guard let wire = block.wire(index: index) else { throw .busy }
-    blocks.add(1)
-    uncompressedBytes.add(block.uncompressedBytes)
+    (needsData ? blocks : describedBlocks).add(1)
     return wire
   }
 
-  /// Reads part of a block of a file version, uncompressed and unsigned. May block on disk I/O.
-  /// - Parameter range: offsets within the block.
-  func readRange(
-    _ range: Range<Int>, of wanted: ExchangedFile, _ index: UInt32, for caller: Caller
-  ) throws(Failure) -> ByteBuffer {
-    let handle = NfsFh4(ByteBuffer(bytes: wanted.handle))
-    let (file, version) = try open(handle, change: wanted.version.change, for: caller)
-    let sized = Sized(file: file, size: version.size, blockBytes: wanted.blockBytes)
-    guard let block = sized.range(of: index), range.upperBound <= block.length else {
-      throw .refused
-    }
-    guard !tree.isBeingWritten(file) else { throw .busy }
-    var plain = ByteBuffer()
-    try read(range.count, at: block.offset + UInt64(range.lowerBound), of: sized, into: &plain)
-    try confirm(version, of: file)
-    uncompressedBytes.add(range.count)
-    storedBytes.add(range.count)
-    return plain
+  /// Returns a block without bytes if its manifest is stored.
+  private func described(_ key: BlockKey) -> StoredBlock? {
+    manifests?.manifest(of: key).map(
+      StoredBlock(encoding: .plain, uncompressedBytes: 0, bytes: ByteBuffer()).attaching)
   }
 
   // MARK: Directory objects and bundles
 
-  /// Reads a block of a `FramedObject`. The size in the request is ignored, because a peer learns
-  /// it from the first block.
+  /// Reads a block of a directory object or a bundle. The size in the request is ignored.
   private func read(
-    _ name: ObjectName, _ key: BlockKey, blockBytes: Int, for caller: Caller
+    _ name: ObjectName, _ key: BlockKey, blockBytes: Int, needsData: Bool, for caller: Caller
   ) throws(Failure) -> StoredBlock {
     guard let directories,
       tree.metadataExports(forPeerAt: caller.address).contains(key.version.file.export)
@@ -154,19 +147,19 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     case .directory: directory = try directories.object(name).0
     case .bundle: _ = try directories.pack(of: name)
     }
+    if !needsData, let known = described(key) { return known }
     return try prepared.block(key, through: key.index) { _ throws(Failure) in
-      let object: ByteBuffer
-      if let directory {
-        object = directory
-      } else {
-        object = FramedObject.framing(try read(directories.members(of: name), for: caller))
-      }
+      let members = directory == nil ? try directories.members(of: name) : []
+      let object = if let directory { directory } else { try read(members, for: caller) }
       let offset = Int(key.index) * blockBytes
       guard offset < object.readableBytes,
         let plain = object.getSlice(
           at: object.readerIndex + offset, length: min(blockBytes, object.readableBytes - offset))
       else { throw Failure.refused }
-      return try compressAndSign([plain], from: key)
+      let ends = members.reduce(into: [-offset]) { $0.append($0[$0.count - 1] + Int($1.size)) }
+      return try compressAndSign(
+        [plain], parts: Manifest1.parts(of: plain, endingAt: ends), from: key,
+        storesManifest: directory == nil)
     }
   }
 
@@ -195,11 +188,13 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
   // MARK: Files
 
   private func read(
-    _ handle: NfsFh4, _ key: BlockKey, blockBytes: Int, following: Int, for caller: Caller
+    _ handle: NfsFh4, _ key: BlockKey, blockBytes: Int, following: Int, needsData: Bool,
+    for caller: Caller
   ) throws(Failure) -> StoredBlock {
     let (file, version) = try open(handle, change: key.version.change, for: caller)
     let sized = Sized(file: file, size: version.size, blockBytes: blockBytes)
     guard sized.range(of: key.index) != nil else { throw .refused }
+    if !needsData, let known = described(key), !tree.isBeingWritten(file) { return known }
     let rest = (key.index | UInt32(Manifest1.blockLimit - 1)) - key.index
     let last = key.index + min(UInt32(clamping: following), rest)
     return try prepared.block(key, through: last) { keys throws(Failure) in
@@ -223,7 +218,8 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
         contents.append(plain)
       }
       try confirm(version, of: file)
-      return try compressAndSign(contents, from: key)
+      return try compressAndSign(
+        contents, from: key, storesManifest: !ReadAhead.pageSizes.contains(blockBytes))
     }
   }
 
@@ -272,7 +268,8 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
 
   /// Compresses consecutive blocks and attaches one manifest to all of them.
   private func compressAndSign(
-    _ contents: [ByteBuffer], from first: BlockKey
+    _ contents: [ByteBuffer], parts: [Manifest1.Part] = [], from first: BlockKey,
+    storesManifest: Bool
   ) throws(Failure) -> [StoredBlock] {
     typealias Hashed = (block: StoredBlock, digest: [UInt8])
     let results = TableLock([Hashed?](repeating: nil, count: contents.count))
@@ -285,7 +282,10 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
       results.withLock { $0[offset] = hashed }
     }
     let all: [Hashed] = results.withLock { $0 }.compactMap { $0 }
-    guard let manifest = signer.sign(all.map { $0.digest }, from: first) else { throw .busy }
+    guard let manifest = signer.sign(all.map { $0.digest }, parts: parts, from: first) else {
+      throw .busy
+    }
+    if storesManifest, manifests?.insert(manifest, of: first.version) == false { mismatches.add(1) }
     return all.map { $0.block.attaching(manifest) }
   }
 
@@ -323,6 +323,6 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
 extension BlockExport {
   var tableSizes: [TableSize] {
     prepared.tableSizes + [TableSize("spare_buffers", BufferPool.spareCount)]
-      + (directories?.tableSizes ?? [])
+      + (directories?.tableSizes ?? []) + (manifests?.tableSizes ?? [])
   }
 }

@@ -51,7 +51,6 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   private let logger: Logger
   let clock: @Sendable () -> Instant
   let ruleScanner: RuleScanner
-  let ranges: RangeOrigin<Tree>
   let redirects: Counter
   let accusations: Counter
   private let decodedReports: Counter
@@ -81,7 +80,6 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     self.logger = logger
     self.clock = clock
     ruleScanner = RuleScanner(now: clock, logger: logger)
-    ranges = RangeOrigin(export: export, threads: threads, metrics: metrics)
     redirects = metrics.counter(
       "blocks_redirected", "Block requests that were redirected to a peer that has the block.")
     accusations = metrics.counter(
@@ -128,13 +126,9 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     case .KEEP: receivedKeep(call)
     case .PERMIT: receivedPermit(call)
     case .WITHDRAWN: receivedWithdrawn(call)
-    case .FETCH_RANGE:
-      ranges.received(call, exports: exports(call.address), access: access) { key in
-        withExchange { !$0.availability.holders(of: key).isEmpty }
-      }
     case .REPORT: reported(call)
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
-    case .NULL, .IDENTIFY: call.refuse()
+    case .NULL, .IDENTIFY, .HANDOFF: call.refuse()
     case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS, .RELAY, .ADMIT: call.refuse()
     }
   }
@@ -325,8 +319,12 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       try access?.admit(request.file, member: call.member, caller: caller)
       let following = request.isDemand ? Int(request.indices.upperBound) - Int(index) - 1 : Int.max
       let block = call.needed(
-        of: try export.read(request.file, index, following: following, for: caller))
+        of: try export.read(
+          request.file, index, following: following, needsData: !call.isDescribeOnly, for: caller))
       export.storedBytes.add(block.bytes.readableBytes)
+      if block.bytes.readableBytes > 0 {
+        export.uncompressedBytes.add(Int(block.uncompressedBytes))
+      }
       let (now, bytes) = (clock(), block.bytes.readableBytes)
       state.withLock { $0.exchange.sending(token, bytes: bytes, now: now) }
       promise.futureResult.whenComplete {
@@ -364,7 +362,7 @@ extension BlockOrigin {
     }
     let parts: [[TableSize]] = [
       withExchange { $0.tableSizes }, export.tableSizes,
-      access?.tableSizes ?? [], ranges.tableSizes,
+      access?.tableSizes ?? [],
     ]
     return local + parts.joined()
   }

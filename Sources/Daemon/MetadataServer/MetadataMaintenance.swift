@@ -214,7 +214,6 @@ final class MetadataMaintenance: Sendable {
     operations.fileSystem.expireCaches(now: now)
     origin.withExchange { $0.expire(now: now) }
     blocks.expire(now: now)
-    origin.ranges.expire(now: now)
     peers.gossip?.closeIdleLinks()
   }
 

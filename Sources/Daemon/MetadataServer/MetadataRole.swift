@@ -100,13 +100,17 @@ public struct MetadataRole: Service {
       ?? SQLiteRecoveryStore(
         stateDirectory: settings.stateDirectory, leaseSeconds: UInt32(settings.leaseSeconds),
         logger: logger)
+    let manifests = ManifestStore(
+      stateDirectory: settings.stateDirectory, signingKey: tree.blockSigner.publicKey,
+      logger: logger)
     let localities = TableLock(settings.localities)
     let service = MetadataService(
       tree: tree, policy: policy(localities), identity: identity(tree), reclaims: reclaims,
       security: credentials, authority: authority,
       cluster: (memberID, nodeLocality),
       placement: settings.placement.policy, pool: pool, threads: threads, copying: copying,
-      clock: clock, loop: group.next(), metrics: metrics, problems: problems, logger: logger)
+      clock: clock, loop: group.next(), manifests: manifests, metrics: metrics, problems: problems,
+      logger: logger)
     let listener: RPCListener
     do {
       listener = try await RPCListener.bind(
@@ -189,6 +193,7 @@ public struct MetadataRole: Service {
     // Stop the worker threads first, because they send their replies on the event loops.
     await copying.stop()
     await threads.stop()
+    manifests?.close()
     try? await pool.shutdownGracefully()
     try? await group.shutdownGracefully()
   }

@@ -60,7 +60,8 @@ final class MetadataService: RPCService {
     security: any ConnectionSecurity, authority: NodeAuthority,
     cluster: (member: MemberID, locality: Locality), placement: Policy, pool: NIOThreadPool,
     threads: ExportThreads, copying: ExportThreads, clock: MonotonicClock, loop: any EventLoop,
-    metrics: MetricRegistry, problems: ProblemTracker, logger: Logger
+    manifests: ManifestStore? = nil, metrics: MetricRegistry, problems: ProblemTracker,
+    logger: Logger
   ) {
     let connections = Connections()
     var policy = policy
@@ -68,7 +69,8 @@ final class MetadataService: RPCService {
     policy.delegatedFiles = tree.cache.budget.delegatedFiles
     admitRequests = metrics.counter(
       "admit_requests", "Requests from peers for a user's rights to a permission class.")
-    blocks = BlockExport(tree: tree, signer: tree.blockSigner, metrics: metrics)
+    blocks = BlockExport(
+      tree: tree, signer: tree.blockSigner, manifests: manifests, metrics: metrics)
     origin = BlockOrigin(
       local: cluster.member, locality: cluster.locality, policy: placement, export: blocks,
       exports: { tree.registry.exportIDs(forPeerAt: $0) }, secureExports: { tree.secureExports },

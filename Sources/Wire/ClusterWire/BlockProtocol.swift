@@ -29,7 +29,7 @@ import XDR
 ///             TRUST1res     TRUST(TRUST1args) = 19;        /* MDS */
 ///             PERMIT1reply  PERMIT(PERMIT1args) = 22;        /* MDS */
 ///             WITHDRAWN1res WITHDRAWN(WITHDRAWN1args) = 23;  /* MDS */
-///             FETCH_RANGE1res FETCH_RANGE(FETCH_RANGE1args) = 24; /* MDS */
+///             HANDOFF1res   HANDOFF(HANDOFF1args) = 24;
 ///             nfsstat4      RELAY(RELAY1args) = 25;          /* MDS */
 ///             ADMIT1res     ADMIT(ADMIT1args) = 26;          /* MDS; after RELAY */
 ///         } = 4;
@@ -62,7 +62,7 @@ public enum BlockProtocol {
     case TRUST = 19
     case PERMIT = 22
     case WITHDRAWN = 23
-    case FETCH_RANGE = 24
+    case HANDOFF = 24
     case RELAY = 25
     case ADMIT = 26
   }

@@ -102,9 +102,8 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
   /// A pack is identified by the first 12 bytes of the SHA-256 of its files' filehandles, change
   /// attributes and sizes. Its bundles therefore stay cached until one of those files changes.
   public struct Pack: Hashable, Sendable {
-    /// The maximum size of a bundle, in bytes. A bundle and its length prefix fit in one block of
-    /// the default size.
-    public static let bundleLimitBytes = (256 << 10) - 128
+    /// The maximum size of a bundle, in bytes. It is one block of the default size.
+    public static let bundleLimitBytes = 256 << 10
     /// The size of the largest file in a pack, in bytes.
     public static let fileLimitBytes = 96 << 10
 

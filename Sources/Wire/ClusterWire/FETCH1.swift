@@ -14,8 +14,9 @@ import XDR
 ///         uint32_t rank;            /* of the caller's fetch; to the MDS, the highest rank that
 ///                                      a redirect may assign, where 0 rules a redirect out */
 ///         member1  excluded<16>;    /* to the MDS: sources that failed */
-///         digest1  held<8>;         /* of the blocks from index on in another version of the file,
-///                                      which the caller has cached */
+///         bool     describe;        /* send the manifests without the data */
+///         uint32_t omitted<512>;    /* parts of the block that the caller has, in ascending order
+///         */
 ///     };
 public struct FETCH1args: XDRCodable, Hashable, Sendable {
   public var file: BlockFile1
@@ -25,8 +26,11 @@ public struct FETCH1args: XDRCodable, Hashable, Sendable {
   public var isDemand: Bool
   public var rank: UInt32
   public var excluded: [MemberID]
-  /// The digests of the caller's cached copies of the blocks, starting with the one at `index`.
-  public var held: [[UInt8]] = []
+  /// Whether the caller wants only the manifests, to see which of the data it has under other
+  /// names.
+  public var isDescribeOnly = false
+  /// The positions of the ``Manifest1/parts`` that the caller does not need.
+  public var omitted: [UInt32] = []
 
   public init(
     file: BlockFile1, index: UInt32, count: UInt32 = 1, isDemand: Bool, rank: UInt32 = .max,
@@ -34,16 +38,6 @@ public struct FETCH1args: XDRCodable, Hashable, Sendable {
   ) {
     (self.file, self.index, self.count) = (file, index, count)
     (self.isDemand, self.rank, self.excluded) = (isDemand, rank, excluded)
-  }
-
-  /// Returns a block for the reply. Its bytes are omitted if the caller already holds them.
-  public func needed(of block: Block1) -> Block1 {
-    guard let digest = held.dropFirst(Int(block.index &- index)).first,
-      digest == block.manifest.digest(of: block.index)
-    else { return block }
-    var rest = block
-    rest.bytes = ByteBuffer()
-    return rest
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
@@ -56,7 +50,8 @@ public struct FETCH1args: XDRCodable, Hashable, Sendable {
     excluded = try decoder.array(limit: BlockProtocol.excludedLimit) { d throws(XDRError) in
       MemberID(try d.uint64())
     }
-    held = try Manifest1.decodeDigests(from: &decoder)
+    isDescribeOnly = try decoder.bool()
+    omitted = try decoder.array(limit: Manifest1.partLimit) { d throws(XDRError) in try d.uint32() }
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -66,7 +61,8 @@ public struct FETCH1args: XDRCodable, Hashable, Sendable {
     encoder.bool(isDemand)
     encoder.uint32(rank)
     encoder.array(excluded) { $1.uint64($0.rawValue) }
-    encoder.array(held) { $1.fixedOpaque($0) }
+    encoder.bool(isDescribeOnly)
+    encoder.array(omitted) { $1.uint32($0) }
   }
 }
 
@@ -75,9 +71,9 @@ public struct FETCH1args: XDRCodable, Hashable, Sendable {
 ///     struct block1 {
 ///         uint32_t  index;          /* of the block in its file */
 ///         uint32_t  encoding;       /* of bytes: 0 uncompressed, 1 LZ4, 2 and 3 grouped */
-///         uint32_t  plain_bytes;    /* the uncompressed length */
+///         uint32_t  plain_bytes;    /* the uncompressed length, less omitted parts */
 ///         manifest1 manifest;       /* covers index */
-///         opaque    bytes<1114112>; /* empty if the digest matches held */
+///         opaque    bytes<1114112>; /* empty if only described */
 ///     };
 public struct Block1: XDRCodable, Hashable, Sendable {
   public var index: UInt32

@@ -5,14 +5,29 @@ import XDR
 ///
 ///     typedef opaque digest1[32];   /* SHA-256 of a block's uncompressed bytes */
 ///
+///     struct part1 { uint32_t bytes; digest1 digest; };
+///
 ///     struct manifest1 {
 ///         uint32_t first;           /* the index of the block that digests[0] describes */
 ///         digest1  digests<8>;
+///         part1    parts<512>;      /* of a bundle's block, in order; otherwise empty */
 ///         opaque   signature[64];   /* the MDS's ECDSA signature */
 ///     };
 ///
 /// The signature also covers the file and its version, which the receiver knows from its request.
 public struct Manifest1: XDRCodable, Hashable, Sendable {
+  /// A piece of a block that a peer may have, and stores, independently: a small file of a bundle.
+  public struct Part: Hashable, Sendable {
+    public var byteCount: UInt32
+    public var digest: [UInt8]
+
+    public init(byteCount: UInt32, digest: [UInt8]) {
+      (self.byteCount, self.digest) = (byteCount, digest)
+    }
+  }
+
+  /// The maximum number of parts.
+  public static let partLimit = 512
   /// The maximum number of blocks in a manifest. A higher value saves signature checks, but delays
   /// the first of the blocks and enlarges every cache record.
   public static let blockLimit = 8
@@ -25,6 +40,8 @@ public struct Manifest1: XDRCodable, Hashable, Sendable {
   public var first: UInt32
   /// One digest of `digestBytes` for each block, at most `blockLimit`.
   public var digests: [[UInt8]]
+  /// The pieces that make up the block, if the manifest has only one.
+  public var parts: [Part] = []
   /// The signature's r and s, together `signatureBytes` long.
   public var signature: [UInt8]
 
@@ -34,13 +51,22 @@ public struct Manifest1: XDRCodable, Hashable, Sendable {
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     first = try decoder.uint32()
-    digests = try Self.decodeDigests(from: &decoder)
+    digests = try decoder.array(limit: Self.blockLimit) { d throws(XDRError) in
+      [UInt8](buffer: try d.fixedOpaque(Self.digestBytes))
+    }
+    parts = try decoder.array(limit: Self.partLimit) { d throws(XDRError) in
+      Part(byteCount: try d.uint32(), digest: [UInt8](buffer: try d.fixedOpaque(Self.digestBytes)))
+    }
     signature = Array(buffer: try decoder.fixedOpaque(Self.signatureBytes))
   }
 
   public func encode(to encoder: inout XDREncoder) {
     encoder.uint32(first)
     encoder.array(digests) { $1.fixedOpaque($0) }
+    encoder.array(parts) {
+      $1.uint32($0.byteCount)
+      $1.fixedOpaque($0.digest)
+    }
     encoder.fixedOpaque(signature)
   }
 
@@ -48,11 +74,5 @@ public struct Manifest1: XDRCodable, Hashable, Sendable {
   public func digest(of index: UInt32) -> [UInt8]? {
     let position = Int(index) - Int(first)
     return digests.indices.contains(position) ? digests[position] : nil
-  }
-
-  static func decodeDigests(from decoder: inout XDRDecoder) throws(XDRError) -> [[UInt8]] {
-    try decoder.array(limit: blockLimit) { d throws(XDRError) in
-      [UInt8](buffer: try d.fixedOpaque(digestBytes))
-    }
   }
 }

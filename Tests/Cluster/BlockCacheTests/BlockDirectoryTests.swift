@@ -36,7 +36,7 @@ import Support
 
   @Test("index entries and block keys have their documented sizes")
   func sizes() {
-    #expect(MemoryLayout<BlockIndex.Entry>.stride == 12)
+    #expect(MemoryLayout<RecordTable.Entry>.stride == 12)
     #expect(MemoryLayout<BlockKey>.stride == 32)
   }
 }

@@ -22,9 +22,9 @@ import Testing
       let number = UInt64.random(in: 0..<UInt64(range), using: &generator)
       let block = key(number / 8, UInt32(number % 8))
       switch Int.random(in: 0..<200, using: &generator) {
-      case 0: _ = disk.index.remove(file: block.version.file)
-      case 1: _ = disk.index.remove(version: block.version)
-      case 2: _ = disk.index.remove(block)
+      case 0: disk.index.table.remove(file: block.version.file)
+      case 1: disk.index.table.remove(version: block.version)
+      case 2: disk.index.table.remove(block)
       case 3: disk.settle()
       case 4: disk = disk.restarted()
       default:
@@ -36,7 +36,7 @@ import Testing
       if round % 50 == 0 { disk.checkLocations() }
     }
     disk.checkLocations()
-    #expect(disk.index.evictedCount > 0 && disk.index.count > 0)
+    #expect(disk.index.evictedCount > 0 && disk.index.table.count > 0)
   }
 
   @Test(
@@ -61,9 +61,10 @@ import Testing
         oneByOne.store(block.key, recordBytes: block.recordBytes)
         byteCount -= block.recordBytes
         if block.key != blocks[0].key { followerCount += 1 }
-        #expect(disk.index.location(of: block.key) == oneByOne.index.location(of: block.key))
+        #expect(
+          disk.index.table.location(of: block.key) == oneByOne.index.table.location(of: block.key))
       }
-      #expect(disk.index.chargedBytes == oneByOne.index.chargedBytes)
+      #expect(disk.index.table.chargedBytes == oneByOne.index.table.chargedBytes)
     }
     disk.checkLocations()
     #expect(followerCount > 100 && disk.index.evictedCount > 0)
@@ -74,7 +75,7 @@ import Testing
     var index = BlockIndex(
       limits: BlockIndexLimits(
         quotaBytes: 64 << 20, freeSpaceFloorBytes: 1 << 20, segmentBytes: 1 << 20))
-    index.created(SegmentHeader(number: 1, queue: .probation, salt: 1))
+    index.table.created(SegmentHeader(number: 1, queue: .probation, salt: 1))
     let first = BlockLocation(segment: 1, offset: SegmentHeader.encodedBytes, recordBytes: 40_960)
     let others = (1...8).map { (key: key(1, UInt32($0)), recordBytes: 40_960) }
     let count = { index.batchLocations(behind: first, for: others, diskFreeBytes: $0).count }
@@ -150,7 +151,7 @@ import Testing
       index += 1
     }
     disk.store(key(1), recordBytes: 20_000)
-    let segment = disk.index.location(of: key(1))?.segment ?? 0
+    let segment = disk.index.table.location(of: key(1))?.segment ?? 0
     #expect(disk.files[segment]?.header.queue == .main)
   }
 
@@ -164,7 +165,7 @@ import Testing
     }
     let evicted = disk.index.evictedCount
     let victim = file - 3
-    for index in 1..<12 { _ = disk.index.remove(key(victim, UInt32(index))) }
+    for index in 1..<12 { disk.index.table.remove(key(victim, UInt32(index))) }
     for index in 0..<6 { disk.store(key(file, UInt32(index)), recordBytes: 20_000) }
     #expect(disk.index.contains(key(victim, 0)))
     #expect(disk.index.evictedCount == evicted)
@@ -175,10 +176,10 @@ import Testing
     var disk = ModelDisk(quotaBytes: 4 << 20, segmentBytes: 64 << 10)
     for index in 0..<20 { disk.store(key(1, UInt32(index)), recordBytes: 20_000) }
     #expect(disk.files.count == 7)
-    _ = disk.index.remove(file: key(1).version.file)
+    disk.index.table.remove(file: key(1).version.file)
     disk.settle()
     #expect(disk.files.count <= 1)
-    #expect(disk.index.liveBytes == 0 && disk.index.count == 0)
+    #expect(disk.index.table.liveBytes == 0 && disk.index.table.count == 0)
   }
 
   @Test("a block removed while its record moves does not come back")
@@ -186,7 +187,7 @@ import Testing
     var disk = ModelDisk(quotaBytes: 4 << 20, segmentBytes: 128 << 10)
     var removed: Set<UInt32> = []
     disk.duringMove = { index, move in
-      if move.key.index % 2 == 0 { _ = index.remove(move.key) }
+      if move.key.index % 2 == 0 { index.table.remove(move.key) }
     }
     for index in 0..<2_000 as Range<UInt32> {
       disk.store(key(1, index), recordBytes: 20_000)
@@ -201,16 +202,16 @@ import Testing
   func restart() {
     var disk = ModelDisk(quotaBytes: 4 << 20, segmentBytes: 128 << 10)
     for index in 0..<500 { disk.store(key(1, UInt32(index)), recordBytes: 20_000) }
-    let keys = Set(disk.index.keys)
-    let charged = disk.index.chargedBytes
+    let keys = Set(disk.index.table.keys)
+    let charged = disk.index.table.chargedBytes
     disk = disk.restarted()
     disk.checkLocations()
-    #expect(Set(disk.index.keys) == keys)
-    #expect(disk.index.chargedBytes <= charged)
+    #expect(Set(disk.index.table.keys) == keys)
+    #expect(disk.index.table.chargedBytes <= charged)
     let numbers = Set(disk.files.keys)
     disk.store(key(2), recordBytes: 1_000)
     #expect(Set(disk.files.keys) == numbers)
-    #expect(disk.index.outdatedCheckpoints(includingVisits: false).count == 1)
+    #expect(disk.index.table.outdatedCheckpoints(includingVisits: false).count == 1)
   }
 
   @Test("a cache reopened with a smaller quota first shrinks to it")
@@ -218,24 +219,24 @@ import Testing
     var disk = ModelDisk(quotaBytes: 16 << 20, segmentBytes: 128 << 10)
     for index in 0..<800 { disk.store(key(1, UInt32(index)), recordBytes: 20_000) }
     disk = disk.restarted(quotaBytes: 2 << 20)
-    #expect(disk.index.chargedBytes > 2 << 20)
+    #expect(disk.index.table.chargedBytes > 2 << 20)
     disk.settle()
     disk.check()
     disk.checkLocations()
-    #expect(disk.index.count > 0)
+    #expect(disk.index.table.count > 0)
   }
 
   @Test("the same block in two segments is held once")
   func duplicate() {
     var index = BlockIndex(limits: BlockIndexLimits(quotaBytes: 4 << 20, freeSpaceFloorBytes: 0))
     for number in 1...2 as ClosedRange<UInt64> {
-      _ = index.restore(
+      _ = index.table.restore(
         SegmentHeader(number: number, queue: .probation, salt: 0), queue: .probation, bytes: 1000,
         recordCount: 1, blocks: [.init(key: key(1), offset: 32, recordBytes: 900)],
         isCheckpointed: true)
     }
-    #expect(index.count == 1 && index.liveBytes == 900)
-    #expect(index.location(of: key(1))?.segment == 1)
+    #expect(index.table.count == 1 && index.table.liveBytes == 900)
+    #expect(index.table.location(of: key(1))?.segment == 1)
   }
 
   @Test("below the free-space floor, one segment is reclaimed and the block is refused")
@@ -267,11 +268,11 @@ import Testing
   @Test("a fifth version of a file evicts the oldest and returns its records")
   func versions() {
     var index = BlockIndex(limits: BlockIndexLimits(quotaBytes: 4 << 20, freeSpaceFloorBytes: 0))
-    index.created(SegmentHeader(number: 1, queue: .probation, salt: 0))
+    index.table.created(SegmentHeader(number: 1, queue: .probation, salt: 0))
     for change in 1...5 as ClosedRange<UInt64> {
       let location = BlockLocation(segment: 1, offset: 32 + Int(change) * 100, recordBytes: 100)
-      let removed = index.appended(key(1, 0, change: change), at: location)
-      #expect(removed.map(\.offset) == (change == 5 ? [132] : []))
+      index.appended(key(1, 0, change: change), at: location)
+      #expect(index.table.takeMarks().map(\.location.offset) == (change == 5 ? [132] : []))
     }
     #expect(!index.contains(key(1, 0, change: 1)) && index.contains(key(1, 0, change: 5)))
   }

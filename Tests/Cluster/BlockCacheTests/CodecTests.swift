@@ -21,7 +21,7 @@ import Support
     let bytes = segment.encoded()
     #expect(
       Array(bytes.readableBytesView.prefix(24)) == [
-        0x50, 0x32, 0x53, 0x47, 5, 1, 0, 0, 0, 0, 0, 0, 1, 2, 3, 4, 0xA1, 0xA2, 0xA3, 0xA4, 0xA5,
+        0x50, 0x32, 0x53, 0x47, 6, 1, 0, 0, 0, 0, 0, 0, 1, 2, 3, 4, 0xA1, 0xA2, 0xA3, 0xA4, 0xA5,
         0xA6, 0xA7, 0xA8,
       ])
     #expect(bytes.readableBytes == SegmentHeader.encodedBytes)
@@ -48,11 +48,12 @@ import Support
     let header = try #require(RecordHeader(of: plain, key: key(7, 9, change: 3)))
     let bytes = Array(header.encoded(in: segment).readableBytesView)
     #expect(bytes.count == RecordHeader.encodedBytes)
-    var expected: [UInt8] = [0x50, 0x32, 0x42, 0x52, 4, 0, 0, 0]
+    var expected: [UInt8] = [0x50, 0x32, 0x42, 0x52, 5, 0, 0, 0]
     expected += [0, 0, 0, 0, 1, 2, 3, 4]
     expected += [255, 255, 255, 255, 255, 255, 255, 248] + [0, 0, 0, 0, 0, 0, 0, 7]
     expected += [0, 0, 0, 0, 0, 0, 0, 3] + [0, 0, 0, 9] + [0, 0, 0, 5] + [0, 0, 0, 5]
-    expected += [0, 0, 0, 0] + Array(buffer: ByteBuffer(integer: xxh3Hash64(plain.bytes, seed: 0)))
+    expected += Array(buffer: ByteBuffer(integer: xxh3Hash64(ByteBuffer(), seed: 0))).suffix(4)
+    expected += Array(buffer: ByteBuffer(integer: xxh3Hash64(plain.bytes, seed: 0)))
     #expect(Array(bytes.prefix(64)) == expected)
     #expect(bytes.last == 0)
   }

@@ -89,7 +89,7 @@ struct ModelDisk {
       #expect(files[number] == nil)
       let header = SegmentHeader(number: number, queue: queue, salt: number)
       files[number] = File(header: header)
-      index.created(header)
+      index.table.created(header)
     case .move(let move):
       #expect(files[move.source.segment]?.records[move.source.offset] == move.key)
       write(move.key, at: move.target)
@@ -97,12 +97,12 @@ struct ModelDisk {
       duringMove(&index, move)
       _ = index.moved(move)
     case .seal(let number):
-      guard let checkpoint = index.checkpoint(of: number)?.checkpoint else { return }
+      guard let checkpoint = index.table.checkpoint(of: number)?.checkpoint else { return }
       files[number]?.checkpointBytes =
         SegmentCheckpoint.encodedBytes(blockCount: checkpoint.blocks.count)
     case .discard(let number):
       #expect(files.removeValue(forKey: number) != nil)
-      index.discarded(number)
+      index.table.discarded(number)
     case .append, .present, .refuse, .idle: Issue.record("not to be carried out: \(step)")
     }
   }
@@ -120,15 +120,15 @@ struct ModelDisk {
 
   /// Checks the quota against both the index's accounting and the files.
   func check() {
-    #expect(index.chargedBytes <= index.limits.quotaBytes)
-    #expect(usedBytes <= index.chargedBytes)
+    #expect(index.table.chargedBytes <= index.limits.quotaBytes)
+    #expect(usedBytes <= index.table.chargedBytes)
   }
 
   /// Checks that every block in the index has a record at its location.
   func checkLocations() {
     var liveBytes = 0
-    for key in index.keys {
-      guard let location = index.location(of: key) else {
+    for key in index.table.keys {
+      guard let location = index.table.location(of: key) else {
         Issue.record("a block without a location")
         continue
       }
@@ -136,8 +136,8 @@ struct ModelDisk {
       #expect(files[location.segment]?.records[location.offset] == key)
       #expect(files[location.segment]?.lengths[location.offset] == location.recordBytes)
     }
-    #expect(liveBytes == index.liveBytes)
-    #expect(Set(files.keys) == Set(index.rowsByNumber.keys))
+    #expect(liveBytes == index.table.liveBytes)
+    #expect(Set(files.keys) == Set(index.table.rowsByNumber.keys))
   }
 
   /// Returns the state after a restart with up-to-date checkpoints.
@@ -146,14 +146,14 @@ struct ModelDisk {
       quotaBytes: quotaBytes ?? index.limits.quotaBytes, segmentBytes: index.limits.segmentBytes,
       eviction: index.eviction)
     for (number, file) in files.sorted(by: { $0.key < $1.key }) {
-      guard let (checkpoint, _) = index.checkpoint(of: number) else { continue }
-      _ = next.index.restore(
+      guard let (checkpoint, _) = index.table.checkpoint(of: number) else { continue }
+      _ = next.index.table.restore(
         file.header, queue: checkpoint.queue, bytes: file.byteCount,
         recordCount: Int(checkpoint.recordCount), blocks: checkpoint.blocks,
         isCheckpointed: true)
     }
     next.files = files
-    next.index.finishRestoring(nextNumber: (files.keys.max() ?? 0) + 1)
+    next.index.table.finishRestoring(nextNumber: (files.keys.max() ?? 0) + 1)
     return next
   }
 }

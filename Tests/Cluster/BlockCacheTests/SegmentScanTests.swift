@@ -67,7 +67,7 @@ import Testing
   func removed() {
     let records = [record(1, noise(60)), record(2, noise(60))]
     let offset = SegmentHeader.encodedBytes + RecordHeader.stateOffset
-    let found = scan(file(records).replacing(offset, with: RecordHeader.removedState))
+    let found = scan(file(records).replacing(offset, with: RecordHeader.State.removed.rawValue))
     #expect(found.blocks.map(\.key) == [key(2)])
     #expect(found.recordCount == 2 && found.corruptCount == 0)
   }

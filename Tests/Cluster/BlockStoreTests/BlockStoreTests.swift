@@ -220,7 +220,7 @@ import Testing
     store.put(key(1))
     store.flush()
     let held = store.state.withLock { state in
-      state.index.location(of: key(1)).flatMap { location in
+      state.index.table.location(of: key(1)).flatMap { location in
         state.files[location.segment].map { (location, $0) }
       }
     }

@@ -63,6 +63,7 @@ import Testing
     #expect(blocks.count == Manifest1.blockLimit)
     let segment = SegmentHeader(number: 1, queue: .main, salt: 2)
     var record = try #require(RecordHeader(of: block, key: name)).encoded(in: segment)
+    record.writeBytes(block.manifest)
     record.writeImmutableBuffer(block.bytes)
     #expect(try StoredBlock(record: record, key: name, in: segment).wire(index: 5) == blocks[5])
   }

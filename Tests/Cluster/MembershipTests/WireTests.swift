@@ -40,6 +40,7 @@ private func failure(_ body: () throws(GossipError) -> Void) -> GossipError? {
     4, 0x65, 0x61, 0x73, 0x74,  // zone "east"
     0,  // no rack
     1, 0x78,  // node "x"
+    0,  // no cache
   ]
 
   static var sampleRecord: MemberRecord {
@@ -260,11 +261,12 @@ private func failure(_ body: () throws(GossipError) -> Void) -> GossipError? {
   func largest() throws {
     let six = [0x20] + [UInt8](repeating: 1, count: 15)
     let text = String(repeating: "x", count: MemberRecord.textLimitBytes)
-    let record = MemberRecord(
+    var record = MemberRecord(
       id: MemberID(.max), name: text, role: .peer,
       gossip: try #require(GossipEndpoint(address: six, port: 1)),
       service: try #require(GossipEndpoint(address: six.reversed(), port: 1)), zone: text,
       rack: text, node: text, boot: .max)
+    record.cacheMiB = .max
     #expect(encoded(record).count == MemberRecord.limitBytes)
     #expect(try decodeRecord(encoded(record)) == record)
     let alive = EncodedRumor.alive(record, incarnation: Rumor.incarnationLimit)

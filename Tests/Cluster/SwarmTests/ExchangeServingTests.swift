@@ -26,9 +26,9 @@ import Testing
     _ = try peer.fetch([0], of: file, from: 3)
     #expect(peer.fetchRequested(1, by: 2, file, 0, rank: 11).isEmpty)
     #expect(peer.fetchRequested(2, by: 3, file, 0, rank: 10).uploads.refusals == [2: .busy])
-    #expect(peer.fetchRequested(3, by: 3, file, 8, rank: 0).uploads.refusals == [3: .busy])
+    #expect(peer.fetchRequested(3, by: 3, file, 8, rank: 0).uploads.refusals == [3: .missing])
     #expect(peer.fetchRequested(4, by: 3, file, 1, rank: 0, held: [1]).uploads.sends == [4])
-    #expect(peer.exchange.counts.rankRefusals == 2)
+    #expect(peer.exchange.counts.rankRefusals == 1)
   }
 
   @Test("a fetch stays below the ranks of its waiters, whatever the tracker assigns")

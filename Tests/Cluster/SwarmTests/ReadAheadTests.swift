@@ -31,7 +31,11 @@ private struct ReadingClient {
     let (first, last) = (offset / Self.block, (end - 1) / Self.block)
     for index in first...last where held[file]?.contains(index) != true {
       misses += 1
-      if advice.isSparse { rangeBytes += count } else { held[file, default: []].insert(index) }
+      if advice.pageBytes != nil {
+        rangeBytes += count
+      } else {
+        held[file, default: []].insert(index)
+      }
     }
     held[file, default: []].formUnion(advice.prefetch.map { Int($0) })
     if !advice.prefetch.isEmpty { prefetches.append(advice.prefetch) }
@@ -154,7 +158,7 @@ private struct ReadingClient {
     var client = ReadingClient()
     let first = client.read(500 * mib, 4096)
     client.scan(from: 100 * mib, 4 * mib)
-    #expect(first.isSparse)
+    #expect(first.pageBytes != nil)
     #expect(client.held[0]?.contains(2000) == true)
   }
 
@@ -163,7 +167,7 @@ private struct ReadingClient {
     var client = ReadingClient()
     client.size = mib
     let advice = client.read(300_000, 10)
-    #expect(advice == ReadAhead.Advice(prefetch: [0, 2, 3], isSparse: false))
+    #expect(advice == ReadAhead.Advice(prefetch: [0, 2, 3]))
   }
 
   @Test("nothing is prefetched with a limit of zero or for an access past the end")

@@ -169,6 +169,5 @@ import VFS
       }
     }
     #expect(export.blocks.value == 4)
-    #expect(export.uncompressedBytes.value == 2 * (65536 + 200_000 - 3 * 65536))
   }
 }

@@ -83,19 +83,12 @@ private struct ServedBlocks {
       fh: object.handle, change: version.change, size: version.size, blockBytes: blockBytes)
   }
 
-  func take(
-    _ file: BlockFile1, _ index: UInt32 = 0, held: [UInt8]? = nil
-  ) async throws -> FETCH1res {
-    var arguments = FETCH1args(file: file, index: index, isDemand: false, rank: 0)
-    if let held { arguments.held = [held] }
-    return try await FETCH1res(xdr: member.call(.FETCH, arguments.xdr))
-  }
-
-  func range(_ file: BlockFile1, _ index: UInt32, _ range: Range<Int>) async throws
-    -> FETCH_RANGE1res
+  func take(_ file: BlockFile1, _ index: UInt32 = 0, isDescribeOnly: Bool = false) async throws
+    -> FETCH1res
   {
-    let arguments = FETCH_RANGE1args(file: file, index: index, range: range)
-    return try await FETCH_RANGE1res(xdr: member.call(.FETCH_RANGE, arguments.xdr))
+    var arguments = FETCH1args(file: file, index: index, isDemand: false, rank: 0)
+    arguments.isDescribeOnly = isDescribeOnly
+    return try await FETCH1res(xdr: member.call(.FETCH, arguments.xdr))
   }
 
   func expectGarbage(_ procedure: BlockProtocol.Procedure, _ body: ByteBuffer) async {
@@ -125,8 +118,8 @@ private struct ServedBlocks {
     }
   }
 
-  @Test("a block that the caller already holds is sent without its bytes")
-  func held() async throws {
+  @Test("a block that is only described is sent without its bytes")
+  func described() async throws {
     try await ServedBlocks.with { blocks in
       let file = try blocks.named("file")
       guard case .block(let whole) = try await blocks.take(file) else {
@@ -136,13 +129,11 @@ private struct ServedBlocks {
       #expect(whole.bytes.readableBytes > 0)
       var rest = whole
       rest.bytes = ByteBuffer()
-      let held = whole.manifest.digests[0]
-      #expect(try await blocks.take(file, held: held) == .block(rest))
-      #expect(try await blocks.take(file, held: held.reversed()) == .block(whole))
+      #expect(try await blocks.take(file, isDescribeOnly: true) == .block(rest))
     }
   }
 
-  @Test("one FETCH gets a reply for each block, without the bytes that the caller holds")
+  @Test("one FETCH gets a reply for each block")
   func several() async throws {
     try await ServedBlocks.with { blocks in
       let file = try blocks.named("file")
@@ -151,10 +142,7 @@ private struct ServedBlocks {
         if case .block(let block) = try await blocks.take(file, index) { expected.append(block) }
       }
       try #require(expected.count == 3)
-      let digest = try #require(expected[1].manifest.digest(of: 2))
-      expected[1].bytes = ByteBuffer()
-      var arguments = FETCH1args(file: file, index: 1, count: 3, isDemand: false, rank: 0)
-      arguments.held = [[UInt8](repeating: 0, count: 32), digest]
+      let arguments = FETCH1args(file: file, index: 1, count: 3, isDemand: false, rank: 0)
       let links = BlockLinks(
         local: 5, security: TestPKI.shared.credentials(id: 5),
         group: MultiThreadedEventLoopGroup.singleton, logger: Logger(label: "test"))
@@ -215,7 +203,7 @@ private struct ServedBlocks {
       for name in ["directory", "private"] {
         #expect(try await blocks.take(try blocks.named(name)) == .refused, "\(name)")
       }
-      for blockBytes: UInt32 in [0, 1000, 32_768, 65_537, 2 << 20] {
+      for blockBytes: UInt32 in [0, 1000, 2048, 65_537, 2 << 20] {
         let absurd = try blocks.named("file", blockBytes: blockBytes)
         #expect(try await blocks.take(absurd) == .refused, "\(blockBytes)")
       }
@@ -254,45 +242,6 @@ private struct ServedBlocks {
       let answer = try await blocks.member.call(
         .REPORT, REPORT1(json: ByteBuffer(string: "{}")).xdr)
       #expect(try REPORT1reply(xdr: answer).jobs.json == ByteBuffer(string: "[]"))
-    }
-  }
-}
-
-@Suite(.timeLimit(.minutes(1))) struct RangeOriginTests {
-  @Test("a block is in demand after repeated ranges, or for a large range")
-  func demand() async throws {
-    try await ServedBlocks.with { blocks in
-      let file = try blocks.named("file")
-      for _ in 0..<RangeOrigin<PosixTree>.rangesPerBlock {
-        #expect(try await blocks.range(file, 1, 1..<6) == .data(ByteBuffer(string: "extte")))
-      }
-      #expect(try await blocks.range(file, 1, 1..<6) == .inDemand)
-      #expect(try await blocks.range(file, 2, 0..<40_000) == .inDemand)
-    }
-  }
-
-  @Test("a range of another version, of a directory or beyond the end of the file is refused")
-  func refused() async throws {
-    try await ServedBlocks.with { blocks in
-      var file = try blocks.named("file")
-      file.size = .max
-      #expect(try await blocks.range(file, 3, 3390..<3393) == .refused)
-      #expect(try await blocks.range(file, .max, 0..<1) == .refused)
-      file.change &+= 1
-      #expect(try await blocks.range(file, 0, 0..<1) == .refused)
-      #expect(try await blocks.range(blocks.named("directory"), 0, 0..<1) == .refused)
-      #expect(try await blocks.range(blocks.named("file", blockBytes: 1000), 0, 0..<1) == .refused)
-    }
-  }
-
-  @Test("a range that is empty or leaves its block gets GARBAGE_ARGS")
-  func malformed() async throws {
-    try await ServedBlocks.with { blocks in
-      let ranges: [Range<Int>] = [5..<5, 65_535..<65_537, 0xffff_ffff..<0x1_ffff_fffe]
-      for range in ranges {
-        let arguments = FETCH_RANGE1args(file: try blocks.named("file"), index: 0, range: range)
-        await blocks.expectGarbage(.FETCH_RANGE, arguments.xdr)
-      }
     }
   }
 }

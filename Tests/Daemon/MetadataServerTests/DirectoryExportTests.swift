@@ -110,13 +110,14 @@ import VFS
       handle: name.handle.bytes, change: name.low, size: 1, blockBytes: 65536)
     let verifier = try #require(BlockVerifier(publicKey: blocks.signingKey))
     var (object, index) = (ByteBuffer(), UInt32(0))
-    while object.readableBytes < FramedObject.size(startingWith: object) ?? 1 {
+    // Only the last block is short.
+    while object.readableBytes == Int(index) * file.blockBytes {
       let block = try blocks.read(file, index, for: peer)
       let key = BlockKey(version: file.version, index: index)
       object.writeImmutableBuffer(try #require(verifier.open(block, as: key)).plain)
       index += 1
     }
-    return try #require(FramedObject.body(of: object))
+    return name.kind == .bundle ? object : try #require(FramedObject.body(of: object))
   }
 
   private func object(_ path: String = "", part: UInt32 = 0) throws -> DirectoryObject {

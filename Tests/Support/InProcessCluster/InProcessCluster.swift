@@ -17,6 +17,8 @@ public final class InProcessCluster {
     public var exports = [(name: "data", folder: "data", options: "access: rw")]
     /// The size of each peer's cache in RAM.
     public var memoryBytes = 16 << 20
+    /// The size of each peer's cache on disk.
+    public var cacheBytes = 64 << 20
     /// Further top-level keys of the MDS's configuration.
     public var mds = ""
     /// Further top-level keys of each peer's configuration. The default keeps a busy machine from
@@ -77,7 +79,7 @@ public final class InProcessCluster {
           locality: {node: peer\(number)}
           cache:
             path: \(base)/cache\(number)
-            bytes: 64MiB
+            bytes: \(configuration.cacheBytes)
             memory_bytes: \(configuration.memoryBytes)
             free_space_floor: 0
           \(configuration.peer)

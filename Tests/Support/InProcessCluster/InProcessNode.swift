@@ -90,4 +90,14 @@ public final class InProcessNode {
     }
     return value
   }
+
+  /// Returns the sum of a metric's samples.
+  /// - Throws: the error of the request.
+  public func metric(_ name: String) throws -> Int {
+    let client = AdminClient(host: address, port: adminPort, timeout: .seconds(60))
+    let reply = try loop.makeFutureWithTask { try await client.get("/metrics") }.wait()
+    return String(decoding: reply.body, as: UTF8.self).split(separator: "\n")
+      .filter { $0.hasPrefix("p2pnfs_" + name) }
+      .reduce(0) { $0 + (Int($1.split(separator: " ").last ?? "") ?? 0) }
+  }
 }

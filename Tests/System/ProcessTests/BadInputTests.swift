@@ -230,7 +230,7 @@ extension ProcessTests {
           (.CANCEL, CANCEL1args(file: file, index: 1).xdr),
           (.STATUS, ByteBuffer()),
           (.TRUST, TRUST1args().xdr),
-          (.FETCH_RANGE, FETCH_RANGE1args(file: file, index: 2, range: 1..<100).xdr),
+          (.HANDOFF, HANDOFF1args(file: file, indices: [2, 3]).xdr),
           (.RENEW, JOIN1args(request: try NodeKey().signingRequest()).xdr),
           (.SYNC, SYNC1(message: ByteBuffer(repeating: 1, count: 40)).xdr),
           (.REPORT_CORRUPT, REPORT_CORRUPT1args(member: 5).xdr),

@@ -108,16 +108,15 @@ private struct PrivateTestBed: Sendable {
     for (name, node) in [("mds", cluster.mdsNode), ("peer", cluster.peerNode)] {
       if case .block = try await fetch(file, from: node) { names.append(name) }
     }
-    // A member that is refused blocks gets no range either. No peer holds blocks of this size, so
-    // the MDS cannot decline the range as being in demand.
+    // A member that is refused a block does not learn its digest either.
     if !names.contains("mds") {
       let reply = try await cluster.stranger.inside {
-        var arguments = FETCH_RANGE1args(file: file, index: 0, range: 0..<1)
-        arguments.file.blockBytes = 65_536
+        var arguments = FETCH1args(file: file, index: 0, isDemand: true, rank: 0)
+        arguments.isDescribeOnly = true
         let connection = try rogue.connect(to: cluster.mdsNode.address)
-        return try FETCH_RANGE1res(xdr: connection.call(.FETCH_RANGE, arguments.xdr).results)
+        return try FETCH1res(xdr: connection.call(.FETCH, arguments.xdr).results)
       }
-      if case .data = reply { names.append("range") }
+      if case .block = reply { names.append("digest") }
     }
     return names
   }

@@ -29,6 +29,7 @@ extension ProcessTests {
       /// Replaces the block with one of the same length, under valid checksums.
       func replace(with forged: StoredBlock) throws {
         var bytes = try #require(RecordHeader(of: forged, key: key)).encoded(in: segment)
+        bytes.writeBytes(forged.manifest)
         bytes.writeImmutableBuffer(forged.bytes)
         let handle = try FileHandle(forUpdating: file)
         try handle.seek(toOffset: UInt64(offset))
@@ -109,12 +110,10 @@ extension ProcessTests {
         var rest = ByteBuffer(bytes: data)
         guard let segment = try? SegmentHeader(decoding: &rest) else { continue }
         while let header = try? RecordHeader(decoding: &rest, in: segment),
-          let bytes = rest.readSlice(length: header.storedBytes)
+          let payload = rest.readSlice(length: header.manifestBytes + header.storedBytes)
         {
-          guard !header.isRemoved, header.verifies(bytes) else { continue }
-          let block = StoredBlock(
-            encoding: header.encoding, uncompressedBytes: header.uncompressedBytes,
-            bytes: bytes, manifest: header.manifest)
+          guard header.state == .live, let block = try? header.block(in: payload), !block.isLink
+          else { continue }
           let offset = rest.readerIndex - header.recordBytes
           found.append(
             Record(file: file, segment: segment, offset: offset, key: header.key, block: block))

@@ -25,7 +25,7 @@ extension Fixture {
     expectWire(
       FETCH1args(
         file: Fixture.blockFile, index: 7, isDemand: true, rank: 3, excluded: [0x5_0000_0006]),
-      Fixture.blockFileWords + [7, 1, 1, 3, 1, 5, 6, 0],
+      Fixture.blockFileWords + [7, 1, 1, 3, 1, 5, 6, 0, 0],
       [
         Corruption(0, 0x81, .tooLong(claimed: 0x81, limit: 128)),
         Corruption(12, 0x11, .tooLong(claimed: 0x11, limit: 16)),
@@ -33,24 +33,24 @@ extension Fixture {
       ])
   }
 
-  @Test("a request can name several blocks and the digests of cached copies")
-  func held() {
+  @Test("a request can name several blocks and what it does not need of them")
+  func omitted() {
     var arguments = FETCH1args(file: Fixture.blockFile, index: 7, isDemand: false, rank: 0)
-    (arguments.count, arguments.held) = (3, Self.manifest.digests)
-    let words: [UInt32] = [7, 3, 0, 0, 0, 2]
+    (arguments.count, arguments.isDescribeOnly, arguments.omitted) = (3, true, [4, 9])
+    let words: [UInt32] = [7, 3, 0, 0, 0, 1, 2, 4, 9]
     expectWire(
-      arguments, Fixture.blockFileWords + words + Self.signatureWords,
+      arguments, Fixture.blockFileWords + words,
       [
         Corruption(9, 0, .badValue("an invalid block count")),
         Corruption(9, 0xffff_fff9, .badValue("an invalid block count")),
-        Corruption(13, 9, .tooLong(claimed: 9, limit: 8)),
+        Corruption(14, 513, .tooLong(claimed: 513, limit: 512)),
       ])
   }
 
   @Test("a block matches the protocol's XDR definition")
   func block() {
     let words: [[UInt32]] = [
-      [0, 7, 1, 5, 6, 2], Self.signatureWords, Self.signatureWords,
+      [0, 7, 1, 5, 6, 2], Self.signatureWords, [0], Self.signatureWords,
       [5, 0x0102_0304, 0x0500_0000],
     ]
     expectWire(
@@ -63,7 +63,8 @@ extension Fixture {
         Corruption(0, 7, .badEnumeration(type: "fetch1_status", value: 7)),
         Corruption(3, 0x0010_0001, .tooLong(claimed: 0x0010_0001, limit: 1_048_576)),
         Corruption(5, 9, .tooLong(claimed: 9, limit: 8)),
-        Corruption(38, 0x0011_0001, .tooLong(claimed: 0x0011_0001, limit: 1_114_112)),
+        Corruption(22, 513, .tooLong(claimed: 513, limit: 512)),
+        Corruption(39, 0x0011_0001, .tooLong(claimed: 0x0011_0001, limit: 1_114_112)),
       ])
   }
 

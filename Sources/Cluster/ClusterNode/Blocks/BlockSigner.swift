@@ -33,23 +33,27 @@ public struct BlockSigner: Sendable {
   /// Signs the digests of up to `Manifest1.blockLimit` consecutive blocks.
   /// - Parameter first: the first block. Its file ID must come from an authenticated filehandle.
   /// - Returns: nil only if the random number generator fails.
-  public func sign(_ digests: [[UInt8]], from first: BlockKey) -> Manifest1? {
+  public func sign(_ digests: [[UInt8]], parts: [Manifest1.Part] = [], from first: BlockKey)
+    -> Manifest1?
+  {
     precondition(digests.count <= Manifest1.blockLimit, "\(digests.count) blocks in a manifest")
-    guard let signature = try? key.signature(for: Self.message(digests, from: first)) else {
+    var manifest = Manifest1(first: first.index, digests: digests, signature: [])
+    manifest.parts = parts
+    guard let signature = try? key.signature(for: Self.message(manifest, of: first.version)) else {
       return nil
     }
-    return Manifest1(
-      first: first.index, digests: digests, signature: Array(signature.rawRepresentation))
+    manifest.signature = Array(signature.rawRepresentation)
+    return manifest
   }
 
   /// Returns the message that is signed. The file ID includes the block size.
   ///
-  ///     "p2pnfs manifest, 1" || file ID (16) || change (8) || first index (4) || digests (32 each)
-  static func message(_ digests: [[UInt8]], from first: BlockKey) -> [UInt8] {
-    var buffer = ByteBuffer(string: "p2pnfs manifest, 1")
-    let version = first.version
-    buffer.writeMultipleIntegers(version.file.high, version.file.low, version.change, first.index)
-    for digest in digests { buffer.writeBytes(digest) }
+  ///     "p2pnfs manifest, 2" || file ID (16) || change (8) || the manifest up to its signature
+  static func message(_ manifest: Manifest1, of version: FileVersion) -> [UInt8] {
+    var (buffer, unsigned) = (ByteBuffer(string: "p2pnfs manifest, 2"), manifest)
+    buffer.writeMultipleIntegers(version.file.high, version.file.low, version.change)
+    unsigned.signature = []
+    buffer.writeImmutableBuffer(unsigned.xdr)
     return Array(buffer: buffer)
   }
 }

@@ -29,11 +29,12 @@ public final class BlockVerifier: Sendable {
       let encoding = UInt8(exactly: wire.encoding).flatMap(BlockEncoding.init),
       isSigned(wire.manifest, for: name.version)
     else { return nil }
-    let block = StoredBlock(
+    var block = StoredBlock(
       encoding: encoding, uncompressedBytes: Int(wire.uncompressedBytes), bytes: wire.bytes.compact)
     guard let plain = try? block.decompressed(), BlockSigner.digest(of: plain) == digest else {
       return nil
     }
+    block.digest = digest
     return (block.attaching(wire.manifest), plain)
   }
 
@@ -48,13 +49,14 @@ public final class BlockVerifier: Sendable {
     verified.withLock { $0.expire(unusedFor: .seconds(60), now: now) }
   }
 
-  private func isSigned(_ manifest: Manifest1, for version: FileVersion) -> Bool {
+  /// Returns whether the MDS has signed a manifest for a file version.
+  public func isSigned(_ manifest: Manifest1, for version: FileVersion) -> Bool {
     let first = BlockKey(version: version, index: manifest.first)
     // The comparison includes the signature, because this peer will forward it.
     if verified.withLock({ $0.use(first) }) == manifest { return true }
     signatures.wrappingAdd(1, ordering: .relaxed)
     guard let signature = try? P256.Signing.ECDSASignature(rawRepresentation: manifest.signature),
-      key.isValidSignature(signature, for: BlockSigner.message(manifest.digests, from: first))
+      key.isValidSignature(signature, for: BlockSigner.message(manifest, of: version))
     else { return false }
     if manifest.digests.count > 1 { verified.withLock { $0[first] = manifest } }
     return true

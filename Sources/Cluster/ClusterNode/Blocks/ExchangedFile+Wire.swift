@@ -5,8 +5,8 @@ import Support
 import Swarm
 
 extension ExchangedFile {
-  /// The range of valid block sizes.
-  public static let blockSizes: ClosedRange<UInt32> = 64 * 1024...1024 * 1024
+  /// The range of valid block sizes, including those of pages.
+  public static let blockSizes: ClosedRange<UInt32> = 4 * 1024...1024 * 1024
 
   /// Creates a file from its wire form.
   /// - Returns: nil if the block size is invalid.

@@ -1,7 +1,7 @@
 import NIOCore
 
-/// The form in which directory objects and bundles travel through the block exchange, which
-/// verifies their blocks like those of a file.
+/// The form in which directory objects travel through the block exchange, which verifies their
+/// blocks like those of a file.
 ///
 ///     length of the body (4) || body
 public enum FramedObject {

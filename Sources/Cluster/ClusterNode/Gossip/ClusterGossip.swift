@@ -277,7 +277,8 @@ public final class ClusterGossip: Sendable {
     let isServing =
       record.role == .peer && record.flags.contains(.serving)
       && !record.flags.contains(.draining)
-    view.insert(Neighbor(id: record.id, locality: locality, isServing: isServing))
+    view.insert(
+      Neighbor(id: record.id, locality: locality, isServing: isServing, cacheMiB: record.cacheMiB))
     guard record.role == .peer, view.wantsAvailability(of: record.id) else { return }
     state.withLock { state in
       guard state.newcomers.count < Self.newcomerLimit, !state.newcomers.contains(record.id) else {

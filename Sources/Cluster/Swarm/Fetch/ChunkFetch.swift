@@ -35,6 +35,9 @@ struct ChunkFetch: Sendable {
   var excluded: [MemberID] = []
   /// The widest tier whose tracker has made this peer its seeder.
   var seederWithin: Distance?
+  /// Whether a member has been asked without a tracker's assignment: the chunk's home, or the one
+  /// that hands it off. Such a request has the lowest rank, so it gets only blocks that are cached.
+  var hasProbed = false
   /// When the state was entered.
   private(set) var since = Instant.zero
   private(set) var state = State.backingOff(until: .zero)
@@ -65,6 +68,8 @@ struct ChunkFetch: Sendable {
 
   /// The current rank. A fetch without a parent waits for no other peer's blocks.
   var rank: Rank { if case .fetching(_, let rank) = state { rank } else { .lowest } }
+
+  var isProbing: Bool { if case .fetching(_, .lowest) = state { hasProbed } else { false } }
 
   /// The highest rank that the next attempt may have.
   var rankLimit: Rank {

@@ -12,7 +12,7 @@ import Support
 ///     wanted ─▶ LOCATE at the tier's tracker ─▶ FETCH from the parent, which sends each
 ///                  │ "nobody"                   block as soon as it has it
 ///                  ▼
-///               LOCATE at the next tier's tracker … ─▶ FETCH from the MDS
+///               LOCATE at the next tier's tracker … ─▶ FETCH from the home, or else the MDS
 ///
 /// After any failure, the peer excludes the source and starts again. ``Rank`` rules out wait
 /// cycles, so every chain of waits ends at a cached block or at the MDS.
@@ -102,6 +102,21 @@ public struct Exchange: Sendable {
     return finish()
   }
 
+  /// Starts fetching blocks that a member hands off. They are requested from that member first.
+  public mutating func take(
+    _ indices: [UInt32], of file: ExchangedFile, from member: MemberID, now: Instant
+  ) -> [ExchangeDirective] {
+    var added: [Chunk: UInt32] = [:]
+    for key in file.blocks(indices).map(\.key) {
+      _ = add(key, of: file, isDemand: false, to: &added, now: now)
+    }
+    for chunk in added.keys.sorted() where fetches[chunk]?.call == nil {
+      if probe(member, for: chunk, now: now) { added[chunk] = nil }
+    }
+    request(added, now: now)
+    return finish()
+  }
+
   /// Fails all wanted blocks of a version because the file has changed.
   public mutating func forget(_ version: FileVersion) -> [ExchangeDirective] {
     for chunk in chunks(where: { $0.chunk.version == version }) { fail(chunk, .versionGone) }
@@ -132,7 +147,11 @@ public struct Exchange: Sendable {
     case (.failed, .peer(let member)): abandon(member, .failed, now: now)
     case (.refused(let refusal), .peer(let member)):
       if refusal == .missing { availability.disproved(member, key, now: now) }
-      retry(chunk, excluding: member, now: now)
+      if fetches[chunk]?.isProbing == true {
+        start(chunk, now: now)
+      } else {
+        retry(chunk, excluding: member, now: now)
+      }
     case (.refused(.elsewhere(let parent, let rank)), .origin):
       follow(parent, rank, for: chunk, now: now)
     case (.refused(.missing), .origin): fail(chunk, .unavailable, only: chunk.bit(of: index))
@@ -184,6 +203,13 @@ public struct Exchange: Sendable {
     guard fetch.rankLimit > .lowest,
       let tier = tiers.first(where: { tier in fetch.seederWithin.map { tier.reach > $0 } ?? true })
     else {
+      // Trackers forget a chunk, and gossip cannot announce all of a large data set.
+      if fetch.rankLimit > .lowest, !fetch.hasProbed,
+        let home = neighborhood.homes().home(of: chunk),
+        probe(home, for: chunk, now: now)
+      {
+        return
+      }
       if fetch.rankLimit == .lowest, !fetch.excluded.isEmpty {
         counts.originFallbacks += fetch.wanted.nonzeroBitCount
       }
@@ -198,6 +224,16 @@ public struct Exchange: Sendable {
       return directives.append(.locate(call, at: tier.trackerID, request))
     }
     locate(call.number, by: neighborhood.local, request, isHeld: false, now: now)
+  }
+
+  /// Asks a member for a chunk in case it has it. Returns false if that member cannot be asked.
+  private mutating func probe(_ member: MemberID, for chunk: Chunk, now: Instant) -> Bool {
+    guard member != neighborhood.local, neighborhood.members[member] != nil, skipped[member] == nil,
+      fetches[chunk]?.excluded.contains(member) == false
+    else { return false }
+    fetches[chunk]?.hasProbed = true
+    enter(.fetching(parent: member, .lowest), for: chunk, now: now)
+    return true
   }
 
   @discardableResult
@@ -441,7 +477,9 @@ public struct Exchange: Sendable {
       let (key, chunk) = (upload.key, tracker.chunk(of: upload.key))
       if isHeld(key) {
         held.append(upload)
-      } else if key.index >= request.file.blockCount || isDraining && fetches[chunk] == nil {
+      } else if key.index >= request.file.blockCount || request.rank == .lowest
+        || isDraining && fetches[chunk] == nil
+      {
         refuse([upload], .missing)
       } else if fetches[chunk]?.rank ?? .lowest >= request.rank {
         counts.rankRefusals += 1

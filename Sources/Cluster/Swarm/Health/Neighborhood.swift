@@ -7,6 +7,8 @@ public struct Neighbor: Hashable, Sendable {
   public var locality: Locality
   /// Whether it serves blocks to other peers. False for the MDS and for a peer with `serve: false`.
   public var isServing: Bool
+  /// The capacity of its disk cache in MiB; 0 if it keeps no blocks for the cluster.
+  public var cacheMiB: UInt32
   /// Its link's best measured throughput; 0 if unknown.
   public var capacityBytesPerSecond: Double = 0
   /// Its highest recent download rate, measured over half a second.
@@ -14,8 +16,8 @@ public struct Neighbor: Hashable, Sendable {
   /// The time needed to drain its upload queue.
   public var queueSeconds: Double = 0
 
-  public init(id: MemberID, locality: Locality, isServing: Bool = true) {
-    self.id = id
+  public init(id: MemberID, locality: Locality, isServing: Bool = true, cacheMiB: UInt32 = 0) {
+    (self.id, self.cacheMiB) = (id, cacheMiB)
     self.locality = locality
     self.isServing = isServing
   }
@@ -53,6 +55,8 @@ public struct Neighborhood: Sendable {
   private var tiers: [(reach: Distance, members: [MemberID])] = []
   /// The sections of this member's zone, computed together with the tiers.
   private(set) var sections = Sections()
+  /// The cached result of `homes()`.
+  private var knownHomes: Homes?
   /// The cached result of `likelyParents`; nil if it must be recomputed.
   private var knownLikelyParents: [MemberID]?
   private var medianCapacity = 0.0
@@ -101,7 +105,9 @@ public struct Neighborhood: Sendable {
     if previous?.locality != member.locality {
       racks[member.id] = Section(member.locality)
     }
-    if previous?.locality != member.locality || previous?.isServing != member.isServing {
+    if previous?.locality != member.locality || previous?.isServing != member.isServing
+      || previous?.cacheMiB != member.cacheMiB
+    {
       arrange()
     }
   }
@@ -207,6 +213,16 @@ public struct Neighborhood: Sendable {
     return result
   }
 
+  /// Returns the homes in this member's zone. Each zone has its own, so that later reads stay in
+  /// it.
+  public mutating func homes() -> Homes {
+    let homes =
+      knownHomes
+      ?? Homes(members.values.lazy.filter { [locality] in $0.locality.zone == locality.zone })
+    knownHomes = homes
+    return homes
+  }
+
   /// Returns up to sixteen serving members, nearest first, that are worth keeping connections to.
   public mutating func likelyParents() -> [MemberID] {
     let likely =
@@ -303,7 +319,7 @@ public struct Neighborhood: Sendable {
   private mutating func arrange() {
     forgetTrackers()
     tiers = []
-    knownLikelyParents = nil
+    (knownLikelyParents, knownHomes) = (nil, nil)
   }
 
   /// Invalidates the cached trackers after weights changed.

@@ -15,9 +15,16 @@ public struct ReadAhead: Sendable {
   public struct Advice: Hashable, Sendable {
     /// The indices of the blocks to load in the background.
     public var prefetch: [UInt32] = []
-    /// Whether to fetch only the requested bytes of a block that is not cached.
-    public var isSparse = false
+    /// If the READ is sparse, the size of the pages to fetch instead of a block that is not cached.
+    public var pageBytes: Int?
+    /// Whether the client has read only a few blocks of the file sparsely. One that another peer
+    /// has is then fetched whole, which keeps the start of a program away from the MDS.
+    public var hasFewSparseReads = false
   }
+
+  /// The sizes of a *page*, a small block for sparse readers. Pages are signed, cached and shared
+  /// like other blocks. The larger size needs fewer messages for longer READs.
+  public static let pageSizes = [4 << 10, 32 << 10]
 
   /// Files up to this size are loaded whole at their first READ.
   static let smallFileBytes = 1 << 20
@@ -31,6 +38,9 @@ public struct ReadAhead: Sendable {
   /// The minimum window is the run's length divided by this value, even if earlier prefetches were
   /// not read.
   static let floorDivisor = 16
+  /// The unused bytes of a file up to which runs of a quarter of a block get whole blocks. A higher
+  /// value needs fewer requests for a mapped library, but wastes more on a column of a table.
+  static let unusedAllowanceBytes = 2 << 20
   /// The maximum number of sparsely read blocks that are remembered per reader.
   static let skippedLimit = 32
 
@@ -138,7 +148,11 @@ public struct ReadAhead: Sendable {
     var advice = Advice()
     readers.update(key) { reader in
       var run = reader.runs.take(extendedBy: access.bytes, gapLimit: access.blockBytes)
-      advice.isSparse = access.record(in: run, &reader, &ledger)
+      // The cache has no keys for more pages than this.
+      if access.record(in: run, &reader, &ledger), size / Self.pageSizes[0] < 1 << 31 {
+        advice.pageBytes = Self.pageSizes.last { $0 <= access.bytes.count } ?? Self.pageSizes[0]
+        advice.hasFewSparseReads = reader.skipped.count <= 4
+      }
       advice.prefetch = access.prefetch(after: &run, &reader, &ledger)
       reader.runs.add(run)
       if run.start == 0, run.end == size, !access.isSmallFile { clients[client] = 0 }
@@ -162,14 +176,16 @@ public struct ReadAhead: Sendable {
     func blocks(covering byteCount: Int) -> Int { (byteCount + blockBytes - 1) / blockBytes }
 
     /// Accounts for the requested bytes, and returns whether the READ is sparse: its run is short,
-    /// and another block would leave the reader with more bytes unused than it has asked for.
+    /// and too much of what was loaded for the reader is unused.
     func record(in run: SequentialRuns.Run, _ reader: inout Reader, _ ledger: inout Ledger) -> Bool
     {
       reader.askedBytes += bytes.count
+      let length = run.end - run.start
+      let allowance = max(
+        reader.askedBytes / 3, length >= blockBytes / 4 ? unusedAllowanceBytes : 0)
       let needsBlocks =
-        isSmallFile || run.end - run.start >= blockBytes / 4
-        || (run.start == 0 && reader.unfinishedFiles == 0)
-        || reader.unusedBytes + blockBytes <= reader.askedBytes
+        isSmallFile || length >= 4 * blockBytes || (run.start == 0 && reader.unfinishedFiles == 0)
+        || reader.unusedBytes + blockBytes <= allowance
       var isSparse = false
       for index in bytes.lowerBound / blockBytes..<blocks(covering: bytes.upperBound) {
         let count = bytes.clamped(to: extent(of: index)).count
@@ -212,9 +228,9 @@ public struct ReadAhead: Sendable {
         chosen.append(UInt32(index))
       }
       run.prefetchEnd = max(run.prefetchEnd, min(size, end * blockBytes))
-      // The client now reads most of what is loaded. Partial blocks are not cached, so load them in
-      // full, or the next node would have to ask the MDS for them.
-      if 2 * (reader.unusedBytes + blockBytes) <= reader.askedBytes,
+      // The client now reads most of what is loaded. Another node may read other pages of these
+      // blocks, so load them in full, or it would have to ask the MDS.
+      if 6 * (reader.unusedBytes + blockBytes) <= reader.askedBytes,
         let index = reader.skipped.popLast(), load(Int(index))
       {
         chosen.append(index)

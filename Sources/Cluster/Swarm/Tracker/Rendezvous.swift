@@ -29,13 +29,13 @@ enum Rendezvous {
     return first.member
   }
 
-  private static func draw(_ key: UInt64, _ member: MemberID) -> UInt64 {
+  static func draw(_ key: UInt64, _ member: MemberID) -> UInt64 {
     mix64(key ^ mix64(member.rawValue))
   }
 
   /// Returns a score such that, of two members with weights v and w, the first wins with
   /// probability v / (v + w).
-  private static func score(_ draw: UInt64, weight: Double) -> Double {
+  static func score(_ draw: UInt64, weight: Double) -> Double {
     // Map the hash to the open interval (0, 1), with 53 bits of precision.
     let uniform = (Double(draw >> 11) + 0.5) * 0x1p-53
     return -weight / log(uniform)

@@ -60,14 +60,18 @@ public struct JobPart: Codable, Hashable, Sendable {
   public var totalBytes: Int
   /// The fetch rate limit per peer, or nil for no limit.
   public var bytesPerSecond: Int?
+  /// See ``JobRequest/copies``.
+  public var copies: Int?
   /// Whether the job was cancelled and the remaining files are to be skipped.
   public var isCancelled: Bool
 
   /// Creates a part of a job.
   public init(
     id: String, action: JobAction, firstFile: Int = 0, files: [JobFile] = [],
-    fileCount: Int = 0, totalBytes: Int = 0, bytesPerSecond: Int? = nil, isCancelled: Bool = false
+    fileCount: Int = 0, totalBytes: Int = 0, bytesPerSecond: Int? = nil, copies: Int? = nil,
+    isCancelled: Bool = false
   ) {
+    self.copies = copies
     self.id = id
     self.action = action
     self.firstFile = firstFile

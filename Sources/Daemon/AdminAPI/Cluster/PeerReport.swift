@@ -73,6 +73,8 @@ public struct PeerReport: Codable, Hashable, Sendable {
     public var quotaBytes = 0
     /// Bytes of files that an operator pinned.
     public var pinnedBytes = 0
+    /// Bytes that are saved because identical blocks are stored once.
+    public var savedBytes: Int?
 
     /// Creates the usage of an empty cache.
     public init() {}

@@ -153,7 +153,7 @@ extension MetadataCluster {
       let file = BlockFile(
         handle: found.object.handle, change: found.version.change, size: found.version.size,
         blockBytes: blockBytes)
-      let count = file.blockCount(blockBytes: blockBytes)
+      let count = file.blockCount
       guard count > 0 else { return nil }
       let run = BlockRun(first: 0, last: count - 1)
       let bundled = holdersOfBundle(of: found, blockBytes: blockBytes)

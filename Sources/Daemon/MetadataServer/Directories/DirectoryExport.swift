@@ -244,19 +244,26 @@ final class DirectoryExport: Sendable {
     return []
   }
 
-  /// Returns the value by which `hasPack` finds the pack of a bundle.
-  static func locator(of name: ObjectName, in snapshot: DirectorySnapshot) -> [UInt8] {
+  /// Returns the value by which `hasPack` finds the files of a pack.
+  static func locator(of pack: DirectorySnapshot.Pack, part: UInt32, in snapshot: DirectorySnapshot)
+    -> [UInt8]
+  {
     var bytes = ByteBuffer()
-    bytes.writeMultipleIntegers(name.part, snapshot.start ?? 0, name.pack.high, name.pack.low)
+    let audience = pack.permissionClass.isPublic ? 0 : pack.permissionClass.id
+    bytes.writeMultipleIntegers(part, snapshot.start ?? 0, pack.id.high, pack.id.low, audience)
+    for tag in pack.tags { bytes.writeInteger(tag) }
     return Array(bytes.readableBytesView)
   }
 
-  /// Whether a directory still has the files of a pack, unchanged. May block.
+  /// Whether a directory still has all files of a pack, for the same readers. May block.
+  ///
+  /// They may have changed. Peers then keep the old pack as they keep the old version of a large
+  /// file, and take the unchanged contents from it.
   func hasPack(in directory: NfsFh4, at locator: [UInt8]) -> Bool {
     var bytes = ByteBuffer(bytes: locator)
     guard
-      let (part, start, high, low) = bytes.readMultipleIntegers(
-        as: (UInt32, UInt64, UInt64, UInt32).self)
+      let (part, start, high, low, audience) = bytes.readMultipleIntegers(
+        as: (UInt32, UInt64, UInt64, UInt32, UInt64).self)
     else { return false }
     let id = DirectoryObject.Pack(high: high, low: low)
     let known = table.withLock { $0.distributed[PROXY_SYNC.key(of: directory) &+ UInt64(part)] }
@@ -264,14 +271,16 @@ final class DirectoryExport: Sendable {
       // A client may have closed a directory above it, which invalidates no object here.
       let tree = operations.fileSystem
       let classes = try? tree.serveRules.classes(of: tree.objectUnchecked(directory))
-      if classes?.contains(known.snapshot.permissionClass) != false {
-        return known.snapshot.packs.contains { $0.id == id }
+      if classes?.contains(known.snapshot.permissionClass) == false {
+        log(known)
+      } else if known.snapshot.packs.contains(where: { $0.id == id }) {
+        return true
       }
-      log(known)
     }
     do throws(DirectoryScanner.Failure) {
       var scanner = try DirectoryScanner(directory, operations: operations)
-      return try scanner.packs(from: part == 0 ? nil : start).contains(id)
+      let present = try scanner.packableFiles(from: part == 0 ? nil : start, in: audience)
+      return sequence(state: bytes) { $0.readInteger(as: UInt32.self) }.allSatisfy(present.contains)
     } catch {
       // After an I/O error, the pack stays until the next pass.
       return OriginFailure(error) == .busy

@@ -8,7 +8,7 @@ import Support
 import VFS
 
 /// What the MDS remembers of a directory object, to read its bundles and to notice changes. It
-/// takes about 20 bytes for each entry, because it has no names.
+/// takes about 24 bytes for each entry, because it has no names.
 struct DirectorySnapshot: Sendable {
   /// The files of a `DirectoryObject.Pack`.
   struct Pack: Sendable {
@@ -16,6 +16,8 @@ struct DirectorySnapshot: Sendable {
     let permissionClass: PermissionClass
     /// The positions of its files in `marks`.
     let entries: [UInt16]
+    /// A hash of each file's handle, which identifies it across versions.
+    let tags: [UInt32]
     /// The ranges of `entries` that peers fetch together.
     let bundles: [Range<UInt16>]
   }
@@ -221,10 +223,22 @@ struct DirectoryScanner {
     return result
   }
 
-  /// Returns the packs of a page, or those of a small directory, whether or not it has settled.
-  mutating func packs(from start: UInt64?) throws(Failure) -> [DirectoryObject.Pack] {
-    let entries = try names(from: start).map { name throws(Failure) in try describe(name) }
-    return pack(entries).map(\.pack.id)
+  /// Returns the tags of the files in a page, or in a small directory, that a pack could have now.
+  /// - Parameter id: the permission class of the pack, or 0 if it is public.
+  mutating func packableFiles(from start: UInt64?, in id: UInt64) throws(Failure) -> Set<UInt32> {
+    var tags: Set<UInt32> = []
+    for name in try names(from: start) {
+      guard let object = try? inspector.object(named: name.bytes), object.type == .NF4REG,
+        let details = try? inspector.details(of: object), details.isCacheable
+      else { continue }
+      let known = inspector.classes[details.classIndex].value
+      if known.isPublic || known.id == id { tags.insert(Self.tag(of: object.handle)) }
+    }
+    return tags
+  }
+
+  private static func tag(of file: NfsFh4) -> UInt32 {
+    UInt32(truncatingIfNeeded: xxh3Hash64(file.bytes, seed: 0))
   }
 
   /// Returns the region of the directory. The first two levels below an export's root usually
@@ -372,8 +386,8 @@ struct DirectoryScanner {
         }
       }
       let pack = DirectorySnapshot.Pack(
-        id: id, permissionClass: permissionClass, entries: files.map { UInt16($0) }, bundles: ranges
-      )
+        id: id, permissionClass: permissionClass, entries: files.map { UInt16($0) },
+        tags: files.map { Self.tag(of: entries[$0].member.handle) }, bundles: ranges)
       return (index, pack, members)
     }
   }

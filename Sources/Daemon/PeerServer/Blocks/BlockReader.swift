@@ -58,7 +58,6 @@ final class BlockReader: Sendable {
   private let limits: Limits
   private let state = TableLock(State())
   private let readAhead: TableLock<ReadAhead>
-  private let ranges: RangeFetcher
 
   init(
     blockBytes: Int, memory: MemoryShards, store: BlockStore, exchange: BlockExchange,
@@ -72,7 +71,6 @@ final class BlockReader: Sendable {
     self.counters = counters
     self.limits = limits
     readAhead = TableLock(ReadAhead(blockBytes: blockBytes))
-    ranges = RangeFetcher(exchange: exchange)
   }
 
   /// Returns a block if it is in the memory cache.
@@ -104,39 +102,21 @@ final class BlockReader: Sendable {
   /// Loads blocks of a file. Those that must be fetched are requested together.
   /// - Parameters:
   ///   - isDemand: whether a reader is waiting for the blocks.
-  ///   - sparse: the file offsets of a sparse READ that overlaps each of the blocks. A result may
-  ///     then contain only that part of its block.
   ///   - completion: called exactly once per index, on any thread, possibly before this method
   ///     returns.
   func load(
-    _ indices: [UInt32], of file: BlockFile, isDemand: Bool = true, sparse: Range<UInt64>? = nil,
+    _ indices: [UInt32], of file: BlockFile, isDemand: Bool = true,
     completion: @escaping Completion
   ) {
     var started: [UInt32] = []
     for index in indices {
-      let key = BlockKey(version: file.version, index: index)
       if let plain = inMemory(index, of: file) {
         completion(index, .success(LoadedBlock(bytes: plain, source: .memory)))
-      } else if let sparse, state.withLock({ $0.flights[key] == nil }), !isHeld(key) {
-        loadPart(sparse, ofBlock: index, in: file, completion)
       } else if join(index, of: file, isDemand: isDemand, completion) {
         started.append(index)
       }
     }
     start(started, of: file)
-  }
-
-  private func loadPart(
-    _ bytes: Range<UInt64>, ofBlock index: UInt32, in file: BlockFile,
-    _ completion: @escaping Completion
-  ) {
-    let start = UInt64(index) * UInt64(blockBytes)
-    let part = bytes.clamped(to: start..<start + UInt64(blockBytes))
-    let offset = Int(part.lowerBound - start)
-    ranges.fetch(offset..<offset + part.count, ofBlock: index, in: file) { data in
-      guard let data else { return self.load([index], of: file, completion: completion) }
-      completion(index, .success(LoadedBlock(bytes: data, source: .mds, partOffset: offset)))
-    }
   }
 
   /// Adds a waiter to a block's flight, and returns whether the caller must start that flight.
@@ -169,7 +149,10 @@ final class BlockReader: Sendable {
   /// - Returns: the number of those bytes by the source from which this node got them.
   func deliver(_ bytes: Range<Int>, of index: UInt32, in file: BlockFile) -> SourceCounts {
     let key = BlockKey(version: file.version, index: index)
-    return exchange.undelivered.withLock { $0.deliver(bytes, of: key) }
+    let counts = exchange.undelivered.withLock { $0.deliver(bytes, of: key) }
+    // A block that is read again from RAM must not look unread to the disk cache.
+    if counts.memory > 0, bytes.lowerBound == 0 { store.use(key) }
+    return counts
   }
 
   /// Records that `byteCount` bytes of a block were served from RAM. A fully read block becomes an
@@ -218,10 +201,16 @@ final class BlockReader: Sendable {
     exchange.recentBlock(key) != nil || store.contains(key)
   }
 
+  /// Whether a block is cached or being loaded.
+  func isHeldOrComing(_ key: BlockKey) -> Bool {
+    isHeld(key) || state.withLock { $0.flights[key] != nil }
+  }
+
   private func isWhole(_ plain: ByteBuffer, _ index: UInt32, of file: BlockFile) -> Bool {
-    // The size of a directory object or bundle is unknown until its first block arrives.
-    plain.readableBytes == file.uncompressedBytes(ofBlock: index, blockBytes: blockBytes)
-      || index == 0 && ObjectName.isObject(file.handle)
+    // The size of a directory object is unknown until its first block arrives.
+    plain.readableBytes == file.uncompressedBytes(ofBlock: index)
+      || index == 0
+        && file.handle.bytes.readableBytesView.first == ObjectName.Kind.directory.rawValue
   }
 
   private func start(_ indices: [UInt32], of file: BlockFile) {

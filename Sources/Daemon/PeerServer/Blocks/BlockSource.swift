@@ -68,7 +68,4 @@ struct LoadedBlock: Sendable {
   var bytes: ByteBuffer
   /// The source that this load had to wait for. `UndeliveredBytes` attributes the bytes.
   var source: BlockSource
-  /// The position of `bytes` in the block if a sparse READ got only the part that it asked for.
-  /// Such a part comes from the MDS and is not cached.
-  var partOffset: Int?
 }

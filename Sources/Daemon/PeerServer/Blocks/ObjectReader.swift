@@ -44,12 +44,10 @@ struct ObjectRead: Sendable {
   /// The object as the block exchange names it, and `range` as offsets in those blocks.
   let file: BlockFile
   let bytes: Range<UInt64>
-  let blockBytes: Int
   /// The blocks that cover `bytes`. A missing block is nil.
   var blocks: [LoadedBlock?] = []
-  /// Whether the reader jumps around, so that parts of blocks suffice.
-  var isSparse = false
 
+  var blockBytes: Int { file.blockBytes }
   var isComplete: Bool { blocks.allSatisfy { $0 != nil } }
   /// The most distant source that the read had to wait for.
   var awaited: BlockSource { blocks.reduce(.memory) { max($0, $1?.source ?? .memory) } }
@@ -62,8 +60,7 @@ struct ObjectRead: Sendable {
       let part = part(at: position).offsets
       guard let block,
         let slice = block.bytes.getSlice(
-          at: block.bytes.readerIndex + part.lowerBound - (block.partOffset ?? 0),
-          length: part.count)
+          at: block.bytes.readerIndex + part.lowerBound, length: part.count)
       else { return nil }
       slices.append(slice)
     }
@@ -103,36 +100,38 @@ final class ObjectReader: Sendable {
       BlockFile(
         handle: listed.handle, change: listed.change, size: listed.size,
         blockBytes: blocks.blockBytes))
-    // A small file is cached under its own name after `warm` or `pin`.
+    // A small file is cached under its own name after `warm` or `pin`, or a read with a layout.
     if let (alone, shared) = listed.bundles, let member = listed.member, !isCached(contents.object)
     {
-      let isShared =
-        [.bundle(alone), .bundle(shared)].contains(loaded)
-        ? loaded == .bundle(shared) : prefersBundle(listed, member, alone: alone, shared: shared)
+      let choices = [.bundle(shared), .bundle(alone), contents.object]
+      let object = choices.first { $0 == loaded } ?? choose(among: choices, listed, member)
       contents = FileContents(
-        handle: listed.handle, size: listed.size, object: .bundle(isShared ? shared : alone),
-        start: isShared ? UInt64(member.offset) : 0)
+        handle: listed.handle, size: listed.size, object: object,
+        start: object == .bundle(shared) ? UInt64(member.offset) : 0)
     }
     recordClass(listed.permissions, of: contents.object)
     return contents
   }
 
-  /// Whether to read a small file from its bundle. Any copy on this node is best, and any copy on
-  /// another peer is better than one from the MDS.
-  private func prefersBundle(
-    _ file: ListedFile, _ member: DirectoryObject.Member, alone: ListedFile.Bundle,
-    shared: ListedFile.Bundle
-  ) -> Bool {
-    if alone == shared || isCached(.bundle(shared)) { return true }
-    if isCached(.bundle(alone)) { return false }
-    let keys = [alone, shared].map { firstBlock(of: .bundle($0)) }
+  /// Decides whether to read a small file from its bundle, alone, or under its own name, which are
+  /// the `choices`. Any copy on this node is best, and any copy on another peer is better than one
+  /// from the MDS.
+  private func choose(
+    among choices: [ObjectID], _ file: ListedFile, _ member: DirectoryObject.Member
+  )
+    -> ObjectID
+  {
+    if let cached = choices.first(where: isCached) { return cached }
+    let keys = choices.map(firstBlock)
     let isHeld = exchange.state.withLock { state in
       keys.map { !state.exchange.availability.holders(of: $0).isEmpty }
     }
-    if isHeld[0] != isHeld[1] { return isHeld[1] }
-    return demand.withLock {
-      $0.wantsBundle(of: member, byteCount: Int(alone.byteCount), in: file.permissions.value.pack)
+    if isHeld[0] != isHeld[1] { return choices[isHeld[0] ? 0 : 1] }
+    if !isHeld[0], isHeld[2] { return choices[2] }
+    let wantsBundle = demand.withLock {
+      $0.wantsBundle(of: member, byteCount: Int(file.size), in: file.permissions.value.pack)
     }
+    return choices[wantsBundle ? 0 : 1]
   }
 
   /// Records that a client has opened a file, which tells whether bundles pay off.
@@ -163,21 +162,35 @@ final class ObjectReader: Sendable {
   /// - Returns: nil if a block's index would not fit in 32 bits.
   func read(_ object: ObjectID, _ range: Range<UInt64>, by client: UInt64? = nil) -> ObjectRead? {
     let (file, header) = blockFile(of: object)
-    let (bytes, size) = (header + range.lowerBound..<header + range.upperBound, blocks.blockBytes)
-    var read = ObjectRead(object: object, range: range, file: file, bytes: bytes, blockBytes: size)
-    guard !range.isEmpty else { return read }
-    guard let last = UInt32(exactly: (bytes.upperBound - 1) / UInt64(size)) else { return nil }
-    read.blocks = (UInt32(bytes.lowerBound / UInt64(size))...last).map { index in
-      blocks.inMemory(index, of: file).map { LoadedBlock(bytes: $0, source: .memory) }
+    let bytes = header + range.lowerBound..<header + range.upperBound
+    func start(in file: BlockFile) -> ObjectRead? {
+      var read = ObjectRead(object: object, range: range, file: file, bytes: bytes)
+      guard !range.isEmpty else { return read }
+      let size = UInt64(file.blockBytes)
+      guard let last = UInt32(exactly: (bytes.upperBound - 1) / size) else { return nil }
+      read.blocks = (UInt32(bytes.lowerBound / size)...last).map { index in
+        blocks.inMemory(index, of: file).map { LoadedBlock(bytes: $0, source: .memory) }
+      }
+      return read
     }
-    if let client, case .file = object { read.isSparse = recordAccess(bytes, of: file, by: client) }
-    return read
+    guard let read = start(in: file) else { return nil }
+    guard let client, case .file = object else { return read }
+    let advice = recordAccess(bytes, of: file, by: client)
+    guard let pageBytes = advice.pageBytes else { return read }
+    let missing = read.blocks.indices.filter { read.blocks[$0] == nil }
+      .map { BlockKey(version: file.version, index: read.part(at: $0).index) }
+      .filter { !blocks.isHeldOrComing($0) }
+    let needsPages = missing.contains { key in
+      !advice.hasFewSparseReads || exchange.withAvailability { $0.holders(of: key).isEmpty }
+    }
+    return needsPages ? start(in: file.divided(into: pageBytes)) : read
   }
 
   /// Records an access and prefetches the blocks that the reader is likely to need next.
-  /// - Returns: whether the access looks random, so that only the requested bytes are fetched.
   @discardableResult
-  func recordAccess(_ bytes: Range<UInt64>, of file: BlockFile, by client: UInt64) -> Bool {
+  func recordAccess(_ bytes: Range<UInt64>, of file: BlockFile, by client: UInt64)
+    -> ReadAhead.Advice
+  {
     let advice = blocks.advise(bytes, of: file, client: client)
     if !advice.prefetch.isEmpty {
       // Defer the prefetch, so that the current reply or request is sent first.
@@ -185,7 +198,7 @@ final class ObjectReader: Sendable {
         blocks.prefetch(advice.prefetch, of: file)
       }
     }
-    return advice.isSparse
+    return advice
   }
 
   /// Whether a read can be completed without the network.
@@ -205,7 +218,7 @@ final class ObjectReader: Sendable {
     guard !missing.isEmpty else { return completion(.success(read)) }
     let (first, pending) = (read.part(at: 0).index, TableLock<ObjectRead?>(read))
     blocks.load(
-      missing.map { first + UInt32($0) }, of: read.file, sparse: read.isSparse ? read.bytes : nil
+      missing.map { first + UInt32($0) }, of: read.file
     ) { index, result in
       let outcome = pending.withLock { pending -> Result<ObjectRead, BlockFailure>? in
         if case .success(let block) = result {
@@ -222,11 +235,9 @@ final class ObjectReader: Sendable {
   /// - Returns: the number of those bytes by the source from which this node got them.
   func deliver(_ read: ObjectRead, of handle: NfsFh4) -> SourceCounts {
     var bytes = SourceCounts()
-    for (position, block) in read.blocks.enumerated() {
+    for position in read.blocks.indices {
       let (index, offsets) = read.part(at: position)
-      bytes +=
-        block?.partOffset == nil
-        ? blocks.deliver(offsets, of: index, in: read.file) : SourceCounts(mds: offsets.count)
+      bytes += blocks.deliver(offsets, of: index, in: read.file)
       blocks.recordRead(offsets.count, of: index, in: read.file)
     }
     counters.replied(bytes)
@@ -246,9 +257,8 @@ final class ObjectReader: Sendable {
       var file = start.file
       file.size = UInt64(size)
       var whole = ObjectRead(
-        object: object, range: 0..<file.size, file: file, bytes: 0..<file.size,
-        blockBytes: start.blockBytes)
-      let blockCount = file.blockCount(blockBytes: start.blockBytes)
+        object: object, range: 0..<file.size, file: file, bytes: 0..<file.size)
+      let blockCount = file.blockCount
       whole.blocks = (0..<blockCount).map {
         $0 == 0 ? LoadedBlock(bytes: first, source: .memory) : nil
       }
@@ -275,18 +285,16 @@ final class ObjectReader: Sendable {
 
   /// Returns the name under which the block exchange moves an object, and the size of its header.
   private func blockFile(of object: ObjectID) -> (file: BlockFile, header: UInt64) {
-    let header = UInt64(FramedObject.headerBytes)
-    func framed(_ name: ObjectName, size: UInt64) -> (BlockFile, UInt64) {
-      (
-        BlockFile(handle: name.handle, change: name.low, size: size, blockBytes: blocks.blockBytes),
-        header
-      )
+    func file(_ name: ObjectName, size: Int) -> BlockFile {
+      BlockFile(
+        handle: name.handle, change: name.low, size: UInt64(size), blockBytes: blocks.blockBytes)
     }
     switch object {
     case .file(let file): return (file, 0)
-    case .bundle(let bundle): return framed(bundle.name, size: header + UInt64(bundle.byteCount))
+    case .bundle(let bundle): return (file(bundle.name, size: Int(bundle.byteCount)), 0)
     // The first block states the size.
-    case .directory(let name): return framed(name, size: UInt64(blocks.blockBytes))
+    case .directory(let name):
+      return (file(name, size: blocks.blockBytes), UInt64(FramedObject.headerBytes))
     }
   }
 }

@@ -50,7 +50,8 @@ extension BlockExchange {
   }
 
   private func fetch(_ call: ExchangeCall, from source: FetchSource, _ request: FetchRequest) {
-    send(request, to: source.link) { index, fetched in
+    let verifier = state.withLock { $0.verifier }
+    requester.send(request, to: source.link, verifier: verifier) { index, fetched in
       let outcome = self.outcome(fetched, request.file, index, from: source)
       if outcome == .refused(.gone), source == .origin { self.versionGone(request.file) }
       self.apply(self.change { $0.fetched(call, index, from: source, outcome, now: $1) })
@@ -89,7 +90,8 @@ extension BlockExchange {
 
   /// Converts a FETCH reply to an outcome. A block is verified and cached.
   private func outcome(
-    _ fetched: Fetched, _ file: ExchangedFile, _ index: UInt32, from source: FetchSource
+    _ fetched: BlockRequester.Fetched, _ file: ExchangedFile, _ index: UInt32,
+    from source: FetchSource
   ) -> FetchOutcome {
     switch fetched.reply {
     case .block(let wire):
@@ -101,8 +103,12 @@ extension BlockExchange {
         counters.fetchErrors.wrappingAdd(1, ordering: .relaxed)
         return .corrupt
       }
-      keep(block, plain, key, of: file, from: fetched.isUnchanged ? nil : source)
-      return .arrived(bytes: fetched.isUnchanged ? 0 : wire.bytes.readableBytes)
+      count(fetched.received, of: block, from: source)
+      requester.arrived(block, of: file)
+      if source == .origin { findHome(for: key, of: file) }
+      keep(block, plain, key, of: file, from: source, byteCount: fetched.received.bytes)
+      handOff(afterStoring: block.recordBytes)
+      return .arrived(bytes: fetched.received.bytes)
     case .elsewhere(let member, let rank): return .refused(.elsewhere(member, Rank(rank)))
     case .gone: return .refused(.gone)
     case .missing, .refused: return .refused(.missing)
@@ -111,14 +117,12 @@ extension BlockExchange {
     }
   }
 
-  /// - Parameter sender: nil if the block is unchanged from a cached version, so no data was sent.
-  private func keep(
-    _ block: StoredBlock, _ plain: ByteBuffer, _ key: BlockKey, of file: ExchangedFile,
-    from sender: FetchSource?
+  private func count(
+    _ received: (bytes: Int, uncompressedBytes: Int), of block: StoredBlock,
+    from sender: FetchSource
   ) {
-    var byteCount = block.bytes.readableBytes
+    let byteCount = received.bytes
     switch sender {
-    case nil: byteCount = 0
     case .peer(let member):
       let (isFar, locality) = state.withLock { state in
         (
@@ -130,16 +134,38 @@ extension BlockExchange {
       if isFar { counters.farBytes.wrappingAdd(byteCount, ordering: .relaxed) }
     case .origin: counters.fetchedBytes.wrappingAdd(byteCount, ordering: .relaxed)
     }
-    if byteCount > 0 {
-      counters.fetchedBlockBytes.wrappingAdd(block.uncompressedBytes, ordering: .relaxed)
+    counters.fetchedBlockBytes.wrappingAdd(received.uncompressedBytes, ordering: .relaxed)
+    counters.reusedBytes.wrappingAdd(
+      max(0, block.uncompressedBytes - received.uncompressedBytes), ordering: .relaxed)
+  }
+
+  /// Offers a verified block to the disk cache. Returns whether the writer must be scheduled.
+  func offer(_ block: StoredBlock, for key: BlockKey) -> Bool {
+    guard let manifest = block.wire(index: key.index)?.manifest, !manifest.parts.isEmpty else {
+      return store.offer(block, for: key)
     }
-    let source = sender?.blockSource ?? .disk
+    // Compressing the parts takes too long for an event loop.
+    threads.submit { [store] _ in
+      guard let plain = try? block.decompressed(),
+        store.offer(block, parts: manifest.storedParts(of: plain), for: key)
+      else { return }
+      store.scheduleWriterSoon()
+    }
+    return false
+  }
+
+  /// - Parameter byteCount: the bytes that `sender` sent, or 0 if the cache had all the data.
+  private func keep(
+    _ block: StoredBlock, _ plain: ByteBuffer, _ key: BlockKey, of file: ExchangedFile,
+    from sender: FetchSource, byteCount: Int
+  ) {
+    let source = byteCount > 0 ? sender.blockSource : .disk
     // Record the source before a READ can find the block. A duplicate does not count again.
     if !state.withLock({ $0.holdings.contains(key) }) {
       undelivered.withLock { $0.arrived(key, byteCount: plain.readableBytes, from: source) }
     }
     let gone = recent.withLock { $0.insert(block, for: key) }
-    let isToBeWritten = store.offer(block, for: key)
+    let isToBeWritten = offer(block, for: key)
     memory.reserve(forQueuedBytes: store.queuedBytes)
     forget(gone)
     // Complete the waiter before starting the disk write.
@@ -153,7 +179,8 @@ extension BlockExchange {
       let now = MonotonicClock.now()
       reads.add(
         ReadLog.Arrival(
-          key: key, handle: file.handle, size: file.size, source: sender?.logged ?? .here,
+          key: key, handle: file.handle, size: file.size,
+          source: byteCount > 0 ? sender.logged : .here,
           use: waiter.map { $0.isDemand ? .waited : .ahead } ?? .others,
           wantedAt: waiter?.since ?? now), now: now)
     }

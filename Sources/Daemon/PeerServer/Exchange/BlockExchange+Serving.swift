@@ -18,7 +18,8 @@ extension BlockExchange: MemberCallHandler {
     case .CANCEL: cancelRequested(call)
     case .STATUS: statusAsked(call)
     case .SYNC: syncAsked(call)
-    case .PERMIT, .WITHDRAWN, .FETCH_RANGE, .RELAY, .ADMIT: call.refuse()
+    case .HANDOFF: handoffRequested(call)
+    case .PERMIT, .WITHDRAWN, .RELAY, .ADMIT: call.refuse()
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
     case .NULL, .IDENTIFY, .REPORT_CORRUPT, .REPORT, .KEEP: call.refuse()
     case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS: call.refuse()
@@ -70,6 +71,14 @@ extension BlockExchange: MemberCallHandler {
 
   private func fetchRequested(_ call: MemberCall) {
     guard let (request, calls) = call.fetchRequest() else { return }
+    // Most requests to a home are for blocks that it lacks, and need no question to the MDS.
+    guard
+      request.rank > .lowest
+        || state.withLock({ request.keys.contains(where: $0.holdings.contains) })
+    else {
+      for call in calls { call.reply(FETCH1res.missing) }
+      return
+    }
     gate.check(call, for: request.file) { [self] isAllowed in
       guard isAllowed, mayKeep(request.file.version.file) else {
         for call in calls { call.reply(isAllowed ? FETCH1res.missing : .refused) }
@@ -118,9 +127,16 @@ extension BlockExchange: MemberCallHandler {
       return threads.submit { _ in self.sent(token, bytes: 0) }
     }
     guard let block = recentBlock(key) else {
-      return threads.submit { _ in self.sendBlock(call, token, with: self.held(key), as: key) }
+      return threads.submit { [self] _ in
+        let block =
+          recentBlock(key)
+          ?? (call.isDescribeOnly ? store.describe(key) : store.read(key, isLocal: false))
+        sendBlock(call, token, with: block, as: key)
+      }
     }
-    if store.contains(key) { recent.withLock { $0.recordSent(key) } }
+    if !call.isDescribeOnly, store.use(key, isLocal: false) {
+      recent.withLock { $0.recordSent(key) }
+    }
     call.connection.eventLoop.execute { self.sendBlock(call, token, with: block, as: key) }
   }
 
@@ -150,11 +166,6 @@ extension BlockExchange: MemberCallHandler {
 
   /// Returns a recently received block in its stored form.
   func recentBlock(_ key: BlockKey) -> StoredBlock? { recent.withLock { $0[key] } }
-
-  /// Returns a block in its stored form, from RAM or disk.
-  private func held(_ key: BlockKey) -> StoredBlock? {
-    recentBlock(key) ?? store.read(key)
-  }
 
   /// Returns a decompressed block from RAM or disk. Call it only on a thread that may block.
   func decompressedHeld(_ key: BlockKey) -> ByteBuffer? {

@@ -158,11 +158,12 @@ extension BlockExchange {
       [
         TableSize("block_waiters", state.waiting.count),
         TableSize("member_calls", state.calls.count),
+        TableSize("handoffs", state.handoffs.count),
       ]
     }
     let parts: [[TableSize]] = [
       state.withLock { $0.exchange.tableSizes + $0.holdings.tableSizes }, reads.tableSizes,
-      gate.tableSizes,
+      gate.tableSizes, requester.tableSizes,
       [
         TableSize("recent_blocks", recent.withLock { $0.count }),
         TableSize("spare_buffers", BufferPool.spareCount),

@@ -47,10 +47,9 @@ final class BlockExchange: Sendable {
     /// Verifies block signatures. It is nil before the first registration.
     var verifier: BlockVerifier?
     var holdings: Holdings
+    var handoffs = Handoffs()
   }
 
-  /// The timeout of a FETCH. A stalled source is detected much sooner than this.
-  static let fetchTimeout = BlockLinks.timeoutLimit
   static let locateTimeout = TimeAmount.seconds(4)
   /// The ID of the link to the MDS, which differs from every member ID.
   static let originLink = BlockLinks.originLink
@@ -68,7 +67,7 @@ final class BlockExchange: Sendable {
   let cacheableExports = Mutex<Set<UInt32>?>(nil)
   let rates = Mutex(RateMeter())
   let backlog = Mutex(ClientBacklog())
-  let allowance = Mutex(LoopAllowance())
+  let requester: BlockRequester
   let reads = ReadLog()
   /// The settings from the configuration file, without any policy override.
   let fileSettings: Exchange.Settings
@@ -106,6 +105,7 @@ final class BlockExchange: Sendable {
         holdings: Holdings(generation: .random(in: 1...(.max)))))
     self.links = links
     gate = UploadGate(links: links, logger: logger)
+    requester = BlockRequester(links: links, store: store, threads: threads)
     self.blockBytes = blockBytes
     self.store = store
     self.memory = memory
@@ -150,7 +150,7 @@ final class BlockExchange: Sendable {
     _ indices: [UInt32], of file: BlockFile, isDemand: Bool,
     completion: @escaping @Sendable (UInt32, Result<LoadedBlock, BlockFailure>) -> Void
   ) {
-    let wanted = ExchangedFile(file, blockBytes: blockBytes)
+    let wanted = ExchangedFile(file)
     var (held, missing) = ([BlockKey](), [UInt32]())
     let directives = state.withLock { state -> [ExchangeDirective] in
       let now = MonotonicClock.now()
@@ -184,7 +184,7 @@ final class BlockExchange: Sendable {
 
   /// Records that a reader is now waiting for a prefetched block, which starts its time limit.
   func promote(_ index: UInt32, of file: BlockFile) {
-    let wanted = ExchangedFile(file, blockBytes: blockBytes)
+    let wanted = ExchangedFile(file)
     let key = BlockKey(version: file.version, index: index)
     let directives = state.withLock { state -> [ExchangeDirective] in
       // The block may have just arrived.
@@ -243,6 +243,7 @@ final class BlockExchange: Sendable {
   /// Discards the state of files that are no longer being read. Call it about once a second.
   func expire(now: Instant) {
     gate.expire(now: now)
+    requester.expire(now: now)
     undelivered.withLock { $0.expire(now: now) }
     memory.reserve(forQueuedBytes: store.queuedBytes)
     BufferPool.releaseIfIdle()
@@ -283,9 +284,9 @@ final class BlockExchange: Sendable {
 }
 
 extension ExchangedFile {
-  init(_ file: BlockFile, blockBytes: Int) {
+  init(_ file: BlockFile) {
     self.init(
       version: file.version, handle: Array(file.handle.bytes.readableBytesView), size: file.size,
-      blockBytes: blockBytes)
+      blockBytes: file.blockBytes)
   }
 }

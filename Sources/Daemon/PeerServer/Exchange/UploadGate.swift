@@ -27,7 +27,7 @@ final class UploadGate: Sendable {
     var replies = BoundedCache<PERMIT1args, (reply: PERMIT1reply, at: Instant)>(capacity: 65_536)
     /// The permission class of each object, or 0 if it is public, by the upper half of its ID.
     /// A pack has no version, because all of its bundles are in one class.
-    var classes = BoundedCache<UInt64, (version: FileVersion?, id: UInt64)>(capacity: 262_144)
+    var classes = BoundedCache<UInt64, (change: UInt64?, id: UInt64)>(capacity: 262_144)
     var waiting: [PERMIT1args: [Waiter]] = [:]
     var waiterCounts: [MemberID: Int] = [:]
   }
@@ -66,7 +66,7 @@ final class UploadGate: Sendable {
     state.withLock { state in
       guard state.rules?.privateExports.contains(version.file.export) == true else { return }
       let isBundle = handle.first == ObjectName.Kind.bundle.rawValue
-      state.classes[version.file.high] = (isBundle ? nil : version, id)
+      state.classes[version.file.high] = (isBundle ? nil : version.change, id)
     }
   }
 
@@ -87,11 +87,7 @@ final class UploadGate: Sendable {
     guard let rules = state.withLock({ $0.rules }) else { return completion(true) }
     let id = file.version.file
     guard rules.exports.contains(id.export) else { return completion(false) }
-    var permissionClass: UInt64? = 0
-    if rules.privateExports.contains(id.export) {
-      let known = state.withLock { $0.classes.use(id.high) }
-      permissionClass = known?.version ?? file.version == file.version ? known?.id : nil
-    }
+    let permissionClass = permissionClass(of: file, under: rules)
     if permissionClass == 0, rules.admits(call.address) { return completion(true) }
     let procedure = call.procedure
     let finish = Waiter { [logger] reply in
@@ -118,6 +114,29 @@ final class UploadGate: Sendable {
         }
         decide(byFile, for: procedure, under: rules.rules, finish)
       })
+  }
+
+  /// Decides whether a member could fetch a file from this peer without a client's grant.
+  /// - Parameter completion: called once, on any thread.
+  func mayHandOff(
+    _ file: ExchangedFile, to member: MemberID, completion: @escaping @Sendable (Bool) -> Void
+  ) {
+    guard let rules = state.withLock({ $0.rules }) else { return completion(false) }
+    let id = permissionClass(of: file, under: rules)
+    guard id != 0 else { return completion(true) }
+    // The MDS knows the address of a registered peer.
+    var question = PERMIT1args(
+      member: member, address: .unknown, export: file.version.file.export,
+      file: id == nil ? file.wire : nil)
+    question.permissionClass = id ?? 0
+    decide(question, for: .FETCH, under: rules.rules, Waiter { completion($0.result.isGranted) })
+  }
+
+  /// Returns 0 if a file is public, and nil if its class is not known.
+  private func permissionClass(of file: ExchangedFile, under rules: KEEP1res) -> UInt64? {
+    guard rules.privateExports.contains(file.version.file.export) else { return 0 }
+    let known = state.withLock { $0.classes.use(file.version.file.high) }
+    return known?.change ?? file.version.change == file.version.change ? known?.id : nil
   }
 
   private func decide(

@@ -37,7 +37,7 @@ extension BlockExchange {
   /// arrived.
   func storeAgain(_ key: BlockKey) {
     if let block = recentBlock(key) {
-      store.enqueue(block, for: key)
+      if offer(block, for: key) { store.scheduleWriter() }
     } else {
       // The copy in RAM has no manifest and cannot be stored, so force a new fetch.
       memory.remove(key)

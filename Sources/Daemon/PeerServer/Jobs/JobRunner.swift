@@ -96,7 +96,11 @@ actor JobRunner {
     guard part.action.takesFiles else { return switchService(part) }
     let pace = JobThrottle(bytesPerSecond: part.bytesPerSecond)
     guard let bytes = jobs[part.id]?.bytes else { return }
-    jobs[part.id]?.task = Task { await run(part.id, part.action, files, pace, bytes) }
+    var worker = worker
+    worker.copies = part.copies
+    jobs[part.id]?.task = Task { [worker] in
+      await run(part.id, part.action, files, pace, bytes, by: worker)
+    }
   }
 
   private func switchService(_ part: JobPart) {
@@ -123,7 +127,7 @@ actor JobRunner {
 
   private func run(
     _ id: String, _ action: JobAction, _ files: AsyncStream<JobFile>, _ pace: JobThrottle,
-    _ bytes: Counter
+    _ bytes: Counter, by worker: JobWorker
   ) async {
     let evicted = worker.store.statistics.evicted
     await withTaskGroup(of: Int.self) { group in
@@ -138,22 +142,22 @@ actor JobRunner {
         while taken + share > JobWorker.window, let left = await group.next() { taken -= left }
         taken += share
         group.addTask {
-          let outcome = await self.worker.perform(action, file, pace: pace) { bytes.add($0) }
+          let outcome = await worker.perform(action, file, pace: pace) { bytes.add($0) }
           await self.finished(id, outcome, warmed: action == .warm ? file : nil)
           return share
         }
       }
     }
     await worker.waitUntilWritten(jobs[id]?.warmed ?? [])
-    if !Task.isCancelled { failEvictedFiles(id, since: evicted) }
+    if !Task.isCancelled { failEvictedFiles(id, since: evicted, by: worker) }
     end(id, isCancelled: Task.isCancelled)
   }
 
   /// Marks warmed files as failed if they were evicted again before the job ended.
   /// - Parameter evicted: the cache's eviction count when the job started.
-  private func failEvictedFiles(_ id: String, since evicted: UInt64) {
+  private func failEvictedFiles(_ id: String, since evicted: UInt64, by worker: JobWorker) {
     for file in jobs[id]?.warmed ?? [] {
-      let lost = Int(clamping: file.size) - worker.heldBytes(file)
+      let lost = worker.missingBytes(file)
       guard lost > 0 else { continue }
       jobs[id]?.lostBytes += lost
       jobs[id]?.progress.filesFailed += 1

@@ -5,6 +5,7 @@ import NFSv4
 import NIOCore
 import NIOPosix
 import Support
+import Swarm
 import Synchronization
 
 /// Performs a job's action on individual files.
@@ -36,12 +37,14 @@ struct JobWorker: Sendable {
   var evictBundles: @Sendable (NfsFh4) async -> Int = { _ in 0 }
   /// How long ago the peer registered, or nil if it is not connected to the MDS.
   var registrationAge: @Sendable () -> Duration? = { JobWorker.startupTime }
+  /// For a `warm` job that spreads its files, the number of homes that get each block.
+  var copies: Int?
 
   /// Returns the part of the window that a file occupies. Only `warm` processes files concurrently.
   /// Other actions take the whole window, so that their disk I/O does not delay client reads.
   func share(of file: BlockFile, for action: JobAction) -> Int {
     guard action == .warm else { return Self.window }
-    return min(Self.window, max(1, Int(file.blockCount(blockBytes: reader.blockBytes))))
+    return min(Self.window, max(1, Int(file.blockCount)))
   }
 
   /// Performs `action` on one file.
@@ -63,7 +66,9 @@ struct JobWorker: Sendable {
       return Outcome()
     case .evict:
       let held = heldBytes(file)
-      exchange.forget(file.version)
+      for size in [file.blockBytes] + ReadAhead.pageSizes {
+        exchange.forget(file.divided(into: size).version)
+      }
       done(held)
       return Outcome()
     case .pin, .unpin:
@@ -82,7 +87,7 @@ struct JobWorker: Sendable {
   }
 
   private func size(_ index: UInt32, of file: BlockFile) -> Int {
-    file.uncompressedBytes(ofBlock: index, blockBytes: reader.blockBytes)
+    file.uncompressedBytes(ofBlock: index)
   }
 
   // MARK: Warming
@@ -106,25 +111,25 @@ struct JobWorker: Sendable {
     guard exchange.mayKeep(file.version.file) else {
       return Outcome(failure: "the export rules do not allow this peer to cache the file")
     }
-    let count = file.blockCount(blockBytes: reader.blockBytes)
     return await withTaskGroup(of: Bool.self) { group in
       var isComplete = true
       var running = 0
-      for index in 0..<count {
+      for index in blocksToWarm(of: file) {
         if Task.isCancelled { break }
         let bytes = size(index, of: file)
         let key = BlockKey(version: file.version, index: index)
         if !store.contains(key) {
           await waitForDisk()
           store.expect(key)
-          exchange.storeAgain(key)
         }
+        if copies != nil { _ = store.adopt([(key, bytes)], isForced: true) }
+        if !store.contains(key) { exchange.storeAgain(key) }
         // Reads after a job are cache hits, however recently the job fetched the block.
         let warmed: @Sendable () -> Void = {
           exchange.undelivered.withLock { $0.forget(key) }
           done(bytes)
         }
-        if store.use(key) {
+        if store.use(key, isLocal: copies == nil) {
           warmed()
           continue
         }
@@ -144,6 +149,20 @@ struct JobWorker: Sendable {
       return Outcome(
         failure: isComplete ? nil : "cannot fetch some blocks; the file changed or the MDS is down")
     }
+  }
+
+  private func blocksToWarm(of file: BlockFile) -> some Sequence<UInt32> {
+    (0..<file.blockCount).lazy.filter { [copies, exchange] index in
+      copies.map { exchange.isHome(of: BlockKey(version: file.version, index: index), copies: $0) }
+        ?? true
+    }
+  }
+
+  /// Returns the number of bytes of a file that `warm` should have left in the disk cache, but are
+  /// not there.
+  func missingBytes(_ file: BlockFile) -> Int {
+    blocksToWarm(of: file).filter { !store.contains(BlockKey(version: file.version, index: $0)) }
+      .reduce(0) { $0 + size($1, of: file) }
   }
 
   /// Waits for the write queue to shrink. The cache drops blocks that arrive faster than it writes.
@@ -191,7 +210,7 @@ struct JobWorker: Sendable {
 
   /// Returns the number of bytes of a file that are in the disk cache.
   func heldBytes(_ file: BlockFile) -> Int {
-    (0..<file.blockCount(blockBytes: reader.blockBytes)).reduce(0) { sum, index in
+    (0..<file.blockCount).reduce(0) { sum, index in
       store.contains(BlockKey(version: file.version, index: index))
         ? sum + size(index, of: file) : sum
     }
@@ -203,7 +222,7 @@ struct JobWorker: Sendable {
     _ file: BlockFile, done: @escaping @Sendable (Int) -> Void
   ) async -> Outcome {
     var outcome = Outcome()
-    for index in 0..<file.blockCount(blockBytes: reader.blockBytes) {
+    for index in 0..<file.blockCount {
       if Task.isCancelled { break }
       let key = BlockKey(version: file.version, index: index)
       let bytes = size(index, of: file)

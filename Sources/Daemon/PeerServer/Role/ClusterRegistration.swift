@@ -105,7 +105,7 @@ struct ClusterRegistration: Sendable {
   }
 
   private func announce(_ locality: Locality, on connection: RPCConnection) async {
-    exchange.insert(Neighbor(id: member, locality: locality, isServing: true))
+    exchange.insert(Neighbor(id: member, locality: locality, cacheMiB: settings.cacheMiB))
     let addresses = PeerAddresses.choose(
       advertised: settings.advertise, listening: listening(), local: connection.localAddress)
     if let record = record(addresses, connection, locality) {
@@ -130,10 +130,12 @@ struct ClusterRegistration: Sendable {
         address: gossipHost, port: UInt16(clamping: settings.gossip.listen.port)),
       let endpoint = GossipEndpoint(address: serviceHost, port: service?.port ?? 2049)
     else { return nil }
-    return MemberRecord(
+    var record = MemberRecord(
       id: member, name: name, role: .peer, gossip: gossip, service: endpoint,
       zone: locality.zone, rack: locality.rack, node: locality.node,
       flags: settings.serve ? .serving : [], boot: boot)
+    record.cacheMiB = settings.cacheMiB
+    return record
   }
 
   private static func endpoint(_ seed: Endpoint) -> GossipEndpoint? {
@@ -143,4 +145,9 @@ struct ClusterRegistration: Sendable {
     else { return nil }
     return GossipEndpoint(address: host, port: UInt16(clamping: seed.port))
   }
+}
+
+extension PeerSettings {
+  /// The peer's weight as the home of blocks.
+  fileprivate var cacheMiB: UInt32 { serve ? UInt32(clamping: cache.bytes >> 20) : 0 }
 }

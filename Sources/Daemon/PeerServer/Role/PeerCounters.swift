@@ -20,10 +20,10 @@ final class PeerCounters: Sendable {
   let fetchedBytes = Atomic<Int>(0)
   /// Uncompressed bytes of the blocks received from any source.
   let fetchedBlockBytes = Atomic<Int>(0)
-  /// Bytes received from the MDS as parts of blocks, for sparse readers.
-  let fetchedRangeBytes = Atomic<Int>(0)
-  /// The number of range requests that returned no data.
-  let rangeFallbacks = Atomic<Int>(0)
+  /// Uncompressed bytes that were not fetched, because the cache had them under another name.
+  let reusedBytes = Atomic<Int>(0)
+  /// Uncompressed bytes of the blocks that this peer had no room to keep as their home.
+  let declinedBytes = Atomic<Int>(0)
   /// Compressed bytes downloaded from other peers.
   let downloadedBytes = Atomic<Int>(0)
   /// The part of `downloadedBytes` that came from other racks.

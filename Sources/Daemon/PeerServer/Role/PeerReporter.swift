@@ -189,6 +189,7 @@ extension PeerStatus {
     let disk = store.statistics
     report.cache.blocks = disk.blocks
     report.cache.bytes = disk.bytes
+    report.cache.savedBytes = disk.savedBytes
     report.cache.quotaBytes = settings.cache.bytes
     report.cache.pinnedBytes = store.pinnedBytes
     report.files = counters.fileUses.take(PeerReporter.fileCount).map { file, byteCount in

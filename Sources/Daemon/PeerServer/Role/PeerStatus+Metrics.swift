@@ -53,19 +53,22 @@ extension PeerStatus {
   private var readAheadMetrics: [MetricFamily] {
     let prefetched = reader.prefetchedBytes
     return [
-      .family(
-        "fetched_data_bytes_total", "Uncompressed bytes received from peers and the MDS, by kind.",
-        .counter, "kind",
-        [("block", load(counters.fetchedBlockBytes)), ("range", load(counters.fetchedRangeBytes))]),
+      .single(
+        "fetched_data_bytes_total", "Uncompressed bytes received from peers and the MDS.", .counter,
+        load(counters.fetchedBlockBytes)),
+      .single(
+        "reused_bytes_total",
+        "Uncompressed bytes that were not fetched, because the cache had them.",
+        .counter, load(counters.reusedBytes)),
+      .single(
+        "home_declined_bytes_total", "Bytes that this peer had no room to keep for the cluster.",
+        .counter, load(counters.declinedBytes)),
       .single(
         "prefetched_bytes_total", "Bytes that read-ahead selected, including cached blocks.",
         .counter, prefetched.total),
       .single(
         "prefetch_unused_bytes", "Bytes that read-ahead selected and the client has not read.",
         .gauge, prefetched.unused),
-      .single(
-        "range_fallbacks_total", "Range requests after which the whole block had to be fetched.",
-        .counter, load(counters.rangeFallbacks)),
     ]
   }
 
@@ -160,6 +163,12 @@ extension PeerStatus {
       .single("cache_bytes", "Disk space used by the cache.", .gauge, disk.bytes),
       .single(
         "cache_limit_bytes", "Quota of the disk cache.", .gauge, settings.cache.bytes),
+      .single(
+        "cache_saved_bytes", "Disk space saved by storing identical bytes once.", .gauge,
+        disk.savedBytes),
+      .single(
+        "cache_home_bytes", "Disk space of the blocks that the peer keeps for the cluster.", .gauge,
+        disk.homeBytes),
       .single("cache_blocks", "Blocks in the disk cache.", .gauge, disk.blocks),
       .family(
         "cache_reads_total", "Block lookups in the disk cache, by result.", .counter, "result",

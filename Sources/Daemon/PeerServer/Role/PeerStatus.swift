@@ -101,6 +101,7 @@ struct PeerStatus: AdminSource {
         "cache": [
           "blocks": .int(disk.blocks), "bytes": .int(disk.bytes),
           "quota_bytes": .int(settings.cache.bytes), "live_bytes": .int(disk.liveBytes),
+          "saved_bytes": .int(disk.savedBytes), "home_bytes": .int(disk.homeBytes),
           "waiting_bytes": .int(disk.waitingBytes), "hits": JSONValue(disk.hits),
           "misses": JSONValue(disk.misses), "writes": JSONValue(disk.writes),
           "drops": JSONValue(disk.drops), "corrupt": JSONValue(disk.corrupt),

@@ -41,25 +41,31 @@ package struct BlockFile: Hashable, Sendable {
   package var version: FileVersion
   /// The file size in bytes.
   package var size: UInt64
+  package let blockBytes: Int
 
   package init(handle: NfsFh4, change: Changeid4, size: UInt64, blockBytes: Int) {
     self.handle = handle.detached()
     id = FileID(hashing: handle.bytes)
     version = FileVersion(handle: handle.bytes, change: change, blockBytes: blockBytes)
-    self.size = size
+    (self.size, self.blockBytes) = (size, blockBytes)
+  }
+
+  /// Returns the same version, divided into blocks of another size.
+  package func divided(into blockBytes: Int) -> BlockFile {
+    BlockFile(handle: handle, change: version.change, size: size, blockBytes: blockBytes)
   }
 
   /// Returns the uncompressed size of the block at `index`: a full block, the remainder of the
   /// file, or 0 beyond the end.
-  package func uncompressedBytes(ofBlock index: UInt32, blockBytes: Int) -> Int {
+  package func uncompressedBytes(ofBlock index: UInt32) -> Int {
     let start = UInt64(index) * UInt64(blockBytes)
     guard start < size else { return 0 }
     return Int(min(UInt64(blockBytes), size - start))
   }
 
-  /// Returns the number of blocks in the file. Blocks beyond 2^32 cannot be addressed and are not
+  /// The number of blocks in the file. Blocks beyond 2^32 cannot be addressed and are not
   /// counted.
-  package func blockCount(blockBytes: Int) -> UInt32 {
+  package var blockCount: UInt32 {
     let count = size / UInt64(blockBytes) + (size % UInt64(blockBytes) == 0 ? 0 : 1)
     return UInt32(clamping: count)
   }

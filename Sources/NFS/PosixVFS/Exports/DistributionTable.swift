@@ -50,7 +50,7 @@ extension Distributed: XDRCodable {
     }
     holders = Set(members)
     if try decoder.bool() { permissionClass = try decoder.uint64() }
-    pack = try decoder.bytes(limit: 256)
+    pack = try decoder.bytes(limit: 4096)
   }
 
   func encode(to encoder: inout XDREncoder) {

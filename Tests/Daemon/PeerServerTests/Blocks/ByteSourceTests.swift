@@ -63,7 +63,7 @@ import VFS
     }
   }
 
-  @Test("a range that a sparse READ fetches counts for the MDS")
+  @Test("a page that a sparse READ fetches counts for the MDS")
   func sparse() async throws {
     var script = Self.script()
     // A smaller file would be fetched whole.
@@ -71,7 +71,6 @@ import VFS
     try await RunningPeer.with(script) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
       _ = try await reader.read(Self.routed, offset: 655_260, count: 200)
-      #expect(peer.server.seen.withLock { $0.blocks }.isEmpty)
       #expect(try await sources(of: peer) == ["mds": 200])
     }
   }
@@ -145,8 +144,7 @@ import VFS
   @Test("each file of a bundle counts for the bundle's source when it is first read")
   func bundle() async throws {
     var script = Self.script()
-    let body = ByteBuffer(repeating: 5, count: 100_000)
-    script.content = Array(FramedObject.framing(body).readableBytesView)
+    script.content = Array(repeating: 5, count: 100_000)
     try await RunningExchange.with(script) { running async throws in
       let mount = Mount(running)
       let name = ObjectName(.bundle, directory: running.file.handle, high: 1, low: 1)

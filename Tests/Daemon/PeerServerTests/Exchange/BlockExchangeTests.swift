@@ -224,7 +224,7 @@ import Testing
     }
   }
 
-  @Test("a parent fetches a chunk with one call and forwards each block")
+  @Test("a parent asks for the manifests of a chunk with one call, and forwards each block")
   func several() async throws {
     var script = Self.script()
     script.content = (0..<250_000).map { UInt8(truncatingIfNeeded: $0 / 100) }
@@ -248,7 +248,7 @@ import Testing
         parts[offset] = Array(plain.readableBytesView)
       }
       #expect(Array(parts.joined()) == script.content)
-      #expect(running.server.seen.withLock { $0.fetchCount } == 1)
+      #expect(running.server.seen.withLock { $0.fetchCount - $0.blocks.count } == 1)
     }
   }
 }

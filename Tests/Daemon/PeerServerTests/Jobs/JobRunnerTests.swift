@@ -64,7 +64,7 @@ import Testing
     }
   }
 
-  @Test("many small files sent in several parts are each fetched and counted once")
+  @Test("many small files sent in several parts are each described and counted once")
   func smallFiles() async throws {
     try await RunningExchange.with(Self.script()) { running in
       let exports = files(0..<100).compactMap { Data(base64Encoded: $0.handle) }
@@ -86,7 +86,7 @@ import Testing
       #expect(progress.map(\.state) == [.done])
       #expect(progress.map(\.filesDone) == [100])
       #expect(progress.map(\.bytesDone) == [100 * Self.fileBytes])
-      #expect(running.server.seen.withLock { $0.blocks.count } == 100)
+      #expect(running.server.seen.withLock { $0.fetchCount - $0.blocks.count } == 100)
       #expect(running.exchange.store.heldKeys().count == 100, "done is on disk")
     }
   }

@@ -37,8 +37,6 @@ final class ScriptedMetadataServer: RPCService {
     var isFrozen = false
     /// While true, replies to REGISTER_DS are held back.
     var holdsRegistration = false
-    /// The reply to FETCH_RANGE, or nil for the requested bytes.
-    var rangeReply: FETCH_RANGE1res?
     /// The status of PROXY_OPEN.
     var proxyOpenStatus = Nfsstat4.NFS4_OK
     /// While true, replies to PROXY_OPEN are held back.
@@ -293,7 +291,7 @@ final class ScriptedMetadataServer: RPCService {
 
   private func taken(_ arguments: FETCH1args) -> FETCH1res {
     let script = script.withLock { $0 }
-    seen.withLock { $0.blocks.append(arguments.index) }
+    if !arguments.isDescribeOnly { seen.withLock { $0.blocks.append(arguments.index) } }
     if let answer = script.takeAnswer { return answer }
     guard arguments.file.change == script.change, let file = ExchangedFile(arguments.file) else {
       return .gone
@@ -375,12 +373,6 @@ extension ScriptedMetadataServer: MemberCallHandler {
       call.reply([])
     case .CANCEL: call.reply([])
     case .KEEP: kept(call)
-    case .FETCH_RANGE:
-      guard let arguments = try? FETCH_RANGE1args(xdr: call.body) else { return call.refuse() }
-      let (content, reply) = script.withLock { ($0.content, $0.rangeReply) }
-      let start = Int(arguments.index * arguments.file.blockBytes) + arguments.range.lowerBound
-      let bytes = ByteBuffer(bytes: content.dropFirst(start).prefix(arguments.range.count))
-      call.reply(reply ?? FETCH_RANGE1res.data(bytes))
     case .TRUST:
       // Nothing changes, so a call that waits for the next version gets no reply.
       guard (try? TRUST1args(xdr: call.body))?.version == 0 else { return }

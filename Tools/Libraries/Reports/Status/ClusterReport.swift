@@ -147,8 +147,10 @@ public struct ClusterReport: Sendable {
       "  Direct read from the MDS", Quantity.rate(document.mds.readBytesPerSecond),
       total > 0 ? Quantity.percent(direct / total) : "-", "-", "-",
     ]
+    let saved = Int(min(1e18, document.peers.reduce(0) { $0 + Double($1.cache.savedBytes ?? 0) }))
     return TextTable.lines(
       [["Client reads by source", "RATE", "SHARE", "P50", "P99"]] + rows + [directRow],
       alignedRight: [1, 2, 3, 4])
+      + (saved > 0 ? ["Storing identical bytes once saves \(Quantity.bytes(saved)) of cache."] : [])
   }
 }

@@ -86,7 +86,11 @@ public struct StatusReport: Sendable {
     if let cache = document.detail["cache"], case .int(let used)? = cache["bytes"],
       case .int(let quota)? = cache["quota_bytes"]
     {
-      lines.append("cache: \(Quantity.bytes(used)) of \(Quantity.bytes(quota)) used")
+      var line = "cache: \(Quantity.bytes(used)) of \(Quantity.bytes(quota)) used"
+      if case .int(let saved)? = cache["saved_bytes"], saved > 0 {
+        line += "; storing identical bytes once saves \(Quantity.bytes(saved))"
+      }
+      lines.append(line)
     }
     if document.role == "mds" {
       let states = Dictionary(grouping: document.peers, by: \.state).sorted { $0.key < $1.key }

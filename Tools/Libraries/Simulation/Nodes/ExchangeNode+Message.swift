@@ -15,6 +15,7 @@ extension ExchangeNode {
     case block(ExchangeCall, BlockKey, storedBytes: Int)
     case refused(ExchangeCall, BlockKey, FetchRefusal)
     case cancel(BlockKey)
+    case handoff(ExchangedFile, [UInt32])
     case status
     case queued(Bool)
     /// An NFS call that only the MDS can answer, and its reply.
@@ -29,7 +30,7 @@ extension ExchangeNode {
     /// Whether the message is an RPC call, as opposed to a reply or a datagram.
     var isRequest: Bool {
       switch self {
-      case .locate, .fetch, .cancel, .status, .nfsCall, .sync: true
+      case .locate, .fetch, .cancel, .handoff, .status, .nfsCall, .sync: true
       case .located, .block, .refused, .queued, .nfsReply, .load, .gossip, .synced: false
       }
     }
@@ -48,7 +49,7 @@ extension ExchangeNode {
       case .fetch: 128
       case .block(_, _, let storedBytes): storedBytes + 160
       case .refused, .status: 56
-      case .cancel: 120
+      case .cancel, .handoff: 120
       case .queued: 56
       case .nfsCall, .nfsReply: 260
       case .load: 60
@@ -64,6 +65,7 @@ extension ExchangeNode {
         .block(let call, _, _), .refused(let call, _, _):
         UInt32(truncatingIfNeeded: call.number)
       case .cancel(let key): key.index
+      case .handoff(_, let indices): indices.first ?? 0
       case .load(let load): UInt32(clamping: load.capacityBytesPerSecond)
       case .gossip(let bytes): MembershipNode.Message(bytes: bytes).traceCode
       case .status, .queued, .nfsCall, .nfsReply, .sync, .synced: 0

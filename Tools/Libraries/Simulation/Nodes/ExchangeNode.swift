@@ -126,7 +126,8 @@ public struct ExchangeNode: SimulatedNode {
     let locality = Locality(zone: "zone-\(topology.racks[rack].zone)", rack: "rack-\(rack)")
     return Neighbor(
       id: id(of: node), locality: topology.racks.count > 1 ? locality : Locality(),
-      isServing: node != NodeNames.mds)
+      isServing: node != NodeNames.mds,
+      cacheMiB: UInt32(clamping: (topology.nodes[node].disk.capacityBytes ?? 0) >> 20))
   }
 
   private func key(_ block: Int) -> BlockKey {
@@ -189,7 +190,7 @@ public struct ExchangeNode: SimulatedNode {
     for directive in directives {
       switch directive {
       case .send(let token, let key):
-        cache?.read(key)
+        cache?.read(key, isLocal: false, now: context.now)
         if recent?.send(key) == false {
           context.readDisk(bytes: files.storedBytes(of: block(key)), token: token)
         } else {
@@ -239,6 +240,10 @@ public struct ExchangeNode: SimulatedNode {
     case .refused(let call, let key, let refusal):
       fetched(call, key, from: sender, .refused(refusal), &context)
     case .cancel(let key): apply(exchange?.cancelRequested(by: member, key), &context)
+    case .handoff(let file, let indices):
+      guard cache?.adopt(file.blocks(indices), now: now) != false else { return }
+      let missing = file.blocks(indices).map(\.key).filter { !held[block($0)] }.map(\.index)
+      apply(exchange?.take(missing, of: file, from: member, now: now), &context)
     case .status:
       context.send(.queued(exchange?.isQueued(for: member) == true), to: sender, channel: 1)
     case .queued(let isQueued):
@@ -313,7 +318,15 @@ public struct ExchangeNode: SimulatedNode {
   ) {
     let block = block(key)
     let isNew = !held[block]
+    if sender == mds, cache != nil {
+      let (file, isHome) = (exchanged(key), home(of: Chunk(of: key)) == node)
+      cache?.fetched(key.index, of: file, isHome: isHome, now: context.now)
+    }
     if isNew { keep(key, storedBytes, &context) }
+    for due in cache?.takeHandoffs(afterStoring: storedBytes) ?? [] {
+      let home = home(of: due.chunk)
+      if home != node { context.send(.handoff(due.file, due.indices), to: home, channel: 1) }
+    }
     bytesBySender[sender, default: 0] += storedBytes
     peer?.receivedBytes += storedBytes
     if sender == mds { peer?.receivedFromMDSBytes += storedBytes }
@@ -322,11 +335,15 @@ public struct ExchangeNode: SimulatedNode {
     peer?.reader.arrived(block, from: source)
   }
 
+  private mutating func home(of chunk: Chunk) -> Int {
+    exchange?.neighborhood.homes().home(of: chunk).map(Self.node(of:)) ?? node
+  }
+
   private mutating func keep(_ key: BlockKey, _ storedBytes: Int, _ context: inout Context) {
     let new = block(key)
     held[new] = true
     gossip?.holdings.insert(key)
-    for gone in cache?.insert(key, storedBytes: storedBytes).map(block) ?? [] {
+    for gone in cache?.insert(key, storedBytes: storedBytes, now: context.now).map(block) ?? [] {
       if recent != nil { context.freeDisk(bytes: files.storedBytes(of: gone)) }
       lose(gone)
     }
@@ -482,7 +499,7 @@ public struct ExchangeNode: SimulatedNode {
         missing.append(key)
         continue
       }
-      cache?.read(key)
+      cache?.read(key, now: context.now)
       peer?.reader.arrived(block, from: .cache)
       context.setTimer(.reader, after: .zero)
     }

@@ -6,7 +6,7 @@ import Support
 /// were read. A segment that consists mostly of pinned blocks is skipped and becomes the newest in
 /// its log. The quota still takes precedence: if pinned blocks fill the cache, the oldest are
 /// evicted.
-extension BlockIndex {
+extension RecordTable {
   /// Pins or unpins the blocks of every version of a file, including blocks cached later.
   public mutating func setPinned(_ isPinned: Bool, _ file: FileID) {
     if isPinned { pinned.insert(file) } else { pinned.remove(file) }
@@ -15,18 +15,22 @@ extension BlockIndex {
   /// The pinned files, whether or not any of their blocks are cached.
   public var pinnedFiles: Set<FileID> { pinned }
 
-  /// The total size of the records of pinned blocks. Iterates over all of them.
+  /// The total size of the records that pinned blocks need. Iterates over all of them.
   public var pinnedBytes: Int {
-    pinned.reduce(0) { sum, file in
-      directory.versions(of: file).reduce(sum) { sum, version in
-        directory.slots(of: version).reduce(sum) { $0 + entries[Int($1)].recordBytes }
-      }
+    let slots = pinned.flatMap(directory.versions(of:)).flatMap(directory.slots(of:))
+    return Set(slots + slots.compactMap(holder(for:))).reduce(0) {
+      $0 + entries[Int($1)].recordBytes
     }
   }
 
+  /// Whether a record belongs to a pinned block, or has the data of one.
   func isPinned(_ slot: UInt32) -> Bool {
-    guard !pinned.isEmpty, let key = directory.key(of: slot) else { return false }
-    return pinned.contains(key.version.file)
+    func isOfPinnedFile(_ slot: UInt32) -> Bool {
+      directory.key(of: slot).map { pinned.contains($0.version.file) } == true
+    }
+    guard !pinned.isEmpty else { return false }
+    return isOfPinnedFile(slot)
+      || !entries[Int(slot)][.link] && contents.others(than: slot).contains(where: isOfPinnedFile)
   }
 
   /// Whether pinned blocks make up more than three quarters of the segment.

@@ -1,10 +1,11 @@
 import Support
 
 /// Rebuilding the index after a restart, and writing the checkpoints that make this fast.
-extension BlockIndex {
+extension RecordTable {
   /// Reserves capacity for about `blockCount` blocks. Call it before restoring the first segment.
   public mutating func prepareToRestore(blockCount: Int) {
     directory.reserveCapacity(blockCount)
+    contents.reserveCapacity(blockCount)
     entries.reserveCapacity(blockCount)
   }
 
@@ -28,45 +29,46 @@ extension BlockIndex {
     segments[Int(row)] = segment
     var slots = ContiguousArray<UInt32>()
     slots.reserveCapacity(blocks.count)
-    // Blocks of the same version are usually adjacent.
-    var version: FileVersion?
-    var added = (bytes: 0, count: 0)
     for block in blocks where Int(block.offset) + Int(block.recordBytes) <= bytes {
-      if block.key.version != version {
-        version = block.key.version
-        if let old = directory.versionToEvict(of: block.key.version) {
-          // Removing the old version may remove blocks of this segment, so count them first.
-          count(added, in: row)
-          added = (0, 0)
-          _ = remove(version: old)
-        }
-      }
       var entry = Entry(segment: row, offset: block.offset, packed: block.recordBytes)
-      entry.visits = min(block.visits, Self.maximumVisits)
-      guard let slot = enter(block.key, entry) else { continue }
+      entry.visits = min(block.visits, BlockIndex.maximumVisits)
+      entry[.home] = block.isHome || queue == .home
+      var key = block.key
+      // Nothing is removed before the end of recovery, so this is the number of the next slot.
+      if key.isNameless { key.index = UInt32(directory.slotLimit) }
+      guard let slot = enter(key, entry, block.content) else { continue }
       slots.append(slot)
-      added.bytes += Int(block.recordBytes)
-      added.count += 1
+      tally(slot, 1)
     }
-    count(added, in: row)
-    let taken = slots.count
     segments[Int(row)]?.slots = slots
-    if segments[Int(row)]?.liveCount == 0 { emptied.append(row) }
-    return taken
-  }
-
-  private mutating func count(_ added: (bytes: Int, count: Int), in row: UInt32) {
-    liveBytes += added.bytes
-    segments[Int(row)]?.liveBytes += added.bytes
-    segments[Int(row)]?.liveCount += added.count
+    segments[Int(row)]?.changed = false
+    if slots.isEmpty { emptied.append(row) }
+    return slots.count
   }
 
   /// Ends recovery. Each log resumes appending to its newest segment that has space. Segment
   /// numbers below `number` are never reused.
   public mutating func finishRestoring(nextNumber number: UInt64) {
     nextNumber = max(nextNumber, number)
-    activeProbation = youngestWithCapacity(.probation)
-    activeMain = youngestWithCapacity(.main)
+    for queue in SegmentQueue.allCases { active[queue] = youngestWithCapacity(queue) }
+    // A crash can leave a link without its data, data without links, or a part without its block.
+    let slots = 0..<UInt32(directory.slotLimit)
+    for slot in slots {
+      guard let key = directory.key(of: slot) else { continue }
+      let isBroken =
+        entries[Int(slot)][.link] && contents.fingerprint(of: slot) != 0 && holder(for: slot) == nil
+      if isBroken || key.isNameless && !contents.isShared(slot)
+        || key.isPart && !contains(key.whole)
+      {
+        erase(slot)
+      }
+    }
+    for file in directory.crowdedFiles {
+      for old in directory.versions(of: file).dropFirst(BlockLimits.versionsPerFile) {
+        remove(version: old)
+      }
+    }
+    savedBytes = slots.reduce(0) { directory.key(of: $1) == nil ? $0 : $0 + saving(by: $1) }
   }
 
   /// Returns the segments whose checkpoint is out of date because records were added or blocks were
@@ -92,9 +94,12 @@ extension BlockIndex {
     let blocks = liveSlots(of: row).compactMap { slot -> SegmentCheckpoint.Block? in
       guard let key = directory.key(of: slot) else { return nil }
       let entry = entries[Int(slot)]
-      return SegmentCheckpoint.Block(
+      var block = SegmentCheckpoint.Block(
         key: key, offset: entry.offset, recordBytes: UInt32(entry.recordBytes),
         visits: entry.visits)
+      (block.content.isLink, block.isHome) = (entry[.link], entry[.home])
+      block.content.fingerprint = contents.fingerprint(of: slot)
+      return block
     }
     let checkpoint = SegmentCheckpoint(
       number: number, queue: segment.queue, coveredBytes: coveredBytes,

@@ -1,0 +1,155 @@
+import BlockCache
+import BlockStore
+import ClusterNode
+import ClusterRPC
+import ClusterWire
+import NIOCore
+import NIOPosix
+import Support
+import Swarm
+import Synchronization
+
+/// Sends FETCH calls, and avoids transferring bytes that the cache has under another name.
+///
+///     FETCH the manifests ─▶ the cache has each digest ─────────────────────▶ block
+///                            it lacks some ─▶ FETCH the block, or its other parts ─┘
+///
+/// The caller verifies the result like any other block. Data is never requested by its digest, and
+/// only digests that the MDS has signed for the file are looked up. A digest therefore gives no
+/// access, and a member cannot find out what else this peer has.
+final class BlockRequester: Sendable {
+  /// The result of a FETCH for one block.
+  struct Fetched: Sendable {
+    /// The reply, or nil if none arrived.
+    var reply: FETCH1res?
+    /// The stored and uncompressed sizes of the data that crossed the network.
+    var received = (bytes: 0, uncompressedBytes: 0)
+
+    init(_ reply: FETCH1res?) {
+      self.reply = reply
+      guard case .block(let block) = reply else { return }
+      received = (block.bytes.readableBytes, Int(block.uncompressedBytes))
+    }
+  }
+
+  typealias Completion = @Sendable (_ index: UInt32, Fetched) -> Void
+
+  /// The manifests cost a round trip, so they are no longer requested first for a file of which so
+  /// many bytes in a row were new. That changes again with the first duplicate.
+  private static let patienceBytes = 8 << 20
+  /// Up to this size, data costs less than a round trip.
+  private static let smallBytes = 1024
+
+  private let links: BlockLinks
+  private let store: BlockStore
+  private let threads: NIOThreadPool
+  private let allowance = Mutex(LoopAllowance())
+  /// For each file, the bytes that have arrived since the last one that was cached already.
+  private let newBytes = TableLock(BoundedCache<FileVersion, Int>(capacity: 1024))
+
+  init(links: BlockLinks, store: BlockStore, threads: NIOThreadPool) {
+    (self.links, self.store, self.threads) = (links, store, threads)
+  }
+
+  /// Requests blocks from a member.
+  /// - Parameter completion: called once per block, asynchronously. If a block arrived, it may run
+  ///   on an event loop.
+  func send(
+    _ request: FetchRequest, to member: MemberID, verifier: BlockVerifier?,
+    completion: @escaping Completion
+  ) {
+    var arguments = request.wire
+    let isDescribeOnly = isWorthDescribing(request.file)
+    arguments.isDescribeOnly = isDescribeOnly
+    ask(member, arguments) { [self] index, reply in
+      guard isDescribeOnly, case .block(let block) = reply, block.bytes.readableBytes == 0 else {
+        return completion(index, Fetched(reply))
+      }
+      // The MDS has chosen to send this block, so it must not redirect the request now.
+      let rest = FETCH1args(
+        file: request.file.wire, index: index, isDemand: request.isDemand,
+        rank: member == BlockLinks.originLink ? 0 : request.rank.rawValue)
+      let manifest = block.manifest
+      let digests =
+        manifest.parts.isEmpty ? [manifest.digest(of: index) ?? []] : manifest.parts.map(\.digest)
+      guard digests.contains(where: store.contains(digest:)) else {
+        return ask(member, rest) { completion($0, Fetched($1)) }
+      }
+      threads.submit { [self] _ in
+        let isSigned = verifier?.isSigned(manifest, for: request.file.version) == true
+        complete(
+          manifest, from: digests.map { isSigned ? store.read(digest: $0) : nil }, asking: member,
+          for: rest, completion)
+      }
+    }
+  }
+
+  /// Records a verified block before it is stored.
+  func arrived(_ block: StoredBlock, of file: ExchangedFile) {
+    guard file.size > Self.patienceBytes else { return }
+    let isNew = !store.contains(digest: block.digest)
+    newBytes.withLock {
+      $0[file.version] = isNew ? ($0[file.version] ?? 0) + block.uncompressedBytes : 0
+    }
+  }
+
+  func expire(now: Instant) { newBytes.withLock { $0.expire(now: now) } }
+
+  var tableSizes: [TableSize] { [TableSize("fetched_files", newBytes.withLock { $0.count })] }
+
+  private func isWorthDescribing(_ file: ExchangedFile) -> Bool {
+    file.size > Self.smallBytes && !ReadAhead.pageSizes.contains(file.blockBytes)
+      && file.handle.first != ObjectName.Kind.directory.rawValue
+      && newBytes.withLock { $0[file.version] ?? 0 } < Self.patienceBytes
+  }
+
+  /// Puts a block together from cached data, and from the member for the pieces that are nil.
+  private func complete(
+    _ manifest: Manifest1, from held: [StoredBlock?], asking member: MemberID, for rest: FETCH1args,
+    _ completion: @escaping Completion
+  ) {
+    if manifest.parts.isEmpty, let block = held[0]?.attaching(manifest).wire(index: rest.index) {
+      var fetched = Fetched(nil)
+      fetched.reply = .block(block)
+      return completion(rest.index, fetched)
+    }
+    let pieces = held.map { try? $0?.decompressed() }
+    var rest = rest
+    rest.omitted = pieces.indices.filter { pieces[$0] != nil }.map { UInt32($0) }
+    guard !rest.omitted.isEmpty else { return ask(member, rest) { completion($0, Fetched($1)) } }
+    let join: @Sendable (UInt32, FETCH1res?) -> Void = { index, reply in
+      var (fetched, others, plain) = (Fetched(reply), ByteBuffer(), ByteBuffer())
+      if case .block(let block) = reply {
+        others = block.plain ?? others
+      } else if pieces.contains(nil) {
+        return completion(index, fetched)
+      }
+      for (part, piece) in zip(manifest.parts, pieces) {
+        plain.writeImmutableBuffer(
+          piece ?? others.readSlice(length: Int(part.byteCount)) ?? ByteBuffer())
+      }
+      fetched.reply = .block(Block1(index: index, compressing: plain, manifest: manifest))
+      completion(index, fetched)
+    }
+    if pieces.contains(nil) { ask(member, rest, completion: join) } else { join(rest.index, nil) }
+  }
+
+  private func ask(
+    _ member: MemberID, _ arguments: FETCH1args,
+    completion: @escaping @Sendable (_ index: UInt32, FETCH1res?) -> Void
+  ) {
+    links.call(
+      member, .FETCH, arguments, replyCount: Int(arguments.count), timeout: BlockLinks.timeoutLimit
+    ) { [self] offset, received in
+      // A short reply is a slice of the TLS buffer, which would be copied if it were retained.
+      let reply = BlockExchange.opened(received.map { $0.compact }, FETCH1res.self)
+      let (index, now) = (arguments.index + UInt32(offset), MonotonicClock.now())
+      // A failure can be reported synchronously, and handling it starts the next request.
+      guard case .success = received else { return threads.submit { _ in completion(index, nil) } }
+      guard case .block(let block) = reply, block.bytes.readableBytes > 0,
+        !allowance.withLock({ $0.take(Int(block.uncompressedBytes), now: now) })
+      else { return completion(index, reply) }
+      threads.submit { _ in completion(index, reply) }
+    }
+  }
+}

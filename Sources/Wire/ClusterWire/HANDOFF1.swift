@@ -1,0 +1,43 @@
+import XDR
+
+/// Asks the home of a chunk to fetch its blocks from the caller and keep them for the cluster.
+///
+///     struct HANDOFF1args {
+///         file1    file;
+///         uint32_t indices<4>;   /* of the blocks, all in one chunk */
+///     };
+public struct HANDOFF1args: XDRCodable, Hashable, Sendable {
+  public var file: BlockFile1
+  public var indices: [UInt32]
+
+  public init(file: BlockFile1, indices: [UInt32]) { (self.file, self.indices) = (file, indices) }
+
+  public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    file = try BlockFile1(from: &decoder)
+    indices = try decoder.array(limit: 4) { d throws(XDRError) in try d.uint32() }
+  }
+
+  public func encode(to encoder: inout XDREncoder) {
+    file.encode(to: &encoder)
+    encoder.array(indices) { $1.uint32($0) }
+  }
+}
+
+/// The result of HANDOFF. The home replies before it fetches the blocks.
+public enum HANDOFF1res: UInt32, XDRCodable, Hashable, Sendable {
+  case HANDOFF1_ADOPTED = 0
+  /// Its cache is full of blocks that are in use, so nobody keeps these.
+  case HANDOFF1_FULL = 1
+  /// It may not cache the file or is draining. The caller keeps the blocks itself.
+  case HANDOFF1_REFUSED = 2
+
+  public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    let value = try decoder.uint32()
+    guard let known = Self(rawValue: value) else {
+      throw .badEnumeration(type: "HANDOFF1res", value: value)
+    }
+    self = known
+  }
+
+  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+}
