@@ -11,7 +11,8 @@ struct Warm: AsyncParsableCommand {
     abstract: "Prefetch files into the peers' caches.",
     discussion: """
       Shows progress until every responsive peer has cached every block, and then prints the \
-      result for each peer. If the files do not fit in a peer's cache, the exit status is 1. \
+      result for each peer. Files that peers may not cache are listed with the reason. If there are \
+      any, or if the files do not fit in a peer's cache, the exit status is 1. \
       Ctrl-C leaves the job running; cancel it with 'p2pnfs jobs --cancel JOB'.
 
       \(JobOptions.unresponsivePeersHelp)
@@ -25,15 +26,30 @@ struct Warm: AsyncParsableCommand {
       "Limit each peer to this many bytes per second, such as 50MB.", valueName: "BYTES"))
   var rate: String?
 
+  @Option(
+    help: ArgumentHelp(
+      "Spread the files over the cluster, with this many copies of each block in each zone, "
+        + "instead of loading all of them on every peer.", valueName: "N"))
+  var copies: Int?
+
+  @Flag(help: "Exit with status 0 even if files were skipped.")
+  var allowSkipped = false
+
   func validate() throws {
+    guard copies.map({ $0 >= 1 && options.peerList == nil }) ?? true else {
+      throw ValidationError("--copies must be at least 1, and cannot be combined with --peers.")
+    }
     guard rate.map({ (ByteSize($0)?.bytes ?? 0) > 0 }) ?? true else {
       throw ValidationError("--rate must be a number of bytes per second, such as 50MB or 512KiB.")
     }
   }
 
   func run() async throws {
-    try await options.run(
-      .warm, files.paths, bytesPerSecond: rate.flatMap { ByteSize($0)?.bytes })
+    let job = try await options.run(
+      .warm, files.paths, bytesPerSecond: rate.flatMap { ByteSize($0)?.bytes }, copies: copies)
+    guard let count = job?.skipped?.count, count > 0, !allowSkipped else { return }
+    printError("p2pnfs: not everything was loaded (\(count) skipped); --allow-skipped accepts that")
+    throw Exit.failed
   }
 }
 

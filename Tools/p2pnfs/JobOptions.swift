@@ -44,9 +44,10 @@ struct JobOptions: ParsableArguments {
   /// - Returns: the job's final state, or nil with --background.
   @discardableResult
   func run(
-    _ action: JobAction, _ paths: [String], bytesPerSecond: Int? = nil
+    _ action: JobAction, _ paths: [String], bytesPerSecond: Int? = nil, copies: Int? = nil
   ) async throws -> JobDocument? {
-    guard let job = try await submit(action, paths, bytesPerSecond: bytesPerSecond) else {
+    guard let job = try await submit(action, paths, bytesPerSecond: bytesPerSecond, copies: copies)
+    else {
       return nil
     }
     try conclude(job)
@@ -57,12 +58,13 @@ struct JobOptions: ParsableArguments {
   /// - Parameter deadline: when to stop waiting.
   /// - Returns: its last state; nil with --background.
   func submit(
-    _ action: JobAction, _ paths: [String], bytesPerSecond: Int? = nil,
+    _ action: JobAction, _ paths: [String], bytesPerSecond: Int? = nil, copies: Int? = nil,
     deadline: ContinuousClock.Instant? = nil
   ) async throws -> JobDocument? {
-    let request = JobRequest(
+    var request = JobRequest(
       action: action, paths: paths, peers: peerList == nil ? nil : peers,
       bytesPerSecond: bytesPerSecond)
+    request.copies = copies
     let bytes = try request.json()
     let issued = try await node.body { () throws(AdminClient.Failure) in
       try await node.client.post("/v1/jobs", json: bytes)
@@ -137,7 +139,8 @@ func formatResult(_ text: String, _ members: [String: String], isJSON: Bool) thr
 struct PathArguments: ParsableArguments {
   @Argument(
     help: ArgumentHelp(
-      "Absolute paths as clients see them. Directories are processed recursively.",
+      "Absolute paths as clients see them. Directories are processed recursively, and "
+        + "symbolic links are followed within the export.",
       valueName: "PATH"))
   var paths: [String]
 }

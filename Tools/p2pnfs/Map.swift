@@ -6,7 +6,7 @@ import Reports
 /// `p2pnfs map`
 struct Map: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Show which peers cache which blocks of a file.",
+    abstract: "Show which peers cache which blocks of a file, or how much of a directory.",
     discussion: """
       PATH is the path as clients see it, such as /images/disk.img for a mount of mds:/images. In \
       each peer's bar, a solid cell is a fully cached range and a shaded cell is a partly cached \
@@ -16,7 +16,7 @@ struct Map: AsyncParsableCommand {
   @OptionGroup var node: NodeOption
 
   @Argument(
-    help: ArgumentHelp("The absolute path of the file as clients see it.", valueName: "PATH"))
+    help: ArgumentHelp("The absolute path as clients see it.", valueName: "PATH"))
   var path: String
 
   @Flag(help: "Print the result as JSON.")

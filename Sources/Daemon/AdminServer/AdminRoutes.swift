@@ -218,7 +218,8 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
         "the body must be JSON such as {\"action\": \"warm\", \"paths\": [\"/images\"]}; "
           + "valid actions are \(actions)")
     }
-    try check(JSONText.value(bytes), knows: ["action", "paths", "peers", "bytes_per_second"])
+    try check(
+      JSONText.value(bytes), knows: ["action", "paths", "peers", "bytes_per_second", "copies"])
     return job
   }
 

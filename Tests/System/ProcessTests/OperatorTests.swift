@@ -9,6 +9,38 @@ extension ServiceTests {
   /// Tests the admin command line and the dashboard against a real cluster.
   @Suite("Operators", .timeLimit(.minutes(2)))
   struct OperatorTests {
+    @Test("warm follows links, reports what it skips, and can spread a tree over the peers")
+    func warmTree() async throws {
+      let cluster = try await Cluster.startWithToken()
+      try await cluster.strangerPeer.start()
+      try await cluster.mdsNode.run([
+        "sh", "-ec",
+        """
+        cd \(cluster.exportPath); mkdir -m 755 model; cd model; ln -s . loop; ln -s ../large weights
+        ln -s \(cluster.exportPath)/small absolute; ln -s /etc/passwd outside; ln -s none dangling
+        ln -s ../../x above; echo secret >private; chmod 600 private
+        """,
+      ])
+      try await waitUntil("both peers report") {
+        try await cluster.job("pin /small").text.split(separator: " done ").count == 3
+      }
+      let result = try await cluster.job("warm /model --copies 1")
+      #expect(result.status == 1 && result.text.contains("2 of 2"), "\(result.text)")
+      for part in [
+        "out of the export:\n  /model/above\n  /model/outside\n", "removed:\n  /model/dangling\n",
+        "(chmod a+rX):\n  /model/private\n",
+      ] {
+        #expect(result.text.contains(part), "\(result.text)")
+      }
+      try await waitUntil("map shows one copy") {
+        try await cluster.job("map /model").text.contains("(100.0%), with 1.0 copies")
+      }
+      #expect(try await cluster.job("warm /model --allow-skipped").status == 0)
+      try await waitUntil("map shows two") {
+        try await cluster.job("map /model").text.contains("with 2.0 copies")
+      }
+    }
+
     @Test("jobs warm, locate, check, pin and evict files, and report accurate results")
     func jobs() async throws {
       let cluster = try await Cluster.startWithToken()

@@ -10,6 +10,8 @@ public struct FileMapDocument: Codable, Hashable, Sendable {
     public var blockCount: Int
     /// The cached block ranges as `[first, last]` pairs, truncated to the first `runLimit`.
     public var runs: [[Int]]
+    /// For a directory, the uncompressed size of the peer's blocks.
+    public var bytes: Int?
 
     /// Creates a holder.
     public init(name: String, address: String, rack: String, blockCount: Int, runs: [[Int]]) {
@@ -39,6 +41,19 @@ public struct FileMapDocument: Codable, Hashable, Sendable {
   public var coveredBlocks: Int
   /// The peers that cache blocks, sorted by descending block count.
   public var holders: [Holder]
+  /// Set if the path is a directory. `sizeBytes` is then the total size of its files.
+  public var tree: Tree?
+
+  /// The totals for the files below a directory.
+  public struct Tree: Codable, Hashable, Sendable {
+    public var fileCount = 0
+    /// The uncompressed bytes that at least one peer has.
+    public var coveredBytes = 0
+    /// False if the directory has more files than were examined.
+    public var isComplete = true
+
+    public init() {}
+  }
 
   /// Creates the map of a file that no peer caches.
   public init(path: String, sizeBytes: UInt64, change: UInt64, isServable: Bool, reason: String?) {

@@ -2,6 +2,27 @@ import Telemetry
 
 /// A job and its progress on each peer: `GET /v1/jobs/ID`.
 public struct JobDocument: Codable, Hashable, Sendable {
+  /// The names below the job's paths that it could not process.
+  public struct Skipped: Codable, Hashable, Sendable {
+    public struct Example: Codable, Hashable, Sendable {
+      public var path: String
+      /// The cause, and the remedy if there is one.
+      public var reason: String
+    }
+
+    public var count = 0
+    /// The first ten for each reason.
+    public var examples: [Example] = []
+
+    public init() {}
+
+    public mutating func add(_ path: String, reason: String) {
+      count += 1
+      guard examples.count(where: { $0.reason == reason }) < 10 else { return }
+      examples.append(Example(path: path, reason: reason))
+    }
+  }
+
   /// The progress of one peer.
   public struct Peer: Codable, Hashable, Sendable {
     public var name: String
@@ -37,10 +58,13 @@ public struct JobDocument: Codable, Hashable, Sendable {
   /// The paths as the operator specified them.
   public var paths: [String]
   public var fileCount: Int
-  /// The total size of the files. Every peer processes all of them.
+  /// The total size of the files. Without `copies`, every peer processes all of them.
   public var totalBytes: Int
   public var ageSeconds: Int
   public var peers: [Peer]
+  /// See ``JobRequest/copies``.
+  public var copies: Int?
+  public var skipped: Skipped?
 
   /// Whether every peer has either finished or stopped reporting.
   public var hasEnded: Bool { peers.allSatisfy { !["waiting", "running"].contains($0.state) } }
@@ -65,8 +89,9 @@ public struct JobDocument: Codable, Hashable, Sendable {
   /// Creates the document.
   public init(
     id: String, action: JobAction, paths: [String], fileCount: Int, totalBytes: Int,
-    ageSeconds: Int, peers: [Peer]
+    ageSeconds: Int, peers: [Peer], copies: Int? = nil, skipped: Skipped? = nil
   ) {
+    (self.copies, self.skipped) = (copies, skipped)
     self.id = id
     self.action = action
     self.paths = paths

@@ -9,6 +9,8 @@ public struct JobRequest: Codable, Hashable, Sendable {
   public var peers: [String]?
   /// The fetch rate limit per peer, for `warm`.
   public var bytesPerSecond: Int?
+  /// For `warm`, the number of peers in each zone that get each block; nil for all of them.
+  public var copies: Int?
 
   /// Creates a request.
   public init(

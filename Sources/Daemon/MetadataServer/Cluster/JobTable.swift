@@ -49,6 +49,8 @@ struct JobTable: Sendable {
     /// Counts the changes that must be stored. A running peer's counters are not among them,
     /// because the peer reports them again.
     var revision = 0
+    var copies: Int?
+    var skipped: JobDocument.Skipped?
 
     /// Whether the job has ended on every peer.
     var hasEnded: Bool { peers.values.allSatisfy { $0?.hasEnded ?? false } }
@@ -66,7 +68,8 @@ struct JobTable: Sendable {
   ///   - peer: looks up a peer. A job that waits only for unresponsive peers can be evicted.
   mutating func issue(
     id: String, _ action: JobAction, paths: [String] = [], files: [JobFile] = [],
-    to peers: some Collection<MemberID>, bytesPerSecond: Int? = nil, now: Instant,
+    skipped: JobDocument.Skipped? = nil, to peers: some Collection<MemberID>,
+    bytesPerSecond: Int? = nil, copies: Int? = nil, now: Instant,
     peer: (MemberID) -> Known? = { _ in ("?", "?", false) }
   ) throws(Refusal) {
     guard !peers.isEmpty else { throw .nobody }
@@ -86,7 +89,8 @@ struct JobTable: Sendable {
         totalBytes: files.reduce(0) { $0.addingReportingOverflow(Int(clamping: $1.size)).0 },
         bytesPerSecond: bytesPerSecond, issued: now,
         peers: Dictionary(peers.map { ($0, nil) }) { first, _ in first },
-        known: Dictionary(peers.map { ($0, peer($0) ?? ("?", "?", true)) }) { first, _ in first }))
+        known: Dictionary(peers.map { ($0, peer($0) ?? ("?", "?", true)) }) { first, _ in first },
+        copies: copies, skipped: skipped))
   }
 
   /// Reassigns the unfinished jobs of a departed member to the member that now has its address. A
@@ -179,7 +183,7 @@ struct JobTable: Sendable {
         JobPart(
           id: job.id, action: job.action, firstFile: first, files: Array(files),
           fileCount: job.fileCount, totalBytes: job.totalBytes,
-          bytesPerSecond: job.bytesPerSecond, isCancelled: job.isCancelled))
+          bytesPerSecond: job.bytesPerSecond, copies: job.copies, isCancelled: job.isCancelled))
     }
     return parts
   }
@@ -204,7 +208,7 @@ struct JobTable: Sendable {
       return JobDocument(
         id: job.id, action: job.action, paths: job.paths, fileCount: job.fileCount,
         totalBytes: job.totalBytes, ageSeconds: Int((now - job.issued) / .seconds(1)),
-        peers: peers)
+        peers: peers, copies: job.copies, skipped: job.skipped)
     }
   }
 }
@@ -228,6 +232,8 @@ extension JobTable {
     var bytesPerSecond: Int?
     /// Seconds since 1970.
     var issuedAt: UInt32
+    var copies: Int?
+    var skipped: JobDocument.Skipped?
     var isCancelled: Bool
     var peers: [Peer]
 
@@ -236,6 +242,7 @@ extension JobTable {
       (id, action, paths) = (job.id, job.action, job.paths)
       (fileCount, totalBytes) = (job.fileCount, job.totalBytes)
       (bytesPerSecond, isCancelled) = (job.bytesPerSecond, job.isCancelled)
+      (copies, skipped) = (job.copies, job.skipped)
       issuedAt = UInt32(clamping: (clockStart + job.issued.sinceOrigin).components.seconds)
       peers = job.peers.map { member, progress in
         let known: Known = job.known[member] ?? ("?", "?", true)
@@ -254,7 +261,8 @@ extension JobTable {
       fileCount: record.fileCount, warmed: record.action == .warm ? Set(files.map(\.handle)) : [],
       totalBytes: record.totalBytes, bytesPerSecond: record.bytesPerSecond,
       issued: Instant(sinceOrigin: min(.zero, .seconds(record.issuedAt) - clockStart)),
-      isCancelled: record.isCancelled, peers: [:], known: [:])
+      isCancelled: record.isCancelled, peers: [:], known: [:], copies: record.copies,
+      skipped: record.skipped)
     for peer in record.peers {
       job.peers.updateValue(peer.progress, forKey: peer.id)
       job.known[peer.id] = (peer.name, peer.address, peer.wasUnresponsive)

@@ -3,7 +3,6 @@ import AdminAPI
 import AdminServer
 import ClusterWire
 import Availability
-import FoundationEssentials
 import NFSServer
 import NFSState
 import NFSv4
@@ -28,25 +27,22 @@ extension MetadataCluster {
   }
 
   private func object(_ path: String) throws(AdminRefusal) -> PosixObject {
-    guard path.hasPrefix("/") else {
-      throw .invalid("path must be absolute, as clients see it (starting with /)")
-    }
-    do throws(Nfsstat4) {
-      return try service.operations.fileSystem.paths.object(atPath: path)
-    } catch {
-      let absent = "no such file; start the path with the export's name, as in 'mount SERVER:/NAME'"
-      throw .absent("\(path): \(error == .NFS4ERR_NOENT ? absent : "\(error)")")
-    }
+    try FileSelection.object(at: path, in: service.operations.fileSystem).object
   }
 
   private func find(_ path: String) throws(AdminRefusal) -> Found {
-    let object = try object(path)
+    let (object, real) = try FileSelection.object(at: path, in: service.operations.fileSystem)
+    return try find(object, at: real)
+  }
+
+  private func find(_ object: PosixObject, at path: String) throws(AdminRefusal) -> Found {
     guard object.type == .NF4REG else { throw .invalid("\(path): not a regular file") }
     do throws(Nfsstat4) {
       let version = try service.operations.fileSystem.version(of: object)
+      let isSmall = version.size <= DirectoryObject.Pack.fileLimitBytes
       return Found(
         object: object, version: version, refusal: service.operations.refusal(object, version),
-        bundles: bundles(of: object, at: path))
+        bundles: isSmall ? bundles(of: object, at: path) : [])
     } catch {
       throw .absent("\(path): \(error)")
     }
@@ -61,80 +57,23 @@ extension MetadataCluster {
     return service.blocks.directories?.bundles(of: Array(name.utf8), in: parent.handle) ?? []
   }
 
-  /// Returns every file at or below these paths that peers may cache.
+  /// Returns the files of a job.
   ///
-  /// For `warm` and `evict`, the result includes the directories of exports with `serve.metadata`.
   /// For `warm`, this method waits two seconds and lists the files again if any has just been
   /// written, because peers cannot fetch a file until that long after its last change.
-  func files(
-    _ paths: [String], for action: JobAction
-  ) async throws(AdminRefusal) -> [JobFile] {
-    let found = try await onThread { () throws(AdminRefusal) in try self.files(paths, action) }
-      .get()
-    guard action == .warm, found.hasUnsettled else { return found.files }
-    do {
-      try await Task.sleep(for: .nanoseconds(SettlingClock.settlingNanoseconds))
-    } catch {
-      return found.files
-    }
-    return try await onThread { () throws(AdminRefusal) in try self.files(paths, action) }.get()
-      .files
-  }
-
-  private func files(
-    _ paths: [String], _ action: JobAction
-  ) throws(AdminRefusal) -> (files: [JobFile], hasUnsettled: Bool) {
-    var files: [JobFile] = []
-    var hasUnsettled = false
-    // List each file once, even if it is named twice or lies below another path.
-    var (tops, handles): (Set<NfsFh4>, Set<String>) = ([], [])
+  func files(_ paths: [String], for action: JobAction) async throws(AdminRefusal) -> FileSelection {
     let tree = service.operations.fileSystem
-    // A file that has just become private may still be cached or pinned.
-    let isRemoval = action == .evict || action == .unpin
-    func isListed(_ file: PosixObject) -> Bool {
-      isRemoval ? tree.serveRules.isSelected(file) : tree.mayBeServedByPeers(file)
-    }
-    for path in paths {
-      let top = try object(path)
-      guard tops.insert(top.handle).inserted else { continue }
-      let isWhole: Bool
-      do throws(Nfsstat4) {
-        isWhole = try tree.paths.walk(top, path: path) { object, _ throws(Nfsstat4) in
-          let isDirectory = object.type == .NF4DIR
-          guard var version = try? tree.version(of: object),
-            isDirectory
-              ? [.warm, .evict].contains(action) && object.isMetadataServedByPeers
-                && (action == .evict || tree.serveRules.isPublic(object))
-              : version.size > 0 && isListed(object)
-          else { return true }
-          if isDirectory { version.size = 0 }
-          let handle = Data(object.handle.bytes.readableBytesView).base64EncodedString()
-          guard handles.insert(handle).inserted else { return true }
-          hasUnsettled = hasUnsettled || !version.isSettled
-          files.append(JobFile(handle: handle, change: version.change, size: version.size))
-          return files.count <= JobTable.fileLimit
-        }
-      } catch {
-        throw .absent("\(path): \(error)")
+    func list() async throws(AdminRefusal) -> FileSelection {
+      try await onThread { () throws(AdminRefusal) in
+        try FileSelection(paths, for: action, in: tree)
       }
-      guard isWhole else { throw Self.tooManyFiles }
-      // A small file is also cached in a bundle of its directory.
-      if action == .evict, top.type == .NF4REG, top.isMetadataServedByPeers,
-        let size = try? tree.version(of: top).size, size <= DirectoryObject.Pack.fileLimitBytes
-      {
-        let parent = try object("/" + path.split(separator: "/").dropLast().joined(separator: "/"))
-        let handle = Data(parent.handle.bytes.readableBytesView).base64EncodedString()
-        if handles.insert(handle).inserted {
-          files.append(JobFile(handle: handle, change: 0, size: 0))
-        }
-      }
+      .get()
     }
-    guard !files.isEmpty || paths.isEmpty else {
-      throw .absent(
-        "no cacheable files found: all are empty or excluded by the 'serve' rules, or private"
-          + " without 'serve.private'")
-    }
-    return (files, hasUnsettled)
+    let found = try await list()
+    guard action == .warm, found.hasUnsettled,
+      (try? await Task.sleep(for: .nanoseconds(SettlingClock.settlingNanoseconds))) != nil
+    else { return found }
+    return try await list()
   }
 
   // MARK: Holders
@@ -176,7 +115,9 @@ extension MetadataCluster {
   }
 
   func fileMap(_ path: String) throws(AdminRefusal) -> FileMapDocument {
-    let found = try find(path)
+    let (top, real) = try FileSelection.object(at: path, in: service.operations.fileSystem)
+    guard top.type != .NF4DIR else { return treeMap(of: top, at: real) }
+    let found = try find(top, at: real)
     var map = FileMapDocument(
       path: path, sizeBytes: found.version.size, change: found.version.change,
       isServable: found.refusal == nil, reason: found.refusal)
@@ -187,18 +128,52 @@ extension MetadataCluster {
     let servers = servers()
     for holder in holding.holders {
       covered.formUnion(holder.blocks)
-      let server = servers[holder.member]
       map.holders.append(
         FileMapDocument.Holder(
-          name: server?.name ?? "\(holder.member)", address: server.map(MetadataStatus.text) ?? "?",
-          rack: PeerReport.rackName(zone: server?.locality.zone, rack: server?.locality.rack),
-          blockCount: holder.blocks.count,
+          holder.member, servers[holder.member], blockCount: holder.blocks.count,
           runs: holder.blocks.runs.prefix(FileMapDocument.runLimit).map {
             [Int($0.first), Int($0.last)]
           }))
     }
     map.coveredBlocks = covered.count
     map.holders.sort { ($1.blockCount, $0.name) < ($0.blockCount, $1.name) }
+    return map
+  }
+
+  /// Adds up what peers hold of the files below a directory.
+  private func treeMap(of top: PosixObject, at path: String) -> FileMapDocument {
+    var map = FileMapDocument(path: path, sizeBytes: 0, change: 0, isServable: true, reason: nil)
+    var (tree, held) = (FileMapDocument.Tree(), [MemberID: (blocks: Int, bytes: Int)]())
+    var (directories, files) = (Set<NfsFh4>(), Set<NfsFh4>())
+    tree.isComplete = service.operations.fileSystem.paths.walk(top, path: path, seen: &directories)
+    {
+      guard let object = try? $0.get(), object.type == .NF4REG,
+        files.insert(object.handle).inserted,
+        let found = try? find(object, at: $1)
+      else { return true }
+      map.sizeBytes &+= found.version.size
+      guard let holding = holding(found) else { return files.count < JobTable.fileLimit }
+      func bytes(_ blocks: BlockBitmap) -> Int {
+        let padding = holding.blockCount * holding.blockBytes - Int(found.version.size)
+        let hasLast = blocks.contains(UInt32(holding.blockCount - 1))
+        return blocks.count * holding.blockBytes - (hasLast ? padding : 0)
+      }
+      tree.coveredBytes += bytes(
+        holding.holders.reduce(into: BlockBitmap()) { $0.formUnion($1.blocks) })
+      for holder in holding.holders {
+        let sum = held[holder.member] ?? (0, 0)
+        held[holder.member] = (sum.blocks + holder.blocks.count, sum.bytes + bytes(holder.blocks))
+      }
+      return files.count < JobTable.fileLimit
+    }
+    tree.fileCount = files.count
+    let servers = servers()
+    map.tree = tree
+    map.holders = held.map { member, sum in
+      var holder = FileMapDocument.Holder(member, servers[member], blockCount: sum.blocks, runs: [])
+      holder.bytes = sum.bytes
+      return holder
+    }.sorted { $0.name < $1.name }
     return map
   }
 
@@ -364,17 +339,22 @@ extension MetadataCluster {
   }
 }
 
+extension FileMapDocument.Holder {
+  fileprivate init(
+    _ member: MemberID, _ server: RegisteredDataServer?, blockCount: Int, runs: [[Int]]
+  ) {
+    self.init(
+      name: server?.name ?? "\(member)", address: server.map(MetadataStatus.text) ?? "?",
+      rack: PeerReport.rackName(zone: server?.locality.zone, rack: server?.locality.rack),
+      blockCount: blockCount, runs: runs)
+  }
+}
+
 extension MetadataOperations where FileSystem == PosixTree {
   /// Returns why LAYOUTGET would refuse the file, applying its checks in the same order.
   fileprivate func refusal(_ object: PosixObject, _ version: ContentVersion) -> String? {
     if !policy.grantsLayouts { return "layouts are disabled ('layouts: none', or no cluster key)" }
-    let tree = fileSystem
-    if !tree.serveRules.isSelected(object) { return "the export's 'serve' rules exclude it" }
-    if !tree.mayBeServedByPeers(object) {
-      return "it is private (its mode, its ACL or a parent directory keeps some user from reading"
-        + " it), and the export does not set 'serve.private'; set that, or make the file readable"
-        + " and its directories searchable for all users (chmod a+rX)"
-    }
+    if let reason = FileSelection.exclusion(of: object, in: fileSystem) { return reason }
     if version.size < policy.minFileBytes {
       return "it is smaller than placement.min_file_bytes"
     }

@@ -256,14 +256,18 @@ final class MetadataCluster: ClusterSource {
     if let rate = request.bytesPerSecond, rate < 1 {
       throw .invalid("bytes_per_second must be greater than 0")
     }
-    let files = try await files(paths, for: request.action)
+    if let copies = request.copies, copies < 1 || request.action != .warm || request.peers != nil {
+      throw .invalid("copies must be at least 1, and is only for warming all peers")
+    }
+    let found = try await files(paths, for: request.action)
     let id = String(UInt64.random(in: 0x1000_0000...0xffff_ffff), radix: 16)
     do throws(JobTable.Refusal) {
       try state.withLock { state throws(JobTable.Refusal) in
         let reports = state.reports
         try state.jobs.issue(
-          id: id, request.action, paths: paths, files: files, to: peers,
-          bytesPerSecond: request.bytesPerSecond, now: now,
+          id: id, request.action, paths: paths, files: found.files, skipped: found.skipped,
+          to: peers,
+          bytesPerSecond: request.bytesPerSecond, copies: request.copies, now: now,
           peer: { reports.name(of: $0, now: now) })
       }
     } catch {

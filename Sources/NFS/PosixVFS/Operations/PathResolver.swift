@@ -29,22 +29,80 @@ public struct PathResolver: Sendable {
     return top + "/" + String(decoding: below, as: UTF8.self)
   }
 
-  /// Calls `body` for every regular file and directory at or below an object, in name order, until
-  /// it returns false. Symbolic links and concurrently removed entries are skipped.
-  /// - Parameter path: the path of `object`.
-  /// - Returns: whether all files were visited.
-  /// - Throws: the error of `body`, or of reading a directory.
+  /// Returns the object to which an absolute path leads, and a path to it without symbolic links.
+  ///
+  /// A link must stay within its export. An absolute one is followed if it starts with the export's
+  /// path on this machine, as it does where clients mount the export at the same path.
+  /// - Throws: the errors of LOOKUP; NFS4ERR_XDEV if a link leaves its export, and NFS4ERR_SYMLINK
+  ///   after 40 links, as in Linux.
+  public func follow(_ path: String) throws(Nfsstat4) -> (object: PosixObject, path: String) {
+    func names(_ path: [UInt8]) -> [[UInt8]] {
+      path.split(separator: UInt8(ascii: "/")).map(Array.init).filter { $0 != [UInt8(ascii: ".")] }
+    }
+    var trail: [(name: [UInt8], object: PosixObject)] = [([], try resolver.root())]
+    var (rest, linkCount, export) = (names(Array(path.utf8))[...], 0, Export?.none)
+    while let name = rest.popFirst() {
+      guard name != Array("..".utf8) else {
+        if linkCount > 0,
+          trail.count - 1 == names(Array((export?.definition.pseudo ?? "").utf8)).count
+        {
+          throw .NFS4ERR_XDEV
+        }
+        if trail.count > 1 { trail.removeLast() }
+        continue
+      }
+      let next = try child(name, of: trail[trail.count - 1].object)
+      guard next.type == .NF4LNK, case .file(let file) = next.backing else {
+        trail.append((name, next))
+        continue
+      }
+      (linkCount, export) = (linkCount + 1, file.export)
+      guard linkCount <= 40 else { throw .NFS4ERR_SYMLINK }
+      guard let text = try? Linux.linkText(of: file.descriptor) else { throw .NFS4ERR_IO }
+      var target = names(text)
+      if text.first == UInt8(ascii: "/") {
+        let top = names(Array(file.export.definition.path.utf8))
+        guard target.starts(with: top) else { throw .NFS4ERR_XDEV }
+        target = names(Array(file.export.definition.pseudo.utf8)) + target.dropFirst(top.count)
+        trail.removeLast(trail.count - 1)
+      }
+      rest = (target + rest)[...]
+    }
+    let real = trail.dropFirst().map { String(decoding: $0.name, as: UTF8.self) }
+    return (trail[trail.count - 1].object, "/" + real.joined(separator: "/"))
+  }
+
+  /// Visits every regular file and directory at or below an object, in name order, and follows
+  /// symbolic links. Each directory is visited once.
+  /// - Parameters:
+  ///   - path: the path of `object`, without links.
+  ///   - seen: the directories that have been visited.
+  ///   - body: gets each object with such a path, or else the error with the path of the name that
+  ///     could not be followed or listed. It returns false to stop.
+  /// - Returns: false if `body` did.
   public func walk(
-    _ object: PosixObject, path: String, depth: Int = 0,
-    _ body: (PosixObject, String) throws(Nfsstat4) -> Bool
-  ) throws(Nfsstat4) -> Bool {
-    if object.type == .NF4REG { return try body(object, path) }
-    guard object.type == .NF4DIR, depth < 256 else { return true }
-    guard try body(object, path) else { return false }
-    for name in try childNames(of: object) {
-      guard let child = try? child(name, of: object) else { continue }
+    _ object: PosixObject, path: String, depth: Int = 0, seen: inout Set<NfsFh4>,
+    _ body: (Result<PosixObject, Nfsstat4>, String) -> Bool
+  ) -> Bool {
+    if object.type == .NF4REG { return body(.success(object), path) }
+    guard object.type == .NF4DIR, seen.insert(object.handle).inserted else { return true }
+    guard depth < 256 else { return body(.failure(.NFS4ERR_NAMETOOLONG), path) }
+    let names: [[UInt8]]
+    do throws(Nfsstat4) {
+      names = try childNames(of: object)
+    } catch {
+      return body(.failure(error), path)
+    }
+    guard body(.success(object), path) else { return false }
+    for name in names {
       let below = (path == "/" ? "" : path) + "/" + String(decoding: name, as: UTF8.self)
-      guard try walk(child, path: below, depth: depth + 1, body) else { return false }
+      do throws(Nfsstat4) {
+        let child = try child(name, of: object)
+        let (next, real) = child.type == .NF4LNK ? try follow(below) : (child, below)
+        guard walk(next, path: real, depth: depth + 1, seen: &seen, body) else { return false }
+      } catch {
+        guard body(.failure(error), below) else { return false }
+      }
     }
     return true
   }

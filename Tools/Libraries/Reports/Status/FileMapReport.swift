@@ -16,6 +16,7 @@ public struct FileMapReport: Sendable {
   public var text: String {
     let size = Quantity.bytes(Int(clamping: map.sizeBytes))
     var lines = ["\(TextTable.printable(map.path)): \(size)"]
+    if let tree = map.tree { return text(of: tree, heading: lines[0]) }
     if let reason = map.reason { lines.append("not cacheable by peers: \(reason)") }
     guard !map.holders.isEmpty else {
       return (lines + [map.isServable ? "not cached by any peer" : ""])
@@ -31,6 +32,21 @@ public struct FileMapReport: Sendable {
           [holder.name, holder.address, holder.rack, "\(holder.blockCount)", bar(holder)]
         }, alignedRight: [3])
     return lines.joined(separator: "\n")
+  }
+
+  private func text(of tree: FileMapDocument.Tree, heading: String) -> String {
+    let share = Quantity.percent(Double(tree.coveredBytes) / Double(max(1, map.sizeBytes)))
+    let all = map.holders.reduce(0.0) { $0 + Double($1.bytes ?? 0) }
+    let copies = Text.fixed(all / Double(max(1, tree.coveredBytes)), digits: 1)
+    let rows = map.holders.map { [$0.name, $0.address, $0.rack, Quantity.bytes($0.bytes ?? 0)] }
+    let summary = [
+      "\(heading) in \(tree.isComplete ? "" : "its first ")\(tree.fileCount) files",
+      rows.isEmpty
+        ? "not cached by any peer"
+        : "peers hold \(Quantity.bytes(tree.coveredBytes)) (\(share)), with \(copies) copies on average\n",
+    ]
+    let table = TextTable.lines([["NAME", "ADDRESS", "RACK", "BYTES"]] + rows, alignedRight: [3])
+    return (summary + (rows.isEmpty ? [] : table)).joined(separator: "\n")
   }
 
   private func bar(_ holder: FileMapDocument.Holder) -> String {

@@ -14,7 +14,7 @@ public struct JobReport: Sendable {
     let peers = "\(ended) of \(job.peers.count) peers done"
     guard job.action.takesFiles else { return peers }
     let done = job.peers.reduce(0.0) { $0 + Double($1.bytesDone) }
-    let all = Double(job.totalBytes) * Double(job.peers.count)
+    let all = Double(job.totalBytes) * Double(min(job.copies ?? .max, job.peers.count))
     let share = all > 0 ? Quantity.percent(done / all) : "-"
     return
       "\(share)  \(Quantity.bytes(Int(min(done, 1e18)))) of \(Quantity.bytes(Int(min(all, 1e18))))"
@@ -23,7 +23,7 @@ public struct JobReport: Sendable {
 
   /// A table with one row per peer.
   public var table: String {
-    TextTable.lines(
+    let peers = TextTable.lines(
       [["NAME", "ADDRESS", "STATE", "FILES", "BYTES", "FAILED", "CORRUPT", ""]]
         + job.peers.map { peer in
           [
@@ -31,13 +31,22 @@ public struct JobReport: Sendable {
             Quantity.bytes(peer.bytesDone), "\(peer.filesFailed)", "\(peer.blocksCorrupt)",
             peer.reason ?? "",
           ]
-        }, alignedRight: [3, 4, 5, 6]
-    ).joined(separator: "\n")
+        }, alignedRight: [3, 4, 5, 6])
+    return (peers + skipped).joined(separator: "\n")
+  }
+
+  private var skipped: [String] {
+    guard let skipped = job.skipped, skipped.count > 0 else { return [] }
+    let groups = Dictionary(grouping: skipped.examples, by: \.reason).sorted { $0.key < $1.key }
+    let others = skipped.count - skipped.examples.count
+    return groups.flatMap { reason, files in
+      ["", "Skipped, because \(reason):"] + files.map { "  " + TextTable.printable($0.path) }
+    } + (others > 0 ? ["", "\(others) more files were skipped for the same reasons."] : [])
   }
 
   private static func state(of job: JobDocument) -> String {
     guard job.hasEnded else { return JobReport(job).progress }
-    if job.isComplete { return "done" }
+    if job.isComplete { return job.skipped?.count ?? 0 > 0 ? "done; skipped files" : "done" }
     return job.peers.contains { $0.state == "cancelled" } ? "cancelled" : "incomplete"
   }
 

@@ -1,0 +1,109 @@
+import AdminAPI
+import AdminServer
+import ClusterWire
+import FoundationEssentials
+import NFSv4
+import PosixVFS
+import VFS
+
+/// The files at or below some paths to which a job applies, and those that it has to skip.
+///
+/// Symbolic links are followed within their export, and each file is listed once. For `warm` and
+/// `evict`, the list includes the directories of exports with `serve.metadata`, with a size of 0.
+struct FileSelection: Sendable {
+  private(set) var files: [JobFile] = []
+  private(set) var skipped = JobDocument.Skipped()
+  /// Whether a file has just been written, so that peers cannot fetch it yet.
+  private(set) var hasUnsettled = false
+  private var handles: Set<NfsFh4> = []
+
+  /// Lists the files. May block on disk I/O.
+  init(_ paths: [String], for action: JobAction, in tree: PosixTree) throws(AdminRefusal) {
+    var seen: Set<NfsFh4> = []
+    for path in paths {
+      let (top, real) = try Self.object(at: path, in: tree)
+      let isWhole = tree.paths.walk(top, path: real, seen: &seen) { found, path in
+        do throws(Nfsstat4) {
+          try add(found.get(), at: path, for: action, in: tree)
+        } catch {
+          skipped.add(path, reason: Self.reason(error))
+        }
+        return files.count <= JobTable.fileLimit
+      }
+      guard isWhole else { throw MetadataCluster.tooManyFiles }
+      // A small file is also cached in a bundle of its directory.
+      if action == .evict, top.type == .NF4REG, top.isMetadataServedByPeers,
+        let size = try? tree.version(of: top).size, size <= DirectoryObject.Pack.fileLimitBytes
+      {
+        add(try Self.object(at: real + "/..", in: tree).object, change: 0, size: 0)
+      }
+    }
+    guard files.isEmpty, !paths.isEmpty else { return }
+    let example = skipped.examples.first.map { "\($0.path): \($0.reason)" }
+    throw .absent("no cacheable files found: \(example ?? "all are empty")")
+  }
+
+  /// Returns the object to which an operator's path leads, and a path to it without links.
+  static func object(at path: String, in tree: PosixTree) throws(AdminRefusal)
+    -> (object: PosixObject, path: String)
+  {
+    guard path.hasPrefix("/") else {
+      throw .invalid("path must be absolute, as clients see it (starting with /)")
+    }
+    do throws(Nfsstat4) {
+      return try tree.paths.follow(path)
+    } catch {
+      let top = "/" + path.split(separator: "/").prefix(1).joined()
+      let absent =
+        (try? tree.paths.object(atPath: top)) != nil
+        ? "no such file"
+        : "no such file; start the path with the export's name, as in 'mount SERVER:/NAME'"
+      throw .absent("\(path): \(error == .NFS4ERR_NOENT ? absent : reason(error))")
+    }
+  }
+
+  /// Returns why the export's settings keep a file from peers; nil if they do not.
+  static func exclusion(of file: PosixObject, in tree: PosixTree) -> String? {
+    if !tree.serveRules.isSelected(file) { return "the export's 'serve' rules exclude it" }
+    guard !tree.mayBeServedByPeers(file) else { return nil }
+    return "it is private (its mode, its ACL or a parent directory keeps some user from reading"
+      + " it), and the export does not set 'serve.private'; set that, or make the file readable"
+      + " and its directories searchable for all users (chmod a+rX)"
+  }
+
+  private static func reason(_ status: Nfsstat4) -> String {
+    switch status {
+    case .NFS4ERR_XDEV: "it is a symbolic link that leads out of the export"
+    case .NFS4ERR_NOENT, .NFS4ERR_NOTDIR, .NFS4ERR_STALE:
+      "it is a dangling symbolic link, or has just been removed"
+    case .NFS4ERR_SYMLINK: "its symbolic links form a loop"
+    default: "the server cannot read it (\(status))"
+    }
+  }
+
+  private mutating func add(
+    _ object: PosixObject, at path: String, for action: JobAction, in tree: PosixTree
+  ) throws(Nfsstat4) {
+    let version = try tree.version(of: object)
+    if object.type == .NF4DIR {
+      guard object.isMetadataServedByPeers,
+        action == .evict || action == .warm && tree.serveRules.isPublic(object)
+      else { return }
+    } else {
+      guard version.size > 0 else { return }
+      // A file that has just become private may still be cached or pinned.
+      let isRemoval = [.evict, .unpin].contains(action) && tree.serveRules.isSelected(object)
+      if !isRemoval, let reason = Self.exclusion(of: object, in: tree) {
+        return skipped.add(path, reason: reason)
+      }
+    }
+    hasUnsettled = hasUnsettled || !version.isSettled
+    add(object, change: version.change, size: object.type == .NF4DIR ? 0 : version.size)
+  }
+
+  private mutating func add(_ object: PosixObject, change: Changeid4, size: UInt64) {
+    guard handles.insert(object.handle).inserted else { return }
+    let handle = Data(object.handle.bytes.readableBytesView).base64EncodedString()
+    files.append(JobFile(handle: handle, change: change, size: size))
+  }
+}
