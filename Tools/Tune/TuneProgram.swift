@@ -11,7 +11,7 @@ struct TuneProgram: AsyncParsableCommand {
     version: versionText(glibcMinor: p2pnfs_required_glibc_minor()),
     subcommands: [
       SimulateCommand.self, ImportCommand.self, FaultsCommand.self, GossipCommand.self,
-      CoherenceCommand.self,
+      CoherenceCommand.self, CacheCommand.self,
       RecordCommand.self, ObserveCommand.self, ApplyCommand.self, SweepCommand.self,
       ReportCommand.self,
     ])
