@@ -12,6 +12,7 @@ struct BenchProgram: AsyncParsableCommand {
     subcommands: [
       CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
       FaultsCommand.self, SoakCommand.self, ImportCommand.self, ModelCommand.self,
+      DatasetCommand.self,
       SparseCommand.self, MountCommand.self, ReaderCommand.self, ReplayCommand.self,
     ])
 }

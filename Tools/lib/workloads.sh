@@ -262,3 +262,16 @@ need_models() {
       --cache-dir "$folder/hub" >&2) || die "Cannot download $name."
   done
 }
+
+# need_dataset: installs the programs of 'Tools/bench dataset'.
+need_dataset() {
+  local folder=$P2PNFS_WORKLOADS/dataset
+  need_packages python3 python3-venv python3-pil python3-torch
+  if [ ! -e "$folder/loader/arrow/pyarrow" ]; then
+    say "Installing pyarrow"
+    /usr/bin/python3 -m venv "$folder/tools"
+    "$folder/tools/bin/pip" install --quiet --only-binary :all: --target "$folder/loader/arrow" \
+      pyarrow==27.0.0 numpy==2.2.6 >&2
+  fi
+  cp "$repository/Tools/lib/read-dataset.py" "$folder/loader/"
+}

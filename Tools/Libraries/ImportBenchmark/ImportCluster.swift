@@ -32,16 +32,18 @@ public struct ImportCluster: Sendable {
   private let originLog = RPCLog()
   private let originLink: Wiretap?
 
-  /// Creates the machines. `nodeCount` must be at least 2.
+  /// Creates the machines. `measure` needs at least 2 nodes.
   /// - Parameter hasRelay: whether the MDS's link has a relay. The relay limits throughput, but
   ///   without it the clients' RPCs are not counted and no latency is added.
   /// - Throws: `LabError` if a machine, the key or the relay cannot be created.
-  public init(on network: Network, nodeCount: Int, hasRelay: Bool = true) async throws {
+  public init(on network: Network, nodeCount: Int, hasRelay: Bool = true, cacheBytes: Int = 4 << 30)
+    async throws
+  {
     let cluster = try await Cluster(on: network, nodeCount: nodeCount)
     self.cluster = cluster
     for peer in cluster.peers {
-      peer.configuration.cache.bytes = 4 << 30
-      peer.configuration.cache.memoryBytes = 128 << 20
+      peer.configuration.cache.bytes = cacheBytes
+      peer.configuration.cache.memoryBytes = min(128 << 20, cacheBytes / 8)
     }
     originLink =
       hasRelay
@@ -62,6 +64,23 @@ public struct ImportCluster: Sendable {
     client: @escaping @Sendable (Int) async throws -> Duration,
     report: (ImportRun, [ObservedCall]) async throws -> Void
   ) async throws {
+    try await serving(root, mode, options: options) { mds, peers in
+      for stage in stages {
+        originLink?.setRoundTrip(stage == .distant ? roundTrip : .zero)
+        defer { originLink?.setRoundTrip(.zero) }
+        var run = ImportRun(workload: workload, mode: mode, stage: stage)
+        let calls = try await measure(&run, at: mds, peers: peers, client)
+        try await report(run, calls)
+      }
+    }
+  }
+
+  /// Calls `body` while an MDS exports a directory to peers that were empty at first.
+  /// - Throws: `LabError` if a daemon does not start or become ready, or the error of `body`.
+  public func serving(
+    _ root: String, _ mode: ImportMode, options: Set<ImportWorkload.Option> = [],
+    _ body: (_ mds: Daemon, _ peers: [Daemon]) async throws -> Void
+  ) async throws {
     do {
       let mds = try await cluster.mds.start {
         $0.exports = [
@@ -71,14 +90,7 @@ public struct ImportCluster: Sendable {
         $0.exports[0].servesPrivate = options.contains(.private) && mode != .plain
         $0.grantsLayouts = mode != .plain
       }
-      let peers = mode == .plain ? [] : try await startPeers(root: root)
-      for stage in stages {
-        originLink?.setRoundTrip(stage == .distant ? roundTrip : .zero)
-        defer { originLink?.setRoundTrip(.zero) }
-        var run = ImportRun(workload: workload, mode: mode, stage: stage)
-        let calls = try await measure(&run, at: mds, peers: peers, client)
-        try await report(run, calls)
-      }
+      try await body(mds, mode == .plain ? [] : startPeers(root: root))
     } catch {
       await reset()
       throw error
