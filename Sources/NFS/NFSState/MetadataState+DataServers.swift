@@ -67,9 +67,15 @@ extension MetadataState {
   }
 
   mutating func unregister(_ id: UInt64, now: Instant) -> [MetadataDirective] {
-    guard devices.remove(id, in: &index.clients) else { return [] }
-    // Its grants end with the layouts, so that its current readers move away cleanly.
-    return layouts.recall(naming: id, now: now)
+    guard let server = devices.servers[id]?.clientid, devices.remove(id, in: &index.clients) else {
+      return []
+    }
+    // Most of its grants end with the layouts, so that its current readers move away cleanly. Those
+    // of its own mounts have no layout.
+    let revoked = grants.revokeAll(at: server, in: &index) { [layouts] in
+      !layouts.holdsLayout($0.file, clientid: $0.reader)
+    }
+    return layouts.recall(naming: id, now: now) + revoked
   }
 
   /// Starts device retirement for the clients that have read from a data server that is about to

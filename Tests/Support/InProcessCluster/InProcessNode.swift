@@ -91,6 +91,13 @@ public final class InProcessNode {
     return value
   }
 
+  /// Makes a peer drain.
+  /// - Throws: the error of the request.
+  public func drain() throws {
+    let client = AdminClient(host: address, port: adminPort, timeout: .seconds(60))
+    _ = try loop.makeFutureWithTask { try await client.perform(.drain) }.wait()
+  }
+
   /// Returns the sum of a metric's samples.
   /// - Throws: the error of the request.
   public func metric(_ name: String) throws -> Int {

@@ -160,11 +160,14 @@ public struct ProxyGrantTable<OpenFile: Sendable>: Sendable {
     }
   }
 
-  /// Revokes the grants of a data server that may not know yet that its registration was replaced.
+  /// Revokes the grants of a data server whose registration has ended or was replaced, which it may
+  /// not know yet.
   mutating func revokeAll(
-    at server: Clientid4, in index: inout StateIndex<OpenFile>
+    at server: Clientid4, in index: inout StateIndex<OpenFile>,
+    where isEnded: (ProxyGrant) -> Bool = { _ in true }
   ) -> [MetadataDirective] {
-    revoke(index.clients[server]?.grants.asServer ?? [], in: &index)
+    let all = index.clients[server]?.grants.asServer ?? []
+    return revoke(all.filter { grants[$0].map(isEnded) ?? false }, in: &index)
   }
 
   /// Ends every grant of every data server on these files.

@@ -75,6 +75,21 @@ import Testing
     }
   }
 
+  @Test("draining ends the grants of a mount, although its files stay open")
+  func drain() async throws {
+    try await withMount { cluster, client in
+      try Data([1]).write(to: URL(fileURLWithPath: cluster.directory.path + "/rw/file"))
+      let (file, peer) = (try client.open("rw/file"), cluster.peers[0])
+      try cluster.wait(for: "a grant") {
+        try client.read(file.handle, file.stateid) == [1]
+          && peer.status().detail["grants"] == .int(1)
+      }
+      try peer.drain()
+      try cluster.wait(for: "its end") { try peer.status().detail["grants"] == .int(0) }
+      #expect(try client.read(file.handle, file.stateid) == [1])
+    }
+  }
+
   @Test("a file that is open at the MDS is read from the cache, until another client writes it")
   func grant() async throws {
     try await withMount { cluster, client in
