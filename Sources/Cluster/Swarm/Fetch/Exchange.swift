@@ -204,8 +204,7 @@ public struct Exchange: Sendable {
       let tier = tiers.first(where: { tier in fetch.seederWithin.map { tier.reach > $0 } ?? true })
     else {
       // Trackers forget a chunk, and gossip cannot announce all of a large data set.
-      if fetch.rankLimit > .lowest, !fetch.hasProbed,
-        let home = neighborhood.homes().home(of: chunk),
+      if !fetch.hasProbed, let home = neighborhood.homes().home(of: chunk),
         probe(home, for: chunk, now: now)
       {
         return

@@ -17,6 +17,11 @@ public struct Homes: Sendable {
     .map { (Double($0.key), $0.value.map(\.id)) }
   }
 
+  /// Returns whether a member is the home of any chunks.
+  public func contains(_ member: MemberID) -> Bool {
+    groups.contains { $0.members.contains(member) }
+  }
+
   /// Returns a chunk's home; nil if there is no member. It hashes once for each member.
   public func home(of chunk: Chunk) -> MemberID? {
     let key = Self.key(of: chunk)

@@ -71,9 +71,11 @@ extension BlockExchange {
     state.withLock { ($0.exchange.neighborhood.homes(), $0.exchange.neighborhood.local) }
   }
 
-  /// Returns a chunk's home; nil if that is this peer, or if there is none.
+  /// Returns a chunk's home; nil if this peer has to keep the chunk itself.
   private func otherHome(of chunk: Chunk) -> MemberID? {
     let (homes, local) = homes
+    // A peer that serves nothing is no home, and no home could fetch from it.
+    guard homes.contains(local) else { return nil }
     return homes.home(of: chunk).flatMap { $0 == local ? nil : $0 }
   }
 
