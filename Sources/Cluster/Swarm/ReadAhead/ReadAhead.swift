@@ -69,8 +69,12 @@ public struct ReadAhead: Sendable {
       if run.start == 0, unfinishedFiles == 0, length >= blockBytes / 4 { return .max }
       guard length >= blockBytes else { return 0 }
       let head = run.start == 0 ? (length * headGain) >> ((unfinishedFiles ?? 0) / 2) : 0
-      let wasted = max(0, unusedBytes - max(0, run.prefetchEnd - run.end))
-      return max(length / floorDivisor, max(head, length / seekDivisor) - wasted)
+      return max(length / floorDivisor, max(head, length / seekDivisor) - wastedBytes(run))
+    }
+
+    /// Returns the unused bytes other than those that a run has yet to reach.
+    func wastedBytes(_ run: SequentialRuns.Run) -> Int {
+      max(0, unusedBytes - max(0, run.prefetchEnd - run.end))
     }
   }
 
@@ -230,7 +234,7 @@ public struct ReadAhead: Sendable {
       run.prefetchEnd = max(run.prefetchEnd, min(size, end * blockBytes))
       // The client now reads most of what is loaded. Another node may read other pages of these
       // blocks, so load them in full, or it would have to ask the MDS.
-      if 6 * (reader.unusedBytes + blockBytes) <= reader.askedBytes,
+      if 6 * (reader.wastedBytes(run) + blockBytes) <= reader.askedBytes,
         let index = reader.skipped.popLast(), load(Int(index))
       {
         chosen.append(index)
