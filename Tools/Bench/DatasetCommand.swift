@@ -12,11 +12,13 @@ struct DatasetCommand: AsyncParsableCommand {
     abstract: "Read data sets with a PyTorch DataLoader and with pyarrow in Linux clients.",
     discussion: """
       In each epoch, every node mounts the export and reads its random share of the images or tar \
-      shards. For Parquet, one node after another reads the same column. All results are compared \
-      with those on the server. docs/reference/benchmarks.md explains the table.
+      shards. The other formats measure sparse reads, identical bytes and new files. All results are \
+      compared with those on the server. docs/reference/benchmarks.md explains the table.
       """)
 
-  enum Format: String, CaseIterable, Codable, ExpressibleByArgument { case images, shards, parquet }
+  enum Format: String, CaseIterable, Codable, ExpressibleByArgument {
+    case images, shards, parquet, copy, checkpoint
+  }
 
   @Option(parsing: .upToNextOption, help: "The data sets to read.")
   var formats = Format.allCases
@@ -44,10 +46,12 @@ struct DatasetCommand: AsyncParsableCommand {
     var format: Format
     var mode: ImportMode
     var number: Int
-    /// The size of the data that the programs need.
-    var neededBytes: Int
+    /// The bytes that the clients read; for a checkpoint, those of one reader.
+    var readBytes: Int
     /// The bytes that the MDS sent, including all headers.
     var sentBytes: Int
+    /// The growth of the last node's disk cache.
+    var cachedBytes: Int
     /// The time of the slowest node, without the start of Python.
     var seconds: Double
   }
@@ -74,11 +78,13 @@ struct DatasetCommand: AsyncParsableCommand {
     let rows = results.map { epoch in
       [
         "\(epoch.format), \(epoch.mode)", "\(epoch.number)", Text.seconds(epoch.seconds),
-        Quantity.bytes(epoch.sentBytes),
-        Text.fixed(Double(epoch.sentBytes) / Double(epoch.neededBytes), digits: 3),
+        Quantity.bytes(epoch.readBytes),
       ]
+        + [epoch.sentBytes, epoch.cachedBytes].map {
+          Text.fixed(Double($0) / Double(epoch.readBytes), digits: 3)
+        }
     }
-    let header = ["", "epoch", "time", "MDS sent", "sent/needed"]
+    let header = ["", "epoch", "time", "read", "MDS sent/read", "cache growth/read"]
     print(TextTable.lines([header] + rows).joined(separator: "\n"))
     try writeJSON(results, to: json)
   }
@@ -106,23 +112,35 @@ struct DatasetCommand: AsyncParsableCommand {
         await cluster.origin.run(
           script + [format.rawValue, root, "0", "1", "0"], within: Self.limit))
       for mode in modes {
-        try await cluster.serving(root, mode) { _, _ in
+        let reset = "rm -rf \(root)/checkpoint; mkdir -m 777 \(root)/checkpoint"
+        try await cluster.origin.run(["sh", "-c", reset])
+        try await cluster.serving(root, mode, options: [.writable, .private]) { _, peers in
           for number in 1...epochs {
-            let before = try await cluster.origin.counters()
-            let ranks = format == .parquet ? [(number - 1) % nodes] : Array(0..<nodes)
+            if format == .copy, number == 3 {
+              let change = "chmod -R g+w \(root)/copy; chmod -R g-w \(root)/copy; sleep 10"
+              try await cluster.origin.run(["sh", "-c", change])
+            }
+            let before = (
+              sent: try await cluster.origin.counters(),
+              cached: try await cacheBytes(of: peers.last)
+            )
+            let ranks =
+              format == .parquet
+              ? [(number - 1) % nodes] : format == .copy ? [nodes - 1] : Array(0..<nodes)
             let total = try await read(
               format, number, by: ranks.map { ($0, clients[$0]) }, from: cluster.origin)
             guard (total.count, total.checksum) == (expected.count, expected.checksum) else {
               throw LabError("\(format), \(mode): expected \(expected), but got \(total)")
             }
-            let sent = Int((try await cluster.origin.counters() - before).sentBytes)
+            let sent = Int((try await cluster.origin.counters() - before.sent).sentBytes)
             progress.note(
               "\(format), \(mode), epoch \(number): the MDS sent \(Quantity.bytes(sent))")
             results.append(
               Epoch(
                 format: format, mode: mode, number: number,
-                neededBytes: format == .parquet ? 8 * total.count : megabytes << 20,
+                readBytes: total.bytes / (format == .checkpoint ? max(1, nodes - 1) : 1),
                 sentBytes: sent,
+                cachedBytes: try await cacheBytes(of: peers.last) - before.cached,
                 seconds: total.seconds))
           }
         }
@@ -131,16 +149,22 @@ struct DatasetCommand: AsyncParsableCommand {
     return results
   }
 
+  private func cacheBytes(of peer: Daemon?) async throws -> Int {
+    let metrics = String(decoding: try await peer?.get("/metrics") ?? [], as: UTF8.self)
+    return metrics.firstMatch(of: #/\np2pnfs_cache_bytes (\d+)/#).flatMap { Int($0.1) } ?? 0
+  }
+
   /// What the script prints.
   private struct Result {
-    var count, checksum: Int
+    var count, checksum, bytes: Int
     var seconds: Double
 
     init(_ output: String) throws {
-      guard let match = output.firstMatch(of: #/(\d+) (\d+) (\S+)/#), let count = Int(match.1),
-        let checksum = Int(match.2), let seconds = Double(match.3)
+      guard let match = output.firstMatch(of: #/(\d+) (\d+) (\d+) (\S+)/#),
+        let count = Int(match.1),
+        let checksum = Int(match.2), let bytes = Int(match.3), let seconds = Double(match.4)
       else { throw LabError("the reader printed no result: \(output)") }
-      (self.count, self.checksum, self.seconds) = (count, checksum, seconds)
+      (self.count, self.checksum, self.bytes, self.seconds) = (count, checksum, bytes, seconds)
     }
   }
 
@@ -153,7 +177,7 @@ struct DatasetCommand: AsyncParsableCommand {
       for (rank, (guest, loader)) in clients {
         group.addTask {
           try await guest.mount(
-            server.address, path: ImportCluster.exportPath, options: "vers=4.2,ro")
+            server.address, path: ImportCluster.exportPath, options: "vers=4.2,lookupcache=pos")
           let output = try await guest.check(
             """
             mkdir -p /dev/shm; mountpoint -q /dev/shm || mount -t tmpfs shm /dev/shm
@@ -164,10 +188,11 @@ struct DatasetCommand: AsyncParsableCommand {
           return try Result(output)
         }
       }
-      return try await group.reduce(into: Result("0 0 0")) { total, part in
+      return try await group.reduce(into: Result("0 0 0 0")) { total, part in
         total.count += part.count
         total.checksum += part.checksum
-        total.seconds = max(total.seconds, part.seconds)
+        total.bytes += part.bytes
+        if part.bytes > 0 { total.seconds = max(total.seconds, part.seconds) }
       }
     }
   }

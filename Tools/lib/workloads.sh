@@ -271,7 +271,7 @@ need_dataset() {
     say "Installing pyarrow"
     /usr/bin/python3 -m venv "$folder/tools"
     "$folder/tools/bin/pip" install --quiet --only-binary :all: --target "$folder/loader/arrow" \
-      pyarrow==27.0.0 numpy==2.2.6 >&2
+      pyarrow==27.0.0 numpy==2.2.6 safetensors==0.8.0 >&2
   fi
   cp "$repository/Tools/lib/read-dataset.py" "$folder/loader/"
 }
