@@ -11,8 +11,8 @@ struct Warm: AsyncParsableCommand {
     abstract: "Prefetch files into the peers' caches.",
     discussion: """
       Shows progress until every responsive peer has cached every block, and then prints the \
-      result for each peer. Files that peers may not cache are listed with the reason. If there are \
-      any, or if the files do not fit in a peer's cache, the exit status is 1. \
+      result for each peer. Files that peers may not cache are listed with the reason. If there \
+      are any, or if the files do not fit in a peer's cache, the exit status is 1. \
       Ctrl-C leaves the job running; cancel it with 'p2pnfs jobs --cancel JOB'.
 
       \(JobOptions.unresponsivePeersHelp)

@@ -16,6 +16,7 @@ import Testing
     let (seed, quotaBytes, segmentBytes) = sizes
     var generator = SplitMix64(seed: seed)
     var disk = ModelDisk(quotaBytes: quotaBytes, segmentBytes: segmentBytes, eviction: eviction)
+    var evictedCount: UInt64 = 0
     for round in 0..<scaled(2_500, full: 6_000) {
       // Some blocks are requested far more often than others.
       let range = Bool.random(using: &generator) ? 40 : 4_000
@@ -26,7 +27,7 @@ import Testing
       case 1: disk.index.table.remove(version: block.version)
       case 2: disk.index.table.remove(block)
       case 3: disk.settle()
-      case 4: disk = disk.restarted()
+      case 4: (evictedCount, disk) = (evictedCount + disk.index.evictedCount, disk.restarted())
       default:
         if disk.index.visit(block) == nil {
           let recordBytes = Int.random(in: RecordHeader.encodedBytes..<40_000, using: &generator)
@@ -36,7 +37,7 @@ import Testing
       if round % 50 == 0 { disk.checkLocations() }
     }
     disk.checkLocations()
-    #expect(disk.index.evictedCount > 0 && disk.index.table.count > 0)
+    #expect(evictedCount > 0 && disk.index.table.count > 0)
   }
 
   @Test(

@@ -12,7 +12,7 @@ extension ServiceTests {
     @Test("warm follows links, reports what it skips, and can spread a tree over the peers")
     func warmTree() async throws {
       let cluster = try await Cluster.startWithToken()
-      try await cluster.strangerPeer.start()
+      try await cluster.strangerPeer.start { $0.merge("locality: {zone: a, rack: r1}") }
       try await cluster.mdsNode.run([
         "sh", "-ec",
         """

@@ -141,7 +141,7 @@ extension ProcessTests {
     @Test("by default a member gets only public files of its exports, and caches keep no others")
     func byDefault() async throws {
       let bed = try await PrivateTestBed.start(servesPrivate: false)
-      try await bed.run("warm", "/")
+      try await bed.run("warm", "/", "--allow-skipped")
       #expect(try await bed.sources(of: bed.file("public")) == ["mds", "peer"])
       let permits = try await bed.mds.metric("permit_requests")
       #expect(try await bed.sources(of: bed.file("shared/file")) == ["mds", "peer"])

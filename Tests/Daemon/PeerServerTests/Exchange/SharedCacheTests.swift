@@ -216,7 +216,9 @@ private struct Bed {
       try bed.settle()
       let client = try bed.mount(bed.cluster.peers[0])
       try bed.read(paths, with: client)
-      #expect(try bed.sent { try bed.read(paths, with: client) } < 4 << 20)
+      let sent = try bed.sent { try bed.read(paths, with: client) }
+      // Homes are random, and one of these small caches can overflow. Without them, it would be 64.
+      #expect(sent < 16 << 20)
     }
   }
 

@@ -46,16 +46,16 @@ import Testing
   @Test("a peer loads the directories, bundles and large files that the trace uses, in order")
   func objects() throws {
     let small = ["a", "b"].flatMap {
-      ["directory \($0)", "file \($0)/10", "file \($0)/11"]
-        + ["bundle from \($0)/10", "bundle from \($0)/25"]
+      ["directory \($0)", "file \($0)/10", "file \($0)/11", "file \($0)/12"]
+        + ["bundle from \($0)/10", "bundle from \($0)/26"]
     }
     #expect(try #require(replay()).files.files.map(\.name) == ["directory "] + small + ["file big"])
   }
 
   @Test("one node alone sends the MDS the mount's calls and one request for each block")
   func alone() throws {
-    // Three directories, four files, four bundles and one block. One small READ prefetches nothing.
-    #expect(try report(peers: 1).alone.mdsRequestsPerNode == 34 + 12)
+    // Three directories, six files, four bundles and one block. One small READ prefetches nothing.
+    #expect(try report(peers: 1).alone.mdsRequestsPerNode == 34 + 14)
   }
 
   @Test("the think time is scaled, and adds to the time of the transfers")

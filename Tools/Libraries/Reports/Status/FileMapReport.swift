@@ -39,11 +39,12 @@ public struct FileMapReport: Sendable {
     let all = map.holders.reduce(0.0) { $0 + Double($1.bytes ?? 0) }
     let copies = Text.fixed(all / Double(max(1, tree.coveredBytes)), digits: 1)
     let rows = map.holders.map { [$0.name, $0.address, $0.rack, Quantity.bytes($0.bytes ?? 0)] }
+    let covered = Quantity.bytes(tree.coveredBytes)
     let summary = [
       "\(heading) in \(tree.isComplete ? "" : "its first ")\(tree.fileCount) files",
       rows.isEmpty
         ? "not cached by any peer"
-        : "peers hold \(Quantity.bytes(tree.coveredBytes)) (\(share)), with \(copies) copies on average\n",
+        : "peers hold \(covered) (\(share)), with \(copies) copies on average\n",
     ]
     let table = TextTable.lines([["NAME", "ADDRESS", "RACK", "BYTES"]] + rows, alignedRight: [3])
     return (summary + (rows.isEmpty ? [] : table)).joined(separator: "\n")

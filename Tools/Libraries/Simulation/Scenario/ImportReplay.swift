@@ -107,7 +107,7 @@ private struct ColdPeer {
     let advice = readAhead.access(
       UInt64(start)..<UInt64(end), of: UInt64(all.lowerBound), size: UInt64(size), by: 0,
       windowLimit: Self.windowLimit)
-    // Every node makes the same READs, so even sparsely read blocks are in demand and load whole.
+    // The simulator has one block size, so it loads whole blocks for sparse READs too.
     load(
       start / blockBytes..<(end - 1) / blockBytes + 1, of: all, bytes: size,
       prefetch: advice.prefetch.map { all.lowerBound + Int($0) })
