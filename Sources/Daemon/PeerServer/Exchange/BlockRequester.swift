@@ -35,8 +35,8 @@ final class BlockRequester: Sendable {
   typealias Completion = @Sendable (_ index: UInt32, Fetched) -> Void
 
   /// The manifests cost a round trip, so they are no longer requested first for a file of which so
-  /// many bytes in a row were new. That changes again with the first duplicate.
-  private static let patienceBytes = 8 << 20
+  /// many blocks or pages in a row were new. That changes again with the first duplicate.
+  private static let newBlockLimit = 32
   /// Up to this size, data costs less than a round trip.
   private static let smallBytes = 1024
 
@@ -44,8 +44,8 @@ final class BlockRequester: Sendable {
   private let store: BlockStore
   private let threads: NIOThreadPool
   private let allowance = Mutex(LoopAllowance())
-  /// For each file, the bytes that have arrived since the last one that was cached already.
-  private let newBytes = TableLock(BoundedCache<FileVersion, Int>(capacity: 1024))
+  /// For each file, the blocks that have arrived since the last one that was cached already.
+  private let newBlocks = TableLock(BoundedCache<FileVersion, Int>(capacity: 1024))
 
   init(links: BlockLinks, store: BlockStore, threads: NIOThreadPool) {
     (self.links, self.store, self.threads) = (links, store, threads)
@@ -86,21 +86,18 @@ final class BlockRequester: Sendable {
 
   /// Records a verified block before it is stored.
   func arrived(_ block: StoredBlock, of file: ExchangedFile) {
-    guard file.size > Self.patienceBytes else { return }
+    guard file.size > Self.newBlockLimit * file.blockBytes else { return }
     let isNew = !store.contains(digest: block.digest)
-    newBytes.withLock {
-      $0[file.version] = isNew ? ($0[file.version] ?? 0) + block.uncompressedBytes : 0
-    }
+    newBlocks.withLock { $0[file.version] = isNew ? ($0[file.version] ?? 0) + 1 : 0 }
   }
 
-  func expire(now: Instant) { newBytes.withLock { $0.expire(now: now) } }
+  func expire(now: Instant) { newBlocks.withLock { $0.expire(now: now) } }
 
-  var tableSizes: [TableSize] { [TableSize("fetched_files", newBytes.withLock { $0.count })] }
+  var tableSizes: [TableSize] { [TableSize("fetched_files", newBlocks.withLock { $0.count })] }
 
   private func isWorthDescribing(_ file: ExchangedFile) -> Bool {
-    file.size > Self.smallBytes && !ReadAhead.pageSizes.contains(file.blockBytes)
-      && file.handle.first != ObjectName.Kind.directory.rawValue
-      && newBytes.withLock { $0[file.version] ?? 0 } < Self.patienceBytes
+    file.size > Self.smallBytes && file.handle.first != ObjectName.Kind.directory.rawValue
+      && newBlocks.withLock { $0[file.version] ?? 0 } < Self.newBlockLimit
   }
 
   /// Puts a block together from cached data, and from the member for the pieces that are nil.
