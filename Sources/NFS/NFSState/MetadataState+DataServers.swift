@@ -70,8 +70,8 @@ extension MetadataState {
     guard let server = devices.servers[id]?.clientid, devices.remove(id, in: &index.clients) else {
       return []
     }
-    // Most of its grants end with the layouts, so that its current readers move away cleanly. Those
-    // of its own mounts have no layout.
+    // Grants with a layout end with that layout, so that readers can switch servers cleanly.
+    // Grants for the data server's local mounts have no layout, so they are revoked now.
     let revoked = grants.revokeAll(at: server, in: &index) { [layouts] in
       !layouts.holdsLayout($0.file, clientid: $0.reader)
     }

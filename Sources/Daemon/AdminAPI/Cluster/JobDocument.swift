@@ -11,7 +11,7 @@ public struct JobDocument: Codable, Hashable, Sendable {
     }
 
     public var count = 0
-    /// The first ten for each reason.
+    /// The first ten skipped paths for each reason.
     public var examples: [Example] = []
 
     public init() {}

@@ -140,7 +140,7 @@ extension MetadataCluster {
     return map
   }
 
-  /// Adds up what peers hold of the files below a directory.
+  /// Returns the total blocks and bytes that each peer caches for the files below a directory.
   private func treeMap(of top: PosixObject, at path: String) -> FileMapDocument {
     var map = FileMapDocument(path: path, sizeBytes: 0, change: 0, isServable: true, reason: nil)
     var (tree, held) = (FileMapDocument.Tree(), [MemberID: (blocks: Int, bytes: Int)]())

@@ -74,7 +74,7 @@ extension BlockExchange {
   /// Returns a chunk's home; nil if this peer has to keep the chunk itself.
   private func otherHome(of chunk: Chunk) -> MemberID? {
     let (homes, local) = homes
-    // A peer that serves nothing is no home, and no home could fetch from it.
+    // If this peer does not serve blocks, the home cannot fetch the chunk from it, so it keeps it.
     guard homes.contains(local) else { return nil }
     return homes.home(of: chunk).flatMap { $0 == local ? nil : $0 }
   }

@@ -34,8 +34,9 @@ final class BlockRequester: Sendable {
 
   typealias Completion = @Sendable (_ index: UInt32, Fetched) -> Void
 
-  /// The manifests cost a round trip, so they are no longer requested first for a file of which so
-  /// many blocks or pages in a row were new. That changes again with the first duplicate.
+  /// After this many consecutive blocks or pages of a file whose data was not already cached, the
+  /// peer stops requesting manifests first, until it receives a duplicate. A lower value saves
+  /// round trips; a higher one avoids downloading more duplicates.
   private static let newBlockLimit = 32
   /// Up to this size, data costs less than a round trip.
   private static let smallBytes = 1024
@@ -100,7 +101,7 @@ final class BlockRequester: Sendable {
       && newBlocks.withLock { $0[file.version] ?? 0 } < Self.newBlockLimit
   }
 
-  /// Puts a block together from cached data, and from the member for the pieces that are nil.
+  /// Assembles a block from the cached parts in `held`, fetching the nil ones from `member`.
   private func complete(
     _ manifest: Manifest1, from held: [StoredBlock?], asking member: MemberID, for rest: FETCH1args,
     _ completion: @escaping Completion
