@@ -46,6 +46,8 @@ public final class BlockStore: Sendable {
     var index: BlockIndex
     var queue: WriteQueue
     var files: [UInt64: SegmentFile] = [:]
+    /// The segments whose checkpoint was deleted because records were removed.
+    var unlinkedCheckpoints: Set<UInt64> = []
     var isWriterScheduled = false
     var isWriterLingering = false
     var isClosed = false
@@ -124,6 +126,9 @@ public final class BlockStore: Sendable {
 
   /// Whether the disk is unresponsive. Its blocks remain in the index but cannot be read now.
   public var isSilent: Bool { reads.areOff }
+
+  /// The number of corrupt blocks that were found since the store was opened.
+  public var corruptCount: UInt64 { corruption.count }
 
   /// The memory that the blocks waiting for the disk occupy, in bytes.
   public var queuedBytes: Int { state.withLock { $0.queue.bytes } }

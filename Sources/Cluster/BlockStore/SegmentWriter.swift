@@ -110,9 +110,22 @@ final class SegmentWriter: Sendable {
       state.withLock { $0.isStuck = $0.writingSince != nil }
     } else if isIdle {
       dispatchQueue.async {
-        self.withWatchdog { if isDue { self.probeDisk() } else { self.measureFreeSpace() } }
+        self.withWatchdog {
+          guard !isDue else { return self.probeDisk() }
+          self.measureFreeSpace()
+          self.replaceCheckpoints()
+        }
       }
     }
+  }
+
+  /// Writes some of the checkpoints that removals have invalidated, so that recovery scans little.
+  private func replaceCheckpoints() {
+    let numbers = state.withLock { state in
+      state.isPassingThrough
+        ? [] : (0..<16).compactMap { _ in state.unlinkedCheckpoints.popFirst() }
+    }
+    for number in numbers { writeCheckpoint(of: number, flushes: false) }
   }
 
   /// The disk counts as full once evicting a segment would not make space for a write. Writes are
@@ -362,7 +375,13 @@ final class SegmentWriter: Sendable {
   /// excludes files from peers expects them to be gone from the disks. If a mark cannot be written,
   /// the block merely reappears after a restart.
   private func applyMarks() {
-    for mark in state.withLock({ $0.index.table.takeMarks() }) {
+    let marks = state.withLock { $0.index.table.takeMarks() }
+    // After a crash, a checkpoint would bring the records back into the index without their data.
+    for number in Set(marks.map(\.location.segment))
+    where unlink(directory.checkpointPath(number)) == 0 {
+      state.withLock { _ = $0.unlinkedCheckpoints.insert(number) }
+    }
+    for mark in marks {
       let (record, byte) = (mark.location, ByteBuffer(integer: mark.state.rawValue))
       let file = state.withLock { state in
         if state.writingSince != nil { state.writingSince = .now }

@@ -123,6 +123,18 @@ import Testing
     #expect(holds([1], for: key(1), in: store))
   }
 
+  @Test("a crash does not bring back a block that was removed after its segment's checkpoint")
+  func removedBeforeCrash() throws {
+    let store = try open()
+    for file: UInt64 in 1...3 { put([UInt32(file / 2)], for: key(file), in: store) }
+    store.checkpoint()
+    for file: UInt64 in 1...2 { store.remove(key(file)) }
+    store.flush()
+    try FileManager.default.copyItem(atPath: scratch.cache, toPath: scratch.path + "/copy")
+    let recovered = try open(scratch.path + "/copy")
+    #expect(recovered.heldKeys() == [key(3)] && holds([1], for: key(3), in: recovered))
+  }
+
   @Test("after a crash at any moment, every block is right or absent", arguments: 1...4)
   func crashes(seed: Int) throws {
     var random = SplitMix64(seed: UInt64(seed))
