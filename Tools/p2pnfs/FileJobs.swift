@@ -32,8 +32,7 @@ struct Warm: AsyncParsableCommand {
         + "instead of loading all of them on every peer.", valueName: "N"))
   var copies: Int?
 
-  @Flag(help: "Exit with status 0 even if files were skipped.")
-  var allowSkipped = false
+  @OptionGroup var skipping: SkipOption
 
   func validate() throws {
     guard copies.map({ $0 >= 1 && options.peerList == nil }) ?? true else {
@@ -47,8 +46,19 @@ struct Warm: AsyncParsableCommand {
   func run() async throws {
     let job = try await options.run(
       .warm, files.paths, bytesPerSecond: rate.flatMap { ByteSize($0)?.bytes }, copies: copies)
+    try skipping.check(job, "loaded")
+  }
+}
+
+/// Makes a command fail if its job has skipped files.
+struct SkipOption: ParsableArguments {
+  @Flag(help: "Exit with status 0 even if files were skipped.")
+  var allowSkipped = false
+
+  func check(_ job: JobDocument?, _ verb: String) throws {
     guard let count = job?.skipped?.count, count > 0, !allowSkipped else { return }
-    printError("p2pnfs: not everything was loaded (\(count) skipped); --allow-skipped accepts that")
+    printError(
+      "p2pnfs: not everything was \(verb) (\(count) skipped); --allow-skipped accepts that")
     throw Exit.failed
   }
 }
@@ -89,16 +99,17 @@ struct Pin: AsyncParsableCommand {
     abstract: "Protect files from eviction in the peers' caches.",
     discussion: """
       A pin applies to all versions of a file, including blocks that are cached later, and \
-      persists across restarts. Pinning does not fetch anything; use 'p2pnfs warm' for that. \
-      Pinned files may occupy at most half of a cache.
+      persists across restarts. Use 'p2pnfs warm' to load the files; pinning loads only the small \
+      files of an export with 'serve.metadata'. Pinned files may occupy at most half of a cache.
 
       \(JobOptions.unresponsivePeersHelp)
       """)
 
   @OptionGroup var options: JobOptions
   @OptionGroup var files: PathArguments
+  @OptionGroup var skipping: SkipOption
 
-  func run() async throws { try await options.run(.pin, files.paths) }
+  func run() async throws { try skipping.check(await options.run(.pin, files.paths), "pinned") }
 }
 
 /// `p2pnfs unpin`

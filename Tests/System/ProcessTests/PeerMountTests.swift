@@ -204,6 +204,9 @@ extension ProcessTests {
       try await eventually("map counts the bundle") {
         try await run("map", "/env/small").contains("1 of 1 blocks")
       }
+      // The file is now only in its bundle.
+      #expect(try await !run("check", "/env/small").contains(" 0 B"))
+      #expect(try await !run("pin", "/env/small").contains(" 0 B"))
       let root = try await run("why", "/env", "--client", address)
       #expect(root.contains("is distributed") && root.contains("referred to \(address)"))
       try #require(mkdir(cluster.exportPath + "/closed", 0o700) == 0)

@@ -34,8 +34,8 @@ public struct JobFile: Codable, Hashable, Sendable {
   public var handle: String
   /// The change attribute.
   public var change: UInt64
-  /// The file size in bytes. A size of 0 marks a directory: `warm` then loads its directory object,
-  /// and `evict` removes its bundles.
+  /// The file size in bytes. A size of 0 marks a directory, whose object `warm` loads. For `evict`
+  /// and `check`, it marks one pack of a directory, and `change` is the upper half of its ID.
   public var size: UInt64
 
   /// Creates a file entry.

@@ -8,14 +8,17 @@ import VFS
 
 /// The files at or below some paths to which a job applies, and those that it has to skip.
 ///
-/// Symbolic links are followed within their export, and each file is listed once. For `warm` and
-/// `evict`, the list includes the directories of exports with `serve.metadata`, with a size of 0.
+/// Symbolic links are followed within their export, and each file is listed once. With
+/// `serve.metadata`, the list includes the directories for `warm`, and their packs of small files
+/// for `evict` and `check`.
 struct FileSelection: Sendable {
   private(set) var files: [JobFile] = []
   private(set) var skipped = JobDocument.Skipped()
   /// Whether a file has just been written, so that peers cannot fetch it yet.
   private(set) var hasUnsettled = false
   private var handles: Set<NfsFh4> = []
+  /// The directories whose packs belong to the job.
+  private var directories: Set<[UInt8]> = []
 
   /// Lists the files. May block on disk I/O.
   init(_ paths: [String], for action: JobAction, in tree: PosixTree) throws(AdminRefusal) {
@@ -32,12 +35,17 @@ struct FileSelection: Sendable {
       }
       guard isWhole else { throw MetadataCluster.tooManyFiles }
       // A small file is also cached in a bundle of its directory.
-      if action == .evict, top.type == .NF4REG, top.isMetadataServedByPeers,
+      if [.evict, .check].contains(action), top.type == .NF4REG, top.isMetadataServedByPeers,
         let size = try? tree.version(of: top).size, size <= DirectoryObject.Pack.fileLimitBytes
       {
-        add(try Self.object(at: real + "/..", in: tree).object, change: 0, size: 0)
+        let parent = try Self.object(at: real + "/..", in: tree).object
+        directories.insert(Array(parent.handle.bytes.readableBytesView))
       }
     }
+    files += tree.serveRules.distributed.packs(of: directories).map {
+      JobFile(handle: Data($0.directory).base64EncodedString(), change: $0.id, size: 0)
+    }
+    guard files.count <= JobTable.fileLimit else { throw MetadataCluster.tooManyFiles }
     guard files.isEmpty, !paths.isEmpty else { return }
     let example = skipped.examples.first.map { "\($0.path): \($0.reason)" }
     throw .absent("no cacheable files found: \(example ?? "all are empty")")
@@ -85,10 +93,12 @@ struct FileSelection: Sendable {
     _ object: PosixObject, at path: String, for action: JobAction, in tree: PosixTree
   ) throws(Nfsstat4) {
     let version = try tree.version(of: object)
+    guard handles.insert(object.handle).inserted else { return }
+    let handle = Array(object.handle.bytes.readableBytesView)
     if object.type == .NF4DIR {
-      guard object.isMetadataServedByPeers,
-        action == .evict || action == .warm && tree.serveRules.isPublic(object)
-      else { return }
+      guard object.isMetadataServedByPeers else { return }
+      if [.evict, .check].contains(action) { directories.insert(handle) }
+      guard action == .warm, tree.serveRules.isPublic(object) else { return }
     } else {
       guard version.size > 0 else { return }
       // A file that has just become private may still be cached or pinned.
@@ -98,12 +108,9 @@ struct FileSelection: Sendable {
       }
     }
     hasUnsettled = hasUnsettled || !version.isSettled
-    add(object, change: version.change, size: object.type == .NF4DIR ? 0 : version.size)
-  }
-
-  private mutating func add(_ object: PosixObject, change: Changeid4, size: UInt64) {
-    guard handles.insert(object.handle).inserted else { return }
-    let handle = Data(object.handle.bytes.readableBytesView).base64EncodedString()
-    files.append(JobFile(handle: handle, change: change, size: size))
+    files.append(
+      JobFile(
+        handle: Data(handle).base64EncodedString(), change: version.change,
+        size: object.type == .NF4DIR ? 0 : version.size))
   }
 }

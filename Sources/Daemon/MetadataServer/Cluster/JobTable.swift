@@ -85,7 +85,7 @@ struct JobTable: Sendable {
     jobs.append(
       Job(
         id: id, action: action, paths: paths, files: files, fileCount: files.count,
-        warmed: action == .warm ? Set(files.map(\.handle)) : [],
+        warmed: action.mayFetch ? Set(files.map(\.handle)) : [],
         totalBytes: files.reduce(0) { $0.addingReportingOverflow(Int(clamping: $1.size)).0 },
         bytesPerSecond: bytesPerSecond, issued: now,
         peers: Dictionary(peers.map { ($0, nil) }) { first, _ in first },
@@ -258,7 +258,7 @@ extension JobTable {
   mutating func restore(_ record: Record, files: [JobFile], clockStart: Duration) -> Bool {
     var job = Job(
       id: record.id, action: record.action, paths: record.paths, files: files,
-      fileCount: record.fileCount, warmed: record.action == .warm ? Set(files.map(\.handle)) : [],
+      fileCount: record.fileCount, warmed: record.action.mayFetch ? Set(files.map(\.handle)) : [],
       totalBytes: record.totalBytes, bytesPerSecond: record.bytesPerSecond,
       issued: Instant(sinceOrigin: min(.zero, .seconds(record.issuedAt) - clockStart)),
       isCancelled: record.isCancelled, peers: [:], known: [:], copies: record.copies,
@@ -276,4 +276,9 @@ extension JobTable {
   var tableSizes: [TableSize] {
     [TableSize("jobs", jobs.count)]
   }
+}
+
+extension JobAction {
+  /// Whether peers fetch blocks for this action. `pin` does so for small files.
+  var mayFetch: Bool { self == .warm || self == .pin }
 }

@@ -59,8 +59,8 @@ extension MetadataCluster {
 
   /// Returns the files of a job.
   ///
-  /// For `warm`, this method waits two seconds and lists the files again if any has just been
-  /// written, because peers cannot fetch a file until that long after its last change.
+  /// For `warm` and `pin`, this method waits two seconds and lists the files again if any has just
+  /// been written, because peers cannot fetch a file until that long after its last change.
   func files(_ paths: [String], for action: JobAction) async throws(AdminRefusal) -> FileSelection {
     let tree = service.operations.fileSystem
     func list() async throws(AdminRefusal) -> FileSelection {
@@ -70,7 +70,7 @@ extension MetadataCluster {
       .get()
     }
     let found = try await list()
-    guard action == .warm, found.hasUnsettled,
+    guard action.mayFetch, found.hasUnsettled,
       (try? await Task.sleep(for: .nanoseconds(SettlingClock.settlingNanoseconds))) != nil
     else { return found }
     return try await list()

@@ -259,6 +259,9 @@ final class MetadataCluster: ClusterSource {
     if let copies = request.copies, copies < 1 || request.action != .warm || request.peers != nil {
       throw .invalid("copies must be at least 1, and is only for warming all peers")
     }
+    if let copies = request.copies, copies > peers.count {
+      throw .invalid("\(copies) copies need as many peers, but only \(peers.count) are reporting")
+    }
     let found = try await files(paths, for: request.action)
     let id = String(UInt64.random(in: 0x1000_0000...0xffff_ffff), radix: 16)
     do throws(JobTable.Refusal) {

@@ -274,15 +274,6 @@ final class ObjectReader: Sendable {
     }
   }
 
-  /// Removes bundles from RAM and disk.
-  /// - Returns: the number of their bytes that were on disk.
-  func evict(_ bundles: Set<ListedFile.Bundle>) -> Int {
-    let stored = bundles.filter { exchange.store.contains(firstBlock(of: .bundle($0))) }
-    let cached = bundles.filter { isCached(.bundle($0)) }
-    for bundle in cached { exchange.forget(firstBlock(of: .bundle(bundle)).version) }
-    return stored.reduce(0) { $0 + Int($1.byteCount) }
-  }
-
   /// Returns the name under which the block exchange moves an object, and the size of its header.
   private func blockFile(of object: ObjectID) -> (file: BlockFile, header: UInt64) {
     func file(_ name: ObjectName, size: Int) -> BlockFile {

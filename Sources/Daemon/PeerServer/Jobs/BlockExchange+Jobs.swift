@@ -5,28 +5,27 @@ import Synchronization
 /// The block and file operations that jobs use.
 extension BlockExchange {
   /// The result of verifying a cached block.
-  enum Finding {
+  enum Finding: Equatable {
     /// The block is not in the disk cache.
     case absent
-    /// The block matches the MDS's manifest.
-    case good
+    /// The block matches the MDS's manifest, and has this uncompressed size.
+    case good(bytes: Int)
     /// The block failed verification and was evicted.
     case corrupt
   }
 
   /// Reads a block from the disk cache and verifies it against the MDS's manifest. Blocks on disk
   /// I/O.
-  func verify(_ key: BlockKey, uncompressedBytes: Int) -> Finding {
+  func verify(_ key: BlockKey) -> Finding {
     guard store.contains(key) else { return .absent }
     guard let verifier = state.withLock({ $0.verifier }) else { return .absent }
+    let corruptCount = store.corruptCount
     guard let block = store.read(key) else {
-      // Either the read dropped a corrupt record, or the block was evicted just now.
-      return .corrupt
+      // The block may also have been evicted just now.
+      return store.corruptCount > corruptCount ? .corrupt : .absent
     }
-    if block.uncompressedBytes == uncompressedBytes, let wire = block.wire(index: key.index),
-      verifier.open(wire, as: key) != nil
-    {
-      return .good
+    if let wire = block.wire(index: key.index), verifier.open(wire, as: key) != nil {
+      return .good(bytes: block.uncompressedBytes)
     }
     store.drop(key)
     return .corrupt

@@ -130,12 +130,19 @@ actor JobRunner {
     _ bytes: Counter, by worker: JobWorker
   ) async {
     let evicted = worker.store.statistics.evicted
+    var packs: Set<UInt64> = []
     await withTaskGroup(of: Int.self) { group in
       var taken = 0
       for await entry in files {
         if Task.isCancelled { break }
         guard let file = file(entry) else {
           finished(id, JobWorker.Outcome(failure: "invalid filehandle"))
+          continue
+        }
+        if entry.size == 0, action != .warm {
+          // Packs are found by scanning the cache, so all of them are handled together.
+          packs.insert(entry.change)
+          finished(id, JobWorker.Outcome())
           continue
         }
         let share = worker.share(of: file, for: action)
@@ -148,6 +155,8 @@ actor JobRunner {
         }
       }
     }
+    let corruptCount = await worker.perform(action, packs: packs) { bytes.add($0) }.blocksCorrupt
+    jobs[id]?.progress.blocksCorrupt += corruptCount
     await worker.waitUntilWritten(jobs[id]?.warmed ?? [])
     if !Task.isCancelled { failEvictedFiles(id, since: evicted, by: worker) }
     end(id, isCancelled: Task.isCancelled)

@@ -1,5 +1,6 @@
 import AdminAPI
 import BlockStore
+import ClusterWire
 import NFSState
 import NFSv4
 import NIOCore
@@ -33,8 +34,8 @@ struct JobWorker: Sendable {
   let quotaBytes: Int
   /// Loads the object of a directory, if it has one.
   var warmDirectory: @Sendable (NfsFh4) async -> Void = { _ in }
-  /// Removes the bundles of a directory, and returns how many bytes they had on disk.
-  var evictBundles: @Sendable (NfsFh4) async -> Int = { _ in 0 }
+  /// Returns the exports whose small files are cached in bundles.
+  var bundledExports: @Sendable () -> [UInt32] = { [] }
   /// How long ago the peer registered, or nil if it is not connected to the MDS.
   var registrationAge: @Sendable () -> Duration? = { JobWorker.startupTime }
   /// For a `warm` job that spreads its files, the number of homes that get each block.
@@ -60,10 +61,9 @@ struct JobWorker: Sendable {
       await warmDirectory(file.handle)
       return Outcome()
     case .warm: return await warm(file, pace: pace, done: done)
-    case .check: return await check(file, done: done)
-    case .evict where file.size == 0:
-      done(await evictBundles(file.handle))
-      return Outcome()
+    case .check:
+      let keys = (0..<file.blockCount).lazy.map { BlockKey(version: file.version, index: $0) }
+      return await check(keys, done: done)
     case .evict:
       let held = heldBytes(file)
       for size in [file.blockBytes] + ReadAhead.pageSizes {
@@ -80,10 +80,34 @@ struct JobWorker: Sendable {
         return store.setPinned(isPinned, file.version.file)
           ? nil : "cannot write the list of pinned files; check the cache disk"
       }
-      if failure == nil { done(heldBytes(file)) }
-      return Outcome(failure: failure ?? nil)
+      if let failure { return Outcome(failure: failure) }
+      // A bundle gets a new name whenever its directory changes, so a pin cannot follow it.
+      if isPinned, file.size <= DirectoryObject.Pack.fileLimitBytes,
+        bundledExports().contains(file.id.export)
+      {
+        return await warm(file, pace: pace, done: done)
+      }
+      done(heldBytes(file))
+      return Outcome()
     case .drain, .undrain, .serveOn, .serveOff: return Outcome()
     }
+  }
+
+  /// Checks or evicts all cached bundles of some packs.
+  /// - Parameter packs: the upper halves of their IDs.
+  func perform(
+    _ action: JobAction, packs: Set<UInt64>, done: @escaping @Sendable (Int) -> Void
+  ) async -> Outcome {
+    guard !packs.isEmpty else { return Outcome() }
+    let keys = try? await threads.runIfActive {
+      store.heldKeys().filter { packs.contains($0.version.file.high) }
+    }
+    guard action == .evict else { return await check(keys ?? [], done: done) }
+    try? await threads.runIfActive {
+      for key in keys ?? [] { done(store.describe(key)?.uncompressedBytes ?? 0) }
+      _ = exchange.forget { packs.contains($0.high) }
+    }
+    return Outcome()
   }
 
   private func size(_ index: UInt32, of file: BlockFile) -> Int {
@@ -219,19 +243,15 @@ struct JobWorker: Sendable {
   // MARK: Checking
 
   private func check(
-    _ file: BlockFile, done: @escaping @Sendable (Int) -> Void
+    _ keys: some Sequence<BlockKey>, done: @escaping @Sendable (Int) -> Void
   ) async -> Outcome {
     var outcome = Outcome()
-    for index in 0..<file.blockCount {
+    for key in keys {
       if Task.isCancelled { break }
-      let key = BlockKey(version: file.version, index: index)
-      let bytes = size(index, of: file)
       // Verify one block at a time, so that client reads are not delayed.
-      let finding = try? await threads.runIfActive {
-        exchange.verify(key, uncompressedBytes: bytes)
-      }
+      let finding = try? await threads.runIfActive { exchange.verify(key) }
       if finding == .corrupt { outcome.blocksCorrupt += 1 }
-      if finding != .absent { done(bytes) }
+      if case .good(let bytes) = finding { done(bytes) }
     }
     return outcome
   }

@@ -280,8 +280,7 @@ final class MountServer: Sendable {
   }
 
   /// Loads all parts of a directory ahead of their first use. Not every directory has any.
-  /// - Parameter body: called with each part.
-  func warm(_ directory: NfsFh4, _ body: (Directory) -> Void = { _ in }) async {
+  func warm(_ directory: NfsFh4) async {
     await lease.catchUp()
     var (part, lastPart) = (UInt32(0), 0)
     while part <= lastPart, !Task.isCancelled {
@@ -291,18 +290,7 @@ final class MountServer: Sendable {
       guard case .found(let object) = lookup(directory, part: part) else { return }
       lastPart += object.pages.count + DirectoryObject.shardCount(pageCount: object.pages.count)
       part += 1
-      body(object)
     }
-  }
-
-  /// Removes the bundles that a directory's current objects list.
-  /// - Returns: the number of bytes that were on disk.
-  func evictBundles(of directory: NfsFh4) async -> Int {
-    var bundles = Set<ListedFile.Bundle>()
-    await warm(directory) { object in
-      bundles.formUnion(object.entries.compactMap(\.bundles).flatMap { [$0.alone, $0.shared] })
-    }
-    return reader.evict(bundles)
   }
 
   // MARK: Maintenance

@@ -136,7 +136,7 @@ struct PeerProcess {
         worker: JobWorker(
           reader: reader, exchange: exchange, store: store, threads: threads,
           quotaBytes: settings.cache.bytes, warmDirectory: { await server.mounts.warm($0) },
-          evictBundles: { await server.mounts.evictBundles(of: $0) },
+          bundledExports: { server.mounts.lease.exports ?? [] },
           registrationAge: {
             guard client.session.connection != nil else { return nil }
             return MonotonicClock.now() - client.state.withLock { $0.registeredAt }

@@ -124,6 +124,16 @@ public final class DistributedFiles: Sendable {
   /// Schedules a check whether peers may still hold the entries with these upper halves of IDs.
   public func suspect(_ ids: [UInt64]) { table.withLock { $0.suspect(ids) } }
 
+  /// Returns the packs that peers may hold of some directories, including superseded ones.
+  /// - Returns: the upper half of each pack's ID, with its directory's filehandle.
+  public func packs(of directories: Set<[UInt8]>) -> [(id: UInt64, directory: [UInt8])] {
+    guard !directories.isEmpty else { return [] }
+    return table.withLock { $0 }.records.compactMap { record in
+      guard !record.pack.isEmpty, let handle = record.source?.handle else { return nil }
+      return directories.contains(handle) ? (record.id, handle) : nil
+    }
+  }
+
   /// Whether a file is listed as public.
   public func isPublic(_ file: FileID) -> Bool {
     entry(file.high).map { $0.privateChange == nil } ?? false
