@@ -18,7 +18,7 @@ struct CacheCommand: ParsableCommand {
       the minimum. A recording should read its data at least twice.
       """)
 
-  @Argument(help: "A scenario, or a file from 'Tools/tune record'.", completion: .file())
+  @Argument(help: "A scenario, or a file from 'p2pnfs-tune record'.", completion: .file())
   var scenario: String
 
   @Option(
@@ -47,8 +47,8 @@ struct CacheCommand: ParsableCommand {
   }
 
   func validate() throws {
-    guard sizes.allSatisfy({ ByteSize($0)?.bytes ?? 0 >= 1 << 20 }) else {
-      throw ValidationError("--sizes: expected sizes of at least 1MiB, such as 100GiB")
+    guard sizes.allSatisfy({ ByteSize($0)?.bytes ?? 0 >= 16 << 20 }) else {
+      throw ValidationError("--sizes: expected sizes of at least 16MiB, such as 100GiB")
     }
     guard (1...1000).contains(epochs ?? 1) else {
       throw ValidationError("--epochs: expected 1 to 1000")
@@ -67,7 +67,7 @@ struct CacheCommand: ParsableCommand {
       ? Set(workload.plans.flatMap(\.blocks)).map(Int.init) : Array(0..<files.blockCount)
     let share = Double(blocks.reduce(0) { $0 + files.storedBytes(of: $1) } / nodeCount)
     let usual = [0.125, 0.25, 0.5, 0.75, 1, 1.25, 1.5, 2, 4].map {
-      max(1, Int($0 * share) >> 20) << 20
+      max(16, Int($0 * share) >> 20) << 20
     }
     let dataBytes = blocks.reduce(0) { $0 + files.uncompressedBytes(of: $1) }
     let progress = ProgressLine()
