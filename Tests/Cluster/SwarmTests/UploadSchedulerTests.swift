@@ -165,8 +165,19 @@ import Testing
       finish(token)
       if token > 100 { count += 1 }
     }
-    let expected: ClosedRange<Int> = near < 36 ? 8...12 : 20...20
+    let expected: ClosedRange<Int> = near < 36 ? 10...14 : 20...20
     #expect(expected.contains(count))
+  }
+
+  @Test("a single chunk for another rack is not held back")
+  func turn() {
+    var rackFirst = RackFirst()
+    for index in [UInt32(0)..<4, 40..<48].joined() {
+      let key = BlockKey(version: version(0), index: index)
+      #expect(rackFirst.holdsBack(key) == (index >= 44))
+      rackFirst.begin(
+        .init(token: 1, key: key, member: member(2), isDemand: true, bytes: 1, isFar: true))
+    }
   }
 
   @Test("another rack does not wait for stalled local uploads")
