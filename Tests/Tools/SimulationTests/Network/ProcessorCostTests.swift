@@ -43,6 +43,16 @@ import Testing
     #expect(arrival.isNear(.milliseconds(50), within: .milliseconds(1)))
   }
 
+  @Test("handshakes queue for the cores, and each connection pays once")
+  func handshakes() throws {
+    var cluster = cluster(ProcessorCost(cores: 1, perHandshake: .milliseconds(10)))
+    for source in [0, 2, 2] { cluster.send(source, bytes: 1, from: source, to: 1) }
+    cluster.run(until: .seconds(1))
+    let arrival = try #require(cluster.arrival(2, at: 1, from: 2))
+    #expect(arrival.isNear(.milliseconds(20), within: .milliseconds(1)))
+    #expect(cluster.traffic(of: 1).cpuNanoseconds == 20_000_000)
+  }
+
   @Test("more cores do not speed up the verification of one message")
   func latency() throws {
     var cluster = cluster(ProcessorCost(cores: 1000, receivePerGiB: .seconds(1024)))

@@ -31,8 +31,8 @@ topology:
   # for the last 24 MiB received; local reads take no time. Default: instantaneous and unlimited.
   disk: {read: 400MB/s, write: 200MB/s, latency: 100us, capacity: 10GiB}
   # A peer's cores, and the time of one core for each GiB and each message that the peer sends or
-  # receives. All connections share the cores. Default: messages cost no CPU time.
-  # cpu: {cores: 4, send_per_gib: 1s, receive_per_gib: 2s, per_message: 20us}
+  # receives, and for each handshake. All connections share the cores. Default: no CPU time.
+  # cpu: {cores: 4, send_per_gib: 1s, receive_per_gib: 2s, per_message: 20us, per_handshake: 3ms}
 
 # The metadata server is in a rack of peers (default rack-1), or with 'own' in a separate rack whose
 # uplink is rack_link. By default its link and cpu are the same as a peer's.

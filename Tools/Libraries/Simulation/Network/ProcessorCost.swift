@@ -1,8 +1,8 @@
-/// The CPU time that a node spends on reliable messages.
+/// The CPU time that a node spends on communication.
 ///
 /// All of a node's connections share its cores, in both directions, as they would share a link. A
 /// received message is also delayed by the time that one core needs for it, because a block is
-/// verified only when it is complete. Datagrams and local reads cost nothing.
+/// verified only when it is complete. Local reads cost nothing.
 public struct ProcessorCost: Hashable, Sendable {
   /// The number of cores, at least 1.
   public var cores: Int
@@ -10,18 +10,21 @@ public struct ProcessorCost: Hashable, Sendable {
   public var sendPerGiB: Duration
   /// The time of one core for each GiB received, including packet headers.
   public var receivePerGiB: Duration
-  /// The additional time of one core for each message sent or received.
+  /// The additional time of one core for each message or datagram sent or received.
   public var perMessage: Duration
+  /// The time of one core for the TLS handshake of a connection, at each end.
+  public var perHandshake: Duration
 
   /// Creates a cost. Omitted parts are free.
   public init(
     cores: Int, sendPerGiB: Duration = .zero, receivePerGiB: Duration = .zero,
-    perMessage: Duration = .zero
+    perMessage: Duration = .zero, perHandshake: Duration = .zero
   ) {
     self.cores = cores
     self.sendPerGiB = sendPerGiB
     self.receivePerGiB = receivePerGiB
     self.perMessage = perMessage
+    self.perHandshake = perHandshake
   }
 
   /// Returns the time that one core needs.

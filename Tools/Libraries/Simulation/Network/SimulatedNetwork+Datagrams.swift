@@ -20,6 +20,9 @@ extension SimulatedNetwork {
         return nil
       }
       moment = through
+      for node in [source, destination] {
+        moment += compute(\.perMessage, on: node, now: queue.nowNanoseconds)
+      }
     }
     let slot = allocate(
       Envelope(

@@ -100,12 +100,28 @@ extension SimulatedNetwork {
     } else {
       connections[index].state = .opening
       let roundTrip = 2 * latencyNanoseconds[connection.tier]
+      let delay = [connection.source, connection.destination].reduce(0) {
+        $0 + compute(\.perHandshake, on: $1, now: queue.nowNanoseconds)
+      }
       queue.schedule(
         SimulatedEvent(
           kind: .established, a: Int32(index), generation: connection.generation),
-        at: queue.nowNanoseconds + Int64(settings.connectRoundTrips) * roundTrip)
+        at: queue.nowNanoseconds + Int64(settings.connectRoundTrips) * roundTrip + delay)
     }
     if isStopped[Int(connection.source)] { limitToKernel(index) }
+  }
+
+  /// Occupies one of a node's cores, ahead of unstarted pieces.
+  /// - Returns: the nanoseconds until the work is done.
+  mutating func compute(_ work: KeyPath<ProcessorCost, Duration>, on node: Int32, now: Int64)
+    -> Int64
+  {
+    guard let cost = topology.nodes[Int(node)].processor else { return 0 }
+    let (link, time) = (firstProcessor + Int(node), cost[keyPath: work].wholeNanoseconds)
+    let start = max(now, links[link].reservedUntil)
+    links[link].reservedUntil = start + time / Int64(cost.cores)
+    traffic[Int(node)].cpuNanoseconds += time
+    return start + time - now
   }
 
   /// Completes a handshake.
@@ -214,8 +230,8 @@ extension SimulatedNetwork {
         links[link].current = index
         links[link].currentBytes = bytes
         links[link].currentGeneration = connections[Int(flow.connection)].generation
-        links[link].busyUntil =
-          max(now, links[link].reservedUntil) + nanoseconds(forNext: bytes, of: flow)
+        let time = nanoseconds(forNext: bytes, of: flow)
+        links[link].busyUntil = max(now, links[link].reservedUntil) + time
         queue.schedule(
           SimulatedEvent(kind: .forwarded, a: Int32(link)), at: links[link].busyUntil)
         return
@@ -226,7 +242,7 @@ extension SimulatedNetwork {
   }
 
   /// Returns how long a piece occupies its link or processor.
-  private func nanoseconds(forNext bytes: Int, of flow: SimulatedFlow) -> Int64 {
+  private mutating func nanoseconds(forNext bytes: Int, of flow: SimulatedFlow) -> Int64 {
     let node = Int(flow.link) - firstProcessor
     guard node >= 0, let cost = topology.nodes[node].processor else {
       return transferNanoseconds(bytes, bytesPerSecond: links[Int(flow.link)].bytesPerSecond)
@@ -238,8 +254,9 @@ extension SimulatedNetwork {
       slot = Int(envelopes[slot].next)
     }
     let isReceiving = node == Int(connection.destination)
-    return cost.nanoseconds(bytes: bytes, messages: messages, isReceiving: isReceiving)
-      / Int64(cost.cores)
+    let time = cost.nanoseconds(bytes: bytes, messages: messages, isReceiving: isReceiving)
+    traffic[node].cpuNanoseconds += time
+    return time / Int64(cost.cores)
   }
 
   // MARK: - Endpoints

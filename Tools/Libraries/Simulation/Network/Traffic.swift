@@ -67,6 +67,8 @@ public struct NodeTraffic: Hashable, Sendable {
   public var receivedDatagramBytes = 0
   /// The number of sent datagrams that the network lost.
   public var lostDatagramCount = 0
+  /// The CPU time that the traffic took, according to the node's ``ProcessorCost``.
+  public var cpuNanoseconds: Int64 = 0
 }
 
 /// The reliable messages that were delivered from one node to another.

@@ -60,6 +60,9 @@ extension StormCounters {
       peer.readCount = state.reader.readCount
       peer.stallSeconds = state.reader.stalls.map { Double($0) / 1e9 }
       peer.readBytes = state.reader.usedBytes
+      if scenario.topology.nodes[node].processor != nil {
+        peer.cpuSeconds = Double(cluster.traffic(of: node).cpuNanoseconds) / 1e9
+      }
       peer.longestStallSeconds =
         disturbed.contains(node)
         ? 0 : Double(state.reader.longestStallNanoseconds(at: now)) / 1e9

@@ -30,6 +30,8 @@ public struct StormCounters: Hashable, Sendable, Codable {
     public var stallSeconds: [Double]
     /// The uncompressed bytes read, indexed by the raw value of ``ReadSource``.
     public var readBytes: [Int]
+    /// The simulated CPU time, or nil if the peer has no ``ProcessorCost``.
+    public var cpuSeconds: Double?
 
     /// Creates a peer with a start time and zero counters.
     public init(name: String, startSeconds: Double) {

@@ -19,6 +19,9 @@ extension StormReport {
     if let lateFromMDSFraction {
       rows.append(("late joiners' bytes from the MDS", Self.percent(lateFromMDSFraction)))
     }
+    if let peerCPUSeconds {
+      rows.append(("CPU time of a peer, mean", Self.seconds(peerCPUSeconds)))
+    }
     rows += [
       ("max / mean upload of peers", Self.ratio(uploadMaxOverMean)),
       ("p50 finish", Self.seconds(p50FinishSeconds)),

@@ -28,6 +28,8 @@ public struct StormReport: Hashable, Sendable, Codable {
   /// The ratio of the most bytes uploaded by any peer to the mean; nil if no peer uploaded
   /// anything.
   public var uploadMaxOverMean: Double?
+  /// The mean CPU time of a peer; nil unless the scenario sets CPU costs.
+  public var peerCPUSeconds: Double?
   /// The p50 duration of the readers that finished, excluding late joiners.
   public var p50FinishSeconds: Double?
   /// The p99 duration of the same readers.
@@ -91,6 +93,8 @@ public struct StormReport: Hashable, Sendable, Codable {
     let uploads = counters.peers.map { Double($0.uploadedBytes) }
     uploadMaxOverMean = Self.quotient(
       uploads.max(), uploads.reduce(0, +) / Double(max(1, uploads.count)))
+    let cpu = counters.peers.compactMap(\.cpuSeconds)
+    peerCPUSeconds = Self.quotient(cpu.reduce(0, +), Double(cpu.count))
     let times = counters.peers.filter { !$0.isLate }.compactMap { peer in
       peer.finishSeconds.map { $0 - peer.startSeconds }
     }.sorted()

@@ -123,7 +123,7 @@ extension ProcessorCost {
   fileprivate init?(in parent: Section, _ usual: ProcessorCost? = nil) {
     guard parent.has("cpu") else { return nil }
     let section = parent.section(
-      "cpu", keys: ["cores", "send_per_gib", "receive_per_gib", "per_message"])
+      "cpu", keys: ["cores", "send_per_gib", "receive_per_gib", "per_message", "per_handshake"])
     func time(_ key: String) -> Duration? {
       guard let duration = section.duration(key) else { return nil }
       if duration > .seconds(3600) { section.refuse(key, expected: "a duration of at most 1h") }
@@ -134,6 +134,7 @@ extension ProcessorCost {
     sendPerGiB = time("send_per_gib") ?? sendPerGiB
     receivePerGiB = time("receive_per_gib") ?? receivePerGiB
     perMessage = time("per_message") ?? perMessage
+    perHandshake = time("per_handshake") ?? perHandshake
   }
 }
 
