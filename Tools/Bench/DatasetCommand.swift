@@ -12,8 +12,8 @@ struct DatasetCommand: AsyncParsableCommand {
     abstract: "Read data sets with a PyTorch DataLoader and with pyarrow in Linux clients.",
     discussion: """
       In each epoch, every node mounts the export and reads its random share of the images or tar \
-      shards. The other formats measure sparse reads, identical bytes and new files. All results are \
-      compared with those on the server. docs/reference/benchmarks.md explains the table.
+      shards. The other formats measure sparse reads, identical bytes and new files. All results \
+      are compared with those on the server. docs/reference/benchmarks.md explains the table.
       """)
 
   enum Format: String, CaseIterable, Codable, ExpressibleByArgument {
