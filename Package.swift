@@ -243,7 +243,7 @@ let package = Package(
       .daemon, "AdminServer",
       [
         "AdminAPI", "CResources", "Placement", "Settings", "Swarm", "Telemetry", hummingbird,
-        hummingbirdCore, lifecycle, logging, nioCore, nioHTTPTypes, nioSSL, nioTLS,
+        hummingbirdCore, lifecycle, logging, nioCore, nioHTTPTypes, nioPosix, nioSSL, nioTLS,
       ], exclude: ["Dashboard/dashboard.html", "Dashboard/openapi.json"]),
     library(
       .daemon, "MetadataServer",
@@ -268,8 +268,8 @@ let package = Package(
     program(
       "p2pnfsd",
       [
-        "AdminServer", "CLinux", "CStaticRuntime", "MetadataServer", "NodeIdentity", "PeerServer",
-        "Settings", "Support", "Telemetry", arguments, lifecycle, logging,
+        "AdminServer", "CLinux", "CStaticRuntime", "MetadataServer", "NodeIdentity", "ONCRPC",
+        "PeerServer", "Settings", "Support", "Telemetry", arguments, lifecycle, logging,
       ], path: "Sources/Daemon/p2pnfsd", linked: staticRuntime),
 
     library(.tools, "Terminal", ["Support"]),
@@ -500,7 +500,7 @@ let package = Package(
         "AdminAPI", "Lab", "LabTraits", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "TestHistory",
         "XDR", nioCore,
       ]),
-    tests(.base, "SupportTests", ["Support"]),
+    tests(.base, "SupportTests", ["Support", nioCore, nioEmbedded]),
     tests(
       .cluster, "SwarmTests", ["Availability", "Placement", "Support", "Swarm", "TestSupport"]),
     tests(.base, "TelemetryTests", ["Telemetry", logging]),

@@ -43,10 +43,10 @@ cache:
   # all nodes, because peers cannot share blocks of different sizes. Changing it invalidates the
   # cache. Default 256KiB.
   block_bytes: 256KiB
-  # The size of the memory cache for decompressed blocks, in bytes. It serves small random reads.
-  # While the disk is behind, blocks that wait to be written take up to half of it.
-  # The process also needs 64 MiB for blocks in transit, and memory for the indexes of its disk
-  # cache and of other peers' blocks. Default 256MiB.
+  # The memory for blocks, in bytes. Memory that is not needed for transfers or the disk write queue
+  # caches decompressed blocks. Transfers take up to 32MiB even if this is less. The peer uses at
+  # most half of its cgroup's limit, because it also needs memory for the indexes of its disk cache
+  # and of other peers' blocks. Default 256MiB.
   memory_bytes: 256MiB
   # The free space to leave on the cache's file system, even below "bytes". Default 1GiB.
   free_space_floor: 1GiB
@@ -129,6 +129,9 @@ limits:
   # with few connections, so that no host can lock out the others. Each connection uses a file
   # descriptor (raise LimitNOFILE accordingly) and tens of kilobytes. Default 16384.
   connections: 16384
+  # The number of threads that serve clients. The same number again download blocks. Default: the
+  # number of processors that the peer may use.
+  # threads: 8
 
 gossip:
   # The UDP address for gossip. With 0.0.0.0, the peer announces the address from "advertise". Port

@@ -1,7 +1,7 @@
 import Glibc
 
 /// Reads CLOCK_MONOTONIC, in nanoseconds.
-@inlinable public func monotonicNanoseconds() -> UInt64 {
+public func monotonicNanoseconds() -> UInt64 {
   var time = timespec()
   clock_gettime(CLOCK_MONOTONIC, &time)
   return UInt64(time.tv_sec) &* 1_000_000_000 &+ UInt64(time.tv_nsec)

@@ -19,43 +19,37 @@ public struct AnnouncementBudget: Sendable {
   static let deltasPerSecond = 12.0
   /// Above this cluster size, members take turns.
   static let smallClusterLimit = 120
-  /// The minimum number of seconds between announcements. A cluster of n members uses n if that is
-  /// larger.
-  static let announcementSeconds = 10
+  /// The time between rounds of periodic work, less a tolerance for late ticks.
+  private static let period = interval * 3.5
 
   private var tokens = Self.burst
-  private var tickCount: UInt64 = 0
-  private var announcedAt = Instant.zero
+  private var tickedAt: Instant?
+  private var periodicAt = Instant.zero
   /// The elapsed fraction of the interval between two turns, in 0..<1.
   private var round: Double
 
   /// - Parameter seed: a random number that staggers the members' turns.
   public init(seed: UInt64) { round = Double(seed % 65_536) / 65_536 }
 
-  /// Advances the budget. Call it once every `interval`.
+  /// Advances the budget. Call it once every `interval`, or less often while idle.
   /// - Parameter memberCount: the cluster size, including this member.
   /// - Returns: whether a delta may be sent now, and whether the periodic work is due (five times a
-  ///   second): reporting the load, repeating the announcement and pulling missed changes.
-  public mutating func tick(memberCount: Int) -> (maySendDelta: Bool, isPeriodicWorkDue: Bool) {
-    let share = Self.deltasPerSecond / Double(max(1, memberCount)) * (Self.interval / .seconds(1))
+  ///   second): reporting the load and pulling missed changes.
+  public mutating func tick(
+    memberCount: Int, now: Instant
+  ) -> (maySendDelta: Bool, isPeriodicWorkDue: Bool) {
+    let elapsed = exchange(&tickedAt, with: now).map { now - $0 } ?? Self.interval
+    let share = Self.deltasPerSecond / Double(max(1, memberCount)) * elapsed.inSeconds
     tokens = min(Self.burst, tokens + share)
     round += share
     let hasTurn = round >= 1
     round.formTruncatingRemainder(dividingBy: 1)
-    tickCount &+= 1
+    let isDue = now - periodicAt >= Self.period
+    if isDue { periodicAt = now }
     let maySendDelta = memberCount <= Self.smallClusterLimit ? tokens >= 1 : hasTurn
-    return (maySendDelta, tickCount.isMultiple(of: 4))
+    return (maySendDelta, isDue)
   }
 
   /// Records that a delta was sent.
   public mutating func recordDeltaSent() { tokens = max(0, tokens - 1) }
-
-  /// Returns whether the availability summary should be broadcast again, for members that missed
-  /// the last delta.
-  public func isAnnouncementDue(memberCount: Int, now: Instant) -> Bool {
-    now - announcedAt >= .seconds(max(Self.announcementSeconds, memberCount))
-  }
-
-  /// Records that the summary was broadcast.
-  public mutating func announced(now: Instant) { announcedAt = now }
 }

@@ -27,6 +27,8 @@ public struct AvailabilityView: Sendable {
     var chargedBytes = 0
     /// Whether a limit caused one of its claims to be dropped since the last pull began.
     var isClipped = false
+    /// Whether the newest payload only repeated the summary, so that nothing was left to announce.
+    var isQuiet = false
 
     mutating func record(_ summary: AvailabilitySummary) {
       if let announced, announced.generation == summary.generation {
@@ -116,6 +118,13 @@ public struct AvailabilityView: Sendable {
     return holders
   }
 
+  /// Returns whether a member's announcements are complete and include no block of a version.
+  public func rulesOut(_ member: MemberID, holding version: FileVersion) -> Bool {
+    guard let slot = slots[member], let state = states[slot] else { return false }
+    return state.isQuiet && state.announced?.digest == state.digest
+      && claims.blocks(of: version, claimedBy: slot).isEmpty
+  }
+
   private func trusted(_ slots: [Int]) -> [MemberID] {
     slots.compactMap { states[$0]?.id }.filter { !trust.isDistrusted($0) }
   }
@@ -148,6 +157,9 @@ public struct AvailabilityView: Sendable {
     advance(to: now)
     guard let slot = slot(adding: member) else { return }
     states[slot]?.record(delta.summary)
+    if states[slot]?.announced == delta.summary {
+      states[slot]?.isQuiet = delta.added.isEmpty && delta.removed.isEmpty
+    }
     trust.lift(by: delta, from: member)
     if let pulled = states[slot]?.pulledSequence, delta.summary.sequence > pulled {
       for entry in delta.removed { update(slot, entry.version) { $0.subtract(entry.blocks) } }

@@ -149,10 +149,10 @@ public struct Holdings: Sendable {
 
   // MARK: Gossip
 
-  /// A gossip payload that only repeats the summary, or nil if changes are pending or nothing is
-  /// held. Broadcast it every few seconds; it is the only way to detect the loss of the last delta.
+  /// A gossip payload that only repeats the summary, or nil if changes are pending.
+  /// Send it with every probe; it is the only way to detect the loss of the last delta.
   public var reminder: [UInt8]? {
-    guard pending.isEmpty, summary.sequence == sentSequence, blockCount > 0 else { return nil }
+    guard pending.isEmpty, summary.sequence == sentSequence else { return nil }
     return AvailabilityDelta(summary: summary).encoded
   }
 

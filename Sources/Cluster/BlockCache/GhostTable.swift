@@ -1,19 +1,20 @@
 import Support
 
-/// Remembers when blocks were evicted or turned away, by 32-bit fingerprints of their keys.
+/// Remembers when blocks were evicted, turned away or read, by 32-bit fingerprints of their keys.
 ///
 /// The table is direct-mapped and has a fixed size, so entries age by being overwritten. A false
 /// positive only makes the cache keep one block longer than it should.
-struct GhostTable: Sendable {
+public struct GhostTable: Sendable {
   private static let tick = Duration.milliseconds(10)
   private var slots: ContiguousArray<(fingerprint: UInt32, ticks: UInt32)>
 
   /// Creates a table for about `expectedCount` blocks, with 1,024 to 1,048,576 slots of 8 bytes.
-  init(expectedCount: Int) {
+  public init(expectedCount: Int) {
     slots = ContiguousArray(repeating: (0, 0), count: min(max(expectedCount, 1024), 1 << 20))
   }
 
-  mutating func add(_ key: BlockKey, now: Instant = .zero) {
+  /// Remembers a key, in place of another one if necessary.
+  public mutating func add(_ key: BlockKey, now: Instant = .zero) {
     let (index, fingerprint) = locate(key)
     slots[index] = (fingerprint, Self.ticks(now))
   }
@@ -24,6 +25,9 @@ struct GhostTable: Sendable {
     guard slots[index].fingerprint == fingerprint else { return nil }
     return Self.tick * (Int(Self.ticks(now) &- slots[index].ticks) + 1)
   }
+
+  /// Returns whether the table has a key.
+  public func contains(_ key: BlockKey) -> Bool { age(of: key, now: .zero) != nil }
 
   /// Removes `key` and returns whether it was present.
   mutating func take(_ key: BlockKey) -> Bool {

@@ -52,8 +52,6 @@ public struct MemoryTier: Sendable {
   /// The number of blocks evicted to free space.
   public private(set) var evicted: UInt64 = 0
 
-  /// The part of the capacity that is in use elsewhere.
-  private var reservedBytes = 0
   /// Blocks that were released early by `passOn`.
   private var readOnce: GhostTable
   private var directory = BlockDirectory()
@@ -95,9 +93,9 @@ public struct MemoryTier: Sendable {
     let buffer = plain.compact
     let (charged, overflow) = buffer.storageCapacity
       .addingReportingOverflow(Self.blockOverheadBytes)
-    guard !overflow, charged <= limitBytes - reservedBytes else { return }
+    guard !overflow, charged <= limitBytes else { return }
     if let old = directory.versionToEvict(of: key.version) { removeAll(version: old) }
-    while bytes > limitBytes - reservedBytes - charged { evictOne() }
+    while bytes > limitBytes - charged { evictOne() }
     guard let slot = directory.add(key) else { return }
     let row = Row(
       buffer: buffer, chargedBytes: charged, newer: BlockDirectory.none, older: newest,
@@ -110,10 +108,10 @@ public struct MemoryTier: Sendable {
     bytes += charged
   }
 
-  /// Keeps `byteCount` bytes of the capacity free until the next call, evicting blocks if needed.
-  public mutating func reserve(_ byteCount: Int) {
-    reservedBytes = min(max(0, byteCount), limitBytes)
-    while bytes > limitBytes - reservedBytes { evictOne() }
+  /// Evicts blocks until `byteCount` bytes are freed or none is left.
+  public mutating func shed(_ byteCount: Int) {
+    let target = max(0, bytes - byteCount)
+    while bytes > target { evictOne() }
   }
 
   /// Records that `byteCount` bytes of the block were read.

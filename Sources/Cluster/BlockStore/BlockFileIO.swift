@@ -28,6 +28,9 @@ protocol BlockFileIO: Sendable {
   ) throws(BlockFileError)
   /// Reads `byteCount` bytes at `offset`, or fewer at the end of the file.
   func read(_ byteCount: Int, from file: CInt, at offset: Int) throws(BlockFileError) -> ByteBuffer
+  /// Like `read`, but bypasses the page cache if the file system allows that.
+  func readDirect(_ byteCount: Int, from file: OpenFile, at offset: Int) throws(BlockFileError)
+    -> ByteBuffer
   /// Reads `byteCount` bytes at `offset` from the page cache. Returns nil if the read would block.
   func readCached(_ byteCount: Int, from file: CInt, at offset: Int) -> ByteBuffer?
   /// Truncates the file at `offset`.
@@ -41,6 +44,12 @@ extension BlockFileIO {
     _ records: [RecordBytes], to file: OpenFile, at offset: Int, allowsBuffering: Bool
   ) throws(BlockFileError) {
     try writeThroughCache(records, to: file, at: offset)
+  }
+
+  func readDirect(_ byteCount: Int, from file: OpenFile, at offset: Int) throws(BlockFileError)
+    -> ByteBuffer
+  {
+    try read(byteCount, from: file.descriptor, at: offset)
   }
 
   func readCached(_ byteCount: Int, from file: CInt, at offset: Int) -> ByteBuffer? { nil }
@@ -81,11 +90,11 @@ final class SystemBlockFileIO: BlockFileIO {
   ) throws(BlockFileError) {
     if !allowsBuffering {
       let isWritten = try scratch.withLock { scratch throws(BlockFileError) in
-        try file.tail.append(
-          records, to: file.descriptor, at: offset, scratch: &scratch)
+        try file.tail.append(records, to: file, at: offset, scratch: &scratch)
       }
       if isWritten { return }
     }
+    file.hasBufferedRecords.store(true, ordering: .relaxed)
     try writeThroughCache(records, to: file, at: offset)
   }
 
@@ -144,6 +153,22 @@ final class SystemBlockFileIO: BlockFileIO {
       }
     }
     return buffer
+  }
+
+  func readDirect(_ byteCount: Int, from file: OpenFile, at offset: Int) throws(BlockFileError)
+    -> ByteBuffer
+  {
+    let (page, head) = (DirectTail.pageBytes, offset % DirectTail.pageBytes)
+    let wanted = (head + byteCount + page - 1) / page * page
+    // A buffer of this size is normally aligned. If not, this falls back to a buffered read.
+    var buffer = BufferPool.buffer(capacity: wanted)
+    if let direct = file.direct {
+      buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: wanted) {
+        max(0, pread(direct, $0.baseAddress, wanted, offset - head))
+      }
+    }
+    if let record = buffer.getSlice(at: head, length: byteCount) { return record }
+    return try read(byteCount, from: file.descriptor, at: offset)
   }
 
   func readCached(_ byteCount: Int, from file: CInt, at offset: Int) -> ByteBuffer? {

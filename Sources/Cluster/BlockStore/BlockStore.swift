@@ -74,6 +74,10 @@ public final class BlockStore: Sendable {
   let writer: SegmentWriter
   let corruption: CorruptionCounter
   private let reads: TimedBlockingCalls
+  /// The blocks that have been read from disk, as far as the page cache could still hold them.
+  private let recentReads = Mutex(GhostTable(expectedCount: 1 << 17))
+  /// The minimum size of a record that is read with O_DIRECT.
+  private static let directBytes = 64 << 10
   private let hits = Atomic<UInt64>(0)
   private let misses = Atomic<UInt64>(0)
   /// The number of blocks that were not admitted to the write queue.
@@ -129,9 +133,6 @@ public final class BlockStore: Sendable {
 
   /// The number of corrupt blocks that were found since the store was opened.
   public var corruptCount: UInt64 { corruption.count }
-
-  /// The memory that the blocks waiting for the disk occupy, in bytes.
-  public var queuedBytes: Int { state.withLock { $0.queue.bytes } }
 
   /// Returns whether the block is queued for writing or on disk. Never blocks on disk I/O.
   public func contains(_ key: BlockKey) -> Bool {
@@ -378,6 +379,13 @@ public final class BlockStore: Sendable {
     return block
   }
 
+  private func isFirstRead(_ key: BlockKey) -> Bool {
+    recentReads.withLock { reads in
+      defer { reads.add(key) }
+      return !reads.contains(key)
+    }
+  }
+
   /// Reads one record, and drops it from the index if that fails.
   /// - Parameters:
   ///   - key: the key that the record must have; nil if only its data is wanted.
@@ -395,16 +403,22 @@ public final class BlockStore: Sendable {
     let manifestEnd = RecordHeader.encodedBytes + BlockLimits.manifestBytes
     let byteCount = withData ? location.recordBytes : min(location.recordBytes, manifestEnd)
     let io = options.io
+    // Filling the page cache costs more than the read itself, and most blocks are read only once.
+    let isDirect =
+      byteCount >= Self.directBytes && !file.file.hasBufferedRecords.load(ordering: .relaxed)
+      && (key ?? link).map(isFirstRead) == true
     // Try the page cache first, to avoid a round trip to the thread that performs blocking reads.
     let cached =
-      reads.areOff
+      reads.areOff || isDirect
       ? nil
       : io.readCached(byteCount, from: file.file.descriptor, at: location.offset)
     let outcome: Result<ByteBuffer, BlockFileError>? =
       cached.map { .success($0) }
       ?? reads.run {
         Result { () throws(BlockFileError) in
-          try io.read(byteCount, from: file.file.descriptor, at: location.offset)
+          isDirect
+            ? try io.readDirect(byteCount, from: file.file, at: location.offset)
+            : try io.read(byteCount, from: file.file.descriptor, at: location.offset)
         }
       }
     func forget() -> Bool {

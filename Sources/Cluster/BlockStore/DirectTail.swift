@@ -1,4 +1,3 @@
-import CLinux
 import Glibc
 import NIOCore
 import Synchronization
@@ -15,9 +14,6 @@ final class DirectTail: Sendable {
   static let pageBytes = 4096
 
   private struct State {
-    /// A second descriptor for the segment, opened with O_DIRECT. Nil if not yet opened or not
-    /// supported.
-    var descriptor: CInt?
     var isPossible = true
     /// The end of the last record. `bytes` holds the contents of its page up to that point.
     var end = -1
@@ -25,12 +21,6 @@ final class DirectTail: Sendable {
   }
 
   private let state = Mutex(State())
-
-  deinit {
-    state.withLock { state in
-      if let descriptor = state.descriptor { close(descriptor) }
-    }
-  }
 
   /// Invalidates the cached page because the file changed at or after `offset`.
   func forget(from offset: Int) {
@@ -45,10 +35,10 @@ final class DirectTail: Sendable {
   ///   - scratch: the buffer in which pages are assembled.
   /// - Returns: false if the file system does not support direct writes. Nothing was written then.
   func append(
-    _ records: [RecordBytes], to file: CInt, at offset: Int, scratch: inout PageBuffer
+    _ records: [RecordBytes], to file: OpenFile, at offset: Int, scratch: inout PageBuffer
   ) throws(BlockFileError) -> Bool {
     try state.withLock { state throws(BlockFileError) in
-      guard let descriptor = Self.open(file, &state) else { return false }
+      guard state.isPossible, let descriptor = file.direct else { return false }
       let headBytes = offset % Self.pageBytes
       let start = offset - headBytes
       let recordBytes = records.reduce(0) {
@@ -61,7 +51,7 @@ final class DirectTail: Sendable {
         let head = UnsafeMutableRawBufferPointer(rebasing: pages[..<headBytes])
         if state.end == offset {
           head.copyBytes(from: state.bytes)
-        } else if pread(file, head.baseAddress, headBytes, start) != headBytes {
+        } else if pread(file.descriptor, head.baseAddress, headBytes, start) != headBytes {
           return false
         }
       }
@@ -82,19 +72,6 @@ final class DirectTail: Sendable {
     }
   }
 
-  private static func open(_ file: CInt, _ state: inout State) -> CInt? {
-    if let descriptor = state.descriptor { return descriptor }
-    guard state.isPossible else { return nil }
-    let descriptor = Glibc.open(
-      "/proc/self/fd/\(file)", O_WRONLY | CInt(CLINUX_O_DIRECT) | O_CLOEXEC)
-    guard descriptor >= 0 else {
-      state.isPossible = false
-      return nil
-    }
-    state.descriptor = descriptor
-    return descriptor
-  }
-
   private static func write(
     _ pages: Slice<UnsafeMutableRawBufferPointer>, to descriptor: CInt, at start: Int,
     _ state: inout State
@@ -112,8 +89,6 @@ final class DirectTail: Sendable {
         throw BlockFileError(operation: "pwrite", errno: EIO)
       } else if errno == EINVAL, done == 0 {
         state.isPossible = false
-        close(descriptor)
-        state.descriptor = nil
         return false
       } else if errno != EINTR {
         throw BlockFileError(operation: "pwrite", errno: errno)

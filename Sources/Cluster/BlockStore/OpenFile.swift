@@ -1,6 +1,7 @@
 import BlockCache
 import CLinux
 import Glibc
+import Synchronization
 
 /// A file descriptor that is closed when its last reference is released. A reader holds a
 /// reference, so a segment can safely be deleted during a read.
@@ -8,6 +9,23 @@ final class OpenFile: Sendable {
   let descriptor: CInt
   /// The state for O_DIRECT appends to a segment.
   let tail = DirectTail()
+  /// Whether records were appended through the page cache, which a direct read would have to flush.
+  let hasBufferedRecords = Atomic(false)
+  /// Nil until it is needed, and -1 if the file system does not support it.
+  private let directDescriptor = Mutex<CInt?>(nil)
+
+  /// A second descriptor for the file, opened with O_DIRECT; nil if that is not possible.
+  var direct: CInt? {
+    let direct = directDescriptor.withLock { direct in
+      let flags = O_RDWR | CInt(CLINUX_O_DIRECT) | O_CLOEXEC | CInt(CLINUX_O_NOATIME)
+      if direct == nil {
+        let opened = open("/proc/self/fd/\(descriptor)", flags)
+        if opened >= 0 || (errno != EMFILE && errno != ENFILE) { direct = opened }
+      }
+      return direct ?? -1
+    }
+    return direct >= 0 ? direct : nil
+  }
 
   init(descriptor: CInt) {
     self.descriptor = descriptor
@@ -24,7 +42,10 @@ final class OpenFile: Sendable {
     self.init(descriptor: descriptor)
   }
 
-  deinit { close(descriptor) }
+  deinit {
+    close(descriptor)
+    if let direct = directDescriptor.withLock({ $0 }), direct >= 0 { close(direct) }
+  }
 
   /// The length of the file in bytes.
   func byteCount() throws(BlockFileError) -> Int {

@@ -251,7 +251,16 @@ final class SegmentWriter: Sendable {
       for _ in targets { _ = state.queue.take() }
       return zip(blocks, targets)
     }
-    return run.map { Record($0.block, for: $0.key, at: $1) }
+    let pairs = Array(run)
+    // If blocks arrive faster than one thread can checksum them, others help.
+    let isBehind = state.withLock { $0.queue.bytes > 8 * Self.runLimit.bytes }
+    guard isBehind else { return pairs.map { Record($0.block, for: $0.key, at: $1) } }
+    let records = Mutex([Record?](repeating: nil, count: pairs.count))
+    DispatchQueue.concurrentPerform(iterations: pairs.count) { index in
+      let record = Record(pairs[index].0.block, for: pairs[index].0.key, at: pairs[index].1)
+      records.withLock { $0[index] = record }
+    }
+    return records.withLock { $0.compactMap { $0 } }
   }
 
   private func append(_ run: [Record]) -> Bool {

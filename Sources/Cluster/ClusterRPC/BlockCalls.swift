@@ -3,6 +3,7 @@ import NIOCore
 import ONCRPC
 import RPC
 import Support
+import Synchronization
 import Telemetry
 import XDR
 
@@ -81,11 +82,18 @@ public final class BlockCalls: Sendable {
 
   private let handler: any MemberCallHandler
   private let identity: IDENTIFY1res
+  private let connectionLimit: Int?
+  private let connections = Mutex<[ConnectionID: RPCConnection]>([:])
 
-  /// - Parameter identity: the reply to IDENTIFY.
+  /// - Parameters:
+  ///   - identity: the reply to IDENTIFY.
+  ///   - connectionLimit: the number of members' connections beyond which the one that has been
+  ///     quiet for longest is closed, once its calls have ended.
   public init(
-    handler: any MemberCallHandler, identity: IDENTIFY1res = IDENTIFY1res(member: 0, boot: 0)
+    handler: any MemberCallHandler, identity: IDENTIFY1res = IDENTIFY1res(member: 0, boot: 0),
+    connectionLimit: Int? = nil
   ) {
+    self.connectionLimit = connectionLimit
     self.handler = handler
     self.identity = identity
   }
@@ -95,6 +103,14 @@ public final class BlockCalls: Sendable {
     guard connection.identity.member != nil else { return }
     connection.keepUnsentBytesLow(BlockLinks.unsentBytes)
     connection.setCallsInFlight(Self.callsInFlight)
+    guard let connectionLimit else { return }
+    connections.withLock { connections -> RPCConnection? in
+      defer { connections[connection.id] = connection }
+      guard connections.count >= connectionLimit else { return nil }
+      // Spare new connections, whose first call has not arrived yet.
+      let heard = connections.mapValues { $0.lastHeard?.at ?? .distantFuture }
+      return heard.min { $0.value < $1.value }.flatMap { connections.removeValue(forKey: $0.key) }
+    }?.closeWhenIdle()
   }
 
   /// Handles a call of the block program.
@@ -123,7 +139,9 @@ public final class BlockCalls: Sendable {
 
   /// Releases the state of a closed connection.
   public func closed(_ connection: RPCConnection) {
-    if connection.identity.member != nil { handler.closed(connection) }
+    guard connection.identity.member != nil else { return }
+    connections.withLock { $0[connection.id] = nil }
+    handler.closed(connection)
   }
 
   private func dispatch(

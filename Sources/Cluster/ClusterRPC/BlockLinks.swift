@@ -23,9 +23,10 @@ public enum LinkError: Error, Hashable, Sendable {
 /// The pool of outgoing connections to other members. Connections are opened on first use,
 /// authenticated, and closed when idle.
 ///
-/// Each member gets two connections, one for blocks and one for control calls. On a low-bandwidth
-/// link a small reply queued behind a few blocks takes seconds, which would make a busy member look
-/// dead.
+/// Each member gets one connection for blocks and one for control calls. On a low-bandwidth link a
+/// small reply queued behind a few blocks takes seconds, which would make a busy member look dead.
+/// On a fast link, blocks are striped over further connections, because TLS uses only one thread
+/// for each.
 ///
 /// `keepOpen` opens connections in advance for a burst of reads.
 public final class BlockLinks: Sendable {
@@ -40,19 +41,22 @@ public final class BlockLinks: Sendable {
   public static let originLink = MemberID(.max)
   /// The maximum number of calls queued while a connection is being established.
   static let waitingLimit = 4096
-  /// The maximum number of connections. Beyond it, the least recently used is closed.
-  static let linkLimit = 2048
-  static let idleLimit = TimeAmount.seconds(120)
-  /// Gossip contacts another member every second, so this limits its connections to a few dozen.
-  static let gossipIdleLimit = TimeAmount.seconds(20)
-  /// The maximum timeout of a call. A link that has been idle this long therefore has no calls
-  /// outstanding.
+  /// The maximum number of connections. Beyond it, the least recently used is closed once its calls
+  /// have ended.
+  static let linkLimit = 256
+  /// The maximum number of connections for the blocks of one member.
+  private static let stripeLimit = 8
+  /// A member gets further stripes once it has sent this many bytes on the first. Brief transfers
+  /// from many members would otherwise multiply the handshakes.
+  private static let stripeAfterBytes: UInt64 = 16 << 20
+  /// The time without a call after which a connection is closed. Gossip over TCP contacts another
+  /// member every second, so this also limits its connections to a few dozen.
+  static let idleLimit = TimeAmount.seconds(20)
+  /// The maximum timeout of a call.
   public static let timeoutLimit = TimeAmount.seconds(30)
-  /// The idle time after which a connection that is kept open sends a NULL call.
-  static let keepAliveAfter = TimeAmount.seconds(60)
-  /// How long a member passed to `keepOpen` may send nothing before a connection to it is tested. A
-  /// longer value notices a new firewall rule later.
-  static let testAfter = TimeAmount.seconds(8)
+  /// The time between tests of the connections that are kept open, which take turns. A longer time
+  /// notices a new firewall rule later.
+  static let testInterval = TimeAmount.seconds(7)
   /// Maximum number of failing members that one call of `retryFailing` connects to.
   static let retryLimit = 8
   static let connectTimeout = TimeAmount.milliseconds(1500)
@@ -75,18 +79,19 @@ public final class BlockLinks: Sendable {
   }
 
   /// The kind of traffic that a connection carries.
-  private enum Lane: CaseIterable, Sendable {
+  private enum Lane: Hashable, Sendable {
     case control
-    /// FETCH, and the calls that must not overtake it.
-    case blocks
+    /// FETCH and CANCEL. A CANCEL that overtakes its FETCH on another stripe wastes one block.
+    case blocks(stripe: Int)
     /// A connection for gossip datagrams, used only while UDP is blocked.
     case gossip
 
-    static let exchange: [Lane] = [.control, .blocks]
+    static let kept: [Lane] = [.control, .blocks(stripe: 0)]
+    static let all: [Lane] = [.control, .gossip] + (0..<stripeLimit).map(Lane.blocks)
 
-    init(_ procedure: BlockProtocol.Procedure) {
+    init(_ procedure: BlockProtocol.Procedure, stripe: Int) {
       switch procedure {
-      case .FETCH, .CANCEL: self = .blocks
+      case .FETCH, .CANCEL: self = .blocks(stripe: stripe % stripeLimit)
       case .GOSSIP: self = .gossip
       default: self = .control
       }
@@ -108,6 +113,8 @@ public final class BlockLinks: Sendable {
     var lastUse: NIODeadline
     /// Distinguishes a link from a later one to the same member.
     var generation: UInt64
+
+    var isOpen: Bool { if case .open = state { true } else { false } }
   }
 
   private struct State: Sendable {
@@ -115,6 +122,9 @@ public final class BlockLinks: Sendable {
     var nextGeneration: UInt64 = 1
     var isClosed = false
     var failures = LinkFailures()
+    /// The links that `keepOpen` exempts from expiry, and when it last tested one.
+    var kept: Set<Name> = []
+    var testedAt = NIODeadline.now()
   }
 
   /// The next step of a call.
@@ -129,31 +139,28 @@ public final class BlockLinks: Sendable {
   /// This member's certificates.
   public let security: any ConnectionSecurity
   private let group: any EventLoopGroup
+  private let control: ControlLoop
   private let recordBytes: Int
   private let silenceLimit: TimeAmount
   private let logger: Logger
   private let addresses = Mutex<[MemberID: (host: String, port: Int)]>([:])
-  private let hooks = Mutex(Hooks())
   private let state = Mutex(State())
-
-  /// Swift wraps a closure in another thunk at each access if the closure is itself the value of a
-  /// `Mutex`. Storing it in a field avoids that.
-  private struct Hooks {
-    var onClosed: (@Sendable (MemberID) -> Void)?
-  }
 
   /// - Parameters:
   ///   - local: this member's ID.
+  ///   - control: runs the connections that carry no blocks, and extends the timeouts.
   ///   - recordBytes: the maximum size of a reply.
   ///   - silenceLimit: a connection is closed if a call times out and nothing has been received for
   ///     this long.
   public init(
     local: MemberID, security: any ConnectionSecurity, group: any EventLoopGroup,
-    recordBytes: Int = 2 << 20, silenceLimit: TimeAmount = BlockLinks.silenceLimit, logger: Logger
+    control: ControlLoop? = nil, recordBytes: Int = 2 << 20,
+    silenceLimit: TimeAmount = BlockLinks.silenceLimit, logger: Logger
   ) {
     self.local = local
     self.security = security
     self.group = group
+    self.control = control ?? ControlLoop(group.next())
     self.recordBytes = recordBytes
     self.silenceLimit = silenceLimit
     self.logger = logger
@@ -164,11 +171,9 @@ public final class BlockLinks: Sendable {
     addresses.withLock { $0[member] = address }
   }
 
-  /// Sets the handler that is called when a connection to a member breaks or cannot be established
-  /// for a call.
-  public func onClosed(_ body: @escaping @Sendable (MemberID) -> Void) {
-    hooks.withLock { $0.onClosed = body }
-  }
+  /// The number of stripes that can run in parallel. Half of the processors are left for the other
+  /// stages of a read; without a free one, a further stripe only costs context switches.
+  public var stripeCount: Int { min(Self.stripeLimit, (Array(group.makeIterator()).count + 1) / 2) }
 
   /// The number of connections.
   public var count: Int { state.withLock { $0.links.count } }
@@ -177,8 +182,9 @@ public final class BlockLinks: Sendable {
   /// no connection or nothing has arrived.
   public func lastHeard(from member: MemberID) -> (at: NIODeadline, byteCount: UInt64)? {
     let connections = state.withLock { state in
-      Lane.exchange.compactMap { lane -> RPCConnection? in
-        guard case .open(let connection) = state.links[Name(member: member, lane: lane)]?.state
+      Lane.all.compactMap { lane -> RPCConnection? in
+        guard lane != .gossip,
+          case .open(let connection) = state.links[Name(member: member, lane: lane)]?.state
         else { return nil }
         return connection
       }
@@ -191,13 +197,15 @@ public final class BlockLinks: Sendable {
   /// Calls a procedure on a member. Safe to call from any thread.
   /// - Parameters:
   ///   - address: where to connect if the member has no address set.
+  ///   - stripe: selects the connection of a FETCH or CANCEL, from 0.
   ///   - completion: called once, now or later, on any thread.
   public func call(
     _ member: MemberID, _ procedure: BlockProtocol.Procedure, _ arguments: some XDRCodable,
-    at address: GossipEndpoint? = nil, timeout: TimeAmount, completion: @escaping Completion
+    at address: GossipEndpoint? = nil, stripe: Int = 0, timeout: TimeAmount,
+    completion: @escaping Completion
   ) {
     call(
-      Name(member: member, lane: Lane(procedure)),
+      name(member, procedure, stripe: stripe),
       Waiting(procedure: procedure, body: arguments.xdr, timeout: timeout) { completion($1) },
       at: address)
   }
@@ -211,12 +219,12 @@ public final class BlockLinks: Sendable {
   ///     on any thread. If the member rejects the call, every offset fails.
   public func call(
     _ member: MemberID, _ procedure: BlockProtocol.Procedure, _ arguments: some XDRCodable,
-    replyCount: Int, timeout: TimeAmount,
+    replyCount: Int, stripe: Int = 0, timeout: TimeAmount,
     completion: @escaping @Sendable (_ offset: Int, Result<ByteBuffer, LinkError>) -> Void
   ) {
     precondition((1...Self.replyLimit).contains(replyCount), "a call with \(replyCount) replies")
     call(
-      Name(member: member, lane: Lane(procedure)),
+      name(member, procedure, stripe: stripe),
       Waiting(
         procedure: procedure, body: arguments.xdr, replyCount: replyCount, timeout: timeout,
         completion: completion))
@@ -230,19 +238,19 @@ public final class BlockLinks: Sendable {
   /// a thirtieth of the bandwidth of one that has seen it empty. Its downloader would be classified
   /// as slow and would delay every peer downstream.
   public func keepOpen(to members: some Sequence<MemberID>) {
-    let now = NIODeadline.now()
-    for member in members {
-      let isQuiet = lastHeard(from: member).map { now - $0.at > Self.testAfter } ?? true
-      for lane in Lane.exchange {
-        let name = Name(member: member, lane: lane)
-        let isDue = state.withLock { state in
-          guard let link = state.links[name] else { return true }
-          let isTested = isQuiet && lane == .control
-          return now - link.lastUse > (isTested ? Self.testAfter : Self.keepAliveAfter)
-        }
-        if isDue { callNull(name) }
-      }
+    let (now, names) = (NIODeadline.now(), members.flatMap { id in Lane.kept.map { (id, $0) } })
+    let due = state.withLock { state -> [Name] in
+      state.kept = Set(names.map(Name.init))
+      let missing = state.kept.filter { state.links[$0] == nil }
+      let open = state.kept.compactMap { name in state.links[name].map { (name, $0.lastUse) } }
+      // The MDS is tested by the reports to it.
+      guard now - state.testedAt >= Self.testInterval,
+        let (oldest, _) = open.filter({ $0.0.member != Self.originLink }).min(by: { $0.1 < $1.1 })
+      else { return Array(missing) }
+      state.testedAt = now
+      return missing + [oldest]
     }
+    for name in due { callNull(name) }
   }
 
   /// The failed connections to live members so far.
@@ -263,10 +271,18 @@ public final class BlockLinks: Sendable {
     for (member, _) in due.prefix(Self.retryLimit) {
       // Test with a new connection, because a firewall may still pass established ones.
       let lane = state.withLock { state in
-        Lane.allCases.first { state.links[Name(member: member, lane: $0)] == nil }
+        (Lane.kept + [.gossip]).first { state.links[Name(member: member, lane: $0)] == nil }
       }
       if let lane { callNull(Name(member: member, lane: lane)) }
     }
+  }
+
+  private func name(_ member: MemberID, _ procedure: BlockProtocol.Procedure, stripe: Int) -> Name {
+    let first = Name(member: member, lane: Lane(procedure, stripe: 0))
+    guard stripe > 0, case .open(let connection) = state.withLock({ $0.links[first]?.state }),
+      connection.lastHeard?.byteCount ?? 0 >= Self.stripeAfterBytes
+    else { return first }
+    return Name(member: member, lane: Lane(procedure, stripe: stripe))
   }
 
   private func callNull(_ name: Name) {
@@ -274,6 +290,8 @@ public final class BlockLinks: Sendable {
   }
 
   private func call(_ name: Name, _ waiting: Waiting, at address: GossipEndpoint? = nil) {
+    var surplus: Link?
+    defer { surplus.map(retire) }
     let next = state.withLock { state -> Next in
       guard !state.isClosed else { return .refuse }
       let now = NIODeadline.now()
@@ -288,6 +306,13 @@ public final class BlockLinks: Sendable {
           link.state = .connecting(queue)
           return .wait
         }
+      }
+      if state.links.count >= Self.linkLimit,
+        let oldest = state.links.lazy.filter({ $0.key.member != Self.originLink && $0.value.isOpen }
+        )
+        .min(by: { $0.value.lastUse < $1.value.lastUse })
+      {
+        surplus = state.links.removeValue(forKey: oldest.key)
       }
       let generation = state.nextGeneration
       state.nextGeneration += 1
@@ -316,7 +341,7 @@ public final class BlockLinks: Sendable {
   /// Closes the connections to a member that left or is no longer trusted.
   public func drop(_ member: MemberID) {
     let links = state.withLock { state in
-      Lane.allCases.compactMap { lane in
+      Lane.all.compactMap { lane in
         state.links.removeValue(forKey: Name(member: member, lane: lane))
       }
     }
@@ -325,24 +350,16 @@ public final class BlockLinks: Sendable {
 
   /// Closes idle connections. Call it periodically.
   public func expire(now: NIODeadline = .now()) {
-    let idle = state.withLock { state -> [Link] in
-      let unused = state.links.filter { link in
-        guard case .open = link.value.state else { return false }
-        if link.key.lane == .gossip { return now - link.value.lastUse > Self.gossipIdleLimit }
-        return now - link.value.lastUse > Self.idleLimit
-      }.keys
-      var surplus = state.links.count - unused.count - Self.linkLimit
-      var gone = Array(unused)
-      if surplus > 0 {
-        for (name, _) in state.links.sorted(by: { $0.value.lastUse < $1.value.lastUse })
-        where surplus > 0 && !gone.contains(name) {
-          gone.append(name)
-          surplus -= 1
-        }
-      }
-      return gone.compactMap { state.links.removeValue(forKey: $0) }
+    let idle = state.withLock { state in
+      state.links.filter { now - $0.value.lastUse > Self.idleLimit && !state.kept.contains($0.key) }
+        .keys.compactMap { state.links.removeValue(forKey: $0) }
     }
-    for link in idle { end(link) }
+    for link in idle { retire(link) }
+  }
+
+  private func retire(_ link: Link) {
+    guard case .open(let connection) = link.state else { return end(link) }
+    connection.closeWhenIdle()
   }
 
   private func end(_ link: Link) {
@@ -366,9 +383,9 @@ public final class BlockLinks: Sendable {
       do {
         let connection = try await RPCConnector.connect(
           to: name.member == Self.originLink ? .mds : .member(name.member), host: host, port: port,
-          security: security, group: group,
+          security: security, group: loop(for: name),
           limits: RPCConnectionLimits(recordBytes: recordBytes, callsOutstanding: 16_384),
-          timeout: Self.connectTimeout, logger: logger)
+          timeout: Self.connectTimeout + TimeAmount(control.slack), logger: logger)
         opened(name, generation, connection)
       } catch {
         logger.debug(
@@ -380,6 +397,13 @@ public final class BlockLinks: Sendable {
         failed(name, generation)
       }
     }
+  }
+
+  /// Returns the loop for a connection. The stripes of a member run on different ones.
+  private func loop(for name: Name) -> any EventLoop {
+    guard case .blocks(let stripe) = name.lane else { return control.loop }
+    let loops = Array(group.makeIterator())
+    return loops[(Int(name.member.rawValue % UInt64(loops.count)) + stripe) % loops.count]
   }
 
   /// Counts and logs a failure, unless the member is known to be gone. The session with the
@@ -431,15 +455,7 @@ public final class BlockLinks: Sendable {
       guard state.links[name]?.generation == generation else { return nil }
       return state.links.removeValue(forKey: name)
     }
-    guard let link else { return }
-    end(link)
-    guard name.lane != .gossip else { return }
-    // Only keep-alives were queued. Do not report the failure, or the member would be skipped when
-    // it comes back.
-    if case .connecting(let queue) = link.state, queue.allSatisfy({ $0.procedure == .NULL }) {
-      return
-    }
-    hooks.withLock { $0.onClosed }?(name.member)
+    link.map(end)
   }
 
   private func send(_ waiting: Waiting, on connection: RPCConnection) {
@@ -452,13 +468,14 @@ public final class BlockLinks: Sendable {
     let replies = connection.call(
       program: BlockProtocol.program, version: BlockProtocol.version,
       procedure: waiting.procedure.rawValue, arguments: waiting.body,
-      replyCount: waiting.replyCount, timeout: waiting.timeout)
+      replyCount: waiting.replyCount, timeout: waiting.timeout + TimeAmount(control.slack))
     for (offset, reply) in replies.enumerated() {
       reply.whenComplete { outcome in
         let result = outcome.mapError { LinkError($0) }
         if case .failure(.timedOut) = result {
           let heard = max(sent, connection.lastHeard?.at ?? sent)
-          if NIODeadline.now() - heard >= self.silenceLimit { self.giveUp(connection) }
+          let limit = self.silenceLimit + TimeAmount(self.control.slack)
+          if NIODeadline.now() - heard >= limit { self.giveUp(connection) }
         }
         waiting.completion(offset, result)
       }

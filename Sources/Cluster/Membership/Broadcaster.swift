@@ -30,7 +30,7 @@ struct Broadcaster: Sendable {
   }
 
   /// Handles another member's broadcast, which is delivered and forwarded the first time it
-  /// arrives.
+  /// arrives. A summary, which has the sequence number 0, is only delivered.
   mutating func receive(
     _ payload: [UInt8], origin: MemberID, bootTag: UInt32, sequence: UInt64,
     context: inout SwimContext, random: inout some RandomNumberGenerator
@@ -42,6 +42,7 @@ struct Broadcaster: Sendable {
       context.statistics.broadcastsFromUnknownMembers += 1
       return
     }
+    guard sequence > 0 else { return context.directives.append(.delivered(payload, from: origin)) }
     var window = windows[origin] ?? SlidingWindow()
     guard window.insert(sequence) else {
       context.statistics.duplicates += 1

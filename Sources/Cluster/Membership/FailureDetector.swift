@@ -67,7 +67,7 @@ struct FailureDetector: Sendable {
     }
     context.send(
       .ping(sequence: sequence, target: row.id, context.local.load), to: row.record.gossip,
-      first: rumor.map { [$0] } ?? [])
+      first: (rumor.map { [$0] } ?? []) + context.local.summary)
   }
 
   private mutating func requestIndirectProbes(

@@ -5,6 +5,8 @@ struct LocalMember: Sendable {
   private(set) var record: MemberRecord
   private(set) var incarnation: UInt64 = 1
   var load = MemberLoad()
+  /// The rumor that accompanies each probe and its ack, if there is one.
+  var summary: [[UInt8]] = []
   var health: LocalHealth
   var isLeaving = false
   /// The incarnation at the last periodic sample. `knownIncarnation` is the one from the sample

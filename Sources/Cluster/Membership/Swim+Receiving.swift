@@ -170,7 +170,7 @@ extension Swim {
     }
     context.send(
       .ack(sequence: sequence, subject: context.local.id, context.local.load), to: source,
-      first: first)
+      first: first + context.local.summary)
   }
 
   /// Charges `work` to the source's rate limit and returns whether it is allowed.

@@ -216,6 +216,14 @@ public struct Swim: Sendable {
     return finish()
   }
 
+  /// Sets a short payload that is delivered with each ping and ack, or removes it. In a cluster of
+  /// n members, it reaches each of them within about n probe intervals, without a further datagram.
+  public mutating func setSummary(_ payload: [UInt8]?) {
+    let (id, bootTag) = (context.local.id, context.local.bootTag)
+    context.local.summary =
+      payload.map { [EncodedRumor.payload(origin: id, bootTag: bootTag, sequence: 0, $0)] } ?? []
+  }
+
   /// Announces that this member is leaving. Keep calling `tick` until ``hasLeft`` is true.
   public mutating func leave(
     now: Instant, random: inout some RandomNumberGenerator

@@ -1,8 +1,10 @@
 import AdminAPI
+import Glibc
 import Hummingbird
 import HummingbirdCore
 import Logging
 import NIOCore
+import NIOPosix
 import ServiceLifecycle
 import Settings
 
@@ -127,17 +129,36 @@ public struct AdminServer<Source: AdminSource>: Service {
     let tls: AdminAccess? = if case .api = listener { access } else { nil }
     let router: Router<AdminContext> =
       if case .metrics = listener { routes.monitoringRouter() } else { routes.router(access) }
-    let application = Application(
-      router: router,
-      server: HTTPServerBuilder { responder in
-        AdminChannel(http: HTTP1Channel(responder: responder, configuration: http), access: tls)
-      },
-      configuration: ApplicationConfiguration(address: listener.address),
-      onServerRunning: onBound, logger: quiet)
+    let responder = router.buildResponder()
+    // Hummingbird's `Application` would wake an idle daemon every second to format the date.
+    let server = try HTTPServerBuilder { responder in
+      AdminChannel(http: HTTP1Channel(responder: responder, configuration: http), access: tls)
+    }.buildServer(
+      configuration: ServerConfiguration(address: listener.address),
+      eventLoopGroup: MultiThreadedEventLoopGroup.singleton, logger: quiet,
+      responder: { [quiet] (request, writer: consuming ResponseWriter, channel) in
+        let context = AdminContext(source: .init(channel: channel, logger: quiet))
+        var response =
+          (try? await responder.respond(to: request, context: context))
+          ?? Response(status: .internalServerError)
+        response.headers[.date] = Self.date()
+        try await writer.write(response: response.head, body: response.body)
+      }, onServerRunning: onBound)
     do {
-      try await application.run()
+      try await server.run()
     } catch let error as IOError {
       throw AdminError(listener.failure(error.reasonText))
+    }
+  }
+
+  /// Returns the value of the Date header (RFC 9110 §5.6.7).
+  private static func date() -> String {
+    var (seconds, parts) = (time(nil), tm())
+    gmtime_r(&seconds, &parts)
+    return String(unsafeUninitializedCapacity: 32) { text in
+      text.withMemoryRebound(to: CChar.self) {
+        $0.baseAddress.map { strftime($0, 32, "%a, %d %b %Y %T GMT", &parts) } ?? 0
+      }
     }
   }
 }

@@ -124,6 +124,7 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     }
     guard let wire = block.wire(index: index) else { throw .busy }
     (needsData ? blocks : describedBlocks).add(1)
+    if needsData { prepared.recordSent(key) }
     return wire
   }
 

@@ -59,7 +59,7 @@ final class MetadataGossip: Sendable {
       view: service.origin, links: links, host: settings.gossip.listen.host,
       port: settings.gossip.listen.port, keys: service.authority.gossipKeys,
       settings: settings.gossip.preset.settings,
-      group: group, logger: logger, problems: service.problems
+      control: ControlLoop(group.next()), logger: logger, problems: service.problems
     ) { [weak service] event in
       service?.happened(event)
     }

@@ -20,6 +20,9 @@ import Telemetry
 /// The metadata server (MDS) as a service. It exports directories over NFSv4.1 and 4.2 and tells
 /// clients which peers to read from.
 public struct MetadataRole: Service {
+  /// The memory for the blocks that are prepared for peers or being sent, in bytes.
+  public static let blockMemoryBytes = min(192 << 20, MachineMemory.bytes.map { $0 / 8 } ?? .max)
+
   private let settings: MetadataServerSettings
   private let live: LiveSettings
   private let keys: KeyRing

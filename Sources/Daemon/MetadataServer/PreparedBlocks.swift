@@ -7,7 +7,8 @@ import Synchronization
 /// preparing now. Concurrent requests for a block share one preparation.
 final class PreparedBlocks: Sendable {
   private struct State {
-    var ready = RecentBlocks(limitBytes: 128 << 20, limitCount: RecentBlocks.daemonLimitCount)
+    var ready = RecentBlocks(
+      limitBytes: MetadataRole.blockMemoryBytes / 3 * 2, limitCount: RecentBlocks.daemonLimitCount)
     var pending: [BlockKey: DispatchGroup] = [:]
   }
 
@@ -62,6 +63,9 @@ final class PreparedBlocks: Sendable {
       return .prepare(keys, group)
     }
   }
+
+  /// Marks a block for early eviction, because other peers will fetch it from its recipient.
+  func recordSent(_ key: BlockKey) { state.withLock { $0.ready.recordSent(key) } }
 
   /// Releases the finished blocks.
   func removeAll() { state.withLock { $0.ready = State().ready } }

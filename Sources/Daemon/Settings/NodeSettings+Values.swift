@@ -82,6 +82,7 @@ extension PeerSettings {
       "cache.eviction": cache.eviction.rawValue,
       "limits.egress_bytes_per_second":
         limits.egressBytesPerSecond.map { "\(ByteSize(bytes: $0))" },
+      "limits.threads": limits.threads.map { "\($0)" },
       "limits.connections": "\(limits.connections)", "gossip.listen": "\(gossip.listen)",
       "gossip.seeds": list(gossip.seeds), "gossip.key_file": keyFile,
       "gossip.preset": gossip.preset.rawValue,

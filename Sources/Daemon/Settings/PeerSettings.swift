@@ -25,6 +25,8 @@ public struct PeerSettings: Hashable, Sendable {
     /// The maximum number of TCP connections, 16384 by default. Further ones are closed
     /// immediately.
     public var connections: Int
+    /// The number of event loops for clients, and for downloads; nil for one per processor.
+    public var threads: Int?
   }
 
   /// The address of the MDS, or with failover those of all its hosts: 1 to 8 entries. The port is
@@ -135,12 +137,13 @@ extension PeerSettings.Cache {
 }
 
 extension PeerSettings.Limits {
-  static let keys = ["egress_bytes_per_second", "connections"]
+  static let keys = ["egress_bytes_per_second", "connections", "threads"]
 
   init(_ section: Section) {
     egressBytesPerSecond = section.optional(
       "egress_bytes_per_second", .bytes(64 << 10...Int.max, such: "500MB"))
     connections =
       section.optional("connections", .number("a number", 1...1_000_000)) ?? 16_384
+    threads = section.optional("threads", .number("a number", 1...1024))
   }
 }

@@ -7,6 +7,7 @@ import Glibc
 import Logging
 import MetadataServer
 import NodeIdentity
+import ONCRPC
 import PeerServer
 import ServiceLifecycle
 import Settings
@@ -125,6 +126,12 @@ struct P2pnfsd: AsyncParsableCommand {
     signal(SIGPIPE, SIG_IGN)
     // Blocks and RPC records are below these thresholds and are allocated and freed constantly.
     clinux_keep_freed_memory(4 << 20, 16 << 20)
+    switch settings {
+    case .mds: BufferPool.setLimit(bytes: MetadataRole.blockMemoryBytes)
+    case .peer(let peer):
+      BufferPool.setLimit(
+        bytes: BlockMemory.Budget(configuredBytes: peer.cache.memoryBytes).poolBytes)
+    }
     let logger = Self.logger(settings)
     let live = LiveSettings(settings)
     let reload = Reload(

@@ -166,6 +166,15 @@ final class RPCChannelHandler: ChannelDuplexHandler {
 
   func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
 
+  /// See `RPCConnection.closeWhenIdle`.
+  func closeWhenIdle() {
+    guard let context else { return }
+    if outstanding.isEmpty, callsInFlight == 0, unsentBytes(context) == 0 {
+      return context.close(promise: nil)
+    }
+    context.eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) { self.closeWhenIdle() }
+  }
+
   // MARK: Receiving
 
   func channelRead(context: ChannelHandlerContext, data: NIOAny) {

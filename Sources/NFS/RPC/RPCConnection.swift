@@ -240,6 +240,9 @@ public final class RPCConnection: Sendable {
   /// counts as a call in progress until it is sent. Call it within `RPCService.received`.
   public func addReplies(_ count: Int) { handler.value.addReplies(count) }
 
+  /// Closes the connection once no call in either direction awaits a reply. Thread-safe.
+  public func closeWhenIdle() { eventLoop.execute { self.handler.value.closeWhenIdle() } }
+
   /// Closes the connection. Thread-safe and idempotent.
   public func close() { channel.close(promise: nil) }
 }

@@ -1,7 +1,7 @@
-import CLinux
 import Dispatch
 import Glibc
 @_spi(CustomByteBufferAllocator) public import NIOCore
+import ONCRPC
 import Synchronization
 
 /// Memory that is sent to sockets without a copy (vmsplice), which halves the cost of sending.
@@ -24,10 +24,11 @@ public enum ZeroCopyPages {
   private struct SlotPool {
     var free: [Int] = []
     var usedCount = 0
+    /// The size of each buffer in use, by address.
+    var sizes: [Int: Int] = [:]
   }
 
   private static let pool = Mutex(SlotPool())
-  private static let isTrimDue = Atomic(false)
   static let maintenance = DispatchQueue(label: "p2pnfs.ZeroCopyPages")
   /// The reserved address range, with no memory behind it. Empty if it could not be reserved.
   private static let addresses: Range<Int> = {
@@ -53,7 +54,8 @@ public enum ZeroCopyPages {
     }
     bytes.withUnsafeReadableBytes { destination.copyMemory(from: $0) }
     _ = mprotect(start, byteCount, PROT_READ)
-    trimSoon()
+    pool.withLock { $0.sizes[Int(bitPattern: start)] = byteCount }
+    BufferPool.charge(byteCount)
     return ByteBuffer(takingOwnershipOf: destination, allocator: allocator)
   }
 
@@ -97,22 +99,13 @@ public enum ZeroCopyPages {
   /// thousands of buffers.
   private static func release(_ start: UnsafeMutableRawPointer) {
     let address = Int(bitPattern: start)
+    BufferPool.charge(-(pool.withLock { $0.sizes.removeValue(forKey: address) } ?? 0))
     maintenance.async {
       let start = UnsafeMutableRawPointer(bitPattern: address)
       // Do not reuse a slot that may still have its old pages.
       guard madvise(start, limitBytes, MADV_DONTNEED) == 0 else { return }
       _ = mprotect(start, limitBytes, PROT_NONE)
       pool.withLock { $0.free.append(address) }
-    }
-  }
-
-  /// Makes malloc release the memory of the buffers that were copied, or the process would hold
-  /// both. This locks its arenas, so it runs at most once a second.
-  private static func trimSoon() {
-    guard !isTrimDue.exchange(true, ordering: .relaxed) else { return }
-    maintenance.asyncAfter(deadline: .now() + 1) {
-      isTrimDue.store(false, ordering: .relaxed)
-      clinux_return_freed_memory()
     }
   }
 }

@@ -1,4 +1,5 @@
 import Availability
+import Support
 import Testing
 
 @Suite struct AnnouncementBudgetTests {
@@ -7,11 +8,12 @@ import Testing
     var budgets = (0..<memberCount).map {
       AnnouncementBudget(seed: UInt64($0) &* 0x9e37_79b9_7f4a_7c15)
     }
-    return (0..<seconds).map { _ in
+    return (0..<seconds).map { second in
       var count = 0
-      for _ in 0..<Int(.seconds(1) / AnnouncementBudget.interval) {
+      for tick in 0..<Int(.seconds(1) / AnnouncementBudget.interval) {
+        let now = Instant.zero + .seconds(second) + AnnouncementBudget.interval * tick
         for index in budgets.indices
-        where budgets[index].tick(memberCount: memberCount).maySendDelta {
+        where budgets[index].tick(memberCount: memberCount, now: now).maySendDelta {
           budgets[index].recordDeltaSent()
           count += 1
         }

@@ -150,14 +150,13 @@ import Testing
     #expect(tier.get(key(1)) == copy)
   }
 
-  @Test("reserved capacity is freed at once and stays free until it is returned")
-  func reserved() {
+  @Test("shedding frees at least the given bytes, as far as there are any")
+  func shedding() {
     var tier = MemoryTier(limitBytes: 4 * chargeBytes)
-    for (reserved, before, after) in [(0, 0, 4), (3, 1, 1), (9, 0, 0), (0, 0, 4)] {
-      tier.reserve(reserved * chargeBytes)
-      #expect(tier.count == before)
-      for name in [key(1), key(2), key(3), key(4)] { tier.insert(noise(4096), for: name) }
-      #expect(tier.count == after)
+    for name in [key(1), key(2), key(3), key(4)] { tier.insert(noise(4096), for: name) }
+    for (byteCount, left) in [(0, 4), (1, 3), (2 * chargeBytes, 1), (9 * chargeBytes, 0)] {
+      tier.shed(byteCount)
+      #expect(tier.count == left)
     }
   }
 }

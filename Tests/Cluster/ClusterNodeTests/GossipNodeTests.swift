@@ -34,7 +34,8 @@ private struct Running {
       record: MemberRecord(
         id: id, name: "node \(number)", role: number == 1 ? .mds : .peer, gossip: gossip,
         service: service, flags: .serving, boot: boot),
-      keys: keys, settings: settings, group: .singletonMultiThreadedEventLoopGroup,
+      keys: keys, settings: settings,
+      control: ControlLoop(MultiThreadedEventLoopGroup.singleton.next()),
       logger: quiet,
       onEvent: { source.yield($0) })
   }
@@ -79,7 +80,7 @@ private func send(
         host: "127.0.0.1", port: 0,
         record: MemberRecord(
           id: MemberID(1), name: "", role: .peer, gossip: nowhere, service: nowhere, boot: 1),
-        keys: [key], group: .singletonMultiThreadedEventLoopGroup,
+        keys: [key], control: ControlLoop(MultiThreadedEventLoopGroup.singleton.next()),
         logger: quiet, onEvent: { _ in })
     }
     await #expect(throws: DatagramCipherError.keyLength(3)) {

@@ -106,14 +106,24 @@ final class ScriptedCallee: RPCService {
     }
   }
 
-  @Test("an unreachable member is reported only if a call to it failed")
-  func keptOpenInVain() async throws {
-    try await withCallee { links, _ in
-      let told = Mutex<[MemberID]>([])
-      links.onClosed { member in told.withLock { $0.append(member) } }
-      links.keepOpen(to: [3])
-      links.call(4, .STATUS, Void4(), timeout: .seconds(1)) { _ in }
-      #expect(told.withLock { $0 } == [4] && links.count == 0)
+  @Test("an idle connection is closed unless it is kept open, but not before its calls end")
+  func idle() async throws {
+    let held = Mutex<(RPCCall, RPCConnection)?>(nil)
+    @Sendable func hold(_ call: RPCCall, _ connection: RPCConnection) {
+      held.withLock { $0 = (call, connection) }
+    }
+    try await withCallee(hold) { links, _ in
+      async let reply = answer(of: links)
+      while held.withLock({ $0 == nil }) { await Task.yield() }
+      let (call, connection) = try #require(held.withLock { $0 })
+      links.expire(now: .now() + BlockLinks.idleLimit * 2)
+      #expect(links.count == 0)
+      Self.answer(call, connection)
+      #expect(try await reply != nil)
+      try await connection.channel.closeFuture.get()
+      links.keepOpen(to: [2])
+      links.expire(now: .now() + BlockLinks.idleLimit * 2)
+      #expect(links.count == 2)
     }
   }
 

@@ -32,13 +32,11 @@ import Testing
     if let copy { #expect(copy == ByteBuffer(repeating: 7, count: 65_536)) }
   }
 
-  @Test("the newest 16 MiB of unused buffers are kept, and reused only for similar sizes")
+  @Test("the newest unused buffers are kept, and reused only for similar sizes")
   func spares() {
     var spares = BufferPool.Spares()
-    let displaced = (1...18).flatMap {
-      spares.add(BufferPool.Mapping(address: $0, byteCount: 1 << 20))
-    }
-    #expect(displaced.map(\.address) == [1, 2])
+    for address in 1...18 { spares.add(BufferPool.Mapping(address..<address + 1 << 20)) }
+    #expect(spares.trim(to: 16 << 20).map(\.address) == [1, 2])
     let taken = [2_000_000, 500_000, 1_000_000, 1_048_576].map { spares.take($0)?.address }
     #expect(taken == [nil, nil, 18, 17])
   }

@@ -22,16 +22,21 @@ public final class BlockVerifier: Sendable {
   }
 
   /// Decompresses a received block and checks its SHA-256 digest.
+  /// - Parameter isHashed: true if the block comes straight from the MDS, which has hashed the
+  ///   buffer that it sent. The digest is then not computed again.
   /// - Returns: the stored block, in its own memory, and its uncompressed bytes; nil unless
   ///   the MDS has signed those bytes for the file, version and position `name`.
-  public func open(_ wire: Block1, as name: BlockKey) -> (block: StoredBlock, plain: ByteBuffer)? {
+  public func open(_ wire: Block1, as name: BlockKey, isHashed: Bool = false) -> (
+    block: StoredBlock, plain: ByteBuffer
+  )? {
     guard wire.index == name.index, let digest = wire.manifest.digest(of: name.index),
       let encoding = UInt8(exactly: wire.encoding).flatMap(BlockEncoding.init),
       isSigned(wire.manifest, for: name.version)
     else { return nil }
     var block = StoredBlock(
       encoding: encoding, uncompressedBytes: Int(wire.uncompressedBytes), bytes: wire.bytes.compact)
-    guard let plain = try? block.decompressed(), BlockSigner.digest(of: plain) == digest else {
+    guard let plain = try? block.decompressed(), isHashed || BlockSigner.digest(of: plain) == digest
+    else {
       return nil
     }
     block.digest = digest

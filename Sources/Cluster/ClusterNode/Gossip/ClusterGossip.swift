@@ -26,7 +26,7 @@ public protocol ClusterView: Sendable {
   /// or nil if nothing changed.
   func takeDelta(limitBytes: Int) -> [UInt8]?
   /// Returns a summary of the local block availability, which lets other members detect a missed
-  /// delta. Returns nil if a delta is pending or the cache is empty.
+  /// delta. Returns nil if a delta is pending.
   func announcement() -> [UInt8]?
   /// Returns whether to pull a new member's availability immediately instead of waiting for its
   /// broadcasts.
@@ -44,7 +44,7 @@ public protocol ClusterView: Sendable {
 ///     Holdings ─ delta after a change, rate-limited ─▶ broadcast
 ///     delivered ─▶ AvailabilityView ─ differs from the owner's summary ─▶ SYNC with the owner
 ///     joined ─▶ SYNC with the new member, whose cache may not be empty
-///     every n seconds with n members ─▶ broadcast a 27-byte summary of the availability
+///     every probe and ack carries a 27-byte summary of the availability
 public final class ClusterGossip: Sendable {
   static let syncTimeout = TimeAmount.seconds(3)
   /// The maximum number of concurrent pulls.
@@ -61,7 +61,7 @@ public final class ClusterGossip: Sendable {
     var excluded: Set<MemberID> = []
     var budget = AnnouncementBudget(seed: .random(in: 0 ... .max))
     var pulls = 0
-    var ticks: [RepeatedTask] = []
+    var ticks: [ControlLoop.Timer] = []
     var newcomers: [MemberID] = []
     var gone: (failed: UInt64, left: UInt64) = (0, 0)
   }
@@ -75,7 +75,7 @@ public final class ClusterGossip: Sendable {
   private let port: Int
   private let keys: Mutex<[[UInt8]]>
   private let settings: SwimSettings
-  private let group: any EventLoopGroup
+  private let control: ControlLoop
   private let logger: Logger
   private let onNews: @Sendable (GossipEvent) -> Void
   private let state = Mutex(State())
@@ -84,11 +84,12 @@ public final class ClusterGossip: Sendable {
   ///   - host: the address to bind for gossip.
   ///   - port: the UDP port, or 0 for any free port.
   ///   - keys: the gossip keys; empty if `setTrust` is called before gossip starts.
+  ///   - control: runs gossip and its periodic work.
   ///   - problems: lists blocked UDP paths and failing TCP connections.
   ///   - onNews: called for each event, after `view` has been updated.
   public init(
     view: any ClusterView, links: BlockLinks, host: String, port: Int, keys: [[UInt8]],
-    settings: SwimSettings, group: any EventLoopGroup, logger: Logger,
+    settings: SwimSettings, control: ControlLoop, logger: Logger,
     problems: ProblemTracker? = nil,
     onNews: @escaping @Sendable (GossipEvent) -> Void = { _ in }
   ) {
@@ -100,7 +101,7 @@ public final class ClusterGossip: Sendable {
     self.port = port
     self.keys = Mutex(keys)
     self.settings = settings
-    self.group = group
+    self.control = control
     self.logger = logger
     self.onNews = onNews
   }
@@ -114,7 +115,8 @@ public final class ClusterGossip: Sendable {
   /// Tests connectivity to addresses, as this member.
   var prober: Prober {
     Prober(
-      security: links.security, gossipKeys: keys.withLock { $0 }, id: links.local, group: group)
+      security: links.security, gossipKeys: keys.withLock { $0 }, id: links.local,
+      group: control.loop)
   }
 
   /// The number of members that failed and left since the start.
@@ -175,15 +177,12 @@ public final class ClusterGossip: Sendable {
     let node = try await GossipNode.start(
       host: record.gossip.bindHost(configured: host), port: port, record: record,
       keys: keys.withLock { $0 }, settings: settings,
-      tunnel: tunnel, group: group, logger: logger
+      tunnel: tunnel, control: control, logger: logger
     ) { [weak self] event in self?.handle(event) }
-    let ticks = group.next().scheduleRepeatedTask(
-      initialDelay: TimeAmount(AnnouncementBudget.interval),
-      delay: TimeAmount(AnnouncementBudget.interval)
-    ) { [weak self] _ in self?.tick() }
-    let checks = group.next().scheduleRepeatedTask(
-      initialDelay: .seconds(1), delay: .seconds(1)
-    ) { [weak self] _ in self?.checkNetwork() }
+    let ticks = control.repeating(every: AnnouncementBudget.interval) { [weak self] in
+      self?.tick()
+    }
+    let checks = control.repeating(every: .seconds(1)) { [weak self] in self?.checkNetwork() }
     state.withLock { state in
       state.node = node
       state.ticks = [ticks, checks]
@@ -286,6 +285,7 @@ public final class ClusterGossip: Sendable {
       }
       state.newcomers.append(record.id)
     }
+    control.recordActivity()
   }
 
   // MARK: Network faults
@@ -324,25 +324,16 @@ public final class ClusterGossip: Sendable {
     guard let node = state.withLock({ $0.node }) else { return }
     let memberCount = node.memberCount + 1
     let (maySendDelta, isPeriodicWorkDue) = state.withLock {
-      $0.budget.tick(memberCount: memberCount)
+      $0.budget.tick(memberCount: memberCount, now: view.now)
     }
     if maySendDelta, let delta = view.takeDelta(limitBytes: AnnouncementBudget.deltaBytes) {
       state.withLock { $0.budget.recordDeltaSent() }
       node.broadcast(delta)
+      control.recordActivity()
     }
     guard isPeriodicWorkDue else { return }
-    node.update(load: view.load())
-    announce(node, memberCount)
+    node.update(load: view.load(), summary: view.announcement())
     pull()
-  }
-
-  private func announce(_ node: GossipNode, _ memberCount: Int) {
-    let now = view.now
-    guard state.withLock({ $0.budget.isAnnouncementDue(memberCount: memberCount, now: now) }),
-      let announcement = view.announcement()
-    else { return }
-    state.withLock { $0.budget.announced(now: now) }
-    node.broadcast(announcement)
   }
 
   /// Starts pulls from new members and from members whose view is out of date.
@@ -364,6 +355,7 @@ public final class ClusterGossip: Sendable {
       }
     }
     state.withLock { $0.pulls += pulls.count }
+    if !pulls.isEmpty { control.recordActivity() }
     for pull in pulls { go(on: pull) }
   }
 

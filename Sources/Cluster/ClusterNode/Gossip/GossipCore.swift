@@ -12,7 +12,7 @@ final class GossipCore {
   /// The maximum time spent announcing that this member leaves.
   private static var leaveLimit: TimeAmount { .seconds(2) }
   /// How often the shared snapshot is refreshed for values that change without an event, such as
-  /// round-trip times.
+  /// round-trip times. The interval grows by this much for every 100 members.
   private static var refreshInterval: Duration { .seconds(5) }
   /// The minimum interval between updates of the list of members that UDP cannot reach.
   private static var pathsPublishInterval: Duration { .milliseconds(500) }
@@ -26,8 +26,9 @@ final class GossipCore {
   private let shared: GossipSnapshot
   private let logger: Logger
   private let onEvent: @Sendable (GossipEvent) -> Void
-  /// The start of a monotonic clock, so changes to the system time have no effect.
-  private let origin = ContinuousClock.now
+  private let control: ControlLoop
+  /// The last value of ``now``, when it was read, and the slowdown in effect since then.
+  private var clock = (now: Instant.zero, at: ContinuousClock.now, stretch: 1.0)
   private var random = SystemRandomNumberGenerator()
   private var swim: Swim
   private var cipher: DatagramCipher
@@ -50,11 +51,11 @@ final class GossipCore {
   /// - Parameter address: the address to bind if the socket has to be reopened.
   init(
     record: MemberRecord, cipher: DatagramCipher, settings: SwimSettings, address: SocketAddress,
-    eventLoop: any EventLoop, tunnel: (any GossipTunnel)?, shared: GossipSnapshot, logger: Logger,
+    control: ControlLoop, tunnel: (any GossipTunnel)?, shared: GossipSnapshot, logger: Logger,
     onEvent: @escaping @Sendable (GossipEvent) -> Void
   ) {
     self.address = address
-    self.eventLoop = eventLoop
+    (self.control, eventLoop) = (control, control.loop)
     self.shared = shared
     self.logger = logger
     self.onEvent = onEvent
@@ -66,7 +67,13 @@ final class GossipCore {
     shared.state.withLock { $0.record = record }
   }
 
-  private var now: Instant { Instant(sinceOrigin: ContinuousClock.now - origin) }
+  /// A monotonic clock that slows down while the host is short of CPU time, so that all intervals
+  /// and timeouts of gossip grow together.
+  private var now: Instant {
+    let time = ContinuousClock.now
+    clock = (clock.now + (time - clock.at) / clock.stretch, time, control.stretch)
+    return clock.now
+  }
 
   // MARK: The socket
 
@@ -227,7 +234,8 @@ final class GossipCore {
     call { $0.broadcast(payload, now: $1, random: &$2) }
   }
 
-  func update(load: MemberLoad) {
+  func update(load: MemberLoad, summary: [UInt8]?) {
+    swim.setSummary(summary)
     call { $0.update(load: load, now: $1, random: &$2) }
   }
 
@@ -333,14 +341,15 @@ final class GossipCore {
 
   // MARK: Time
 
-  /// Keeps a single timer scheduled for the next deadline or earlier.
+  /// Keeps a single timer scheduled for the next deadline.
   private func schedule() {
     guard !isClosed else { return }
     let due = min(swim.nextDeadline, paths.nextDeadline ?? swim.nextDeadline)
-    if let timerAt, timerAt <= due { return }
+    // An earlier timer would cost a wake-up for the timeout of every successful probe.
+    guard timerAt != due else { return }
     timer?.cancel()
     timerAt = due
-    let delay = max(.zero, due - now)
+    let delay = max(.zero, due - now) * clock.stretch
     timer = eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(delay)) { self.fire() }
   }
 
@@ -351,7 +360,7 @@ final class GossipCore {
     let now = now
     if swim.nextDeadline <= now {
       apply(swim.tick(now: now, random: &random))
-      if now - refreshedAt >= Self.refreshInterval { refresh(now) }
+      if now - refreshedAt >= Self.refreshInterval * (1 + swim.memberCount / 100) { refresh(now) }
     }
     if !isClosed { tickPaths(now) }
     publish()

@@ -43,14 +43,14 @@ public final class GossipNode: Sendable {
   ///   bound.
   public static func start(
     host: String, port: Int, record: MemberRecord, keys: [[UInt8]],
-    settings: SwimSettings = .lan, tunnel: (any GossipTunnel)? = nil, group: any EventLoopGroup,
+    settings: SwimSettings = .lan, tunnel: (any GossipTunnel)? = nil, control: ControlLoop,
     logger: Logger,
     onEvent: @escaping @Sendable (GossipEvent) -> Void
   ) async throws -> GossipNode {
     var random = SystemRandomNumberGenerator()
     let cipher = try DatagramCipher(keys: keys, random: &random)
     let address = try SocketAddress.makeAddressResolvingHost(host, port: port)
-    let eventLoop = group.next()
+    let eventLoop = control.loop
     let shared = GossipSnapshot()
     let (core, endpoint) = try await eventLoop.flatSubmit {
       do {
@@ -59,7 +59,7 @@ public final class GossipNode: Sendable {
         var bound = address
         bound.port = socket.port
         let core = GossipCore(
-          record: record, cipher: cipher, settings: settings, address: bound, eventLoop: eventLoop,
+          record: record, cipher: cipher, settings: settings, address: bound, control: control,
           tunnel: tunnel, shared: shared, logger: logger, onEvent: onEvent)
         let isolated = NIOLoopBound(core, eventLoop: eventLoop)
         return core.open(socket).map { (isolated, record.gossip) }
@@ -138,7 +138,10 @@ public final class GossipNode: Sendable {
   public func broadcast(_ payload: [UInt8]) { run { $0.broadcast(payload) } }
 
   /// Reports this member's load. It may be called often, because only significant changes are sent.
-  public func update(load: MemberLoad) { run { $0.update(load: load) } }
+  /// - Parameter summary: see `Swim.setSummary`.
+  public func update(load: MemberLoad, summary: [UInt8]? = nil) {
+    run { $0.update(load: load, summary: summary) }
+  }
 
   /// Announces a change to this member's record.
   /// - Throws: `GossipNodeError` if the record is invalid or belongs to another member.

@@ -89,10 +89,11 @@ struct ChunkFetch: Sendable {
   var isMovable: Bool { attempts < Self.peerAttempts / 2 }
 
   /// Returns whether the back-off has ended, or a reader has waited too long for the parent.
-  func isDue(_ now: Instant) -> Bool {
+  func isDue(_ now: Instant, slack: Duration) -> Bool {
     switch state {
     case .backingOff(let until): now >= until
-    case .fetching, .locating: demanded != 0 && now - max(since, demandedAt) >= Timing.waitLimit
+    case .fetching, .locating:
+      demanded != 0 && now - max(since, demandedAt) >= Timing.waitLimit + slack
     case .fetchingFromOrigin: false
     }
   }

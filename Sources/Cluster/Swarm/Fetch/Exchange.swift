@@ -59,6 +59,8 @@ public struct Exchange: Sendable {
   /// Whether this member is draining. It then assigns no parents and fetches no new chunks for
   /// others.
   public var isDraining = false
+  /// The time that is added to timeouts while this host is short of CPU time.
+  public var slack = Duration.zero
   public private(set) var counts = Counts()
   /// The number of blocks being fetched.
   public private(set) var wantedCount = 0
@@ -205,7 +207,7 @@ public struct Exchange: Sendable {
     else {
       // Trackers forget a chunk, and gossip cannot announce all of a large data set.
       if !fetch.hasProbed, let home = neighborhood.homes().home(of: chunk),
-        probe(home, for: chunk, now: now)
+        !availability.rulesOut(home, holding: chunk.version), probe(home, for: chunk, now: now)
       {
         return
       }
@@ -346,11 +348,13 @@ public struct Exchange: Sendable {
   /// Runs the timers.
   public mutating func tick(now: Instant) -> [ExchangeDirective] {
     skipped = skipped.filter { $0.value.until > now }
-    emit(uploads.tick(now: now))
+    // Rates say nothing about links while the processors are the bottleneck.
+    emit(uploads.tick(now: now, comparesRates: slack < Timing.ratePeriod))
     deliver(tracker.tick(in: neighborhood, now: now), now: now)
     checkSources(now: now)
     bypassSlowMembers(now: now)
-    for chunk in chunks(where: { $0.isDue(now) }) where fetches[chunk]?.isDue(now) == true {
+    let isDue = { [slack] (fetch: ChunkFetch) in fetch.isDue(now, slack: slack) }
+    for chunk in chunks(where: isDue) where fetches[chunk].map(isDue) == true {
       if let member = fetches[chunk]?.awaited {
         abandon(member, .overdue, now: now)
       } else {
@@ -374,7 +378,7 @@ public struct Exchange: Sendable {
       fetches.values.compactMap { fetch in fetch.awaited.map { ($0, fetch.since) } },
       uniquingKeysWith: min)
     for (member, since) in oldest.sorted(by: <) where member != neighborhood.local {
-      let least = settings.hedgeAfter
+      let least = settings.hedgeAfter + slack
       switch health[member, default: .init()].check(since: since, least: least, now: now) {
       case .wait: break
       case .probe: directives.append(.askStatus(of: member))
@@ -596,6 +600,8 @@ public struct Exchange: Sendable {
 
   /// The number of bytes that a sequential reader should have in flight.
   public var windowBytes: Int { window.bytes(at: uploads.speeds.incoming.bytesPerSecond) }
+  /// The best recent download rate; 0 while it is unknown.
+  public var receivedBytesPerSecond: Double { uploads.speeds.incoming.bytesPerSecond }
   /// A member that downloads from this one many times more slowly than others do.
   public var slowDownloader: MemberID? { uploads.speeds.slowest }
   /// The number of blocks that other peers have requested and not yet received.

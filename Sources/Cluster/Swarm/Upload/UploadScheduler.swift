@@ -175,8 +175,8 @@ public struct UploadScheduler: Sendable {
   }
 
   /// Looks for slow downloaders, and starts uploads in place of stalled ones.
-  mutating func tick(now: Instant) -> [UploadDirective] {
-    if !settings.disabled.contains(.slowDownloaders) {
+  mutating func tick(now: Instant, comparesRates: Bool = true) -> [UploadDirective] {
+    if comparesRates, !settings.disabled.contains(.slowDownloaders) {
       speeds.check(among: Set(progressing(now).map(\.member)).count, now: now)
     }
     return start(now: now)

@@ -50,7 +50,7 @@ final class BlockReader: Sendable {
   }
 
   let blockBytes: Int
-  let memory: MemoryShards
+  let memory: BlockMemory
   private let store: BlockStore
   private let exchange: BlockExchange
   private let threads: NIOThreadPool
@@ -60,7 +60,7 @@ final class BlockReader: Sendable {
   private let readAhead: TableLock<ReadAhead>
 
   init(
-    blockBytes: Int, memory: MemoryShards, store: BlockStore, exchange: BlockExchange,
+    blockBytes: Int, memory: BlockMemory, store: BlockStore, exchange: BlockExchange,
     threads: NIOThreadPool, counters: PeerCounters, limits: Limits = Limits()
   ) {
     self.blockBytes = blockBytes

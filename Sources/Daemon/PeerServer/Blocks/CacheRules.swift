@@ -17,15 +17,26 @@ import XDR
 struct CacheRules: Sendable {
   /// Holds the rules in the latest reply to a report until they are applied.
   final class Inbox: Sendable {
-    let latest = Mutex<KEEP1res?>(nil)
+    private let latest = Mutex<(rules: KEEP1res?, isTaken: Bool)>((nil, true))
+
+    var isEmpty: Bool { latest.withLock { $0.isTaken } }
+
+    /// Returns whether the rules differ from the previous ones.
+    func post(_ rules: KEEP1res) -> Bool {
+      latest.withLock { Swift.exchange(&$0, with: (rules, false)).rules != rules }
+    }
+
+    func take() -> KEEP1res? {
+      latest.withLock { Swift.exchange(&$0.isTaken, with: true) ? nil : $0.rules }
+    }
   }
 
   /// The poll interval while the MDS does not reply.
   private static let retryInterval = Duration.milliseconds(200)
   /// How often the inbox is checked in one poll interval.
   private static let stepsPerPoll = 5
-  /// The number of inbox checks between the first scan of the cache and the second.
-  private static let rescanDelaySteps = 12 * stepsPerPoll
+  /// The number of poll intervals between the first scan of the cache and the second.
+  private static let rescanDelayPolls = 12
 
   let exchange: BlockExchange
   let threads: NIOThreadPool
@@ -39,13 +50,14 @@ struct CacheRules: Sendable {
   /// Polls the MDS until the task is cancelled.
   func run() async throws {
     var applied: UInt64 = 0
-    var step = 0
-    var rescanStep: Int?
+    var rescanAt: Instant?
     var knownReopenCount = 0
     var withdrawals: UInt64?
-    var rereads: [(step: Int, since: UInt64)] = []
+    var rereads: [(at: Instant, since: UInt64)] = []
     while true {
-      var current = inbox.latest.withLock { $0.take() }
+      let now = MonotonicClock.now()
+      let later = now + interval * Self.rescanDelayPolls
+      var current = inbox.take()
       if current == nil {
         current = await ask(applied)
         if let current { exchange.gate.update(current) }
@@ -67,22 +79,22 @@ struct CacheRules: Sendable {
         if current.rules != applied {
           if await apply(current.rules) {
             applied = current.rules
-            rescanStep = step + Self.rescanDelaySteps
+            rescanAt = later
           }
-        } else if let due = rescanStep, step > due {
-          rescanStep = nil
+        } else if let due = rescanAt, now > due {
+          rescanAt = nil
           _ = await apply(applied)
         }
       }
       if let current {
         let known = withdrawals ?? current.withdrawals
         withdrawals = known
-        let due = rereads.filter { $0.step < step }
+        let due = rereads.filter { $0.at < now }
         if known != current.withdrawals || !due.isEmpty,
           await applyWithdrawals(since: due.first?.since ?? known, rules: current.rules)
         {
           rereads.removeFirst(due.count)
-          if known != current.withdrawals { rereads.append((step + Self.rescanDelaySteps, known)) }
+          if known != current.withdrawals { rereads.append((later, known)) }
           withdrawals = current.withdrawals
         }
       }
@@ -90,10 +102,8 @@ struct CacheRules: Sendable {
         try await Task.sleep(for: Self.retryInterval)
         continue
       }
-      for _ in 0..<Self.stepsPerPoll {
-        try await Task.sleep(for: interval / Self.stepsPerPoll)
-        step += 1
-        if inbox.latest.withLock({ $0 != nil }) { break }
+      try await exchange.control.tick(every: interval / Self.stepsPerPoll) {
+        !inbox.isEmpty || MonotonicClock.now() - now >= interval
       }
     }
   }

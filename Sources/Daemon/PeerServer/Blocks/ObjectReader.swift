@@ -91,6 +91,7 @@ final class ObjectReader: Sendable {
     (self.blocks, self.exchange) = (blocks, exchange)
   }
 
+  var control: ControlLoop { exchange.control }
   var accountCount: Int { demand.withLock { $0.count } }
 
   /// Returns where to read a file of a directory object.

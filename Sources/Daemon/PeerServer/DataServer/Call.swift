@@ -131,12 +131,18 @@ final class WaitingCall: @unchecked Sendable {
   }
 
   /// Continues with the call after a delay, unless it has ended by then.
-  func resume(after delay: Duration, _ body: @escaping @Sendable (inout Call) -> Void) {
-    timers.append(
+  /// - Parameter control: its slack, at the end of the delay, extends the delay once.
+  func resume(
+    after delay: Duration, extendedBy control: ControlLoop? = nil,
+    _ body: @escaping @Sendable (inout Call) -> Void
+  ) {
+    // `limitStalls` expects its own timer to be the last.
+    timers.insert(
       loop.scheduleTask(in: TimeAmount(delay)) {
+        if let more = control?.slack, more > .zero { return self.resume(after: more, body) }
         guard var call = self.take() else { return }
         body(&call)
-      })
+      }, at: 0)
   }
 
   /// Keeps calls that wait for the network from taking all slots of a mount's session, which would

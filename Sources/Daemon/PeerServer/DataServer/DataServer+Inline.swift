@@ -62,6 +62,7 @@ extension DataServer {
 
   private func count(_ reads: ExportReads, since began: Instant, on connection: RPCConnection) {
     guard reads.counts.total > 0 else { return }
+    control.recordActivity()
     // The replies are flushed together, so each READ has the latency of the whole batch.
     let latency = MonotonicClock.now() - began
     counters.took(latency, reads: reads.counts)

@@ -68,18 +68,15 @@ final class DataServer: RPCService {
   }
 
   var repliesInline: Bool { true }
+  var control: ControlLoop { reader.control }
 
   /// Changes whenever a `ReadSource` may have become invalid before it expires.
   var generation: UInt64 { grants.generation &+ mounts.lease.generation }
 
-  /// Periodically updates `PeerCounters.backlogBytes` for the clients of one event loop.
-  func watchBacklog(on loop: any EventLoop) {
-    loop.scheduleTask(in: .milliseconds(500)) { [weak self] in
-      guard let self else { return }
-      let growth = clients.currentValue?.backlogGrowth() ?? 0
-      counters.backlogBytes.wrappingAdd(growth, ordering: .relaxed)
-      watchBacklog(on: loop)
-    }
+  /// Updates `PeerCounters.backlogBytes` for the clients of the current event loop.
+  func measureBacklog() {
+    let growth = clients.currentValue?.backlogGrowth() ?? 0
+    counters.backlogBytes.wrappingAdd(growth, ordering: .relaxed)
   }
 
   // MARK: Connections
@@ -227,6 +224,7 @@ final class DataServer: RPCService {
   /// Runs a call's remaining operations, until it has a reply or has to wait.
   private func advance(_ call: inout Call) {
     while call.run.remainingOperations > 0 {
+      control.recordActivity()
       let mark = call.run.mark
       var detour: Detour?
       call.run.step { opnum, run, encoder throws(OperationFailure) in
@@ -401,7 +399,8 @@ final class DataServer: RPCService {
       }
     }
     if mayTimeOut {
-      waiting.resume(after: call.began + limits.preparation - call.context.now) { [self] call in
+      let deadline = call.began + limits.preparation
+      waiting.resume(after: deadline - call.context.now, extendedBy: control) { [self] call in
         counters.timedOut.wrappingAdd(1, ordering: .relaxed)
         divert(&call, .fallBack(.timeout))
       }

@@ -19,7 +19,10 @@ extension BlockExchange {
       case .fetch(let call, let source, let request): fetch(call, from: source, request)
       case .cancel(let file, let index, let source):
         let arguments = CANCEL1args(file: file.wire, index: index)
-        links.call(source.link, .CANCEL, arguments, timeout: Self.locateTimeout) { _ in }
+        let stripe = state.withLock { $0.stripe(of: index) }
+        links.call(source.link, .CANCEL, arguments, stripe: stripe, timeout: Self.locateTimeout) {
+          _ in
+        }
       case .askStatus(let member): askStatus(of: member)
       case .replyToLocate(let token, let reply): replyToLocate(token, reply)
       case .upload(.send(let token, let key)): send(token, key)
@@ -50,8 +53,10 @@ extension BlockExchange {
   }
 
   private func fetch(_ call: ExchangeCall, from source: FetchSource, _ request: FetchRequest) {
-    let verifier = state.withLock { $0.verifier }
-    requester.send(request, to: source.link, verifier: verifier) { index, fetched in
+    let (verifier, stripe) = state.withLock {
+      ($0.verifier, $0.stripe(of: request.indices.lowerBound))
+    }
+    requester.send(request, to: source.link, stripe: stripe, verifier: verifier) { index, fetched in
       let outcome = self.outcome(fetched, request.file, index, from: source)
       if outcome == .refused(.gone), source == .origin { self.versionGone(request.file) }
       self.apply(self.change { $0.fetched(call, index, from: source, outcome, now: $1) })
@@ -99,7 +104,8 @@ extension BlockExchange {
       guard let verifier = state.withLock({ $0.verifier }) else { return .failed }
       // Do not check the length against the file size. The digest covers the length, whereas the
       // size may come from another member and must not get an honest sender reported as corrupt.
-      guard let (block, plain) = verifier.open(wire, as: key) else {
+      let isHashed = source == .origin && !fetched.isAssembled
+      guard let (block, plain) = verifier.open(wire, as: key, isHashed: isHashed) else {
         counters.fetchErrors.wrappingAdd(1, ordering: .relaxed)
         return .corrupt
       }
@@ -166,7 +172,7 @@ extension BlockExchange {
     }
     let gone = recent.withLock { $0.insert(block, for: key) }
     let isToBeWritten = offer(block, for: key)
-    memory.reserve(forQueuedBytes: store.queuedBytes)
+    memory.shed()
     forget(gone)
     // Complete the waiter before starting the disk write.
     defer { if isToBeWritten { store.scheduleWriterSoon() } }
@@ -202,6 +208,18 @@ extension BlockExchange {
       BlockFile(
         handle: NfsFh4(ByteBuffer(bytes: file.handle)), change: file.version.change,
         size: file.size, blockBytes: file.blockBytes))
+  }
+}
+
+extension BlockExchange.State {
+  /// The download rate for which a source gets one more connection, in bytes per second. It is
+  /// about a third of what one thread can decrypt and verify.
+  private static let stripeRate = 250e6
+
+  /// Returns the connection that carries a block's chunk.
+  fileprivate func stripe(of index: UInt32) -> Int {
+    let count = min(Double(stripeLimit), 1 + exchange.receivedBytesPerSecond / Self.stripeRate)
+    return Int(index / Chunk.blockCount) % Int(count)
   }
 }
 

@@ -36,7 +36,9 @@ extension BlockExchange: ClusterView {
     return state.withLock { $0.holdings.takeDelta(limitBytes: limitBytes) }
   }
 
-  func announcement() -> [UInt8]? { state.withLock { $0.holdings.reminder } }
+  func announcement() -> [UInt8]? {
+    hasLoaded.load(ordering: .acquiring) ? state.withLock { $0.holdings.reminder } : nil
+  }
 
   /// Whether to request a member's block availability directly. In a large cluster this is done
   /// only within the rack; the availability of other members arrives by gossip.

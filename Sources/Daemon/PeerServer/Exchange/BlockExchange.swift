@@ -48,6 +48,8 @@ final class BlockExchange: Sendable {
     var verifier: BlockVerifier?
     var holdings: Holdings
     var handoffs = Handoffs()
+    /// The maximum number of connections for the blocks from one source.
+    let stripeLimit: Int
   }
 
   static let locateTimeout = TimeAmount.seconds(4)
@@ -60,7 +62,7 @@ final class BlockExchange: Sendable {
   let links: BlockLinks
   let gate: UploadGate
   let store: BlockStore
-  let memory: MemoryShards
+  let memory: BlockMemory
   let recent: TableLock<RecentBlocks>
   let undelivered = TableLock(UndeliveredBytes())
   /// The exports whose files this peer may cache, or nil until the MDS has sent them.
@@ -76,7 +78,7 @@ final class BlockExchange: Sendable {
   let blockBytes: Int
   let logger: Logger
   let onVersionGone: @Sendable (BlockFile) -> Void
-  private let loop: any EventLoop
+  let control: ControlLoop
   /// A copy of `Exchange.windowBytes` that READs can use without the lock.
   let windowBytes = Atomic<Int>(0)
   /// Whether the initial contents of the disk cache have been loaded. No block is removed from the
@@ -91,7 +93,7 @@ final class BlockExchange: Sendable {
   ///   - onVersionGone: called when the MDS reports that a file has changed or been removed.
   init(
     local: Neighbor, links: BlockLinks, blockBytes: Int, egressBytesPerSecond: Int?, policy: Policy,
-    store: BlockStore, memory: MemoryShards, threads: NIOThreadPool, loop: any EventLoop,
+    store: BlockStore, memory: BlockMemory, threads: NIOThreadPool, control: ControlLoop,
     counters: PeerCounters, logger: Logger, onVersionGone: @escaping @Sendable (BlockFile) -> Void
   ) {
     var settings = Exchange.Settings()
@@ -102,7 +104,7 @@ final class BlockExchange: Sendable {
       State(
         exchange: Exchange(
           local: local, availability: AvailabilityView(local: local.id), settings: settings),
-        holdings: Holdings(generation: .random(in: 1...(.max)))))
+        holdings: Holdings(generation: .random(in: 1...(.max))), stripeLimit: links.stripeCount))
     self.links = links
     gate = UploadGate(links: links, logger: logger)
     requester = BlockRequester(links: links, store: store, threads: threads)
@@ -110,15 +112,14 @@ final class BlockExchange: Sendable {
     self.store = store
     self.memory = memory
     self.threads = threads
-    self.loop = loop
+    self.control = control
     self.counters = counters
     self.logger = logger
     self.onVersionGone = onVersionGone
     recent = TableLock(
       RecentBlocks(
-        limitBytes: RecentBlocks.peerLimitBytes, limitCount: RecentBlocks.daemonLimitCount))
+        limitBytes: memory.budget.recentBytes, limitCount: RecentBlocks.daemonLimitCount))
     windowBytes.store(state.withLock { $0.exchange.windowBytes }, ordering: .relaxed)
-    links.onClosed { [weak self] member in self?.disconnected(member) }
   }
 
   /// Adds the blocks in the disk cache to the advertised holdings. Call it on a thread that may
@@ -208,7 +209,9 @@ final class BlockExchange: Sendable {
       state.tickAt = due
       return due
     }
-    if let due { loop.scheduleTask(in: TimeAmount(due - now)) { self.tick(due) } }
+    guard let due else { return }
+    control.recordActivity()
+    control.loop.scheduleTask(in: TimeAmount((due - now) * control.stretch)) { self.tick(due) }
   }
 
   private func tick(_ due: Instant) {
@@ -216,20 +219,20 @@ final class BlockExchange: Sendable {
     let directives = state.withLock { state -> [ExchangeDirective] in
       // An earlier tick may have replaced this one.
       guard state.tickAt == due else { return [] }
-      state.tickAt = nil
+      (state.tickAt, state.exchange.slack) = (nil, control.slack)
       for member in state.exchange.awaitedMembers {
         guard let heard = links.lastHeard(from: member) else { continue }
         let age = Duration(NIODeadline.now() - heard.at)
         state.exchange.heard(from: member, at: now - age, byteCount: heard.byteCount)
       }
-      windowBytes.store(state.exchange.windowBytes, ordering: .relaxed)
+      let window = min(state.exchange.windowBytes, memory.budget.windowBytes)
+      windowBytes.store(window, ordering: .relaxed)
       return state.exchange.tick(now: now)
     }
     apply(directives)
   }
 
-  /// Keeps connections to likely parents open, ready for a burst of reads, and closes other idle
-  /// connections. Call it once per second.
+  /// Keeps connections to likely parents open, ready for a burst of reads. Call it periodically.
   func maintainLinks() {
     let likely = state.withLock { state -> [MemberID] in
       // Blocks cannot be verified before the first registration, so no links are needed yet.
@@ -237,7 +240,6 @@ final class BlockExchange: Sendable {
       return [Self.originLink] + state.exchange.neighborhood.likelyParents()
     }
     links.keepOpen(to: likely)
-    links.expire()
   }
 
   /// Discards the state of files that are no longer being read. Call it about once a second.
@@ -245,7 +247,7 @@ final class BlockExchange: Sendable {
     gate.expire(now: now)
     requester.expire(now: now)
     undelivered.withLock { $0.expire(now: now) }
-    memory.reserve(forQueuedBytes: store.queuedBytes)
+    memory.shed()
     BufferPool.releaseIfIdle()
     let verifier = state.withLock { state in
       state.exchange.expire(now: now)
@@ -260,11 +262,6 @@ final class BlockExchange: Sendable {
   ) -> [ExchangeDirective] {
     let now = MonotonicClock.now()
     return state.withLock { state in body(&state.exchange, now) }
-  }
-
-  private func disconnected(_ member: MemberID) {
-    guard member != Self.originLink else { return }
-    apply(change { $0.disconnected(from: member, now: $1) })
   }
 
   /// Sets whether the peer is draining. A draining peer is not assigned as a source.

@@ -24,12 +24,16 @@ final class BlockRequester: Sendable {
     var reply: FETCH1res?
     /// The stored and uncompressed sizes of the data that crossed the network.
     var received = (bytes: 0, uncompressedBytes: 0)
+    /// Whether the block was put together here, instead of arriving as it is.
+    private(set) var isAssembled = false
 
     init(_ reply: FETCH1res?) {
       self.reply = reply
       guard case .block(let block) = reply else { return }
       received = (block.bytes.readableBytes, Int(block.uncompressedBytes))
     }
+
+    mutating func replace(by block: Block1) { (reply, isAssembled) = (.block(block), true) }
   }
 
   typealias Completion = @Sendable (_ index: UInt32, Fetched) -> Void
@@ -44,7 +48,6 @@ final class BlockRequester: Sendable {
   private let links: BlockLinks
   private let store: BlockStore
   private let threads: NIOThreadPool
-  private let allowance = Mutex(LoopAllowance())
   /// For each file, the blocks that have arrived since the last one that was cached already.
   private let newBlocks = TableLock(BoundedCache<FileVersion, Int>(capacity: 1024))
 
@@ -54,15 +57,15 @@ final class BlockRequester: Sendable {
 
   /// Requests blocks from a member.
   /// - Parameter completion: called once per block, asynchronously. If a block arrived, it may run
-  ///   on an event loop.
+  ///   on the event loop of the connection.
   func send(
-    _ request: FetchRequest, to member: MemberID, verifier: BlockVerifier?,
+    _ request: FetchRequest, to member: MemberID, stripe: Int, verifier: BlockVerifier?,
     completion: @escaping Completion
   ) {
     var arguments = request.wire
     let isDescribeOnly = isWorthDescribing(request.file)
     arguments.isDescribeOnly = isDescribeOnly
-    ask(member, arguments) { [self] index, reply in
+    ask(member, arguments, stripe: stripe) { [self] index, reply in
       guard isDescribeOnly, case .block(let block) = reply, block.bytes.readableBytes == 0 else {
         return completion(index, Fetched(reply))
       }
@@ -74,7 +77,7 @@ final class BlockRequester: Sendable {
       let digests =
         manifest.parts.isEmpty ? [manifest.digest(of: index) ?? []] : manifest.parts.map(\.digest)
       guard digests.contains(where: store.contains(digest:)) else {
-        return ask(member, rest) { completion($0, Fetched($1)) }
+        return ask(member, rest, stripe: stripe) { completion($0, Fetched($1)) }
       }
       threads.submit { [self] _ in
         let isSigned = verifier?.isSigned(manifest, for: request.file.version) == true
@@ -108,7 +111,7 @@ final class BlockRequester: Sendable {
   ) {
     if manifest.parts.isEmpty, let block = held[0]?.attaching(manifest).wire(index: rest.index) {
       var fetched = Fetched(nil)
-      fetched.reply = .block(block)
+      fetched.replace(by: block)
       return completion(rest.index, fetched)
     }
     let pieces = held.map { try? $0?.decompressed() }
@@ -126,28 +129,26 @@ final class BlockRequester: Sendable {
         plain.writeImmutableBuffer(
           piece ?? others.readSlice(length: Int(part.byteCount)) ?? ByteBuffer())
       }
-      fetched.reply = .block(Block1(index: index, compressing: plain, manifest: manifest))
+      fetched.replace(by: Block1(index: index, compressing: plain, manifest: manifest))
       completion(index, fetched)
     }
     if pieces.contains(nil) { ask(member, rest, completion: join) } else { join(rest.index, nil) }
   }
 
   private func ask(
-    _ member: MemberID, _ arguments: FETCH1args,
+    _ member: MemberID, _ arguments: FETCH1args, stripe: Int = 0,
     completion: @escaping @Sendable (_ index: UInt32, FETCH1res?) -> Void
   ) {
     links.call(
-      member, .FETCH, arguments, replyCount: Int(arguments.count), timeout: BlockLinks.timeoutLimit
+      member, .FETCH, arguments, replyCount: Int(arguments.count), stripe: stripe,
+      timeout: BlockLinks.timeoutLimit
     ) { [self] offset, received in
       // A short reply is a slice of the TLS buffer, which would be copied if it were retained.
       let reply = BlockExchange.opened(received.map { $0.compact }, FETCH1res.self)
-      let (index, now) = (arguments.index + UInt32(offset), MonotonicClock.now())
+      let index = arguments.index + UInt32(offset)
       // A failure can be reported synchronously, and handling it starts the next request.
       guard case .success = received else { return threads.submit { _ in completion(index, nil) } }
-      guard case .block(let block) = reply, block.bytes.readableBytes > 0,
-        !allowance.withLock({ $0.take(Int(block.uncompressedBytes), now: now) })
-      else { return completion(index, reply) }
-      threads.submit { _ in completion(index, reply) }
+      completion(index, reply)
     }
   }
 }

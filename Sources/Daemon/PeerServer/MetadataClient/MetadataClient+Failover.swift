@@ -52,7 +52,9 @@ extension MetadataClient {
   func watchForSuccessor(of leader: LeaderContact) async {
     let others = configuration.addresses.filter { $0 != leader.address }
     let isNeeded: @Sendable () -> Bool = { self.isUnresponsive(leader.connection) }
-    while !others.isEmpty, (try? await Task.sleep(for: LeaderSearch.interval)) != nil {
+    while !others.isEmpty, (try? await control.tick(every: LeaderSearch.interval)) != nil {
+      // An idle peer has just sent a renewal. Wait for the reply now, as the next tick is far off.
+      if control.isIdle { try? await Task.sleep(for: .milliseconds(750)) }
       guard isNeeded(), let successor = await search(others).run(while: isNeeded) else { continue }
       state.withLock { $0.successor = successor }
       return leader.connection.close()

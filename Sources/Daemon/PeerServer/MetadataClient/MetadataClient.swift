@@ -62,8 +62,6 @@ final class MetadataClient: Sendable {
     var isDraining = false
     /// Whether the peer is shutting down and must not reconnect.
     var isStopping = false
-    /// Whether nothing has happened on this peer between its last two reports.
-    var isIdle = false
     /// Whether RECLAIM_COMPLETE has yet to be sent in this session.
     var isReclaiming = false
     var epoch = LeaderEpoch()
@@ -85,6 +83,7 @@ final class MetadataClient: Sendable {
   let grants: GrantStore
   let directories: DirectoryLease
   let group: any EventLoopGroup
+  let control: ControlLoop
   let logger: Logger
   let wakeUps: AsyncStream<Void>
   let wakeUp: AsyncStream<Void>.Continuation
@@ -92,13 +91,15 @@ final class MetadataClient: Sendable {
 
   /// - Parameter onRegistered: called after every REGISTER_DS that succeeded.
   init(
-    configuration: Configuration, grants: GrantStore, group: any EventLoopGroup, logger: Logger,
+    configuration: Configuration, grants: GrantStore, group: any EventLoopGroup,
+    control: ControlLoop? = nil, logger: Logger,
     onRegistered: @escaping @Sendable (REGISTER_DS4resok, RPCConnection) async -> Void
   ) {
     self.configuration = configuration
     self.grants = grants
     directories = DirectoryLease(grants: grants)
     self.group = group
+    self.control = control ?? ControlLoop(group.next())
     self.logger = logger
     self.onRegistered = onRegistered
     (wakeUps, wakeUp) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
@@ -203,7 +204,8 @@ final class MetadataClient: Sendable {
     do {
       return try await RPCConnector.connect(
         to: .mds, host: address.host, port: address.port,
-        security: configuration.security, group: loop ?? group, service: service, timeout: timeout,
+        security: configuration.security, group: loop ?? control.loop, service: service,
+        timeout: timeout,
         logger: logger)
     } catch let failure as HandshakeFailure where failure.cause == .protocolError {
       try await checkProgram(at: address)
@@ -252,7 +254,11 @@ final class MetadataClient: Sendable {
     if !grants.hasRetainedGrants { try await completeReclaim() }
     directories.requestSync()
     try await compareAddresses(connection)
-    try await keepAlive(connection, established: established)
+    control.recordActivity()
+    control.setIdleInterval(idleInterval)
+    try await withTaskExecutorPreference(control) {
+      try await keepAlive(connection, established: established)
+    }
   }
 
   /// Sends RECLAIM_COMPLETE once per session. It lets other clients modify the files that were
@@ -270,9 +276,7 @@ final class MetadataClient: Sendable {
   /// - Parameter established: called once the connection is fully usable. Until then the backoff
   ///   keeps growing, so a connection on which the peer cannot register counts as a failure.
   private func keepAlive(_ connection: RPCConnection, established: () -> Void) async throws {
-    let ticks = connection.eventLoop.scheduleRepeatedTask(
-      initialDelay: .milliseconds(250), delay: .milliseconds(250)
-    ) { [wakeUp] _ in wakeUp.yield() }
+    let ticks = control.repeating(every: .milliseconds(250)) { [wakeUp] in wakeUp.yield() }
     defer { ticks.cancel() }
     wakeUp.yield()
     var nextRegistration = Instant.zero
@@ -301,8 +305,10 @@ final class MetadataClient: Sendable {
       }
       if !mayKeepRetainedGrants(now: now) { try await completeReclaim() }
       if let drained { try await unregister(drained) }
-      if !directories.syncIfOlder(than: renewalInterval, now: now),
-        now - (grants.lease.lastRenewal ?? .zero) >= renewalInterval
+      // The last renewal was sent slightly after its tick.
+      let interval = renewalInterval - .milliseconds(100)
+      if !directories.syncIfOlder(than: interval, now: now),
+        now - (grants.lease.lastRenewal ?? .zero) >= interval
       {
         session.renewLease()
       }
@@ -312,14 +318,17 @@ final class MetadataClient: Sendable {
 
   /// The lease renewal interval: a twentieth of the lease, clamped to 0.5...1 s. Frequent renewal
   /// maximizes how long clients can keep reading during an MDS outage. An idle peer has no readers,
-  /// and renews after an eighth of the lease, clamped to 0.5...4 s.
+  /// and renews once per ``idleInterval``.
   var renewalInterval: Duration {
-    let (lease, isIdle) = state.withLock { (Int64($0.leaseSeconds), $0.isIdle) }
-    return .milliseconds(max(500, isIdle ? min(4000, 125 * lease) : min(1000, 50 * lease)))
+    guard !control.isIdle else { return idleInterval }
+    return .milliseconds(max(500, min(1000, 50 * state.withLock { Int($0.leaseSeconds) })))
   }
 
-  /// Selects the renewal interval of an idle peer or of a busy one.
-  func setIdle(_ isIdle: Bool) { state.withLock { $0.isIdle = isIdle } }
+  /// The time between the ticks of an idle peer: at most an eighth of the lease, within 0.5...4 s.
+  private var idleInterval: Duration {
+    let limit = 125 * state.withLock { Int($0.leaseSeconds) }
+    return .milliseconds([4000, 2000, 1000].first { $0 <= limit } ?? 500)
+  }
 
   // MARK: Registration
 
@@ -348,6 +357,7 @@ final class MetadataClient: Sendable {
         state.registeredAddresses = arguments.addrs
         state.leaseSeconds = resok.leaseTime
       }
+      control.setIdleInterval(idleInterval)
       logger.notice(
         "registered as a data server", metadata: ["lease_seconds": "\(resok.leaseTime)"])
       let declared = [arguments.zone, arguments.rack, arguments.node]

@@ -28,7 +28,7 @@ final class Enrollment: Sendable {
   private let credentials: NodeCredentials
   private let ring: KeyRing
   private let gossip: ClusterGossip
-  private let group: any EventLoopGroup
+  private let control: ControlLoop
   private let problems: ProblemTracker
   private let logger: Logger
   /// The addresses in `mds` that closed the last connection without a reply, which is all that a
@@ -38,14 +38,14 @@ final class Enrollment: Sendable {
 
   init(
     settings: PeerSettings, identity: PeerIdentity, credentials: NodeCredentials, keys: KeyRing,
-    gossip: ClusterGossip, group: any EventLoopGroup, problems: ProblemTracker, logger: Logger
+    gossip: ClusterGossip, control: ControlLoop, problems: ProblemTracker, logger: Logger
   ) {
     self.settings = settings
     self.identity = identity
     self.credentials = credentials
     ring = keys
     self.gossip = gossip
-    self.group = group
+    self.control = control
     self.problems = problems
     self.logger = logger
     keys.onChange { [weak self] _ in
@@ -63,7 +63,7 @@ final class Enrollment: Sendable {
     guard !settings.tls.hasSiteCertificate, isDoubted || file.issued?.certificate.isExpired != false
     else { return }
     let client = JoinClient(
-      host: address.host, port: address.port, keys: ring.keys, group: group, logger: logger)
+      host: address.host, port: address.port, keys: ring.keys, group: control.loop, logger: logger)
     do {
       let ca: NodeCertificate
       if let pinned = file.issued?.ca { ca = pinned } else { ca = try await client.discoverCA() }
@@ -143,16 +143,17 @@ final class Enrollment: Sendable {
       settings.advertise.isEmpty
       ? [listening?.hostAddress, connection.localAddress?.hostAddress].compactMap { $0 }
       : settings.advertise.map(\.address.host)
-    var (pauseSeconds, waitedSeconds, wasDue) = (1, 0, false)
-    while (try? await Task.sleep(for: .seconds(1))) != nil {
-      let isDue = credentials.certificate?.needsRenewal == true
-      if isDue, !wasDue { pauseSeconds = 1 }
-      wasDue = isDue
-      waitedSeconds += 1
-      guard waitedSeconds >= pauseSeconds, isDue || lacks(local) else { continue }
-      (pauseSeconds, waitedSeconds) = (min(60, pauseSeconds * 2), 0)
+    var (pause, attemptAt, wasDue) = (Duration.seconds(1), Instant.zero, false)
+    let isDue: @Sendable () -> Bool = { self.credentials.certificate?.needsRenewal == true }
+    while !Task.isCancelled {
+      try? await control.tick(every: .seconds(1)) { [wasDue, attemptAt] in
+        isDue() && !wasDue || MonotonicClock.now() >= attemptAt && (isDue() || self.lacks(local))
+      }
+      pause = isDue() && !wasDue ? .seconds(2) : min(.seconds(60), pause * 2)
+      (attemptAt, wasDue) = (MonotonicClock.now() + pause, isDue())
       guard let reply = try? await trust(version: 0, on: connection) else { continue }
       await renewIfNeeded(addresses: reply.addresses, on: connection)
+      wasDue = isDue()
     }
   }
 

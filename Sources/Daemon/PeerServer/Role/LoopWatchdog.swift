@@ -1,47 +1,45 @@
 import Glibc
 import Logging
 import NIOCore
+import Support
 import Synchronization
 
 /// Kills the process if an event loop stalls, so that its connections are reset and clients fail
 /// over. The Linux client waits indefinitely for a data server that is connected but unresponsive.
 ///
-/// Every loop ticks once per second, and a dedicated thread checks the ticks once per second. The
-/// thread counts checks instead of elapsed time, so pausing the whole process does not trigger it.
-/// While all loops tick, it sends heartbeats to the supervisor, if any, which does detect a pause.
+/// A dedicated thread asks the loops for a sign of life about once per second. While the peer is
+/// idle it asks each at every 32nd check only, so that they can sleep. The thread counts checks
+/// instead of elapsed time, so pausing the whole process does not trigger it. While all loops
+/// respond, it sends heartbeats to the supervisor, if any, which does detect a pause.
 final class LoopWatchdog: Sendable {
-  /// The number of consecutive checks without a tick after which the process is killed.
+  /// The number of consecutive checks without a response after which the process is killed.
   static let checkLimit = Supervision.checkLimit
-  /// The number of checks without a tick after which heartbeats stop. It tolerates a late tick.
+  /// The number of checks without a response after which heartbeats stop. It tolerates a late one.
   static let quietAfter = 2
+  /// Just under a second, so that a heartbeat arrives before the supervisor's timer wakes it.
+  private static let checkMicroseconds: UInt32 = 950_000
 
-  private let ticks: [Atomic64]
+  private let loops: [any EventLoop]
+  private let control: ControlLoop
+  /// For each loop that has yet to respond, the number of checks since it was asked.
+  private let missed = Mutex<[Int: Int]>([:])
   private let heartbeat: Heartbeat?
   private let logger: Logger
-  private let isStopped = Atomic<Bool>(false)
+  private let isStopped = Mutex(false)
 
-  private final class Atomic64: Sendable {
-    let value = Atomic<UInt64>(0)
+  private init(loops: [any EventLoop], control: ControlLoop, heartbeat: Heartbeat?, logger: Logger)
+  {
+    (self.loops, self.control) = (loops + [control.loop], control)
+    (self.heartbeat, self.logger) = (heartbeat, logger)
   }
 
-  private init(loopCount: Int, heartbeat: Heartbeat?, logger: Logger) {
-    ticks = (0..<loopCount).map { _ in Atomic64() }
-    self.heartbeat = heartbeat
-    self.logger = logger
-  }
-
-  /// Starts watching `loops` until `stop` is called or the process exits.
+  /// Starts watching `loops` and `control` until `stop` is called or the process exits.
   /// - Parameter heartbeat: the channel to the supervisor, if there is one.
   static func start(
-    loops: [any EventLoop], heartbeat: Heartbeat? = .inherited, logger: Logger
+    loops: [any EventLoop], control: ControlLoop, heartbeat: Heartbeat? = .inherited, logger: Logger
   ) -> LoopWatchdog {
-    let watchdog = LoopWatchdog(loopCount: loops.count, heartbeat: heartbeat, logger: logger)
-    for (loop, tick) in zip(loops, watchdog.ticks) {
-      loop.scheduleRepeatedTask(initialDelay: .zero, delay: .seconds(1)) { task in
-        tick.value.wrappingAdd(1, ordering: .relaxed)
-        if watchdog.isStopped.load(ordering: .relaxed) { task.cancel() }
-      }
-    }
+    let watchdog = LoopWatchdog(
+      loops: loops, control: control, heartbeat: heartbeat, logger: logger)
     var thread = pthread_t()
     let context = Unmanaged.passRetained(watchdog)
     let result = pthread_create(
@@ -60,27 +58,39 @@ final class LoopWatchdog: Sendable {
     return watchdog
   }
 
-  func stop() { isStopped.store(true, ordering: .relaxed) }
+  func stop() { isStopped.withLock { $0 = true } }
 
   private func watch() {
-    var seen = ticks.map { _ in UInt64(0) }
-    var missed = ticks.map { _ in 0 }
     // The process is shutting down, so the supervisor must stop expecting heartbeats.
     defer { heartbeat?.end() }
-    while !isStopped.load(ordering: .relaxed) {
-      if missed.allSatisfy({ $0 < Self.quietAfter }) { heartbeat?.beat() }
-      sleep(1)
-      for index in ticks.indices {
-        let now = ticks[index].value.load(ordering: .relaxed)
-        missed[index] = now == seen[index] ? missed[index] + 1 : 0
-        seen[index] = now
-        if missed[index] >= Self.checkLimit, !isStopped.load(ordering: .relaxed) {
-          logger.critical(
-            "an event loop is stalled; killing the process", metadata: ["loop": "\(index)"])
-          // Use SIGKILL, because connections would stay open while a core dump is written.
-          kill(getpid(), SIGKILL)
-        }
-      }
+    var number = 0
+    // The lock keeps the loops from shutting down during a check.
+    while isStopped.withLock({ !$0 && check(number) }) {
+      number += 1
+      usleep(Self.checkMicroseconds)
     }
+  }
+
+  /// - Returns: false if the process is being killed.
+  private func check(_ number: Int) -> Bool {
+    let late = missed.withLock { missed in
+      missed = missed.mapValues { $0 + 1 }
+      return missed
+    }
+    if let (index, _) = late.first(where: { $0.value >= Self.checkLimit }) {
+      logger.critical(
+        "an event loop is stalled; killing the process", metadata: ["loop": "\(index)"])
+      // Use SIGKILL, because connections would stay open while a core dump is written.
+      kill(getpid(), SIGKILL)
+      return false
+    }
+    if late.values.allSatisfy({ $0 < Self.quietAfter }) { heartbeat?.beat() }
+    let isIdle = control.isIdle
+    for (index, loop) in loops.enumerated()
+    where late[index] == nil && (!isIdle || number % 32 == index % 32) {
+      missed.withLock { $0[index] = 0 }
+      loop.execute { self.missed.withLock { $0[index] = nil } }
+    }
+    return true
   }
 }

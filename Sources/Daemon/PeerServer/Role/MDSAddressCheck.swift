@@ -48,7 +48,7 @@ final class MDSAddressCheck: Sendable {
   func run() async throws {
     var hasFailed = false
     while true {
-      try await Task.sleep(for: Self.retryPause)
+      try await client.control.tick(every: Self.retryPause)
       let remote = client.session.connection?.remoteAddress
       let member = client.state.withLock { $0.registration?.member }
       guard let endpoint = announced.withLock({ $0 }), let member, let port = remote?.port,

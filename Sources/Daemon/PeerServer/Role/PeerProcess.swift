@@ -25,6 +25,9 @@ struct PeerProcess {
   /// at the MDS's rate, so the peer never expires a client before the MDS does.
   static let clientLeaseSeconds: UInt32 = 3600
 
+  /// The maximum number of connections from other members. A tracker hears from a whole zone.
+  static let memberConnectionLimit = 512
+
   private let settings: PeerSettings
   private let live: LiveSettings
   private let adminAccess: AdminAccess
@@ -32,6 +35,8 @@ struct PeerProcess {
   private let problems: ProblemTracker
   private let logger: Logger
   private let group: MultiThreadedEventLoopGroup
+  private let downloads: MultiThreadedEventLoopGroup
+  private let control: ControlLoop
   private let identity: PeerIdentity
   private let serverOwner: ServerOwner4
   private let verifier: Verifier4
@@ -47,8 +52,8 @@ struct PeerProcess {
 
   init(
     settings: PeerSettings, keys: KeyRing, adminAccess: AdminAccess, events: EventLog,
-    store: BlockStore,
-    threads: NIOThreadPool, group: MultiThreadedEventLoopGroup, problems: ProblemTracker,
+    store: BlockStore, threads: NIOThreadPool, group: MultiThreadedEventLoopGroup,
+    downloads: MultiThreadedEventLoopGroup, control: ControlLoop, problems: ProblemTracker,
     credentials: NodeCredentials, live: LiveSettings, logger: Logger,
     onListening: @escaping @Sendable () -> Void, onReady: @escaping @Sendable (String) -> Void
   ) {
@@ -58,7 +63,7 @@ struct PeerProcess {
     ring = keys
     self.store = store
     self.threads = threads
-    self.group = group
+    (self.group, self.downloads, self.control) = (group, downloads, control)
     self.credentials = credentials
     self.problems = problems
     self.logger = logger
@@ -77,13 +82,15 @@ struct PeerProcess {
   func run(unmounts: UnmountWait) async throws {
     let listening = Mutex<SocketAddress?>(nil)
     let listeningAddress = { @Sendable in listening.withLock { $0 } }
-    let links = BlockLinks(local: member, security: credentials, group: group, logger: logger)
+    let links = BlockLinks(
+      local: member, security: credentials, group: downloads, control: control,
+      logger: logger)
     links.setAddress(BlockExchange.originLink, (settings.mds[0].host, settings.mds[0].port))
     let exchange = makeExchange(links)
     let gossip = ClusterGossip(
       view: exchange, links: links, host: settings.gossip.listen.host,
       port: settings.gossip.listen.port, keys: [], settings: settings.gossip.preset.settings,
-      group: group, logger: logger, problems: problems)
+      control: control, logger: logger, problems: problems)
     let registration = ClusterRegistration(
       settings: settings, member: member, name: identity.name, boot: boot,
       serverOwner: serverOwner, gossip: gossip, exchange: exchange, listening: listeningAddress)
@@ -99,11 +106,11 @@ struct PeerProcess {
       members: memberCalls(GossipCalls(gossip: { gossip }, next: exchange)),
       counters: counters, problems: problems, logger: logger)
     unmounts.watch { [weak server] in server?.mounts.hasMounts == true }
-    for loop in group.makeIterator() { server.watchBacklog(on: loop) }
     let main = try await listenOnConfiguredPort(server)
     let listener = main.listener
     listening.withLock { $0 = listener.localAddress }
-    let watchdog = LoopWatchdog.start(loops: Array(group.makeIterator()), logger: logger)
+    let watchdog = LoopWatchdog.start(
+      loops: [group, downloads].flatMap { $0.makeIterator() }, control: control, logger: logger)
     defer { watchdog.stop() }
     let nfs = Endpoint(
       host: listener.localAddress?.ipAddress ?? settings.listen.host,
@@ -150,7 +157,9 @@ struct PeerProcess {
   private var member: MemberID { identity.member }
 
   private func memberCalls(_ handler: some MemberCallHandler) -> BlockCalls {
-    BlockCalls(handler: handler, identity: IDENTIFY1res(member: member, boot: boot))
+    BlockCalls(
+      handler: handler, identity: IDENTIFY1res(member: member, boot: boot),
+      connectionLimit: Self.memberConnectionLimit)
   }
 
   private func makeExchange(_ links: BlockLinks) -> BlockExchange {
@@ -164,8 +173,8 @@ struct PeerProcess {
       local: local, links: links, blockBytes: settings.cache.blockBytes,
       egressBytesPerSecond: settings.limits.egressBytesPerSecond,
       policy: settings.placement.policy, store: store,
-      memory: MemoryShards(limitBytes: settings.cache.memoryBytes), threads: threads,
-      loop: group.next(), counters: counters, logger: logger,
+      memory: BlockMemory(limitBytes: settings.cache.memoryBytes), threads: threads,
+      control: control, counters: counters, logger: logger,
       onVersionGone: { file in grants.revoke([.version(file.id, file.version.change)]) })
   }
 
@@ -240,13 +249,15 @@ struct PeerProcess {
       isDrained: { [.draining, .off].contains(reporter.status.service.reported) },
       listen: { try await listen(server, host: $0, port: MountPort.number) })
     try await withThrowingTaskGroup(of: Void.self) { tasks in
-      tasks.addTask { [ready] in
+      tasks.addTask(executorPreference: control) { [ready] in
         await mountPort.run(main: main.socket) { ready.isMountPortSettled() }
       }
       tasks.addTask { try await client.run() }
-      tasks.addTask { await client.directories.run(in: client.session) }
-      if settings.serve { tasks.addTask { try await reporter.run() } }
-      tasks.addTask { try await reporter.mdsCheck.run() }
+      tasks.addTask(executorPreference: control) {
+        await client.directories.run(in: client.session)
+      }
+      if settings.serve { tasks.addTask(executorPreference: control) { try await reporter.run() } }
+      tasks.addTask(executorPreference: control) { try await reporter.mdsCheck.run() }
       tasks.addTask { try await admin.run() }
       tasks.addTask { [threads] in
         // Delay the scan of a large cache, which would take CPU from clients waiting for this
@@ -257,21 +268,22 @@ struct PeerProcess {
       let rules = CacheRules(
         exchange: exchange, threads: threads, logger: logger, inbox: reporter.rules,
         onSecureExports: { [sessions] secure in sessions.withTable { $0.secureExports = secure } })
-      tasks.addTask { try await rules.run() }
+      tasks.addTask(executorPreference: control) { try await rules.run() }
       let cacheDirectory = CacheDirectoryMonitor(
         path: settings.cache.path, exchange: exchange, identity: identity,
         service: reporter.status.service, problems: problems)
-      tasks.addTask {
-        while !Task.isCancelled {
-          try await Task.sleep(for: .seconds(1))
-          server.mounts.expire(now: MonotonicClock.now())
-          exchange.maintainLinks()
-          exchange.expire(now: MonotonicClock.now())
-          server.reader.blocks.expire(now: MonotonicClock.now())
-          cacheDirectory.tick()
-          mountPort.tick()
-          credentials.tick()
-        }
+      let maintenance = control.repeating(every: .seconds(1)) {
+        server.mounts.expire(now: MonotonicClock.now())
+        exchange.maintainLinks()
+        exchange.expire(now: MonotonicClock.now())
+        server.reader.blocks.expire(now: MonotonicClock.now())
+        cacheDirectory.tick()
+        mountPort.tick()
+        credentials.tick()
+      }
+      let backlog = control.repeating(every: .milliseconds(500)) {
+        guard !control.isIdle || counters.backlogBytes.load(ordering: .relaxed) > 0 else { return }
+        for loop in group.makeIterator() { loop.execute { server.measureBacklog() } }
       }
       tasks.addTask { [grants] in
         try await gracefulShutdown()
@@ -291,6 +303,7 @@ struct PeerProcess {
         throw CancellationError()
       }
       defer {
+        for timer in [maintenance, backlog] { timer.cancel() }
         tasks.cancelAll()
         exchange.stop()
       }
@@ -314,13 +327,13 @@ struct PeerProcess {
     }
     configuration.enrollment = Enrollment(
       settings: settings, identity: identity, credentials: credentials, keys: ring,
-      gossip: cluster.gossip, group: group, problems: problems, logger: logger)
+      gossip: cluster.gossip, control: control, problems: problems, logger: logger)
     if settings.serve {
       configuration.registration = { connection in try await cluster.arguments(on: connection) }
     }
     return MetadataClient(
       configuration: configuration,
-      grants: grants, group: group, logger: logger,
+      grants: grants, group: group, control: control, logger: logger,
       onRegistered: { [ready] resok, connection in
         await cluster.registered(resok, on: connection)
         ready.isRegistered()

@@ -20,6 +20,9 @@ struct PeerReporter: Sendable {
   static let timeout = TimeAmount.seconds(4)
   /// The maximum size of a report that includes recorded reads.
   static let fullBytes = 60_000
+  /// The maximum number of consecutive empty reports. A full report then follows, in case a delayed
+  /// old report has overwritten a newer one at the MDS.
+  static let emptyLimit = 100
 
   let status: PeerStatus
   let links: BlockLinks
@@ -36,22 +39,20 @@ struct PeerReporter: Sendable {
     var lastEventNumber = 0
     var interval = 1.0
     var last: (report: PeerReport, reply: ReportReply)?
-    var pace = ReportPace()
+    var emptyCount = 0
     while true {
-      try await Task.sleep(for: .seconds(interval))
+      try await status.exchange.control.tick(every: .seconds(interval))
       var report = status.report(boot: boot)
       report.jobs = await jobs.progress
       let events = status.events.events(after: lastEventNumber, limit: Self.eventCount)
       report.events = events
       last?.report.uptimeSeconds = report.uptimeSeconds
-      let isIdle = last?.report == report && !status.exchange.reads.isOn
-      status.client.setIdle(isIdle)
-      let kind = pace.next(isUnchanged: isIdle, intervalSeconds: interval)
-      if kind == .skipped { continue }
-      if kind == .empty, await call(.unchanged) == .unchanged {
-        pace.confirmed()
+      let isUnchanged = last?.report == report && !status.exchange.reads.isOn
+      if !isUnchanged { status.exchange.control.recordActivity() }
+      if isUnchanged, emptyCount < Self.emptyLimit, await call(.unchanged) == .unchanged {
+        emptyCount += 1
       } else {
-        pace = ReportPace()
+        emptyCount = 0
         last = await send(report).map { (report, $0) }
       }
       guard let reply = last?.reply else {
@@ -70,6 +71,7 @@ struct PeerReporter: Sendable {
       {
         await registration.apply(assignment, on: connection)
       }
+      if !reply.jobs.isEmpty { status.exchange.control.recordActivity() }
       await jobs.take(reply.jobs)
     }
   }
@@ -117,7 +119,7 @@ struct PeerReporter: Sendable {
       return nil
     }
     status.exchange.gate.update(reply.rules)
-    rules.latest.withLock { $0 = reply.rules }
+    if rules.post(reply.rules) { status.exchange.control.recordActivity() }
     return reply.jobs
   }
 }

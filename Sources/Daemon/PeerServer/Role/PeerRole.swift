@@ -8,6 +8,7 @@ import NodeIdentity
 import RPC
 import ServiceLifecycle
 import Settings
+import Support
 import Synchronization
 import Telemetry
 
@@ -27,6 +28,13 @@ public struct PeerListenError: Error, Hashable, Sendable, CustomStringConvertibl
       'listen' (port 0 selects a free port). A port below 1024 requires CAP_NET_BIND_SERVICE
       """
   }
+}
+
+extension Problem.Kind {
+  static let memoryLimited = Self(
+    "memory_limited",
+    summary: "cache.memory_bytes exceeds half of the memory that the peer may use",
+    remedy: "lower it, or raise MemoryMax= of the service or the container's memory limit")
 }
 
 /// The peer role: a caching client of the MDS that acts as a pNFS data server for NFS clients.
@@ -84,9 +92,15 @@ public struct PeerRole: Service {
   /// - Throws: `BlockStoreError`, `AdminError`, `PeerListenError` if the listen address cannot be
   ///   bound, or `MetadataClientError` if the MDS permanently rejects this peer.
   public func run() async throws {
-    let threads = NIOThreadPool(numberOfThreads: max(2, MachineProcessors.count))
+    let threadCount = settings.limits.threads ?? MachineProcessors.count
+    // These threads mostly wait for the disk, which needs several requests to reach its speed.
+    let threads = NIOThreadPool(numberOfThreads: max(6, threadCount))
     threads.start()
-    let group = MultiThreadedEventLoopGroup(numberOfThreads: max(1, MachineProcessors.count))
+    let group = MultiThreadedEventLoopGroup(numberOfThreads: threadCount)
+    // Blocks are verified on the loop that receives them, where they must not delay READs.
+    let downloads = MultiThreadedEventLoopGroup(numberOfThreads: threadCount)
+    let controlGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+    let control = ControlLoop(controlGroup.next())
     let result: Result<Void, any Error>
     do {
       let settings = settings
@@ -95,18 +109,24 @@ public struct PeerRole: Service {
       let credentials = NodeCredentials(problems: problems, logger: logger)
       try credentials.load(settings.tls.files, role: .peer)
       live.onReload(of: ["tls"]) { next, _ in try credentials.load(next.tls.files, role: .peer) }
+      let budget = BlockMemory.Budget(configuredBytes: settings.cache.memoryBytes)
+      if budget.cacheBytes < settings.cache.memoryBytes {
+        let detail = "using \(ByteSize(bytes: budget.cacheBytes))"
+        problems.report(Problem(.memoryLimited, subject: "cache.memory_bytes", detail: detail))
+      }
       let store = try await threads.runIfActive {
         try BlockStore.open(
           directory: settings.cache.path, quotaBytes: settings.cache.bytes,
           freeSpaceFloorBytes: settings.cache.freeSpaceFloorBytes,
           eviction: settings.cache.eviction,
-          queueBytes: MemoryShards.writeQueueBytes(limitBytes: settings.cache.memoryBytes),
+          queueBytes: budget.writeQueueBytes,
           logger: logger)
       }
       do {
         try await PeerProcess(
           settings: settings, keys: keys, adminAccess: adminAccess, events: events, store: store,
-          threads: threads, group: group, problems: problems, credentials: credentials,
+          threads: threads, group: group, downloads: downloads, control: control,
+          problems: problems, credentials: credentials,
           live: live, logger: logger,
           onListening: onListening, onReady: onReady
         ).run(unmounts: unmounts)
@@ -118,7 +138,8 @@ public struct PeerRole: Service {
     } catch {
       result = .failure(error)
     }
-    try? await group.shutdownGracefully()
+    control.stop()
+    for group in [downloads, group, controlGroup] { try? await group.shutdownGracefully() }
     try? await threads.shutdownGracefully()
     try result.get()
   }

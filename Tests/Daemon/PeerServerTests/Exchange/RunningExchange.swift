@@ -45,7 +45,7 @@ struct RunningExchange {
     let exchange = BlockExchange(
       local: Neighbor(id: MemberID(1), locality: Locality()), links: links, blockBytes: blockBytes,
       egressBytesPerSecond: nil, policy: Policy(), store: store,
-      memory: MemoryShards(limitBytes: 1 << 20), threads: threads, loop: group.any(),
+      memory: BlockMemory(limitBytes: 1 << 20), threads: threads, control: ControlLoop(group.any()),
       counters: PeerCounters(), logger: quiet, onVersionGone: { _ in })
     // A busy test machine must not cause failovers.
     exchange.state.withLock { $0.exchange.settings.hedgeAfter = .seconds(60) }

@@ -46,7 +46,7 @@ import Testing
       group: MultiThreadedEventLoopGroup.singleton, logger: quiet, onRegistered: { _, _ in })
     let gossip = ClusterGossip(
       view: running.exchange, links: running.exchange.links, host: "127.0.0.1", port: 0, keys: [],
-      settings: .lan, group: MultiThreadedEventLoopGroup.singleton, logger: quiet)
+      settings: .lan, control: running.exchange.control, logger: quiet)
     return JobRunner(
       worker: worker(running),
       service: ServiceSwitch(

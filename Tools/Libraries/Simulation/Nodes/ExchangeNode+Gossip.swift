@@ -61,10 +61,8 @@ extension ExchangeNode {
   mutating func announce(_ context: inout Context) {
     context.setTimer(.news, after: AnnouncementBudget.interval)
     let (now, memberCount) = (context.now, (gossip?.member?.swim.memberCount ?? 0) + 1)
-    guard let (maySendDelta, isPeriodicWorkDue) = gossip?.budget.tick(memberCount: memberCount)
-    else {
-      return
-    }
+    let turn = gossip?.budget.tick(memberCount: memberCount, now: now)
+    guard let (maySendDelta, isPeriodicWorkDue) = turn else { return }
     if maySendDelta,
       let delta = gossip?.holdings.takeDelta(limitBytes: AnnouncementBudget.deltaBytes)
     {
@@ -74,13 +72,8 @@ extension ExchangeNode {
     guard isPeriodicWorkDue else { return }
     let load = load(&context)
     gossiped(gossip?.member?.swim.update(load: load, now: now, random: &context.random), &context)
-    if gossip?.budget.isAnnouncementDue(memberCount: memberCount, now: now) == true,
-      let announcement = gossip?.holdings.reminder
-    {
-      gossip?.budget.announced(now: now)
-      gossiped(
-        gossip?.member?.swim.broadcast(announcement, now: now, random: &context.random), &context)
-    }
+    let summary = gossip?.holdings.reminder
+    gossip?.member?.swim.setSummary(summary)
     let remaining = Self.pullLimit - (gossip?.pulls.count ?? 0)
     var pulls: [SyncPull] = []
     withAvailability { availability in
