@@ -33,6 +33,12 @@ struct CompareCommand: AsyncParsableCommand {
   @Option(help: "Size of the file for paths, in MiB.")
   var pathMegabytes = 1024
 
+  @Flag(help: "For paths, mount the peers instead of using layouts.")
+  var mount = false
+
+  @Option(help: "For paths, the number of threads of this build's peers. (default: one per CPU)")
+  var threads: Int?
+
   @Option(help: "The p2pnfsd of another build, which is measured in turn with this one.")
   var otherDaemon: String?
 
@@ -74,9 +80,10 @@ struct CompareCommand: AsyncParsableCommand {
     }
     guard isWanted("paths") else { return report }
     try await Network.temporary { network in
-      try await ComparePaths(
-        root: network.directory, megabytes: pathMegabytes, rounds: rounds, progress
-      ).measure(other: otherDaemon, memoryBytes: memory.bytes, into: &report)
+      var paths = try ComparePaths(
+        root: network.directory, megabytes: pathMegabytes, rounds: rounds, progress)
+      (paths.isMount, paths.threads) = (mount, threads)
+      try await paths.measure(other: otherDaemon, memoryBytes: memory.bytes, into: &report)
     }
     return report
   }

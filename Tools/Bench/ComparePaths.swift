@@ -28,10 +28,18 @@ struct ComparePaths {
     var strayShare: Double?
     /// The fraction of the file that a cold peer did not write to its disk.
     var unwrittenShare: Double?
+    /// The largest share that one thread has of the CPU time of the reader's peer.
+    var threadShare: Double?
   }
 
   let root: String
   let byteCount: Int
+  /// The size of the file after compression.
+  let storedBytes: Int
+  /// Whether the clients mount their peer instead of using layouts.
+  var isMount = false
+  /// The value of this build's `limits.threads`, if it is set.
+  var threads: Int?
   private let rounds: Int
   /// When the file is old enough for the MDS to grant layouts.
   let settled: ContinuousClock.Instant
@@ -39,16 +47,25 @@ struct ComparePaths {
 
   var file: String { root + "/d0/f0" }
 
-  /// Creates the file in `root`.
+  /// Creates the file in `root`. Its first half consists of this machine's libraries, as far as
+  /// they suffice, and the rest is random.
   init(root: String, megabytes: Int, rounds: Int, _ progress: ProgressLine) throws {
     self.root = root
     self.rounds = rounds
     self.progress = progress
     byteCount = megabytes << 20
     try RandomFiles.make([byteCount], seed: 3, in: root)
-    settled = .now + Cluster.settlingTime
+    let handle = try FileHandle(forWritingTo: URL(filePath: root + "/d0/f0"))
+    let libraries = try FileChoice(below: "/usr/lib", order: .name, limitBytes: byteCount / 2)
+    for path in libraries.paths {
+      try handle.write(contentsOf: Data(contentsOf: URL(filePath: libraries.root + "/" + path)))
+    }
     // Otherwise the file would be written back during a measurement.
-    try FileHandle(forWritingTo: URL(filePath: file)).synchronize()
+    try handle.synchronize()
+    settled = .now + Cluster.settlingTime
+    storedBytes = try Manifest(
+      root: root, paths: ["d0/f0"], readBytes: 1 << 20, blockBytes: 256 << 10
+    ).storedBytes
   }
 
   /// - Parameters:
@@ -90,6 +107,7 @@ struct ComparePaths {
       Metric("\(key)_cpu", "\(title): CPU seconds per GiB", pass.cpuSeconds / gibibytes, .ratio),
       Metric("\(key)_stray", "\(title): from other sources", pass.strayShare, .share),
       Metric("\(key)_unwritten", "\(title): not written to disk", pass.unwrittenShare, .share),
+      Metric("\(key)_thread", "\(title): the busiest thread's share", pass.threadShare, .share),
     ].filter { $0.value != nil }
   }
 }
@@ -108,10 +126,16 @@ private struct PathTestBed {
     self.paths = paths
     cluster = try await Cluster(on: network, nodeCount: 2)
     cluster.mds.program = program
-    mds = try await cluster.mds.start { $0.exports[0].path = paths.root }
+    mds = try await cluster.mds.start {
+      ($0.exports[0].path, $0.exports[0].servesMetadata) = (paths.root, paths.isMount)
+    }
     for peer in cluster.peers {
       peer.program = program
-      peer.configuration.cache.bytes = 2 * paths.byteCount + (64 << 20)
+      // With less free space, the first peer would hand part of the file off to the second.
+      peer.configuration.cache.bytes = 8 * paths.byteCount + (64 << 20)
+      if let threads = paths.threads, program == nil {
+        peer.configuration.overrides = ["limits: {threads: \(threads)}"]
+      }
       peer.configuration.cache.memoryBytes = memoryBytes
     }
     try await cluster.startPeers()
@@ -143,22 +167,25 @@ private struct PathTestBed {
   }
 
   private func shortfall(_ byteCount: Int) -> Double {
-    max(0, 1 - Double(byteCount) / Double(paths.byteCount))
+    max(0, 1 - Double(byteCount) / Double(paths.storedBytes))
   }
 
   /// Reads the file once, with a new client on a peer's node.
   private func read(at peer: Daemon, _ route: ReadLoad.Route) async throws -> ComparePaths.Pass {
-    let (file, server) = (paths.file, ServerAddress(host: mds.node.address))
+    let (file, isMount) = (paths.file, paths.isMount && route == .layout)
+    let server = ServerAddress(host: (isMount ? peer : mds).node.address)
+    let export = paths.isMount && !isMount ? "/.direct/export" : "/export"
+    let process = ServerProcess(pid: peer.pid)
     let cpuSeconds = { try (peers + [mds]).map { try $0.cpuSeconds() }.reduce(0, +) }
-    let before = try cpuSeconds()
+    let (before, threadsBefore) = (try cpuSeconds(), process.threads())
     let seconds: Double = try await peer.node.inside {
       let load = try ReadLoad(
-        path: "/export/d0/f0", route: route, readBytes: 1 << 20,
+        path: export + "/d0/f0", route: isMount ? .direct : route, readBytes: 1 << 20,
         access: .sequential, connectionCount: 1, slotCount: 8, seconds: 86_400
       ).prepare(
         server, as: ClientIdentity(name: UUID().uuidString, verifier: 1), copy: FileCopy(path: file)
       )
-      guard route == .direct || load.dataServer?.host == peer.node.address else {
+      guard route == .direct || isMount || load.dataServer?.host == peer.node.address else {
         throw LabError("the layout does not name \(peer.name)", logTail: peer.logTail)
       }
       load.plan.turnLimit = load.plan.fileBytes >> 20
@@ -166,7 +193,10 @@ private struct PathTestBed {
     }
     // The CPU time includes the cache writes that follow the last reply.
     try await Task.sleep(for: .milliseconds(500))
-    return ComparePaths.Pass(seconds: seconds, cpuSeconds: try cpuSeconds() - before)
+    var pass = ComparePaths.Pass(seconds: seconds, cpuSeconds: try cpuSeconds() - before)
+    let threads = process.threads().map { $1.seconds - (threadsBefore[$0]?.seconds ?? 0) }
+    if route == .layout { pass.threadShare = threads.max().map { $0 / threads.reduce(0, +) } }
+    return pass
   }
 
   private func evictFromPageCache(_ directory: String) throws {

@@ -65,6 +65,7 @@ final class StormNetwork: Sendable {
     try await node.run(["ip", "link", "del", "dev", "br0"])
     try await Self.plug(
       node, "eth0", into: racks[rack - 1], port: name, limit: limit, isBridged: false)
+    try await node.run(["ip", "link", "set", "dev", "eth0", "address", Self.hardwareAddress(node)])
     try await node.run(["ip", "addr", "add", "\(node.address)/16", "dev", "eth0"])
     try await node.inside { [congestionControl] in
       do {
@@ -77,6 +78,20 @@ final class StormNetwork: Sendable {
       }
     }
     return node
+  }
+
+  /// Gives each node permanent ARP entries for all others. The kernel keeps only 1,024 dynamic ones
+  /// for all namespaces together, and drops packets beyond that.
+  static func introduce(_ nodes: [Node]) async throws {
+    guard let path = nodes.first.map({ $0.network.directory + "/neighbors" }) else { return }
+    try nodes.map { "neigh replace \($0.address) lladdr \(hardwareAddress($0)) dev eth0\n" }
+      .joined().write(toFile: path, atomically: false, encoding: .utf8)
+    for node in nodes { try await node.run(["ip", "-batch", path]) }
+  }
+
+  private static func hardwareAddress(_ node: Node) -> String {
+    let bytes = node.address.split(separator: ".").map { String(Int($0) ?? 0, radix: 16) }
+    return (["02", "00"] + bytes).joined(separator: ":")
   }
 
   /// Connects a node, or its bridge, to a rack's bridge with a link limited in both directions.

@@ -5,7 +5,7 @@ import Terminal
 
 /// The options that define a storm.
 struct StormOptions: ParsableArguments {
-  @Option(help: "The number of peers, each with one reader: 1 to 64.")
+  @Option(help: "The number of peers, each with one reader: 1 to 128.")
   var peers = 16
 
   @Option(help: "The bandwidth of every node's link, including the MDS's, in each direction.")
@@ -108,11 +108,15 @@ struct StormOptions: ParsableArguments {
   @Option(help: "The p2pnfsd of another build, to run instead of this build's.")
   var daemon: String?
 
+  @Option(help: "Measure the idle peers for this many seconds, half a minute after the storm.")
+  var idle = 0
+
   @Option(help: "Fail if no reader makes progress for this many seconds.")
   var stallTimeout = 60
 
   func validate() throws {
-    try check("peers", peers, 1...64)
+    try check("peers", peers, 1...128)
+    try check("idle", idle, 0...3600)
     try check("queue", queue, 1...10_000)
     guard congestionControl.wholeMatch(of: /[a-z0-9_]+/) != nil else {
       throw ValidationError(

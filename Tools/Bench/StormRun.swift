@@ -2,6 +2,7 @@ import Benchmarks
 import Foundation
 import Glibc
 import Lab
+import LoadGenerator
 import NIOCore
 import Support
 import Terminal
@@ -59,6 +60,7 @@ struct StormRun {
       nodes.append(
         try await topology.node("peer\(number)", rack: options.rack(of: number), limit: limit))
     }
+    try await StormNetwork.introduce([mdsNode] + nodes)
     let cluster = try Cluster(mdsNode: mdsNode, nodes: nodes)
     configure(cluster, options, exporting: choice.root, byteCount: manifest.uncompressedBytes)
     progress.note("Starting the metadata server")
@@ -201,7 +203,30 @@ struct StormRun {
       try await measureLate(late, before: before, since: start, &measurement)
     }
     try await release(&measurement)
+    if options.idle > 0 { measurement.idle = try await measureIdlePeers() }
     return measurement
+  }
+
+  private func measureIdlePeers() async throws -> StormMeasurement.Idle {
+    progress.note("Measuring the idle peers")
+    try await Task.sleep(for: .seconds(30))
+    let daemons = peers.compactMap(\.daemon).filter(\.isRunning)
+    let processes = Set(daemons.flatMap { [$0.pid, $0.supervisorPID] }).map(ServerProcess.init)
+    // Threads come and go, so keep the last sample of each.
+    var samples: [[String: (seconds: Double, runs: Int)]] = [[:], [:]]
+    for second in 0...options.idle {
+      if second > 0 { try await Task.sleep(for: .seconds(1)) }
+      for process in processes { samples[min(1, second)].merge(process.threads()) { $1 } }
+    }
+    var idle = StormMeasurement.Idle()
+    let count = Double(daemons.count)
+    for (id, last) in samples[1] {
+      let first = samples[0][id] ?? (0, 0)
+      idle.wakeups += Double(last.runs - first.runs) / Double(options.idle) / count
+      idle.cpu += (last.seconds - first.seconds) / Double(options.idle) / count
+    }
+    idle.sockets = daemons.reduce(0) { $0 + Double(ServerProcess(pid: $1.pid).socketCount) } / count
+    return idle
   }
 
   /// Collects the counters of all links and daemons.

@@ -218,6 +218,9 @@ public final class Daemon: Sendable {
     throw LabError("/proc reports no \(key) for \(name)")
   }
 
+  /// The process that was started, which supervises ``pid`` if that differs.
+  public var supervisorPID: pid_t { process.pid }
+
   /// Returns the CPU time of all threads since the daemon started, without rounding to clock ticks.
   /// - Throws: ``LabError`` if the daemon has exited.
   public func cpuSeconds() throws -> Double {

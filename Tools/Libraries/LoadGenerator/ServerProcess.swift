@@ -17,6 +17,25 @@ public struct ServerProcess: Sendable {
   /// The CPU time since the process started, or 0 if it has exited.
   public var cpuSeconds: Double { ProcessTimes.cpuSeconds(text("stat")) ?? 0 }
 
+  /// Returns, by thread ID, each thread's CPU time and how often it was given a processor.
+  public func threads() -> [String: (seconds: Double, runs: Int)] {
+    guard let directory = opendir("/proc/\(pid)/task") else { return [:] }
+    defer { closedir(directory) }
+    var threads: [String: (seconds: Double, runs: Int)] = [:]
+    while let entry = readdir(directory) {
+      let id = withUnsafeBytes(of: entry.pointee.d_name) {
+        String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self)
+      }
+      let fields = text("task/\(id)/schedstat").split(whereSeparator: \.isWhitespace)
+      guard Int(id) != nil, fields.count == 3 else { continue }
+      threads[id] = ((Double(fields[0]) ?? 0) / 1e9, Int(fields[2]) ?? 0)
+    }
+    return threads
+  }
+
+  /// The number of TCP sockets in use in the process's network namespace.
+  public var socketCount: Int { Self.number("TCP:", in: text("net/sockstat"), word: 2) ?? 0 }
+
   /// The peak resident memory.
   public var peakBytes: Int { Self.bytes("VmHWM:", in: text("status")) ?? 0 }
 
@@ -40,10 +59,10 @@ public struct ServerProcess: Sendable {
     number(key, in: status).map { $0 << 10 }
   }
 
-  private static func number(_ key: String, in text: String) -> Int? {
+  private static func number(_ key: String, in text: String, word: Int = 1) -> Int? {
     for line in text.split(separator: "\n") where line.hasPrefix(key) {
       let words = line.split(whereSeparator: \.isWhitespace)
-      return words.count > 1 ? Int(words[1]) : nil
+      return words.count > word ? Int(words[word]) : nil
     }
     return nil
   }

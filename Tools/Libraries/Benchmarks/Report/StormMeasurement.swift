@@ -108,6 +108,18 @@ public struct StormMeasurement: Codable, Equatable, Sendable {
     }
   }
 
+  /// What a peer uses after the storm, as the mean over all peers.
+  public struct Idle: Codable, Equatable, Sendable {
+    /// The wake-ups per second of all threads, including the supervisor's.
+    public var wakeups = 0.0
+    /// The CPU seconds per second.
+    public var cpu = 0.0
+    /// The TCP sockets.
+    public var sockets = 0.0
+
+    public init() {}
+  }
+
   public var peers: [Peer]
   public var mds: Server
   /// The bytes on each inter-rack link in both directions, including frame headers.
@@ -116,9 +128,10 @@ public struct StormMeasurement: Codable, Equatable, Sendable {
   /// The bytes on the wire that the MDS sent while the late peer read, or nil if there was none.
   public var lateMDSSentBytes: Int?
   public var coreCount: Int
+  public var idle: Idle?
 
   enum CodingKeys: String, CodingKey {
-    case peers, mds, samples
+    case peers, mds, samples, idle
     case rackLinkBytes = "rack_link_bytes"
     case lateMDSSentBytes = "late_mds_sent_bytes"
     case coreCount = "cores"

@@ -109,12 +109,27 @@ public struct StormMetrics: Sendable {
 
   /// All results, in display order.
   public var all: [Metric] {
-    timeMetrics + byteMetrics + latencyMetrics + faultMetrics + resourceMetrics
+    timeMetrics + byteMetrics + latencyMetrics + faultMetrics + resourceMetrics + idleMetrics
+  }
+
+  private var idleMetrics: [Metric] {
+    guard let idle = measurement.idle else { return [] }
+    return [
+      Metric("idle_wakeups", "wake-ups of an idle peer per second", idle.wakeups, .ratio),
+      Metric("idle_cpu_seconds", "CPU time of an idle peer per second", idle.cpu, .seconds),
+      Metric("idle_sockets", "TCP sockets of an idle peer", idle.sockets, .ratio),
+    ]
   }
 
   private var resourceMetrics: [Metric] {
     [
       Metric("cpu_share", "CPU utilization", processorShare, .share),
+      Metric(
+        "peer_cpu_seconds", "CPU time of a peer, mean",
+        ratio(peers.map(\.cpuSeconds).reduce(0, +), to: Double(peers.count)), .seconds),
+      Metric(
+        "refused_readers", "readers that also read from the MDS",
+        Double(peers.count { $0.reader?.counters.metadataServerBytes ?? 0 > 0 }), .number),
       Metric(
         "peer_idle_bytes", "resident memory of a peer before the storm, max",
         peers.compactMap(\.idleBytes).max().map { Double($0) }, .bytes),
