@@ -86,12 +86,14 @@ public final class StormReader: Sendable {
   /// Keeps the mount until the plan's `leavePath` exists, then unmounts.
   public func leave() async {
     while access(plan.leavePath, F_OK) != 0, !Task.isCancelled {
-      try? await Task.sleep(for: .milliseconds(50))
+      try? await Task.sleep(for: .milliseconds(500))
     }
     await client.unmount()
   }
 
   private func waitForStart() async throws -> NIODeadline {
+    // Many readers that poll often would use up the processors.
+    var pause = Duration.milliseconds(10)
     while true {
       if let data = try? Data(contentsOf: URL(filePath: plan.startPath)),
         let nanoseconds = UInt64(String(decoding: data, as: UTF8.self))
@@ -101,7 +103,8 @@ public final class StormReader: Sendable {
         if wait > .zero { try await Task.sleep(for: .nanoseconds(wait.nanoseconds)) }
         return start
       }
-      try await Task.sleep(for: .milliseconds(10))
+      try await Task.sleep(for: pause)
+      pause = min(.milliseconds(200), pause * 1.2)
     }
   }
 
