@@ -213,8 +213,8 @@ extension BlockExchange {
 
 extension BlockExchange.State {
   /// The download rate for which a source gets one more connection, in bytes per second. It is
-  /// about a third of what one thread can decrypt and verify.
-  private static let stripeRate = 250e6
+  /// about a quarter of what one thread can decrypt and verify.
+  private static let stripeRate = 100e6
 
   /// Returns the connection that carries a block's chunk.
   fileprivate func stripe(of index: UInt32) -> Int {
