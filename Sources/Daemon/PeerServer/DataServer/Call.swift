@@ -161,6 +161,8 @@ final class WaitingCall: @unchecked Sendable {
     }
     guard mount.isStalled(now: MonotonicClock.now()), cancel() else {
       let check = loop.scheduleTask(in: TimeAmount(MountSession.stallTime / 4)) {
+        // NIO still runs a cancelled task if it was due in the same tick.
+        guard self.call != nil else { return }
         self.timers.removeLast()
         self.limitStalls(cancel: cancel, giveUp: giveUp)
       }
