@@ -92,7 +92,14 @@ public struct PeerRole: Service {
   /// - Throws: `BlockStoreError`, `AdminError`, `PeerListenError` if the listen address cannot be
   ///   bound, or `MetadataClientError` if the MDS permanently rejects this peer.
   public func run() async throws {
-    let threadCount = settings.limits.threads ?? MachineProcessors.count
+    // Each event loop takes three descriptors, and NIO aborts if it cannot get them.
+    let wanted = settings.limits.threads ?? MachineProcessors.count
+    let threadCount = min(wanted, max(1, DescriptorLimit.raise() / 24))
+    if threadCount < wanted {
+      logger.warning(
+        "using fewer threads than limits.threads; raise LimitNOFILE= of the service",
+        metadata: ["threads": "\(threadCount)"])
+    }
     // These threads mostly wait for the disk, which needs several requests to reach its speed.
     let threads = NIOThreadPool(numberOfThreads: max(6, threadCount))
     threads.start()
