@@ -120,7 +120,7 @@ extension SimulatedNetwork {
     let (link, time) = (firstProcessor + Int(node), cost[keyPath: work].wholeNanoseconds)
     let start = max(now, links[link].reservedUntil)
     links[link].reservedUntil = start + time / Int64(cost.cores)
-    traffic[Int(node)].cpuNanoseconds += time
+    if now >= cpuCountedFrom { traffic[Int(node)].cpuNanoseconds += time }
     return start + time - now
   }
 
@@ -230,7 +230,7 @@ extension SimulatedNetwork {
         links[link].current = index
         links[link].currentBytes = bytes
         links[link].currentGeneration = connections[Int(flow.connection)].generation
-        let time = nanoseconds(forNext: bytes, of: flow)
+        let time = nanoseconds(forNext: bytes, of: flow, now: now)
         links[link].busyUntil = max(now, links[link].reservedUntil) + time
         queue.schedule(
           SimulatedEvent(kind: .forwarded, a: Int32(link)), at: links[link].busyUntil)
@@ -242,7 +242,8 @@ extension SimulatedNetwork {
   }
 
   /// Returns how long a piece occupies its link or processor.
-  private mutating func nanoseconds(forNext bytes: Int, of flow: SimulatedFlow) -> Int64 {
+  private mutating func nanoseconds(forNext bytes: Int, of flow: SimulatedFlow, now: Int64) -> Int64
+  {
     let node = Int(flow.link) - firstProcessor
     guard node >= 0, let cost = topology.nodes[node].processor else {
       return transferNanoseconds(bytes, bytesPerSecond: links[Int(flow.link)].bytesPerSecond)
@@ -255,7 +256,7 @@ extension SimulatedNetwork {
     }
     let isReceiving = node == Int(connection.destination)
     let time = cost.nanoseconds(bytes: bytes, messages: messages, isReceiving: isReceiving)
-    traffic[node].cpuNanoseconds += time
+    if now >= cpuCountedFrom { traffic[node].cpuNanoseconds += time }
     return time / Int64(cost.cores)
   }
 

@@ -29,6 +29,8 @@ struct SimulatedNetwork {
   /// Whether each node's process is paused while its kernel keeps running.
   var isStopped: [Bool]
   var traffic: [NodeTraffic]
+  /// The time in nanoseconds from which `traffic` counts CPU time.
+  var cpuCountedFrom: Int64 = 0
   var random: SeededGenerator
 
   init(_ topology: Topology, _ settings: NetworkSettings, _ random: SeededGenerator) {

@@ -19,6 +19,9 @@ extension Workload {
     var cluster = cluster(text: text) { node, _ in
       ExchangeNode(node, self, settings: settings, originSettings: originSettings, pool: pool)
     }
+    // The CPU time of joining the cluster is not part of the storm.
+    let start = scenario.peers.map { readerStarts[$0] }.min() ?? .zero
+    cluster.network.cpuCountedFrom = start.wholeNanoseconds
     _ = cluster.run(until: scenario.limit, every: interval) { cluster in
       cluster.checkForWaitCycles()
       watch(cluster)

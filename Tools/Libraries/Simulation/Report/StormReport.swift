@@ -28,7 +28,7 @@ public struct StormReport: Hashable, Sendable, Codable {
   /// The ratio of the most bytes uploaded by any peer to the mean; nil if no peer uploaded
   /// anything.
   public var uploadMaxOverMean: Double?
-  /// The mean CPU time of a peer; nil unless the scenario sets CPU costs.
+  /// The mean CPU time of a peer since the first reader's start; nil without CPU costs.
   public var peerCPUSeconds: Double?
   /// The p50 duration of the readers that finished, excluding late joiners.
   public var p50FinishSeconds: Double?
