@@ -271,6 +271,22 @@ extension ProcessTests {
       #expect(peer.isRunning && second.isRunning)
     }
 
+    @Test("a cold peer serves a mount that keeps all slots busy with random READs")
+    func coldLoad() async throws {
+      let cluster = try await Cluster.create()
+      let (node, file) = (cluster.peerNode, cluster.exportPath + "/random")
+      _ = try await node.run(["dd", "if=/dev/urandom", "of=\(file)", "bs=1M", "count=256"])
+      try await Task.sleep(for: Cluster.settlingTime)
+      _ = try await cluster.mds.start { $0.serveMetadata() }
+      let peer = try await cluster.peer.start()
+      let process = peer.pid
+      _ = try await node.run([
+        Daemon.program("p2pnfs-bench"), "read", node.address, "/env/random", "--copy", file,
+        "--seconds", "3", "--connections", "4", "--slots", "16", "--access", "random",
+      ])
+      #expect(peer.pid == process)
+    }
+
     @Test(
       "a peer gives every user the MDS's replies, and refuses mounts from other nodes",
       .needs("python3"))
