@@ -1,0 +1,50 @@
+"""plot-storms.py TUNE OUTPUT: plots the time of a storm against the number of nodes."""
+
+import json
+import subprocess
+import sys
+import tempfile
+
+import yaml
+from matplotlib import pyplot
+
+SCENARIO = "Tests/Tools/SimulationTests/Scenarios/storm-1000-{}gbit.yml"
+NODES = [1, 2, 4, 8, 16, 40, 120, 400, 1000]
+FILE_BYTES = 1 << 30
+# A packet has 1,448 bytes of data and 66 of headers.
+PAYLOAD_SHARE = 1448 / 1514
+
+
+def simulate(tune, gbit, nodes):
+    """Returns the makespan of the scenario with fewer nodes, in seconds."""
+    with open(SCENARIO.format(gbit)) as file:
+        scenario = yaml.safe_load(file)
+    rack = min(nodes, scenario["topology"]["peers"])
+    scenario["topology"].update(peers=rack, racks=nodes // rack)
+    scenario["files"] = {"list": [{"name": "image", "size": f"{FILE_BYTES >> 20}MiB"}]}
+    with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
+        yaml.safe_dump(scenario, file)
+        file.flush()
+        output = subprocess.check_output([tune, "simulate", "--json", file.name])
+    seconds = json.loads(output)[0]["report"]["makespanSeconds"]
+    print(f"{gbit} Gbit/s, {nodes} nodes: {seconds:.2f} s", flush=True)
+    return seconds
+
+
+def main(tune, output):
+    pyplot.rcParams.update({"svg.fonttype": "none", "svg.hashsalt": "storms"})
+    figure, axes = pyplot.subplots(figsize=(8, 4.5), layout="constrained")
+    for gbit, colour in [(10, "tab:blue"), (100, "tab:orange")]:
+        plain = [nodes * FILE_BYTES * 8 / (gbit * 1e9 * PAYLOAD_SHARE) for nodes in NODES]
+        peers = [simulate(tune, gbit, nodes) for nodes in NODES]
+        axes.loglog(NODES, plain, "--", color=colour, label=f"plain NFS, {gbit} Gbit/s (calculated)")
+        axes.loglog(NODES, peers, "o-", color=colour, label=f"p2pnfs, {gbit} Gbit/s (simulated)")
+    axes.set(xlabel="nodes that read the same 1 GiB", ylabel="seconds until all have finished")
+    for axis in [axes.xaxis, axes.yaxis]:
+        axis.set_major_formatter("{x:g}")
+    axes.grid(alpha=0.3)
+    axes.legend()
+    figure.savefig(output, metadata={"Date": None, "Creator": None})
+
+
+main(*sys.argv[1:])
