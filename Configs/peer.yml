@@ -44,9 +44,9 @@ cache:
   # cache. Default 256KiB.
   block_bytes: 256KiB
   # The memory for blocks, in bytes. Memory that is not needed for transfers or the disk write queue
-  # caches decompressed blocks. Transfers take up to 32MiB even if this is less. The peer uses at
-  # most half of its cgroup's limit, because it also needs memory for the indexes of its disk cache
-  # and of other peers' blocks. Default 256MiB.
+  # caches decompressed blocks. Blocks in transit and those just received take up to 32MiB even if
+  # this is less. The peer uses at most half of its cgroup's limit, because it also needs memory for
+  # connections and for the indexes of its disk cache and of other peers' blocks. Default 256MiB.
   memory_bytes: 256MiB
   # The free space to leave on the cache's file system, even below "bytes". Default 1GiB.
   free_space_floor: 1GiB
@@ -129,8 +129,8 @@ limits:
   # with few connections, so that no host can lock out the others. Each connection uses a file
   # descriptor (raise LimitNOFILE accordingly) and tens of kilobytes. Default 16384.
   connections: 16384
-  # The number of threads that serve clients. The same number again download blocks. Default: the
-  # number of processors that the peer may use.
+  # The number of threads that serve clients (1 to 1024). The same number again download blocks.
+  # Default: the number of processors that the peer may use.
   # threads: 8
 
 gossip:
