@@ -19,7 +19,7 @@ extension BlockExchange {
       case .fetch(let call, let source, let request): fetch(call, from: source, request)
       case .cancel(let file, let index, let source):
         let arguments = CANCEL1args(file: file.wire, index: index)
-        let stripe = state.withLock { $0.stripe(of: index) }
+        let stripe = state.withLock { requester.stripe(of: index, in: $0.exchange) }
         links.call(source.link, .CANCEL, arguments, stripe: stripe, timeout: Self.locateTimeout) {
           _ in
         }
@@ -54,7 +54,7 @@ extension BlockExchange {
 
   private func fetch(_ call: ExchangeCall, from source: FetchSource, _ request: FetchRequest) {
     let (verifier, stripe) = state.withLock {
-      ($0.verifier, $0.stripe(of: request.indices.lowerBound))
+      ($0.verifier, requester.stripe(of: request.indices.lowerBound, in: $0.exchange))
     }
     requester.send(request, to: source.link, stripe: stripe, verifier: verifier) { index, fetched in
       let outcome = self.outcome(fetched, request.file, index, from: source)
@@ -208,18 +208,6 @@ extension BlockExchange {
       BlockFile(
         handle: NfsFh4(ByteBuffer(bytes: file.handle)), change: file.version.change,
         size: file.size, blockBytes: file.blockBytes))
-  }
-}
-
-extension BlockExchange.State {
-  /// The download rate for which a source gets one more connection, in bytes per second. It is
-  /// about a quarter of what one thread can decrypt and verify.
-  private static let stripeRate = 100e6
-
-  /// Returns the connection that carries a block's chunk.
-  fileprivate func stripe(of index: UInt32) -> Int {
-    let count = min(Double(stripeLimit), 1 + exchange.receivedBytesPerSecond / Self.stripeRate)
-    return Int(index / Chunk.blockCount) % Int(count)
   }
 }
 

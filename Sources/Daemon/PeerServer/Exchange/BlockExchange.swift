@@ -48,8 +48,6 @@ final class BlockExchange: Sendable {
     var verifier: BlockVerifier?
     var holdings: Holdings
     var handoffs = Handoffs()
-    /// The maximum number of connections for the blocks from one source.
-    let stripeLimit: Int
   }
 
   static let locateTimeout = TimeAmount.seconds(4)
@@ -104,7 +102,7 @@ final class BlockExchange: Sendable {
       State(
         exchange: Exchange(
           local: local, availability: AvailabilityView(local: local.id), settings: settings),
-        holdings: Holdings(generation: .random(in: 1...(.max))), stripeLimit: links.stripeCount))
+        holdings: Holdings(generation: .random(in: 1...(.max)))))
     self.links = links
     gate = UploadGate(links: links, logger: logger)
     requester = BlockRequester(links: links, store: store, threads: threads)

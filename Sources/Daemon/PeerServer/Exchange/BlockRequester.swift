@@ -44,15 +44,27 @@ final class BlockRequester: Sendable {
   private static let newBlockLimit = 32
   /// Up to this size, data costs less than a round trip.
   private static let smallBytes = 1024
+  /// The download rate for which a source gets one more connection, in bytes per second. It is
+  /// about a quarter of what one thread can decrypt and verify.
+  private static let stripeRate = 100e6
 
   private let links: BlockLinks
   private let store: BlockStore
   private let threads: NIOThreadPool
+  /// The maximum number of connections for the blocks from one source.
+  private let stripeLimit: Int
   /// For each file, the blocks that have arrived since the last one that was cached already.
   private let newBlocks = TableLock(BoundedCache<FileVersion, Int>(capacity: 1024))
 
   init(links: BlockLinks, store: BlockStore, threads: NIOThreadPool) {
     (self.links, self.store, self.threads) = (links, store, threads)
+    stripeLimit = links.stripeCount
+  }
+
+  /// Returns the connection that carries a block's chunk at the current download rate.
+  func stripe(of index: UInt32, in exchange: Exchange) -> Int {
+    let count = min(Double(stripeLimit), 1 + exchange.receivedBytesPerSecond / Self.stripeRate)
+    return Int(index / Chunk.blockCount) % Int(count)
   }
 
   /// Requests blocks from a member.
