@@ -20,9 +20,11 @@ import VFS
   private static let routed = ScriptedMetadataServer.routedHandle
   private static let fileBytes = 12 * 65_536 + 1000
 
-  private static func script() -> ScriptedMetadataServer.Script {
+  /// No two pages of the file are equal. A copy of a page that has already arrived would be taken
+  /// from the cache, and its source would depend on the order of the replies.
+  private static func script(byteCount: Int = fileBytes) -> ScriptedMetadataServer.Script {
     var script = ScriptedMetadataServer.Script()
-    script.content = Array(repeating: 5, count: fileBytes)
+    script.content = (0..<byteCount).map { UInt8(truncatingIfNeeded: ($0 / 4096) >> ($0 % 2 * 8)) }
     return script
   }
 
@@ -52,9 +54,7 @@ import VFS
 
   @Test("bytes that several READs wait for count for the MDS once")
   func sharedFetch() async throws {
-    var script = Self.script()
-    script.content.removeLast(Self.fileBytes - 1000)
-    try await RunningPeer.with(script) { peer in
+    try await RunningPeer.with(Self.script(byteCount: 1000)) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
       async let first = reader.read(Self.routed, offset: 0, count: 600)
       async let second = reader.read(Self.routed, offset: 400, count: 600)
@@ -65,10 +65,8 @@ import VFS
 
   @Test("a page that a sparse READ fetches counts for the MDS")
   func sparse() async throws {
-    var script = Self.script()
     // A smaller file would be fetched whole.
-    script.content = Array(repeating: 5, count: 1_255_000)
-    try await RunningPeer.with(script) { peer in
+    try await RunningPeer.with(Self.script(byteCount: 1_255_000)) { peer in
       let reader = try await StockReader(port: peer.port, group: peer.group)
       _ = try await reader.read(Self.routed, offset: 655_260, count: 200)
       #expect(try await sources(of: peer) == ["mds": 200])
@@ -143,9 +141,7 @@ import VFS
 
   @Test("each file of a bundle counts for the bundle's source when it is first read")
   func bundle() async throws {
-    var script = Self.script()
-    script.content = Array(repeating: 5, count: 100_000)
-    try await RunningExchange.with(script) { running async throws in
+    try await RunningExchange.with(Self.script(byteCount: 100_000)) { running async throws in
       let mount = Mount(running)
       let name = ObjectName(.bundle, directory: running.file.handle, high: 1, low: 1)
       // The third file spans two blocks.
