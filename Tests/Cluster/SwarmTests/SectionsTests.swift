@@ -60,6 +60,14 @@ import Testing
     #expect(given.values.max() == 17)
   }
 
+  @Test("only the seeder's rack supplies a whole stream from one link")
+  func singleUploaders() {
+    let peer = trackerID(1000)
+    let (first, second) = (storm(peer, 1000), storm(peer, 1000, chunk: 1))
+    let entries = first.filter { ($0.key - 1) / 40 != ($0.value - 1) / 40 }
+    #expect(entries.count { second[$0.key] == $0.value } <= 1)
+  }
+
   @Test("a rotation longer than a rack produces a single chain")
   func chain() {
     let peer = trackerID(200, turnLength: 256)

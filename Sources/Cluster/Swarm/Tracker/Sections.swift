@@ -25,11 +25,11 @@ struct Section: Hashable, Sendable {
 /// thousand transfer times to pass through a thousand members. In a large zone, sixteen readers
 /// therefore supply one extra stream together, each sending every sixteenth chunk:
 ///
-///     MDS ─▶ 1 ─▶ 2 … 16 ─▶ 17 … 32 ─▶ 33 … 40 ─▶ a third section
+///     MDS ─▶ 1 ─▶ 2 … 16 ─▶ 17 … 32 ─▶ 33 … 40 ─▶ a third section (only from the seeder's)
 ///            └────┬────┘    └───┬───┘
 ///           another section   a second one         (each of which does the same)
 ///
-/// This costs a sixteenth of the throughput and puts the last of a thousand members about 110 hops
+/// This costs a sixteenth of the throughput and puts the last of a thousand members about 130 hops
 /// from the MDS.
 struct Sections: Sendable {
   /// The approximate maximum size of a section, and the smallest zone that forms a tree.
@@ -79,13 +79,18 @@ struct Sections: Sendable {
     let size = size(of: section)
     let last = Feed(section: section, length: 1, end: size, hops: hops + size)
     guard let turnLength, sections.count >= Self.sizeLimit else { return [last] }
-    var ends = Array(stride(from: turnLength, to: size, by: turnLength))
+    var ends =
+      size > turnLength ? Array(stride(from: turnLength, through: size, by: turnLength)) : []
     // Small sections use a shorter rotation if chaining them all would cost more.
     if ends.isEmpty, turnLength < Self.sizeLimit, size * sections.count >= Self.usualBlocks {
       ends = [size]
     }
+    // Sections that arrive close together can swap streams from one region to the next. A link then
+    // carries two streams for a while, which barely slows a rotation, but halves the rate of a
+    // single uploader. The section that falls behind causes the next swap, so the delays add up.
+    let usesLast = ends.count < 2 || hops == 0 && ends.last != size
     return ends.map {
       Feed(section: section, length: min(size, turnLength), end: $0, hops: hops + $0)
-    } + [last]
+    } + (usesLast ? [last] : [])
   }
 }
