@@ -191,8 +191,8 @@ let package = Package(
     library(
       .nfs, "NFSState",
       [
-        "ClusterWire", "NFSSessions", "NFSv4", "ONCRPC", "Placement", "Support", "VFS", deque,
-        nioCore,
+        "ClusterWire", "NFSSessions", "NFSv4", "ONCRPC", "Placement", "Support", "VFS", "XDR",
+        deque, nioCore,
       ],
       settings: hotPath + testable),
     library(
@@ -253,8 +253,8 @@ let package = Package(
         "NFSServer",
         "NFSSessions",
         "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "Placement", "PosixVFS", "RPC", "Settings",
-        "Support", "Swarm", "Telemetry", "VFS", crypto, deque, grdb, lifecycle, logging, nioCore,
-        nioPosix,
+        "Support", "Swarm", "Telemetry", "VFS", "XDR", crypto, deque, grdb, lifecycle, logging,
+        nioCore, nioPosix,
       ]),
     library(
       .daemon, "PeerServer",

@@ -76,6 +76,12 @@ private struct Worker: Sendable {
     case sleeper
     /// Tries the locks that other machines hold.
     case prober
+    /// Creates, links, renames and removes names in a directory of its own, without a pause.
+    case renamer
+    /// Takes a lock that other machines contend for by creating a directory.
+    case locker
+    /// Runs a shell script with arguments. Run it in a process of its own, like `starter`.
+    case script
   }
 
   private struct Failure: Error { let code: Int32 }
@@ -139,6 +145,23 @@ private struct Worker: Sendable {
       every(milliseconds: 500) { _ in }
       // Linux fails this with EIO if the lock was lost at any time.
       appendAndSync(0, to: file)
+    case .renamer:
+      every(milliseconds: 1) { _ in record("change", path) { try changeNames(in: path) } }
+    case .locker:
+      every(milliseconds: 50) { _ in
+        let isGranted = record("lock", path) {
+          if mkdir(path, 0o777) == 0 { return 1 }
+          try require(errno == EEXIST)
+          return 0
+        }
+        guard isGranted == 1 else { return }
+        record("unlock", path) {
+          try require(rmdir(path) == 0)
+          return 1
+        }
+      }
+    case .script:
+      every(milliseconds: 500) { _ in record("script", path) { try run(["/bin/sh"] + paths) } }
     case .prober:
       let files = paths.map { keepOpen($0, O_RDWR) }
       every(milliseconds: 200) { turn in
@@ -199,7 +222,7 @@ private struct Worker: Sendable {
 
   private func withFile(_ path: String, _ flags: Int32, _ body: (Int32) throws -> Int) throws -> Int
   {
-    let file = open(path, flags)
+    let file = open(path, flags, 0o644)
     try require(file >= 0)
     let result = Result { try body(file) }
     try require(close(file) == 0)
@@ -268,11 +291,24 @@ private struct Worker: Sendable {
   /// Drops a program from the page cache, so that the server has to supply it, and runs it.
   private func start(_ path: String) throws -> Int {
     _ = try withFile(path, O_RDONLY) { Int(posix_fadvise($0, 0, 0, POSIX_FADV_DONTNEED)) }
-    let arguments: [UnsafeMutablePointer<CChar>?] = [strdup(path), nil]
-    let environment: [UnsafeMutablePointer<CChar>?] = [nil]
-    defer { free(arguments[0]) }
+    return try run([path])
+  }
+
+  /// Makes each kind of change that would fail if it ran twice.
+  private func changeNames(in directory: String) throws -> Int {
+    let (first, second) = (directory + "/first", directory + "/second")
+    try require(mkdir(first, 0o777) == 0 && rename(first, second) == 0 && rmdir(second) == 0)
+    _ = try withFile(first, O_WRONLY | O_CREAT | O_EXCL) { _ in 0 }
+    try require(link(first, second) == 0 && unlink(first) == 0)
+    try require(symlink("second", first) == 0 && unlink(first) == 0 && unlink(second) == 0)
+    return 0
+  }
+
+  private func run(_ command: [String]) throws -> Int {
+    let arguments: [UnsafeMutablePointer<CChar>?] = command.map { strdup($0) } + [nil]
+    defer { for argument in arguments { free(argument) } }
     var (pid, status) = (pid_t(0), Int32(0))
-    let code = posix_spawn(&pid, path, nil, nil, arguments, environment)
+    let code = posix_spawn(&pid, command[0], nil, nil, arguments, [nil])
     guard code == 0 else { throw Failure(code: code) }
     try require(waitpid(pid, &status, 0) == pid)
     guard status == 0 else { throw Failure(code: ENOEXEC) }

@@ -46,10 +46,11 @@ extension EtcdCall where Value == EtcdEntry? {
 
 extension EtcdCall where Value == [EtcdEntry] {
   /// Reads the first `limit` keys that have a prefix, in ascending order.
-  public static func list(prefix: String, limit: Int) -> Self {
+  /// - Parameter start: the lowest key to return; nil for the prefix itself.
+  public static func list(prefix: String, from start: String? = nil, limit: Int) -> Self {
     // The byte 0xff does not occur in UTF-8.
     let end = quote(Array(prefix.utf8) + [0xff])
-    let json = #"{"key":\#(quote(prefix)),"range_end":\#(end),"limit":"\#(limit)"}"#
+    let json = #"{"key":\#(quote(start ?? prefix)),"range_end":\#(end),"limit":"\#(limit)"}"#
     return Self(path: "kv/range", json: json) { $0.entries }
   }
 

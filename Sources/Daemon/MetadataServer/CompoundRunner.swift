@@ -20,6 +20,9 @@ final class CompoundRunner: Sendable {
   /// in this time, whereas a client's backoff could double the wait.
   private static let leaseTimeout = TimeAmount.seconds(Int64(PROXY_SYNC.shortLeaseSeconds) + 2)
 
+  /// How long a retry waits for the request that it repeats, and how often it checks.
+  private static let retryWait = (limit: TimeAmount.seconds(15), step: TimeAmount.milliseconds(20))
+
   let sharing: SharingMonitor
   private let waiting = DelayedRequests<Job>()
   /// The number of clients' COMPOUNDs that have left their event loop and have no reply yet.
@@ -60,8 +63,8 @@ final class CompoundRunner: Sendable {
   var waitingCount: Int { waiting.count }
 
   /// Delays clients' new requests that may block, which includes all changes, and waits up to
-  /// a second for the running ones. The next leader has no reply cache, so it would repeat a RENAME
-  /// or REMOVE whose reply was lost.
+  /// a second for the running ones. A change that is cut off can leave a new object without some
+  /// of its attributes.
   func drain() async {
     isDraining.store(true, ordering: .sequentiallyConsistent)
     resume(waiting.files)
@@ -88,8 +91,18 @@ final class CompoundRunner: Sendable {
     }
   }
 
-  private func open(_ call: RPCCall, _ caller: Caller, on connection: RPCConnection) {
-    switch sessions.open(call.arguments, caller: caller, connection: connection.id) {
+  private func open(
+    _ call: RPCCall, _ caller: Caller, on connection: RPCConnection, waited: TimeAmount = .zero
+  ) {
+    let (limit, step) = Self.retryWait
+    switch sessions.open(
+      call.arguments, caller: caller, connection: connection.id, mayWait: waited < limit)
+    {
+    case nil:
+      connection.eventLoop.scheduleTask(in: step) {
+        guard connection.channel.isActive else { return }
+        self.open(call, caller, on: connection, waited: waited + step)
+      }
     case .garbage:
       connection.reply(xid: call.xid, .garbageArgs)
     case .reply(let results):

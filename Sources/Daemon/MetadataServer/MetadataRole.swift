@@ -109,7 +109,7 @@ public struct MetadataRole: Service {
     let localities = TableLock(settings.localities)
     let service = MetadataService(
       tree: tree, policy: policy(localities), identity: identity(tree), reclaims: reclaims,
-      security: credentials, authority: authority,
+      intents: leadership?.intents, security: credentials, authority: authority,
       cluster: (memberID, nodeLocality),
       placement: settings.placement.policy, pool: pool, threads: threads, copying: copying,
       clock: clock, loop: group.next(), manifests: manifests, metrics: metrics, problems: problems,

@@ -57,6 +57,7 @@ final class MetadataService: RPCService {
   ///   - copying: for asynchronous copies, so that they do not take `threads` from requests.
   init(
     tree: Tree, policy: MetadataPolicy, identity: ServerIdentity, reclaims: any RecoveryStore,
+    intents: (any IntentStore)? = nil,
     security: any ConnectionSecurity, authority: NodeAuthority,
     cluster: (member: MemberID, locality: Locality), placement: Policy, pool: NIOThreadPool,
     threads: ExportThreads, copying: ExportThreads, clock: MonotonicClock, loop: any EventLoop,
@@ -89,7 +90,7 @@ final class MetadataService: RPCService {
           clock: tree.settledChange),
         now: { clock.now },
         store: store),
-      cluster: peers,
+      intents: intents, cluster: peers,
       scheduler: ExportThreadScheduler(threads: threads, copying: copying, loop: loop),
       now: { clock.now })
     blocks.directories = DirectoryExport(

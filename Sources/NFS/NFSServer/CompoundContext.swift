@@ -30,7 +30,10 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   /// Whether `mdsthreshold` told the client to read the file from the MDS until it closes it. See
   /// `FirstReads`.
   var isReadHere = false
-  /// Whether the running operation may be suspended, and whether it was for `EarlyReaders`.
+  /// The index of the running operation in the COMPOUND.
+  var position = 0
+  /// Whether the running operation may be suspended, and whether it was without an event that ends
+  /// the wait.
   var mayWait = false, isSettling = false
   /// The data server that this COMPOUND has registered.
   var registeredServer: UInt64?

@@ -29,6 +29,8 @@ extension MetadataOperations {
     _ encoder: inout XDREncoder
   ) throws(OperationFailure) {
     if opnum.isChange { context.isChange = true }
+    context.position = run.resultCount
+    if context.ticket.isInherited, try replay(opnum, &run, &context, &encoder) { return }
     switch opnum {
     // RFC 8881: filehandles and names
     case .OP_PUTFH: try row(PUTFH.self, putfh, [.inline, .allowedIfExcluded])

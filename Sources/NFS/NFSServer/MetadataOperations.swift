@@ -46,6 +46,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// The export rules for peers and delegations.
   let exportPolicy: any ExportPolicy<FileSystem.Object>
   let cluster: any ClusterQueries
+  /// Nil without failover.
+  let intents: IntentJournal<FileSystem>?
   let barrier: ChangeBarrier<FileSystem>
   let permissions: PermissionChecker<FileSystem>
   let attributeProvider: AttributeProvider<FileSystem>
@@ -56,12 +58,16 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   let listings = TableLock(ListingCache())
 
   /// Creates the server with its session layer. Set `serverState.events` before the first request.
-  /// - Parameter now: a monotonic clock.
+  /// - Parameters:
+  ///   - intents: where to record changes for the next leader. Settling those of the previous one
+  ///     blocks on the file system.
+  ///   - now: a monotonic clock.
   public init(
     fileSystem: FileSystem, exportPolicy: any ExportPolicy<FileSystem.Object>,
     policy: MetadataPolicy,
     identity: ServerIdentity,
-    sessionLimits: SessionLimits = SessionLimits(), recovery: Recovery, cluster: any ClusterQueries,
+    sessionLimits: SessionLimits = SessionLimits(), recovery: Recovery,
+    intents: (any IntentStore)? = nil, cluster: any ClusterQueries,
     scheduler: any ExportScheduler, now: @escaping @Sendable () -> Instant
   ) {
     self.fileSystem = fileSystem
@@ -80,6 +86,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     reaper = ClientReaper(
       serverState: serverState, recovery: recovery, directories: directories,
       lease: .seconds(Int64(identity.leaseSeconds)))
+    let journal = intents.map { IntentJournal(store: $0, fileSystem: fileSystem) }
+    self.intents = journal
     sessions = SessionService(
       identity: identity, limits: sessionLimits, now: now,
       hasState: { [serverState] client in
@@ -88,6 +96,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       mayReclaim: { recovery.mayReclaim($0) },
       isNameTaken: { recovery.isNameTaken(from: $0) },
       awaitsPrivilegedClient: { recovery.awaitsPrivilegedClient(named: $0) },
+      hasRun: { journal?.hasRun($0, fingerprint: $1, by: $2) == true },
       onUnprivileged: { [serverState] in serverState.events?.refusedUnprivileged($0) },
       onDropped: { [serverState, reaper] clients in
         serverState.events?.clientsDropped(clients)
@@ -135,7 +144,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     public var object: FileSystem.Object? { context.current }
     /// Whether the COMPOUND has tried to change something.
     public var isChange: Bool { context.isChange }
-    /// Whether `advance` has stopped for a new file. No event ends that wait, so poll.
+    /// Whether `advance` has stopped for a new file or a busy name. No event ends that, so poll.
     public var isSettling: Bool { context.isSettling }
 
     fileprivate mutating func updateMeter() {
@@ -233,7 +242,9 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// still gets the reply, so that state is honoured until the lease that the request renewed
   /// expires.
   public func dropIfGone(_ work: Work) {
-    guard sessions.withTable({ !$0.knows(work.clientid) }) else { return }
+    guard !work.context.ticket.isInherited, sessions.withTable({ !$0.knows(work.clientid) }) else {
+      return
+    }
     let end = work.began + .seconds(Int64(sessions.identity.leaseSeconds))
     let now = now()
     issue(
@@ -266,6 +277,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     let local: [TableSize] = [
+      TableSize("intents", intents?.count ?? 0),
       TableSize("listings", listings.withLock { $0.count }),
       TableSize("rankings", selector.rankingCount),
       TableSize("referrals", referrer.count),

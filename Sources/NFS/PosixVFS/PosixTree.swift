@@ -227,6 +227,22 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     try portability.verify(definitions, against: (try? portability.published()) ?? [:])
   }
 
+  /// Returns the path of the first export whose directory the cluster with that store serves too.
+  /// Blocks on the store and the file systems.
+  public static func firstExport(
+    of definitions: [ExportDefinition], servedFrom store: any StateStore
+  )
+    -> String?
+  {
+    let served = (try? ExportPortability(store: store, options: Options()).published()) ?? [:]
+    return definitions.first { export in
+      guard let root = try? Linux.open(path: export.path, flags: Linux.pathFlag | O_CLOEXEC),
+        let local = try? PortableRoot(root, of: export, options: Options())
+      else { return false }
+      return served.values.contains { local.difference(from: $0) == nil }
+    }?.path
+  }
+
   /// Returns, by name, the documents that a tree has left in a state directory. A tree on another
   /// store that contains them accepts the same filehandles.
   /// - Throws: ``StateStoreError`` if a document exists but cannot be read.

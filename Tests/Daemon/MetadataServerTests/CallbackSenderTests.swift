@@ -157,7 +157,7 @@ private final class Bench: Sendable {
     let file = NfsFh4(ByteBuffer(integer: UInt64(1)))
     _ = state.delegations.delegate(file, change: 1, to: clientid, in: &state.index)
     state.delegations.recordGrantingCall(
-      of: file, clientid: clientid, by: GrantingCall(try request(1)))
+      of: file, clientid: clientid, by: CallID(try request(1)))
     return try #require(state.contentChanged(file, change: 2, now: .zero).first)
   }
 
@@ -298,7 +298,7 @@ private let revoke = NfsCbOpnum4.OP_CB_PROXY_REVOKE.rawValue
     let bench = try Bench([.statuses(.NFS4_OK, .NFS4ERR_BAD_STATEID)])
     let notice = CopyNotice(
       clientid: bench.clientid, stateid: .anonymous, file: NfsFh4(ByteBuffer(integer: 1)),
-      outcome: .failed(.NFS4ERR_IO, bytesCopied: 5), grantedBy: GrantingCall(try bench.request(1)))
+      outcome: .failed(.NFS4ERR_IO, bytesCopied: 5), grantedBy: CallID(try bench.request(1)))
     bench.sender.issue([.notifyCopy(notice)])
     #expect(await bench.outcomes(1) == ["NFS4_OK"])
     let offload = NfsCbOpnum4.OP_CB_OFFLOAD.rawValue

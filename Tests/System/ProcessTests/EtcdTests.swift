@@ -297,6 +297,24 @@ extension ServiceTests {
       }
     }
 
+    @Test("a new cluster on the files of another one needs the operator's consent")
+    func mistypedName() async throws {
+      try await EtcdFixture.run { bed in
+        let exports = try ["same", "other"].map {
+          ExportDefinition(path: try bed.directory($0), pseudo: "/")
+        }
+        _ = try PosixTree(
+          exports: [exports[0]], stateDirectory: bed.directory("a"), store: bed.elect().store,
+          logger: quiet)
+        let typo = EtcdStateStore(client: bed.client, prefix: "/u/")
+        try EtcdStorage.checkNewCluster(typo, exports: [exports[1]])
+        let refusal = errorText { try EtcdStorage.checkNewCluster(typo, exports: exports) }
+        #expect(refusal.contains("the cluster t already exports \(exports[0].path)"))
+        try bed.apply(.put("/u/new", []))
+        try EtcdStorage.checkNewCluster(typo, exports: exports)
+      }
+    }
+
     @Test("the state of a single MDS is imported once, also after an interrupted attempt")
     func importing() async throws {
       try await EtcdFixture.run { bed in

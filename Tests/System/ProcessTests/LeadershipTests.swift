@@ -2,6 +2,7 @@ import Foundation
 import Glibc
 import Lab
 import LabTraits
+import NFSClient
 import NFSv4
 import RawNFS
 import Testing
@@ -85,6 +86,34 @@ extension ServiceTests {
         try await ElectedPair.leads(a, standbys: [])
         result = try await a.node.tool("p2pnfs failover")
         #expect(result.status == 1 && result.text.contains("no standby can take over"))
+      }
+    }
+
+    @Test("the next leader repeats the reply to a mkdir, and a second mkdir fails")
+    func lostReply() async throws {
+      try await ElectedPair.run { pair in
+        let (first, second) = (pair.a.node.address, pair.b.node.address)
+        let mkdir = CREATE4args(objtype: .dir, objname: Array("lock".utf8), createattrs: Fattr4())
+        chmod(pair.cluster.exportPath, 0o777)
+        let (root, request) = try await pair.cluster.stranger.inside {
+          let client = try RawClient(to: first)
+          let root = try client.lookup("")
+          let request = client.request {
+            $0.append(PUTFH.self, PUTFH4args(object: root))
+            $0.append(CREATE.self, mkdir)
+          }
+          _ = try client.connection.results(of: client.call(request))
+          return (root, request)
+        }
+        kill(pair.a.pid, SIGKILL)
+        try await ElectedPair.leads(pair.b, standbys: ["a"])
+        let statuses: [Nfsstat4] = try await pair.cluster.stranger.inside {
+          let client = try RawClient(to: second)
+          let retry = try CompoundResults(client.connection.results(of: client.call(request)))
+          let again = try nfsStatus { try client.perform(CREATE.self, mkdir, on: root) }
+          return [retry.status, again]
+        }
+        #expect(statuses == [.NFS4_OK, .NFS4ERR_EXIST])
       }
     }
 

@@ -18,14 +18,16 @@ struct EtcdStateStore: StateStore {
   private static let chunkBytes = 256 << 10
   private static let pageBytes = 1 << 20
   /// The maximum content of a head. Each append rewrites it; a lower limit makes more keys.
-  private static let tailLimit = 2048
+  private static let tailLimit = 256
 
-  private struct Head {
+  struct Head {
     var version = UInt64.random(in: 0...UInt64.max)
     var chunkedBytes = 0
     var tail: [UInt8] = []
     /// The revision at which it was written; 0 if it is not stored.
     var revision: Int64 = 0
+    /// Whether this process wrote it, in which case the document has no other chunks.
+    var isWrittenHere = false
 
     var encoded: [UInt8] {
       var writer = ByteWriter()
@@ -60,6 +62,7 @@ struct EtcdStateStore: StateStore {
 
   func replace(_ name: String, with bytes: [UInt8]) throws(StateStoreError) {
     try change(name) { writer in
+      _ = writer.takeHead(of: name)
       if bytes.count > Self.chunkBytes {
         // Without this, repeated failures would each leave their chunks behind.
         let current = try readHead(name) ?? Head()
@@ -71,14 +74,19 @@ struct EtcdStateStore: StateStore {
 
   func append(_ bytes: [UInt8], to name: String) throws(StateStoreError) {
     try change(name) { writer in
-      guard let head = try readHead(name) else { throw StateStoreError("it does not exist") }
+      guard let head = try writer.takeHead(of: name) ?? readHead(name) else {
+        throw StateStoreError("it does not exist")
+      }
       // A write that timed out may still change the head after it was read.
       try extend(name, head, by: bytes, if: [.modified(key(name), at: head.revision)], writer)
     }
   }
 
   func remove(_ name: String) throws(StateStoreError) {
-    try change(name) { try $0.write([.delete(key(name)), .deleteRange(chunkKeys(name))]) }
+    try change(name) { writer in
+      _ = writer.takeHead(of: name)
+      try writer.write([.delete(key(name)), .deleteRange(chunkKeys(name))])
+    }
   }
 
   // MARK: Keys
@@ -156,7 +164,9 @@ struct EtcdStateStore: StateStore {
     }
     head.tail = Array(rest)
     operations.append(.put(key(name), head.encoded))
-    try writer.write(operations + garbage(name, head), if: conditions)
+    if !base.isWrittenHere { operations += garbage(name, head) }
+    (head.revision, head.isWrittenHere) = (try writer.write(operations, if: conditions), true)
+    writer.keep(head, of: name)
   }
 
   /// Returns the operations that delete all chunks that `head` does not refer to.

@@ -19,6 +19,7 @@ struct EtcdStorage: Sendable {
 
   let store: EtcdStateStore
   let reclaims: EtcdRecoveryStore
+  let intents: EtcdIntentStore
 
   /// Opens the stores. It blocks, and must be called only once after each election.
   /// - Parameters:
@@ -43,6 +44,7 @@ struct EtcdStorage: Sendable {
     }
     self.store = store
     reclaims = try EtcdRecoveryStore(store: store, leaseSeconds: leaseSeconds, logger: logger)
+    intents = try EtcdIntentStore(store: store, logger: logger)
   }
 
   /// Keeps a single MDS from using revocations and recovery records that are out of date.
@@ -59,6 +61,35 @@ struct EtcdStorage: Sendable {
     let isMarked = access(stateDirectory + "/" + markerName, F_OK) == 0
     guard isMarked || (try? store.read(formatName))?.isEmpty == false else { return }
     try join(store.prefix, stateDirectory: stateDirectory)
+  }
+
+  /// Checks that a cluster that does not exist yet would not export the files of another one, which
+  /// most likely means that its name is mistyped. It blocks.
+  /// - Throws: if it would, but not if etcd is unreachable.
+  static func checkNewCluster(_ store: EtcdStateStore, exports: [ExportDefinition]) throws {
+    let timeout = EtcdStateStore.timeout
+    let consent = store.prefix + "new"
+    for key in [store.key(formatName), consent] {
+      guard let found = try? store.client.wait(for: .list(prefix: key, limit: 1), timeout: timeout),
+        found.isEmpty
+      else { return }
+    }
+    let parent = String(store.prefix.dropLast().reversed().drop { $0 != "/" }.reversed())
+    var start = parent
+    while let key = try? store.client.wait(
+      for: .list(prefix: parent, from: start, limit: 1), timeout: timeout
+    ).first?.key {
+      let name = key.dropFirst(parent.count).prefix { $0 != "/" }
+      let other = EtcdStateStore(client: store.client, prefix: parent + name + "/")
+      if let path = PosixTree.firstExport(of: exports, servedFrom: other) {
+        throw StateStoreError(
+          "etcd has no cluster under \(store.prefix), but the cluster \(name) already exports "
+            + "\(path); correct failover.cluster, or run 'etcdctl put \(consent) yes' if you want "
+            + "a second cluster on the same files")
+      }
+      // "0" is the character after "/".
+      start = key.hasPrefix(other.prefix) ? parent + name + "0" : key + "\0"
+    }
   }
 
   /// Marks a state directory as part of an existing cluster, unless it holds another one's state.

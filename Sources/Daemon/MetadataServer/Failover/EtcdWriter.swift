@@ -15,6 +15,7 @@ final class EtcdWriter: Sendable {
   private let identity = UInt64.random(in: 0...UInt64.max)
   /// The sequence number of the latest write. The lock is held during a write to serialize writes.
   private let sequence = Mutex<UInt64>(0)
+  private let heads = Mutex(BoundedCache<String, EtcdStateStore.Head>(capacity: 16))
 
   /// Resets the sequence number of the previous leader. It blocks.
   /// - Parameter leaderRevision: the revision at which this process created `leaderKey`.
@@ -29,7 +30,9 @@ final class EtcdWriter: Sendable {
   }
 
   /// Runs operations atomically. After an error they may still run, but not after a later write.
-  func write(_ operations: [EtcdOperation], if conditions: [EtcdCondition] = []) throws {
+  /// - Returns: the revision at which they ran.
+  @discardableResult
+  func write(_ operations: [EtcdOperation], if conditions: [EtcdCondition] = []) throws -> Int64 {
     try sequence.withLock { sequence in
       sequence += 1
       let call = transaction(sequence, operations, if: conditions)
@@ -37,7 +40,16 @@ final class EtcdWriter: Sendable {
       guard outcome.succeeded || outcome.entries.first?.value == stamp(sequence) else {
         throw StateStoreError("this MDS is no longer the leader, or the document has changed")
       }
+      return outcome.succeeded ? outcome.revision : outcome.entries.first?.modRevision ?? 0
     }
+  }
+
+  /// Remembers the head of a document after a successful write, which saves the next append a read.
+  func keep(_ head: EtcdStateStore.Head, of name: String) { heads.withLock { $0[name] = head } }
+
+  /// Returns and forgets a remembered head. It is out of date as soon as another write begins.
+  func takeHead(of name: String) -> EtcdStateStore.Head? {
+    heads.withLock { $0.removeValue(forKey: name) }
   }
 
   func transaction(

@@ -15,6 +15,7 @@ import Telemetry
 struct Leadership: Sendable {
   let store: any StateStore
   let reclaims: any RecoveryStore
+  let intents: any IntentStore
   let epoch: UInt64
   let lock: StateDirectoryLock
   let problems: ProblemTracker
@@ -149,9 +150,10 @@ public struct FailoverRole: Service {
   private func checkExports() async throws {
     try await NIOThreadPool.singleton.runIfActive {
       let store = EtcdStateStore(client: node.client, prefix: node.settings.keyPrefix)
+      let exports = reloadedSettings.exports.map(ExportDefinition.init)
       try EtcdStorage.checkStandby(store, stateDirectory: settings.stateDirectory)
-      try PosixTree.checkPortability(
-        of: reloadedSettings.exports.map(ExportDefinition.init), store: store)
+      try EtcdStorage.checkNewCluster(store, exports: exports)
+      try PosixTree.checkPortability(of: exports, store: store)
     }
     // The result expires, because the next check never returns if a mount hangs.
     node.state.withLock { $0.eligibleUntil = KillTimer.now + Self.checkInterval * 3 }
@@ -179,6 +181,8 @@ public struct FailoverRole: Service {
     epoch: UInt64, revision: Int64, lock: StateDirectoryLock, admin: Endpoint
   ) async throws {
     do {
+      // The last check may have run while etcd was unreachable.
+      try await checkExports()
       let storage = try await NIOThreadPool.singleton.runIfActive {
         try EtcdStorage(
           client: node.client, prefix: node.settings.keyPrefix, leaderKey: node.keys.leader,
@@ -191,7 +195,7 @@ public struct FailoverRole: Service {
         settings: loaded, live: live, keys: keys, events: node.events, logger: logger,
         onReady: onReady)
       role.leadership = Leadership(
-        store: store, reclaims: storage.reclaims, epoch: epoch, lock: lock,
+        store: store, reclaims: storage.reclaims, intents: storage.intents, epoch: epoch, lock: lock,
         problems: node.tracker
       ) { status, loops, flush in
         // The server applies only the reloads that follow its start.

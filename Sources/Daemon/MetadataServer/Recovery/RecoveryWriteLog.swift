@@ -7,12 +7,16 @@ final class RecoveryWriteLog: Sendable {
   private let logger: Logger
   private let hasFailed: Atomic<Bool>
 
-  /// - Parameter hasFailed: whether a failure has been logged already.
-  init(location: String, remedy: String, hasFailed: Bool = false, logger: Logger) {
-    warning = """
-      cannot write client recovery records to \(location): writes by new clients are delayed, and \
-      all writes once a client has been dropped; \(remedy)
-      """
+  /// - Parameters:
+  ///   - effect: what clients notice while writes fail.
+  ///   - hasFailed: whether a failure has been logged already.
+  init(
+    location: String,
+    effect: String = "writes by new clients are delayed, and all writes once a client has been "
+      + "dropped",
+    remedy: String, hasFailed: Bool = false, logger: Logger
+  ) {
+    warning = "cannot write client recovery records to \(location): \(effect); \(remedy)"
     self.logger = logger
     self.hasFailed = Atomic(hasFailed)
   }

@@ -66,7 +66,7 @@ final class BackgroundCopier<FileSystem: VirtualFileSystem>: StateAccess {
     let verifier = serverState.writeVerifier
     let begun = withState {
       $0.copies.begin(
-        request, by: stateid, verifier: verifier, grantedBy: GrantingCall(ticket), locks: $0.locks,
+        request, by: stateid, verifier: verifier, grantedBy: CallID(ticket), locks: $0.locks,
         in: &$0.index)
     }
     guard let begun, begun.isNew else {

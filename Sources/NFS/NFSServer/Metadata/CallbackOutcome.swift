@@ -28,7 +28,7 @@ public struct RecallDenials: Hashable, Sendable {
   public mutating func isTooEarly(
     _ status: Nfsstat4, to directive: MetadataDirective, _ sessions: SessionService
   ) -> Bool {
-    let grantedBy: GrantingCall?
+    let grantedBy: CallID?
     switch directive {
     case .recallDelegation(let delegation): grantedBy = delegation.grantedBy
     case .notifyCopy(let notice): grantedBy = notice.grantedBy

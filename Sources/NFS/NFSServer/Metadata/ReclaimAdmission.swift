@@ -166,7 +166,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
         claimed, on: file, version: version, clientid: clientid, hasBackchannel: hasBackchannel,
         &state)
       state.delegations.recordGrantingCall(
-        of: file, clientid: clientid, by: GrantingCall(context.ticket))
+        of: file, clientid: clientid, by: CallID(context.ticket))
       return (delegation, state.index.files.isToBeKept(file))
     }
     if isToBeKept { serverState.retainDelegated(object) }
@@ -175,41 +175,40 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
 
   /// Grants the delegation that a reclaim asks for, if any.
   ///
-  /// A read delegation is granted only if the file is known to be unchanged. A client that is
-  /// refused revalidates its cache, whereas one that got a delegation on another version would keep
-  /// using stale data. A write delegation is granted even if the file may have changed, because its
-  /// holder may have made the change and have more to write. It is then granted with the recall
-  /// flag, so the client flushes its writes and returns it (RFC 8881 §10.2.1).
+  /// If the file may have changed or the client cannot be called back, the delegation is granted
+  /// with the recall flag (RFC 8881 §10.2.1). The client then sends the writes, opens and locks
+  /// that it had kept to itself, returns the delegation and revalidates its cache. After a refusal,
+  /// it would lose those locks.
   /// - Throws: NFS4ERR_RECLAIM_BAD if it cannot be granted.
   private func reclaimDelegation(
     _ claimed: OpenDelegationType4, on file: NfsFh4, version: ContentVersion, clientid: Clientid4,
     hasBackchannel: Bool, _ state: inout State
   ) throws(Nfsstat4) -> OpenDelegation4 {
+    let held: DelegationState?
     switch claimed {
     case .OPEN_DELEGATE_NONE, .OPEN_DELEGATE_NONE_EXT: return .none
     case .OPEN_DELEGATE_WRITE:
-      guard hasBackchannel,
-        let held = state.delegations.delegateWriting(
-          file, change: version.change, to: clientid, isOpening: true, for: .reclaim,
-          opens: state.opens, in: &state.index)
-      else { throw .NFS4ERR_RECLAIM_BAD }
-      let isKnown = recovery.isSeen(version.changedAt)
-      if !isKnown {
-        state.delegations.recallByReply(held.stateid.other, now: now(), in: &state.index)
-      }
-      return .write(
-        OpenWriteDelegation4(
-          stateid: held.stateid, recall: !isKnown, spaceLimit: .filesize(NFS4.UINT64_MAX),
-          permissions: .everybody))
-    case .OPEN_DELEGATE_READ, .OPEN_DELEGATE_READ_ATTRS_DELEG: break
-    // This type is never granted.
-    case .OPEN_DELEGATE_WRITE_ATTRS_DELEG: throw .NFS4ERR_RECLAIM_BAD
-    }
-    guard hasBackchannel, recovery.isSeen(version.changedAt),
-      let held = state.delegations.delegate(
+      held = state.delegations.delegateWriting(
+        file, change: version.change, to: clientid, isOpening: true, for: .reclaim,
+        opens: state.opens, in: &state.index)
+    case .OPEN_DELEGATE_READ, .OPEN_DELEGATE_READ_ATTRS_DELEG:
+      held = state.delegations.delegate(
         file, change: version.change, to: clientid, for: .reclaim, in: &state.index)
-    else { throw .NFS4ERR_RECLAIM_BAD }
-    return .granting(held.stateid, hasTimestamps: claimed == .OPEN_DELEGATE_READ_ATTRS_DELEG)
+    // This type is never granted.
+    case .OPEN_DELEGATE_WRITE_ATTRS_DELEG: held = nil
+    }
+    guard let stateid = held?.stateid else { throw .NFS4ERR_RECLAIM_BAD }
+    let isRecalled = !hasBackchannel || !recovery.isSeen(version.changedAt)
+    if isRecalled { state.delegations.recallByReply(stateid.other, now: now(), in: &state.index) }
+    guard claimed == .OPEN_DELEGATE_WRITE else {
+      var read = OpenReadDelegation4(stateid: stateid, recall: isRecalled, permissions: .everybody)
+      read.hasTimestamps = claimed == .OPEN_DELEGATE_READ_ATTRS_DELEG
+      return .read(read)
+    }
+    return .write(
+      OpenWriteDelegation4(
+        stateid: stateid, recall: isRecalled, spaceLimit: .filesize(NFS4.UINT64_MAX),
+        permissions: .everybody))
   }
 
   /// Checks that a READ with a special stateid, which no open protects, may be served.
@@ -247,11 +246,14 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   /// record.
   /// - Throws: NFS4ERR_GRACE, NFS4ERR_NO_GRACE, NFS4ERR_RECLAIM_BAD; NFS4ERR_DELAY if the record
   ///   cannot be stored.
-  func admitLock(reclaim: Bool, _ context: Context) throws(Nfsstat4) {
+  func admitLock(_ arguments: LOCK4args, on file: NfsFh4, _ context: Context) throws(Nfsstat4) {
     let client = try requestingClient(context.clientid)
-    if reclaim {
-      try recovery.admit(.reclaimExclusion, by: client.key)
-    } else {
+    // No other client can reclaim a lock that conflicts with this client's delegation.
+    let writes = ![.READ_LT, .READW_LT].contains(arguments.locktype)
+    let isCovered = withState { $0.delegations.covers(file, writing: writes, context.clientid) }
+    if arguments.reclaim {
+      try recovery.admit(isCovered ? .reclaim : .reclaimExclusion, by: client.key)
+    } else if !isCovered || recovery.isGraceOver {
       try admitNew(.exclude, by: client)
     }
     guard hold(client, excludes: .caching) else { throw .NFS4ERR_DELAY }

@@ -28,10 +28,30 @@ extension MetadataOperations {
       try permissions.checkDirectoryChange(in: directory, context)
     }
     defer { barrier.endChange(of: changed) }
-    let made = try capabilities.namespace().makeNode(
-      arguments.objtype, named: arguments.objname, in: directory, attributes: attributes,
-      for: context.caller)
+    let caller = context.caller
+    let made = try once(
+      .creates(arguments.objtype.type), arguments.objname, in: directory, &context,
+      created: \.object
+    ) { () throws(Nfsstat4) in
+      try capabilities.namespace().makeNode(
+        arguments.objtype, named: arguments.objname, in: directory, attributes: attributes,
+        for: caller)
+    }
     context.set(made.object)
     return CREATE4resok(cinfo: made.directoryChange, attrset: made.attributesSet)
+  }
+}
+
+extension Createtype4 {
+  fileprivate var type: NfsFtype4 {
+    switch self {
+    case .dir: .NF4DIR
+    case .lnk: .NF4LNK
+    case .fifo: .NF4FIFO
+    case .sock: .NF4SOCK
+    case .blk: .NF4BLK
+    case .chr: .NF4CHR
+    case .reg, .attrdir, .namedattr, .undefined: .NF4REG
+    }
   }
 }

@@ -13,8 +13,11 @@ extension MetadataOperations {
       try permissions.checkDirectoryChange(in: directory, context)
     }
     defer { barrier.endChange(of: changed) }
-    let change = try capabilities.namespace().link(
-      object, as: arguments.newname, in: directory, for: context.caller)
+    let (name, caller) = (arguments.newname, context.caller)
+    let change = try once(.links(object.handle.detached()), name, in: directory, &context) {
+      () throws(Nfsstat4) in
+      try capabilities.namespace().link(object, as: name, in: directory, for: caller)
+    }
     return LINK4resok(cinfo: change)
   }
 }

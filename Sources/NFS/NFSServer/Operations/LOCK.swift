@@ -34,7 +34,7 @@ extension MetadataOperations {
     try requireRegular(object)
     let request = try LockRequest(
       type: arguments.locktype, offset: arguments.offset, length: arguments.length)
-    try admission.admitLock(reclaim: arguments.reclaim, context)
+    try admission.admitLock(arguments, on: object.handle, context)
     let locker = try resolved(arguments.locker, context)
     let (file, clientid, now) = (object.handle.detached(), context.clientid, now())
     let outcome = try rangeLocks.withFile(file) { locks throws(Nfsstat4) in

@@ -242,9 +242,27 @@ extension MetadataOperations {
     }
     let changed = try beginCreating(name, in: directory, &context)
     defer { barrier.endChange(of: changed) }
-    let made = try capabilities.namespace().create(
-      name, in: directory, creation.mode, attributes: attributes,
-      access: FileAccess(rawValue: request.access), for: context.caller)
+    let caller = context.caller
+    func make() throws(Nfsstat4) -> CreateResult<FileSystem.Object, FileSystem.OpenFile> {
+      try capabilities.namespace().create(
+        name, in: directory, creation.mode, attributes: attributes,
+        access: FileAccess(rawValue: request.access), for: caller)
+    }
+    let made: CreateResult<FileSystem.Object, FileSystem.OpenFile>
+    if case .exclusive(let verifier) = creation.mode {
+      do throws(Nfsstat4) {
+        made = try once(
+          .createsFile(verifier), name, in: directory, &context, created: \.object, body: make)
+      } catch {
+        guard error == .NFS4ERR_EXIST,
+          let created = intents?.createdFile(with: verifier, by: caller),
+          let file = try existing(name, in: directory, context), file.handle == created
+        else { throw error }
+        return Found(object: file, isOwnerTrusted: true)
+      }
+    } else {
+      made = try make()
+    }
     var found = Found(object: made.object, file: made.file)
     found.attributesSet = made.attributesSet
     found.directoryChange = made.directoryChange
@@ -457,7 +475,7 @@ extension MetadataOperations {
           in: &state.index)
       }
       state.delegations.recordGrantingCall(
-        of: file, clientid: clientid, by: GrantingCall(context.ticket))
+        of: file, clientid: clientid, by: CallID(context.ticket))
       return OpenGrant(
         stateid: stateid, isOpen: isOpen, delegation: delegation, previous: previous,
         isToBeKept: state.index.files.isToBeKept(file))

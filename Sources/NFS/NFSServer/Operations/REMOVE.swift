@@ -16,8 +16,11 @@ extension MetadataOperations {
     }
     defer { barrier.endChange(of: changed) }
     try prepareRemoval(of: victim, context)
-    let change = try capabilities.namespace().remove(
-      arguments.target, in: directory, expecting: .object(victim.handle), for: context.caller)
+    let (name, handle, caller) = (arguments.target, victim.handle.detached(), context.caller)
+    let change = try once(.removes(handle), name, in: directory, &context) { () throws(Nfsstat4) in
+      try capabilities.namespace().remove(
+        name, in: directory, expecting: .object(handle), for: caller)
+    }
     return REMOVE4resok(cinfo: change)
   }
 

@@ -10,8 +10,10 @@ extension MetadataOperations {
       try permissions.checkSetExtendedAttributes(of: object, context)
     }
     defer { barrier.endChange(of: changed) }
-    return REMOVEXATTR4resok(
-      info: try capabilities.xattrWriting().removeExtendedAttribute(
-        arguments.name, of: object, for: context.caller))
+    let (name, caller) = (arguments.name, context.caller)
+    let change = try once(.removesAttribute, name, in: object, &context) { () throws(Nfsstat4) in
+      try capabilities.xattrWriting().removeExtendedAttribute(name, of: object, for: caller)
+    }
+    return REMOVEXATTR4resok(info: change)
   }
 }

@@ -21,10 +21,16 @@ extension MetadataOperations {
     }
     defer { barrier.endChange(of: changed) }
     if let replaced { try prepareRemoval(of: replaced, context) }
-    let change = try capabilities.namespace().rename(
-      arguments.oldname, in: source, to: arguments.newname, in: target,
-      expecting: .object(moved.handle),
-      replacing: replaced.map { .object($0.handle) } ?? .nothing, for: context.caller)
+    let caller = context.caller
+    let change = try once(
+      .links(moved.handle.detached()), arguments.newname, in: target,
+      source: (source, arguments.oldname), &context
+    ) { () throws(Nfsstat4) in
+      try capabilities.namespace().rename(
+        arguments.oldname, in: source, to: arguments.newname, in: target,
+        expecting: .object(moved.handle),
+        replacing: replaced.map { .object($0.handle) } ?? .nothing, for: caller)
+    }
     return RENAME4resok(sourceCinfo: change.source, targetCinfo: change.target)
   }
 

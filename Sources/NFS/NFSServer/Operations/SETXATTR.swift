@@ -11,9 +11,12 @@ extension MetadataOperations {
     }
     defer { barrier.endChange(of: changed) }
     let caller = context.caller
-    let change = try arguments.value.withUnsafeReadableBytes { value throws(Nfsstat4) in
-      try capabilities.xattrWriting().setExtendedAttribute(
-        arguments.key, to: value, arguments.option, of: object, for: caller)
+    let change = try once(.addsAttribute, arguments.key, in: object, &context) {
+      () throws(Nfsstat4) in
+      try arguments.value.withUnsafeReadableBytes { value throws(Nfsstat4) in
+        try capabilities.xattrWriting().setExtendedAttribute(
+          arguments.key, to: value, arguments.option, of: object, for: caller)
+      }
     }
     return SETXATTR4resok(info: change)
   }

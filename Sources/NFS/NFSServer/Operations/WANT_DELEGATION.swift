@@ -70,7 +70,7 @@ extension MetadataOperations {
       sessions.withTable { $0.hasBackchannel(clientid) } && (isWriting || watched != nil)
     let others = fileSystem.otherHandles(of: object)
     request.isWriter = isWriting && others.isEmpty
-    let (wanted, call) = (request, GrantingCall(context.ticket))
+    let (wanted, call) = (request, CallID(context.ticket))
     let address = context.caller.address
     let (delegation, isToBeKept) = withState { state in
       state.index.clients.add(clientid, from: address)

@@ -17,6 +17,7 @@ public final class SessionService: Sendable {
   private let mayReclaim: @Sendable (ClientRecord) -> Bool
   private let isNameTaken: @Sendable (ReclaimKey) -> Bool
   private let awaitsPrivilegedClient: @Sendable (_ ownerid: [UInt8]) -> Bool
+  private let hasRun: @Sendable (CallID, _ fingerprint: UInt64, Caller) -> Bool
   private let onDropped: @Sendable ([ClientRecord]) -> Void
   private let onUnprivileged: @Sendable (Caller) -> Void
   public let limits: SessionLimits
@@ -44,6 +45,7 @@ public final class SessionService: Sendable {
   ///     called with the table locked.
   ///   - awaitsPrivilegedClient: whether a privileged client with that owner may still return after
   ///     a restart; called with the table locked.
+  ///   - hasRun: whether a request in an unknown session is one that a previous leader has run.
   ///   - onUnprivileged: called when a request is refused because of its source port.
   ///   - onDropped: called with clients that expired, were destroyed or restarted.
   public init(
@@ -53,6 +55,8 @@ public final class SessionService: Sendable {
     mayReclaim: @escaping @Sendable (ClientRecord) -> Bool = { _ in false },
     isNameTaken: @escaping @Sendable (ReclaimKey) -> Bool = { _ in false },
     awaitsPrivilegedClient: @escaping @Sendable (_ ownerid: [UInt8]) -> Bool = { _ in false },
+    hasRun: @escaping @Sendable (CallID, _ fingerprint: UInt64, Caller) -> Bool = { _, _, _ in false
+    },
     onUnprivileged: @escaping @Sendable (Caller) -> Void = { _ in },
     onDropped: @escaping @Sendable ([ClientRecord]) -> Void
   ) {
@@ -64,6 +68,7 @@ public final class SessionService: Sendable {
     self.mayReclaim = mayReclaim
     self.isNameTaken = isNameTaken
     self.awaitsPrivilegedClient = awaitsPrivilegedClient
+    self.hasRun = hasRun
     self.onUnprivileged = onUnprivileged
     self.onDropped = onDropped
   }
@@ -113,15 +118,25 @@ public final class SessionService: Sendable {
     return number != NfsOpnum4.OP_SEQUENCE.rawValue
   }
 
-  /// Decodes a COMPOUND's header and runs its first operation.
+  /// Decodes a COMPOUND's header and runs its first operation. A retry of a running request gets
+  /// NFS4ERR_DELAY.
   public func open(_ arguments: ByteBuffer, caller: Caller, connection: ConnectionID) -> Opening {
+    open(arguments, caller: caller, connection: connection, mayWait: false) ?? .garbage
+  }
+
+  /// Decodes a COMPOUND's header and runs its first operation.
+  /// - Returns: nil if `mayWait` is set and the request repeats one that is still running. Call it
+  ///   again shortly, because Linux sleeps for 15 s after NFS4ERR_DELAY from SEQUENCE.
+  public func open(_ arguments: ByteBuffer, caller: Caller, connection: ConnectionID, mayWait: Bool)
+    -> Opening?
+  {
     var decoder = XDRDecoder(arguments)
     guard let header = try? CompoundArguments(from: &decoder) else { return .garbage }
     let isKnown = (1...2).contains(header.minorversion)
     if isKnown, header.operationCount > 0, decoder.nextUInt32 == NfsOpnum4.OP_SEQUENCE.rawValue {
       return openInSession(
         header, decoder: decoder, requestBytes: arguments.readableBytes, caller: caller,
-        connection: connection)
+        connection: connection, mayWait: mayWait)
     }
     var run = CompoundRun(
       ticket: nil, caller: caller, header: header, connection: connection, decoder: decoder,
@@ -139,8 +154,8 @@ public final class SessionService: Sendable {
 
   private func openInSession(
     _ header: CompoundArguments, decoder: XDRDecoder, requestBytes: Int, caller: Caller,
-    connection: ConnectionID
-  ) -> Opening {
+    connection: ConnectionID, mayWait: Bool
+  ) -> Opening? {
     let fingerprint = Self.fingerprint(
       operationCount: header.operationCount, requestBytes: requestBytes,
       principal: caller.principal)
@@ -163,11 +178,15 @@ public final class SessionService: Sendable {
               requestBytes: requestBytes, connection: connection, now: now)
           }
         }
-        let decided = try outcome.get()
+        var retry: SequenceVerdict?
+        if case .failure(.NFS4ERR_BADSESSION) = outcome {
+          retry = self.inherited(arguments, fingerprint, by: caller, on: connection)
+        }
+        let decided = if let retry { retry } else { try outcome.get() }
         verdict = decided
         switch decided {
         case .run(_, let resok), .uncached(let resok): return resok
-        case .replay: throw .NFS4ERR_SERVERFAULT
+        case .replay, .running: throw .NFS4ERR_DELAY
         }
       }
     }
@@ -182,9 +201,28 @@ public final class SessionService: Sendable {
     case .run(let ticket, _):
       run.enter(ticket)
       return .run(run)
-    case nil:
-      return .reply(close(&run))
+    case .running where mayWait: return nil
+    case .running, nil: return .reply(close(&run))
     }
+  }
+
+  /// Accepts a request in a previous leader's session if that leader has run it. The reply tells
+  /// the client to start its recovery.
+  private func inherited(
+    _ arguments: SEQUENCE4args, _ fingerprint: UInt64, by caller: Caller,
+    on connection: ConnectionID
+  ) -> SequenceVerdict? {
+    let ticket = SlotTicket(
+      clientid: 0, sessionid: arguments.sessionid, connection: connection, slotid: arguments.slotid,
+      sequenceid: arguments.sequenceid, cachethis: false,
+      maxResponseBytes: Int(limits.maxResponseBytes), maxCachedResponseBytes: 0, maxOperations: 0,
+      fingerprint: fingerprint, isInherited: true)
+    guard hasRun(CallID(ticket), fingerprint, caller) else { return nil }
+    let highest = arguments.highestSlotid
+    let results = SEQUENCE4resok(
+      sessionid: arguments.sessionid, sequenceid: arguments.sequenceid, slotid: arguments.slotid,
+      highestSlotid: highest, targetHighestSlotid: highest, statusFlags: .RESTART_RECLAIM_NEEDED)
+    return .run(ticket, results)
   }
 
   /// Finishes a COMPOUND: counts it, frees its slot, and caches the reply if the client asked to.
@@ -226,14 +264,15 @@ public final class SessionService: Sendable {
   }
 
   /// Returns a hash that distinguishes a retry from a different request with the same sequence ID.
+  /// It is the same in every process, and is stored in intents.
   public static func fingerprint(
     operationCount: Int, requestBytes: Int, principal: RPCPrincipal
   ) -> UInt64 {
-    var hasher = Hasher()
-    hasher.combine(operationCount)
-    hasher.combine(requestBytes)
-    hasher.combine(principal)
-    return UInt64(bitPattern: Int64(hasher.finalize())) | 1
+    var hash = mix64(UInt64(operationCount) << 32 ^ UInt64(requestBytes))
+    if case .sys(let uid, let gid, let gids) = principal {
+      hash = gids.reduce(mix64(hash ^ UInt64(uid) << 32 ^ UInt64(gid))) { mix64($0 ^ UInt64($1)) }
+    }
+    return hash | 1
   }
 
   // MARK: Operations of the session layer

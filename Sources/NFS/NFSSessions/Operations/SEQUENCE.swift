@@ -11,6 +11,8 @@ public enum SequenceVerdict: Sendable {
   /// A retry of a request whose reply was not cached (RFC 8881 §15.1.10.3). SEQUENCE succeeds and
   /// the next operation fails with NFS4ERR_RETRY_UNCACHED_REP.
   case uncached(SEQUENCE4resok)
+  /// A retry of a request that is still running.
+  case running
 }
 
 extension SessionTable {
@@ -23,8 +25,8 @@ extension SessionTable {
   ///   - operationCount: the number of operations in the COMPOUND.
   ///   - requestBytes: the size of the COMPOUND.
   /// - Throws: NFS4ERR_BADSESSION, NFS4ERR_BADSLOT, NFS4ERR_BAD_HIGH_SLOT, NFS4ERR_SEQ_MISORDERED,
-  ///   NFS4ERR_SEQ_FALSE_RETRY, NFS4ERR_DELAY while the slot's request is running, or the status
-  ///   for a request that exceeds the session's limits.
+  ///   NFS4ERR_SEQ_FALSE_RETRY, NFS4ERR_DELAY while the slot's previous request is running, or the
+  ///   status for a request that exceeds the session's limits.
   public mutating func sequence(
     _ arguments: SEQUENCE4args, fingerprint: UInt64, operationCount: Int, requestBytes: Int,
     connection: ConnectionID, now: Instant
@@ -50,7 +52,7 @@ extension SessionTable {
       slotid: arguments.slotid, sequenceid: arguments.sequenceid,
       cachethis: arguments.cachethis, maxResponseBytes: session.responseBytes,
       maxCachedResponseBytes: session.cachedResponseBytes, maxOperations: session.operationCount,
-      isAdopted: session.sharing == .adopted, isRetry: retried != nil)
+      fingerprint: fingerprint, isAdopted: session.sharing == .adopted, isRetry: retried != nil)
     return .run(ticket, renew(arguments, session, now: now))
   }
 
@@ -118,7 +120,7 @@ extension SessionTable {
     guard slot.fingerprint == fingerprint else { throw .NFS4ERR_SEQ_FALSE_RETRY }
     let resok = renew(arguments, session, now: now)
     switch slot.state {
-    case .running: throw .NFS4ERR_DELAY
+    case .running: return .running
     case .cached(let reply): return .replay(reply)
     case .idle: return .uncached(resok)
     }

@@ -2,6 +2,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import Support
+import XDR
 
 /// A session and the connections bound to it (RFC 8881 §2.10). Its slots change with every request,
 /// so `SessionTable` stores them separately.
@@ -111,10 +112,14 @@ public struct SlotTicket: Sendable {
   public let maxResponseBytes: Int
   let maxCachedResponseBytes: Int
   let maxOperations: Int
+  /// The result of `SessionService.fingerprint` for the request.
+  public let fingerprint: UInt64
   /// Whether the session is the MDS's. See `SessionTable.adopt`.
   public internal(set) var isAdopted = false
   /// Whether the request repeats one in an adopted session, which the MDS may have run already.
   public internal(set) var isRetry = false
+  /// Whether the request repeats one that a previous leader has run. It has no client or session.
+  public internal(set) var isInherited = false
 }
 
 /// A reserved backchannel slot, with the parameters needed to send one callback.
@@ -141,10 +146,9 @@ public enum CallbackFate: Sendable {
   case misordered
 }
 
-/// Identifies the request that granted a client some state. Until its slot is reused, the client
-/// may not have received the reply, and a callback about that state may arrive too early (RFC 8881
-/// §2.10.6.3).
-public struct GrantingCall: Hashable, Sendable {
+/// Identifies a request and its retries. Until its slot is reused, the client may not have received
+/// the reply, so a callback about state that it granted may arrive too early (RFC 8881 §2.10.6.3).
+public struct CallID: Hashable, XDRCodable, Sendable {
   let sessionid: Sessionid4
   let slotid: UInt32
   let sequenceid: UInt32
@@ -153,5 +157,15 @@ public struct GrantingCall: Hashable, Sendable {
     sessionid = ticket.sessionid
     slotid = ticket.slotid
     sequenceid = ticket.sequenceid
+  }
+
+  public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    sessionid = try Sessionid4(from: &decoder)
+    (slotid, sequenceid) = try decoder.uint32s()
+  }
+
+  public func encode(to encoder: inout XDREncoder) {
+    sessionid.encode(to: &encoder)
+    encoder.uint32s(slotid, sequenceid)
   }
 }

@@ -322,7 +322,7 @@ public struct SessionTable: Sendable {
 
   /// Whether the client is known to have the reply to a request, because it has reused the slot or
   /// the session no longer exists.
-  public func hasReply(to call: GrantingCall) -> Bool {
+  public func hasReply(to call: CallID) -> Bool {
     slots[call.sessionid]?.dropFirst(Int(call.slotid)).first?.sequenceid != call.sequenceid
   }
 

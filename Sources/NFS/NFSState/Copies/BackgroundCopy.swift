@@ -38,7 +38,7 @@ public struct BackgroundCopy: Sendable {
   /// The write verifier at the start of the copy. If data is lost later, the client sees a mismatch
   /// and copies again.
   public let verifier: Verifier4
-  let grantedBy: GrantingCall
+  let grantedBy: CallID
   /// The number of bytes copied so far.
   public internal(set) var done: UInt64 = 0
   /// Whether a slice is being copied.
@@ -55,5 +55,5 @@ public struct CopyNotice: Sendable {
   /// The destination file.
   public let file: NfsFh4
   public let outcome: OffloadInfo4
-  public let grantedBy: GrantingCall
+  public let grantedBy: CallID
 }

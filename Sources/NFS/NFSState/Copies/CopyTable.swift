@@ -28,7 +28,7 @@ public struct CopyTable<OpenFile: Sendable>: Sendable {
   ///   one were started, the first could still be writing when the client believes that all is
   ///   done.
   public mutating func begin(
-    _ request: CopyRequest, by stateid: Stateid4, verifier: Verifier4, grantedBy: GrantingCall,
+    _ request: CopyRequest, by stateid: Stateid4, verifier: Verifier4, grantedBy: CallID,
     locks: LockTable<OpenFile>, in index: inout StateIndex<OpenFile>
   ) -> (copy: BackgroundCopy, isNew: Bool)? {
     let basis = locks[stateid.other]?.open ?? stateid.other

@@ -18,7 +18,7 @@ public struct DelegationState: Sendable {
   /// When it was recalled; nil if it has not been.
   public internal(set) var recalled: Instant?
   /// The request whose reply granted the delegation.
-  public internal(set) var grantedBy: GrantingCall?
+  public internal(set) var grantedBy: CallID?
   /// The user whose open the delegation replaces (RFC 9754 §4). As with an open, this user may
   /// read the file without a further permission check.
   public internal(set) var opener: RPCPrincipal?

@@ -106,6 +106,14 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     return held.change
   }
 
+  /// Whether a client has a delegation that lets it lock a file for reading or writing by itself.
+  public func covers(_ file: NfsFh4, writing: Bool, _ clientid: Clientid4) -> Bool {
+    let held = delegationByKey[ClientFile(clientid: clientid, file: file)].flatMap {
+      delegations[$0]
+    }
+    return held.map { $0.isWriting || !writing } ?? false
+  }
+
   /// Whether a client already has the rights that an open under its delegation would give it.
   public func mayOpen(
     under delegation: StateidOther, access: UInt32, deny: UInt32, _ clientid: Clientid4,
@@ -244,7 +252,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
 
   /// Records which request's reply carries the client's delegation on a file.
   public mutating func recordGrantingCall(
-    of file: NfsFh4, clientid: Clientid4, by call: GrantingCall
+    of file: NfsFh4, clientid: Clientid4, by call: CallID
   ) {
     guard let other = delegationByKey[ClientFile(clientid: clientid, file: file)],
       delegations[other]?.grantedBy == nil

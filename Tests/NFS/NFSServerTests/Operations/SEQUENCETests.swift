@@ -99,7 +99,7 @@ extension SEQUENCE4args {
     }
   }
 
-  @Test("while a request runs, its retry and the slot's next request get NFS4ERR_DELAY")
+  @Test("while a request runs, its retry has to wait and the slot's next request is delayed")
   func running() throws {
     var table = TestTable()
     let session = try table.client().sessionid
@@ -107,10 +107,12 @@ extension SEQUENCE4args {
       Issue.record("not a new request")
       return
     }
-    for sequenceid: UInt32 in [1, 2] {
-      #expect(throws: Nfsstat4.NFS4ERR_DELAY) {
-        _ = try sequence(&table, .test(session, sequenceid), connection: 2)
-      }
+    guard case .running = try sequence(&table, .test(session, 1), connection: 2) else {
+      Issue.record("not a retry of a running request")
+      return
+    }
+    #expect(throws: Nfsstat4.NFS4ERR_DELAY) {
+      _ = try sequence(&table, .test(session, 2), connection: 2)
     }
     table.table.completeSequence(ticket, reply: [])
     #expect(throws: Never.self) { try finish(&table, .test(session, 2)) }
@@ -150,7 +152,7 @@ extension SEQUENCE4args {
   @Test("one host's cached replies leave capacity for other hosts")
   func cachedReplies() throws {
     var limits = SessionLimits()
-    limits.cachedReplyBytes = 9000
+    limits.cachedReplyBytes = 2000
     var table = TestTable(limits: limits)
     let reply = [ByteBuffer(repeating: 7, count: 100)]
     var kept: [Bool] = []

@@ -182,29 +182,24 @@ import Testing
     #expect(opened(client, same, claim: .previous(.OPEN_DELEGATE_NONE)) == .NFS4_OK)
   }
 
-  @Test("reclaiming a delegation on a file that may have changed fails, along with its open")
-  func changed() throws {
+  @Test(
+    "a read delegation that cannot be trusted is reclaimed as recalled, and its lock is kept",
+    arguments: [true, false])
+  func recalledRead(hasBackchannel: Bool) throws {
     let (before, file) = start()
     try TestClient(before).open(file)
-    let (server, same) = start(seenChanges: 1)
-    server.tree.rewrite(same)
-    let client = try TestClient(server)
-    #expect(
-      opened(client, same, claim: .previous(.OPEN_DELEGATE_READ)) == .NFS4ERR_RECLAIM_BAD)
-    #expect(server.operations.withState { $0.opens.count + $0.delegations.count } == 0)
-    // An open without a delegation implies nothing about the content, so it can be reclaimed.
-    #expect(opened(client, same, claim: .previous(.OPEN_DELEGATE_NONE)) == .NFS4_OK)
-  }
-
-  @Test("a client without a backchannel cannot reclaim a read or write delegation")
-  func cannotDelegate() throws {
-    let (before, file) = start()
-    try TestClient(before).open(file)
-    let (server, same) = start()
-    let client = try TestClient(server, back: false)
-    for type in [OpenDelegationType4.OPEN_DELEGATE_READ, .OPEN_DELEGATE_WRITE] {
-      #expect(opened(client, same, claim: .previous(type)) == .NFS4ERR_RECLAIM_BAD)
-    }
+    try TestClient(before, "absent").open(file)
+    let (server, same) = start(seenChanges: hasBackchannel ? 0 : .max)
+    let client = try TestClient(server, back: hasBackchannel)
+    let open = try client.open(same, claim: .previous(.OPEN_DELEGATE_READ))
+    guard case .read(let held) = open.delegation else { throw Nfsstat4.NFS4ERR_RECLAIM_BAD }
+    #expect(held.recall)
+    try complete(client)
+    #expect(!server.operations.recovery.isGraceOver)
+    #expect(status { try client.lock(same, under: open.stateid, .WRITE_LT) } == .NFS4ERR_GRACE)
+    #expect(status { try client.lock(same, under: open.stateid, .READ_LT) } == .NFS4_OK)
+    try client.giveBack(same, held.stateid)
+    #expect(status { try client.lock(same, under: open.stateid, .READ_LT) } == .NFS4ERR_GRACE)
   }
 
   /// Restarts the server while a client holds a write delegation, and reclaims it.

@@ -15,7 +15,7 @@ import VFS
 final class TestServer: MetadataEvents {
   static let leaseSeconds = TestTable.leaseSeconds
 
-  let tree = MemoryTree()
+  let tree: MemoryTree
   let operations: MetadataOperations<MemoryTree>
   let host = Host()
   private let issued = Mutex<[MetadataDirective]>([])
@@ -27,11 +27,12 @@ final class TestServer: MetadataEvents {
 
   init(
     instance: UInt32 = 0x0a0b_0c0d, limits: SessionLimits = SessionLimits(),
-    past: TestPast = TestPast(),
+    past: TestPast = TestPast(), tree: MemoryTree = MemoryTree(), intents: (any IntentStore)? = nil,
     policy change: (inout MetadataPolicy) -> Void = { _ in }
   ) {
     var policy = MetadataPolicy(leaseSeconds: Self.leaseSeconds) { _ in Locality() }
     change(&policy)
+    self.tree = tree
     let now: @Sendable () -> Instant = { [host] in host.clock.withLock { $0 } }
     operations = MetadataOperations(
       fileSystem: tree, exportPolicy: tree, policy: policy, identity: .test(instance: instance),
@@ -39,7 +40,7 @@ final class TestServer: MetadataEvents {
       recovery: Recovery(
         ledger: ReclaimLedger(history: past.history, leaseSeconds: Self.leaseSeconds, now: now()),
         now: now, store: past),
-      cluster: host, scheduler: host, now: now)
+      intents: intents, cluster: host, scheduler: host, now: now)
     operations.serverState.events = self
   }
 

@@ -10,16 +10,31 @@ struct FailoverClients: Sendable {
   private static let published = (1...5).map { "published\($0)" }
   private static let versioned = published + ["streamed", "opened", "counter"]
   private static let journals = ["synced", "appended", "idle"]
+  /// Extracts an archive, commits it with git, and checks and removes the result.
+  private static let script = """
+    set -e
+    export HOME=/tmp PATH=/usr/bin:/bin
+    mkdir "$1"
+    cd "$1"
+    tar -xf ../tree.tar --no-same-owner
+    git init -q --template= .
+    git add .
+    git -c user.name=test -c user.email=test@example.org commit -qm tree
+    git fsck --no-progress
+    tar -xOf ../tree.tar data/published1 | cmp - data/published1
+    cd ..
+    rm -r "$1"
+    """
 
   let guests: [Guest]
   private var jobs: [Guest.Job] = []
 
   var idle: Guest { guests[2] }
 
-  /// Creates the applications' files in the two exported directories.
-  static func makeFiles(in root: String, software: String) throws {
+  /// Creates the applications' files in the exported directories.
+  static func makeFiles(in root: String, software: String, work: String) throws {
     let files = FileManager.default
-    for folder in [root + "/data", software + "/bin"] {
+    for folder in [root + "/data", software + "/bin", work + "/direct", work + "/relayed"] {
       try files.createDirectory(atPath: folder, withIntermediateDirectories: true)
     }
     try files.copyItem(atPath: "/bin/true", toPath: software + "/bin/program")
@@ -28,6 +43,7 @@ struct FailoverClients: Sendable {
       try (journals.contains(name) ? Data() : first)
         .write(to: URL(fileURLWithPath: "\(root)/data/\(name)"))
     }
+    try script.write(toFile: work + "/git.sh", atomically: false, encoding: .utf8)
   }
 
   /// Reads the version in each page of each file, without NFS. A page with mixed contents has 0.
@@ -62,6 +78,10 @@ struct FailoverClients: Sendable {
       try await guest.mountFromPeer(
         server, path: "/" + name, at: "/mnt/" + name, options: "vers=4.2,lookupcache=none")
     }
+    // The first client's changes go to the MDS, and the second one's through its peer.
+    try await guests[0].mount(server, path: "/direct", at: "/mnt/work")
+    try await guests[1].mountFromPeer(server, path: "/relayed", at: "/mnt/work")
+    try await guests[0].check("tar -cf /mnt/work/tree.tar -C /mnt/nfs data")
     func reader(_ mount: String) -> String {
       "reader" + Self.published.map { ":/mnt/\(mount)/data/\($0)" }.joined()
     }
@@ -86,7 +106,11 @@ struct FailoverClients: Sendable {
     }
     jobs.append(try launch(guests[0], readers))
     jobs.append(try launch(guests[0], ["starter:/mnt/software/bin/program"]))
-    return writers.count + readers.count + 2
+    for (guest, name) in zip(guests, ["direct", "relayed"]) {
+      jobs.append(try launch(guest, ["renamer:/mnt/work/\(name)", "locker:/mnt/work/lock"]))
+      jobs.append(try launch(guest, ["script:/mnt/work/git.sh:/mnt/work/git-\(name)"]))
+    }
+    return writers.count + readers.count + 8
   }
 
   /// - Throws: ``LabError`` if an application has exited.

@@ -34,6 +34,6 @@ public struct FailoverRound: Codable, Sendable {
   public var programStart: Double
   /// An open for reading at the MDS, with its close.
   public var open: Double
-  /// A write, with its fsync or with its open and close.
+  /// A write, with its fsync or with its open and close, or a series of changes of names.
   public var write: Double
 }

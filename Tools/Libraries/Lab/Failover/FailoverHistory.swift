@@ -16,6 +16,10 @@ public struct FailoverHistory: Sendable {
     case write
     /// Adds a page to a file, and syncs or closes it. The value is the page's number, from 1.
     case append
+    /// Creates, renames and removes names.
+    case change
+    /// Runs git and tar, and checks their results.
+    case script
     /// Tries a lock. The value is 1 if the lock was granted.
     case lock
     /// Takes a lock for the rest of the run. The value is 1.

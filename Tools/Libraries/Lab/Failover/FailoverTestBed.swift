@@ -40,7 +40,8 @@ public final class FailoverTestBed {
     let root = network.directory + "/export"
     // Programs start during a failover only from a tree that no writable export reaches.
     let software = network.directory + "/software"
-    try FailoverClients.makeFiles(in: root, software: software)
+    let work = network.directory + "/work"
+    try FailoverClients.makeFiles(in: root, software: software, work: work)
     let settled = ContinuousClock.now + Cluster.settlingTime
     let hosts = try await network.nodes("mds", 2)
     let service = try network.reserveAddress()
@@ -61,6 +62,9 @@ public final class FailoverTestBed {
         Export(path: root, isWritable: true, squash: .none),
         Export(path: root, pseudo: "/env", squash: .none, servesMetadata: true),
         Export(path: software, pseudo: "/software", squash: .none, servesMetadata: true),
+        Export(path: work, pseudo: "/direct", isWritable: true, squash: .none),
+        Export(
+          path: work, pseudo: "/relayed", isWritable: true, squash: .none, servesMetadata: true),
       ]
       configuration.merge(failover)
       mds.configuration = configuration
@@ -160,7 +164,7 @@ public final class FailoverTestBed {
       fault: fault, time: began, takeover: takeover,
       cachedRead: seen.longest(.cachedRead, since: began),
       programStart: seen.longest(.start, since: began), open: seen.longest(.open, since: began),
-      write: seen.longest(.write, .append, since: began))
+      write: seen.longest(.write, .append, .change, since: began))
   }
 
   private func isolate(_ host: Node, from addresses: [String]) async throws {
