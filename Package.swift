@@ -173,7 +173,10 @@ let package = Package(
 
     library(
       .nfs, "RPC",
-      ["CLinux", "ONCRPC", "Support", "XDR", deque, logging, nioCore, nioPosix, nioSSL, nioTLS]),
+      [
+        "CLinux", "ONCRPC", "Support", "Telemetry", "XDR", deque, logging, nioCore, nioPosix,
+        nioSSL, nioTLS,
+      ]),
     library(.nfs, "NFSClient", ["NFSv4", "ONCRPC", "RPC", "XDR", deque, nioCore]),
     library(
       .nfs, "VFS", ["NFSv4", "ONCRPC", "Support", "Telemetry", logging, nioCore],

@@ -21,6 +21,9 @@ public struct Problem: Codable, Hashable, Sendable, CustomStringConvertible {
   /// The maximum length of `subject` and `detail` in bytes. Both may quote network input.
   public static let textLimitBytes = 400
 
+  /// How long to list a problem that is reported at least every five seconds while it lasts.
+  public static let recurrence = Duration.seconds(10)
+
   /// The name of the problem's ``Kind``.
   public var kind: String
   /// A description of the fault.

@@ -81,6 +81,13 @@ public final class ProblemTracker: Sendable {
       "problem resolved", metadata: ["problem": "\(kind.name)", "subject": "\(subject)"])
   }
 
+  /// Removes all problems of a kind from the list, because their cause may have been removed.
+  public func resolve(_ kind: Problem.Kind) {
+    for problem in active where problem.kind == kind.name {
+      resolve(kind, subject: problem.subject)
+    }
+  }
+
   /// The current problems, ordered by kind and subject.
   public var active: [Problem] {
     let now = now()

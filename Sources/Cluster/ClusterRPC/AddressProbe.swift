@@ -2,6 +2,7 @@ import ClusterWire
 import Glibc
 import Logging
 import NIOCore
+import NIOPosix
 import RPC
 import Support
 
@@ -39,25 +40,39 @@ public enum AddressProbe {
       let reply = try await identify(on: connection, timeout: .seconds(timeoutSeconds))
       let member = connection.identity.member?.id ?? reply.member
       return .replied(IDENTIFY1res(member: member, boot: reply.boot))
-    } catch let failure as HandshakeFailure where failure.cause == .stalled {
-      return .failed("the TLS handshake stalled; the daemon hangs, or the path's MTU is too small")
-    } catch let failure as HandshakeFailure {
-      return .failed("the TLS handshake failed: \(failure)")
-    } catch let fault as ConnectionFault {
-      return .failed(fault.text)
-    } catch let error as IOError {
-      guard ![EMFILE, ENFILE, ENOBUFS, ENOMEM].contains(error.errnoCode) else {
-        return .inconclusive
-      }
-      return .failed(String(cString: strerror(error.errnoCode)).lowercased())
-    } catch ChannelError.connectTimeout {
-      return .failed("the connection attempt timed out")
-    } catch RPCCallError.timedOut {
-      return .failed("the connection was accepted, but no reply came")
-    } catch RPCCallError.closed {
-      return .failed("the connection was closed without a reply")
     } catch {
-      return .failed("a different service listens there")
+      return outcome(of: error)
+    }
+  }
+
+  /// Opens a TCP connection to a numeric address and resets it, which costs both ends little. It
+  /// allows for one lost SYN packet.
+  /// - Returns: nil if the connection was accepted.
+  public static func connect(host: String, port: Int, group: any EventLoopGroup) async -> Outcome? {
+    do {
+      let channel = try await ClientBootstrap(group: group).connectTimeout(.seconds(2))
+        .connect(to: SocketAddress(ipAddress: host, port: port)).get()
+      _ = (channel as? any SocketOptionProvider)?.setSoLinger(linger(l_onoff: 1, l_linger: 0))
+      channel.close(promise: nil)
+      return nil
+    } catch {
+      return outcome(of: error)
+    }
+  }
+
+  private static func outcome(of error: any Error) -> Outcome {
+    switch error {
+    case let failure as HandshakeFailure where failure.cause == .stalled:
+      .failed("the TLS handshake stalled; the daemon hangs, or the path's MTU is too small")
+    case let failure as HandshakeFailure: .failed("the TLS handshake failed: \(failure)")
+    case let fault as ConnectionFault: .failed(fault.text)
+    case let error as IOError where [EMFILE, ENFILE, ENOBUFS, ENOMEM].contains(error.errnoCode):
+      .inconclusive
+    case let error as IOError: .failed(String(cString: strerror(error.errnoCode)).lowercased())
+    case ChannelError.connectTimeout: .failed("the connection attempt timed out")
+    case RPCCallError.timedOut: .failed("the connection was accepted, but no reply came")
+    case RPCCallError.closed: .failed("the connection was closed without a reply")
+    default: .failed("a different service listens there")
     }
   }
 

@@ -180,7 +180,8 @@ public final class NodeCredentials: ConnectionSecurity {
       }
     let subject = "\(remote?.ipAddress ?? "unknown host"), \(failure.cause.rawValue)"
     tracker?.report(
-      Problem(.handshakeFailed, subject: subject, detail: failure.description), for: .seconds(60))
+      Problem(.handshakeFailed, subject: subject, detail: failure.description),
+      for: Problem.recurrence)
     state.withLock { $0.failureCounts[failure.cause, default: 0] += 1 }
   }
 

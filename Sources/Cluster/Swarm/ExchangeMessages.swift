@@ -99,6 +99,8 @@ public enum FetchRefusal: Hashable, Sendable {
   case elsewhere(MemberID, Rank)
   /// From the MDS: the file has changed or no longer exists.
   case gone
+  /// The source cannot read the block, because its file system does not respond.
+  case stalled
 }
 
 /// The result of a FETCH for one block.

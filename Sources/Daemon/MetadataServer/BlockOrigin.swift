@@ -240,7 +240,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     guard arguments.file != nil, exports(call.address).contains(arguments.export) else {
       return call.reply(access.permit(arguments, uploader: call.member, at: call.address))
     }
-    threads.submit(UInt64(arguments.export)) { turn in
+    threads.submit(UInt64(arguments.export), for: call.member.rawValue) { turn in
       guard case .now = turn else { return call.reply(PERMIT1reply(.PERMIT1_UNDECIDED)) }
       call.reply(access.permit(arguments, uploader: call.member, at: call.address))
     }
@@ -291,20 +291,25 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     for directive in directives {
       switch directive {
       case .send(let token, let key):
-        threads.submit(UInt64(key.version.file.export)) { turn in
+        let member = state.withLock { $0.calls[token]?.call.member }
+        threads.submit(UInt64(key.version.file.export), for: member?.rawValue) { turn in
           switch turn {
           case .now: self.send(token, key.index)
           case .silent:
-            self.take(token)?.call.reply(FETCH1res.busy)
+            self.refuse(token, .stalled)
             self.sent(token, bytes: 0)
           case .never: return
           }
         }
       case .refuse(let token, let refusal):
         if case .elsewhere = refusal { redirects.add(1) }
-        take(token)?.call.reply(refusal.wire)
+        refuse(token, refusal)
       }
     }
+  }
+
+  private func refuse(_ token: ExchangeToken, _ refusal: FetchRefusal) {
+    if let call = take(token)?.call { call.reply(refusal.wire(in: call.version)) }
   }
 
   private func take(_ token: ExchangeToken) -> (call: MemberCall, request: FetchRequest)? {

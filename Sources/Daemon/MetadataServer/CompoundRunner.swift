@@ -95,8 +95,10 @@ final class CompoundRunner: Sendable {
     _ call: RPCCall, _ caller: Caller, on connection: RPCConnection, waited: TimeAmount = .zero
   ) {
     let (limit, step) = Self.retryWait
+    // A peer retries quickly after NFS4ERR_DELAY, and would take a long wait for a dead connection.
+    let mayWait = waited < limit && caller.member == nil
     switch sessions.open(
-      call.arguments, caller: caller, connection: connection.id, mayWait: waited < limit)
+      call.arguments, caller: caller, connection: connection.id, mayWait: mayWait)
     {
     case nil:
       connection.eventLoop.scheduleTask(in: step) {
@@ -141,7 +143,7 @@ final class CompoundRunner: Sendable {
   /// Continues a COMPOUND on the threads of the export that its next operation accesses.
   private func submit(_ job: Job) {
     let queue = operations.queue(for: job.work)
-    threads.submit(queue) { self.advance(job, on: queue, $0) }
+    threads.submit(queue, for: job.work.clientid) { self.advance(job, on: queue, $0) }
   }
 
   /// Runs a COMPOUND until it is done, must wait for a recall, or reaches another export.
@@ -167,7 +169,7 @@ final class CompoundRunner: Sendable {
     if let file {
       adjustDeadline(of: &job, awaiting: file)
       callbacks.sendDeferred()
-      ticket = waiting.enter(job, for: file)
+      ticket = waiting.enter(job, of: job.work.clientid, for: file)
       if ticket == nil { _ = operations.advance(&job.work, mayWait: false, on: queue) }
     }
     guard let file, let ticket else {

@@ -15,13 +15,16 @@ final class DelayedRequests<Request: Sendable>: Sendable {
 
   private struct Table {
     var nextTicket: UInt64 = 1
-    var tickets: [UInt64: (request: Request, file: NfsFh4)] = [:]
+    var tickets: [UInt64: (request: Request, file: NfsFh4, client: Clientid4)] = [:]
+    var countsByClient: [Clientid4: Int] = [:]
     var ticketsByFile: [NfsFh4: Set<UInt64>] = [:]
 
     mutating func leave(_ ticket: UInt64) -> Request? {
       guard let taken = tickets.removeValue(forKey: ticket) else { return nil }
       ticketsByFile[taken.file]?.remove(ticket)
       if ticketsByFile[taken.file]?.isEmpty == true { ticketsByFile[taken.file] = nil }
+      let count = countsByClient[taken.client, default: 1] - 1
+      countsByClient[taken.client] = count > 0 ? count : nil
       return taken.request
     }
   }
@@ -33,12 +36,15 @@ final class DelayedRequests<Request: Sendable>: Sendable {
   var files: [NfsFh4] { table.withLock { Array($0.ticketsByFile.keys) } }
 
   /// - Returns: the ID of the waiting request; nil if the table is full.
-  func enter(_ request: Request, for file: NfsFh4) -> UInt64? {
+  func enter(_ request: Request, of client: Clientid4 = 0, for file: NfsFh4) -> UInt64? {
     table.withLock { table in
-      guard table.tickets.count < Self.capacity else { return nil }
+      // A client may hold as many places as are free, so it cannot take more than half.
+      let count = table.countsByClient[client, default: 0]
+      guard count < Self.capacity - table.tickets.count else { return nil }
+      table.countsByClient[client] = count + 1
       let ticket = table.nextTicket
       table.nextTicket += 1
-      table.tickets[ticket] = (request, file)
+      table.tickets[ticket] = (request, file, client)
       table.ticketsByFile[file, default: []].insert(ticket)
       return ticket
     }

@@ -6,10 +6,23 @@ import NFSState
 import NFSv4
 import NIOPosix
 import PosixVFS
+import RPC
 import Settings
 import Support
 import Synchronization
 import Telemetry
+
+extension Problem.Kind {
+  static let exportUnresponsive = Self(
+    "export_unresponsive", summary: "the file system of an export does not respond",
+    remedy: "check its disk or the server it is mounted from; do not restart the MDS")
+  static let exportSlow = Self(
+    "export_slow", summary: "most requests to the file system of an export take over half a second",
+    remedy: "check the load and health of its disk, or of the server it is mounted from")
+  static let clusterTooLarge = Self(
+    "cluster_too_large", summary: "the MDS has as many peers as it supports, and refuses new ones",
+    remedy: "remove peers that are not needed, or divide the nodes among several clusters")
+}
 
 /// The metadata server's periodic work, and the work that follows a reload of the exports.
 ///
@@ -22,8 +35,6 @@ final class MetadataMaintenance: Sendable {
   private let lastTick: Mutex<Instant>
   private let lastMaintenanceSeconds = Atomic<Int>(0)
   private let isInMaintenance = Atomic<Bool>(false)
-  /// The exports that have been logged as unresponsive.
-  private let loggedUnresponsive = Mutex<Set<String>>([])
   /// The count of directory renames when the `serve` rules were last applied.
   private let appliedMoves = Atomic<Int>(0)
   private let walks = DispatchQueue(label: "p2pnfs.RuleScanner", qos: .utility)
@@ -80,14 +91,6 @@ final class MetadataMaintenance: Sendable {
   /// When the once-a-second maintenance last completed.
   var lastMaintenance: Instant { .seconds(lastMaintenanceSeconds.load(ordering: .relaxed)) }
 
-  /// The exports that have had pending requests but no progress for a minute, by pseudo path.
-  var unresponsiveExports: [(pseudo: String, since: Duration)] {
-    threads.silent(for: .seconds(60)).compactMap { export, since in
-      operations.fileSystem.registry.export(id: UInt32(truncatingIfNeeded: export))
-        .map { ($0.definition.pseudo, since) }
-    }
-  }
-
   /// Begins shutdown. Connections that close from now on do not trigger recalls.
   func stop() {
     isStopping.store(true, ordering: .relaxed)
@@ -120,8 +123,8 @@ final class MetadataMaintenance: Sendable {
     prober.tick()
     diagnostics.tick()
     WriterWatch.remind()
-    threads.rejectWorkOfUnresponsiveExports()
-    logUnresponsiveExports()
+    threads.tick()
+    checkExports()
     // Do this only every five seconds, because every peer then has to request its grants again.
     if Int(now.sinceOrigin / .seconds(1)) % 5 == 0 {
       let moves = operations.fileSystem.serveRules.movedDirectories.load(ordering: .acquiring)
@@ -176,7 +179,7 @@ final class MetadataMaintenance: Sendable {
       }
     }
     for problem in operations.fileSystem.monitor.checkFileSystems() {
-      problems.report(problem, for: .seconds(10))
+      problems.report(problem, for: Problem.recurrence)
     }
     guard operations.fileSystem.mountTracker.takeRetirement() else {
       return
@@ -194,7 +197,8 @@ final class MetadataMaintenance: Sendable {
     let limitText = "limit \(descriptors.limit)"
     if wasExhausted {
       problems.report(
-        Problem(.descriptorsExhausted, subject: limitText, detail: "no free descriptor"))
+        Problem(.descriptorsExhausted, subject: limitText, detail: "no free descriptor"),
+        for: Problem.recurrence)
     }
     for (limit, clientid) in operations.withState({ $0.index.clients.takeReachedLimits() }) {
       guard let kind = limit.problem else { continue }
@@ -204,7 +208,14 @@ final class MetadataMaintenance: Sendable {
       problems.report(
         isServerWide
           ? Problem(kind, subject: limitText, detail: "most recently hit by \(client)")
-          : Problem(kind, subject: client))
+          : Problem(kind, subject: client), for: Problem.recurrence)
+    }
+    if let limit = sessions.withTable({ $0.reachedLimit.take() }) {
+      problems.report(
+        Problem(.limitReached, subject: "limits.clients", detail: limit), for: Problem.recurrence)
+    }
+    if operations.withState({ $0.devices.servers.count >= $0.index.limits.dataServers }) {
+      problems.report(Problem(.clusterTooLarge, subject: "data servers"), for: Problem.recurrence)
     }
   }
 
@@ -217,20 +228,22 @@ final class MetadataMaintenance: Sendable {
     peers.gossip?.closeIdleLinks()
   }
 
-  private func logUnresponsiveExports() {
-    let names = Set(unresponsiveExports.map(\.pseudo))
-    let previous = loggedUnresponsive.withLock { previous in
-      defer { previous = names }
-      return previous
-    }
-    for name in names.subtracting(previous).sorted() {
-      logger.error(
-        "an export's file system is not responding; its clients are blocked",
-        metadata: ["export": "\(name)"])
-    }
-    for name in previous.subtracting(names).sorted() {
-      logger.notice(
-        "an export's file system is responding again", metadata: ["export": "\(name)"])
+  private func checkExports() {
+    let (silent, slow) = (threads.silent(for: .seconds(10)), threads.slowExports)
+    for export in operations.fileSystem.registry.exports {
+      let subject = export.definition.pseudo
+      if let since = silent.first(where: { UInt32(truncatingIfNeeded: $0.export) == export.id }) {
+        let detail = "no response for \(Int(since.since / .seconds(1))) seconds"
+        problems.report(
+          Problem(.exportUnresponsive, subject: subject, detail: detail), for: Problem.recurrence)
+      } else {
+        problems.resolve(.exportUnresponsive, subject: subject)
+      }
+      if slow.contains(UInt64(export.id)) {
+        problems.report(Problem(.exportSlow, subject: subject), for: Problem.recurrence)
+      } else {
+        problems.resolve(.exportSlow, subject: subject)
+      }
     }
   }
 
@@ -245,6 +258,9 @@ final class MetadataMaintenance: Sendable {
     logger.notice(
       "reloaded the exports",
       metadata: ["new": "\(added)", "withdrawn": "\(withdrawn)"])
+    for kind in [Problem.Kind.unprivilegedPort, .transportRefused, .nestedMountRefused] {
+      problems.resolve(kind)
+    }
     origin.ruleScanner.rulesChanged()
     operations.directories.logging { $0.renewEpoch() }
     applyRules(of: changed)

@@ -109,7 +109,7 @@ public struct MetadataRole: Service {
     let localities = TableLock(settings.localities)
     let service = MetadataService(
       tree: tree, policy: policy(localities), identity: identity(tree), reclaims: reclaims,
-      intents: leadership?.intents, security: credentials, authority: authority,
+      intents: leadership?.intents, sessionLimits: SessionLimits(clients: settings.limits.clients), security: credentials, authority: authority,
       cluster: (memberID, nodeLocality),
       placement: settings.placement.policy, pool: pool, threads: threads, copying: copying,
       clock: clock, loop: group.next(), manifests: manifests, metrics: metrics, problems: problems,
@@ -118,7 +118,7 @@ public struct MetadataRole: Service {
     do {
       listener = try await RPCListener.bind(
         host: settings.listen.host, port: settings.listen.port, group: group, service: service,
-        limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
+        limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections, problems: problems,
         security: credentials, logger: logger)
     } catch {
       throw StartError.listen(settings.listen, error)

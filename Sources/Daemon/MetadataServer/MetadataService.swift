@@ -57,7 +57,7 @@ final class MetadataService: RPCService {
   ///   - copying: for asynchronous copies, so that they do not take `threads` from requests.
   init(
     tree: Tree, policy: MetadataPolicy, identity: ServerIdentity, reclaims: any RecoveryStore,
-    intents: (any IntentStore)? = nil,
+    intents: (any IntentStore)? = nil, sessionLimits: SessionLimits = SessionLimits(),
     security: any ConnectionSecurity, authority: NodeAuthority,
     cluster: (member: MemberID, locality: Locality), placement: Policy, pool: NIOThreadPool,
     threads: ExportThreads, copying: ExportThreads, clock: MonotonicClock, loop: any EventLoop,
@@ -83,7 +83,7 @@ final class MetadataService: RPCService {
     self.peers = peers
     let store = TimedRecoveryStore(reclaims, logger: logger)
     operations = MetadataOperations(
-      fileSystem: tree, exportPolicy: tree, policy: policy, identity: identity,
+      fileSystem: tree, exportPolicy: tree, policy: policy, identity: identity, sessionLimits: sessionLimits,
       recovery: Recovery(
         ledger: ReclaimLedger(
           history: reclaims.history, leaseSeconds: identity.leaseSeconds, now: clock.now,
@@ -271,7 +271,7 @@ final class MetadataService: RPCService {
     caller.principal = principal
     admitRequests.add(1)
     let export = operations.fileSystem.exportID(of: arguments.object)
-    threads.submit(UInt64(export)) { [caller, xid = call.xid] turn in
+    threads.submit(UInt64(export), for: caller.relay?.member.rawValue) { [caller, xid = call.xid] turn in
       let result =
         if case .now = turn { access.admit(arguments, for: caller) } else { ADMIT1res(.undecided) }
       connection.reply(xid: xid, .success, results: [result.xdr])
@@ -340,6 +340,7 @@ extension MetadataService: MetadataEvents {
     guard let path = operations.fileSystem.pseudoPath(ofExport: id, admitting: caller) else {
       return
     }
+    diagnostics.mounted(by: caller.address)
     logger.audit(.mount, by: caller, object: "export \(path)")
   }
 

@@ -9,9 +9,6 @@ import Support
 import Telemetry
 
 extension Problem.Kind {
-  static let exportUnresponsive = Self(
-    "export_unresponsive", summary: "the file system of an export does not respond",
-    remedy: "check its disk or the server it is mounted from; do not restart the MDS")
   static let recoveryStoreFailing = Self(
     "recovery_store_failing", summary: "clients' recovery state cannot be recorded",
     remedy: "check the free space and I/O errors of the disk that holds state_dir, or with "
@@ -148,11 +145,7 @@ struct MetadataStatus: AdminSource {
   }
 
   func problems() -> [Problem] {
-    var problems = service.maintenance.unresponsiveExports.map { export in
-      Problem(
-        .exportUnresponsive, subject: export.pseudo,
-        detail: "no response for \(Int(export.since / .seconds(1))) seconds")
-    }
+    var problems: [Problem] = []
     let recovery = service.operations.recovery.standing
     if recovery.isFailing { problems.append(Problem(.recoveryStoreFailing, subject: "state_dir")) }
     if recovery.graceSecondsLeft > 0 {

@@ -1,6 +1,7 @@
 import CLinux
 import Glibc
 import NIOCore
+import Telemetry
 
 /// Tracks the output that the remote side has not received yet.
 extension RPCChannelHandler {
@@ -106,7 +107,15 @@ extension RPCChannelHandler {
 
   /// Resets the connection, which also discards the data in the socket's send buffer.
   private func reset(_ context: ChannelHandlerContext) {
+    reportStall()
     dropUnsentWhenClosed(context)
     context.channel.close(promise: nil)
+  }
+
+  func reportStall() {
+    guard let host = connection?.remoteAddress?.ipAddress else { return }
+    let problem = Problem(
+      .connectionStalled, subject: host, detail: connection?.identity.member?.name ?? "")
+    problems?.report(problem, for: Problem.recurrence)
   }
 }

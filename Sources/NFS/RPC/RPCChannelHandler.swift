@@ -2,6 +2,7 @@ import Glibc
 import Logging
 import NIOCore
 import ONCRPC
+import Telemetry
 import XDR
 
 /// The channel handler of an `RPCConnection`. It parses incoming records and sends calls and
@@ -70,6 +71,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   /// Whether reading or parsing is paused by backpressure.
   private var isPaused = false
   private let budget: ConnectionBudget?
+  let problems: ProblemTracker?
   private var account: ConnectionAccount
   private var stallClock = StallClock()
   private var stallTimer: Scheduled<Void>?
@@ -107,6 +109,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   ///   - firstXid: an arbitrary starting XID, different for each connection.
   init(
     service: any RPCService, limits: RPCConnectionLimits, budget: ConnectionBudget? = nil,
+    problems: ProblemTracker? = nil,
     security: (any ConnectionSecurity)? = nil, identity: ConnectionIdentity? = nil,
     authenticator: any RPCAuthenticator = AuthSysAuthenticator(), logger: Logger, firstXid: UInt32
   ) {
@@ -118,7 +121,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     mayReplyInline = service.repliesInline
     self.limits = limits
     self.logger = logger
-    self.budget = budget
+    (self.budget, self.problems) = (budget, problems)
     self.account = ConnectionAccount(budget: nil, id: 0)
     self.assembler = RecordAssembler(
       recordLimitBytes: limits.recordBytes, trustsLengths: identity?.member != nil)
@@ -162,6 +165,11 @@ final class RPCChannelHandler: ChannelDuplexHandler {
       service.closed(connection)
     }
     context.fireChannelInactive()
+  }
+
+  func errorCaught(context: ChannelHandlerContext, error: any Error) {
+    if (error as? IOError)?.errnoCode == ETIMEDOUT, account.queuedBytes > 0 { reportStall() }
+    context.fireErrorCaught(error)
   }
 
   func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
@@ -391,11 +399,13 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     var pressed: Set<StallClock.Stall> = []
     if account.areRepliesUnderPressure { pressed.insert(.output) }
     if account.areRequestsPressed { pressed.insert(.request) }
+    let now = context.eventLoop.now
     let stall = stallClock.check(
-      at: context.eventLoop.now, sentBytes: waitingBytes > 0 ? writtenBytes - waitingBytes : nil,
+      at: now, sentBytes: waitingBytes > 0 ? writtenBytes - waitingBytes : nil,
       request: isIncomplete && takesRequests(context)
         ? .init(number: recordCount, byteCount: assembler.heldBytes) : nil,
       pressed: pressed)
+    if stallClock.hasStalledOutput(at: now) { reportStall() }
     if let stall {
       logger.debug(
         "closing connection: the remote side has stalled", metadata: ["where": "\(stall)"])

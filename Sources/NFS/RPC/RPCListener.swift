@@ -3,7 +3,18 @@ import Logging
 import NIOCore
 import NIOPosix
 import ONCRPC
-import Synchronization
+import Support
+import Telemetry
+
+extension Problem.Kind {
+  /// A configured limit makes a daemon refuse clients. The subject is the setting.
+  public static let limitReached = Self(
+    "limit_reached", summary: "a limit is reached, so new clients and peers are refused",
+    remedy: "raise the setting that is named, or stop the host that uses it up")
+  static let connectionStalled = Self(
+    "connection_stalled", summary: "a host does not accept the replies that it has asked for",
+    remedy: "check whether that host is frozen or overloaded, or has lost its link")
+}
 
 /// A listening socket whose connections carry RPC.
 ///
@@ -24,6 +35,7 @@ public final class RPCListener: Sendable {
   ///   - socket: a socket that is already bound to the address. The listener will close it.
   ///   - connectionLimit: lowered if the process's descriptor limit does not allow that many.
   ///   - budget: the memory budget of all connections.
+  ///   - problems: lists refused and stalled connections.
   ///   - security: offers TLS beside plain TCP on the same port. The service then learns of a
   ///     connection only when its first bytes have arrived or its handshake is complete.
   ///   - servesAddress: whether a connection to this local address is served. Any other gets no
@@ -33,7 +45,8 @@ public final class RPCListener: Sendable {
     host: String, port: Int, socket: Int32? = nil, group: any EventLoopGroup,
     service: any RPCService,
     limits: RPCConnectionLimits, connectionLimit: Int,
-    budget: ConnectionBudget = ConnectionBudget(), security: (any ConnectionSecurity)? = nil,
+    budget: ConnectionBudget = ConnectionBudget(), problems: ProblemTracker? = nil,
+    security: (any ConnectionSecurity)? = nil,
     authenticator: any RPCAuthenticator = AuthSysAuthenticator(), logger: Logger,
     servesAddress: @escaping @Sendable (SocketAddress?) -> Bool = { _ in true }
   ) async throws -> RPCListener {
@@ -45,7 +58,13 @@ public final class RPCListener: Sendable {
         systemd unit or the container's nofile limit
         """, metadata: ["connections": "\(possible)"])
     }
-    let open = OpenConnections(limit: min(connectionLimit, possible), logger: logger)
+    let (limit, problems) = (
+      min(connectionLimit, possible), problems ?? ProblemTracker(logger: logger)
+    )
+    let slots = TableLock(ConnectionSlots(limit: limit))
+    let refusal = Problem(
+      .limitReached, subject: possible < connectionLimit ? "LimitNOFILE=" : "limits.connections",
+      detail: "\(limit) connections")
     let bootstrap = ServerBootstrap(group: group)
       .serverChannelOption(.backlog, value: backlog)
       .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
@@ -55,8 +74,11 @@ public final class RPCListener: Sendable {
         // retry.
         guard let address = channel.remoteAddress?.hostAddress else { return channel.close() }
         let host = HostKey(address: address.bytes)
-        guard open.admit(host) else { return channel.close() }
-        channel.closeFuture.whenComplete { _ in open.left(host) }
+        guard slots.withLock({ $0.admit(host) }) else {
+          problems.report(refusal, for: Problem.recurrence)
+          return channel.close()
+        }
+        channel.closeFuture.whenComplete { _ in slots.withLock { $0.leave(host) } }
         guard servesAddress(channel.localAddress) else {
           // Linux connects again without a pause, a thousand times per second.
           channel.eventLoop.scheduleTask(in: .seconds(1)) { channel.close(promise: nil) }
@@ -65,7 +87,8 @@ public final class RPCListener: Sendable {
         return channel.eventLoop.makeCompletedFuture {
           try channel.setUp(security: security) { identity in
             RPCChannelHandler(
-              service: service, limits: limits, budget: budget, security: security,
+              service: service, limits: limits, budget: budget, problems: problems,
+              security: security,
               identity: identity, authenticator: authenticator, logger: logger,
               firstXid: .random(in: 0...(.max)))
           }
@@ -95,40 +118,6 @@ public final class RPCListener: Sendable {
 
   /// Stops listening. Existing connections stay open.
   public func close() async { try? await channel.close() }
-
-  /// Counts open connections and enforces the limit.
-  private final class OpenConnections: Sendable {
-    private struct State {
-      var slots: ConnectionSlots
-      var lastLoggedAt: ContinuousClock.Instant?
-    }
-
-    private let state: Mutex<State>
-    private let logger: Logger
-
-    init(limit: Int, logger: Logger) {
-      state = Mutex(State(slots: ConnectionSlots(limit: limit)))
-      self.logger = logger
-    }
-
-    func admit(_ host: HostKey) -> Bool {
-      let now = ContinuousClock.now
-      let (isAdmitted, shouldLog, count) = state.withLock { state in
-        if state.slots.admit(host) { return (true, false, 0) }
-        let shouldLog = state.lastLoggedAt.map { now - $0 > .seconds(60) } ?? true
-        if shouldLog { state.lastLoggedAt = now }
-        return (false, shouldLog, state.slots.count)
-      }
-      if shouldLog {
-        logger.warning(
-          "refusing new connections: the connection limit has been reached",
-          metadata: ["connections": "\(count)"])
-      }
-      return isAdmitted
-    }
-
-    func left(_ host: HostKey) { state.withLock { $0.slots.leave(host) } }
-  }
 }
 
 /// Opens connections to other nodes.

@@ -53,6 +53,9 @@ struct StallClock {
     return nil
   }
 
+  /// Whether nothing has been sent since the previous check.
+  func hasStalledOutput(at now: NIODeadline) -> Bool { output.map { $0.since < now } ?? false }
+
   private static func move<Position>(
     _ mark: inout Mark<Position>?, to position: Position?, at now: NIODeadline,
     isProgress: (_ previous: Position, Position) -> Bool

@@ -2,7 +2,7 @@ import NIOCore
 import Telemetry
 
 extension Problem.Kind {
-  static let transportRefused = Problem.Kind(
+  public static let transportRefused = Problem.Kind(
     "transport_refused", summary: "refused a request because of the export's 'xprtsec' option",
     remedy: "mount with an xprtsec value that the export lists; see 'p2pnfs tls --help'")
 }

@@ -2,7 +2,7 @@ import NIOCore
 import Telemetry
 
 extension Problem.Kind {
-  static let unprivilegedPort = Problem.Kind(
+  public static let unprivilegedPort = Problem.Kind(
     "unprivileged_port",
     summary: "refused a request from a source port above 1023 because of the 'secure' option",
     remedy:

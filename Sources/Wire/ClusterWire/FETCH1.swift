@@ -124,7 +124,8 @@ public struct Block1: XDRCodable, Hashable, Sendable {
 ///         FETCH1_MISSING = 2,    /* the callee neither has nor expects the block */
 ///         FETCH1_BUSY = 3,       /* overloaded, cancelled, or the rank is too low */
 ///         FETCH1_GONE = 4,       /* from the MDS: the file was removed or has changed */
-///         FETCH1_REFUSED = 5     /* peers may not cache the file, or the block size is invalid */
+///         FETCH1_REFUSED = 5,    /* peers may not cache the file, or the block size is invalid */
+///         FETCH1_STALLED = 6     /* since version 5: the file system does not respond */
 ///     };
 ///     union FETCH1res switch (fetch1_status status) {
 ///         case FETCH1_OK:        block1   block;
@@ -138,6 +139,7 @@ public enum FETCH1res: XDRCodable, Hashable, Sendable {
   case busy
   case gone
   case refused
+  case stalled
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     switch try decoder.uint32() {
@@ -148,6 +150,7 @@ public enum FETCH1res: XDRCodable, Hashable, Sendable {
     case 3: self = .busy
     case 4: self = .gone
     case 5: self = .refused
+    case 6: self = .stalled
     case let value: throw .badEnumeration(type: "fetch1_status", value: value)
     }
   }
@@ -165,6 +168,7 @@ public enum FETCH1res: XDRCodable, Hashable, Sendable {
     case .busy: encoder.uint32(3)
     case .gone: encoder.uint32(4)
     case .refused: encoder.uint32(5)
+    case .stalled: encoder.uint32(6)
     }
   }
 }

@@ -29,13 +29,14 @@ import Testing
     #expect(room.leave(second) == nil)
   }
 
-  @Test("no further request can wait when the queue is full")
+  @Test("one client can fill only half of the queue")
   func full() throws {
-    let tickets = try (0..<DelayedRequests<Int>.capacity).map {
-      try #require(room.enter($0, for: file(UInt64($0 % 7))))
+    let tickets = try (0..<DelayedRequests<Int>.capacity / 2).map {
+      try #require(room.enter($0, of: 1, for: file(UInt64($0 % 7))))
     }
-    #expect(room.enter(0, for: file(1)) == nil)
+    #expect(room.enter(0, of: 1, for: file(1)) == nil)
     _ = room.leave(tickets[0])
-    #expect(room.enter(0, for: file(1)) != nil)
+    #expect(room.enter(0, of: 1, for: file(1)) != nil)
+    #expect(room.enter(0, of: 2, for: file(1)) != nil)
   }
 }

@@ -156,7 +156,8 @@ public struct Exchange: Sendable {
       }
     case (.refused(.elsewhere(let parent, let rank)), .origin):
       follow(parent, rank, for: chunk, now: now)
-    case (.refused(.missing), .origin): fail(chunk, .unavailable, only: chunk.bit(of: index))
+    case (.refused(.missing), .origin), (.refused(.stalled), .origin):
+      fail(chunk, .unavailable, only: chunk.bit(of: index))
     case (.refused(.busy), .origin), (.failed, .origin), (.corrupt, .origin):
       cancel(chunk)
       fetches[chunk]?.attempts += 1

@@ -79,7 +79,7 @@ public struct OriginExchange: Sendable {
       availability.holders(of: locate.key)
     }
     guard case .parent(let parent, let rank) = replies.first?.reply else {
-      if uploads.count >= settings.uploads.limit {
+      if blocks.first.map(uploads.hasSpace) == false {
         tracker.withdraw(requester, from: tracker.chunk(of: locate.key))
       }
       return uploads.add(blocks, now: now)

@@ -9,6 +9,8 @@ import Support
 /// delay others. Each limit grows by the number of blocks that the link sends while one block is
 /// being read, so that a fast link does not wait for the disk or the processor. A stalled upload
 /// uses no bandwidth and occupies no slot; otherwise crashed machines would block all others.
+/// A block that is being read occupies a slot only for its own export, so that a slow file system
+/// does not delay the others.
 public struct UploadScheduler: Sendable {
   public struct Settings: Hashable, Sendable {
     /// The maximum number of blocks on the link. More keep the link busy; fewer reduce the latency
@@ -42,6 +44,8 @@ public struct UploadScheduler: Sendable {
     /// How many later requests have gone before this one.
     var overtaken = 0
 
+    var export: UInt32 { key.version.file.export }
+
     /// Returns whether this upload goes before one that is queued for the same member. Trackers
     /// reply out of order, so nearby blocks of a file go by index instead of by request.
     func precedes(_ other: Upload) -> Bool {
@@ -56,6 +60,15 @@ public struct UploadScheduler: Sendable {
     var since: Instant
     /// When the upload counts as stalled; nil while the block is being read.
     var deadline: Instant?
+
+    /// Whether it competes with the uploads of an export.
+    func competes(with export: UInt32) -> Bool { deadline != nil || upload.export == export }
+  }
+
+  /// Identifies one member's requests for the files of one export.
+  private struct Flow: Hashable, Sendable {
+    var member: MemberID
+    var export: UInt32
   }
 
   private struct Queue: Sendable {
@@ -83,6 +96,8 @@ public struct UploadScheduler: Sendable {
   /// How often a request can be overtaken. Without a limit, demand reads could starve a prefetch
   /// that another reader has caught up with.
   private static let overtakeLimit = 64
+  /// Requests are refused instead of queued behind reads that have taken this long.
+  private static let readLimit = Duration.seconds(5)
 
   var settings: Settings
   var speeds = DownloaderSpeeds()
@@ -92,7 +107,9 @@ public struct UploadScheduler: Sendable {
   /// The totals of back-to-back uploads within this rack.
   private(set) var steady = SteadySending()
   private var steadySince: Instant?
-  private var queues: [MemberID: Queue] = [:]
+  private var queues: [Flow: Queue] = [:]
+  /// The part of `count` that belongs to each export.
+  private var countsByExport: [UInt32: Int] = [:]
   private var active: [ExchangeToken: Active] = [:]
   private var startedCount = 0
   private var rackFirst = RackFirst()
@@ -110,29 +127,54 @@ public struct UploadScheduler: Sendable {
     !queues.isEmpty && allowedAt > now ? allowedAt : nil
   }
 
-  func isQueued(for member: MemberID) -> Bool { queues[member] != nil }
+  func isQueued(for member: MemberID) -> Bool { queues.keys.contains { $0.member == member } }
 
   func isActive(for member: MemberID) -> Bool {
     active.values.contains { $0.upload.member == member }
   }
 
+  /// Whether a further upload can be queued. An export may hold as many places as are free, and a
+  /// member half as many, so that neither can take them all.
+  func hasSpace(for upload: Upload) -> Bool {
+    let queued = queues[Flow(member: upload.member, export: upload.export)]?.uploads.count ?? 0
+    let free = settings.limit - count
+    return countsByExport[upload.export, default: 0] < free && 2 * queued < free
+  }
+
   /// Queues uploads, refuses those beyond the limit, and starts as many as possible.
   mutating func add(_ uploads: [Upload], now: Instant) -> [UploadDirective] {
-    let space = max(0, settings.limit - count)
-    for upload in uploads.prefix(space) {
-      (count, bytes) = (count + 1, bytes + upload.bytes)
-      queues[upload.member, default: Queue(turn: startedCount)].insert(upload)
+    var refusals: [UploadDirective] = []
+    for upload in uploads {
+      guard hasSpace(for: upload) else {
+        refusals.append(.refuse(upload.token, .busy))
+        continue
+      }
+      account(upload, 1)
+      let flow = Flow(member: upload.member, export: upload.export)
+      queues[flow, default: Queue(turn: startedCount)].insert(upload)
     }
-    return uploads.dropFirst(space).map { .refuse($0.token, .busy) } + start(now: now)
+    return refusals + start(now: now)
   }
 
   /// Removes and returns the matching uploads to a member that have not started.
   mutating func remove(of member: MemberID, where matches: (Upload) -> Bool) -> [Upload] {
-    let removed = queues[member].map { Array($0.uploads).filter(matches) } ?? []
-    queues[member]?.uploads.removeAll(where: matches)
-    if queues[member]?.uploads.isEmpty == true { queues[member] = nil }
-    for upload in removed { (count, bytes) = (count - 1, bytes - upload.bytes) }
+    countsByExport.keys.sorted().flatMap {
+      remove(Flow(member: member, export: $0), where: matches)
+    }
+  }
+
+  private mutating func remove(_ flow: Flow, where matches: (Upload) -> Bool) -> [Upload] {
+    let removed = queues[flow].map { Array($0.uploads).filter(matches) } ?? []
+    queues[flow]?.uploads.removeAll(where: matches)
+    if queues[flow]?.uploads.isEmpty == true { queues[flow] = nil }
+    for upload in removed { account(upload, -1) }
     return removed
+  }
+
+  private mutating func account(_ upload: Upload, _ change: Int) {
+    (count, bytes) = (count + change, bytes + change * upload.bytes)
+    let held = countsByExport[upload.export, default: 0] + change
+    countsByExport[upload.export] = held > 0 ? held : nil
   }
 
   /// Records that a block of `bytes` has been read and is about to be sent.
@@ -156,7 +198,7 @@ public struct UploadScheduler: Sendable {
   {
     guard let ended = active.removeValue(forKey: token) else { return [] }
     let upload = ended.upload
-    (count, bytes) = (count - 1, bytes - upload.bytes)
+    account(upload, -1)
     if ended.deadline != nil, !upload.isFar { speeds.ended(sentBytes, to: upload.member) }
     if sentBytes > 0 {
       speeds.outgoing.count(sentBytes, now: now)
@@ -177,9 +219,22 @@ public struct UploadScheduler: Sendable {
   /// Looks for slow downloaders, and starts uploads in place of stalled ones.
   mutating func tick(now: Instant, comparesRates: Bool = true) -> [UploadDirective] {
     if comparesRates, !settings.disabled.contains(.slowDownloaders) {
-      speeds.check(among: Set(progressing(now).map(\.member)).count, now: now)
+      speeds.check(among: Set(progressing(now).map(\.upload.member)).count, now: now)
     }
-    return start(now: now)
+    return start(now: now) + refuseStuck(now: now)
+  }
+
+  /// Refuses the uploads that wait for slots whose reads do not end.
+  private mutating func refuseStuck(now: Instant) -> [UploadDirective] {
+    let stuck = active.values.filter { $0.deadline == nil && now - $0.since > Self.readLimit }
+    guard !stuck.isEmpty else { return [] }
+    let flows = queues.keys.filter { flow in
+      let reads = stuck.filter { $0.upload.export == flow.export }
+      return reads.count >= settings.slots
+        || reads.count { $0.upload.member == flow.member } >= settings.slotsPerMember
+    }
+    return flows.flatMap { remove($0) { _ in true } }.map(\.token).sorted()
+      .map { .refuse($0, .stalled) }
   }
 
   mutating func expire(now: Instant) {
@@ -197,19 +252,18 @@ public struct UploadScheduler: Sendable {
     !upload.isFar && speeds.slow[upload.member] == nil
   }
 
-  private func progressing(_ now: Instant) -> [Upload] {
+  private func progressing(_ now: Instant) -> [Active] {
     active.values.filter { now <= $0.deadline ?? now && speeds.slow[$0.upload.member] == nil }
-      .map(\.upload)
   }
 
   private mutating func start(now: Instant) -> [UploadDirective] {
     var directives: [UploadDirective] = []
-    while allowedAt <= now, let member = nextMember(now),
-      let upload = queues[member]?.uploads.popFirst()
+    while allowedAt <= now, let flow = nextFlow(now),
+      let upload = queues[flow]?.uploads.popFirst()
     {
       startedCount += 1
-      queues[member]?.turn = startedCount
-      if queues[member]?.uploads.isEmpty == true { queues[member] = nil }
+      queues[flow]?.turn = startedCount
+      if queues[flow]?.uploads.isEmpty == true { queues[flow] = nil }
       active[upload.token] = Active(upload: upload, since: now)
       rackFirst.begin(upload)
       if let limit = settings.bytesPerSecond {
@@ -221,33 +275,42 @@ public struct UploadScheduler: Sendable {
     return directives
   }
 
-  private func nextMember(_ now: Instant) -> MemberID? {
+  private func nextFlow(_ now: Instant) -> Flow? {
     guard !queues.isEmpty else { return nil }
+    return countsByExport.keys.compactMap { nextFlow(of: $0, now) }.min { $0.order < $1.order }?
+      .flow
+  }
+
+  private func nextFlow(of export: UInt32, _ now: Instant)
+    -> (flow: Flow, order: (Int, ExchangeToken))?
+  {
     let extra = Int(
       min(Self.extraLimit, speeds.outgoing.bytesPerSecond * reading.seconds / reading.bytes))
-    let (moving, limit) = (progressing(now), Self.stalledFactor * settings.slots + 2 * extra)
-    guard moving.count < settings.slots + extra, active.count < limit else { return nil }
+    let started = active.values.lazy.filter { $0.competes(with: export) }.map(\.upload)
+    let moving = progressing(now).lazy.filter { $0.competes(with: export) }.map(\.upload)
+    let limit = Self.stalledFactor * settings.slots + 2 * extra
+    guard moving.count < settings.slots + extra, started.count < limit else { return nil }
     let yields =
       !settings.disabled.contains(.ownRackFirst)
       && moving.contains { !$0.isFar }
     // If the link between racks fails, all its uploads stall. Some slots remain for this rack.
     let hasFarSlot =
       moving.count(where: \.isFar) < settings.slotsFar + extra
-      && active.values.count(where: \.upload.isFar) < limit - settings.slots
-    var best: (member: MemberID, order: (Int, ExchangeToken))?
-    for (member, queue) in queues {
+      && started.count(where: \.isFar) < limit - settings.slots
+    var best: (flow: Flow, order: (Int, ExchangeToken))?
+    for (flow, queue) in queues where flow.export == export {
       guard let first = queue.uploads.first,
         !first.isFar || hasFarSlot && !(yields && rackFirst.holdsBack(first.key))
       else { continue }
       let order = (queue.turn, first.token)
       let slots = min(settings.slotsPerMember, first.isFar ? settings.slotsFar : .max) + extra
       if best.map({ order < $0.order }) ?? true,
-        active.values.count(where: { $0.upload.member == member }) < slots
+        started.count(where: { $0.member == flow.member }) < slots
       {
-        best = (member, order)
+        best = (flow, order)
       }
     }
-    return best?.member
+    return best
   }
 
   var tableSizes: [TableSize] {

@@ -411,7 +411,9 @@ final class DirectoryExport: Sendable {
 
   private func startWatching(_ directory: PosixObject, _ key: UInt64) -> DirectoryWatch.Watch? {
     do throws(DirectoryWatch.Refusal) {
-      return try watch.add(directory, token: key)
+      let added = try watch.add(directory, token: key)
+      problems.resolve(.directoriesUnwatched, subject: "inotify")
+      return added
     } catch {
       problems.report(Problem(.directoriesUnwatched, subject: "inotify", detail: error.reason))
       return nil
@@ -511,7 +513,7 @@ final class DirectoryExport: Sendable {
   /// once a second, but not on an event loop.
   func tick() {
     if operations.keptFiles.takeRefusals() > 0 {
-      problems.report(Problem(.openFilesNotKept, subject: "peers' mounts"))
+      problems.report(Problem(.openFilesNotKept, subject: "peers' mounts"), for: Problem.recurrence)
     }
     readEvents()
     releaseOffers()

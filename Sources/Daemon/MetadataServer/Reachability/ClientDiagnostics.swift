@@ -9,6 +9,7 @@ import Settings
 import Support
 import Synchronization
 import Telemetry
+import VFS
 
 extension Problem.Kind {
   static let clientWithoutLayouts = Self(
@@ -31,18 +32,23 @@ extension Problem.Kind {
     "duplicate_client_name",
     summary: "two running clients use one name and cancel each other's opens and locks",
     remedy: "give each a unique host name or nfs.nfs4_unique_id, and mount again")
+  static let clientFloods = Self(
+    "client_floods",
+    summary: "one host sends over 10,000 calls per second, more than all others together",
+    remedy: "find the program there; 'p2pnfs top' shows what it calls")
 }
 
 /// Detects misconfigured clients and peers, and reports them as problems to the operator.
 final class ClientDiagnostics: Sendable {
-  /// How long a cluster key mismatch stays listed as a problem. A peer retries at least every five
-  /// seconds.
-  private static let wrongKeyLifetime = Duration.seconds(30)
+  /// The rate of calls from one address above which it may delay other clients.
+  private static let floodRate = 10_000.0
   /// How long a replaced client may take to show that it is still running.
   private static let livenessTimeout = TimeAmount.seconds(5)
 
   /// When each recently replaced client was replaced. The oldest entries are evicted.
   private let replaced = Mutex(BoundedCache<ClientOwner4, Instant>(capacity: 4096))
+  /// The number of calls from each address at the last check for a flood.
+  private let calls = Mutex((at: Instant.zero, counts: [String: Int]()))
   private let sessions: SessionService
   private let problems: ProblemTracker
   private let clock: MonotonicClock
@@ -69,12 +75,28 @@ final class ClientDiagnostics: Sendable {
     String(decoding: record.owner.ownerid, as: UTF8.self)
   }
 
-  /// Forgets replaced clients that can no longer return. Call it about once a second.
+  /// Forgets replaced clients that can no longer return, and looks for a flood. Call it about once
+  /// a second.
   func tick() {
     let horizon = clock.now - duplicateLifetime
     replaced.withLock { replaced in
       while let oldest = replaced.oldest, oldest.value < horizon { replaced.removeOldest() }
     }
+    let (now, previous) = (clock.now, calls.withLock { $0 })
+    guard now - previous.at >= .seconds(4) else { return }
+    let clients = sessions.traffic.document(describe: Self.text).clients
+    let counts = Dictionary(clients.map { ($0.address, $0.usage.requests) }, uniquingKeysWith: +)
+    calls.withLock { $0 = (now, counts) }
+    let rates = counts.map {
+      (address: $0, rate: Double($1 - (previous.counts[$0] ?? 0)) / (now - previous.at).inSeconds)
+    }.filter { $0.rate > 0 }
+    // A lone client delays nobody.
+    guard rates.count > 1, let top = rates.max(by: { $0.rate < $1.rate }),
+      top.rate > max(Self.floodRate, rates.map(\.rate).reduce(0, +) / 2)
+    else { return }
+    let problem = Problem(
+      .clientFloods, subject: top.address, detail: "\(Int(top.rate)) per second")
+    problems.report(problem, for: .seconds(6))
   }
 
   // MARK: Keys
@@ -82,7 +104,7 @@ final class ClientDiagnostics: Sendable {
   func keyWasRefused(on connection: RPCConnection) {
     problems.report(
       Problem(.wrongClusterKey, subject: Self.text(connection.remoteHost)),
-      for: Self.wrongKeyLifetime)
+      for: Problem.recurrence)
   }
 
   func peerRegistered(on connection: RPCConnection) {
@@ -122,6 +144,12 @@ final class ClientDiagnostics: Sendable {
 
   // MARK: Mounts
 
+  func mounted(by address: HostAddress) {
+    for kind in [Problem.Kind.unprivilegedPort, .transportRefused] {
+      problems.resolve(kind, subject: "client \(Self.text(address))")
+    }
+  }
+
   func began(_ mount: UnreferredMount) {
     let problem = Problem(
       .mountNotReferred, subject: Self.subject(mount), detail: mount.reason.rawValue)
@@ -144,6 +172,14 @@ final class ClientDiagnostics: Sendable {
   /// Only a second client leaves the first one running, which shows in one of two ways. The old
   /// connection is still alive, or the old verifier returns later.
   func dropped(_ record: ClientRecord, connection: (ConnectionID) -> RPCConnection?) {
+    if record.replacement == nil, record.isConfirmed, record.member == nil {
+      for kind in [
+        Problem.Kind.clientWithoutLayouts, .clientOutsideLocalities, .clientCannotReachPeer,
+      ] {
+        problems.resolve(kind, subject: Self.text(record.address))
+      }
+      problems.resolve(.duplicateClientName, subject: Self.name(of: record))
+    }
     // Linux purges its own state by presenting a verifier of all ones.
     guard let replacement = record.replacement,
       !replacement.previousConnections.contains(replacement.connection),

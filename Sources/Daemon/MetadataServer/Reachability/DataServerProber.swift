@@ -137,8 +137,21 @@ final class DataServerProber: Sendable {
     guard let server = operations.withState({ $0.devices.servers[target.server] }),
       let endpoint = Endpoint(server.addresses[target.addressIndex])
     else { return nil }
-    let outcome = await AddressProbe.identify(
-      host: endpoint.host, port: endpoint.port, security: security, group: loop, logger: logger)
+    let now = operations.currentTime
+    let round = UInt64(now.sinceOrigin / ProbeSchedule.idleInterval) &+ server.id
+    let outcome: AddressProbe.Outcome
+    if server.isIdle(since: now - ProbeSchedule.idleAfter), !round.isMultiple(of: 8),
+      server.addressStates[target.addressIndex] == .verified
+    {
+      guard
+        let failure = await AddressProbe.connect(
+          host: endpoint.host, port: endpoint.port, group: loop)
+      else { return .verified }
+      outcome = failure
+    } else {
+      outcome = await AddressProbe.identify(
+        host: endpoint.host, port: endpoint.port, security: security, group: loop, logger: logger)
+    }
     guard !state.withLock({ $0.isStopped }),
       let result = result(of: outcome, for: server, at: server.hosts[target.addressIndex]),
       let new = operations.selector.recordProbe(

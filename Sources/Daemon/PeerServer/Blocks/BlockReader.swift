@@ -25,7 +25,7 @@ final class BlockReader: Sendable {
   struct Limits: Sendable {
     /// The maximum number of READs that wait for one block. Further READs fail.
     var waiters = 4096
-    /// The maximum number of prefetches in flight. Further prefetches are skipped.
+    /// The maximum number of prefetches in flight for one export. Further prefetches are skipped.
     var prefetchLimit = 1024
     /// The maximum number of block loads in flight.
     var flights = 8192
@@ -46,7 +46,13 @@ final class BlockReader: Sendable {
 
   private struct State: Sendable {
     var flights: [BlockKey: Flight] = [:]
-    var prefetchCount = 0
+    /// The number of flights that started as a prefetch, by export.
+    var prefetchCounts: [UInt32: Int] = [:]
+
+    mutating func countPrefetch(of key: BlockKey, _ change: Int) {
+      let count = prefetchCounts[key.version.file.export, default: 0] + change
+      prefetchCounts[key.version.file.export] = count > 0 ? count : nil
+    }
   }
 
   let blockBytes: Int
@@ -184,11 +190,12 @@ final class BlockReader: Sendable {
       let key = BlockKey(version: file.version, index: index)
       guard !memory.contains(key), decompressesAhead || !isHeld(key) else { continue }
       let isMine = state.withLock { state in
-        guard state.flights[key] == nil, state.prefetchCount < limits.prefetchLimit,
-          state.flights.count < limits.flights
+        guard state.flights[key] == nil,
+          state.prefetchCounts[key.version.file.export, default: 0] < limits.prefetchLimit,
+          state.flights.count < limits.flights / 2
         else { return false }
         state.flights[key] = Flight(waiters: [], isPrefetch: true, isDemand: false)
-        state.prefetchCount += 1
+        state.countPrefetch(of: key, 1)
         return true
       }
       if isMine { started.append(index) }
@@ -283,7 +290,7 @@ final class BlockReader: Sendable {
   private func finish(_ key: BlockKey, _ result: Result<LoadedBlock, BlockFailure>) {
     let waiters = state.withLock { state -> [Completion] in
       guard let flight = state.flights.removeValue(forKey: key) else { return [] }
-      if flight.isPrefetch { state.prefetchCount -= 1 }
+      if flight.isPrefetch { state.countPrefetch(of: key, -1) }
       return flight.waiters
     }
     for waiter in waiters { waiter(key.index, result) }

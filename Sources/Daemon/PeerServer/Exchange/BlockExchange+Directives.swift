@@ -26,7 +26,8 @@ extension BlockExchange {
       case .askStatus(let member): askStatus(of: member)
       case .replyToLocate(let token, let reply): replyToLocate(token, reply)
       case .upload(.send(let token, let key)): send(token, key)
-      case .upload(.refuse(let token, let refusal)): takeCall(token)?.reply(refusal.wire)
+      case .upload(.refuse(let token, let refusal)):
+        if let call = takeCall(token) { call.reply(refusal.wire(in: call.version)) }
       case .fail(let key, let failure): fail(key, failure)
       case .reportCorrupt(let member): reportCorrupt(member)
       }
@@ -119,6 +120,7 @@ extension BlockExchange {
     case .gone: return .refused(.gone)
     case .missing, .refused: return .refused(.missing)
     case .busy: return .refused(.busy)
+    case .stalled: return .refused(.stalled)
     case nil: return .failed
     }
   }

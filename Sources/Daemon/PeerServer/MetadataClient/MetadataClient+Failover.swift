@@ -108,7 +108,7 @@ extension MetadataClient {
       Problem(
         .mdsEpochOutdated, subject: "\(outdated.address)",
         detail: "its epoch is \(outdated.trust.epoch), but this peer has seen \(epoch)"),
-      for: .seconds(60))
+      for: Problem.recurrence)
     return .outdatedEpoch
   }
 

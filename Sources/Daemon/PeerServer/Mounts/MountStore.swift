@@ -81,7 +81,7 @@ final class MountStore: Sendable {
     journal.problems.report(
       Problem(
         .mountTableUnwritable, subject: journal.path, detail: String(cString: strerror(failure))),
-      for: .seconds(10))
+      for: Problem.recurrence)
   }
 
   private static func save(_ state: inout State) {

@@ -54,7 +54,7 @@ final class CacheDirectoryMonitor: Sendable {
     case .intact:
       if identity.isUnsaved { saveFiles() }
     case .lost:
-      problems.report(Problem(.cacheDirectoryLost, subject: path))
+      problems.report(Problem(.cacheDirectoryLost, subject: path), for: Problem.recurrence)
       forgetBlocksInMemory()
     case .unusable(let error):
       problems.report(Problem(.cacheDirectoryUnusable, subject: path, detail: "\(error)"))

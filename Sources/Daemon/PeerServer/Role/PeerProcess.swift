@@ -226,6 +226,7 @@ struct PeerProcess {
       let listener = try await RPCListener.bind(
         host: host, port: port, socket: socket, group: group, service: server,
         limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
+        problems: problems,
         security: credentials, logger: logger,
         servesAddress: { [isWildcard] in !isWildcard || $0?.isMountAddress != true })
       return (listener, socket)

@@ -41,7 +41,11 @@ struct PeerReporter: Sendable {
     var last: (report: PeerReport, reply: ReportReply)?
     var emptyCount = 0
     while true {
-      try await status.exchange.control.tick(every: .seconds(interval))
+      // In a large cluster reports are rare, but a change of the problems is sent at once.
+      let (due, sent) = (MonotonicClock.now() + .seconds(interval - 0.25), last?.report.problems)
+      try await status.exchange.control.tick(every: .seconds(min(interval, 2))) { [status] in
+        MonotonicClock.now() >= due || sent?.map(\.kind) != status.reportedProblems.map(\.kind)
+      }
       var report = status.report(boot: boot)
       report.jobs = await jobs.progress
       let events = status.events.events(after: lastEventNumber, limit: Self.eventCount)
@@ -157,6 +161,10 @@ extension PeerStatus {
     return Array(sorted.prefix(PeerReport.ExportCounts.limit))
   }
 
+  /// The problems that the MDS does not know by itself. It lists `notReachable` as
+  /// `peer_unreachable`.
+  var reportedProblems: [Problem] { problems().filter { $0.kind != Problem.Kind.notReachable.name } }
+
   /// Returns the peer's current report for the MDS.
   func report(boot: UInt64) -> PeerReport {
     var report = PeerReport(
@@ -166,8 +174,7 @@ extension PeerStatus {
     (report.zone, report.rack, report.node) = (locality.zone, locality.rack, locality.node)
     report.uptimeSeconds = Int(MonotonicClock.now().sinceOrigin / .seconds(1))
     report.state = service.reported
-    // The MDS already lists this one as `peer_unreachable`.
-    report.problems = problems().filter { $0.kind != Problem.Kind.notReachable.name }
+    report.problems = reportedProblems
     report.clients = sessions.withTable { $0.clientCount }
     report.grants = grants.count
     report.latencies = Dictionary(counters.latencies) { first, _ in first }

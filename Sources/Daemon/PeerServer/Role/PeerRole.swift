@@ -119,7 +119,9 @@ public struct PeerRole: Service {
       let budget = BlockMemory.Budget(configuredBytes: settings.cache.memoryBytes)
       if budget.cacheBytes < settings.cache.memoryBytes {
         let detail = "using \(ByteSize(bytes: budget.cacheBytes))"
-        problems.report(Problem(.memoryLimited, subject: "cache.memory_bytes", detail: detail))
+        problems.report(
+          Problem(.memoryLimited, subject: "cache.memory_bytes", detail: detail),
+          for: .seconds(Int32.max))
       }
       let store = try await threads.runIfActive {
         try BlockStore.open(

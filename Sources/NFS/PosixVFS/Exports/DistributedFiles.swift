@@ -213,7 +213,9 @@ public final class DistributedFiles: Sendable {
   }
 
   private func report(_ detail: String) {
-    problems.report(Problem(.distributedFilesLost, subject: "distributed files", detail: detail))
+    problems.report(
+      Problem(.distributedFilesLost, subject: "distributed files", detail: detail),
+      for: .seconds(12))
   }
 
   var tableSizes: [TableSize] { [TableSize("distributed_files", table.withLock { $0.weight })] }

@@ -239,7 +239,7 @@ public final class MountTracker: Sendable {
 }
 
 extension Problem.Kind {
-  static let nestedMountRefused = Problem.Kind(
+  public static let nestedMountRefused = Problem.Kind(
     "nested_mount_refused",
     summary: "a file system mounted below an export is not served, because it cannot fail over",
     remedy: "mount it on every MDS and list it under exports, or unmount it")

@@ -113,7 +113,11 @@ public final class GroupCache: Sendable {
 
   private func finishLookup(of uid: UInt32, _ groups: [UInt32]?) {
     let now = now()
-    if groups == nil { report(uid, "the name service returned an error") }
+    if groups == nil {
+      report(uid, "the name service returned an error")
+    } else {
+      problems.resolve(.groupLookupFailed, subject: "uid \(uid)")
+    }
     state.withLock { state in
       state.pending[uid] = nil
       let retry = now + limits.failureLifetime

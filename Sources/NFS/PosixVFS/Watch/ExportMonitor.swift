@@ -81,7 +81,8 @@ public final class ExportMonitor: Sendable {
         guard error.code == ENOENT || error.code == ENOTDIR else { continue }
         detail = "no directory is there now"
       }
-      problems.report(Problem(.exportReplaced, subject: path, detail: detail), for: .seconds(10))
+      problems.report(
+        Problem(.exportReplaced, subject: path, detail: detail), for: Problem.recurrence)
     }
   }
 
