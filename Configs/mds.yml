@@ -276,8 +276,12 @@ admin:
 limits:
   # The maximum number of TCP connections; further ones are closed. One in 16 is reserved for hosts
   # with few connections, so that no host can lock out the others. Each connection uses a file
-  # descriptor (raise LimitNOFILE accordingly) and tens of kilobytes. Default 16384.
-  connections: 16384
+  # descriptor (raise LimitNOFILE accordingly) and tens of kilobytes. A node needs up to five. Default
+  # 65536.
+  connections: 65536
+  # The maximum number of NFS clients, in which a peer counts as one. A node needs up to three. One
+  # address may have half of them, which suffices for 10,000 nodes behind NAT. Default 65536.
+  clients: 65536
   # The maximum number of delegations that one client holds; it opens further files without one.
   # Keep this below 5000: at that number Linux 7.2 returns all its delegations at once, which costs
   # more RPCs than having none. 0 gives clients no delegations. Default 4500.

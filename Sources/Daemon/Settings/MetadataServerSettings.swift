@@ -18,9 +18,11 @@ public struct MetadataServerSettings: Hashable, Sendable {
 
   /// Limits on the resources that clients can use.
   public struct Limits: Hashable, Sendable {
-    /// The maximum number of TCP connections, 16384 by default. Further ones are closed
+    /// The maximum number of TCP connections, 65536 by default. Further ones are closed
     /// immediately.
     public var connections: Int
+    /// The maximum number of NFS clients and peers, 65536 by default. One address may have half.
+    public var clients: Int
     /// The maximum number of delegations that one client holds, 4500 by default.
     public var delegationsPerClient: Int
   }
@@ -103,9 +105,10 @@ public struct MetadataServerSettings: Hashable, Sendable {
     tls = TLSSettings(root.section("tls", keys: TLSSettings.serverKeys))
     admin = AdminSettings(root.section("admin", keys: AdminSettings.keys))
     root.checkPorts(listen, admin)
-    let bounds = root.section("limits", keys: ["connections", "delegations_per_client"])
+    let bounds = root.section("limits", keys: ["connections", "clients", "delegations_per_client"])
     limits = Limits(
-      connections: bounds.optional("connections", .number("a number", 1...1_000_000)) ?? 16_384,
+      connections: bounds.optional("connections", .number("a number", 1...1_000_000)) ?? 65_536,
+      clients: bounds.optional("clients", .number("a number", 1...1_000_000)) ?? 65_536,
       delegationsPerClient: bounds.optional(
         "delegations_per_client", .number("a number", 0...1_000_000)) ?? 4500)
     logLevel = root.optional("log_level", .word()) ?? .notice

@@ -20,6 +20,7 @@ extension MetadataServerSettings {
       "lease_seconds": "\(leaseSeconds)", "layouts": layouts.rawValue,
       "gossip.listen": "\(gossip.listen)", "gossip.key_file": gossip.keyFile,
       "gossip.preset": gossip.preset.rawValue,
+      "limits.clients": "\(limits.clients)",
       "limits.delegations_per_client": "\(limits.delegationsPerClient)",
       "limits.connections": "\(limits.connections)", "log_level": logLevel.rawValue,
       "log_format": logFormat.rawValue,

@@ -6,12 +6,12 @@ import Testing
 @Suite struct SharedQuotaTests {
   private func host(_ number: UInt8) -> HostKey { HostKey(address: [10, 0, 0, number]) }
 
-  @Test("a host is identified by its IPv4 address or its IPv6 /64 prefix")
+  @Test("a host is identified by its whole address")
   func hosts() {
     let network: [UInt8] = [0x20, 1, 0xd, 0xb8, 0, 0, 0, 1]
     #expect(
       HostKey(address: network + [0, 0, 0, 0, 0, 0, 0, 1])
-        == HostKey(address: network + [9, 9, 9, 9, 9, 9, 9, 9]))
+        != HostKey(address: network + [9, 9, 9, 9, 9, 9, 9, 9]))
     let keys: Set<HostKey> = [
       host(1), host(2), HostKey(address: network), HostKey(address: []), HostKey(unknown: 0),
       HostKey(address: [0, 0, 0, 0]), HostKey(address: [0, 0, 0, 0, 10, 0, 0, 1]),
@@ -24,14 +24,14 @@ import Testing
     while room.has(1, for: host) { room.take(1, for: host) }
   }
 
-  @Test("one host gets at most a ninth of the quota, and ten greedy hosts leave a third")
+  @Test("a lone host gets half of the quota, and ten greedy hosts leave some for another")
   func divided() {
     var room = SharedQuota(limit: 9000)
     fill(&room, host(1))
-    #expect(room.total == 1000)
+    #expect(room.total == 4500)
     for number: UInt8 in 2...10 { fill(&room, host(number)) }
-    #expect(room.total < 6300)
-    #expect(room.has(300, for: host(11)))
+    #expect(room.total < 8300)
+    #expect(room.has(80, for: host(11)))
     // A caller can ask for twice the share as an exception.
     #expect(!room.has(1, for: host(10)) && room.has(1, for: host(10), times: 2))
   }
@@ -43,7 +43,7 @@ import Testing
     room.release(4, of: host(1))
     #expect(room.total == 1 && room.taken(by: host(1)) == 1)
     room.release(1, of: host(1))
-    #expect(room.total == 0 && room.has(10, for: host(2)) && !room.has(11, for: host(2)))
+    #expect(room.total == 0 && room.has(80, for: host(2)))
   }
 
   @Test("with a limit of zero, no host gets any quota")

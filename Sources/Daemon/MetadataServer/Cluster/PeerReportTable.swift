@@ -12,7 +12,7 @@ import Telemetry
 /// leaves.
 struct PeerReportTable: Sendable {
   /// The maximum number of peers in the table. Reports from further peers are rejected.
-  static let peerLimit = 4096
+  static let peerLimit = 16_384
   /// The target rate of reports at the MDS. Peers in a large cluster report less often.
   static let reportsPerSecond = 200.0
   static let leastInterval = 2.0
@@ -62,7 +62,7 @@ struct PeerReportTable: Sendable {
   private var departures = BoundedCache<MemberID, (boot: UInt64, until: Instant)>(
     capacity: Self.peerLimit)
   var bytesBySource: [String: Int] = [:]
-  var flowBytes = BoundedCache<RackPair, Int>(capacity: 4 * Self.peerLimit)
+  var flowBytes = BoundedCache<RackPair, Int>(capacity: Self.peerLimit)
   var mds = ClusterDocument.MetadataServer()
   var history: [ClusterDocument.Point] = []
   /// Bytes per second that clients read at the MDS, by filehandle in base64.

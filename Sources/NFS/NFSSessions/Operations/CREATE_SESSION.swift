@@ -32,7 +32,12 @@ extension SessionTable {
       throw .NFS4ERR_CLID_INUSE
     }
     // Do not cache this error, because the client retries with the same sequence ID.
-    guard sessions.count < limits.sessions else { throw .NFS4ERR_DELAY }
+    guard sessions.count < limits.sessions else { throw refuse(at: "\(limits.sessions) sessions") }
+    // With `sessionsPerClient` alone, the clients of one host could take all sessions.
+    guard
+      sessions.count < limits.sessions - limits.clients / 2
+        || clients[arguments.clientid]?.sessions.isEmpty != false
+    else { throw refuse(at: "\(sessions.count) sessions") }
     let reply: Result<CREATE_SESSION4resok, Nfsstat4>
     do {
       reply = .success(

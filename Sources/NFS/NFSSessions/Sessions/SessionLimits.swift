@@ -19,19 +19,20 @@ public struct SessionLimits: Sendable {
   /// The maximum number of clients, confirmed or not. At the limit, a new client evicts the oldest
   /// unconfirmed one, or else the longest idle one that has no session and no state. If there is
   /// none, it gets NFS4ERR_DELAY.
-  public var clients = 65_536
+  public var clients: Int
   /// The maximum number of clients per address, with the same eviction rule, so that one host
-  /// cannot lock out the others. IPv6 addresses are grouped by /64 prefix, because a host can use
-  /// all of it. Hosts behind one NAT share the limit.
-  public var clientsPerAddress = 1024
+  /// cannot lock out the others. It is half of `clients`, because hosts behind one NAT share it.
+  public var clientsPerAddress: Int
   /// The maximum number of sessions of all clients. Further ones get NFS4ERR_DELAY.
-  public var sessions = 131_072
-  /// The maximum total size in bytes of cached replies. A host that uses more than an eighth of the
+  public var sessions: Int
+  /// The maximum total size in bytes of cached replies. A host that uses more than its share of the
   /// remaining space gets no further replies cached, and a retry then gets
   /// NFS4ERR_RETRY_UNCACHED_REP.
   public var cachedReplyBytes = 256 * 1024 * 1024
 
-  public init() {}
+  public init(clients: Int = 65_536) {
+    (self.clients, clientsPerAddress, sessions) = (clients, (clients + 1) / 2, 2 * clients)
+  }
 
   /// The sizes of a lone SEQUENCE and of its reply: RPC header, COMPOUND header and operation. A
   /// smaller fore channel is NFS4ERR_TOOSMALL (RFC 8881 §18.36.3).

@@ -14,6 +14,8 @@ public struct SessionTable: Sendable {
   public let limits: SessionLimits
   /// Decides what unprivileged callers may do with client IDs and sessions: see `isProtected`.
   public var secureExports = SecureExports1.SECURE1_ALL
+  /// Describes the last limit that has caused a refusal. The server takes it to report it.
+  public var reachedLimit: String?
 
   var clients: [Clientid4: ClientRecord] = [:]
   /// An owner has at most one confirmed and one unconfirmed record.
@@ -196,18 +198,24 @@ public struct SessionTable: Sendable {
     if byHost[record.host]?.count ?? 0 >= limits.clientsPerAddress {
       let previous = Self.expendable(
         in: &byHost[record.host, default: ClientGroup()], clients, hasState)
-      guard let previous else { throw .NFS4ERR_DELAY }
+      guard let previous else { throw refuse(at: "\(limits.clientsPerAddress) at one address") }
       drop(previous)
     }
     if clients.count >= limits.clients {
       guard let previous = Self.expendable(in: &allClients, clients, hasState) else {
-        throw .NFS4ERR_DELAY
+        throw refuse(at: "\(limits.clients) clients")
       }
       drop(previous)
     }
     clients[record.clientid] = record
     unconfirmedByOwner[record.owner.ownerid] = record.clientid
     count(record)
+  }
+
+  /// Records that a limit was reached, and returns the status for that.
+  mutating func refuse(at limit: String) -> Nfsstat4 {
+    reachedLimit = limit
+    return .NFS4ERR_DELAY
   }
 
   /// Counts a new client towards the limits.

@@ -2,9 +2,9 @@ import ONCRPC
 
 /// A quota that all hosts share, divided so that no host can exhaust it.
 ///
-/// A host may take more while it holds less than an eighth of what is free. No host therefore gets
-/// more than a ninth of the total, however many clients it claims to be, and some is always left
-/// for the next one: ten hosts that take all they can leave a third.
+/// A host may take more while it holds less than an equal share of what is free, or an eighth if
+/// there are more than eight hosts. A whole cluster behind one NAT can therefore use half of the
+/// total, one of many hosts gets at most a ninth, and some is always left for the next one.
 public struct SharedQuota: Sendable {
   static let divisor = 8
 
@@ -22,7 +22,8 @@ public struct SharedQuota: Sendable {
   /// Whether a host may take `count` more.
   /// - Parameter times: a factor on the host's usual share, for this check only.
   public func has(_ count: Int, for host: HostKey, times: Int = 1) -> Bool {
-    let share = max(0, limit - total) / Self.divisor * times
+    let hostCount = taken.count + (taken[host] == nil ? 1 : 0)
+    let share = max(0, limit - total) / min(hostCount, Self.divisor) * times
     return count <= share && taken(by: host) <= share - count
   }
 
