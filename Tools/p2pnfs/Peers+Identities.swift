@@ -50,17 +50,23 @@ extension Peers {
           "p2pnfs: warning: \(other.name) at \(other.address) may be the same host; "
             + "to revoke it too, run: p2pnfs peers revoke \(other.id)")
       }
-      printError("p2pnfs: if the node had the cluster key, rotate it now: p2pnfs key rotate add")
+      printError(
+        """
+        p2pnfs: if the node had the cluster key, rotate it now (p2pnfs key rotate add), because no \
+        new or reimaged node can join until then. To keep the host from mounting, also remove it \
+        from each export's 'clients'.
+        """)
     }
   }
 
   /// `p2pnfs peers forget`
   struct Forget: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Free the name of a node that was retired or reinstalled.",
+      abstract: "Remove a node that was retired from the lists.",
       discussion: """
-        The next node that asks for the name gets it. A forgotten node that is still running joins \
-        again, unless it was revoked. With a site CA, this command lifts a revocation.
+        A reinstalled node does not need this: it replaces the stopped node of the same name. A \
+        forgotten node that is still running joins again, unless it was revoked. With a site CA, \
+        this command lifts a revocation.
         """)
 
     @OptionGroup var target: Target

@@ -315,6 +315,8 @@ extension MetadataService: NodeAuthorityDelegate {
 
   func keyWasRefused(on connection: RPCConnection) { diagnostics.keyWasRefused(on: connection) }
 
+  func identityEnded(_ member: MemberID) { hooks.withLock { $0.onLeave }?(member) }
+
   func trustChanged(gossipKeys: [[UInt8]], excluded: Set<MemberID>) {
     peers.gossip?.gossip.setTrust(keys: gossipKeys, excluded: excluded)
     for client in sessions.withTable({ Array($0.confirmedClients) }) {

@@ -111,7 +111,9 @@ public enum JoinRefusal1: UInt32, Error, Sendable, CustomStringConvertible {
     case .revoked: "this identity has been revoked; reinstall the node with an empty cache.path"
     case .invalid: "the name or public key is unusable; remove the file 'identity' in cache.path"
     case .full: "the MDS has too many identities; remove some with p2pnfs peers forget"
-    case .unavailable: "the MDS cannot record the certificate; check its log and its state_dir"
+    case .unavailable:
+      "the MDS is waiting to see whether another node of this name is alive, or cannot record the "
+        + "certificate; if this lasts a minute, check its log and its state_dir"
     }
   }
 }

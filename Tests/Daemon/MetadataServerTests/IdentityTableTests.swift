@@ -15,7 +15,7 @@ import Testing
     @discardableResult
     mutating func join(
       _ node: UInt8, as name: String = "node", tokenOf owner: UInt8? = nil,
-      isTemporary: Bool = false, allowsJoining: Bool = true
+      isTemporary: Bool = false, allowsJoining: Bool = true, others: IdentityTable.Presence = .alive
     ) -> String {
       let keys = IdentityTableTests.keys
       let request = JOIN1args(
@@ -23,11 +23,22 @@ import Testing
         isTemporary: isTemporary)
       do {
         return try table.join(
-          request, from: "10.0.0.\(node)", keys: keys, allowsJoining: allowsJoining, expiresAt: 100)
+          request, from: "10.0.0.\(node)", keys: keys, allowsJoining: allowsJoining, expiresAt: 100
+        ) { _, _ in others }
       } catch {
         return "\(error)"
       }
     }
+  }
+
+  @Test("a new node gets the name of an absent node, but not that of one that may be alive")
+  func replacement() {
+    var registry = Registry()
+    registry.join(1)
+    #expect(registry.join(2, others: .doubtful) == "\(JoinRefusal1.unavailable)")
+    #expect(registry.join(2, others: .absent) == "node")
+    #expect(registry.table.find("node") == [2] && registry.table.excluded.isEmpty)
+    #expect(registry.join(1).hasPrefix("node-"))
   }
 
   @Test("another node's token admits no other public key")

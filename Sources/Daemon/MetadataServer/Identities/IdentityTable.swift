@@ -7,7 +7,7 @@ import Support
 struct IdentityTable: Codable, Sendable {
   struct Record: Codable, Equatable, Sendable {
     enum Kind: String, Codable, Sendable {
-      /// The node has the name that it requested, and keeps it until an operator forgets the node.
+      /// The node has the name that it requested, and keeps it until another node replaces it.
       case named
       /// The requested name was taken, so the node's name has a suffix derived from its key. The
       /// record can therefore be removed after the certificate has expired.
@@ -32,12 +32,25 @@ struct IdentityTable: Codable, Sendable {
     var isForgotten = false
 
     var isExcluded: Bool { isRevoked || isForgotten || !hasKey }
+    /// Whether the node may still use its name. Other records are kept to refuse their nodes.
+    var holdsName: Bool { !isRevoked && !isForgotten }
+  }
+
+  /// What the MDS knows about a node, when another one asks for its name.
+  enum Presence: Sendable {
+    case alive
+    /// It has just stopped or gone silent, so the newcomer has to ask again.
+    case doubtful
+    case absent
   }
 
   static let limit = TRUST1res.excludedLimit
   /// The maximum number of identities that joined from one address. The limit keeps one host from
   /// filling the table, but allows a large cluster behind NAT.
-  static let limitPerAddress = 4096
+  static let limitPerAddress = limit / 2
+  /// The number of absent nodes beyond which each new node displaces one. A displaced node that
+  /// returns joins again.
+  static let absentLimit = 1024
   static let exposedKeyLimit = 1024
   /// How long a record outlives its certificate, for peers whose clocks are behind.
   static let retentionSeconds: Int64 = 86_400
@@ -49,11 +62,12 @@ struct IdentityTable: Codable, Sendable {
   var excluded: Set<MemberID> { Set(records.filter { $0.value.isExcluded }.keys) }
 
   /// Admits a node by its public key. A known node keeps its name, and may rejoin even while
-  /// joining is disabled or suspended.
+  /// joining is disabled or suspended. A new node replaces an absent one that has its name.
+  /// - Parameter presence: is given a node, and whether it had the new node's address.
   /// - Returns: the name for its certificate.
   mutating func join(
     _ request: JOIN1args, from address: String, keys: JoinKeys, allowsJoining: Bool,
-    expiresAt: Int64
+    expiresAt: Int64, presence: (MemberID, _ hasSameAddress: Bool) -> Presence = { _, _ in .alive }
   ) throws(JoinRefusal1) -> String {
     let proven = keys.makers(of: request.tokens, .token, request.keyDigest)
     guard !proven.isEmpty else { throw .wrongKey }
@@ -69,6 +83,18 @@ struct IdentityTable: Codable, Sendable {
     } else {
       guard allowsJoining else { throw .disabled }
       guard !areExposed(proven) else { throw .suspended }
+      if !request.isTemporary {
+        for (holder, held) in records where held.name == request.name && held.holdsName {
+          switch presence(holder, held.address == address) {
+          case .alive: break
+          case .doubtful: throw .unavailable
+          // A node that has lost the cluster key must stay excluded until its certificate expires.
+          case .absent where held.isExcluded: records[holder]?.isForgotten = true
+          case .absent: records[holder] = nil
+          }
+        }
+        displaceAbsentNode { presence($0, false) == .absent }
+      }
       record = try newRecord(request, id: id, from: address)
     }
     record.address = address
@@ -79,6 +105,16 @@ struct IdentityTable: Codable, Sendable {
     return record.name
   }
 
+  /// Removes the absent node whose certificate is oldest, if there are too many.
+  mutating func displaceAbsentNode(isAbsent: (MemberID) -> Bool) {
+    guard records.count > Self.absentLimit else { return }
+    let absent = records.filter { !$0.value.isExcluded && isAbsent($0.key) }
+    guard absent.count >= Self.absentLimit,
+      let oldest = absent.min(by: { $0.value.expiresAt < $1.value.expiresAt })?.key
+    else { return }
+    records[oldest] = nil
+  }
+
   private func newRecord(
     _ request: JOIN1args, id: MemberID, from address: String
   ) throws(JoinRefusal1) -> Record {
@@ -87,7 +123,7 @@ struct IdentityTable: Codable, Sendable {
     else { throw .full }
     let names = ["", "-\(id.description.prefix(8))", "-\(id)"].map { request.name + $0 }
     let free = names.first { name in
-      !records.values.contains { $0.name == name && !$0.isForgotten }
+      !records.values.contains { $0.name == name && $0.holdsName }
     }
     guard let name = free, MemberIdentity.isValidName(name) else { throw .invalid }
     let kind: Record.Kind = name == request.name ? .named : .suffixed
@@ -149,11 +185,11 @@ struct IdentityTable: Codable, Sendable {
   }
 
   /// Finds identities by ID, or else by address, or else by name. A node chooses its name, so the
-  /// name must not hide another node's ID or address.
+  /// name must not hide another node's ID or address. Excluded predecessors do not hide a node.
   func find(_ node: String) -> [MemberID] {
     let tests: [(MemberID, Record) -> Bool] = [
       { id, _ in id.description == node }, { $1.address == node },
-      { $1.name == node && !$1.isForgotten }, { $1.name == node },
+      { $1.name == node && $1.holdsName }, { $1.name == node },
     ]
     for test in tests {
       let found = records.filter { test($0.key, $0.value) }

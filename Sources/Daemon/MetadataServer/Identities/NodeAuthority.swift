@@ -34,6 +34,8 @@ protocol NodeAuthorityDelegate: AnyObject, Sendable {
   var mountAddress: HostAddress { get }
   func verifiedAddresses(of member: MemberID) -> [HostAddress]
   func keyWasRefused(on connection: RPCConnection)
+  /// Called when an identity was replaced or forgotten.
+  func identityEnded(_ member: MemberID)
   func trustChanged(gossipKeys: [[UInt8]], excluded: Set<MemberID>)
 }
 
@@ -70,6 +72,7 @@ final class NodeAuthority: IdentitySource {
     var pending: [HostAddress: Int] = [:]
     /// The completions of the write that is scheduled; nil if none is.
     var awaitingWrite: [@Sendable (Bool) -> Void]?
+    var presence = NodePresence(now: .now())
     var hasWriteFailed = false
     var isStopped = false
     weak var delegate: (any NodeAuthorityDelegate)?
@@ -174,6 +177,7 @@ final class NodeAuthority: IdentitySource {
     state.withLock {
       [
         TableSize("node_identities", $0.saved.table.records.count),
+        TableSize("present_nodes", $0.presence.count),
         TableSize("exposed_cluster_keys", $0.saved.table.exposedKeys.count),
         TableSize("trust_waiters", $0.waiters.count), TableSize("joining_hosts", $0.pending.count),
       ]
@@ -187,6 +191,12 @@ final class NodeAuthority: IdentitySource {
     guard let peer = connection.identity.member, peer.role == .peer else { return }
     let (address, hasSiteCA) = (Self.address(of: connection), ca == nil)
     let (isChanged, record) = state.withLock { state in
+      state.presence.opened(connection, by: peer.id)
+      if hasSiteCA, state.saved.table.records[peer.id] == nil {
+        state.saved.table.displaceAbsentNode { [presence = state.presence] in
+          presence.of($0, hasSameAddress: false, now: .now()) == .absent
+        }
+      }
       let isChanged = state.saved.table.saw(peer, at: address, hasSiteCA: hasSiteCA)
       return (isChanged, state.saved.table.records[peer.id])
     }
@@ -199,8 +209,11 @@ final class NodeAuthority: IdentitySource {
   }
 
   func closed(_ connection: RPCConnection) {
-    guard connection.identity.member != nil else { return }
-    state.withLock { $0.waiters[ObjectIdentifier(connection)] = nil }
+    guard let member = connection.identity.member?.id else { return }
+    state.withLock { state in
+      state.waiters[ObjectIdentifier(connection)] = nil
+      state.presence.closed(connection, by: member, now: .now())
+    }
   }
 
   /// - Returns: false if the call is not for this service, or its caller may not make it.
@@ -292,14 +305,22 @@ final class NodeAuthority: IdentitySource {
     let (settings, keys, address) = (live.settings.tls, self.keys, Self.address(of: connection))
     let lifetime = arguments.isTemporary ? Self.temporaryLifetime : settings.lifetime
     let expiresAt = now + lifetime.components.seconds + 1
-    let name = try state.withLock { state throws -> String in
+    let (name, replaced) = try state.withLock { state throws -> (String, [MemberID]) in
       guard member == nil else {
-        return try state.saved.table.renew(
-          id, keyDigest: digest, from: address, expiresAt: expiresAt)
+        return (try state.saved.table.renew(id, keyDigest: digest, from: address, expiresAt: expiresAt), [])
       }
-      return try state.saved.table.join(
+      let (presence, instant) = (state.presence, NIODeadline.now())
+      let holders = state.saved.table.records.filter { $0.value.name == arguments.name }.keys
+      let name = try state.saved.table.join(
         arguments, from: address, keys: keys, allowsJoining: settings.allowsJoining,
-        expiresAt: expiresAt)
+        expiresAt: expiresAt
+      ) { presence.of($0, hasSameAddress: $1, now: instant) }
+      return (name, holders.filter { state.saved.table.records[$0] == nil })
+    }
+    for previous in replaced {
+      logger.audit(
+        .revocation, caller: address, object: name, details: ["id": "\(previous)", "action": "replaced"])
+      delegate?.identityEnded(previous)
     }
     return try ca.issue(
       request, role: .peer, name: name, id: id, addresses: addresses(of: id, on: connection),
@@ -342,6 +363,9 @@ final class NodeAuthority: IdentitySource {
   }
 
   private func report(_ refusal: JoinRefusal1, of name: String, on connection: RPCConnection) {
+    if refusal == .full {
+      problems.report(Problem(.clusterTooLarge, subject: "node identities"), for: Problem.recurrence)
+    }
     if refusal == .wrongKey { delegate?.keyWasRefused(on: connection) }
     let reason = refusal == .wrongKey ? "the cluster keys differ" : refusal.description
     logger.audit(
@@ -369,6 +393,7 @@ final class NodeAuthority: IdentitySource {
       return .failure(.absent("no node is known as '\(node)'; see p2pnfs peers identities"))
     }
     for identity in ended {
+      if let id = UInt64(identity.id, radix: 16) { delegate?.identityEnded(MemberID(id)) }
       logger.audit(
         .revocation, caller: caller, object: identity.name,
         details: ["id": "\(identity.id)", "action": "\(action.rawValue)"])
@@ -454,6 +479,7 @@ final class NodeAuthority: IdentitySource {
     }
     if hasStepped { publish() }
     let mustCommit = state.withLock { state in
+      state.presence.expire(now: instant)
       let hasExpired = state.saved.table.expire(now: now)
       return hasExpired || state.hasWriteFailed
     }
