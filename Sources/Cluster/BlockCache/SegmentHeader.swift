@@ -21,7 +21,7 @@ public enum SegmentQueue: UInt8, Sendable, CaseIterable {
 public struct SegmentHeader: Hashable, Sendable {
   /// The length of the header in bytes. The first record follows immediately.
   public static let encodedBytes = 32
-  /// The format version. Segments with a different version are deleted.
+  /// The format version. Older segments are deleted, and a cache with newer ones is refused.
   public static let formatVersion: UInt8 = 6
   static let magic: UInt32 = 0x5032_5347
 
@@ -51,6 +51,16 @@ public struct SegmentHeader: Hashable, Sendable {
     buffer.writeInteger(salt)
     buffer.writeInteger(xxh3Hash64(buffer, seed: 0))
     return buffer
+  }
+
+  /// Whether `bytes` begin with the intact header of a later format.
+  public static func isTooNew(_ bytes: ByteBuffer) -> Bool {
+    let start = bytes.readerIndex
+    guard let covered = bytes.getSlice(at: start, length: 24),
+      bytes.getInteger(at: start + 24, as: UInt64.self) == xxh3Hash64(covered, seed: 0)
+    else { return false }
+    return bytes.getInteger(at: start) == magic
+      && bytes.getInteger(at: start + 4) ?? 0 > formatVersion
   }
 
   /// Reads a header from the first ``encodedBytes`` readable bytes.

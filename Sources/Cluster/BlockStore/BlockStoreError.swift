@@ -6,6 +6,8 @@ public enum BlockStoreError: Error, Hashable, Sendable, CustomStringConvertible 
   case quotaTooSmall(bytes: Int, least: Int)
   /// Another process has the directory locked. `pid` is set if the lock file contains it.
   case inUse(directory: String, pid: Int32?)
+  /// A segment has a later format.
+  case tooNew(path: String)
   /// A system call failed.
   case refused(operation: String, path: String, errno: Int32)
 
@@ -17,6 +19,10 @@ public enum BlockStoreError: Error, Hashable, Sendable, CustomStringConvertible 
     case .inUse(let directory, let pid):
       let who = pid.map { "process \($0)" } ?? "another process"
       return "\(directory): \(who) uses this cache: stop it, or set cache.path to another directory"
+    case .tooNew(let path):
+      return
+        "\(path): a newer version of p2pnfs wrote this cache, and nothing was changed: install "
+        + "that version again, or remove the files *.segment"
     case .refused(let operation, let path, let code):
       let reason = String(cString: strerror(code))
       return "\(path): \(operation): \(reason): \(Self.advice(path: path, code: code))"

@@ -42,6 +42,12 @@ struct CacheRecovery {
 
   private mutating func run() throws(BlockStoreError) {
     let numbers = try directory.segments()
+    for path in numbers.map(directory.segmentPath) {
+      guard let file = try? OpenFile(path: path, flags: O_RDONLY | O_NOFOLLOW),
+        let head = try? io.read(SegmentHeader.encodedBytes, from: file.descriptor, at: 0)
+      else { continue }
+      if SegmentHeader.isTooNew(head) { throw .tooNew(path: path) }
+    }
     index.table.prepareToRestore(blockCount: expectedBlockCount(numbers))
     for number in numbers {
       let path = directory.segmentPath(number)

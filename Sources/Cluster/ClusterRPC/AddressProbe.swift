@@ -84,7 +84,7 @@ public enum AddressProbe {
   ) async throws -> IDENTIFY1res {
     func call(paddingBytes: Int) async throws -> ByteBuffer {
       try await connection.call(
-        program: BlockProtocol.program, version: BlockProtocol.version,
+        program: BlockProtocol.program, version: BlockProtocol.baseVersion,
         procedure: BlockProtocol.Procedure.IDENTIFY.rawValue,
         arguments: ByteBuffer(repeating: 0, count: paddingBytes), timeout: timeout
       ).get()

@@ -17,6 +17,8 @@ extension Problem.Kind {
 /// An authenticated call of the block program from a cluster member.
 public struct MemberCall: Sendable {
   public let procedure: BlockProtocol.Procedure
+  /// The version of the protocol, which the reply must follow.
+  public let version: UInt32
   /// The caller, as its certificate identifies it.
   public let caller: MemberIdentity
   /// The encoded arguments of the call.
@@ -115,11 +117,15 @@ public final class BlockCalls: Sendable {
 
   /// Handles a call of the block program.
   public func received(_ call: RPCCall, on connection: RPCConnection) {
-    guard call.vers == BlockProtocol.version else {
+    let (procedure, versions) = (
+      BlockProtocol.Procedure(rawValue: call.proc), BlockProtocol.versions
+    )
+    let isBase = procedure?.isBase == true && call.vers == BlockProtocol.baseVersion
+    guard isBase || versions.contains(call.vers) else {
       return connection.reply(
-        xid: call.xid, .progMismatch(low: BlockProtocol.version, high: BlockProtocol.version))
+        xid: call.xid, .progMismatch(low: versions.lowerBound, high: versions.upperBound))
     }
-    switch BlockProtocol.Procedure(rawValue: call.proc) {
+    switch procedure {
     case .NULL: connection.reply(xid: call.xid, .success)
     case .IDENTIFY:
       let isPadded = call.arguments.readableBytes == IDENTIFY1res.paddingBytes
@@ -152,7 +158,8 @@ public final class BlockCalls: Sendable {
     }
     handler.received(
       MemberCall(
-        procedure: procedure, caller: caller, body: call.arguments, connection: connection,
+        procedure: procedure, version: call.vers, caller: caller, body: call.arguments,
+        connection: connection,
         xid: call.xid))
   }
 }

@@ -145,6 +145,7 @@ public final class BlockLinks: Sendable {
   private let logger: Logger
   private let addresses = Mutex<[MemberID: (host: String, port: Int)]>([:])
   private let state = Mutex(State())
+  private let currentVersion = Atomic(BlockProtocol.versions.lowerBound)
 
   /// - Parameters:
   ///   - local: this member's ID.
@@ -164,6 +165,17 @@ public final class BlockLinks: Sendable {
     self.recordBytes = recordBytes
     self.silenceLimit = silenceLimit
     self.logger = logger
+  }
+
+  /// The version of the protocol that all members speak, according to the MDS. It is lowered as
+  /// soon as a member refuses it. A value that this build does not speak is ignored.
+  public var version: UInt32 {
+    get { currentVersion.load(ordering: .relaxed) }
+    set {
+      if BlockProtocol.versions.contains(newValue) {
+        currentVersion.store(newValue, ordering: .relaxed)
+      }
+    }
   }
 
   /// Sets a member's address, or removes it if `address` is nil.
@@ -466,11 +478,17 @@ public final class BlockLinks: Sendable {
     // Calls are often made in quick succession, so batch the writes.
     connection.cork()
     let replies = connection.call(
-      program: BlockProtocol.program, version: BlockProtocol.version,
+      program: BlockProtocol.program,
+      version: waiting.procedure.isBase ? BlockProtocol.baseVersion : version,
       procedure: waiting.procedure.rawValue, arguments: waiting.body,
       replyCount: waiting.replyCount, timeout: waiting.timeout + TimeAmount(control.slack))
     for (offset, reply) in replies.enumerated() {
       reply.whenComplete { outcome in
+        if case .failure(RPCCallError.refused(.progMismatch(_, let high))) = outcome,
+          high < self.version
+        {
+          self.version = high
+        }
         let result = outcome.mapError { LinkError($0) }
         if case .failure(.timedOut) = result {
           let heard = max(sent, connection.lastHeard?.at ?? sent)

@@ -107,7 +107,7 @@ public struct JoinClient: Sendable {
     timeout: TimeAmount = .seconds(10)
   ) async throws -> ByteBuffer {
     try await connection.call(
-      program: BlockProtocol.program, version: BlockProtocol.version,
+      program: BlockProtocol.program, version: BlockProtocol.baseVersion,
       procedure: procedure.rawValue, arguments: arguments, timeout: timeout
     ).get()
   }

@@ -142,7 +142,7 @@ public struct Prober: Sendable {
     timeout: TimeAmount
   ) async throws -> Reply {
     let message = try await connection.call(
-      program: BlockProtocol.program, version: BlockProtocol.version,
+      program: BlockProtocol.program, version: BlockProtocol.baseVersion,
       procedure: procedure.rawValue, arguments: body, timeout: timeout
     ).get()
     guard let reply: Reply = REPORT1.decode(message) else { throw ConnectionFault.notMember }

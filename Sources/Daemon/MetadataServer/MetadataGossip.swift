@@ -25,7 +25,7 @@ final class MetadataGossip: Sendable {
   let gossip: ClusterGossip
   /// Finds the TCP address of the registered peer that has a gossip address.
   private let route: @Sendable (Netaddr4) -> GossipRoute?
-  private let links: BlockLinks
+  let links: BlockLinks
   private let listening: SocketAddress?
   private let boot = UInt64.random(in: 1...(.max))
   private let bound = Mutex<UInt16>(0)

@@ -64,6 +64,7 @@ public struct MetadataRole: Service {
     let problems = leadership?.problems ?? ProblemTracker(logger: logger)
     let store: any StateStore =
       leadership?.store ?? DirectoryStateStore(directory: settings.stateDirectory)
+    try StateFormat.check(directory: settings.stateDirectory)
     if !store.isShared { try EtcdStorage.requireCurrent(stateDirectory: settings.stateDirectory) }
     let epoch = leadership?.epoch ?? 0
     var options = PosixTree.Options()
@@ -82,6 +83,10 @@ public struct MetadataRole: Service {
     }
     let lock = try leadership?.lock ?? StateDirectoryLock(settings.stateDirectory)
     defer { withExtendedLifetime(lock) {} }
+    // Without the document, the format is 1, so a full disk need not keep the server from starting.
+    if !store.isShared, (try? store.read(StateFormat.documentName)) == nil {
+      try? store.replace(StateFormat.documentName, with: StateFormat.document)
+    }
     let certificate = try ServerCertificate(
       settings: settings, live: live, memberID: tree.memberID, store: store, problems: problems,
       logger: logger)
@@ -109,7 +114,8 @@ public struct MetadataRole: Service {
     let localities = TableLock(settings.localities)
     let service = MetadataService(
       tree: tree, policy: policy(localities), identity: identity(tree), reclaims: reclaims,
-      intents: leadership?.intents, sessionLimits: SessionLimits(clients: settings.limits.clients), security: credentials, authority: authority,
+      intents: leadership?.intents, sessionLimits: SessionLimits(clients: settings.limits.clients),
+      security: credentials, authority: authority,
       cluster: (memberID, nodeLocality),
       placement: settings.placement.policy, pool: pool, threads: threads, copying: copying,
       clock: clock, loop: group.next(), manifests: manifests, metrics: metrics, problems: problems,
@@ -118,7 +124,8 @@ public struct MetadataRole: Service {
     do {
       listener = try await RPCListener.bind(
         host: settings.listen.host, port: settings.listen.port, group: group, service: service,
-        limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections, problems: problems,
+        limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
+        problems: problems,
         security: credentials, logger: logger)
     } catch {
       throw StartError.listen(settings.listen, error)

@@ -83,7 +83,8 @@ final class MetadataService: RPCService {
     self.peers = peers
     let store = TimedRecoveryStore(reclaims, logger: logger)
     operations = MetadataOperations(
-      fileSystem: tree, exportPolicy: tree, policy: policy, identity: identity, sessionLimits: sessionLimits,
+      fileSystem: tree, exportPolicy: tree, policy: policy, identity: identity,
+      sessionLimits: sessionLimits,
       recovery: Recovery(
         ledger: ReclaimLedger(
           history: reclaims.history, leaseSeconds: identity.leaseSeconds, now: clock.now,
@@ -156,6 +157,9 @@ final class MetadataService: RPCService {
     authority.start(with: self)
   }
 
+  /// Sets the version of the protocol with which this server calls peers.
+  func setProtocolVersion(_ version: UInt32) { peers.gossip?.links.version = version }
+
   /// Applies a gossip event about a member.
   func happened(_ event: GossipEvent) {
     let now = clock.now
@@ -218,14 +222,16 @@ final class MetadataService: RPCService {
     switch call.prog {
     case NFS4.program: receivedNFS(call, on: connection)
     case BlockProtocol.program
-    where call.vers == BlockProtocol.version
+    where call.vers == BlockProtocol.baseVersion
       && call.proc == BlockProtocol.Procedure.CLIENT_STATUS.rawValue:
       replyWithClientStatus(to: call, on: connection)
     case BlockProtocol.program
-    where call.vers == BlockProtocol.version && call.proc == BlockProtocol.Procedure.RELAY.rawValue:
+    where call.vers == BlockProtocol.baseVersion
+      && call.proc == BlockProtocol.Procedure.RELAY.rawValue:
       relay(call, on: connection)
     case BlockProtocol.program
-    where call.vers == BlockProtocol.version && call.proc == BlockProtocol.Procedure.ADMIT.rawValue:
+    where call.vers == BlockProtocol.baseVersion
+      && call.proc == BlockProtocol.Procedure.ADMIT.rawValue:
       admit(call, on: connection)
     case BlockProtocol.program:
       if !authority.received(call, on: connection) { members.received(call, on: connection) }
@@ -271,7 +277,8 @@ final class MetadataService: RPCService {
     caller.principal = principal
     admitRequests.add(1)
     let export = operations.fileSystem.exportID(of: arguments.object)
-    threads.submit(UInt64(export), for: caller.relay?.member.rawValue) { [caller, xid = call.xid] turn in
+    threads.submit(UInt64(export), for: caller.relay?.member.rawValue) {
+      [caller, xid = call.xid] turn in
       let result =
         if case .now = turn { access.admit(arguments, for: caller) } else { ADMIT1res(.undecided) }
       connection.reply(xid: xid, .success, results: [result.xdr])

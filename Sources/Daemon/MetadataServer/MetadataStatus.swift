@@ -31,6 +31,7 @@ struct MetadataStatus: AdminSource {
   var identities: (any IdentitySource)? { service.authority }
   private let localPolicy: @Sendable () -> Policy?
   private let peerProblems: @Sendable () -> [Problem]
+  private let versions: @Sendable () -> (protocol: UInt32, peers: [String: Int])
   let tableSizes: @Sendable () -> [TableSize]
   private let live: LiveSettings
   private let name: String
@@ -50,6 +51,7 @@ struct MetadataStatus: AdminSource {
       let now = cluster.now
       return cluster.state.withLock { $0.reports.problems(now: now) }
     }
+    versions = { cluster.state.withLock { ($0.reports.protocolVersion, $0.reports.versions) } }
     tableSizes = { service.tableSizes + cluster.tableSizes }
     self.live = live
     self.credentials = credentials
@@ -108,6 +110,8 @@ struct MetadataStatus: AdminSource {
         "gossip": JSONValue(service.gossipMetrics, without: "p2pnfs_gossip_"),
         "policy": JSONValue(localPolicy()),
       ])
+    let versions = versions()
+    (document.protocolVersion, document.peerVersions) = (versions.protocol, versions.peers)
     document.sharing = service.runner.sharing.summary.map(\.document)
     return document
   }

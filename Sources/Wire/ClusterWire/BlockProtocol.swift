@@ -1,3 +1,4 @@
+import Glibc
 import XDR
 
 /// The RPC program that peers use to fetch blocks from each other and from the MDS.
@@ -8,7 +9,7 @@ import XDR
 /// "unauthenticated".
 ///
 ///     program P2P_BLOCK_PROGRAM {
-///         version P2P_BLOCK_V4 {
+///         version P2P_BLOCK_V5 {
 ///             void          NULL(void) = 0;
 ///             CLUSTER_INFO1res CLUSTER_INFO(key_codes1) = 1; /* MDS; unauthenticated */
 ///             JOIN1res      JOIN(JOIN1args) = 2;          /* MDS; unauthenticated, over TLS */
@@ -32,13 +33,22 @@ import XDR
 ///             HANDOFF1res   HANDOFF(HANDOFF1args) = 24;
 ///             nfsstat4      RELAY(RELAY1args) = 25;          /* MDS */
 ///             ADMIT1res     ADMIT(ADMIT1args) = 26;          /* MDS; after RELAY */
-///         } = 4;
+///         } = 5;
 ///     } = 0x20503250;
 ///
 /// Only the MDS serves the procedures marked "MDS".
 public enum BlockProtocol {
   public static let program: UInt32 = 0x2050_3250
-  public static let version: UInt32 = 4
+  /// The versions that this build speaks. They stand for all messages between members, including
+  /// gossip. The variable P2PNFS_PROTOCOL_VERSIONS, such as `6-7`, makes a process claim others,
+  /// in order to rehearse an upgrade.
+  public static let versions: ClosedRange<UInt32> = {
+    let text = getenv("P2PNFS_PROTOCOL_VERSIONS").map { String(cString: $0) } ?? ""
+    let bounds = text.split(separator: "-").compactMap { UInt32($0) }
+    return bounds.count == 2 && bounds[0] <= bounds[1] ? bounds[0]...bounds[1] : 4...5
+  }()
+  /// The version with which the base procedures are called.
+  public static let baseVersion: UInt32 = 4
 
   /// The program's procedures.
   public enum Procedure: UInt32, Sendable {
@@ -65,6 +75,17 @@ public enum BlockProtocol {
     case HANDOFF = 24
     case RELAY = 25
     case ADMIT = 26
+
+    /// Whether the procedure never changes, so that a peer of any version can join, report and
+    /// relay.
+    public var isBase: Bool {
+      switch self {
+      case .NULL, .CLUSTER_INFO, .JOIN, .RENEW, .TRUST, .IDENTIFY, .CLIENT_STATUS, .REPORT, .RELAY,
+        .ADMIT:
+        true
+      default: false
+      }
+    }
   }
 
   /// The maximum number of members that one request can exclude.

@@ -196,7 +196,7 @@ public final class RawConnection {
   /// Returns a call of the block program, with a new transaction ID.
   public func blockCall(_ procedure: BlockProtocol.Procedure, _ arguments: ByteBuffer) -> RPCCall {
     RPCCall(
-      xid: nextXid(), prog: BlockProtocol.program, vers: BlockProtocol.version,
+      xid: nextXid(), prog: BlockProtocol.program, vers: BlockProtocol.baseVersion,
       proc: procedure.rawValue, arguments: arguments)
   }
 

@@ -43,7 +43,7 @@ extension RPCConnection {
   /// Calls a procedure of the block program.
   func callBlocks(
     _ procedure: UInt32, _ arguments: ByteBuffer = ByteBuffer(),
-    version: UInt32 = BlockProtocol.version
+    version: UInt32 = BlockProtocol.baseVersion
   ) async throws -> ByteBuffer {
     try await call(
       program: BlockProtocol.program, version: version, procedure: procedure,

@@ -336,12 +336,12 @@ extension ProcessTests {
           }
           try expect(.procUnavail) {
             $0.prog = BlockProtocol.program
-            $0.vers = BlockProtocol.version
+            $0.vers = BlockProtocol.baseVersion
             $0.proc = 99
           }
           try expect(.garbageArgs) {
             $0.prog = BlockProtocol.program
-            $0.vers = BlockProtocol.version
+            $0.vers = BlockProtocol.baseVersion
             $0.proc = 1
           }
         }

@@ -323,7 +323,7 @@ extension ServiceTests {
         _ = try PosixTree(exports: [export], stateDirectory: state, logger: quiet)
         let single = SQLiteRecoveryStore(stateDirectory: state, leaseSeconds: 90, logger: quiet)
         #expect(single.commit([.put(sampleRecord(2))]))
-        try bed.elect(host: "b").store.replace(EtcdStorage.formatName, with: [])
+        try bed.elect(host: "b").store.replace(StateFormat.documentName, with: [])
         let interrupted = errorText { _ = try bed.elect(host: "c") }
         #expect(interrupted.contains("start that one first"))
 

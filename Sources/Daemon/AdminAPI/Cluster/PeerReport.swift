@@ -97,6 +97,8 @@ public struct PeerReport: Codable, Hashable, Sendable {
   /// The display name: the configured node name, or else the host name.
   public var name: String
   public var version: String
+  /// The highest version of the protocol between members that the peer speaks; nil for 4.
+  public var protocolVersion: UInt32?
   /// The NFS address, as `ADDRESS:PORT`.
   public var address: String
   /// The admin API address, as `ADDRESS:PORT`.
@@ -197,6 +199,8 @@ public struct ReportReply: Codable, Hashable, Sendable {
   public var mdsAddress: String?
   /// Why the MDS cannot connect to each of the peer's addresses; nil unless all of them fail.
   public var probeFailures: [String]?
+  /// The version of the protocol that all members speak; nil for 4.
+  public var protocolVersion: UInt32?
 
   /// Creates a reply.
   public init(

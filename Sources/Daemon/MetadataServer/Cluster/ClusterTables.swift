@@ -31,10 +31,12 @@ struct ClusterTables: Sendable {
     let isRecording = reads.isWanted(now: now)
     let parts = isKnown && hasLoadedJobs ? jobs.reported(report.jobs, by: member) : []
     let interval = reports.intervalSeconds / (isRecording ? 2 : 1)
-    return ReportReply(
+    var reply = ReportReply(
       intervalSeconds: parts.isEmpty ? interval : min(interval, reports.jobIntervalSeconds),
       jobs: parts, policy: policies.update(for: member, running: report.policy),
       wantsReads: isRecording ? true : nil)
+    reply.protocolVersion = reports.protocolVersion
+    return reply
   }
 
   /// Reassigns the jobs of departed peers to the peers that replaced them.

@@ -84,6 +84,7 @@ final class MetadataCluster: ClusterSource {
       let reports = state.reports
       state.policies.forgetPeers { reports.name(of: $0, now: now) == nil }
     }
+    service.setProtocolVersion(state.withLock { $0.reports.protocolVersion })
     service.runner.sharing.table.withLock { $0.tick(now: now) }
     tickTuning(now)
     documents.tick(self)

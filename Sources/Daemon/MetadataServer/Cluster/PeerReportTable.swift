@@ -1,4 +1,5 @@
 import AdminAPI
+import ClusterWire
 import Support
 import Telemetry
 
@@ -64,6 +65,9 @@ struct PeerReportTable: Sendable {
   var bytesBySource: [String: Int] = [:]
   var flowBytes = BoundedCache<RackPair, Int>(capacity: Self.peerLimit)
   var mds = ClusterDocument.MetadataServer()
+  /// The highest version of the protocol that the MDS and all peers speak, except for peers that
+  /// have no version in common with the MDS.
+  private(set) var protocolVersion = BlockProtocol.versions.lowerBound
   var history: [ClusterDocument.Point] = []
   /// Bytes per second that clients read at the MDS, by filehandle in base64.
   private(set) var directFileRates: [String: Double] = [:]
@@ -167,6 +171,15 @@ struct PeerReportTable: Sendable {
     mds.egressBytes = Self.sum(readBytes, blockBytes)
     mds.withoutPeersBytes = bytesBySource.values.reduce(readBytes, Self.sum)
     forgetUnresponsive(now: now)
+    // After a start, wait until all peers have had time to report.
+    if now - start > silence {
+      let (versions, silence) = (BlockProtocol.versions, silence)
+      protocolVersion =
+        entries.values.lazy.filter { now - $0.heard <= silence }
+        .map { $0.report.protocolVersion ?? BlockProtocol.baseVersion }.filter(versions.contains)
+        .min()
+        ?? versions.upperBound
+    }
     let seconds = (now - pointAt.now) / .seconds(1)
     guard seconds >= Double(Self.pointSeconds) else { return }
     mds.egressBytesPerSecond = Double(mds.egressBytes - pointAt.egress) / seconds
@@ -203,6 +216,14 @@ struct PeerReportTable: Sendable {
   func reporting(now: Instant) -> [String: MemberID] {
     let alive = entries.lazy.filter { now - $0.value.heard <= silence }
     return Dictionary(alive.map { ($0.value.report.address, $0.key) }) { first, _ in first }
+  }
+
+  /// The number of peers by the version of their program and the protocol that it speaks.
+  var versions: [String: Int] {
+    let names = entries.values.map {
+      "\($0.report.version) (protocol \($0.report.protocolVersion ?? BlockProtocol.baseVersion))"
+    }
+    return Dictionary(names.map { ($0, 1) }, uniquingKeysWith: +)
   }
 
   /// A unique display name for each peer.

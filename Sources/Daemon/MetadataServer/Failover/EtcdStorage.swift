@@ -8,9 +8,6 @@ import Synchronization
 /// The stores of an elected leader. The first leader of a cluster fills them from its state
 /// directory, if a single MDS has used that.
 struct EtcdStorage: Sendable {
-  /// The document that holds the format's version. It is empty while an import is incomplete.
-  static let formatName = "format"
-  private static let format = Array("1".utf8)
   /// The file that names the cluster to which a state directory belongs. The directory's other
   /// contents are out of date, and an empty etcd means that the cluster's state was lost.
   private static let markerName = "state-is-in-etcd"
@@ -32,11 +29,9 @@ struct EtcdStorage: Sendable {
     let writer = try EtcdWriter(
       client: client, prefix: prefix, leaderKey: leaderKey, leaderRevision: leaderRevision)
     let store = EtcdStateStore(client: client, prefix: prefix, writer: writer)
-    let format = try store.read(Self.formatName)
+    let format = try store.read(StateFormat.documentName)
     if let format, !format.isEmpty {
-      guard format == Self.format else {
-        throw StateStoreError("a newer version of p2pnfs wrote the state in etcd; upgrade this MDS")
-      }
+      try StateFormat.check(format, in: "etcd")
       try Self.join(prefix, stateDirectory: stateDirectory)
     } else {
       try Self.create(
@@ -59,7 +54,9 @@ struct EtcdStorage: Sendable {
   /// - Throws: if the directory belongs elsewhere, but not if etcd is unreachable.
   static func checkStandby(_ store: EtcdStateStore, stateDirectory: String) throws {
     let isMarked = access(stateDirectory + "/" + markerName, F_OK) == 0
-    guard isMarked || (try? store.read(formatName))?.isEmpty == false else { return }
+    let format = try? store.read(StateFormat.documentName)
+    try StateFormat.check(format, in: "etcd")
+    guard isMarked || format?.isEmpty == false else { return }
     try join(store.prefix, stateDirectory: stateDirectory)
   }
 
@@ -69,7 +66,7 @@ struct EtcdStorage: Sendable {
   static func checkNewCluster(_ store: EtcdStateStore, exports: [ExportDefinition]) throws {
     let timeout = EtcdStateStore.timeout
     let consent = store.prefix + "new"
-    for key in [store.key(formatName), consent] {
+    for key in [store.key(StateFormat.documentName), consent] {
       guard let found = try? store.client.wait(for: .list(prefix: key, limit: 1), timeout: timeout),
         found.isEmpty
       else { return }
@@ -141,9 +138,9 @@ struct EtcdStorage: Sendable {
       documents.merge(try ClusterDocuments.all(in: local)) { $1 }
     }
     documents.merge(EtcdRecoveryStore.documents(for: history)) { $1 }
-    if isImport { try store.replace(formatName, with: []) }
+    if isImport { try store.replace(StateFormat.documentName, with: []) }
     for (name, bytes) in documents { try store.replace(name, with: bytes) }
-    try store.replace(formatName, with: format)
+    try store.replace(StateFormat.documentName, with: StateFormat.document)
     try mark(local, store.prefix)
     logger.notice(
       isImport ? "imported state_dir into etcd" : "created a new cluster in etcd",

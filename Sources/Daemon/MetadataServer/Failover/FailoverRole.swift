@@ -84,6 +84,7 @@ public struct FailoverRole: Service {
       let reason = String(cString: strerror(errno))
       throw StartError("state_dir \(settings.stateDirectory): cannot create it: \(reason)")
     }
+    try StateFormat.check(directory: settings.stateDirectory)
     let lock = try StateDirectoryLock(settings.stateDirectory)
     let (terms, elected) = AsyncStream.makeStream(of: (epoch: UInt64, revision: Int64).self)
     let elector = try Elector(node: node) { elected.yield((epoch: $0, revision: $1)) }
@@ -195,7 +196,8 @@ public struct FailoverRole: Service {
         settings: loaded, live: live, keys: keys, events: node.events, logger: logger,
         onReady: onReady)
       role.leadership = Leadership(
-        store: store, reclaims: storage.reclaims, intents: storage.intents, epoch: epoch, lock: lock,
+        store: store, reclaims: storage.reclaims, intents: storage.intents, epoch: epoch,
+        lock: lock,
         problems: node.tracker
       ) { status, loops, flush in
         // The server applies only the reloads that follow its start.

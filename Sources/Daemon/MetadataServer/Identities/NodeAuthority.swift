@@ -218,7 +218,7 @@ final class NodeAuthority: IdentitySource {
 
   /// - Returns: false if the call is not for this service, or its caller may not make it.
   func received(_ call: RPCCall, on connection: RPCConnection) -> Bool {
-    guard call.vers == BlockProtocol.version else { return false }
+    guard call.vers == BlockProtocol.baseVersion else { return false }
     do {
       switch (BlockProtocol.Procedure(rawValue: call.proc), connection.identity.member) {
       case (.CLUSTER_INFO?, _):
@@ -307,7 +307,10 @@ final class NodeAuthority: IdentitySource {
     let expiresAt = now + lifetime.components.seconds + 1
     let (name, replaced) = try state.withLock { state throws -> (String, [MemberID]) in
       guard member == nil else {
-        return (try state.saved.table.renew(id, keyDigest: digest, from: address, expiresAt: expiresAt), [])
+        return (
+          try state.saved.table.renew(id, keyDigest: digest, from: address, expiresAt: expiresAt),
+          []
+        )
       }
       let (presence, instant) = (state.presence, NIODeadline.now())
       let holders = state.saved.table.records.filter { $0.value.name == arguments.name }.keys
@@ -319,7 +322,8 @@ final class NodeAuthority: IdentitySource {
     }
     for previous in replaced {
       logger.audit(
-        .revocation, caller: address, object: name, details: ["id": "\(previous)", "action": "replaced"])
+        .revocation, caller: address, object: name,
+        details: ["id": "\(previous)", "action": "replaced"])
       delegate?.identityEnded(previous)
     }
     return try ca.issue(
@@ -364,7 +368,8 @@ final class NodeAuthority: IdentitySource {
 
   private func report(_ refusal: JoinRefusal1, of name: String, on connection: RPCConnection) {
     if refusal == .full {
-      problems.report(Problem(.clusterTooLarge, subject: "node identities"), for: Problem.recurrence)
+      problems.report(
+        Problem(.clusterTooLarge, subject: "node identities"), for: Problem.recurrence)
     }
     if refusal == .wrongKey { delegate?.keyWasRefused(on: connection) }
     let reason = refusal == .wrongKey ? "the cluster keys differ" : refusal.description

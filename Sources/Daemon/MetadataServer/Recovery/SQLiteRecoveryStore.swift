@@ -111,6 +111,17 @@ final class SQLiteRecoveryStore: RecoveryStore {
 
   // MARK: Opening
 
+  /// Whether the database has a later schema. It blocks, and changes nothing.
+  static func isTooNew(stateDirectory: String) -> Bool {
+    // The header has the version at this offset. A new schema must be checkpointed to show there.
+    let header = FileHandle(forReadingAtPath: stateDirectory + "/" + fileName)
+      .flatMap { try? $0.read(upToCount: 64) }
+    guard let header, header.count == 64, header.starts(with: "SQLite format 3".utf8) else {
+      return false
+    }
+    return header[60...].reduce(0) { $0 << 8 | Int($1) } > schemaVersion
+  }
+
   private typealias Opened = (database: DatabaseQueue, history: ReclaimHistory)
 
   /// Opens the database, falling back to exclusive mode. Shared mode needs an additional file,

@@ -10,6 +10,10 @@ extension Problem.Kind {
   static let mdsEpochOutdated = Self(
     "mds_epoch_outdated", summary: "the peer rejects an MDS that another one has replaced",
     remedy: "stop that MDS; if you removed its 'failover' section on purpose, restart the peer")
+  static let versionIncompatible = Self(
+    "version_incompatible",
+    summary: "the peer has no protocol version in common with the MDS, so it only relays",
+    remedy: "install a version on this node that is at most one release apart from the MDS's")
 }
 
 /// An authenticated connection to an MDS that serves.

@@ -61,6 +61,32 @@ extension MetadataClient {
     }
   }
 
+  /// Finds out whether the peer can take part in the cluster. As with rpcinfo(8), a call with an
+  /// invalid version makes the MDS state its range.
+  func compareVersions(with leader: LeaderContact) async {
+    do {
+      _ = try await leader.connection.call(
+        program: BlockProtocol.program, version: 0,
+        procedure: BlockProtocol.Procedure.NULL.rawValue,
+        arguments: ByteBuffer(), timeout: Self.requestTimeout
+      ).get()
+    } catch RPCCallError.refused(.progMismatch(let low, let high)) {
+      let local = BlockProtocol.versions
+      let isIncompatible = high < local.lowerBound || local.upperBound < low
+      state.withLock { $0.isIncompatible = isIncompatible }
+      directories.setDraining(isDraining)
+      configuration.problems?.resolve(.versionIncompatible)
+      guard isIncompatible else { return }
+      let detail =
+        "it speaks \(low) to \(high), and this peer \(local.lowerBound) to \(local.upperBound)"
+      configuration.problems?.report(
+        Problem(.versionIncompatible, subject: "\(leader.address)", detail: detail),
+        for: .seconds(Int32.max))
+    } catch {
+      // The next call finds the same fault.
+    }
+  }
+
   /// Opens a further connection to the leader. It is closed when the main connection ends.
   func connectForRelay(service: any RPCService, on loop: any EventLoop) async throws
     -> RPCConnection

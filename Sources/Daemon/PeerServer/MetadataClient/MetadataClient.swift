@@ -58,8 +58,12 @@ final class MetadataClient: Sendable {
     var isCallbackPathDown = false
     /// Whether the peer is shutting down and must not register again.
     var isLeaving = false
-    /// Whether the peer is draining and must not register until that ends.
-    var isDraining = false
+    /// Whether an operator has drained the peer.
+    var isDrained = false
+    /// Whether the peer and the MDS have no version of the protocol in common.
+    var isIncompatible = false
+    /// Whether the peer must not register, and relays all calls of its mounts.
+    var isDraining: Bool { isDrained || isIncompatible }
     /// Whether the peer is shutting down and must not reconnect.
     var isStopping = false
     /// Whether RECLAIM_COMPLETE has yet to be sent in this session.
@@ -221,7 +225,7 @@ final class MetadataClient: Sendable {
     defer { connection.close() }
     do {
       _ = try await connection.call(
-        program: BlockProtocol.program, version: BlockProtocol.version,
+        program: BlockProtocol.program, version: BlockProtocol.baseVersion,
         procedure: BlockProtocol.Procedure.NULL.rawValue, arguments: ByteBuffer(),
         timeout: Self.requestTimeout
       ).get()
@@ -240,6 +244,7 @@ final class MetadataClient: Sendable {
     async let _: Void = watchForSuccessor(of: leader)
     await configuration.enrollment?.attach(connection, trust: leader.trust)
     async let _: Void? = configuration.enrollment?.run(from: leader.trust.version, on: connection)
+    await compareVersions(with: leader)
     let wakeUp = wakeUp
     connection.channel.closeFuture.whenComplete { _ in wakeUp.yield() }
     let isNew = try await ensureSession(on: connection)
@@ -401,8 +406,8 @@ final class MetadataClient: Sendable {
   /// Starts or stops draining. Existing grants remain valid until the MDS revokes them as it
   /// recalls the layouts.
   func setDraining(_ isDraining: Bool) {
-    state.withLock { $0.isDraining = isDraining }
-    directories.setDraining(isDraining)
+    state.withLock { $0.isDrained = isDraining }
+    directories.setDraining(self.isDraining)
     wakeUp.yield()
   }
 

@@ -28,7 +28,7 @@ final class MountStore: Sendable {
     var failure: Int32?
   }
 
-  /// The start of a journal, which changes with its format.
+  /// The start of a journal, whose last two bytes are the version of its format.
   private static let magic: UInt64 = 0x7032_706d_6f75_0001
   /// The journal is rewritten when it has this many records beyond twice the table's size.
   private static let slackRecords = 4096
@@ -41,8 +41,14 @@ final class MountStore: Sendable {
   func restore(from path: String, problems: ProblemTracker) {
     var decoder = XDRDecoder(Self.contents(of: path))
     state.withLock { state in
+      let magic = (try? decoder.uint64()) ?? 0
+      guard magic >> 16 != Self.magic >> 16 || magic <= Self.magic else {
+        let detail = "a newer version of p2pnfs wrote it; remove it and restart the peer"
+        return problems.report(
+          Problem(.mountTableUnwritable, subject: path, detail: detail), for: .seconds(Int32.max))
+      }
       state.journal = (path, problems)
-      guard (try? decoder.uint64()) == Self.magic else { return }
+      guard magic == Self.magic else { return }
       // The last record is incomplete if the process was killed while it wrote that.
       while let change = try? MountTable.Change(from: &decoder) { state.table.apply(change) }
       state.table.changes = []

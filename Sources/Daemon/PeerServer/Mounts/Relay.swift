@@ -104,7 +104,7 @@ final class Relay: @unchecked Sendable {
     messages[number]?.wasSent = true
     let sentAt = MonotonicClock.now()
     let (program, version, procedure) =
-      message.procedure.map { (BlockProtocol.program, BlockProtocol.version, $0.rawValue) }
+      message.procedure.map { (BlockProtocol.program, BlockProtocol.baseVersion, $0.rawValue) }
       ?? (NFS4.program, NFS4.version, NFS4.PROC_COMPOUND)
     upstream.call(
       program: program, version: version, procedure: procedure,
@@ -219,7 +219,7 @@ extension RPCConnection {
   /// Calls RELAY at the MDS.
   func relay(_ arguments: RELAY1args) -> EventLoopFuture<Nfsstat4> {
     call(
-      program: BlockProtocol.program, version: BlockProtocol.version,
+      program: BlockProtocol.program, version: BlockProtocol.baseVersion,
       procedure: BlockProtocol.Procedure.RELAY.rawValue, arguments: arguments.xdr,
       timeout: MetadataClient.requestTimeout
     ).flatMapThrowing { try Nfsstat4(xdr: $0) }

@@ -66,6 +66,7 @@ struct PeerReporter: Sendable {
       lastEventNumber = events.last?.number ?? lastEventNumber
       // Clamp the interval, so that a bad value can neither flood the MDS nor stop the reports.
       interval = min(60, max(0.5, reply.intervalSeconds))
+      links.version = reply.protocolVersion ?? BlockProtocol.baseVersion
       status.exchange.reads.turn(on: reply.wantsReads == true)
       if let update = reply.policy, update.policy != status.exchange.policy { run(update.policy) }
       list(probeFailures: reply.probeFailures)
@@ -163,13 +164,16 @@ extension PeerStatus {
 
   /// The problems that the MDS does not know by itself. It lists `notReachable` as
   /// `peer_unreachable`.
-  var reportedProblems: [Problem] { problems().filter { $0.kind != Problem.Kind.notReachable.name } }
+  var reportedProblems: [Problem] {
+    problems().filter { $0.kind != Problem.Kind.notReachable.name }
+  }
 
   /// Returns the peer's current report for the MDS.
   func report(boot: UInt64) -> PeerReport {
     var report = PeerReport(
       name: name, version: programVersion, address: reachableAddress,
       admin: adminAddress.value, boot: boot)
+    report.protocolVersion = BlockProtocol.versions.upperBound
     let locality = exchange.nodeLocality
     (report.zone, report.rack, report.node) = (locality.zone, locality.rack, locality.node)
     report.uptimeSeconds = Int(MonotonicClock.now().sinceOrigin / .seconds(1))

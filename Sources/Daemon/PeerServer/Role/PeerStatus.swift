@@ -48,7 +48,7 @@ struct PeerStatus: AdminSource {
     let memory = reader.memory.usage
     let counts = exchange.counts
     let clients = sessions.withTable { $0.clientCount }
-    return StatusDocument(
+    var document = StatusDocument(
       role: "peer", name: name, version: programVersion, nfs: nfs,
       uptimeSeconds: Int(MonotonicClock.now().sinceOrigin / .seconds(1)),
       bytesBySource: bytesBySource,
@@ -110,6 +110,8 @@ struct PeerStatus: AdminSource {
         "gossip": JSONValue(gossip.metrics, without: "p2pnfs_gossip_"),
         "exchange": exchange.account, "policy": JSONValue(exchange.policy),
       ])
+    document.protocolVersion = exchange.links.version
+    return document
   }
 
   var bytesBySource: [String: Int] {

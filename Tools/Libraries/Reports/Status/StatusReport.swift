@@ -71,6 +71,11 @@ public struct StatusReport: Sendable {
     var lines = [healthLine] + problemLines
     let uptime = Quantity.duration(document.uptimeSeconds)
     lines += ["", "listening on \(document.nfs), up \(uptime), version \(document.version)"]
+    if let version = document.protocolVersion {
+      let peers = (document.peerVersions ?? [:]).sorted { $0.key < $1.key }
+      let list = peers.map { "\($0.value) of version \($0.key)" }.joined(separator: ", ")
+      lines.append("protocol \(version) is in use" + (peers.isEmpty ? "" : "; peers: \(list)"))
+    }
     if let failover = document.failover {
       let standbys = failover.standbys.isEmpty ? "none" : failover.standbys.joined(separator: ", ")
       lines += [
