@@ -333,8 +333,9 @@ let package = Package(
     program(
       "p2pnfs-bench",
       [
-        "AdminAPI", "Benchmarks", "BlockStore", "Commands", "ImportBenchmark", "Lab",
-        "LoadGenerator", "NFSv4", "Support", "Terminal", arguments, logging, nioCore, nioPosix,
+        "AdminAPI", "Benchmarks", "BlockStore", "ClusterRPC", "ClusterWire", "Commands",
+        "ImportBenchmark", "Lab", "LoadGenerator", "NFSClient", "NFSv4", "NodeIdentity", "ONCRPC",
+        "RPC", "Support", "Terminal", arguments, logging, nioCore, nioPosix,
       ], path: "Tools/Bench"),
     program(
       "p2pnfs-demo",

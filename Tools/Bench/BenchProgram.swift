@@ -11,7 +11,8 @@ struct BenchProgram: AsyncParsableCommand {
     version: programVersion,
     subcommands: [
       CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
-      FaultsCommand.self, SoakCommand.self, ImportCommand.self, ModelCommand.self,
+      FaultsCommand.self, FleetCommand.self, SoakCommand.self, ImportCommand.self,
+      ModelCommand.self,
       DatasetCommand.self,
       SparseCommand.self, MountCommand.self, ReaderCommand.self, ReplayCommand.self,
     ])

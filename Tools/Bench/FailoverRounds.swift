@@ -18,18 +18,24 @@ struct FailoverRounds: Sendable {
 
   private var rounds: [FailoverRound] = []
   private var operationCount = 0
+  /// After each round, the resources of the leader and of two peers.
+  private var samples: [[SoakSample]] = []
   /// The violations in the history, and the error if the test bed did not recover.
   private(set) var failures: [String] = []
 
   /// Runs until the last round or the first failure. Each fault is used equally often. After
   /// cancellation, it finishes the current round and checks the history.
-  static func run(_ count: Int, of faults: [FailoverFault], seed: UInt64, _ progress: ProgressLine)
+  static func run(
+    _ count: Int, of faults: [FailoverFault], seed: UInt64, otherDaemon: String?,
+    _ progress: ProgressLine
+  )
     async throws -> FailoverRounds
   {
     let stop = Stop()
     let work = Task {
       try await Network.temporary { network in
-        try await run(count, of: faults, seed: seed, on: network, progress, stop)
+        try await run(
+          count, of: faults, seed: seed, otherDaemon: otherDaemon, on: network, progress, stop)
       }
     }
     return try await withTaskCancellationHandler {
@@ -41,11 +47,13 @@ struct FailoverRounds: Sendable {
   }
 
   private static func run(
-    _ count: Int, of faults: [FailoverFault], seed: UInt64, on network: Network,
+    _ count: Int, of faults: [FailoverFault], seed: UInt64, otherDaemon: String?,
+    on network: Network,
     _ progress: ProgressLine, _ stop: Stop
   ) async throws -> FailoverRounds {
-    progress.note("Starting etcd, two metadata servers, two peers and three clients")
+    progress.note("Starting etcd, two metadata servers, three peers and three clients")
     let testBed = try await FailoverTestBed(on: network)
+    testBed.otherDaemon = otherDaemon
     progress.note("Seed \(seed); logs in \(network.directory) (set LAB_KEEP=1 to keep them)")
     var result = FailoverRounds()
     var random = SplitMix64(seed: seed)
@@ -63,6 +71,11 @@ struct FailoverRounds: Sendable {
         if Bool.random(using: &random) { try await testBed.renewIdleLease() }
         let round = try await testBed.inject(fault, variant: .random(in: 0..<1, using: &random))
         result.rounds.append(round)
+        var samples: [SoakSample] = []
+        for daemon in try await testBed.daemons() {
+          samples.append(try await SoakSample(of: daemon))
+        }
+        result.samples.append(samples)
         let waits = Self.waits(in: [round]).map { "\($0.title) \($0.text)" }
         progress.note(
           "\(number)/\(count) \(fault.rawValue) at \(Text.fixed(round.time, digits: 1)) s: "
@@ -85,6 +98,21 @@ struct FailoverRounds: Sendable {
         metric.key = "failover.\(fault.rawValue).\(metric.key)"
         metric.title = "\(fault.rawValue), longest of \(matching.count): \(metric.title)"
         metrics.append(metric)
+      }
+    }
+    let quarter = samples.count / 4
+    for (index, name) in ["leader", "peer 1", "peer 2"].enumerated() where quarter > 0 {
+      for (resource, value) in [
+        ("memory", \SoakSample.residentBytes), ("descriptors", \.descriptors),
+      ] {
+        let peaks = [samples[quarter..<2 * quarter], samples.suffix(quarter)].map { part in
+          Double(part.map { $0[index][keyPath: value] }.max() ?? 0)
+        }
+        metrics.append(
+          Metric(
+            "failover.growth.\(index).\(resource)",
+            "\(name): \(resource), last over second quarter",
+            peaks[1] / peaks[0], .ratio))
       }
     }
     return metrics + [

@@ -3,8 +3,8 @@
 
 build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev pkg-config)
 network_packages=(user-mode-linux busybox-static iproute2 mount nftables util-linux procps)
-file_system_packages=(attr btrfs-progs e2fsprogs erofs-utils genisoimage squashfs-tools squashfuse
-  xfsprogs)
+file_system_packages=(attr bindfs btrfs-progs e2fsprogs erofs-utils genisoimage squashfs-tools
+  squashfuse xfsprogs)
 work_packages=(fio gcc git libc6-dev make rsync sqlite3)
 script_packages=(curl openssl perl python3 python3-pip systemd)
 capture_packages=(tshark)

@@ -73,9 +73,9 @@ extension MetadataStatus {
       .tables(tableSizes() + AuditLog.shared.tableSizes + credentials.tableSizes),
       .single("connections", "Open TCP connections.", .gauge, service.connectionCount),
       .single(
-        "unresponsive_exports", "Exports whose file system has been unresponsive for a minute.",
+        "unresponsive_exports", "Exports whose file system has been unresponsive for 10 seconds.",
         .gauge,
-        service.maintenance.unresponsiveExports.count),
+        service.problems.active.count { $0.kind == Problem.Kind.exportUnresponsive.name }),
       .family(
         "data_servers", "Registered peers, by whether clients are sent to them.", .gauge, "state",
         [

@@ -2,9 +2,9 @@ import Lab
 import LabTraits
 import Testing
 
-/// Three etcd members, two MDS hosts with keepalived, two peers and three stock clients.
+/// Three etcd members, two MDS hosts with keepalived, three peers and three stock clients.
 /// `Tools/bench faults` repeats the same faults at random moments and measures the waits.
-@Suite("MDS failover under load", .timeLimit(.minutes(10)), .needsGuests)
+@Suite("MDS failover under load", .timeLimit(.minutes(15)), .needsGuests)
 struct FailoverTests {
   @Test("no fault loses a write or a lock, serves stale data or fails an application")
   func everyFault() async throws {

@@ -12,6 +12,7 @@ package struct MetaCommand: ParsableCommand {
         open-layout   the same as open, plus LAYOUTGET
         readdir       READDIR with attributes
         create        CREATE of a directory, then REMOVE
+        rename        CREATE of a directory, RENAME, then REMOVE
 
       The directory must contain at least as many files as there are concurrent requests.
       """)
@@ -21,7 +22,7 @@ package struct MetaCommand: ParsableCommand {
   @Argument(help: "The directory, relative to the server's root.")
   var path: String
 
-  @Option(help: "The workload: lookup, open, open-layout, readdir or create.")
+  @Option(help: "The workload: lookup, open, open-layout, readdir, create or rename.")
   var kind = MetaLoad.Kind.lookup
 
   package init() {}

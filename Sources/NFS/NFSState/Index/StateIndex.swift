@@ -11,7 +11,7 @@ public struct StateIndex<OpenFile: Sendable>: Sendable {
   public var files = FileTable<OpenFile>()
   /// The state of each client, and the quotas that it counts against.
   public var clients: ClientTable
-  let limits: StateLimits
+  public let limits: StateLimits
   var events = StateEvents<OpenFile>()
   private let instance: UInt32
   private var nextState: UInt64 = 1

@@ -19,6 +19,13 @@ public enum FailoverFault: String, CaseIterable, Codable, Sendable {
   case etcdMember = "etcd-member"
   /// Two of the three etcd members lose their links until the leader has stopped.
   case etcdQuorum = "etcd-quorum"
+  /// A peer is killed, and starts again with an empty disk. It must get its name back.
+  case replacement
+  /// Each peer is restarted with the other build, and then each with this one.
+  case peerUpgrade = "peer-upgrade"
+  /// Both servers and all peers are restarted with the other build, and then with this one, one at
+  /// a time and in random order.
+  case upgrade
 }
 
 /// The longest waits that one fault caused, in seconds.

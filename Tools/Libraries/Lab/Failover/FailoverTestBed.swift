@@ -5,8 +5,8 @@ import Glibc
 ///
 /// ```
 ///  etcd1  etcd2  etcd3     mds1         mds2        node1     node2     node3
-///    │      │      │    keepalived   keepalived     peer      peer      idle client
-///    │      │      │        │            │          client    client    recorder
+///    │      │      │    keepalived   keepalived     peer      peer      peer, recorder
+///    │      │      │        │            │          client    client    idle client
 ///    └──────┴──────┴────────┴────────────┴────────────┴─────────┴─────────┘
 /// ```
 ///
@@ -15,7 +15,7 @@ import Glibc
 public final class FailoverTestBed {
   private typealias Leader = FailoverServers.Leader
 
-  private static let peerCount = 2
+  private static let peerCount = 3
   /// How long any step may take before the test bed counts as stuck. It is not a latency target.
   private static let timeoutSeconds = 90.0
 
@@ -27,6 +27,8 @@ public final class FailoverTestBed {
   private let servers: FailoverServers
   private var clients: FailoverClients
   private let cluster: Cluster
+  /// The `p2pnfsd` of the build to which upgrades switch and back; nil for this one.
+  public var otherDaemon: String?
 
   /// Starts all machines, and returns when the applications are running.
   /// - Parameters:
@@ -42,6 +44,7 @@ public final class FailoverTestBed {
     let software = network.directory + "/software"
     let work = network.directory + "/work"
     try FailoverClients.makeFiles(in: root, software: software, work: work)
+    chmod(work, 0o700)
     let settled = ContinuousClock.now + Cluster.settlingTime
     let hosts = try await network.nodes("mds", 2)
     let service = try network.reserveAddress()
@@ -66,6 +69,7 @@ public final class FailoverTestBed {
         Export(
           path: work, pseudo: "/relayed", isWritable: true, squash: .none, servesMetadata: true),
       ]
+      configuration.exports[4].servesPrivate = true
       configuration.merge(failover)
       mds.configuration = configuration
       return mds
@@ -101,6 +105,13 @@ public final class FailoverTestBed {
     try await clients.stop()
     let pages = try FailoverClients.pages(in: directory + "/export")
     return history.violations() + history.lostWrites(in: pages)
+  }
+
+  /// The running daemons: the leader, and the peers of the two active clients.
+  /// - Throws: ``LabError`` if no server leads.
+  public func daemons() async throws -> [Daemon] {
+    try [servers.candidates[await settle().host].daemon]
+      + cluster.peers.prefix(2).map { try $0.daemon }
   }
 
   // MARK: Faults
@@ -142,9 +153,16 @@ public final class FailoverTestBed {
       try await wait("the leader stops without a quorum") { $0.isEmpty }
       try await watch(seconds: variant * 2)
       for member in members { try await member.restore() }
+    case .replacement: try await replace(cluster.peers[2])
+    case .peerUpgrade, .upgrade:
+      let count = Self.peerCount + (fault == .upgrade ? servers.candidates.count : 0)
+      for program in [otherDaemon, nil] {
+        for index in (0..<count).shuffled() { try await restart(index, with: program) }
+      }
     }
     var takeover: Double?
-    if fault != .etcdMember {
+    let keepsLeader = [.etcdMember, .replacement, .peerUpgrade].contains(fault)
+    if !keepsLeader, fault != .upgrade {
       try await successor(of: old)
       takeover = recorder.now - began
       // A frozen leader that still exists now goes into the history after its successor.
@@ -154,8 +172,8 @@ public final class FailoverTestBed {
     try await waitForProgress()
     try await repair(fault, on: old.host, members: members)
     let current = try await settle()
-    guard fault != .etcdMember || current == old else {
-      throw LabError("losing one etcd member caused a failover", logTail: servers.logTails)
+    guard !keepsLeader || current == old else {
+      throw LabError("\(fault.rawValue) caused a failover", logTail: servers.logTails)
     }
     // A host that returns must not disturb the clients either.
     try await waitForProgress()
@@ -165,6 +183,29 @@ public final class FailoverTestBed {
       cachedRead: seen.longest(.cachedRead, since: began),
       programStart: seen.longest(.start, since: began), open: seen.longest(.open, since: began),
       write: seen.longest(.write, .append, .change, since: began))
+  }
+
+  private func replace(_ peer: Cluster.Server<PeerConfiguration>) async throws {
+    await peer.kill()
+    try FileManager.default.removeItem(atPath: peer.configuration.cache.path)
+    try await peer.start()
+    let list = try await servers.candidates[settle().host].command("peers", "identities")
+    guard list.split(separator: "\n").count == 1 + Self.peerCount else {
+      throw LabError("the new node has not replaced the old one:\n\(list)")
+    }
+  }
+
+  /// Restarts a peer or, with a higher index, a server, and waits until all applications continue.
+  private func restart(_ index: Int, with program: String?) async throws {
+    if index < Self.peerCount {
+      cluster.peers[index].program = program
+      try await cluster.peers[index].start()
+    } else {
+      servers.candidates[index - Self.peerCount].program = program
+      try await servers.candidates[index - Self.peerCount].start()
+    }
+    try await settle()
+    try await waitForProgress()
   }
 
   private func isolate(_ host: Node, from addresses: [String]) async throws {
@@ -189,7 +230,7 @@ public final class FailoverTestBed {
 
   private func repair(_ fault: FailoverFault, on host: Int, members: [Node]) async throws {
     switch fault {
-    case .handover, .freeze: break
+    case .handover, .freeze, .replacement, .peerUpgrade, .upgrade: break
     case .kill, .secondFailure: try await servers.candidates[host].start()
     case .cut: try await servers.nodes[host].restore()
     case .etcdPartition, .clientPartition: try await servers.nodes[host].setFirewall()

@@ -16,6 +16,8 @@ public struct MetaLoad: Sendable {
     case readdir
     /// CREATE of a directory, then REMOVE.
     case create
+    /// CREATE of a directory, RENAME, then REMOVE.
+    case rename
   }
 
   /// The maximum number of prepared turns, and therefore of files used.
@@ -90,7 +92,7 @@ public struct MetaLoad: Sendable {
         }
       ]
       return Array(repeating: turn, count: Self.fileLimit)
-    case .create:
+    case .create, .rename:
       return (0..<Self.fileLimit).map { number in
         let name = Component4("made-\(number)".utf8)
         let mode = Fattr4(
@@ -99,7 +101,13 @@ public struct MetaLoad: Sendable {
             attributes.mode = 0o755
             return attributes
           }())
-        return [
+        let last = kind == .rename ? Component4("moved-\(number)".utf8) : name
+        let rename = step { builder in
+          builder.append(PUTFH.self, putDirectory)
+          builder.append(SAVEFH.self, Void4())
+          builder.append(RENAME.self, RENAME4args(oldname: name, newname: last))
+        }
+        var steps = [
           step { builder in
             builder.append(PUTFH.self, putDirectory)
             builder.append(
@@ -109,9 +117,11 @@ public struct MetaLoad: Sendable {
           },
           step { builder in
             builder.append(PUTFH.self, putDirectory)
-            builder.append(REMOVE.self, REMOVE4args(target: name))
+            builder.append(REMOVE.self, REMOVE4args(target: last))
           },
         ]
+        if kind == .rename { steps.insert(rename, at: 1) }
+        return steps
       }
     }
   }
