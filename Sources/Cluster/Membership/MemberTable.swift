@@ -35,6 +35,9 @@ struct MemberTable: Sendable {
     let at: Instant
   }
 
+  /// The number of dead members beyond which new members displace them.
+  private static let deadLimit = 1024
+
   private let limit: Int
   private let pool: MemberRecordPool?
   private var rows: ContiguousArray<Row?> = []
@@ -100,6 +103,8 @@ struct MemberTable: Sendable {
     while slotOf.count >= limit {
       guard forgetOldest() else { return nil }
     }
+    // Each new member displaces a dead one, so that replacing nodes does not fill the table.
+    if slotOf.count - liveCount >= Self.deadLimit { _ = forgetOldest() }
     let slot = free.popLast() ?? rows.count
     let row = Row(
       box: box(record, incarnation), incarnation: incarnation, diedAt: .zero,
@@ -193,7 +198,7 @@ struct MemberTable: Sendable {
     if tombstones.updateValue(row.incarnation, forKey: row.id) == nil {
       tombstoneOrder.append(row.id)
     }
-    while tombstoneOrder.count > limit, let oldest = tombstoneOrder.first {
+    while tombstoneOrder.count > min(limit, 4 * Self.deadLimit), let oldest = tombstoneOrder.first {
       tombstoneOrder.removeFirst()
       tombstones[oldest] = nil
     }

@@ -6,6 +6,16 @@ import Support
 @Suite struct MemberTableTests {
   private func table(limit: Int = 100) -> MemberTable { MemberTable(limit: limit, pool: nil) }
 
+  @Test("replacing members does not make the table grow")
+  func replacements() throws {
+    var (random, table) = (SplitMix64(seed: 1), table(limit: 20_000))
+    for index in 0..<10_000 {
+      let slot = table.insert(record(index), incarnation: 1, random: &random)
+      table.markDead(slot: try #require(slot), as: .dead, incarnation: 1, now: .seconds(index))
+    }
+    #expect(table.tableSizes.map(\.entries) == [1024, 4096])
+  }
+
   @Test("every live member is probed once per round, despite joins and departures")
   func rounds() {
     var random = SplitMix64(seed: 1)
