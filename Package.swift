@@ -418,7 +418,8 @@ let package = Package(
       ]),
     tests(.cluster, "AvailabilityTests", ["Availability", "Support"]),
     tests(
-      .wire, "ClusterWireTests", ["ClusterWire", "NFSv4", "Support", "TestWire", "XDR", nioCore]),
+      .wire, "ClusterWireTests", ["ClusterWire", "NFSv4", "Support", "TestWire", "XDR", nioCore],
+      exclude: ["Samples.txt"]),
     tests(.tools, "DoctorTests", ["ClusterRPC", "Doctor", "TestSupport"]),
     tests(.daemon, "EtcdTests", ["Etcd"]),
     tests(.cluster, "GossipCipherTests", ["GossipCipher", "Support"]),
@@ -481,7 +482,7 @@ let package = Package(
         "NodeIdentity", "ONCRPC",
         "Placement", "PosixVFS", "RPC", "RawNFS", "Simulation", "Support", "Telemetry", "TestPKI",
         "XDR", logging, nioCore, nioPosix, nioSSL,
-      ]),
+      ], exclude: ["Samples"]),
     tests(
       .nfs, "RPCTests",
       [

@@ -180,10 +180,10 @@ extension ServiceTests {
         let store = try bed.elect().store
         let standby = EtcdStateStore(client: bed.client, prefix: "/t/")
         for name in ["d.x", "d0"] { try store.replace(name, with: sampleBytes(3000)) }
-        for size in [0, 2048, 2049, 262_145, 1_700_000, 5] {
+        for size in [0, 256, 257, 262_145, 1_700_000, 5] {
           var expected = sampleBytes(size)
           try store.replace("d", with: expected)
-          for added in [0, 10, size == 2049 ? 600_000 : 2000] {
+          for added in [0, 10, size == 257 ? 600_000 : 200] {
             try store.append(sampleBytes(added), to: "d")
             expected += sampleBytes(added)
           }
@@ -294,6 +294,23 @@ extension ServiceTests {
         try bed.apply(.deleteRange("/t/"..<"/t0"))
         let empty = errorText { _ = try bed.elect(host: "b") }
         #expect(empty.contains("was in a cluster"))
+      }
+    }
+
+    @Test("a leader reads the documents of the first format, and a standby refuses a later one")
+    func formats() async throws {
+      try await EtcdFixture.run { bed in
+        for (key, value) in try StoredFormatTests.samples(in: "etcd") {
+          try bed.apply(.put("/t/" + key, Array(value)))
+        }
+        let leader = try bed.elect()
+        #expect(leader.reclaims.history.records.count == 2)
+        #expect(leader.intents.inheritedIntents.count >= 6)
+        try leader.store.replace(StateFormat.documentName, with: Array("2".utf8))
+        let refusal = errorText {
+          try EtcdStorage.checkStandby(leader.store, stateDirectory: bed.directory("b"))
+        }
+        #expect(refusal.contains("a newer version of p2pnfs wrote the state in etcd"))
       }
     }
 
