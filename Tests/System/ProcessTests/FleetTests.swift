@@ -1,0 +1,153 @@
+import ClusterWire
+import Foundation
+import Glibc
+import Lab
+import LabTraits
+import NFSv4
+import RawNFS
+import Testing
+
+extension Daemon {
+  /// Waits until a kind of problem is listed, or until it is not.
+  fileprivate func waitFor(_ kind: String, isListed: Bool = true) async throws {
+    try await eventually("\(kind) is listed: \(isListed)", within: .seconds(90)) {
+      try await status().problems.contains { $0.kind == kind } == isListed
+    }
+  }
+}
+
+extension ServiceTests {
+  /// These tests mostly wait, so they run concurrently. `Tools/bench fleet` measures the times.
+  @Suite("Fleets", .timeLimit(.minutes(4)), .needs("bindfs"))
+  struct FleetTests {
+    @Test("faults of one export, client or node are named and stay local")
+    func faults() async throws {
+      try await withThrowingTaskGroup(of: Void.self) { tasks in
+        tasks.addTask { try await Self.stalledExport() }
+        tasks.addTask { try await Self.unreadRepliesThenLimits() }
+        tasks.addTask { try await Self.replacedThenClonedNode() }
+        tasks.addTask { try await Self.versions() }
+        try await tasks.waitForAll()
+      }
+    }
+
+    private static func stalledExport() async throws {
+      let cluster = try await Cluster.create()
+      let bad = try StallableExport(for: cluster.mds)
+      // A different file, so that no block of it is taken from the cache.
+      try Data(Cluster.large.reversed()).write(to: URL(filePath: bad.source + "/large"))
+      let mds = try await cluster.mds.start {
+        $0.exports.append(Export(path: bad.path, pseudo: "/bad"))
+      }
+      let member = try await RogueMember.join(cluster)
+      try await cluster.peer.start()
+      let requests = try await cluster.stranger.inside {
+        let client = try member.client(of: cluster.mdsNode.address)
+        let handle = try client.lookup("bad/large")
+        let change = try client.settledChange(of: handle)
+        return (2..<16).map { index in
+          var request = RawClient.fetching(handle, change: change)
+          (request.file.blockBytes, request.index) = (65_536, UInt32(index))
+          return request
+        }
+      }
+      try bad.setStalled(true)
+      defer { try? bad.setStalled(false) }
+      // Three members together have more reads outstanding than the MDS has upload slots.
+      var sockets: [Int32] = []
+      defer { for socket in sockets { close(socket) } }
+      for name in ["a", "b", "c"] {
+        let member = try await RogueMember.join(cluster, name: name)
+        sockets.append(
+          try await cluster.stranger.inside {
+            let connection = try member.connect(to: cluster.mdsNode.address)
+            for request in requests {
+              _ = connection.sendRecord(connection.blockCall(.FETCH, request.xdr).record)
+            }
+            return dup(connection.descriptor)
+          })
+      }
+      try await cluster.stranger.inside { try PeerReader(cluster).readWhole() }
+      try await mds.waitFor("export_unresponsive")
+      try bad.setStalled(false)
+      try await mds.waitFor("export_unresponsive", isListed: false)
+    }
+
+    private static func unreadRepliesThenLimits() async throws {
+      let (cluster, mds) = try await Cluster.startMDS { $0.merge("limits.clients: 4") }
+      let address = cluster.mdsNode.address
+      let socket = try await cluster.stranger.inside {
+        let client = try RawClient(to: address)
+        let file = try client.open("large")
+        for slot in 0..<32 {
+          let request = client.request(slot: slot) {
+            $0.append(PUTFH.self, PUTFH4args(object: file.handle))
+            $0.append(READ.self, READ4args(stateid: file.stateid, offset: 0, count: 1 << 20))
+          }
+          _ = client.connection.sendRecord(client.call(request).record)
+        }
+        return dup(client.connection.descriptor)
+      }
+      try await mds.waitFor("connection_stalled")
+      try await cluster.stranger.inside { _ = try RawClient(to: address).open("small") }
+      close(socket)
+      try await mds.waitFor("connection_stalled", isListed: false)
+
+      await #expect(throws: (any Error).self) {
+        try await cluster.stranger.inside { _ = try RawClient(to: address) }
+      }
+      try await cluster.peerNode.inside { _ = try RawClient(to: address) }
+      try await eventually("the limit is named") { mds.log.contains("subject=limits.clients") }
+    }
+
+    private static func replacedThenClonedNode() async throws {
+      let cluster = try await Cluster.create()
+      try await cluster.mds.start()
+      func names() async throws -> [String] {
+        try await cluster.mds.command("peers", "identities").split(separator: "\n").dropFirst()
+          .map { String($0.prefix { $0 != " " }) }
+      }
+      _ = try await cluster.peer.start { $0.locality.node = "n1" }
+      await cluster.peer.kill()
+      try FileManager.default.removeItem(atPath: cluster.cachePath)
+      try await cluster.peer.start()
+      #expect(try await names() == ["n1"])
+      try await cluster.strangerPeer.start { $0.locality.node = "n1" }
+      #expect(try await names().map { $0.hasPrefix("n1-") } == [false, true])
+      #expect(
+        try await cluster.mds.command("peers", "revoke", "n1").contains(cluster.peerNode.address))
+    }
+
+    private static func versions() async throws {
+      let cluster = try await Cluster.create()
+      let mds = try await cluster.mds.start()
+      func start(_ peer: Cluster.Server<PeerConfiguration>, speaking range: String?) async throws {
+        peer.prefix = range.map { ["env", "P2PNFS_PROTOCOL_VERSIONS=" + $0] } ?? []
+        try await peer.start()
+      }
+      func waitForVersion(_ version: UInt32) async throws {
+        try await eventually("the peer uses version \(version)", within: .seconds(90)) {
+          try await cluster.peer.status().protocolVersion == version
+        }
+      }
+      try await start(cluster.peer, speaking: nil)
+      try await waitForVersion(5)
+      try await start(cluster.strangerPeer, speaking: "4-4")
+      try await waitForVersion(4)
+      try await eventually("status lists the versions") {
+        try await cluster.mds.command("status").contains("protocol 4 is in use; peers: 1 of")
+      }
+      try await cluster.stranger.inside { try PeerReader(cluster).readWhole() }
+      try await start(cluster.strangerPeer, speaking: nil)
+      try await waitForVersion(5)
+      #expect(try await mds.status().protocolVersion == 5)
+
+      cluster.mds.prefix = ["env", "P2PNFS_PROTOCOL_VERSIONS=9-9"]
+      try await cluster.mds.start().waitFor("version_incompatible")
+      #expect(try await cluster.mds.status().registeredAddresses.isEmpty)
+      cluster.mds.prefix = []
+      try await cluster.mds.start()
+      try await cluster.waitUntilRegistered(cluster.peer)
+    }
+  }
+}
