@@ -15,9 +15,10 @@ struct FaultsCommand: AsyncParsableCommand {
       machines while the clients read. The lease time is ten seconds. With a longer lease, \
       recovery that waits for lease expiry takes longer.
 
-      The failover part runs three etcd members, two metadata servers with keepalived, two peers \
+      The failover part runs three etcd members, two metadata servers with keepalived, three peers \
       and three clients, with a lease of 20 seconds. It injects faults at random moments while the \
-      clients read, write and lock, and reports their longest waits. It stops with exit status 1 \
+      clients read, write, lock and run git and tar, and reports their longest waits. The faults \
+      include replaced nodes and rolling upgrades. It stops with exit status 1 \
       if a write is lost, a lock is held twice, a read is stale, an application gets an error or \
       two servers lead at once. Ctrl-C ends it after the current round, with the results so far.
       """)
@@ -38,6 +39,10 @@ struct FaultsCommand: AsyncParsableCommand {
     help: "The faults of the failover rounds. By default, all are used.")
   var faults: [FailoverFault] = []
 
+  @Option(
+    help: "Another build's p2pnfsd, for the faults that upgrade. By default, this one is used.")
+  var otherDaemon: String?
+
   @Option(help: "The seed for the order and moments of those faults. By default, it is random.")
   var seed: UInt64?
 
@@ -51,7 +56,7 @@ struct FaultsCommand: AsyncParsableCommand {
 
   func run() async throws {
     let progress = ProgressLine()
-    let (only, blocks, rounds) = (only, blocks, rounds)
+    let (only, blocks, rounds, otherDaemon) = (only, blocks, rounds, otherDaemon)
     let faults = self.faults.isEmpty ? FailoverFault.allCases : self.faults
     let seed = self.seed ?? UInt64.random(in: 0..<1_000_000)
     let results = try await report(json: json) {
@@ -67,7 +72,8 @@ struct FaultsCommand: AsyncParsableCommand {
         }
       }
       if only == nil || only == .failover {
-        let result = try await FailoverRounds.run(rounds, of: faults, seed: seed, progress)
+        let result = try await FailoverRounds.run(
+          rounds, of: faults, seed: seed, otherDaemon: otherDaemon, progress)
         for failure in result.failures.prefix(20) { progress.note(failure) }
         metrics += result.metrics
       }

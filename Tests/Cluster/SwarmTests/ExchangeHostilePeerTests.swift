@@ -12,7 +12,7 @@ import Testing
   private let peer = Peer {
     $0.wantedLimit = 50
     $0.waiterLimit = 60
-    $0.uploads.limit = 70
+    $0.uploads.limit = 140
     $0.tracker.chunkLimit = 64
   }
 

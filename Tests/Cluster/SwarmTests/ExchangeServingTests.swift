@@ -71,7 +71,7 @@ import Testing
   @Test("requests beyond waiterLimit, and waiters beyond the upload limit, are refused as busy")
   func limits() throws {
     peer.exchange.settings.waiterLimit = 3
-    peer.exchange.settings.uploads.limit = 2
+    peer.exchange.settings.uploads.limit = 4
     let fetch = try peer.fetch([0, 1, 2, 3], of: file, from: 3)
     #expect(peer.fetchRequested(1, by: 2, file, 0, count: 4).uploads.refusals == [4: .busy])
     #expect(peer.fetched(fetch).uploads.refusals == [3: .busy])

@@ -14,10 +14,11 @@ import Testing
   /// Queues uploads. Without a `block`, each is of another file.
   private func add(
     _ tokens: ClosedRange<ExchangeToken>, to one: UInt64 = 1, block: UInt32? = nil,
-    isDemand: Bool = false, bytes: Int = 100, isFar: Bool = false
+    isDemand: Bool = false, bytes: Int = 100, isFar: Bool = false, export: UInt64 = 0
   ) {
     for token in tokens {
-      let key = BlockKey(version: version(block == nil ? token : 0), index: block ?? 0)
+      let file = version(export << 32 | (block == nil ? token : 0))
+      let key = BlockKey(version: file, index: block ?? 0)
       let upload = UploadScheduler.Upload(
         token: token, key: key, member: member(one), isDemand: isDemand, bytes: bytes, isFar: isFar)
       active += scheduler.add([upload], now: now).sends
@@ -72,6 +73,17 @@ import Testing
     let (prefetch, other) = (tokens.firstIndex(of: 2) ?? 999, tokens.firstIndex(of: 202) ?? 999)
     #expect(prefetch < 70)
     #expect(other < 6)
+  }
+
+  @Test("reads that do not end delay no other export, and the uploads behind them are refused")
+  func stalledExport() {
+    for one: UInt64 in 1...8 { add(10 * one...10 * one + 4, to: one, export: 99) }
+    let stuck = active.count
+    add(1...1)
+    #expect(active.last == 1)
+    now += .seconds(6)
+    let refused = scheduler.tick(now: now)
+    #expect(refused.count == 40 - stuck && refused.last == .refuse(84, .stalled))
   }
 
   @Test("a slow downloader does not delay other members")
@@ -217,13 +229,14 @@ import Testing
   func histories(seed: UInt64) {
     var random = SplitMix64(seed: seed)
     var owners: [ExchangeToken: UInt64] = [:]
-    scheduler.settings.limit = 12
+    scheduler.settings.limit = 24
     for token: UInt64 in 1...400 {
       let one = UInt64.random(in: 1...4, using: &random)
       switch Int.random(in: 0..<10, using: &random) {
       case 0..<5:
         add(token...token, to: one, isDemand: Bool.random(using: &random))
-        if owners.count < 12 { owners[token] = one }
+        if scheduler.count > owners.count { owners[token] = one }
+        #expect(owners.count <= 12)
       case 5..<9:
         let ended = active.randomElement(using: &random) ?? 0
         for _ in 0..<2 { finish(ended) }

@@ -36,13 +36,21 @@ import VFS
         _ = state.delegations.delegate(file(number), change: 1, to: clientid, in: &state.index)
       }
     }
-    // This is four fifths of the host's share; the rest is reserved for layouts and grants.
-    #expect(state.delegations.count == 819)
+    // A host that is alone may be a cluster behind NAT, so its share is half. This is four fifths
+    // of what is free; the rest is reserved for layouts and grants.
+    #expect(state.delegations.count == 4001)
     while (try? open(&state, state.opens.count, by: 1000)) != nil {}
-    #expect(state.opens.count == 1000)
+    #expect(state.opens.count == 4500)
     state.index.clients.add(2000, from: [10, 0, 0, 2])
+    for number in 0..<300 { try open(&state, number, by: 2000) }
+    // The first host has to return delegations, which makes space for those of the second.
+    for second in 1...10 {
+      let asked = state.revokeOverdue(now: .seconds(second), lease: .seconds(90)).directives
+      for case .recallDelegation(let held) in asked {
+        state.delegations.remove(held.stateid.other, in: &state.index)
+      }
+    }
     for number in 0..<300 {
-      try open(&state, number, by: 2000)
       try #require(
         state.delegations.delegate(file(number), change: 1, to: 2000, in: &state.index) != nil)
     }

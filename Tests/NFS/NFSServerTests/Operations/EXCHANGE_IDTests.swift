@@ -221,7 +221,7 @@ import VFS
     for number in 0..<4 { _ = try table.client("again \(number)") }
   }
 
-  @Test("all addresses of an IPv6 host share one limit")
+  @Test("the hosts of one IPv6 network have a limit each")
   func ipv6() throws {
     var table = table(perAddress: 2)
     let network: [UInt8] = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 1]
@@ -229,7 +229,7 @@ import VFS
       _ = try table.exchange(
         "\(host)", address: HostAddress(network + [0, 0, 0, 0, 0, 0, 0, host]))
     }
-    #expect(table.table.clientCount == 2)
+    #expect(table.table.clientCount == 50)
   }
 
   @Test("repeated EXCHANGE_IDs with the same owners leak no records")
