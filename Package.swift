@@ -216,7 +216,7 @@ let package = Package(
       .cluster, "BlockCache", ["CByteGrouping", "CLZ4", "ONCRPC", "Support", deque, nioCore]),
     library(
       .cluster, "BlockStore",
-      ["BlockCache", "CLinux", "ONCRPC", "RPC", "Support", logging, nioCore]),
+      ["BlockCache", "CLinux", "ONCRPC", "Support", logging, nioCore]),
     library(.cluster, "Availability", ["CXXHash", "Support"]),
     library(.cluster, "Placement", ["Support"]),
     library(

@@ -4,7 +4,6 @@ import Glibc
 import Logging
 import NIOCore
 import ONCRPC
-import RPC
 import Support
 import Synchronization
 

@@ -1,7 +1,7 @@
 import Logging
 import NFSState
 import NFSv4
-import RPC
+import Support
 
 /// Returns the runner for writes of recovery records. A write that times out may still complete
 /// when the disk recovers. The ledger then repeats it in the same order, which is harmless.

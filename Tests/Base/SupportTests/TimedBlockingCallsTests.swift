@@ -1,7 +1,6 @@
 import Dispatch
+import Support
 import Testing
-
-@testable import RPC
 
 @Suite struct TimedBlockingCallsTests {
   /// Simulates a disk: a call blocks until the test signals it.
