@@ -41,6 +41,8 @@ final class MetadataMaintenance: Sendable {
   /// Separate from the maintenance queue, because opening an export's path can block on its file
   /// system.
   private let pathChecks = DispatchQueue(label: "p2pnfs.ExportPaths", qos: .utility)
+  /// When each unresponsive export stopped replying to the checks of its path.
+  private let stallStarts = Mutex<[UInt32: Instant]>([:])
   private let isCheckingPaths = Atomic<Bool>(false)
   private let queue = DispatchQueue(label: "p2pnfs.Maintenance")
   private let isExpiring = Atomic<Bool>(false)
@@ -185,8 +187,8 @@ final class MetadataMaintenance: Sendable {
       return
     }
     operations.directories.logging { $0.renewEpoch() }
-    // This blocks if any export stops responding, so it must not run on the maintenance queue.
-    walks.async { self.operations.revoker.endWithdrawn() }
+    // This blocks if an export has just stalled, so it must not run on the maintenance queue.
+    walks.async { self.operations.revoker.endWithdrawn(stalled: self.stalled) }
   }
 
   /// Refreshes the count of descriptors and reports the limits on client state that were reached.
@@ -228,12 +230,22 @@ final class MetadataMaintenance: Sendable {
     peers.gossip?.closeIdleLinks()
   }
 
+  private var stalled: Set<UInt32> { operations.fileSystem.registry.unresponsiveIDs }
+
   private func checkExports() {
     let (silent, slow) = (threads.silent(for: .seconds(10)), threads.slowExports)
+    let (now, stalled) = (clock.now, stalled)
+    let starts = stallStarts.withLock { starts in
+      // The check that found the stall had waited for two seconds.
+      starts = Dictionary(
+        uniqueKeysWithValues: stalled.map { ($0, starts[$0] ?? now - .seconds(2)) })
+      return starts
+    }
     for export in operations.fileSystem.registry.exports {
       let subject = export.definition.pseudo
-      if let since = silent.first(where: { UInt32(truncatingIfNeeded: $0.export) == export.id }) {
-        let detail = "no response for \(Int(since.since / .seconds(1))) seconds"
+      let blocked = silent.first { UInt32(truncatingIfNeeded: $0.export) == export.id }?.since
+      if let since = blocked ?? starts[export.id].map({ now - $0 }), since >= .seconds(10) {
+        let detail = "no response for \(Int(since / .seconds(1))) seconds"
         problems.report(
           Problem(.exportUnresponsive, subject: subject, detail: detail), for: Problem.recurrence)
       } else {
@@ -254,7 +266,7 @@ final class MetadataMaintenance: Sendable {
     let (added, withdrawn) = try operations.fileSystem.registry.reload(exports)
     let secureExports = operations.fileSystem.secureExports
     sessions.withTable { $0.secureExports = secureExports }
-    if withdrawn > 0 { operations.revoker.endWithdrawn() }
+    if withdrawn > 0 { operations.revoker.endWithdrawn(stalled: stalled) }
     logger.notice(
       "reloaded the exports",
       metadata: ["new": "\(added)", "withdrawn": "\(withdrawn)"])
@@ -271,7 +283,7 @@ final class MetadataMaintenance: Sendable {
   private func applyRules(of changed: Set<UInt32>) {
     pool.submit { status in
       guard case .active = status else { return }
-      self.operations.revoker.rulesChanged(in: changed)
+      self.operations.revoker.rulesChanged(in: changed, stalled: self.stalled)
       self.findExcludedFiles()
     }
   }
@@ -286,7 +298,7 @@ final class MetadataMaintenance: Sendable {
         if case .now = turn, let directories = self.blocks.directories,
           check.run(hasPack: directories.hasPack)
         {
-          self.operations.revoker.rulesChanged(in: [])
+          self.operations.revoker.rulesChanged(in: [], stalled: self.stalled)
         }
         _ = self.distributionChecks.withLock { $0.remove(check.export) }
       }

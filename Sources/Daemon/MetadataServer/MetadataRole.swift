@@ -73,6 +73,11 @@ public struct MetadataRole: Service {
     options.descriptors = descriptors
     options.cachedObjectLimit = min(options.cachedObjectLimit, descriptors.cachedObjects)
     options.cachedStreamLimit = min(options.cachedStreamLimit, descriptors.cachedStreams)
+    for export in settings.exports.map(ExportDefinition.init) where !export.responds {
+      logger.error(
+        "waiting for the file system of an export; to start without it, remove it from 'exports'",
+        metadata: ["path": "\(export.path)"])
+    }
     let tree: PosixTree
     do throws(PosixTreeError) {
       tree = try PosixTree(
@@ -99,7 +104,8 @@ public struct MetadataRole: Service {
     let pool = NIOThreadPool(numberOfThreads: 4)
     pool.start()
     let clock = MonotonicClock()
-    let threadCount = max(4, min(64, MachineProcessors.count * 4))
+    // With failover, a change waits on its thread until its intent is stored with those of others.
+    let threadCount = max(leadership == nil ? 4 : 32, min(64, MachineProcessors.count * 4))
     let threads = ExportThreads(threadCount: threadCount) { clock.now }
     let copying = ExportThreads(threadCount: Self.copyingThreadCount) { clock.now }
     let metrics = MetricRegistry()
@@ -162,7 +168,7 @@ public struct MetadataRole: Service {
     let port = listener.localAddress?.port ?? settings.listen.port
     let nfs = Endpoint(host: settings.listen.host, port: port).description
     let cluster = MetadataCluster(
-      service: service, documents: documents, pool: pool, events: events, nfs: nfs)
+      service: service, documents: documents, events: events, nfs: nfs)
     let status = MetadataStatus(
       service: service, metrics: metrics, events: events, cluster: cluster, live: live,
       credentials: credentials, name: settings.locality.node ?? localHostName, nfs: nfs)

@@ -64,7 +64,7 @@ extension MetadataCluster {
   func files(_ paths: [String], for action: JobAction) async throws(AdminRefusal) -> FileSelection {
     let tree = service.operations.fileSystem
     func list() async throws(AdminRefusal) -> FileSelection {
-      try await onThread { () throws(AdminRefusal) in
+      try await threads.run(for: paths) { () throws(AdminRefusal) in
         try FileSelection(paths, for: action, in: tree)
       }
       .get()

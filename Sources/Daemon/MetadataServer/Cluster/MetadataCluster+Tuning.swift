@@ -34,7 +34,7 @@ extension MetadataCluster {
   }
 
   func reads(after number: Int?) async -> ReadsDocument {
-    let reads = await onThread { () throws(AdminRefusal) in
+    let reads = await threads.run { () throws(AdminRefusal) in
       // Resolve paths outside the lock, because that may block on disk I/O.
       var document = self.state.withLock { state in
         state.reads.reads(after: number, now: self.now) { $0 }
@@ -48,7 +48,7 @@ extension MetadataCluster {
   }
 
   func decisions() async -> [DecisionDocument] {
-    let decisions = await onThread { () throws(AdminRefusal) in
+    let decisions = await threads.run { () throws(AdminRefusal) in
       let (reports, decisions) = self.state.withLock { ($0.reports, $0.decisions) }
       let names = reports.distinctNames
       return decisions.documents(name: { names[$0] }, path: self.path)

@@ -7,7 +7,6 @@ import NFSServer
 import NFSState
 import NFSv4
 import NIOCore
-import NIOPosix
 import Settings
 import Support
 import Swarm
@@ -24,7 +23,7 @@ final class MetadataCluster: ClusterSource {
   let state: Mutex<ClusterTables>
   /// The block exchange settings from the configuration file.
   let fileSettings: OriginExchange.Settings
-  private let pool: NIOThreadPool
+  let threads: AdminThreads
   let events: EventLog
   let documents: ClusterDocuments
 
@@ -32,12 +31,12 @@ final class MetadataCluster: ClusterSource {
   ///   - events: the log that receives the peers' events.
   ///   - nfs: the address on which NFS is served.
   init(
-    service: MetadataService, documents: ClusterDocuments, pool: NIOThreadPool, events: EventLog,
+    service: MetadataService, documents: ClusterDocuments, events: EventLog,
     nfs: String
   ) {
     self.documents = documents
     self.service = service
-    self.pool = pool
+    threads = AdminThreads(service.operations.fileSystem.registry)
     self.events = events
     fileSettings = service.origin.withExchange { $0.settings }
     state = Mutex(
@@ -182,7 +181,7 @@ final class MetadataCluster: ClusterSource {
   // MARK: Queries
 
   func cluster() async -> ClusterDocument {
-    let document = await onThread { () throws(AdminRefusal) in
+    let document = await threads.run { () throws(AdminRefusal) in
       let (reports, policy) = self.state.withLock { ($0.reports, $0.policies.local) }
       let servers = self.service.operations.withState { Array($0.devices.servers.values) }
       let byMember = Dictionary(servers.map { ($0.member, $0) }) { $0.isSelectable ? $0 : $1 }
@@ -206,11 +205,15 @@ final class MetadataCluster: ClusterSource {
   /// Returns the path of a file from its filehandle in base64. May block on disk I/O.
   func path(_ handle: String) -> String? {
     guard let bytes = Data(base64Encoded: handle) else { return nil }
-    return service.operations.fileSystem.paths.path(of: NfsFh4(ByteBuffer(bytes: bytes)))
+    let (tree, file) = (service.operations.fileSystem, NfsFh4(ByteBuffer(bytes: bytes)))
+    guard tree.registry.export(id: tree.exportID(of: file))?.isResponsive != false else {
+      return nil
+    }
+    return tree.paths.path(of: file)
   }
 
   func map(_ path: String) async throws(AdminRefusal) -> FileMapDocument {
-    try await onThread { () throws(AdminRefusal) in try self.fileMap(path) }.get()
+    try await threads.run(for: [path]) { () throws(AdminRefusal) in try self.fileMap(path) }.get()
   }
 
   func why(_ path: String, client: String, user: String?) async throws(AdminRefusal)
@@ -220,7 +223,7 @@ final class MetadataCluster: ClusterSource {
       throw .invalid("client must be an IPv4 or IPv6 address")
     }
     let ids: [UInt32]? = if let user { try MountExplainer.ids(of: user) } else { nil }
-    return try await onThread { () throws(AdminRefusal) in
+    return try await threads.run(for: [path]) { () throws(AdminRefusal) in
       var document = try self.choice(path, client: address)
       if let ids { document.user = try self.rights(of: ids, to: path, client: address) }
       return document
@@ -312,19 +315,6 @@ final class MetadataCluster: ClusterSource {
 
   static let tooManyFiles = AdminRefusal.conflict(
     "more than \(JobTable.fileLimit) files selected; start one job per directory")
-
-  /// Runs `body` on a thread that may block on file access.
-  func onThread<Value: Sendable>(
-    _ body: @escaping @Sendable () throws(AdminRefusal) -> Value
-  ) async -> Result<Value, AdminRefusal> {
-    do {
-      return try await pool.runIfActive {
-        Result { () throws(AdminRefusal) in try body() }
-      }
-    } catch {
-      return .failure(.conflict("the server is stopping"))
-    }
-  }
 }
 
 extension MetadataCluster {

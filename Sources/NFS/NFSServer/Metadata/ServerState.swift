@@ -185,11 +185,14 @@ public final class ServerState<FileSystem: VirtualFileSystem>: Sendable {
   }
 
   /// Releases the kernel locks of lock states that have ended, on a worker thread if many files are
-  /// affected.
+  /// affected or ranges are still locked. That is the case when a client is dropped, which must not
+  /// wait for a stalled export.
   private func unlock(_ released: [ReleasedLocks]) {
     guard !released.isEmpty else { return }
     let files = Dictionary(grouping: released, by: \.file)
-    guard files.count > 64 else { return unlock(files) }
+    guard files.count > 64 || released.contains(where: { !$0.spans.isEmpty }) else {
+      return unlock(files)
+    }
     for (export, files) in Dictionary(grouping: files, by: { fileSystem.exportID(of: $0.key) }) {
       scheduler.runOnExportThread(export) { [self] in
         unlock(Dictionary(uniqueKeysWithValues: files))

@@ -25,8 +25,10 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
   /// those still allowed are granted again on request. Recalls layouts that would no longer be
   /// granted, and data servers' delegations on files that peers may not serve. A data server with
   /// access to no export is dropped.
-  /// - Parameter exports: the exports whose rules changed; nil if any may have.
-  public func rulesChanged(in exports: Set<UInt32>? = nil) {
+  /// - Parameters:
+  ///   - exports: the exports whose rules changed; nil if any may have.
+  ///   - stalled: exports whose files are withdrawn from peers without a look at the file system.
+  public func rulesChanged(in exports: Set<UInt32>? = nil, stalled: Set<UInt32> = []) {
     withState { $0.devices.invalidateRankings() }
     let addresses = sessions.withTable { table in
       Dictionary(
@@ -35,8 +37,8 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
     var refused: [(file: NfsFh4, clientid: Clientid4?)] = []
     var touched: Set<NfsFh4> = []
     for (file, readers, servers) in withState({ $0.servedFiles }) {
-      var isServed = true
-      for reader in readers {
+      var isServed = !stalled.contains(fileSystem.exportID(of: file))
+      for reader in readers where isServed {
         let caller = Caller(
           principal: .none, address: addresses[reader] ?? .unknown,
           transport: sessions.withTable { $0.client(reader)?.transport })
@@ -50,7 +52,6 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
         } catch {
           refused.append((file, reader))
         }
-        guard isServed else { break }
       }
       if !isServed { refused.append((file, nil)) }
     }
@@ -86,13 +87,14 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
     return clients.count
   }
 
-  /// Releases all state on such files, because no client can close or return it. May block on the
-  /// file system.
+  /// Releases all state on files of removed exports and replaced file systems, because no client
+  /// can close or return it. May block on the file system, except on that of a `stalled` export.
   /// - Returns: the number of files affected.
   @discardableResult
-  public func endWithdrawn() -> Int {
+  public func endWithdrawn(stalled: Set<UInt32> = []) -> Int {
     var gone = 0
-    for file in withState({ $0.index.files.heldFiles }) {
+    for file in withState({ $0.index.files.heldFiles })
+    where !stalled.contains(fileSystem.exportID(of: file)) {
       // Resolve the handle first, because that is what detects a replaced file system.
       let isGone = isStale(file)
       guard

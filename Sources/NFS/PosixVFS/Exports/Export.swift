@@ -20,6 +20,8 @@ public final class Export: Sendable {
   }
 
   private let rules: Mutex<Rules>
+  /// Runs maintenance that must not wait for a file system that has stalled.
+  let timedCalls = Export.newTimedCalls()
   private let isWithdrawnFlag = Atomic<Bool>(false)
   /// The ID in filehandles and fsids: see `ExportDefinition.exportID`.
   public let id: UInt32
@@ -118,11 +120,22 @@ public final class Export: Sendable {
   func withdraw() { isWithdrawnFlag.store(true, ordering: .releasing) }
 
   /// Whether a definition still refers to the directory being served, which may have been replaced
-  /// or mounted over.
+  /// or mounted over. If the path does not respond, it is assumed to.
   func serves(_ definition: ExportDefinition) -> Bool {
-    definition.exportID == id && definition.path == self.definition.path
-      && (try? isAtItsPath()) == true
+    guard definition.exportID == id, definition.path == self.definition.path else { return false }
+    return Self.newTimedCalls().run { (try? self.isAtItsPath()) == true } ?? true
   }
+
+  static func newTimedCalls(seconds: Int = 2) -> TimedBlockingCalls {
+    TimedBlockingCalls(timeLimit: .seconds(seconds)) { _ in }
+  }
+
+  /// Whether the last of the periodic checks has returned in time.
+  public var isResponsive: Bool { !timedCalls.areOff }
+
+  /// Makes a call that no cache can answer, and waits up to two seconds for it.
+  @discardableResult
+  func checkResponse() -> Bool { timedCalls.run { Linux.fileSystemID(of: self.root) } != nil }
 
   /// Whether the configured path still leads to the directory that is served. May block.
   func isAtItsPath() throws(Errno) -> Bool {

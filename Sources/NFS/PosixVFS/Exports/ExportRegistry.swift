@@ -54,6 +54,9 @@ public final class ExportRegistry: Sendable {
   /// The exports whose `serve` rules can exclude files.
   public var exportsWithRules: [Export] { table.exports.filter(\.definition.hasServeRules) }
 
+  /// The IDs of the exports whose file systems did not respond to the last check.
+  public var unresponsiveIDs: Set<UInt32> { Set(exports.filter { !$0.isResponsive }.map(\.id)) }
+
   /// The export with this ID, if it is in service.
   public func export(id: UInt32) -> Export? { table.export(id: id) }
 
@@ -113,17 +116,21 @@ public final class ExportRegistry: Sendable {
   public func reload(
     _ definitions: [ExportDefinition]
   ) throws(PosixTreeError) -> (added: Int, withdrawn: Int) {
-    try portability.verify(definitions, against: [:])
     let previous = table
+    for export in previous.exports { export.checkResponse() }
+    let kept = previous.exports.filter { definitions.contains(where: $0.serves) }
+    let new = definitions.filter { definition in !kept.contains { $0.id == definition.exportID } }
+    if let stalled = new.first(where: { !$0.responds }) {
+      throw PosixTreeError("export \(stalled.path): its file system does not respond")
+    }
+    try portability.verify(new, against: [:])
     let time = options.now()
     var now = clinux_time()
     (now.seconds, now.nanoseconds) = (time.seconds, time.nanoseconds)
     var added: [Export] = []
     let next = try ExportTable(definitions, after: (previous, now.change)) {
       definition throws(PosixTreeError) in
-      if let same = previous.export(id: definition.exportID), same.serves(definition) {
-        return same
-      }
+      if let same = kept.first(where: { $0.id == definition.exportID }) { return same }
       let export = try Export(
         definition: definition, forcesIndex: options.forcesIndex,
         generations: fileSystemGenerations)
@@ -132,20 +139,21 @@ public final class ExportRegistry: Sendable {
       added.append(export)
       return export
     }
-    try portability.publish(next.exports)
+    try portability.publish(next.exports, unchanged: kept)
     generations.record(added)
     if definitions.contains(where: \.isWritable) { Self.prepareForWriting() }
     for (export, definition) in zip(next.exports, definitions) { export.adopt(definition) }
     serveRules.excludedNames.withLock { $0.forget() }
     served.withLock { $0 = next }
     serveRules.permissionsChanged(of: nil)
-    for export in next.exports { removedFiles.prepare(on: export.rootMount, of: export) }
+    let responsive = next.exports.filter(\.isResponsive)
+    for export in responsive { removedFiles.prepare(on: export.rootMount, of: export) }
     findAliases(next.exports)
     let withdrawn = previous.exports.filter { next.node(of: $0) == nil }
     for export in withdrawn { export.withdraw() }
     logIndexed(added)
     for export in added { mountTracker.logLimitations(of: export.rootMount, in: export) }
-    logUnwritable(next.exports)
+    logUnwritable(responsive)
     if !withdrawn.isEmpty {
       let dropped = cache.evict { $0.export.isWithdrawn }
       withExtendedLifetime(dropped) {}
@@ -282,5 +290,14 @@ public final class ExportRegistry: Sendable {
       return codec.encode(other)
     }
     return handles + moved.filter { !handles.contains($0) }
+  }
+}
+
+extension ExportDefinition {
+  /// Whether the file system at the path replies within five seconds, even with an error.
+  public var responds: Bool {
+    Export.newTimedCalls(seconds: 5).run { [path] in
+      (try? Linux.open(path: path, flags: Linux.pathFlag | O_CLOEXEC)).map(Linux.fileSystemID)
+    } != nil
   }
 }

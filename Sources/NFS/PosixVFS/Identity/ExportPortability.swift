@@ -47,11 +47,20 @@ struct ExportPortability: Sendable {
   }
 
   /// Replaces the published roots with those of the exports that are about to be served.
-  func publish(_ exports: [Export]) throws(PosixTreeError) {
+  /// - Parameter unchanged: those that this process has published before.
+  func publish(_ exports: [Export], unchanged: [Export] = []) throws(PosixTreeError) {
     guard store.isShared else { return }
+    let previous = unchanged.isEmpty ? [:] : try published()
     var roots: [String: PortableRoot] = [:]
     for export in exports {
-      var root = try PortableRoot(export.root, of: export.definition, options: options)
+      var root: PortableRoot
+      if unchanged.contains(where: { $0 === export }),
+        let known = previous[export.definition.pseudo]
+      {
+        root = known
+      } else {
+        root = try PortableRoot(export.root, of: export.definition, options: options)
+      }
       root.generation = export.rootMount.generation.number
       roots[export.definition.pseudo] = root
     }

@@ -66,13 +66,14 @@ public final class ExportMonitor: Sendable {
 
   /// Reports exports whose path was mounted over, unmounted, renamed or removed. The server does
   /// not follow by itself: between an unmount and the next mount it would serve an empty directory.
-  /// Blocks while a file system does not respond.
+  /// It also updates `Export.isResponsive`, and waits two seconds when an export stalls.
   public func checkExportPaths() {
-    for export in registry.exports {
+    for export in registry.exports where export.checkResponse() {
       let path = export.definition.path
       let detail: String
+      let result = export.timedCalls.run { Result { () throws(Errno) in try export.isAtItsPath() } }
       do throws(Errno) {
-        if try export.isAtItsPath() {
+        if try result?.get() != false {
           problems.resolve(.exportReplaced, subject: path)
           continue
         }

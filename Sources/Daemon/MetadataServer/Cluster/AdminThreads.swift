@@ -1,0 +1,47 @@
+import AdminAPI
+import AdminServer
+import Dispatch
+import PosixVFS
+import ServiceLifecycle
+import Synchronization
+
+/// Runs the admin requests that may block on an export, so that they delay nothing else.
+final class AdminThreads: Sendable {
+  private static let limit = 64
+
+  private let registry: ExportRegistry
+  /// The number of requests that occupy a thread.
+  private let count = Atomic<Int>(0)
+
+  init(_ registry: ExportRegistry) { self.registry = registry }
+
+  /// Runs `body` on a thread of its own, which may block on file access. The caller stops waiting
+  /// when the server stops.
+  /// - Parameter paths: the paths that `body` uses. It does not run if their exports have stalled.
+  func run<Value: Sendable>(
+    for paths: [String] = [], _ body: @escaping @Sendable () throws(AdminRefusal) -> Value
+  ) async -> Result<Value, AdminRefusal> {
+    for export in registry.exports where !export.isResponsive {
+      let pseudo = export.definition.pseudo
+      if paths.contains(where: {
+        $0.split(separator: "/").starts(with: pseudo.split(separator: "/"))
+      }) {
+        return .failure(.conflict("the file system of the export \(pseudo) does not respond"))
+      }
+    }
+    guard count.add(1, ordering: .relaxed).oldValue < Self.limit else {
+      count.subtract(1, ordering: .relaxed)
+      return .failure(.conflict("too many requests are waiting for a file system"))
+    }
+    let (results, sink) = AsyncStream.makeStream(of: Result<Value, AdminRefusal>.self)
+    DispatchQueue(label: "p2pnfs.AdminRequest").async {
+      sink.yield(Result { () throws(AdminRefusal) in try body() })
+      self.count.subtract(1, ordering: .relaxed)
+    }
+    return await withGracefulShutdownHandler {
+      await results.first { _ in true } ?? .failure(.conflict("the server is stopping"))
+    } onGracefulShutdown: {
+      sink.finish()
+    }
+  }
+}
