@@ -65,16 +65,24 @@ public struct JoinClient: Sendable {
   }
 
   /// Fetches the CA and then requests a certificate, for an identity that is kept only in memory.
+  /// It waits for up to 30 seconds while the MDS finds out whether the name is in use.
   /// - Throws: the errors of ``discoverCA()`` and ``certificate(for:name:from:isTemporary:)``, or
   ///   `CertificateError` if the issued certificate is unusable.
   public func join(
     name: String, key: NodeKey = NodeKey(), isTemporary: Bool = false
   ) async throws -> NodeCredentials {
     let ca = try await discoverCA()
-    let issued = try await certificate(for: key, name: name, from: ca, isTemporary: isTemporary)
-    let credentials = NodeCredentials()
-    try credentials.install(key: key, chain: [issued], roots: [ca])
-    return credentials
+    let deadline = ContinuousClock.now + .seconds(isTemporary ? 0 : 30)
+    while true {
+      do {
+        let issued = try await certificate(for: key, name: name, from: ca, isTemporary: isTemporary)
+        let credentials = NodeCredentials()
+        try credentials.install(key: key, chain: [issued], roots: [ca])
+        return credentials
+      } catch JoinRefusal1.unavailable where ContinuousClock.now < deadline {
+        try await Task.sleep(for: .milliseconds(500))
+      }
+    }
   }
 
   /// Renews the certificate with which a connection to the MDS was opened. It needs no cluster key.

@@ -322,7 +322,12 @@ extension MetadataService: NodeAuthorityDelegate {
 
   func keyWasRefused(on connection: RPCConnection) { diagnostics.keyWasRefused(on: connection) }
 
-  func identityEnded(_ member: MemberID) { hooks.withLock { $0.onLeave }?(member) }
+  func identityEnded(_ member: MemberID) {
+    for client in sessions.withTable({ $0.confirmedClients.filter { $0.member == member } }) {
+      sessions.cutOff(client.clientid)
+    }
+    hooks.withLock { $0.onLeave }?(member)
+  }
 
   func trustChanged(gossipKeys: [[UInt8]], excluded: Set<MemberID>) {
     peers.gossip?.gossip.setTrust(keys: gossipKeys, excluded: excluded)

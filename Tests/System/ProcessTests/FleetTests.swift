@@ -69,8 +69,17 @@ extension ServiceTests {
       }
       try await cluster.stranger.inside { try PeerReader(cluster).readWhole() }
       try await mds.waitFor("export_unresponsive")
+      mds.reload()
+      try await eventually("a reload ends") { mds.log.contains("configuration reloaded") }
+      let refusal = await #expect(throws: (any Error).self) {
+        try await cluster.mds.command("warm", "/bad/large")
+      }
+      #expect("\(refusal as Any)".contains("/bad does not respond"))
       try bad.setStalled(false)
       try await mds.waitFor("export_unresponsive", isListed: false)
+      // A stall is also found if no client uses the export.
+      try bad.setStalled(true)
+      try await mds.waitFor("export_unresponsive")
     }
 
     private static func unreadRepliesThenLimits() async throws {
@@ -114,8 +123,17 @@ extension ServiceTests {
       #expect(try await names() == ["n1"])
       try await cluster.strangerPeer.start { $0.locality.node = "n1" }
       #expect(try await names().map { $0.hasPrefix("n1-") } == [false, true])
+      try await eventually("both report") { try await cluster.mds.command("peers").contains("n1-") }
+      #expect(try await !cluster.mds.command("warm", "/small", "--peers", "n1").contains("n1-"))
+      // The clone loses power, and a successor appears at once at another address.
+      let clone = try await names()[1]
+      try await cluster.stranger.cut()
+      await cluster.peer.kill()
+      try FileManager.default.removeItem(atPath: cluster.cachePath)
+      try await cluster.peer.start { $0.locality.node = clone }
+      #expect(try await names() == ["n1", clone])
       #expect(
-        try await cluster.mds.command("peers", "revoke", "n1").contains(cluster.peerNode.address))
+        try await cluster.mds.command("peers", "revoke", clone).contains(cluster.peerNode.address))
     }
 
     private static func versions() async throws {

@@ -245,8 +245,12 @@ struct PeerReportTable: Sendable {
     var unknown: [String] = []
     for name in names {
       let member = name.count == 16 ? UInt64(name, radix: 16).map { MemberID($0) } : nil
-      let found = known.filter { entry in
-        entry.key == member || Self.names(of: entry.value.report).contains(name)
+      // A clone on another host has the node label of its original, but another name.
+      let host = known.values.first { $0.report.name == name }.map { Self.host(of: $0.report) }
+      let found = known.filter { id, entry in
+        let isClone =
+          entry.report.node == name && host != nil && host != Self.host(of: entry.report)
+        return id == member || !isClone && Self.names(of: entry.report).contains(name)
       }.keys
       if found.isEmpty { unknown.append(name) }
       chosen.formUnion(found)
@@ -254,11 +258,17 @@ struct PeerReportTable: Sendable {
     return (chosen.sorted(), unknown)
   }
 
+  private static func host(of report: PeerReport) -> String {
+    String(report.address[..<(report.address.lastIndex(of: ":") ?? report.address.endIndex)])
+  }
+
   private static func names(of report: PeerReport) -> Set<String> {
-    let host = report.address.lastIndex(of: ":").map { String(report.address[..<$0]) }
-    return Set(
-      [report.name, report.address, report.rackName, report.node, report.rack, report.zone, host]
-        .compactMap { $0 })
+    Set(
+      [
+        report.name, report.address, report.rackName, report.node, report.rack, report.zone,
+        host(of: report),
+      ]
+      .compactMap { $0 })
   }
 
   // MARK: Differences

@@ -312,8 +312,10 @@ final class NodeAuthority: IdentitySource {
           []
         )
       }
-      let (presence, instant) = (state.presence, NIODeadline.now())
       let holders = state.saved.table.records.filter { $0.value.name == arguments.name }.keys
+      let instant = NIODeadline.now()
+      for holder in holders { state.presence.challenge(holder, now: instant) }
+      let presence = state.presence
       let name = try state.saved.table.join(
         arguments, from: address, keys: keys, allowsJoining: settings.allowsJoining,
         expiresAt: expiresAt

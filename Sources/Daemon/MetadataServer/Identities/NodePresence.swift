@@ -4,9 +4,6 @@ import Support
 
 /// Tells from their connections to the MDS which nodes are alive.
 struct NodePresence: Sendable {
-  /// A connected node that has been silent for longer may have lost power. An idle peer calls every
-  /// four seconds.
-  private static let silenceLimit = TimeAmount.seconds(6)
   /// How long a node without a connection may take to return, also after the start of the MDS.
   private static let returnTime = TimeAmount.seconds(15)
 
@@ -14,6 +11,8 @@ struct NodePresence: Sendable {
   private var connections: [MemberID: [RPCConnection]] = [:]
   /// When the last connection of a node closed, for those that may still return.
   private var departures: [MemberID: NIODeadline] = [:]
+  /// When a new node first asked for the name of a connected one.
+  private var challenges: [MemberID: NIODeadline] = [:]
 
   init(now: NIODeadline) { start = now }
 
@@ -32,6 +31,13 @@ struct NodePresence: Sendable {
 
   mutating func expire(now: NIODeadline) {
     departures = departures.filter { now - $0.value < Self.returnTime }
+    challenges = challenges.filter { now - $0.value < Self.returnTime }
+  }
+
+  /// Records that a new node wants the name of this one, which may just have lost power. It counts
+  /// as alive again with its next call, which an idle peer makes within four seconds.
+  mutating func challenge(_ member: MemberID, now: NIODeadline) {
+    if connections[member] != nil { challenges[member] = challenges[member] ?? now }
   }
 
   /// - Parameter hasSameAddress: whether a new node has appeared at this node's address, in which
@@ -42,7 +48,10 @@ struct NodePresence: Sendable {
       return mayReturn && !hasSameAddress ? .doubtful : .absent
     }
     // TCP keepalive soon closes the connections of a dead host, but not those of a stopped process.
-    let silence = now - (open.compactMap(\.lastHeard?.at).max() ?? now)
-    return (Self.silenceLimit..<Self.returnTime).contains(silence) ? .doubtful : .alive
+    let heard = open.compactMap(\.lastHeard?.at).max() ?? now
+    guard let challenge = challenges[member], heard < challenge else { return .alive }
+    // A host that is up closes the connections of a dead process at once.
+    let isAwaited = hasSameAddress ? now - challenge < .seconds(1) : now - heard < Self.returnTime
+    return isAwaited ? .doubtful : .alive
   }
 }
