@@ -64,29 +64,41 @@ struct EtcdStorage: Sendable {
   /// most likely means that its name is mistyped. It blocks.
   /// - Throws: if it would, but not if etcd is unreachable.
   static func checkNewCluster(_ store: EtcdStateStore, exports: [ExportDefinition]) throws {
-    let timeout = EtcdStateStore.timeout
-    let consent = store.prefix + "new"
-    for key in [store.key(StateFormat.documentName), consent] {
-      guard let found = try? store.client.wait(for: .list(prefix: key, limit: 1), timeout: timeout),
-        found.isEmpty
-      else { return }
-    }
+    guard isAbsent(store.key(StateFormat.documentName), store),
+      let (name, path) = otherCluster(than: store, exporting: exports)
+    else { return }
+    throw StateStoreError(
+      "etcd has no cluster under \(store.prefix), but the cluster \(name) already exports \(path); "
+        + "correct failover.cluster, or run 'etcdctl put \(store.prefix)new yes' if you want a "
+        + "second cluster on the same files")
+  }
+
+  private static func isAbsent(_ key: String, _ store: EtcdStateStore) -> Bool {
+    (try? store.client.wait(for: .list(prefix: key, limit: 1), timeout: EtcdStateStore.timeout))?
+      .isEmpty == true
+  }
+
+  /// Returns a cluster that has one of these exports, unless an operator has consented. It blocks.
+  static func otherCluster(than store: EtcdStateStore, exporting exports: [ExportDefinition]) -> (
+    name: String, path: String
+  )? {
+    guard isAbsent(store.prefix + "new", store) else { return nil }
     let parent = String(store.prefix.dropLast().reversed().drop { $0 != "/" }.reversed())
     var start = parent
     while let key = try? store.client.wait(
-      for: .list(prefix: parent, from: start, limit: 1), timeout: timeout
+      for: .list(prefix: parent, from: start, limit: 1), timeout: EtcdStateStore.timeout
     ).first?.key {
-      let name = key.dropFirst(parent.count).prefix { $0 != "/" }
+      let name = String(key.dropFirst(parent.count).prefix { $0 != "/" })
       let other = EtcdStateStore(client: store.client, prefix: parent + name + "/")
-      if let path = PosixTree.firstExport(of: exports, servedFrom: other) {
-        throw StateStoreError(
-          "etcd has no cluster under \(store.prefix), but the cluster \(name) already exports "
-            + "\(path); correct failover.cluster, or run 'etcdctl put \(consent) yes' if you want "
-            + "a second cluster on the same files")
+      if other.prefix != store.prefix, isAbsent(other.prefix + "new", store),
+        let path = PosixTree.firstExport(of: exports, servedFrom: other)
+      {
+        return (name, path)
       }
       // "0" is the character after "/".
       start = key.hasPrefix(other.prefix) ? parent + name + "0" : key + "\0"
     }
+    return nil
   }
 
   /// Marks a state directory as part of an existing cluster, unless it holds another one's state.

@@ -206,7 +206,8 @@ public struct FailoverRole: Service {
         logger.notice("serving", metadata: ["nfs": "\(status.nfs)", "admin": "\(admin)"])
         onReady("ready role=mds nfs=\(status.nfs) admin=\(admin)")
         let waiting = Task { await awaitFirstClient(of: status.service, store: store) }
-        defer { waiting.cancel() }
+        let searching = Task { await reportOtherClusters(than: storage.store) }
+        defer { for task in [waiting, searching] { task.cancel() } }
         try await watch(status, loops: loops)
       }
       try await role.run()
@@ -216,6 +217,19 @@ public struct FailoverRole: Service {
       let key = try? await node.client.send(read, timeout: .seconds(1))
       guard key?.createRevision == revision else { node.abort("cannot load the state: \(error)") }
       throw error
+    }
+  }
+
+  /// Finds a second cluster on the same files, which two servers can create at the same moment.
+  private func reportOtherClusters(than store: EtcdStateStore) async {
+    while (try? await Task.sleep(for: .seconds(5))) != nil {
+      let found = try? await NIOThreadPool.singleton.runIfActive {
+        EtcdStorage.otherCluster(
+          than: store, exporting: reloadedSettings.exports.map(ExportDefinition.init))
+      }
+      guard let (name, path) = found else { continue }
+      node.tracker.report(
+        Problem(.clusterDuplicated, subject: name, detail: path), for: Problem.recurrence)
     }
   }
 
@@ -269,4 +283,10 @@ public struct FailoverRole: Service {
       try await Task.sleep(for: .milliseconds(250))
     }
   }
+}
+
+extension Problem.Kind {
+  static let clusterDuplicated = Self(
+    "cluster_duplicated", summary: "another cluster in the same etcd exports the same directory",
+    remedy: "correct failover.cluster and delete the wrong cluster; see the failover guide")
 }
