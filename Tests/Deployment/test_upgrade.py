@@ -99,7 +99,7 @@ def test_a_job_runs_through_an_upgrade_and_a_rollback_in_either_order(network, d
         node.run("touch /run/reset")
         install(host, package)
         assert_progress()
-        wait_until(lambda: status(node).get("health") == "healthy", "the peer has registered")
+        wait_until(lambda: status(mds).get("peers"), "the peer has registered")
         wait_until(lambda: version in [status(one).get("protocol_version") for one in (mds, node)],
                    f"protocol {version} is in use")
         print(f"{'MDS' if host is mds else 'peer'} to {package.name}: a read took",

@@ -71,7 +71,9 @@ extension ServiceTests {
           "sqlite3", directory + "/" + file, "PRAGMA user_version = 99",
         ])
       }
-      let digests = ["sh", "-c", "cd \(directory); find . -type f ! -name lock | sort | xargs md5sum"]
+      let digests = [
+        "sh", "-c", "cd \(directory); find . -type f ! -name lock | sort | xargs md5sum",
+      ]
       let before = try await cluster.mdsNode.run(digests)
       let output = try await file == "segment" ? cluster.peer.run() : cluster.mds.run()
       #expect(output.status != 0 && output.text.contains("a newer version of p2pnfs wrote"))

@@ -36,15 +36,16 @@ extension WaitingClients {
       print "$_\\n" for keys %seen;
       """
 
-    /// Reads a file through the first peer and keeps it open until /tmp/NAME.go exists, then
-    /// reports its content.
+    /// Reads a file through the first peer and keeps it open and locked until /tmp/NAME.go exists,
+    /// then reports its content.
     private func hold(_ name: String, _ cluster: StockCluster) async throws -> Guest.Job {
       let (peer, guest) = (try await cluster.peer(0), try await cluster.client(0))
       try await cluster.base.waitUntilRegistered(cluster.peers[0])
       let before = try await peer.readBytes()
       let job = try guest.start(
         """
-        exec 3<\(name) && md5sum \(name) >/tmp/\(name).first && touch /tmp/\(name).held \
+        exec 3<\(name) && md5sum \(name) >/tmp/\(name).first && flock -s 3 \
+        && touch /tmp/\(name).held \
         && until [ -e /tmp/\(name).go ]; do sleep 0.05; done && md5sum \(name)
         """, in: "restart")
       try await guest.wait(for: "/tmp/\(name).held")
@@ -132,10 +133,16 @@ extension WaitingClients {
       #expect(after > opens)
     }
 
-    @Test("a client does not use stale cached data of a file that changed while the MDS was down")
+    @Test("if a file changes while the MDS is down, a client drops its data and keeps its lock")
     func changed() async throws {
       let cluster = try SharedCluster.get()
       let (job, guest) = (try await hold("changed", cluster), cluster.guests[0])
+      @Sendable func isLocked() async throws -> Bool {
+        let command = #"grep "OFDLCK.*:$(stat -c %i changed) " /proc/locks || true"#
+        return try await !cluster.onHost(command, in: "restart").isEmpty
+      }
+      // Under a delegation, the client keeps a lock to itself.
+      #expect(try await !isLocked())
       await cluster.mds.kill()
       let path = cluster.exportPath + "/restart/changed"
       let file = try FileHandle(forUpdating: URL(fileURLWithPath: path))
@@ -145,6 +152,7 @@ extension WaitingClients {
       // This blocks until the client has finished reclaiming. A file that it has read before would
       // not: under a delegation with the access time, reading it again takes no RPC.
       try await guest.check("cat \(mountPoint)/restart/unread")
+      try await eventually("the client has sent its lock") { try await isLocked() }
       try await guest.check("touch /tmp/changed.go")
       let seen = try await job.check(within: .seconds(30))
       #expect(seen == (try await cluster.onHost("md5sum changed", in: "restart")))

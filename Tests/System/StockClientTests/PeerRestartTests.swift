@@ -72,6 +72,12 @@ extension WaitingClients {
         try await cluster.peers[0].stop()
         try await cluster.peer(0)
       }
+      for prefix in [["env", "P2PNFS_PROTOCOL_VERSIONS=9-9"], []] {
+        try await survive(prefix.isEmpty ? "a rollback" : "an incompatible upgrade") {
+          cluster.peers[0].prefix = prefix
+          try await cluster.peers[0].start()
+        }
+      }
       #expect(try await mountCount(from: node, on: guest) == 2)
       let holder = try guest.start(
         "exec 3< /mnt/env/locked; flock -s 3 && touch /tmp/locked; "
