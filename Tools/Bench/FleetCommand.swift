@@ -56,12 +56,15 @@ struct FleetCommand: AsyncParsableCommand {
   private func stall(on network: Network) async throws -> [Metric] {
     let cluster = try await Cluster(on: network, nodeCount: 3)
     let bad = try StallableExport(for: cluster.mds)
-    let (sampleCount, samplesPerState) = (40, 5)
+    let (sampleCount, samplesPerState) = (180, 15)
     for (number, path)
       in ((0..<sampleCount).map { "\(cluster.exportPath)/\($0)" }
       + (0..<4).map { "\(bad.source)/\($0)" }).enumerated()
     {
-      let sizes = [Int](repeating: number < sampleCount ? 1 << 20 : 4 << 20, count: 16)
+      let sizes =
+        number < sampleCount
+        ? Array(repeating: 256 << 10, count: 16) : Array(repeating: 4 << 20, count: 16)
+      try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
       try RandomFiles.make(sizes, seed: UInt64(number), in: path)
     }
     cluster.mds.configuration.exports = [
@@ -99,7 +102,7 @@ struct FleetCommand: AsyncParsableCommand {
       } / .seconds(1)
     }
     _ = try await latencies()
-    let usual = try await latencies()
+    var before = try await latencies()
     var metrics: [Metric] = []
     for (number, kind) in ["export_slow", "export_unresponsive"].enumerated() {
       // The files are open before the fault, so that their blocks are requested from the peers.
@@ -116,22 +119,23 @@ struct FleetCommand: AsyncParsableCommand {
         if number == 0 { try await bad.slowDown() } else { try bad.setStalled(true) }
       }
       let named = try await secondsUntil(kind, isListed: true)
-      let ratios = zip(try await latencies(), usual).map(/)
+      let during = try await latencies()
       fault.cancel()
       try await fault.value
       try bad.setStalled(false)
+      let dropped = try await secondsUntil(kind, isListed: false)
+      for reader in readers where try await reader.output().status != 0 {
+        throw LabError("a reader of the faulty export has failed")
+      }
+      let after = try await latencies()
+      let ratios = (0..<2).map { 2 * during[$0] / (before[$0] + after[$0]) }
+      before = after
       metrics += [
         Metric("\(kind).other", "\(kind): latency on a third node", ratios[0], .ratio),
         Metric("\(kind).same", "\(kind): latency on one of its readers", ratios[1], .ratio),
         Metric("\(kind).named", "\(kind): listed after", named, .seconds),
-        Metric(
-          "\(kind).dropped", "\(kind): dropped after",
-          try await secondsUntil(kind, isListed: false),
-          .seconds),
+        Metric("\(kind).dropped", "\(kind): dropped after", dropped, .seconds),
       ]
-      for reader in readers where try await reader.output().status != 0 {
-        throw LabError("a reader of the faulty export has failed")
-      }
     }
     return metrics
   }

@@ -76,7 +76,7 @@ private struct Worker: Sendable {
     case sleeper
     /// Tries the locks that other machines hold.
     case prober
-    /// Creates, links, renames and removes names in a directory of its own, without a pause.
+    /// Creates, links, renames and removes names in a directory of its own.
     case renamer
     /// Takes a lock that other machines contend for by creating a directory.
     case locker
@@ -146,9 +146,9 @@ private struct Worker: Sendable {
       // Linux fails this with EIO if the lock was lost at any time.
       appendAndSync(0, to: file)
     case .renamer:
-      every(milliseconds: 1) { _ in record("change", path) { try changeNames(in: path) } }
+      every(milliseconds: 100) { _ in record("change", path) { try changeNames(in: path) } }
     case .locker:
-      every(milliseconds: 50) { _ in
+      every(milliseconds: 200) { _ in
         let isGranted = record("lock", path) {
           if mkdir(path, 0o777) == 0 { return 1 }
           try require(errno == EEXIST)
@@ -161,7 +161,7 @@ private struct Worker: Sendable {
         }
       }
     case .script:
-      every(milliseconds: 500) { _ in record("script", path) { try run(["/bin/sh"] + paths) } }
+      every(milliseconds: 2000) { _ in record("script", path) { try run(["/bin/sh"] + paths) } }
     case .prober:
       let files = paths.map { keepOpen($0, O_RDWR) }
       every(milliseconds: 200) { turn in

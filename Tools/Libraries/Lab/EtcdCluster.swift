@@ -99,7 +99,7 @@ public final class EtcdCluster: Sendable {
       "--listen-peer-urls=\(local.peerURL)", "--initial-advertise-peer-urls=\(local.peerURL)",
       "--initial-cluster=\(all.joined(separator: ","))", "--pre-vote", "--client-cert-auth",
       "--trusted-ca-file=\(caFile)", "--cert-file=\(directory)/server.pem",
-      "--key-file=\(directory)/server.key", "--auto-compaction-retention=10m",
+      "--key-file=\(directory)/server.key", "--auto-compaction-retention=1m",
     ]
     let command = Command(words + arguments, in: local.node?.namespace)
     let process = try await ChildProcess(command, log: log(of: member))

@@ -68,7 +68,8 @@ public struct FailoverHistory: Sendable {
   /// Adds an operation, which must not have ended before the previous one.
   public mutating func add(_ operation: Operation) {
     operations.append(operation)
-    guard operation.error == 0, operation.kind != .hold, operation.kind != .lead else { return }
+    // A script takes seconds, so only the end of a run waits for it.
+    guard operation.error == 0, ![.hold, .lead, .script].contains(operation.kind) else { return }
     latestStarts["\(operation.worker) \(operation.kind.rawValue)"] = operation.start
   }
 
