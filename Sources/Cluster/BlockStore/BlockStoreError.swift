@@ -6,7 +6,7 @@ public enum BlockStoreError: Error, Hashable, Sendable, CustomStringConvertible 
   case quotaTooSmall(bytes: Int, least: Int)
   /// Another process has the directory locked. `pid` is set if the lock file contains it.
   case inUse(directory: String, pid: Int32?)
-  /// A segment has a later format.
+  /// A newer version of p2pnfs wrote a segment, in a format that this one cannot read.
   case tooNew(path: String)
   /// A system call failed.
   case refused(operation: String, path: String, errno: Int32)

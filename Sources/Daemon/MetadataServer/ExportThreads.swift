@@ -132,7 +132,8 @@ final class ExportThreads: Sendable {
       }
     }
 
-    /// Since when a request has waited for the file system. The server's own work may take long.
+    /// When the oldest running request of a client or peer started. The server's own work may take
+    /// long, so it counts only if it occupies all threads.
     var blockedSince: Instant? {
       let oldest = shares.lazy.compactMap { $0.key == nil ? nil : $0.value.running.first }.min()
       return oldest ?? (busyCount == threadCount ? progress : nil)

@@ -144,7 +144,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     public var object: FileSystem.Object? { context.current }
     /// Whether the COMPOUND has tried to change something.
     public var isChange: Bool { context.isChange }
-    /// Whether `advance` has stopped for a new file or a busy name. No event ends that, so poll.
+    /// Whether `advance` is waiting for a new file to settle, or for another change of the same
+    /// name. No event signals the end of that wait, so the caller must poll.
     public var isSettling: Bool { context.isSettling }
 
     fileprivate mutating func updateMeter() {

@@ -10,7 +10,8 @@ extension Problem.Kind {
   /// A configured limit makes a daemon refuse clients. The subject is the setting.
   public static let limitReached = Self(
     "limit_reached", summary: "a limit is reached, so new clients and peers are refused",
-    remedy: "raise the setting that is named, or stop the host that uses it up")
+    remedy:
+      "raise the setting that is named and restart the daemon, or stop the host that uses it up")
   static let connectionStalled = Self(
     "connection_stalled", summary: "a host does not accept the replies that it has asked for",
     remedy: "check whether that host is frozen or overloaded, or has lost its link")

@@ -1,5 +1,5 @@
-/// Identifies a host for per-host limits by its address. An IPv6 prefix would be harder to evade,
-/// but the nodes of a cluster usually share one. Hosts behind one NAT share a key.
+/// Identifies a host for per-host limits by its address. Limits per IPv6 prefix would be harder to
+/// evade, but the nodes of a cluster usually share a prefix. Hosts behind one NAT share a key.
 public struct HostKey: Hashable, Sendable {
   private let high: UInt64
   private let low: UInt64

@@ -10,8 +10,8 @@ struct ProbeSchedule: Sendable {
   /// The interval between probes. A longer interval costs less, but the MDS then keeps sending
   /// clients to a blocked port for longer.
   static let interval = Duration.seconds(5)
-  /// The interval between probes of a data server to which no clients are being sent. Most of them
-  /// only open a TCP connection, because thousands of handshakes would keep the MDS busy.
+  /// The interval between probes of a data server to which no clients are being sent. Most such
+  /// probes only open a TCP connection, because thousands of handshakes would keep the MDS busy.
   static let idleInterval = Duration.seconds(7)
   /// How long after its registration, last fault or last new layout a data server becomes idle.
   static let idleAfter = Duration.seconds(15)

@@ -113,7 +113,7 @@ final class SQLiteRecoveryStore: RecoveryStore {
 
   /// Whether the database has a later schema. It blocks, and changes nothing.
   static func isTooNew(stateDirectory: String) -> Bool {
-    // The header has the version at this offset. A new schema must be checkpointed to show there.
+    // Bytes 60 to 63 hold user_version. A change appears there only after a WAL checkpoint.
     let header = FileHandle(forReadingAtPath: stateDirectory + "/" + fileName)
       .flatMap { try? $0.read(upToCount: 64) }
     guard let header, header.count == 64, header.starts(with: "SQLite format 3".utf8) else {

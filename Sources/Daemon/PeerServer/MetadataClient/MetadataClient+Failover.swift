@@ -83,7 +83,7 @@ extension MetadataClient {
         Problem(.versionIncompatible, subject: "\(leader.address)", detail: detail),
         for: .seconds(Int32.max))
     } catch {
-      // The next call finds the same fault.
+      // The next call to the MDS reports any other error.
     }
   }
 

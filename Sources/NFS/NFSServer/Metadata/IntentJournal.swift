@@ -12,7 +12,7 @@ import XDR
 ///     lock the names ─▶ store the intent ─▶ make the change ─▶ queue the outcome ─▶ unlock
 ///
 /// An outcome is stored with the next intent, so only the last intent on a name can lack one. The
-/// next leader settles those by looking at the names, before it allows any change. A client then
+/// next leader looks up those names to find the outcomes, before it allows any change. A client
 /// repeats its unanswered calls in its old session, and gets success for those that took effect.
 ///
 /// Thread-safe. A thread that needs an intent stored writes all queued records (group commit).
@@ -54,7 +54,7 @@ final class IntentJournal<FileSystem: VirtualFileSystem>: Sendable {
   /// Held by the thread that is writing.
   private let writing = Mutex(())
 
-  /// Settles the intents of the previous leader. It blocks on the file system.
+  /// Finds the outcomes of the previous leader's intents. It blocks on the file system.
   init(store: any IntentStore, fileSystem: FileSystem) {
     (self.store, self.fileSystem) = (store, fileSystem)
     var intents: [Key: Intent] = [:]

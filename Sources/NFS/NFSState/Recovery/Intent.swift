@@ -72,7 +72,7 @@ public protocol IntentStore: Sendable {
   /// The journal that the previous leader left.
   var inheritedIntents: [IntentRecord] { get }
 
-  /// Adds records to the journal, or replaces it by them, atomically and durably.
+  /// Appends records, or replaces the journal if `replacing` is true, atomically and durably.
   /// - Returns: false if they cannot be stored.
   func write(_ records: [IntentRecord], replacing: Bool) -> Bool
 }
