@@ -2,6 +2,7 @@ import NFSSessions
 import NFSState
 import NFSv4
 import Support
+import Synchronization
 import VFS
 
 /// Decides whether a request may proceed during the grace period, and keeps the recovery record of
@@ -12,6 +13,9 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   private let sessions: SessionService
   private let recovery: Recovery
   private let directories: DirectoryLeases<FileSystem>
+  /// The second by which all unverified delegations have been returned or revoked, or 0. It spares
+  /// GETATTR the lock.
+  private let unverifiedUntil = Atomic<Int>(0)
 
   init(
     serverState: ServerState<FileSystem>, sessions: SessionService, recovery: Recovery,
@@ -201,6 +205,11 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     let isRecalled = !hasBackchannel || !recovery.isSeen(version.changedAt)
     if isRecalled { state.delegations.recallByReply(stateid.other, now: now(), in: &state.index) }
     guard claimed == .OPEN_DELEGATE_WRITE else {
+      if !recovery.isSeen(version.changedAt) {
+        state.delegations.markUnverified(stateid.other)
+        // This is twice the longest lease.
+        unverifiedUntil.store(Int(now().sinceOrigin / .seconds(1)) + 7200, ordering: .relaxed)
+      }
       var read = OpenReadDelegation4(stateid: stateid, recall: isRecalled, permissions: .everybody)
       read.hasTimestamps = claimed == .OPEN_DELEGATE_READ_ATTRS_DELEG
       return .read(read)
@@ -209,6 +218,19 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
       OpenWriteDelegation4(
         stateid: stateid, recall: isRecalled, spaceLimit: .filesize(NFS4.UINT64_MAX),
         permissions: .everybody))
+  }
+
+  /// Whether the client has reclaimed a delegation on the current file that may have changed.
+  ///
+  /// While Linux holds a delegation, it takes any change attribute for the version that it has
+  /// cached, and would keep the old contents indefinitely. GETATTR therefore omits that attribute
+  /// until the delegation has been returned.
+  func holdsUnverifiedDelegation(_ context: Context) -> Bool {
+    let end = unverifiedUntil.load(ordering: .relaxed)
+    guard end > 0, now().sinceOrigin < .seconds(end), let file = context.current?.handle else {
+      return false
+    }
+    return withState { $0.delegations.isUnverified(file, context.clientid) }
   }
 
   /// Checks that a READ with a special stateid, which no open protects, may be served.

@@ -13,7 +13,8 @@ extension MetadataOperations {
         throw OperationFailure(.wouldBlock)
       }
     }
-    let omitsChange = precedesReturnOfLostDelegation(run, context)
+    let omitsChange =
+      precedesReturnOfLostDelegation(run, context) || admission.holdsUnverifiedDelegation(context)
     try run.runEncoding(GETATTR.self, &encoder) { a, e throws(Nfsstat4) in
       try getattr(a, omitsChange: omitsChange, &context, &e)
     }

@@ -17,6 +17,8 @@ public struct DelegationState: Sendable {
   public let isWriting: Bool
   /// When it was recalled; nil if it has not been.
   public internal(set) var recalled: Instant?
+  /// Whether it was reclaimed for reading although the holder may have cached another version.
+  var isUnverified = false
   /// The request whose reply granted the delegation.
   public internal(set) var grantedBy: CallID?
   /// The user whose open the delegation replaces (RFC 9754 §4). As with an open, this user may

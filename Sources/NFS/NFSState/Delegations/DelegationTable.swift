@@ -106,6 +106,17 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     return held.change
   }
 
+  /// Records that the holder of a reclaimed delegation may have cached another version.
+  public mutating func markUnverified(_ other: StateidOther) {
+    delegations[other]?.isUnverified = true
+  }
+
+  /// Whether a client has a delegation on a file that `markUnverified` has marked.
+  public func isUnverified(_ file: NfsFh4, _ clientid: Clientid4) -> Bool {
+    delegationByKey[ClientFile(clientid: clientid, file: file)].flatMap { delegations[$0] }?
+      .isUnverified == true
+  }
+
   /// Whether a client has a delegation that lets it lock a file for reading or writing by itself.
   public func covers(_ file: NfsFh4, writing: Bool, _ clientid: Clientid4) -> Bool {
     let held = delegationByKey[ClientFile(clientid: clientid, file: file)].flatMap {
