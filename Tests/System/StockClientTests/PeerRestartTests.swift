@@ -73,9 +73,9 @@ extension WaitingClients {
         try await cluster.peer(0)
       }
       for prefix in [["env", "P2PNFS_PROTOCOL_VERSIONS=9-9"], []] {
-        try await survive(prefix.isEmpty ? "a rollback" : "an incompatible upgrade") {
-          cluster.peers[0].prefix = prefix
-          try await cluster.peers[0].start()
+        try await survive(prefix.isEmpty ? "a rollback" : "an incompatible MDS") {
+          cluster.mds.prefix = prefix
+          try await cluster.mds.start()
         }
       }
       #expect(try await mountCount(from: node, on: guest) == 2)
