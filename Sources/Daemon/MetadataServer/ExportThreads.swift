@@ -60,7 +60,7 @@ final class ExportThreads: Sendable {
     var progress: Instant
     var busyCount = 0, waitingCount = 0
     var shares: [Owner: Share] = [:]
-    /// The owners that have queued work, in the order of their turns.
+    /// The owners that have queued work, in round-robin order.
     var turns = Deque<Owner>()
 
     /// Whether an owner may use no further thread. A peer's session has 32 slots.

@@ -59,7 +59,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
 
   /// Creates the server with its session layer. Set `serverState.events` before the first request.
   /// - Parameters:
-  ///   - intents: where to record changes for the next leader. Settling those of the previous one
+  ///   - intents: where to record changes for the next leader. Checking those of the previous one
   ///     blocks on the file system.
   ///   - now: a monotonic clock.
   public init(
