@@ -60,7 +60,7 @@ final class ExportThreads: Sendable {
     var progress: Instant
     var busyCount = 0, waitingCount = 0
     var shares: [Owner: Share] = [:]
-    /// The owners that have queued work, in round-robin order.
+    /// Owners whose requests are waiting, in round-robin order.
     var turns = Deque<Owner>()
 
     /// Whether an owner may use no further thread. A peer's session has 32 slots.
