@@ -27,7 +27,7 @@ until [ -e /run/stop ]; do
   took=$(($(date +%s%3N) - start))
   [ $took -le $longest ] || echo $((longest = took)) >>/run/pauses
   [ ! -e /run/reset ] || { rm /run/reset; longest=0; }
-  mkdir /mnt/env/work/a; mv /mnt/env/work/a /mnt/env/work/b; rmdir /mnt/env/work/b
+  mkdir /mnt/env/team/a; mv /mnt/env/team/a /mnt/env/team/b; rmdir /mnt/env/team/b
   touch /run/progress
 done
 """
@@ -62,7 +62,7 @@ def test_a_job_runs_through_an_upgrade_and_a_rollback_in_either_order(network, d
         install(host, previous_deb)
     mds.run("""
         p2pnfs key new --output /etc/p2pnfs/key
-        mkdir -p /srv/env; install -d -m 777 /srv/env/work
+        mkdir -p /srv/env; install -d -m 777 /srv/env/team
         head -c 8M /dev/urandom >/srv/env/library
         md5sum </srv/env/library >/srv/env/library.md5""")
     mds.write("/etc/p2pnfs/mds.yml", yaml.safe_dump({

@@ -79,9 +79,9 @@ struct FailoverClients: Sendable {
         server, path: "/" + name, at: "/mnt/" + name, options: "vers=4.2,lookupcache=none")
     }
     // The first client's changes go to the MDS, and the second one's through its peer.
-    try await guests[0].mount(server, path: "/direct", at: "/mnt/work")
-    try await guests[1].mountFromPeer(server, path: "/relayed", at: "/mnt/work")
-    try await guests[0].check("tar -cf /mnt/work/tree.tar -C /mnt/nfs data")
+    try await guests[0].mount(server, path: "/direct", at: "/mnt/team")
+    try await guests[1].mountFromPeer(server, path: "/relayed", at: "/mnt/team")
+    try await guests[0].check("tar -cf /mnt/team/tree.tar -C /mnt/nfs data")
     func reader(_ mount: String) -> String {
       "reader" + Self.published.map { ":/mnt/\(mount)/data/\($0)" }.joined()
     }
@@ -107,8 +107,8 @@ struct FailoverClients: Sendable {
     jobs.append(try launch(guests[0], readers))
     jobs.append(try launch(guests[0], ["starter:/mnt/software/bin/program"]))
     for (guest, name) in zip(guests, ["direct", "relayed"]) {
-      jobs.append(try launch(guest, ["renamer:/mnt/work/\(name)", "locker:/mnt/work/lock"]))
-      jobs.append(try launch(guest, ["script:/mnt/work/git.sh:/mnt/work/git-\(name)"]))
+      jobs.append(try launch(guest, ["renamer:/mnt/team/\(name)", "locker:/mnt/team/lock"]))
+      jobs.append(try launch(guest, ["script:/mnt/team/git.sh:/mnt/team/git-\(name)"]))
     }
     return writers.count + readers.count + 8
   }
