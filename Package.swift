@@ -159,12 +159,16 @@ let package = Package(
     .systemLibrary(
       name: "CXXHash", path: "Sources/Base/CXXHash", pkgConfig: "libxxhash",
       providers: [.apt(["libxxhash-dev"])]),
+    .systemLibrary(
+      name: "CKerberos", path: "Sources/Base/CKerberos",
+      providers: [.apt(["libkrb5-dev", "libnfsidmap-dev"])]),
     .target(name: "CLinux", path: "Sources/Base/CLinux"),
     .target(
       name: "CStaticRuntime", path: "Sources/Base/CStaticRuntime",
       linkerSettings: [.linkedLibrary("m"), .linkedLibrary("stdc++")]),
     library(.base, "Support", ["CLinux", "CXXHash", nioCore], settings: hotPath),
     library(.base, "Telemetry", ["Support", logging]),
+    library(.base, "Kerberos", ["CKerberos", "Support", "Telemetry", nioCore]),
 
     library(.wire, "XDR", [nioCore], settings: hotPath),
     library(.wire, "ONCRPC", ["XDR", nioCore], settings: hotPath + testable),
@@ -174,8 +178,8 @@ let package = Package(
     library(
       .nfs, "RPC",
       [
-        "CLinux", "ONCRPC", "Support", "Telemetry", "XDR", deque, logging, nioCore, nioPosix,
-        nioSSL, nioTLS,
+        "CLinux", "Kerberos", "ONCRPC", "Support", "Telemetry", "XDR", deque, logging, nioCore,
+        nioPosix, nioSSL, nioTLS,
       ]),
     library(.nfs, "NFSClient", ["NFSv4", "ONCRPC", "RPC", "XDR", deque, nioCore]),
     library(
@@ -184,8 +188,8 @@ let package = Package(
     library(
       .nfs, "PosixVFS",
       [
-        "CLinux", "NFSv4", "ONCRPC", "Support", "Telemetry", "VFS", "XDR", crypto, deque, grdb,
-        logging, nioCore, nioPosix,
+        "CLinux", "Kerberos", "NFSv4", "ONCRPC", "Support", "Telemetry", "VFS", "XDR", crypto,
+        deque, grdb, logging, nioCore, nioPosix,
       ]),
     library(
       .nfs, "NFSSessions",
@@ -252,9 +256,8 @@ let package = Package(
       .daemon, "MetadataServer",
       [
         "AdminAPI", "AdminServer", "Availability", "BlockCache", "BlockStore", "CLinux",
-        "ClusterNode", "ClusterRPC", "ClusterWire", "Etcd", "GossipCipher", "Membership",
-        "NFSServer",
-        "NFSSessions",
+        "ClusterNode", "ClusterRPC", "ClusterWire", "Etcd", "GossipCipher", "Kerberos",
+        "Membership", "NFSServer", "NFSSessions",
         "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "Placement", "PosixVFS", "RPC", "Settings",
         "Support", "Swarm", "Telemetry", "VFS", "XDR", crypto, deque, grdb, lifecycle, logging,
         nioCore, nioPosix,
@@ -289,8 +292,8 @@ let package = Package(
     library(
       .tools, "Doctor",
       [
-        "CLinux", "ClusterRPC", "ClusterWire", "Etcd", "NodeIdentity", "RPC", "Settings", "Support",
-        "Telemetry", logging, nioCore, nioPosix, subprocess,
+        "CLinux", "ClusterRPC", "ClusterWire", "Etcd", "Kerberos", "NodeIdentity", "RPC",
+        "Settings", "Support", "Telemetry", logging, nioCore, nioPosix, subprocess,
       ]),
     library(
       .tools, "Setup",
@@ -308,8 +311,8 @@ let package = Package(
     library(
       .tools, "Benchmarks",
       [
-        "BlockCache", "CLinux", "LoadGenerator", "NFSClient", "Simulation", "Support", "Terminal",
-        histogram, logging, nioCore, nioPosix,
+        "BlockCache", "CLinux", "LoadGenerator", "NFSClient", "ONCRPC", "Simulation", "Support",
+        "Terminal", histogram, logging, nioCore, nioPosix,
       ]),
     library(
       .tools, "Lab",
@@ -425,6 +428,7 @@ let package = Package(
     tests(.cluster, "GossipCipherTests", ["GossipCipher", "Support"]),
     tests(.system, "HouseTests", ["Support", "TestSupport", yams]),
     tests(.daemon, "HTTPClientTests", ["HTTPClient", nioCore]),
+    tests(.base, "KerberosTests", ["Kerberos", "Telemetry", nioCore]),
     tests(.tools, "LabTests", ["Lab", "LabTraits"]),
     tests(.cluster, "MembershipTests", ["GossipCipher", "Membership", "Support", "TestSupport"]),
     tests(
@@ -470,8 +474,8 @@ let package = Package(
     tests(
       .nfs, "PosixVFSTests",
       [
-        "NFSv4", "PosixVFS", "Support", "Telemetry", "TestSupport", "TestTree", "VFS", logging,
-        nioCore, nioPosix,
+        "Kerberos", "NFSv4", "PosixVFS", "Support", "Telemetry", "TestSupport", "TestTree", "VFS",
+        logging, nioCore, nioPosix,
       ]),
     tests(
       .system, "ProcessTests",

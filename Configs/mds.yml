@@ -46,6 +46,10 @@ exports:
     # The accepted protections of clients' connections, here and at the peers: none, tls, or mtls
     # (TLS with a client certificate). See 'p2pnfs tls --help'. Default [none, tls, mtls].
     xprtsec: [none, tls, mtls]
+    # How clients identify their users, best first: sys (the client states user IDs), krb5
+    # (Kerberos), krb5i (with checksums) or krb5p (with encryption). Without sys, every file is
+    # private, so peers need serve.private, and serve.metadata has no effect. Default [sys].
+    sec: [sys]
     # Which users are mapped to the anonymous user: root, all or none. With "none", root on any
     # client can read every file. Default root.
     squash: root
@@ -247,6 +251,12 @@ tls:
   # A PEM file with the CAs whose certificates NFS clients may present for xprtsec=mtls. Use the
   # same file on all nodes. Default: the CAs that issue node certificates.
   # client_ca_file: /etc/p2pnfs/client-ca.crt
+
+# Only for exports whose "sec" lists a Kerberos flavor.
+kerberos:
+  # The keytab with the key of nfs/NAME, where NAME is the host name that clients mount. New keys in
+  # it take effect without a reload. Default: the system's keytab.
+  # keytab: /etc/krb5.keytab
 
 admin:
   # The HTTP address of the admin API and the dashboard. Everything that names paths, clients or

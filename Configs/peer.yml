@@ -167,6 +167,13 @@ tls:
   # same file on all nodes. Default: the CAs that issue node certificates.
   # client_ca_file: /etc/p2pnfs/client-ca.crt
 
+# Only for clients that mount with Kerberos.
+kerberos:
+  # The keytab with the key of nfs/NAME, where NAME is the reverse DNS name of this peer's address.
+  # The peer's user must be able to read it. New keys in it take effect without a reload.
+  # Default: the system's keytab.
+  # keytab: /etc/p2pnfs/krb5.keytab
+
 admin:
   # The HTTP address of the admin API and the dashboard. Everything that names paths, clients or
   # settings needs a token there. Default 127.0.0.1:9701.

@@ -42,6 +42,9 @@ struct CompareCommand: AsyncParsableCommand {
   @Option(help: "The p2pnfsd of another build, which is measured in turn with this one.")
   var otherDaemon: String?
 
+  @Flag(help: "Measure READ and GETATTR with krb5, krb5i and krb5p instead.")
+  var kerberos = false
+
   @Option(help: "The size of the peer's memory cache of decompressed blocks.")
   var memory = ByteCount(256 << 20)
 
@@ -78,7 +81,7 @@ struct CompareCommand: AsyncParsableCommand {
     if only != ["paths"] {
       report.metrics = try await Network.temporary { try await measureLoads(on: $0, progress) }
     }
-    guard isWanted("paths") else { return report }
+    guard isWanted("paths"), !kerberos else { return report }
     try await Network.temporary { network in
       var paths = try ComparePaths(
         root: network.directory, megabytes: pathMegabytes, rounds: rounds, progress)
@@ -92,7 +95,8 @@ struct CompareCommand: AsyncParsableCommand {
     on network: Network, _ progress: ProgressLine
   ) async throws -> [ComparedMetric] {
     let testBed = try await CompareTestBed(
-      on: network, megabytes: megabytes, memoryBytes: memory.bytes, other: otherDaemon, progress)
+      on: network, megabytes: megabytes, memoryBytes: memory.bytes, other: otherDaemon,
+      realm: kerberos ? KerberosRealm(on: network) : nil, progress)
     let verifier = UInt64.random(in: 1...(.max))
     var metrics: [ComparedMetric] = []
     for item in testBed.cases(seconds: seconds) where isWanted(item.key) {

@@ -3,6 +3,8 @@ import Benchmarks
 import Foundation
 import Lab
 import LoadGenerator
+import NFSv4
+import Support
 import Terminal
 
 /// The servers under comparison, and the loads for them. All servers run on one node of a private
@@ -20,6 +22,8 @@ struct CompareTestBed {
   private var builds: [Build] = []
   /// Nil if nfs-ganesha is not available.
   private let ganesha: Daemon?
+  /// The path of a credential cache, if the servers require Kerberos.
+  private let tickets: String?
 
   // MARK: Setup
 
@@ -29,7 +33,8 @@ struct CompareTestBed {
   ///   - memoryBytes: the value of a peer's `cache.memory_bytes`.
   ///   - other: the `p2pnfsd` of another build.
   init(
-    on network: Network, megabytes: Int, memoryBytes: Int, other: String?, _ progress: ProgressLine
+    on network: Network, megabytes: Int, memoryBytes: Int, other: String?, realm: KerberosRealm?,
+    _ progress: ProgressLine
   ) async throws {
     node = try await network.node("bench")
     let cluster = try Cluster(mdsNode: node, nodes: [])
@@ -38,7 +43,9 @@ struct CompareTestBed {
     try Self.makeFiles(root, megabytes: megabytes)
     let settled = ContinuousClock.now + Cluster.settlingTime
     progress.note("Starting servers")
-    ganesha = try await Self.startGanesha(on: node, root: root)
+    try await realm?.add(host: node.name, at: node.address)
+    tickets = try await realm?.tickets(of: "alice", for: [node.name])
+    ganesha = try await Self.startGanesha(on: node, root: root, realm: realm)
     if ganesha == nil {
       progress.note("nfs-ganesha is not available; skipping it. Tools/bench downloads it")
     }
@@ -48,6 +55,11 @@ struct CompareTestBed {
       let mds = cluster.makeMDS("mds\(index)", on: node)
       let peer = cluster.makePeer("peer\(index)", on: node)
       (mds.program, peer.program) = (program, program)
+      if let prefix = realm?.prefix(host: node.name) {
+        (mds.prefix, peer.prefix) = (prefix, prefix)
+        mds.configuration.exports[0].flavors = ["krb5", "krb5i", "krb5p"]
+        mds.configuration.exports[0].servesPrivate = true
+      }
       // The daemons share an address, so each needs its own ports.
       let port = 2100 + 10 * index
       let mdsDaemon = try await mds.start {
@@ -66,6 +78,11 @@ struct CompareTestBed {
       }
       try await eventually("\(peer.name) registers", within: .seconds(60)) {
         try await !mds.status().registeredAddresses.isEmpty
+      }
+      try await eventually("\(peer.name) has reported its keytab") {
+        guard realm != nil else { return true }
+        return try await !mds.command("why", "/export/big", "--client", host).contains(
+          "no usable keytab")
       }
       builds.append(
         Build(name: index == 0 ? "p2pnfs" : "other build", mds: mdsDaemon, peer: peerDaemon))
@@ -87,20 +104,26 @@ struct CompareTestBed {
     }
   }
 
-  private static func startGanesha(on node: Node, root: String) async throws -> Daemon? {
+  private static func startGanesha(on node: Node, root: String, realm: KerberosRealm?) async throws
+    -> Daemon?
+  {
     guard let package = ProcessInfo.processInfo.environment["P2PNFS_GANESHA"] else { return nil }
     let program = package + "/usr/bin/ganesha.nfsd"
     let folder = node.network.directory + "/ganesha"
     try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+    let keytab = realm.map { "Active_krb5 = true; KeytabPath = \"\($0.keytab(of: node.name))\";" }
     let configuration = """
       NFS_CORE_PARAM { Protocols = 4; NFS_Port = 2051; Bind_addr = \(node.address);
         Enable_NLM = false; Enable_RQUOTA = false; Plugins_Dir = "\(package)/plugins";
         Allow_Set_Io_Flusher_Fail = true; }
       NFSV4 { Graceless = true; Minor_Versions = 1, 2; Delegations = false;
-        RecoveryBackend = fs; RecoveryRoot = "\(folder)"; Only_Numeric_Owners = true; }
-      DIRECTORY_SERVICES { Idmapping_Active = false; }
+        RecoveryBackend = fs; RecoveryRoot = "\(folder)"; Only_Numeric_Owners = \(realm == nil); }
+      DIRECTORY_SERVICES { Idmapping_Active = \(realm != nil); DomainName = lab.test; }
+      NFS_KRB5 { PrincipalName = "nfs@\(node.name).lab.test"; CCacheDir = "\(folder)";
+        \(keytab ?? "Active_krb5 = false;") }
       EXPORT { Export_Id = 1; Path = "\(root)"; Pseudo = "/export";
-        Access_Type = RW; Squash = None; SecType = sys; FSAL { Name = VFS; } }
+        Access_Type = RW; Squash = None; SecType = \(realm == nil ? "sys" : "krb5, krb5i, krb5p");
+        FSAL { Name = VFS; } }
       LOG { Default_Log_Level = WARN; }
 
       """
@@ -109,7 +132,7 @@ struct CompareTestBed {
     // nfs-ganesha prints no ready line, so poll until it accepts a connection.
     let ganesha = try await Daemon.start(
       "ganesha", on: node,
-      command: [
+      command: (realm?.prefix(host: node.name) ?? []) + [
         "sh", "-c",
         "echo ready role=ganesha nfs=\(node.address):2051; exec '\(program)' -F"
           + " -L \(folder)/log -f \(folder)/ganesha.conf -p \(folder)/pid",
@@ -157,6 +180,20 @@ struct CompareTestBed {
       // nfs-ganesha offers no layouts on this file system, so compare with its plain OPEN.
       let all = contestants(way(kind), ganesha: way(kind == .openLayout ? .open : kind))
       return ComparisonCase(key, title, .turnsPerSecond, contestants: all)
+    }
+    if let tickets {
+      return SecurityFlavor.allCases.flatMap { flavor -> [ComparisonCase] in
+        guard let service = flavor.service else { return [] }
+        return [
+          read("\(flavor)-ds-read", "Peer, 1 MiB READs, \(flavor)", .bytesPerSecond, .layout),
+          read("\(flavor)-mds-read", "MDS, 1 MiB READs, \(flavor)", .bytesPerSecond, .direct),
+          meta("\(flavor)-getattr", "MDS, GETATTR, \(flavor)", .getattr),
+        ].map { item in
+          var item = item
+          item.kerberos = (KerberosRealm.service(node.name), tickets, service)
+          return item
+        }
+      }
     }
     return [
       read("ds-read-1m", "Peer, 1 MiB sequential READs from RAM", .bytesPerSecond, .layout),

@@ -1,11 +1,12 @@
+import Availability
 import BlockCache
 import ClusterWire
-import Availability
 import GossipCipher
 import Membership
 import NFSState
 import NFSv4
 import NIOCore
+import ONCRPC
 import Settings
 import Support
 import XDR
@@ -55,6 +56,21 @@ enum FormatTargets {
       }
     }
     return isValid
+  }
+
+  /// The input is one of the structures of RPCSEC_GSS, a principal or a stored intent.
+  static func kerberos(_ input: [UInt8]) throws -> Bool {
+    func decodes<Value: XDRCodable>(_ type: Value.Type) throws -> Bool {
+      guard let encoded = try? Value(xdr: ByteBuffer(bytes: input)).xdr else { return false }
+      guard try Value(xdr: encoded).xdr == encoded else {
+        throw FuzzError("a \(type) changed when it was encoded and decoded")
+      }
+      return true
+    }
+    return try [
+      decodes(RpcGssCred.self), decodes(RpcGssInitArg.self), decodes(RpcGssInitRes.self),
+      decodes(KerberosPrincipal.self), decodes(IntentRecord.self),
+    ].contains(true)
   }
 
   /// The input is an encoded directory object.

@@ -49,6 +49,8 @@ struct FuzzCluster {
         - {path: \(directory)/ro, pseudo: /ro, \(open)}
         - {path: \(directory)/rw, pseudo: /rw, access: rw, \(open)}
         - {path: \(directory)/meta, pseudo: /meta, serve: {metadata: true}, \(open)}
+        - {path: \(directory)/ro, pseudo: /krb5, sec: krb5, \(open)}
+      kerberos: {keytab: \(directory)/absent}
       """)
     try Self.start(
       """

@@ -28,6 +28,7 @@ struct FuzzError: Error, CustomStringConvertible {
     case "blocks": try DaemonTarget(.blocks, in: scratch).run
     case "gossip": FormatTargets.gossip
     case "directory": FormatTargets.directory
+    case "kerberos": FormatTargets.kerberos
     case "encoding": FormatTargets.encoding
     case "segment": FormatTargets.segment
     case "configuration": FormatTargets.configuration

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Installs the distribution's packages. Part of common.sh.
 
-build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev pkg-config)
+build_packages=(liblz4-dev libxxhash-dev libsqlite3-dev libkrb5-dev libnfsidmap-dev pkg-config)
 network_packages=(user-mode-linux busybox-static iproute2 mount nftables util-linux procps)
 file_system_packages=(attr bindfs btrfs-progs e2fsprogs erofs-utils genisoimage squashfs-tools
   squashfuse xfsprogs)
@@ -9,6 +9,7 @@ work_packages=(fio gcc git libc6-dev make rsync sqlite3)
 script_packages=(curl openssl perl python3 python3-pip systemd)
 capture_packages=(tshark)
 failover_packages=(etcd-client etcd-server keepalived)
+kerberos_packages=(krb5-admin-server krb5-kdc krb5-user nfs-common)
 browser_packages=(chromium)
 
 has_apt() { command -v apt-get >/dev/null && command -v dpkg-query >/dev/null; }
@@ -68,9 +69,10 @@ need_packages() {
 need_headers() {
   local header
   ! has_apt || return 0
-  for header in lz4.h xxhash.h sqlite3.h; do
+  for header in lz4.h xxhash.h sqlite3.h krb5.h nfsidmap.h; do
     [ -e "/usr/include/$header" ] || [ -e "/usr/local/include/$header" ] ||
-      die "$header is missing. Install the development files of LZ4, xxHash and SQLite, for example with:
-  sudo dnf install lz4-devel xxhash-devel sqlite-devel"
+      die "$header is missing. Install the development files of LZ4, xxHash, SQLite, MIT Kerberos
+and libnfsidmap, for example with:
+  sudo dnf install lz4-devel xxhash-devel sqlite-devel krb5-devel libnfsidmap-devel"
   done
 }

@@ -21,6 +21,9 @@ struct DoctorCommand: AsyncParsableCommand {
       server, tests TCP and UDP to other members, and has them connect back to this node's \
       advertised addresses. If the daemon is running, its current problems are listed too.
 
+      Where an export uses Kerberos, it checks rpc.gssd, the keytabs, reverse DNS, the ID domain \
+      and the clock skew. If a Kerberos mount fails, name its server with --server.
+
       Faults are marked BAD and printed last. The exit status is 1 if there is one.
       """)
 
@@ -31,6 +34,12 @@ struct DoctorCommand: AsyncParsableCommand {
   var config: String?
 
   @OptionGroup var node: NodeOption
+
+  @Option(
+    help: ArgumentHelp(
+      "Also check the Kerberos set-up against this MDS, even if it is not mounted.",
+      valueName: "HOST[:PORT]"))
+  var server: String?
 
   @Flag(help: "With --config, skip the 64 MiB write test of the cache disk.")
   var noDisk = false
@@ -78,7 +87,7 @@ struct DoctorCommand: AsyncParsableCommand {
         daemonIsRunning: status != nil || refusal != nil)
     }
     if case .mds(let server)? = settings {
-      findings += await FailoverCheck.findings(server)
+      findings += await FailoverCheck.findings(server) + KerberosCheck.findings(server)
     }
     // A standby's NFS port is closed.
     if status?.role != "standby" {
@@ -107,8 +116,15 @@ struct DoctorCommand: AsyncParsableCommand {
     let configurations = try loadConfigurations()
     var findings: [Finding] = []
     // A metadata server needs no client.
-    if configurations.isEmpty || configurations.contains(where: { $0.values["role"] != "mds" }) {
+    if configurations.isEmpty || server != nil
+      || configurations.contains(where: { $0.values["role"] != "mds" })
+    {
       findings += KernelCheck.findings(.this) + ClientCheck.findings(.this)
+      let peer = configurations.lazy.compactMap {
+        if case .peer(let peer) = $0 { peer } else { nil }
+      }.first
+      let servers = server.map { [Endpoint($0) ?? Endpoint(host: $0, port: 2049)] } ?? []
+      findings += await KerberosCheck.findings(.this, peer: peer, servers: servers)
     }
     findings += await MountCheck.findings(.this)
     findings += NetworkCheck.findings(.this) + ClockCheck.findings()

@@ -1,5 +1,5 @@
 /// A degraded state that an operator should know about: what is wrong, where, and what to do.
-public struct Problem: Codable, Hashable, Sendable, CustomStringConvertible {
+public struct Problem: Error, Codable, Hashable, Sendable, CustomStringConvertible {
   /// A class of problem. Declare each kind as a static member next to the code that detects it,
   /// and list it under "Problems" in docs/reference/problems.md.
   public struct Kind: Hashable, Sendable {

@@ -97,6 +97,20 @@ public struct ClientStatus: Codable, Sendable {
     }
   }
 
+  /// What a client needs to check its Kerberos set-up.
+  public struct Kerberos: Codable, Sendable {
+    /// The server's ID domain, if it is known.
+    public var domain: String?
+    /// The server's clock, in seconds since 1970.
+    public var time: Double
+    /// The faults of the server's own keytab, without their details.
+    public var problems: [Problem]
+
+    public init(domain: String?, time: Double, problems: [Problem] = []) {
+      (self.domain, self.time, self.problems) = (domain, time, problems)
+    }
+  }
+
   /// The maximum number of data servers, and of problems.
   public static let entryLimit = 16
 
@@ -108,6 +122,8 @@ public struct ClientStatus: Codable, Sendable {
   public var problems: [Problem]
   /// All exports that admit the caller; nil if they would take more than half of a message.
   public var exports: [Export]?
+  /// Nil unless one of these exports has a Kerberos flavor.
+  public var kerberos: Kerberos?
 
   public init(
     offersLayouts: Bool, dataServers: [HostPort], problems: [Problem], exports: [Export] = []

@@ -17,7 +17,8 @@ import VFS
 ///
 /// The export must admit the member's address. That is enough for a public file or directory. A
 /// private one also needs `serve.private`, and an admission of that member to its permission class.
-/// For a file, a grant to a client of that member or a `warm` job is enough too.
+/// For a file, a grant to a client of that member or a `warm` job is enough too. In an export that
+/// requires Kerberos, only a grant is.
 final class BlockAccess: Sendable {
   private struct Admission: Hashable {
     let member: MemberID
@@ -125,7 +126,8 @@ final class BlockAccess: Sendable {
       return .everyone
     }
     let listed = distributed.permissionClass(of: wanted)
-    let admitted = try rules.classes(of: object).map(\.id).filter { isAdmitted(member, to: $0) }
+    let classes = object.requiresKerberos ? [] : try rules.classes(of: object)
+    let admitted = classes.map(\.id).filter { isAdmitted(member, to: $0) }
     // A file with hard links can be in several classes. It stays listed under the first.
     if let id = admitted.first(where: { $0 == listed ?? $0 }) {
       if listed == nil { try rules.recordDistributed(wanted, of: object, to: .admitted(to: id)) }
@@ -136,6 +138,7 @@ final class BlockAccess: Sendable {
       operations.withState { $0.delegations.stateid(on: handle, heldBy: peer.clientid) != nil }
     }
     if isGranted != true, admitted.isEmpty {
+      guard !object.requiresKerberos else { throw .NFS4ERR_ACCESS }
       let isWarming = state.withLock { $0.isWarming }
       guard let hasJob = isWarming(member, handle) else { throw .NFS4ERR_DELAY }
       guard hasJob else { throw .NFS4ERR_ACCESS }
@@ -211,7 +214,7 @@ final class BlockAccess: Sendable {
     guard let file = ExchangedFile(wire) else { return PERMIT1reply(.PERMIT1_REFUSED) }
     var reply = PERMIT1reply(.PERMIT1_UNDECIDED)
     do throws(OriginFailure) {
-      let requester = Caller(principal: .none, address: address)
+      let requester = Caller.server(for: address)
       switch try admit(file, member: arguments.member, caller: requester, isPatient: false) {
       case .everyone: return PERMIT1reply(.PERMIT1_PUBLIC)
       case .admitted(let id): reply = PERMIT1reply(permit(id), permissionClass: id)
@@ -220,7 +223,7 @@ final class BlockAccess: Sendable {
     } catch {
       return PERMIT1reply(error == .refused ? .PERMIT1_REFUSED : .PERMIT1_UNDECIDED)
     }
-    let local = Caller(principal: .none, address: host)
+    let local = Caller.server(for: host)
     if reply.result.isGranted || distributed.wasAdmitted(uploader, to: reply.permissionClass)
       || (try? admit(file, member: uploader, caller: local, isPatient: false)) != nil
     {

@@ -318,7 +318,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
 
   private func send(_ token: ExchangeToken, _ index: UInt32) {
     guard let (call, request) = take(token) else { return sent(token, bytes: 0) }
-    let caller = Caller(principal: .none, address: call.connection.remoteHost)
+    let caller = Caller.server(for: call.connection.remoteHost)
     let promise = call.connection.eventLoop.makePromise(of: Void.self)
     do throws(BlockExport<Tree>.Failure) {
       try access?.admit(request.file, member: call.member, caller: caller)

@@ -106,20 +106,20 @@ final class CompoundRunner: Sendable {
         self.open(call, caller, on: connection, waited: waited + step)
       }
     case .garbage:
-      connection.reply(xid: call.xid, .garbageArgs)
+      connection.reply(to: call, .garbageArgs)
     case .reply(let results):
-      connection.reply(xid: call.xid, .success, results: results)
+      connection.reply(to: call, .success, results: results)
     case .run(let opened):
       guard var work = operations.begin(opened) else {
-        return connection.reply(xid: call.xid, .systemErr)
+        return connection.reply(to: call, .systemErr)
       }
       // Data read inline is sent while it is in the CPU cache, and the next READ reuses the buffer.
       // In a large batch of READs, worker threads handle the later ones in parallel.
       if operations.advanceInline(&work, readsLarge: connection.isWithinTurn) {
-        return finish(&work, call.xid, connection)
+        return finish(&work, call, connection)
       }
       var job = Job(
-        work: work, xid: call.xid, connection: connection,
+        work: work, call: call, connection: connection,
         deadline: NIODeadline.now() + DelayedRequests<Job>.timeout)
       guard caller.member == nil else { return submit(job) }
       jobCount.add(1, ordering: .sequentiallyConsistent)
@@ -132,7 +132,7 @@ final class CompoundRunner: Sendable {
   /// A running COMPOUND and the destination of its reply.
   private struct Job: Sendable {
     var work: MetadataOperations<PosixTree>.Work
-    let xid: UInt32
+    let call: RPCCall
     let connection: RPCConnection
     /// The time until which it may wait for recalls and leases.
     var deadline: NIODeadline
@@ -197,35 +197,40 @@ final class CompoundRunner: Sendable {
   }
 
   private func finish(_ job: inout Job) {
-    finish(&job.work, job.xid, job.connection)
+    finish(&job.work, job.call, job.connection)
     guard job.work.run.caller.member == nil else { return }
     jobCount.subtract(1, ordering: .sequentiallyConsistent)
   }
 
   private func finish(
-    _ work: inout MetadataOperations<PosixTree>.Work, _ xid: UInt32, _ connection: RPCConnection
+    _ work: inout MetadataOperations<PosixTree>.Work, _ call: RPCCall, _ connection: RPCConnection
   ) {
     operations.dropIfGone(work)
     var results = operations.close(&work)
     sharing.record(work)
     guard let server = work.registeredServer else {
-      return reply(&results, to: xid, on: connection)
+      return reply(&results, to: call, on: connection)
     }
     diagnostics.peerRegistered(on: connection)
-    prober.registered(server) { [results] in connection.reply(xid: xid, .success, results: results)
+    prober.registered(server) { [results] in connection.reply(to: call, .success, results: results)
     }
   }
 
   /// - Parameter results: must be the only reference, so that a large READ's buffer can be reused.
-  private func reply(_ results: inout [ByteBuffer], to xid: UInt32, on connection: RPCConnection) {
+  private func reply(_ results: inout [ByteBuffer], to call: RPCCall, on connection: RPCConnection)
+  {
     let buffers = operations.buffers
     guard let index = results.firstIndex(where: { buffers.isOwn($0) }) else {
-      return connection.reply(xid: xid, .success, results: results)
+      return connection.reply(to: call, .success, results: results)
     }
     let loop = connection.eventLoop
     let sent = loop.makePromise(of: Void.self)
-    connection.reply(xid: xid, .success, results: results, promise: sent)
-    if loop.inEventLoop, connection.unsentBytes == 0 { return buffers.takeBack(&results[index]) }
+    connection.reply(to: call, .success, results: results, promise: sent)
+    // With krb5i and krb5p, another thread still reads the buffer.
+    let isWrapped = (call.protection?.principal.service ?? .RPC_GSS_SVC_NONE) != .RPC_GSS_SVC_NONE
+    if !isWrapped, loop.inEventLoop, connection.unsentBytes == 0 {
+      return buffers.takeBack(&results[index])
+    }
     let held = TableLock(results.remove(at: index))
     sent.futureResult.whenComplete { _ in
       // Defer this, because the sender holds a reference until it returns.

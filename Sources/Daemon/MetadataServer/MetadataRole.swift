@@ -1,6 +1,7 @@
 import AdminServer
 import ClusterRPC
 import Glibc
+import Kerberos
 import Logging
 import NFSServer
 import NFSSessions
@@ -118,10 +119,13 @@ public struct MetadataRole: Service {
       stateDirectory: settings.stateDirectory, signingKey: tree.blockSigner.publicKey,
       logger: logger)
     let localities = TableLock(settings.localities)
+    let kerberos = GSSServer(
+      program: NFS4.program, keytab: settings.kerberos.keytab, problems: problems)
+    applyFlavors(of: settings, to: kerberos)
     let service = MetadataService(
       tree: tree, policy: policy(localities), identity: identity(tree), reclaims: reclaims,
       intents: leadership?.intents, sessionLimits: SessionLimits(clients: settings.limits.clients),
-      security: credentials, authority: authority,
+      security: credentials, kerberos: kerberos, authority: authority,
       cluster: (memberID, nodeLocality),
       placement: settings.placement.policy, pool: pool, threads: threads, copying: copying,
       clock: clock, loop: group.next(), manifests: manifests, metrics: metrics, problems: problems,
@@ -131,8 +135,7 @@ public struct MetadataRole: Service {
       listener = try await RPCListener.bind(
         host: settings.listen.host, port: settings.listen.port, group: group, service: service,
         limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
-        problems: problems,
-        security: credentials, logger: logger)
+        problems: problems, security: credentials, kerberos: kerberos, logger: logger)
     } catch {
       throw StartError.listen(settings.listen, error)
     }
@@ -156,7 +159,8 @@ public struct MetadataRole: Service {
     let applied = Mutex(settings.exports)
     live.onReload(of: ["exports"]) { settings, isChanged in
       guard case .mds(let settings) = settings else { return }
-      tree.groups.invalidate()
+      tree.accounts.invalidate()
+      applyFlavors(of: settings, to: kerberos)
       let exports = settings.exports.map(ExportDefinition.init)
       service.operations.fileSystem.monitor.retireReplacedMounts()
       guard isChanged || !service.operations.fileSystem.registry.serves(exports) else { return }
@@ -179,6 +183,8 @@ public struct MetadataRole: Service {
       cluster.tick()
       certificate.tick()
       authority.tick()
+      kerberos.keys.tick()
+      kerberos.expire()
       if status.health() == .healthy { onBeat() }
     }
     // Stores what the next leader would otherwise lack. It runs before a planned handover.
@@ -212,6 +218,20 @@ public struct MetadataRole: Service {
     manifests?.close()
     try? await pool.shutdownGracefully()
     try? await group.shutdownGracefully()
+  }
+
+  /// Enables Kerberos only if it is configured. Linux uses it whenever a server accepts it, which
+  /// would make mounts with `sec=sys` depend on the KDC.
+  private func applyFlavors(of settings: MetadataServerSettings, to kerberos: GSSServer) {
+    if settings.usesKerberos || settings.kerberos.keytab != nil { kerberos.enable() }
+    kerberos.keys.isRequired = settings.usesKerberos
+    kerberos.keys.tick()
+    if settings.usesKerberos { IDMap.loadInBackground() }
+    for export in settings.exports where export.serve.metadata && !export.flavors.contains(.sys) {
+      logger.notice(
+        "serve.metadata has no effect on an export that requires Kerberos",
+        metadata: ["export": "\(export.pseudo)"])
+    }
   }
 
   /// The number of threads per export for asynchronous copies, enough to keep a disk busy.
@@ -315,7 +335,8 @@ extension ExportDefinition {
     isWriter = { export.access(ofClient: $0) == .readWrite }
     isSecure = export.isSecure
     transports = export.transports
-    servesMetadata = serve.metadata
+    flavors = export.flavors
+    servesMetadata = serve.metadata && !requiresKerberos
     servesPrivateFiles = serve.privateFiles
     checksEachFile = serve.checksEachFile
     let clients = export.clients.map(\.cidr)

@@ -1,9 +1,10 @@
-import PosixVFS
 import ClusterRPC
+import Kerberos
 import NFSServer
 import NFSv4
 import ONCRPC
 import Placement
+import PosixVFS
 import RPC
 import Settings
 import Telemetry
@@ -29,7 +30,7 @@ extension MetadataService {
         else { return nil }
         return HostPort(host: "\(targetHost)", port: Int(target.port))
       }
-    let status = ClientStatus(
+    var status = ClientStatus(
       offersLayouts: operations.policy.grantsLayouts, dataServers: dataServers,
       problems: problems.active.filter { $0.mentions(host: "\(host)") },
       exports: exports.map {
@@ -37,6 +38,11 @@ extension MetadataService {
           path: $0.pseudo, isWritable: $0.isWritable && $0.isWriter(address),
           servesMetadata: $0.servesMetadata)
       })
+    if exports.contains(where: { $0.flavors.contains { $0 != .sys } }) {
+      status.kerberos = .init(
+        domain: IDMap.loadedDomain, time: EventLog.wallClock(),
+        problems: kerberos.keys.fault.map { [$0.redacted] } ?? [])
+    }
     connection.reply(xid: call.xid, .success, results: status.results)
   }
 }

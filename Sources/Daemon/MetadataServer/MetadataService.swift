@@ -1,8 +1,8 @@
-import PosixVFS
 import ClusterNode
 import ClusterRPC
 import ClusterWire
 import Dispatch
+import Kerberos
 import Logging
 import NFSServer
 import NFSSessions
@@ -12,6 +12,7 @@ import NIOCore
 import NIOPosix
 import ONCRPC
 import Placement
+import PosixVFS
 import RPC
 import Settings
 import Support
@@ -39,6 +40,7 @@ final class MetadataService: RPCService {
   let prober: DataServerProber
   let diagnostics: ClientDiagnostics
   let authority: NodeAuthority
+  let kerberos: GSSServer
   let clientConnections: ConnectionHandover
   private let members: BlockCalls
   private let peers: PeerDirectory
@@ -58,7 +60,7 @@ final class MetadataService: RPCService {
   init(
     tree: Tree, policy: MetadataPolicy, identity: ServerIdentity, reclaims: any RecoveryStore,
     intents: (any IntentStore)? = nil, sessionLimits: SessionLimits = SessionLimits(),
-    security: any ConnectionSecurity, authority: NodeAuthority,
+    security: any ConnectionSecurity, kerberos: GSSServer, authority: NodeAuthority,
     cluster: (member: MemberID, locality: Locality), placement: Policy, pool: NIOThreadPool,
     threads: ExportThreads, copying: ExportThreads, clock: MonotonicClock, loop: any EventLoop,
     manifests: ManifestStore? = nil, metrics: MetricRegistry, problems: ProblemTracker,
@@ -131,7 +133,7 @@ final class MetadataService: RPCService {
       operations: operations, origin: origin, blocks: blocks, peers: peers, recovery: recovery,
       threads: threads, pool: pool, connections: connections, clients: clients, prober: prober,
       diagnostics: diagnostics, clock: clock, problems: problems, logger: logger)
-    self.authority = authority
+    (self.authority, self.kerberos) = (authority, kerberos)
     self.connections = connections
     clientConnections = ConnectionHandover(connections, metrics: metrics, logger: logger)
     self.threads = threads
@@ -269,7 +271,7 @@ final class MetadataService: RPCService {
   private func admit(_ call: RPCCall, on connection: RPCConnection) {
     guard connection.identity.member != nil,
       var caller = connections.relayedClient(on: connection.id),
-      let principal = try? connection.authenticator.principal(for: call.cred)
+      let principal = try? call.principal()
     else { return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK)) }
     guard let arguments = try? ADMIT1args(xdr: call.arguments), let access = origin.access else {
       return connection.reply(xid: call.xid, .garbageArgs)
@@ -287,16 +289,15 @@ final class MetadataService: RPCService {
 
   private func receivedNFS(_ call: RPCCall, on connection: RPCConnection) {
     guard call.vers == NFS4.version else {
-      return connection.reply(
-        xid: call.xid, .progMismatch(low: NFS4.version, high: NFS4.version))
+      return connection.reply(to: call, .progMismatch(low: NFS4.version, high: NFS4.version))
     }
     switch call.proc {
     case NFS4.PROC_NULL:
-      connection.reply(xid: call.xid, .success)
+      connection.reply(to: call, .success)
     case NFS4.PROC_COMPOUND:
       let principal: RPCPrincipal
       do throws(AuthStat) {
-        principal = try connection.authenticator.principal(for: call.cred)
+        principal = try call.principal()
       } catch {
         return connection.reply(xid: call.xid, .authError(error))
       }
@@ -312,7 +313,7 @@ final class MetadataService: RPCService {
         transport: connection.identity.transport)
       runner.start(call, caller, on: connection)
     default:
-      connection.reply(xid: call.xid, .procUnavail)
+      connection.reply(to: call, .procUnavail)
     }
   }
 }
@@ -355,6 +356,9 @@ extension MetadataService: MetadataEvents {
       return
     }
     diagnostics.mounted(by: caller.address)
+    if caller.flavor != .sys {
+      problems.resolve(.kerberosNotUsed, subject: "client \(caller.addressText)")
+    }
     logger.audit(.mount, by: caller, object: "export \(path)")
   }
 
@@ -369,6 +373,12 @@ extension MetadataService: MetadataEvents {
 
   func refusedUnprivileged(_ caller: Caller) {
     problems.reportUnprivileged(caller, using: "another client's session")
+  }
+
+  func lacksKerberos(_ caller: Caller) {
+    // Without a usable keytab here, no client can use Kerberos.
+    guard kerberos.keys.isUsable else { return }
+    problems.report(Problem(.kerberosNotUsed, subject: "client \(caller.addressText)"))
   }
 
   func dataServerRegistered(on connection: ConnectionID, gossip: Netaddr4) {
@@ -404,7 +414,7 @@ extension MetadataService {
     let parts: [[TableSize]] = [
       sessions.withTable { $0.tableSizes }, operations.tableSizes, operations.fileSystem.tableSizes,
       origin.tableSizes, authority.tableSizes, callbacks.tableSizes, threads.tableSizes,
-      peers.gossip?.tableSizes ?? [], sessions.traffic.tableSizes,
+      peers.gossip?.tableSizes ?? [], sessions.traffic.tableSizes, kerberos.tableSizes,
     ]
     return local + parts.joined()
   }

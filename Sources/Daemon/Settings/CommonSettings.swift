@@ -52,6 +52,17 @@ public struct GossipSettings: Hashable, Sendable {
   }
 }
 
+/// The settings for clients that mount with Kerberos.
+public struct KerberosSettings: Hashable, Sendable {
+  /// The path of the keytab; nil for the system's.
+  public var keytab: String?
+
+  init(in root: Section) {
+    keytab = root.section("kerberos", keys: ["keytab"])
+      .optional("keytab", .absolutePath("the absolute path of a keytab, such as /etc/krb5.keytab"))
+  }
+}
+
 /// The format of log messages on standard error.
 public enum LogFormat: String, CaseIterable, Hashable, Sendable {
   /// One human-readable line per message.

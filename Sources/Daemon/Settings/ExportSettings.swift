@@ -53,6 +53,8 @@ public struct ExportSettings: Hashable, Sendable {
   public var isSecure: Bool
   /// The transport security modes that clients may use (key `xprtsec`); all three by default.
   public var transports: [TransportSecurity]
+  /// The security flavors that clients may use, best first (key `sec`); only `sys` by default.
+  public var flavors: [SecurityFlavor]
   /// Which requests are mapped to the anonymous user, `root` by default.
   public var squash: Squash
   /// The user ID of squashed and unauthenticated requests; 65534 by default.
@@ -70,7 +72,7 @@ public struct ExportSettings: Hashable, Sendable {
 
   static let keys = [
     "path", "pseudo", "access", "clients", "secure", "squash", "anonuid", "anongid", "manage_gids",
-    "write_delegations", "atime", "xprtsec", "serve",
+    "write_delegations", "atime", "xprtsec", "sec", "serve",
   ]
 
   /// Whether a client with this address may use the export.
@@ -104,6 +106,7 @@ public struct ExportSettings: Hashable, Sendable {
     transports =
       section.list("xprtsec", Kind<TransportSecurity>.word(), orOne: true)
       ?? TransportSecurity.allCases
+    flavors = section.list("sec", Kind<SecurityFlavor>.word(), orOne: true, limit: 4) ?? [.sys]
     squash = section.optional("squash", .word()) ?? .root
     // To the kernel, 2^32 - 1 means "leave the ID unchanged".
     let ids = 0...Int(UInt32.max - 1)

@@ -54,6 +54,8 @@ public struct MetadataServerSettings: Hashable, Sendable {
   public var gossip: GossipSettings
   /// The source of this node's certificate.
   public var tls: TLSSettings
+  /// The keytab for clients that mount with Kerberos.
+  public var kerberos: KerberosSettings
   /// The admin API settings.
   public var admin: AdminSettings
   /// Limits on the resources that clients can use.
@@ -66,7 +68,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
   static let keys = [
     "role", "listen", "advertise", "exports", "state_dir", "lease_seconds", "layouts", "placement",
     "locality", "localities", "peer_addresses", "failover",
-    "gossip", "tls", "admin", "limits", "log_level", "log_format",
+    "gossip", "tls", "kerberos", "admin", "limits", "log_level", "log_format",
   ]
 
   init(_ root: Section) {
@@ -102,6 +104,7 @@ public struct MetadataServerSettings: Hashable, Sendable {
         return section.required("cidr", .cidr).map { Locality(cidr: $0, locality: locality) }
       }
     gossip = GossipSettings(root.section("gossip", keys: ["listen", "key_file", "preset"]))
+    kerberos = KerberosSettings(in: root)
     tls = TLSSettings(root.section("tls", keys: TLSSettings.serverKeys))
     admin = AdminSettings(root.section("admin", keys: AdminSettings.keys))
     root.checkPorts(listen, admin)
@@ -137,12 +140,16 @@ public struct MetadataServerSettings: Hashable, Sendable {
       ("locality", locality != other.locality), ("localities", localities != other.localities),
       ("peer_addresses", peerAddresses != other.peerAddresses),
       ("gossip", gossip != other.gossip), ("tls", tls != other.tls),
+      ("kerberos", kerberos != other.kerberos),
       ("admin", admin != other.admin),
       ("limits", limits != other.limits), ("log_level", logLevel != other.logLevel),
       ("log_format", logFormat != other.logFormat),
     ]
     return keys.filter(\.1).map(\.0)
   }
+
+  /// Whether any export lists a Kerberos flavor.
+  public var usesKerberos: Bool { exports.contains { $0.flavors.contains { $0 != .sys } } }
 
   /// Reports exports with `serve.metadata` whose clients cannot be referred to peers.
   private func checkMetadataExports(_ exportSections: [Section], hasPeers: Bool) {

@@ -29,6 +29,7 @@ extension MetadataServerSettings {
     values.merge(admin.values) { $1 }
     values.add(locality, under: "locality")
     values.add(tls.files)
+    values["kerberos.keytab"] = kerberos.keytab
     values["tls.join"] = "\(tls.allowsJoining)"
     values["tls.certificate_lifetime"] = "\(tls.lifetime.components.seconds)s"
     values["tls.names"] = list(tls.names)
@@ -49,6 +50,7 @@ extension MetadataServerSettings {
       values["\(key).clients"] = list(export.clients)
       values["\(key).secure"] = "\(export.isSecure)"
       values["\(key).xprtsec"] = list(export.transports.map(\.rawValue))
+      values["\(key).sec"] = list(export.flavors.map(\.rawValue))
       values["\(key).anonuid"] = "\(export.anonymousUID)"
       values["\(key).anongid"] = "\(export.anonymousGID)"
       values["\(key).manage_gids"] = "\(export.managesGroups)"
@@ -94,6 +96,7 @@ extension PeerSettings {
     values.merge(admin.values) { $1 }
     values.add(locality, under: "locality")
     values.add(tls.files)
+    values["kerberos.keytab"] = kerberos.keytab
     return values.compactMapValues { $0 }
   }
 }

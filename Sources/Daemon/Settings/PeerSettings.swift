@@ -57,6 +57,8 @@ public struct PeerSettings: Hashable, Sendable {
   public var keyFile: String? { gossip.keyFile }
   /// The source of this node's certificate.
   public var tls: TLSSettings
+  /// The keytab for clients that mount with Kerberos.
+  public var kerberos: KerberosSettings
   /// The admin API settings.
   public var admin: AdminSettings
   /// The minimum severity that is logged, `notice` by default.
@@ -66,7 +68,7 @@ public struct PeerSettings: Hashable, Sendable {
 
   static let keys = [
     "role", "mds", "listen", "advertise", "serve", "cache", "placement", "locality", "limits",
-    "gossip", "tls", "admin", "log_level", "log_format",
+    "gossip", "tls", "kerberos", "admin", "log_level", "log_format",
   ]
 
   init(_ root: Section) {
@@ -88,6 +90,7 @@ public struct PeerSettings: Hashable, Sendable {
     limits = Limits(root.section("limits", keys: Limits.keys))
     let gossip = root.section("gossip", keys: ["listen", "seeds", "key_file", "preset"])
     self.gossip = GossipSettings(gossip)
+    kerberos = KerberosSettings(in: root)
     tls = TLSSettings(root.section("tls", keys: TLSSettings.peerKeys))
     if !gossip.has("key_file"), !tls.hasSiteCertificate {
       gossip.missing("key_file", GossipSettings.keyFileExpected)
@@ -106,7 +109,8 @@ public struct PeerSettings: Hashable, Sendable {
       ("cache", cache != other.cache), ("placement", placement.values != other.placement.values),
       ("locality", locality != other.locality),
       ("limits", limits != other.limits), ("gossip", gossip != other.gossip),
-      ("tls", tls != other.tls), ("admin", admin != other.admin),
+      ("tls", tls != other.tls), ("kerberos", kerberos != other.kerberos),
+      ("admin", admin != other.admin),
       ("log_level", logLevel != other.logLevel),
       ("log_format", logFormat != other.logFormat),
     ]

@@ -25,6 +25,10 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var allowsLargeRead = false
   /// Whether the export of the current filehandle no longer admits the caller.
   var isExcluded = false
+  /// Whether that export would admit the caller with another flavor: see `mayIgnoreFlavor`.
+  var hasWrongFlavor = false
+  /// Whether PUTROOTFH has set the current filehandle.
+  var isAtRoot = false
   /// Whether this COMPOUND has just opened the current file read-only.
   var isOpenedToRead = false
   /// Whether `mdsthreshold` told the client to read the file from the MDS until it closes it. See
@@ -73,6 +77,7 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
     currentStateid = nil
     referral = nil
     isExcluded = false
+    (hasWrongFlavor, isAtRoot) = (false, false)
     isOpenedToRead = false
     isReadHere = false
   }

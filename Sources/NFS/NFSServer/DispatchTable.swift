@@ -118,6 +118,12 @@ extension MetadataOperations {
       try check([])
       try run.refuse(opnum)
     }
+    // PUTFH and similar operations fail, unless the next operation accepts any flavor.
+    if context.hasWrongFlavor, opnum.setsFilehandle, !run.isLastOperation,
+      let next = run.decoder.nextUInt32.flatMap(NfsOpnum4.init), !mayIgnoreFlavor(next, context)
+    {
+      throw OperationFailure(.NFS4ERR_WRONGSEC)
+    }
 
     @inline(__always)
     func check(_ flags: OperationFlags) throws(OperationFailure) {
@@ -128,6 +134,9 @@ extension MetadataOperations {
       // A relayed client must not gain the rights of the member whose connection it uses.
       if opnum.isPeerExtension, context.isRelayed != (opnum == .OP_PROXY_REOPEN) {
         try run.refuse(opnum, .NFS4ERR_PERM)
+      }
+      if context.hasWrongFlavor, !mayIgnoreFlavor(opnum, context) {
+        try run.refuse(opnum, .NFS4ERR_WRONGSEC)
       }
       guard context.isExcluded, !flags.contains(.allowedIfExcluded) else { return }
       try run.refuse(opnum, flags.contains(.staleIfExcluded) ? .NFS4ERR_STALE : .NFS4ERR_ACCESS)

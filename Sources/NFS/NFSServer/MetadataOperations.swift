@@ -41,6 +41,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// The buffer pool for large READs. Return each buffer once its reply is sent.
   public let buffers: ReplyBuffers
   let earlyReaders = TableLock(EarlyReaders())
+  let kerberosReaders = KerberosReaders()
   /// The optional parts of the file system.
   let capabilities: FileSystemCapabilities<FileSystem.Object, FileSystem.OpenFile>
   /// The export rules for peers and delegations.
@@ -273,6 +274,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   public func expireCaches(now: Instant) {
     listings.withLock { $0.expire(now: now) }
     selector.expireRankings(now: now)
+    kerberosReaders.expire(now: now)
   }
 
   /// The table sizes (docs/design/state.md).
@@ -283,6 +285,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       TableSize("rankings", selector.rankingCount),
       TableSize("referrals", referrer.count),
       TableSize("early_readers", earlyReaders.withLock { $0.count }),
+      TableSize("kerberos_readers", kerberosReaders.count),
       TableSize("kept_files", keptFiles.count),
       TableSize("file_offers", keptFiles.offerCount),
     ]

@@ -76,6 +76,18 @@ public final class PosixObject: FileObject {
     return file.export.definition.servesMetadata
   }
 
+  /// The `sec` option of the object's export.
+  public var flavors: [SecurityFlavor] {
+    guard case .file(let file) = backing else { return [.sys] }
+    return file.export.definition.flavors
+  }
+
+  /// See `ExportDefinition.requiresKerberos`.
+  public var requiresKerberos: Bool {
+    guard case .file(let file) = backing else { return false }
+    return file.export.requiresKerberos
+  }
+
   /// Whether the object is in an export with `serve.private`.
   public var servesPrivateFiles: Bool {
     guard case .file(let file) = backing else { return false }

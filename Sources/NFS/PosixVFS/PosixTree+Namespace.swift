@@ -146,6 +146,16 @@ extension PosixTree: AttributeReading {
     return file.mount.exclusiveCreateAttributes
   }
 
+  public func nameOwners(in attributes: inout FileAttributes) throws(Nfsstat4) {
+    try accounts.nameOwners(in: &attributes)
+  }
+
+  public func resolveOwners(in attributes: inout FileAttributes, for caller: Caller)
+    throws(Nfsstat4)
+  {
+    try accounts.resolveOwners(in: &attributes, for: caller)
+  }
+
   public func access(
     to object: PosixObject, wanted: UInt32, for caller: Caller
   ) throws(Nfsstat4) -> UInt32 {
@@ -175,6 +185,14 @@ extension PosixTree: ExportPolicy {
 
   public func isWorldReadable(_ object: PosixObject, change: UInt64) -> Bool {
     permissions.isWorldReadable(object, change: change)
+  }
+
+  public func flavors(of object: PosixObject, entry: [UInt8]?, for caller: Caller)
+    -> [SecurityFlavor]
+  {
+    var node = registry.node(of: object)
+    if let entry { node = entry.elementsEqual("..".utf8) ? node?.parent : node?.child(entry) }
+    return node?.flavors(for: caller) ?? object.flavors
   }
 
   public func hasExports(for address: HostAddress) -> Bool {

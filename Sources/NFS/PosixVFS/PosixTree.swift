@@ -64,8 +64,8 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   public let removedFiles: RemovedFiles
   /// The files that local processes are writing.
   public let localWriters = LocalWriters()
-  /// The cached groups of users, for exports with `manage_gids`.
-  public let groups: GroupCache
+  /// The cached users and groups of this host.
+  public let accounts: NameService
   /// The rules that decide which files peers may cache.
   public let serveRules: ServeRules
   /// Lists the files of an export.
@@ -105,7 +105,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     self.options = options
     let problems = options.problems ?? ProblemTracker(logger: logger)
     self.problems = problems
-    groups = GroupCache(problems: problems) { GroupCache.systemGroups(of: $0) }
+    accounts = NameService(problems: problems)
     if mkdir(stateDirectory, 0o700) != 0, errno != EEXIST {
       throw Self.stateDirectoryError(stateDirectory, Errno(errno))
     }
@@ -188,7 +188,8 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     resolver = ObjectResolver(
       host: host, cache: cache, index: index, codec: codec, mountTracker: mountTracker,
       registry: registry, indexResolver: indexResolver)
-    permissions = AccessControl(host: host, registry: registry, groups: groups, problems: problems)
+    permissions = AccessControl(
+      host: host, registry: registry, accounts: accounts, problems: problems)
     paths = PathResolver(
       host: host, mountTracker: mountTracker, registry: registry, resolver: resolver)
     names = NameResolver(
@@ -314,7 +315,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       permissions.tableSizes, counts, cache.objects.withLock { $0.tableSizes }, names.tableSizes,
       serveRules.excludedNames.withLock { $0.tableSizes }, index.tableSizes,
       changes.inFlight.tableSizes, removedFiles.tableSizes, localWriters.tableSizes,
-      groups.tableSizes, serveRules.visibility.tableSizes, serveRules.distributed.tableSizes,
+      accounts.tableSizes, serveRules.visibility.tableSizes, serveRules.distributed.tableSizes,
       locker.proxies.tableSizes,
     ]
     return Array(parts.joined())

@@ -17,7 +17,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   /// Replies with results up to this size, such as a 4 KiB READ, are batched into one buffer.
   private static var gatherLimitBytes: Int { 5 << 10 }
   /// The space for a record mark and a reply header.
-  private static var replyHeadBytes: Int { 64 }
+  private static var replyHeadBytes: Int { 80 }
   /// Sent replies are accounted in steps of at least this many bytes, because each step costs a
   /// promise.
   private static var accountingStepBytes: Int { 64 << 10 }
@@ -44,7 +44,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   private let security: (any ConnectionSecurity)?
   private let identity: ConnectionIdentity?
   let isEncrypted: Bool
-  private let authenticator: any RPCAuthenticator
+  private let kerberos: GSSServer?
   private let mayReplyInline: Bool
   private var limits: RPCConnectionLimits
   private let logger: Logger
@@ -111,13 +111,13 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     service: any RPCService, limits: RPCConnectionLimits, budget: ConnectionBudget? = nil,
     problems: ProblemTracker? = nil,
     security: (any ConnectionSecurity)? = nil, identity: ConnectionIdentity? = nil,
-    authenticator: any RPCAuthenticator = AuthSysAuthenticator(), logger: Logger, firstXid: UInt32
+    kerberos: GSSServer? = nil, logger: Logger, firstXid: UInt32
   ) {
     self.service = service
     self.security = security
     self.identity = identity
     isEncrypted = identity.map { $0.transport != .plain } ?? false
-    self.authenticator = authenticator
+    self.kerberos = kerberos
     mayReplyInline = service.repliesInline
     self.limits = limits
     self.logger = logger
@@ -140,7 +140,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     let connection = RPCConnection(
       channel: context.channel,
       identity: identity ?? ConnectionIdentity(of: context.channel, transport: .plain),
-      authenticator: authenticator, handler: self)
+      handler: self)
     if isEncrypted {
       security?.established(connection)
       guard context.channel.isActive else { return }
@@ -276,10 +276,13 @@ final class RPCChannelHandler: ChannelDuplexHandler {
       if let problem = call.authProblem {
         return sendReply(xid: call.xid, .authError(problem), results: [])
       }
-      guard authenticator.supports(flavor: call.cred.flavor) else {
+      if call.cred.flavor == AuthFlavor.sys || call.cred.flavor == AuthFlavor.none {
+        service.received(call, on: connection)
+      } else if call.cred.flavor == AuthFlavor.rpcsecGss, let kerberos {
+        kerberos.received(call, on: connection, for: service)
+      } else {
         return sendReply(xid: call.xid, .authError(.AUTH_REJECTEDCRED), results: [])
       }
-      service.received(call, on: connection)
       account.setCalls(callsInFlight)
     }
   }
@@ -420,7 +423,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   // MARK: Sending
 
   func sendReply(
-    xid: UInt32, _ status: RPCReplyStatus, results: [ByteBuffer],
+    xid: UInt32, _ status: RPCReplyStatus, _ verifier: OpaqueAuth? = nil, results: [ByteBuffer],
     promise: EventLoopPromise<Void>? = nil
   ) {
     callsInFlight -= 1
@@ -433,14 +436,14 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     for piece in results { resultBytes += piece.readableBytes }
     let flushesImmediately = resultBytes >= Self.largeBytes && isWithinTurn
     if promise == nil, resultBytes <= Self.gatherLimitBytes {
-      gather(xid: xid, status, results, byteCount: resultBytes, context)
+      gather(xid: xid, status, verifier, results, byteCount: resultBytes, context)
     } else {
       writeGathered(context)
       var head = context.channel.allocator.buffer(
         capacity: 4 + 24 + min(results.first?.readableBytes ?? 0, Self.copyLimitBytes))
       head.writeInteger(UInt32(0))
       var encoder = XDREncoder(head)
-      status.encode(xid: xid, to: &encoder)
+      status.encode(xid: xid, verifier: verifier, to: &encoder)
       write(headed: &encoder, payload: results, context, promise: promise)
     }
     if !isReading || flushesImmediately, !isCorked { flushIfNeeded(context) }
@@ -452,8 +455,8 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   /// Appends a small reply to the batch for the current socket read. Sending the batch as one
   /// buffer saves an allocation and a channel write per reply.
   private func gather(
-    xid: UInt32, _ status: RPCReplyStatus, _ results: [ByteBuffer], byteCount: Int,
-    _ context: ChannelHandlerContext
+    xid: UInt32, _ status: RPCReplyStatus, _ verifier: OpaqueAuth?, _ results: [ByteBuffer],
+    byteCount: Int, _ context: ChannelHandlerContext
   ) {
     if gathered?.readableBytes ?? 0 > SpareBuffer.limitBytes - byteCount - Self.replyHeadBytes {
       writeGathered(context)
@@ -465,7 +468,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
     buffer.writeInteger(UInt32(0))
     var encoder = XDREncoder(buffer)
     buffer = ByteBuffer()
-    status.encode(xid: xid, to: &encoder)
+    status.encode(xid: xid, verifier: verifier, to: &encoder)
     buffer = encoder.finishContiguous()
     for piece in results { buffer.writeImmutableBuffer(piece) }
     buffer.setInteger(recordMark(recordBytes: buffer.writerIndex - start - 4), at: start)

@@ -1,3 +1,5 @@
+import Dispatch
+import Kerberos
 import NIOCore
 import ONCRPC
 import Support
@@ -82,8 +84,6 @@ public final class RPCConnection: Sendable {
   public let remoteAddress: SocketAddress?
   /// The identity of the remote end, as established by the connection's ``ConnectionSecurity``.
   public let identity: ConnectionIdentity
-  /// Maps the credentials of calls on this connection to principals.
-  public let authenticator: any RPCAuthenticator
   public let localAddress: SocketAddress?
   let handler: NIOLoopBound<RPCChannelHandler>
   private let lastReceived = Atomic<Int64>(0)
@@ -91,15 +91,11 @@ public final class RPCConnection: Sendable {
 
   private static let nextID = Atomic<UInt64>(1)
 
-  init(
-    channel: any Channel, identity: ConnectionIdentity, authenticator: any RPCAuthenticator,
-    handler: RPCChannelHandler
-  ) {
+  init(channel: any Channel, identity: ConnectionIdentity, handler: RPCChannelHandler) {
     self.id = ConnectionID(Self.nextID.add(1, ordering: .relaxed).oldValue)
     self.channel = channel
     self.remoteAddress = channel.remoteAddress
     self.identity = identity
-    self.authenticator = authenticator
     self.localAddress = channel.localAddress
     self.remoteHost = channel.remoteAddress?.hostAddress ?? .unknown
     self.handler = NIOLoopBound(handler, eventLoop: channel.eventLoop)
@@ -107,20 +103,43 @@ public final class RPCConnection: Sendable {
 
   public var eventLoop: any EventLoop { channel.eventLoop }
 
-  /// Sends the reply to a call. Thread-safe.
+  /// Sends the reply to a call with the same protection that the call had. Thread-safe.
+  public func reply(
+    to call: RPCCall, _ status: RPCReplyStatus, results: [ByteBuffer] = [],
+    promise: EventLoopPromise<Void>? = nil
+  ) {
+    let xid = call.xid
+    guard let protection = call.protection else {
+      return reply(xid: xid, status, results: results, promise: promise)
+    }
+    @Sendable func send() {
+      guard channel.isActive, let (verifier, wrapped) = protection.protect(results) else {
+        return reply(xid: xid, .authError(.RPCSEC_GSS_CTXPROBLEM), promise: promise)
+      }
+      let body = status == .success ? wrapped : []
+      reply(xid: xid, status, verifier: verifier, results: body, promise: promise)
+    }
+    guard let queue = GSSCall.queue(for: results.byteCount, protection.principal.service) else {
+      return send()
+    }
+    queue.async(execute: send)
+  }
+
+  /// Sends a reply as it is. Thread-safe.
   /// - Parameters:
+  ///   - verifier: nil for AUTH_NONE.
   ///   - results: the data after the header of a `success` reply. Large buffers are not copied.
   ///   - promise: succeeds when the whole reply has been written to the socket, and fails if the
   ///     connection closes.
   public func reply(
-    xid: UInt32, _ status: RPCReplyStatus, results: [ByteBuffer] = [],
+    xid: UInt32, _ status: RPCReplyStatus, verifier: OpaqueAuth? = nil, results: [ByteBuffer] = [],
     promise: EventLoopPromise<Void>? = nil
   ) {
     if eventLoop.inEventLoop {
-      handler.value.sendReply(xid: xid, status, results: results, promise: promise)
+      handler.value.sendReply(xid: xid, status, verifier, results: results, promise: promise)
     } else {
       eventLoop.execute {
-        self.handler.value.sendReply(xid: xid, status, results: results, promise: promise)
+        self.handler.value.sendReply(xid: xid, status, verifier, results: results, promise: promise)
       }
     }
   }

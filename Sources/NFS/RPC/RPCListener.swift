@@ -39,6 +39,7 @@ public final class RPCListener: Sendable {
   ///   - problems: lists refused and stalled connections.
   ///   - security: offers TLS beside plain TCP on the same port. The service then learns of a
   ///     connection only when its first bytes have arrived or its handshake is complete.
+  ///   - kerberos: verifies RPCSEC_GSS calls. Without it, only AUTH_SYS and AUTH_NONE are accepted.
   ///   - servesAddress: whether a connection to this local address is served. Any other gets no
   ///     reply, and is closed after a second.
   /// - Throws: `IOError` if the address cannot be bound.
@@ -48,7 +49,7 @@ public final class RPCListener: Sendable {
     limits: RPCConnectionLimits, connectionLimit: Int,
     budget: ConnectionBudget = ConnectionBudget(), problems: ProblemTracker? = nil,
     security: (any ConnectionSecurity)? = nil,
-    authenticator: any RPCAuthenticator = AuthSysAuthenticator(), logger: Logger,
+    kerberos: GSSServer? = nil, logger: Logger,
     servesAddress: @escaping @Sendable (SocketAddress?) -> Bool = { _ in true }
   ) async throws -> RPCListener {
     let possible = DescriptorLimit.connections(of: DescriptorLimit.raise())
@@ -90,7 +91,7 @@ public final class RPCListener: Sendable {
             RPCChannelHandler(
               service: service, limits: limits, budget: budget, problems: problems,
               security: security,
-              identity: identity, authenticator: authenticator, logger: logger,
+              identity: identity, kerberos: kerberos, logger: logger,
               firstXid: .random(in: 0...(.max)))
           }
         }

@@ -1,5 +1,6 @@
-import Support
+import NFSv4
 import ONCRPC
+import Support
 
 /// The user and the source address of a request.
 public struct Caller: Hashable, Sendable {
@@ -20,7 +21,7 @@ public struct Caller: Hashable, Sendable {
   /// The client's address.
   public var address: HostAddress
   /// Whether the request came from a source port below 1024, which only root can bind, or from a
-  /// cluster member. Any other caller can forge its principal.
+  /// cluster member. Any other caller can forge an AUTH_SYS principal.
   public var isPrivileged: Bool
   /// The peer that relays the request. It can forge the other fields, so an export grants no more
   /// than it would to the peer's address.
@@ -30,6 +31,24 @@ public struct Caller: Hashable, Sendable {
   /// The protection of an NFS client's connection. It is nil for members and for the server's own
   /// lookups, to which an export's `xprtsec` does not apply.
   public var transport: TransportSecurity?
+  /// Whether an export's `sec` option is ignored, as it is for the server's own lookups.
+  public var ignoresFlavor = false
+
+  /// How the request identifies its user.
+  @inlinable public var flavor: SecurityFlavor { SecurityFlavor(principal) }
+
+  /// Returns the anonymous caller for a lookup that the server makes itself, on behalf of a host.
+  public static func server(for address: HostAddress, transport: TransportSecurity? = nil) -> Caller
+  {
+    Caller(principal: .none, address: address, transport: transport).withAnyFlavor
+  }
+
+  /// The same caller with `ignoresFlavor` set.
+  public var withAnyFlavor: Caller {
+    var caller = self
+    caller.ignoresFlavor = true
+    return caller
+  }
 
   /// - Parameter isPrivileged: the default is for the server's own lookups. For a request from the
   ///   network it must be derived from the connection that carried the request.

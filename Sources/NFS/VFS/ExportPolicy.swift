@@ -23,6 +23,10 @@ public protocol ExportPolicy<Object>: Sendable {
   /// the result is meaningless.
   func isWorldReadable(_ object: Object, change: UInt64) -> Bool
 
+  /// Returns the flavors with which a caller can use an object, best first. Never blocks.
+  /// - Parameter entry: a name in the directory `object`, or "..", to ask about that instead.
+  func flavors(of object: Object, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor]
+
   /// Whether the host at an address may use any export at all.
   func hasExports(for address: HostAddress) -> Bool
 
@@ -53,6 +57,10 @@ extension ExportPolicy {
   public func isWorldReadable(_ object: Object, change: UInt64) -> Bool { false }
 
   public func isServedPrivately(_ object: Object) -> Bool { false }
+
+  public func flavors(of object: Object, entry: [UInt8]?, for caller: Caller) -> [SecurityFlavor] {
+    [.sys]
+  }
 
   public func hasExports(for address: HostAddress) -> Bool { true }
 

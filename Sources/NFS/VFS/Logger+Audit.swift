@@ -5,12 +5,12 @@ import ONCRPC
 import Telemetry
 
 extension Logger {
-  /// Writes an audit record with an NFS caller's address and the uid that it claims.
+  /// Writes an audit record with an NFS caller's address and its uid or Kerberos principal.
   public func audit(_ event: AuditEvent, by caller: Caller, object: String) {
-    let address = try? SocketAddress(packedIPAddress: ByteBuffer(bytes: caller.address), port: 0)
     var details: Logger.Metadata = [:]
     if case .sys(let uid, _, _) = caller.principal { details["uid"] = "\(uid)" }
-    audit(event, caller: address?.ipAddress ?? "unknown", object: object, details: details)
+    if let principal = caller.principal.kerberos { details["principal"] = "\(principal)" }
+    audit(event, caller: caller.addressText, object: object, details: details)
   }
 
   /// Writes an audit record about a file, or about the entry `name` of a directory.
@@ -27,5 +27,13 @@ extension Logger {
       object += (object.hasSuffix("/") ? "" : "/") + String(decoding: name, as: UTF8.self)
     }
     audit(event, by: caller, object: object)
+  }
+}
+
+extension Caller {
+  /// The address, for messages.
+  public var addressText: String {
+    (try? SocketAddress(packedIPAddress: ByteBuffer(bytes: address), port: 0))?.ipAddress
+      ?? "unknown"
   }
 }

@@ -1,4 +1,3 @@
-import NIOCore
 import Telemetry
 
 extension Problem.Kind {
@@ -12,11 +11,10 @@ extension ProblemTracker {
   /// - Parameter target: what the caller tried to use.
   public func reportTransport(of caller: Caller, using target: String) {
     logger.audit(.transportRefused, by: caller, object: target)
-    let address = try? SocketAddress(packedIPAddress: ByteBuffer(bytes: caller.address), port: 0)
     let used = (caller.transport ?? .plain).rawValue
     report(
       Problem(
-        .transportRefused, subject: "client \(address?.ipAddress ?? "unknown")",
+        .transportRefused, subject: "client \(caller.addressText)",
         detail: "\(target) does not accept xprtsec=\(used)"))
   }
 }

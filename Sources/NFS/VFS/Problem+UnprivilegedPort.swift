@@ -1,4 +1,3 @@
-import NIOCore
 import Telemetry
 
 extension Problem.Kind {
@@ -15,9 +14,8 @@ extension ProblemTracker {
   /// - Parameter target: what the caller tried to use.
   public func reportUnprivileged(_ caller: Caller, using target: String) {
     logger.audit(.portRefused, by: caller, object: target)
-    let address = try? SocketAddress(packedIPAddress: ByteBuffer(bytes: caller.address), port: 0)
     report(
       Problem(
-        .unprivilegedPort, subject: "client \(address?.ipAddress ?? "unknown")", detail: target))
+        .unprivilegedPort, subject: "client \(caller.addressText)", detail: target))
   }
 }

@@ -95,8 +95,14 @@ public struct AuthsysParms: XDRCodable, Hashable, Sendable {
 public enum RPCPrincipal: Hashable, Sendable {
   case none
   case sys(uid: UInt32, gid: UInt32, gids: [UInt32])
+  case kerberos(KerberosPrincipal)
 
-  /// Decodes a credential.
+  /// The principal, if Kerberos has authenticated it.
+  @inlinable public var kerberos: KerberosPrincipal? {
+    if case .kerberos(let principal) = self { principal } else { nil }
+  }
+
+  /// Decodes a credential of the flavor AUTH_NONE or AUTH_SYS.
   /// - Throws: the `AuthStat` with which to reject the call.
   public init(_ credential: OpaqueAuth) throws(AuthStat) {
     switch credential.flavor {

@@ -41,6 +41,8 @@ public struct RPCCall: Sendable {
   /// The status with which the call must be rejected because its credential or verifier is too
   /// long, or nil.
   public private(set) var authProblem: AuthStat?
+  /// Set once an RPCSEC_GSS call has been verified and `arguments` has been unwrapped.
+  public var protection: (any CallProtection)?
 
   public init(
     xid: UInt32, prog: UInt32, vers: UInt32, proc: UInt32, cred: OpaqueAuth = .none,
@@ -82,8 +84,27 @@ public struct RPCCall: Sendable {
     }
   }
 
+  /// Returns the user of the call.
+  /// - Throws: the status with which the call is rejected.
+  public func principal() throws(AuthStat) -> RPCPrincipal {
+    if let protection { .kerberos(protection.principal) } else { try RPCPrincipal(cred) }
+  }
+
+  /// The part of the header that an RPCSEC_GSS verifier signs (RFC 2203 §5.3.1).
+  public var signedHeader: ByteBuffer {
+    var encoder = XDREncoder(capacity: 64)
+    encodeUpToVerifier(to: &encoder)
+    return encoder.finishContiguous()
+  }
+
   /// Encodes the header and the arguments.
   public func encode(to encoder: inout XDREncoder) {
+    encodeUpToVerifier(to: &encoder)
+    verf.encode(to: &encoder)
+    encoder.encoded(arguments)
+  }
+
+  private func encodeUpToVerifier(to encoder: inout XDREncoder) {
     encoder.uint32(xid)
     encoder.uint32(MsgType.CALL.rawValue)
     encoder.uint32(rpcvers)
@@ -91,8 +112,6 @@ public struct RPCCall: Sendable {
     encoder.uint32(vers)
     encoder.uint32(proc)
     cred.encode(to: &encoder)
-    verf.encode(to: &encoder)
-    encoder.encoded(arguments)
   }
 }
 
@@ -116,7 +135,13 @@ public enum RPCReplyStatus: Equatable, Sendable {
   case authError(AuthStat)
 
   /// Encodes a reply header. For `success`, the caller appends the results.
-  public func encode(xid: UInt32, to encoder: inout XDREncoder) {
+  /// - Parameter verifier: nil for AUTH_NONE.
+  public func encode(xid: UInt32, verifier: OpaqueAuth? = nil, to encoder: inout XDREncoder) {
+    func encodeAccepted(_ acceptStat: UInt32, to encoder: inout XDREncoder) {
+      encoder.uint32(0)
+      if let verifier { verifier.encode(to: &encoder) } else { encoder.uint32s(AuthFlavor.none, 0) }
+      encoder.uint32(acceptStat)
+    }
     encoder.uint32(xid)
     encoder.uint32(MsgType.REPLY.rawValue)
     switch self {
@@ -139,12 +164,6 @@ public enum RPCReplyStatus: Equatable, Sendable {
     case .garbageArgs: encodeAccepted(4, to: &encoder)
     case .systemErr: encodeAccepted(5, to: &encoder)
     }
-  }
-
-  private func encodeAccepted(_ acceptStat: UInt32, to encoder: inout XDREncoder) {
-    encoder.uint32(0)
-    OpaqueAuth.none.encode(to: &encoder)
-    encoder.uint32(acceptStat)
   }
 }
 

@@ -293,8 +293,8 @@ import Testing
         "colour: red",
         "colour: unknown key, expected one of 'role', 'listen', 'advertise', 'exports', "
           + "'state_dir', 'lease_seconds', 'layouts', 'placement', 'locality', 'localities', "
-          + "'peer_addresses', 'failover', 'gossip', 'tls', 'admin', 'limits', 'log_level', "
-          + "'log_format'"
+          + "'peer_addresses', 'failover', 'gossip', 'tls', 'kerberos', 'admin', 'limits', "
+          + "'log_level', 'log_format'"
       ),
       (
         "state_dir: /other",
@@ -420,8 +420,8 @@ import Testing
       (
         "exports: []",
         "exports: unknown key, expected one of 'role', 'mds', 'listen', 'advertise', "
-          + "'serve', 'cache', 'placement', 'locality', 'limits', 'gossip', 'tls', 'admin', "
-          + "'log_level', 'log_format'"
+          + "'serve', 'cache', 'placement', 'locality', 'limits', 'gossip', 'tls', 'kerberos', "
+          + "'admin', 'log_level', 'log_format'"
       ),
     ])
   func badPeerValue(_ line: String, _ expected: String) {
@@ -502,7 +502,7 @@ import Testing
       problems("role: mds\nstate_dir: /s\nexports: []\n") == [
         "node.yml:3: exports: found an empty list, expected a list of 1 to 1000 mappings "
           + "with 'path', 'pseudo', 'access', 'clients', 'secure', 'squash', 'anonuid', "
-          + "'anongid', 'manage_gids', 'write_delegations', 'atime', 'xprtsec', 'serve'"
+          + "'anongid', 'manage_gids', 'write_delegations', 'atime', 'xprtsec', 'sec', 'serve'"
       ])
   }
 

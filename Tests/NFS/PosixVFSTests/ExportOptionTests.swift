@@ -60,10 +60,14 @@ import Testing
     var definition = ExportDefinition(path: fixture.export, pseudo: "/", anonymousGID: 78)
     definition.managesGroups = true
     let export = try #require(try fixture.tree([definition]).registry.table.exports.first)
-    var limits = GroupCache.Limits()
+    var limits = NameCache<UInt32, [UInt32]>.Limits()
     limits.wait = .seconds(60)
-    let groups = GroupCache(limits: limits, problems: try fixture.tree().problems) { _ in [0, 5] }
-    let identity = try export.identity(of: alice.principal, groups: groups)
+    let problems = try fixture.tree().problems
+    let groups = NameCache(
+      limits: limits, problems: problems, failure: .groupLookupFailed, subject: { "\($0)" },
+      lookup: { _ in [0, 5] })
+    let identity = try export.identity(
+      of: alice.principal, accounts: NameService(problems: problems, groups: groups))
     #expect(identity == CallerIdentity(uid: 1000, gid: 1000, groups: [78, 5]))
   }
 }

@@ -1,4 +1,5 @@
 import Glibc
+import Kerberos
 import NFSv4
 import Testing
 import VFS
@@ -246,16 +247,18 @@ import VFS
   }
 
   @Test(
-    "owner names with a domain are resolved as local names", .needsRoot,
+    "owner names are resolved only in this host's ID domain", .needsRoot,
     arguments: Mode.allCases)
   func names(mode: Mode) throws {
     let fixture = try TreeFixture()
     try fixture.file("export/f", uid: 5, gid: 5)
     let tree = try fixture.writable(mode)
-    let root = attributesWith {
-      $0.owner = .name(bytes("root@example.org"))
-      $0.ownerGroup = .name(bytes("root@example.org"))
-    }
+    let name = OwnerName.name(bytes("root@\(try #require(IDMap.domain))"))
+    var root = attributesWith { ($0.owner, $0.ownerGroup) = (name, name) }
+    var foreign = attributesWith { $0.owner = .name(bytes("root@other.invalid")) }
+    #expect(throws: Nfsstat4.NFS4ERR_BADOWNER) { try tree.resolveOwners(in: &foreign, for: alice) }
+    #expect(tree.problems.active.contains { $0.kind == "id_domain_mismatch" })
+    try tree.resolveOwners(in: &root, for: alice)
     #expect(try tree.set(root, of: "f") == .NFS4_OK)
     #expect(fixture.status("f").st_uid == 0 && fixture.status("f").st_gid == 0)
   }

@@ -9,25 +9,13 @@ import Testing
 
 /// Connection security and authentication.
 @Suite struct SecurityTests {
-  /// Supports only AUTH_SHORT, and maps it to one user.
-  private struct ShortAuthenticator: RPCAuthenticator {
-    static let user = RPCPrincipal.sys(uid: 7, gid: 8, gids: [])
-
-    func supports(flavor: UInt32) -> Bool { flavor == AuthFlavor.short }
-    func principal(for credential: OpaqueAuth) -> RPCPrincipal { Self.user }
-  }
-
   /// Sends one call with a credential flavor to a new listener.
   /// - Returns: the reason why the call failed, or nil if it succeeded.
-  private func call(
-    flavor: UInt32, authenticator: any RPCAuthenticator = AuthSysAuthenticator(),
-    reply: @escaping ScriptedService.Reply = ScriptedService.echo
-  ) async throws -> RPCCallError? {
+  private func call(flavor: UInt32) async throws -> RPCCallError? {
     let group = MultiThreadedEventLoopGroup.singleton
     let listener = try await RPCListener.bind(
-      host: "127.0.0.1", port: 0, group: group, service: ScriptedService(reply),
-      limits: RPCConnectionLimits(), connectionLimit: 10,
-      authenticator: authenticator, logger: quiet)
+      host: "127.0.0.1", port: 0, group: group, service: ScriptedService(ScriptedService.echo),
+      limits: RPCConnectionLimits(), connectionLimit: 10, logger: quiet)
     let connection = try await RPCConnector.connect(
       host: "127.0.0.1", port: try #require(listener.localAddress?.port), group: group,
       service: ScriptedService(), limits: RPCConnectionLimits(), timeout: .seconds(60),
@@ -55,15 +43,6 @@ import Testing
     for flavor in [AuthFlavor.none, AuthFlavor.sys] {
       #expect(try await call(flavor: flavor) == nil)
     }
-  }
-
-  @Test("the listener's authenticator decides the flavors and the principal")
-  func authenticator() async throws {
-    let failure = try await call(flavor: AuthFlavor.short, authenticator: ShortAuthenticator()) {
-      let isUser = (try? $1.authenticator.principal(for: $0.cred)) == ShortAuthenticator.user
-      $1.reply(xid: $0.xid, isUser ? .success : .systemErr)
-    }
-    #expect(failure == nil)
   }
 
   @Test(

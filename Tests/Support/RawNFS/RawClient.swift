@@ -38,7 +38,11 @@ public final class RawClient {
     _ connection: RawConnection, parameters: SessionParameters, sequence: UInt32? = nil
   ) throws {
     self.connection = connection
-    session = try RawSession(parameters, sequence: sequence) {
+    // Like Linux, a client with krb5i or krb5p asks for SP4_MACH_CRED.
+    let protection: StateProtect4A =
+      (connection.kerberos?.service ?? .RPC_GSS_SVC_NONE) == .RPC_GSS_SVC_NONE
+      ? .none : .machCred(StateProtectOps4(mustEnforce: Bitmap4(), mustAllow: Bitmap4(.max, .max)))
+    session = try RawSession(parameters, sequence: sequence, protection: protection) {
       try connection.results(of: connection.compoundCall($0, as: RawClient.root))
     }
   }

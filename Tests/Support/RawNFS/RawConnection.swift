@@ -27,6 +27,8 @@ public final class RawConnection {
   private var lastXid: UInt32 = 0
   /// Called after a call is sent, before waiting for its reply.
   public var onSent: (() -> Void)?
+  /// Protects the calls of ``results(of:)``, in place of their own credentials.
+  public var kerberos: GSSClient?
 
   /// Takes ownership of a connected, blocking socket.
   /// - Parameter address: the server's address, for error messages.
@@ -175,9 +177,33 @@ public final class RawConnection {
   /// Sends a call and returns its results.
   /// - Throws: `Failure` unless the server accepts the call.
   public func results(of call: RPCCall) throws -> ByteBuffer {
+    var call = call
+    let unwrap = try kerberos?.protect(&call) ?? { $0 }
     let reply = try self.call(call)
     guard reply.status == .success else { throw Failure("\(reply.status)") }
-    return reply.results
+    return try unwrap(reply.results)
+  }
+
+  /// Creates a context and sets ``kerberos``. The parameters are those of `GSSClient`.
+  @discardableResult
+  public func authenticate(to server: String, cache: String, _ service: RpcGssSvc) throws
+    -> GSSClient
+  {
+    kerberos = nil
+    let client = try GSSClient(server: server, cache: cache, service: service) {
+      try results(of: nullCall($1, as: $0))
+    }
+    kerberos = client
+    return client
+  }
+
+  /// Returns a call of the NULL procedure, with a new transaction ID.
+  public func nullCall(_ arguments: ByteBuffer = ByteBuffer(), as credential: OpaqueAuth = .none)
+    -> RPCCall
+  {
+    var call = compoundCall(arguments, as: credential)
+    call.proc = NFS4.PROC_NULL
+    return call
   }
 
   /// Returns a transaction ID that this connection has not used yet.

@@ -21,12 +21,14 @@ public struct RawSession {
   ///   - sequence: the sequence number for CREATE_SESSION if the server already knows the client.
   ///   - send: sends a COMPOUND and returns its results.
   public init(
-    _ parameters: SessionParameters, sequence: UInt32? = nil,
+    _ parameters: SessionParameters, sequence: UInt32? = nil, protection: StateProtect4A = .none,
     send: (ByteBuffer) throws -> ByteBuffer
   ) throws {
     let minorversion = parameters.minorversion
+    var exchange = parameters.exchangeId
+    exchange.stateProtect = protection
     let client = try Self.alone(
-      EXCHANGE_ID.self, parameters.exchangeId, minorversion: minorversion, send: send)
+      EXCHANGE_ID.self, exchange, minorversion: minorversion, send: send)
     let known = client.flags.contains(.CONFIRMED_R) ? sequence : nil
     let session = try Self.alone(
       CREATE_SESSION.self,

@@ -5,7 +5,7 @@ import Testing
 @Suite struct DependencyTests {
   /// Libraries that every target above them may import.
   private static let foundations: Set = [
-    "CLZ4", "CXXHash", "CLinux", "Support", "Telemetry", "XDR", "ONCRPC", "NFSv4",
+    "CLZ4", "CXXHash", "CLinux", "Kerberos", "Support", "Telemetry", "XDR", "ONCRPC", "NFSv4",
   ]
 
   /// The allowed imports of each library in Sources. A library outside Base and Wire may also
@@ -14,6 +14,7 @@ import Testing
     // Base
     "Support": ["CLinux", "CXXHash"],
     "Telemetry": ["Support"],
+    "Kerberos": ["CKerberos", "Support", "Telemetry"],
     // Wire
     "XDR": [],
     "ONCRPC": ["XDR"],

@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import Lab
+import LabTraits
 import Testing
 
 extension WorkingClients {
@@ -16,11 +17,6 @@ extension WorkingClients {
         $0.mds.prefix = ["unshare", "--mount"]
       }))
   struct ExportOptionTests {
-    /// False in a user namespace with a single user, where files cannot have other owners.
-    static let hasOtherUsers =
-      (try? String(contentsOfFile: "/proc/self/uid_map", encoding: .utf8))?.contains("4294967295")
-      == true
-
     /// Reloads the MDS with these keys added to the export.
     private func configure(_ cluster: StockCluster, _ keys: String...) async throws {
       try await cluster.mds.apply { $0.exports[0].overrides = keys }
@@ -68,7 +64,7 @@ extension WorkingClients {
 
     @Test(
       "only the read-write range can write, and root's files belong to anonuid and anongid",
-      .enabled(if: hasOtherUsers, "needs real root"))
+      .needsOtherUsers)
     func accessByRange() async throws {
       let cluster = try SharedCluster.get()
       #expect(chmod(cluster.exportPath, 0o777) == 0)
@@ -88,7 +84,7 @@ extension WorkingClients {
 
     @Test(
       "with manage_gids a user in 20 groups reads the files of all of them through a peer",
-      .enabled(if: hasOtherUsers, "needs real root"))
+      .needsOtherUsers)
     func manageGroups() async throws {
       let cluster = try SharedCluster.get()
       let groups = (1...20).map { UInt32(5000 + $0) }

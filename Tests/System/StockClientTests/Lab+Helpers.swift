@@ -82,3 +82,19 @@ extension Guest.Job {
     throw LabError("status \(result.status)", logTail: result.error)
   }
 }
+
+extension Cluster {
+  /// Sets up tlshd on the first client, with only the output of `p2pnfs tls`.
+  func startTLSDaemon(on guest: Guest) async throws {
+    let (program, directory) = (try Daemon.program("p2pnfs"), network.directory + "/tls")
+    let script = """
+      mkdir "$1" && cd "$1" && "$0" tls ca --config ../mds.yml > ca.crt &&
+      "$0" tls issue client1 --config ../mds.yml
+      """
+    try await mds.node.run(["sh", "-c", script, program, directory])
+    let copy = try guest.put(copyOf: directory, as: "tls")
+    try await guest.startTLSDaemon(
+      configuration: try await mds.node.run(
+        [program, "tls", "tlshd", "--client", "client1", "--directory", copy]))
+  }
+}

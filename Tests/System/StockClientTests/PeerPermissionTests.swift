@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import Lab
+import LabTraits
 import Testing
 
 extension StockClients {
@@ -8,7 +9,7 @@ extension StockClients {
   /// without it.
   @Suite(
     "Permissions on peers", .serialized, .timeLimit(.minutes(4)),
-    .enabled(if: WorkingClients.ExportOptionTests.hasOtherUsers, "needs real root"),
+    .needsOtherUsers,
     SharedCluster(
       fileCount: 5, byteCount: 100_000, isWritable: true, squash: .none,
       files: ["small": 100, "large": 400_000].flatMap { name, size in

@@ -187,7 +187,7 @@ actor StockCluster {
 /// Runs commands in a guest as an ordinary user.
 struct UserShell {
   /// The user and group ID. In a user namespace, the MDS can act only as root.
-  static let id: UInt32 = WorkingClients.ExportOptionTests.hasOtherUsers ? 1000 : 0
+  static let id: UInt32 = Prerequisites.hasOtherUsers ? 1000 : 0
 
   let guest: Guest
 

@@ -30,16 +30,7 @@ extension StockClients {
       let (guest, directory) = (cluster.guests[0], cluster.network.directory + "/tls")
       if FileManager.default.fileExists(atPath: directory) { return (cluster, guest) }
       try await cluster.peer(0)
-      let program = try Daemon.program("p2pnfs")
-      let script = """
-        mkdir "$1" && cd "$1" && "$0" tls ca --config ../mds.yml > ca.crt &&
-        "$0" tls issue client1 --config ../mds.yml
-        """
-      try await cluster.mds.node.run(["sh", "-c", script, program, directory])
-      let copy = try guest.put(copyOf: directory, as: "tls")
-      try await guest.startTLSDaemon(
-        configuration: try await cluster.mds.node.run(
-          [program, "tls", "tlshd", "--client", "client1", "--directory", copy]))
+      try await cluster.base.startTLSDaemon(on: guest)
       return (cluster, guest)
     }
 

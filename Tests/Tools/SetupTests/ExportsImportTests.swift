@@ -65,7 +65,7 @@ import Testing
         #expect(access == match?.access || (reportsLoss && access != "rw"), "\(line)")
         guard access != nil, let export = exports.first else { continue }
         let extra = try #require(match?.extra)
-        #expect(extra != "sec=krb5", "\(line)")
+        #expect(export.flavors == [extra == "sec=krb5" ? .krb5 : .sys], "\(line)")
         #expect(export.isSecure || extra == "insecure", "\(line)")
         #expect(export.squash.rawValue != "none" || extra == "no_root_squash", "\(line)")
         #expect((export.squash == .all) == (extra == "all_squash"), "\(line)")
@@ -90,6 +90,20 @@ import Testing
     #expect(export.transports.map { $0.rawValue } == ["mtls"])
   }
 
+  @Test(
+    "flavors are carried over in their order, and one that loses rights is reported",
+    arguments: [
+      ("sec=krb5p:krb5i,rw", "krb5p krb5i", true, false),
+      ("sec=krb5,rw,sec=sys,ro", "krb5 sys", false, true),
+      ("sec=krb5,rw,sec=sys,all_squash", "krb5", true, true),
+    ])
+  func flavors(options: String, expected: String, isWritable: Bool, isReported: Bool) throws {
+    let (exports, notes) = try convert("/a *(\(options))")
+    #expect(exports.first?.flavors.map(\.rawValue).joined(separator: " ") == expected)
+    #expect(exports.first?.hasWriters == isWritable)
+    #expect(notes.contains { $0.kind == .restricted } == isReported)
+  }
+
   @Test("quoted and escaped paths are preserved")
   func paths() throws {
     let exports = try convert("\"/a: #b\" *\n/c\\040\\042d *").exports
@@ -105,7 +119,7 @@ import Testing
 
   static let nestingCases: [(String, [String])] = [
     ("/a *", []), ("/a *(crossmnt)", ["/a"]), ("/a *\n/a/b build", ["/a", "/a/b"]),
-    ("/a *(crossmnt)\n/a/b *(sec=krb5)", []), ("/a *(crossmnt)\n/a/b/c build", ["/a/b/c"]),
+    ("/a *(crossmnt)\n/a/b *(sec=none)", []), ("/a *(crossmnt)\n/a/b/c build", ["/a/b/c"]),
   ]
 
   @Test("an export does not expose a protected file system below it", arguments: nestingCases)

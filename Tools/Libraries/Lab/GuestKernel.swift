@@ -9,13 +9,12 @@ struct GuestKernel: Sendable {
   /// Paths relative to `modulesDirectory`, in dependency order.
   var modules: [String]
 
-  private static let wanted = [
-    "nfs_layout_nfsv41_files.ko", "nfs_layout_flexfiles.ko", "nfsv3.ko",
-  ]
+  private static let wanted = ["nfs_layout_nfsv41_files", "nfs_layout_flexfiles", "nfsv3"]
 
   /// Finds the kernel and the pNFS client modules, in the directory named by the environment
   /// variable LAB_KERNEL (`Tools/test --kernel`) or else as installed on the host.
-  /// - Parameter extra: the names of further modules, such as `loop`.
+  /// - Parameter extra: the names of further modules, such as `loop`. A name that ends in "?" is
+  ///   skipped if this kernel has no such module.
   /// - Throws: ``LabError`` that names the Debian package to install.
   static func find(extra: [String] = []) async throws -> GuestKernel {
     let root = ProcessInfo.processInfo.environment["LAB_KERNEL"]
@@ -37,8 +36,10 @@ struct GuestKernel: Sendable {
       needs[String(parts[0])] = parts[1].split(separator: " ").map(String.init)
     }
     var modules: [String] = []
-    for name in wanted + extra.map({ $0 + ".ko" }) {
+    for entry in wanted + extra {
+      let name = entry.prefix { $0 != "?" } + ".ko"
       guard let module = needs.keys.first(where: { $0.hasSuffix("/" + name) }) else {
+        if entry.hasSuffix("?") { continue }
         throw LabError("\(directory) has no \(name)")
       }
       // modules.dep lists direct dependencies first and the deepest last.

@@ -11,4 +11,9 @@ public enum Prerequisites {
   private static func reason(_ variable: String) -> String? {
     ProcessInfo.processInfo.environment[variable].flatMap { $0.isEmpty ? nil : $0 }
   }
+
+  /// False in a user namespace with a single user, where files cannot have other owners.
+  public static let hasOtherUsers =
+    (try? String(contentsOfFile: "/proc/self/uid_map", encoding: .utf8))?.contains("4294967295")
+    == true
 }

@@ -1,4 +1,6 @@
-/// What a client that uses AUTH_SYS may do in an export.
+import Support
+
+/// What a client may do in an export.
 struct ExportRights: Hashable {
   /// The options that exports(5) lets vary by security flavor.
   struct Flags: Hashable {
@@ -12,6 +14,8 @@ struct ExportRights: Hashable {
   var anonymousUID: UInt32 = 65534
   var anonymousGID: UInt32 = 65534
   var transports: Set<String> = ["none", "tls", "mtls"]
+  /// The security flavors, in order of preference.
+  var flavors = ["sys"]
 
   private var squash: String { flags.squashesAll ? "all" : flags.squashesRoot ? "root" : "none" }
 
@@ -20,7 +24,7 @@ struct ExportRights: Hashable {
   func isWithin(_ other: ExportRights) -> Bool {
     if flags.isWritable, !other.flags.isWritable { return false }
     if !flags.isSecure, other.flags.isSecure { return false }
-    return transports.isSubset(of: other.transports)
+    return transports.isSubset(of: other.transports) && flavors.allSatisfy(other.flavors.contains)
       && (anonymousUID, anonymousGID) == (other.anonymousUID, other.anonymousGID)
       && (squash == other.squash || (squash, other.squash) == ("root", "none"))
   }
@@ -30,6 +34,7 @@ struct ExportRights: Hashable {
     [
       "secure: \(flags.isSecure)", "squash: \(squash)", "anonuid: \(anonymousUID)",
       "anongid: \(anonymousGID)", "xprtsec: [\(transports.sorted().joined(separator: ", "))]",
+      "sec: [\(flavors.joined(separator: ", "))]",
     ]
   }
 }
@@ -51,23 +56,38 @@ struct ExportOptions {
 
   private var latest = ExportRights()
   private var listsFlavors = false
-  /// The flags of the flavor `sys`, once `sec=` has listed it.
-  private var system: ExportRights.Flags?
+  /// The supported flavors that `sec=` has listed, each with its own flags.
+  private var listed: [(flavor: String, flags: ExportRights.Flags)] = []
   private var unsupported: String?
   private(set) var isRoot = false
   private(set) var crossesMounts = false
   /// Differences that do not prevent the conversion.
   private(set) var remarks: [String] = []
 
+  /// In p2pnfs all flavors of an export have the same rights. These are the rights of one flavor,
+  /// chosen so that as many others as possible permit at least as much.
   var rights: ExportRights {
-    var rights = latest
-    rights.flags = system ?? latest.flags
-    return rights
+    func rights(_ flags: ExportRights.Flags) -> ExportRights {
+      var rights = latest
+      rights.flags = flags
+      return rights
+    }
+    let choices = listed.map { entry in
+      var shared = rights(entry.flags)
+      shared.flavors = listed.filter { rights(entry.flags).isWithin(rights($0.flags)) }.map(
+        \.flavor)
+      return shared
+    }
+    return choices.max { $0.flavors.count < $1.flavors.count } ?? latest
   }
+
+  /// The flavors that have more or other rights than ``rights`` gives them.
+  var restrictedFlavors: [String] { listed.filter { $0.flags != rights.flags }.map(\.flavor) }
 
   /// Why the client cannot be admitted; nil if it can.
   var obstacle: String? {
-    listsFlavors && system == nil ? "only sec=sys is supported, not Kerberos" : unsupported
+    listsFlavors && listed.isEmpty
+      ? "it has none of the flavors sys, krb5, krb5i and krb5p" : unsupported
   }
 
   /// Applies a comma-separated list of options.
@@ -78,11 +98,12 @@ struct ExportOptions {
       let value = option.dropFirst(name.count + 1)
       if let (flag, isSet) = Self.flag(String(option)) {
         latest.flags[keyPath: flag] = isSet
-        if flavors.contains("sys") {
-          system?[keyPath: flag] = isSet
-        } else if flavors.isEmpty, let system, system[keyPath: flag] != isSet {
+        for index in listed.indices where flavors.contains(listed[index].flavor[...]) {
+          listed[index].flags[keyPath: flag] = isSet
+        }
+        if flavors.isEmpty, listed.contains(where: { $0.flags[keyPath: flag] != isSet }) {
           // exportfs ignores such an option, although the file's author expects it to apply.
-          unsupported = "'\(option)' is ambiguous after a default sec=; put sec=sys before it"
+          unsupported = "'\(option)' is ambiguous after a default sec=; put sec= before it"
         }
         continue
       }
@@ -91,8 +112,14 @@ struct ExportOptions {
       switch name {
       case "sec":
         (flavors, listsFlavors) = (words, true)
-        if flavors.contains("sys"), system == nil { system = latest.flags }
-        if flavors != ["sys"] { remarks.append("of '\(option)', only sec=sys is supported") }
+        for flavor in words.map(String.init) where !listed.contains(where: { $0.flavor == flavor })
+        {
+          if SecurityFlavor(rawValue: flavor) != nil {
+            listed.append((flavor, latest.flags))
+          } else {
+            remarks.append("sec=\(flavor) is not supported")
+          }
+        }
       case "anonuid" where number != .max: latest.anonymousUID = number
       case "anongid" where number != .max: latest.anonymousGID = number
       case "xprtsec" where !words.isEmpty: latest.transports = Set(words.map { String($0) })

@@ -135,7 +135,7 @@ public struct ExportsImport {
       (rule.kind, rule.ranges) = (.everyone, CIDR.everyone)
     } else if client.hasPrefix("gss/") {
       rule.kind = .flavor
-      rule.obstacle = "Kerberos is not supported"
+      rule.obstacle = "this syntax is obsolete; use *(sec=\(client.dropFirst(4))) instead"
     } else if client.contains(where: { "@*?[".contains($0) }) {
       rule.kind = .pattern
       rule.obstacle = "netgroups and wildcards are not supported; list addresses or ranges"
@@ -209,6 +209,16 @@ public struct ExportsImport {
       }
       for range in ranges { export.clients.append((range, local.flags.isWritable)) }
       if !imposed.isEmpty { add(.restricted, client: entry, conflict) }
+      for flavor in entry.options.restrictedFlavors {
+        add(
+          .restricted, client: entry,
+          "sec=\(flavor) cannot have options of its own; add a second export with another 'pseudo'")
+      }
+      if !shared.flavors.contains("sys") {
+        add(
+          .note, export: entry,
+          "with Kerberos, peers serve its files only if you add 'serve.private'")
+      }
       if entry.client.isEmpty {
         add(.note, client: entry, "no host is named, so all are admitted; look for a stray space")
       } else if rule.kind == .host, IPAddress(entry.client) == nil {

@@ -44,6 +44,8 @@ public struct ChoiceDocument: Codable, Hashable, Sendable {
   public var mount: String?
   /// If a user was given, a sentence that says whether they may read the path, and who answers.
   public var user: String?
+  /// For an export with a Kerberos flavor, sentences about the set-up and its faults.
+  public var kerberos: [String]?
   /// The candidates, best first and ineligible ones last.
   public var candidates: [Candidate]
 

@@ -99,6 +99,8 @@ public struct PeerReport: Codable, Hashable, Sendable {
   public var version: String
   /// The highest version of the protocol between members that the peer speaks; nil for 4.
   public var protocolVersion: UInt32?
+  /// True if the peer has a usable keytab, and otherwise nil.
+  public var acceptsKerberos: Bool?
   /// The NFS address, as `ADDRESS:PORT`.
   public var address: String
   /// The admin API address, as `ADDRESS:PORT`.
@@ -199,6 +201,8 @@ public struct ReportReply: Codable, Hashable, Sendable {
   public var mdsAddress: String?
   /// Why the MDS cannot connect to each of the peer's addresses; nil unless all of them fail.
   public var probeFailures: [String]?
+  /// True if an export lists a Kerberos flavor, and otherwise nil.
+  public var usesKerberos: Bool?
   /// The version of the protocol that all members speak; nil for 4.
   public var protocolVersion: UInt32?
 

@@ -74,6 +74,10 @@ struct FileSelection: Sendable {
   static func exclusion(of file: PosixObject, in tree: PosixTree) -> String? {
     if !tree.serveRules.isSelected(file) { return "the export's 'serve' rules exclude it" }
     guard !tree.mayBeServedByPeers(file) else { return nil }
+    if file.requiresKerberos {
+      return
+        "it is private, like every file of an export that requires Kerberos; set 'serve.private'"
+    }
     return "it is private (its mode, its ACL or a parent directory keeps some user from reading"
       + " it), and the export does not set 'serve.private'; set that, or make the file readable"
       + " and its directories searchable for all users (chmod a+rX)"
@@ -105,6 +109,10 @@ struct FileSelection: Sendable {
       let isRemoval = [.evict, .unpin].contains(action) && tree.serveRules.isSelected(object)
       if !isRemoval, let reason = Self.exclusion(of: object, in: tree) {
         return skipped.add(path, reason: reason)
+      }
+      if action == .warm, object.requiresKerberos {
+        return skipped.add(
+          path, reason: "its export requires Kerberos; read it as a user on each node instead")
       }
     }
     hasUnsettled = hasUnsettled || !version.isSettled

@@ -1,13 +1,13 @@
-import PosixVFS
 import AdminAPI
 import AdminServer
-import ClusterWire
 import Availability
+import ClusterWire
 import NFSServer
 import NFSState
 import NFSv4
 import ONCRPC
 import Placement
+import PosixVFS
 import Settings
 import Support
 import VFS
@@ -196,9 +196,11 @@ extension MetadataCluster {
     }
     let found = try find(path)
     let limit = distanceLimit(of: client, restriction)
+    let usesKerberos = KerberosExplainer(service, client: client).isUsed(for: found.object)
     let (servers, candidates, hysteresis) = service.operations.withState { state in
       (
-        Array(state.devices.servers.values), state.devices.candidates,
+        Array(state.devices.servers.values),
+        usesKerberos ? state.devices.kerberosCandidates : state.devices.candidates,
         state.devices.clientHysteresis
       )
     }
@@ -219,6 +221,9 @@ extension MetadataCluster {
     document.candidates = sorted.map { server in
       let distance = Ranking.distance(from: location, to: server.candidate)
       var excluded = Self.exclusion(of: server, isInReach: distance != nil, of: client)
+      if excluded == nil, usesKerberos, !server.acceptsKerberos {
+        excluded = "it has no usable keytab"
+      }
       if excluded == nil, !allowed.contains(server.id) {
         excluded = "the export's 'serve.peers' does not include it"
       }
@@ -256,7 +261,8 @@ extension MetadataCluster {
     let isDirectory = target.type == .NF4DIR
     let parent = "/" + path.split(separator: "/").dropLast().joined(separator: "/")
     let caller = Caller(
-      principal: .sys(uid: ids[0], gid: ids[1], gids: Array(ids[2...])), address: client.host)
+      principal: .sys(uid: ids[0], gid: ids[1], gids: Array(ids[2...])), address: client.host
+    ).withAnyFlavor
     let verdict = MountExplainer(service: service).rights(
       of: caller, to: target, in: isDirectory ? target : try object(parent), client: client,
       refusal: isDirectory ? nil : try find(path).refusal)

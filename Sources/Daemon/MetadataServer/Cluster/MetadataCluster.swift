@@ -107,6 +107,8 @@ final class MetadataCluster: ClusterSource {
     // address.
     if let server {
       report.address = MetadataStatus.text(server)
+      let accepts = report.acceptsKerberos == true
+      service.operations.withState { $0.devices.setAcceptsKerberos(accepts, of: server.id) }
     } else if let listening = Endpoint(report.address), listening.isEverywhere,
       let host = IPAddress(bytes: address)
     {
@@ -172,6 +174,7 @@ final class MetadataCluster: ClusterSource {
         addressIndex: server.usableAddressIndex)
     }
     reply.mdsAddress = service.announcedAddress
+    reply.usesKerberos = service.kerberos.keys.isRequired ? true : nil
     if let server, case .unreachable(let failures) = Self.standing(of: server) {
       reply.probeFailures = failures
     }
@@ -225,6 +228,9 @@ final class MetadataCluster: ClusterSource {
     let ids: [UInt32]? = if let user { try MountExplainer.ids(of: user) } else { nil }
     return try await threads.run(for: [path]) { () throws(AdminRefusal) in
       var document = try self.choice(path, client: address)
+      document.kerberos = try KerberosExplainer(self.service, client: address).notes(on: document) {
+        self.state.withLock { $0.reports.entries.values.map(\.report) }
+      }
       if let ids { document.user = try self.rights(of: ids, to: path, client: address) }
       return document
     }.get()

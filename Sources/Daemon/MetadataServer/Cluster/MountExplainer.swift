@@ -90,6 +90,9 @@ struct MountExplainer {
 
   /// Returns whether peers can serve a directory without the MDS, and the reason.
   private func distribution(of directory: PosixObject) -> (isServed: Bool, reason: String) {
+    if directory.requiresKerberos {
+      return (false, "the MDS serves all directories of an export that requires Kerberos")
+    }
     guard directory.isMetadataServedByPeers else {
       return (false, "the MDS serves all directories of an export without 'serve.metadata'")
     }

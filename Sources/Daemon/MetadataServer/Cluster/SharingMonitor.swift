@@ -50,7 +50,7 @@ final class SharingMonitor: Sendable {
     }
     guard caller.relay == nil else { return .fallback }
     guard version.size >= operations.policy.minFileBytes else { return .smallFile }
-    let hasPeer = operations.selector.hasDataServer(for: file, client: caller.address)
+    let hasPeer = operations.selector.hasDataServer(for: file, caller: caller)
     return hasPeer ? .fallback : .noPeer
   }
 
@@ -69,7 +69,9 @@ final class SharingMonitor: Sendable {
       if definition.servesMetadata { entry.cured.insert(.noMetadata) }
       if definition.servesPrivateFiles { entry.cured.insert(.private) }
       // Such an export cannot have `serve.metadata`.
-      if path == "/" || all.contains(where: { $0.definition.pseudo.hasPrefix(path + "/") }) {
+      if path == "/" || definition.requiresKerberos
+        || all.contains(where: { $0.definition.pseudo.hasPrefix(path + "/") })
+      {
         entry.avoidable.remove(.noMetadata)
       }
       if !operations.policy.grantsLayouts { entry.avoidable = [] }

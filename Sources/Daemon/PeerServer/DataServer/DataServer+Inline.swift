@@ -126,7 +126,7 @@ extension DataServer {
     let handle = NfsFh4(ByteBuffer(bytes: record[frame.handle]))
     let credential = OpaqueAuth(
       flavor: AuthFlavor.sys, body: ByteBuffer(bytes: record[frame.credential]))
-    guard let caller = try? caller(credential, on: connection),
+    guard let caller = try? caller(RPCPrincipal(credential), on: connection),
       let client = sessions.withTable({ $0.clientid(of: frame.sequence.sessionid) })
     else { return nil }
     let mount = mounts.session(frame.sequence.sessionid)

@@ -107,22 +107,20 @@ final class DataServer: RPCService {
     if call.prog == BlockProtocol.program {
       return members.received(call, on: connection)
     }
-    guard call.prog == NFS4.program else { return connection.reply(xid: call.xid, .progUnavail) }
+    guard call.prog == NFS4.program else { return connection.reply(to: call, .progUnavail) }
     guard call.vers == NFS4.version else {
-      return connection.reply(
-        xid: call.xid, .progMismatch(low: NFS4.version, high: NFS4.version))
+      return connection.reply(to: call, .progMismatch(low: NFS4.version, high: NFS4.version))
     }
     switch call.proc {
-    case NFS4.PROC_NULL: connection.reply(xid: call.xid, .success)
+    case NFS4.PROC_NULL: connection.reply(to: call, .success)
     case NFS4.PROC_COMPOUND: compound(call, on: connection)
-    default: connection.reply(xid: call.xid, .procUnavail)
+    default: connection.reply(to: call, .procUnavail)
     }
   }
 
-  /// - Throws: the status with which the credential is rejected.
-  func caller(_ credential: OpaqueAuth, on connection: RPCConnection) throws(AuthStat) -> Caller {
+  func caller(_ principal: RPCPrincipal, on connection: RPCConnection) -> Caller {
     Caller(
-      principal: try connection.authenticator.principal(for: credential),
+      principal: principal,
       address: connection.remoteHost, isPrivileged: members.isPrivileged(connection),
       member: connection.identity.member?.id, transport: connection.identity.transport)
   }
@@ -136,9 +134,9 @@ final class DataServer: RPCService {
   private func compound(_ request: RPCCall, on connection: RPCConnection) {
     let caller: Caller
     do throws(AuthStat) {
-      caller = try self.caller(request.cred, on: connection)
+      caller = self.caller(try request.principal(), on: connection)
     } catch {
-      return connection.reply(xid: request.xid, .authError(error))
+      return connection.reply(to: request, .authError(error))
     }
     guard caller.member == nil, SessionService.isOutsideSession(request.arguments),
       let compound = RelayedCompound(request.arguments)
@@ -146,18 +144,20 @@ final class DataServer: RPCService {
     mounts.isForMount(compound, by: caller, on: connection) { [self] isForMount in
       guard connection.channel.isActive else { return }
       guard isForMount else { return start(request, by: caller, on: connection) }
-      mounts.send(compound, as: request.cred, by: caller, on: relay(for: connection), .session) {
-        connection.reply(xid: request.xid, $0)
+      mounts.send(
+        compound, as: request.relayedCredential, by: caller, on: relay(for: connection), .session
+      ) {
+        connection.reply(to: request, $0)
       }
     }
   }
 
   private func start(_ request: RPCCall, by caller: Caller, on connection: RPCConnection) {
     switch sessions.open(request.arguments, caller: caller, connection: connection.id) {
-    case .reply(let results): connection.reply(xid: request.xid, .success, results: results)
-    case .garbage: connection.reply(xid: request.xid, .garbageArgs)
+    case .reply(let results): connection.reply(to: request, .success, results: results)
+    case .garbage: connection.reply(to: request, .garbageArgs)
     case .run(let run):
-      guard let ticket = run.ticket else { return connection.reply(xid: request.xid, .systemErr) }
+      guard let ticket = run.ticket else { return connection.reply(to: request, .systemErr) }
       let relay = ticket.isAdopted ? relay(for: connection) : nil
       let requester = Requester(
         caller: caller, clientid: ticket.clientid,
@@ -261,6 +261,9 @@ final class DataServer: RPCService {
         let handle = try run.arguments(PUTFH.self).object
         context.set(handle, hasLayout: !isMount || isFromLayout(handle))
         if context.hasLayout { try check(handle) }
+        guard context.hasLayout || context.caller.flavor == .sys else {
+          throw .fail(.NFS4ERR_WRONGSEC)
+        }
       case .OP_READ:
         try read(run.arguments(READ.self), &context, &run.meter).encode(to: &encoder)
       case .OP_READ_PLUS:
@@ -440,11 +443,12 @@ final class DataServer: RPCService {
     let from =
       Uaddr(host: connection.remoteHost, port: port)?.netaddr
       ?? Netaddr4(netid: Netaddr4.tcp, addr: Array("0.0.0.0.255.255".utf8))
+    let credential = caller.principal.kerberos.map { .gss($0.xdr) } ?? call.request.cred
     broker.acquire(
       local,
       asking: PROXY_OPEN4args(
         fh: local.handle, stateid: Stateid4(seqid: seqid, other: key.stateid), access: 1,
-        client: owner, cred: call.request.cred.xdr, from: from)
+        client: owner, cred: credential.xdr, from: from)
     ) { [self] outcome in
       guard case .failure(let status) = outcome else { return resume(.success(nil)) }
       if status == .NFS4ERR_ACCESS, hasLayout {
@@ -486,7 +490,7 @@ final class DataServer: RPCService {
     }
     let waiting = WaitingCall(call)
     let message = mounts.send(
-      compound, as: call.request.cred, by: call.context.caller, on: relay, reason
+      compound, as: call.request.relayedCredential, by: call.context.caller, on: relay, reason
     ) { [self] reply in
       guard var call = waiting.take(hasProgressed: true) else { return }
       // The peer has the rest of a file that the MDS has just reported to be gone.
@@ -494,7 +498,7 @@ final class DataServer: RPCService {
         return advance(&call)
       }
       sessions.release(call.run)
-      call.connection.reply(xid: call.request.xid, reply)
+      call.connection.reply(to: call.request, reply)
     }
     // After NFS4ERR_DELAY the client sends a new call, which the MDS would run a second time.
     waiting.limitStalls { [isReadOnly = compound.isReadOnly, ticket = call.run.ticket] in
@@ -508,7 +512,7 @@ final class DataServer: RPCService {
     if !call.context.hasLayout, let handle = call.context.handle {
       call.run.meter.exportID = handle.exportID
     }
-    call.connection.reply(xid: call.request.xid, .success, results: sessions.close(&call.run))
+    call.connection.reply(to: call.request, .success, results: sessions.close(&call.run))
     guard call.context.reads.total > 0 else { return }
     counters.took(MonotonicClock.now() - call.began, reads: call.context.reads)
   }
@@ -524,6 +528,12 @@ final class DataServer: RPCService {
     ]
     return local + parts.joined()
   }
+}
+
+extension RPCCall {
+  /// A peer cannot pass on Kerberos credentials. Linux uses them for the session of a mount with
+  /// `sec=sys` too, and those calls need no identity.
+  fileprivate var relayedCredential: OpaqueAuth { protection == nil ? cred : .none }
 }
 
 extension ReadSource {

@@ -186,7 +186,7 @@ final class Relay: @unchecked Sendable {
       client.call(
         program: call.prog, version: call.vers, procedure: call.proc, credential: call.cred,
         arguments: ByteBuffer(), payload: [call.arguments], timeout: MetadataClient.requestTimeout
-      ).whenComplete { connection.reply(xid: call.xid, RelayedReply($0)) }
+      ).whenComplete { connection.reply(to: call, RelayedReply($0)) }
     }
   }
 }
@@ -212,8 +212,8 @@ extension RPCConnection {
   /// Whether the remote end is in this process's network namespace.
   var isFromThisHost: Bool { remoteHost.scope == .host || localAddress?.hostAddress == remoteHost }
 
-  func reply(xid: UInt32, _ reply: RelayedReply) {
-    self.reply(xid: xid, reply.status, results: reply.results.map { [$0] } ?? [])
+  func reply(to call: RPCCall, _ reply: RelayedReply) {
+    self.reply(to: call, reply.status, results: reply.results.map { [$0] } ?? [])
   }
 
   /// Calls RELAY at the MDS.

@@ -33,6 +33,7 @@ struct PeerProcess {
   private let adminAccess: AdminAccess
   private let credentials: NodeCredentials
   private let problems: ProblemTracker
+  private let kerberos: GSSServer
   private let logger: Logger
   private let group: MultiThreadedEventLoopGroup
   private let downloads: MultiThreadedEventLoopGroup
@@ -66,6 +67,11 @@ struct PeerProcess {
     (self.group, self.downloads, self.control) = (group, downloads, control)
     self.credentials = credentials
     self.problems = problems
+    kerberos = GSSServer(
+      program: NFS4.program, keytab: settings.kerberos.keytab, problems: problems)
+    // Clients of the previous process may return before the MDS says that it uses Kerberos.
+    kerberos.enable()
+    kerberos.keys.tick()
     self.logger = logger
     identity = PeerIdentity(
       node: settings.locality.node, cacheDirectory: settings.cache.path, credentials: credentials,
@@ -130,7 +136,7 @@ struct PeerProcess {
       client: client, sessions: server.sessions, server: server, reader: reader, store: store,
       exchange: exchange,
       gossip: gossip, service: service, events: events, problemTracker: problems,
-      credentials: credentials, live: live, adminAddress: adminAddress)
+      credentials: credentials, kerberos: kerberos, live: live, adminAddress: adminAddress)
     let admin = AdminServer(
       settings: settings.admin, source: status, access: adminAccess, logger: logger,
       onServing: { host, port in
@@ -226,8 +232,7 @@ struct PeerProcess {
       let listener = try await RPCListener.bind(
         host: host, port: port, socket: socket, group: group, service: server,
         limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
-        problems: problems,
-        security: credentials, logger: logger,
+        problems: problems, security: credentials, kerberos: kerberos, logger: logger,
         servesAddress: { [isWildcard] in !isWildcard || $0?.isMountAddress != true })
       return (listener, socket)
     } catch {
@@ -281,6 +286,8 @@ struct PeerProcess {
         cacheDirectory.tick()
         mountPort.tick()
         credentials.tick()
+        kerberos.keys.tick(address: Endpoint(reporter.status.reachableAddress)?.host)
+        kerberos.expire()
       }
       let backlog = control.repeating(every: .milliseconds(500)) {
         guard !control.isIdle || counters.backlogBytes.load(ordering: .relaxed) > 0 else { return }

@@ -70,6 +70,7 @@ struct PeerReporter: Sendable {
       status.exchange.reads.turn(on: reply.wantsReads == true)
       if let update = reply.policy, update.policy != status.exchange.policy { run(update.policy) }
       list(probeFailures: reply.probeFailures)
+      status.kerberos.keys.isRequired = reply.usesKerberos == true
       mdsCheck.setAnnounced(reply.mdsAddress)
       if let assignment = reply.assignment,
         let connection = status.client.session.connection
@@ -137,7 +138,7 @@ extension Problem.Kind {
 
 extension PeerStatus {
   /// The address that clients use to reach this peer. The listen address may be a wildcard.
-  private var reachableAddress: String {
+  var reachableAddress: String {
     let listening = Endpoint(nfs).flatMap { try? SocketAddress(ipAddress: $0.host, port: $0.port) }
     let addresses = PeerAddresses.choose(
       advertised: settings.advertise, listening: listening,
@@ -178,6 +179,7 @@ extension PeerStatus {
     (report.zone, report.rack, report.node) = (locality.zone, locality.rack, locality.node)
     report.uptimeSeconds = Int(MonotonicClock.now().sinceOrigin / .seconds(1))
     report.state = service.reported
+    report.acceptsKerberos = kerberos.keys.isUsable ? true : nil
     report.problems = reportedProblems
     report.clients = sessions.withTable { $0.clientCount }
     report.grants = grants.count

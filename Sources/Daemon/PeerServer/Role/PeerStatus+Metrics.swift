@@ -200,7 +200,7 @@ extension PeerStatus {
     let local: [TableSize] = [TableSize("mds_requests", client.session.waitingCount)]
     let parts: [[TableSize]] = [
       server.tableSizes, store.tableSizes, exchange.tableSizes, gossip.tableSizes,
-      credentials.tableSizes,
+      credentials.tableSizes, kerberos.tableSizes,
     ]
     return local + parts.joined()
   }

@@ -6,6 +6,7 @@ import Glibc
 import NFSSessions
 import NFSState
 import NodeIdentity
+import RPC
 import Settings
 import Support
 import Synchronization
@@ -39,6 +40,7 @@ struct PeerStatus: AdminSource {
   let events: EventLog
   let problemTracker: ProblemTracker
   let credentials: NodeCredentials
+  let kerberos: GSSServer
   let live: LiveSettings
   /// The address of the admin API, once it is listening.
   let adminAddress: AdminAddress

@@ -40,7 +40,18 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
       ? try versionAttributes(of: object, mask: mask, &context)
       : try fileSystem.attributes(of: object, mask: mask)
     try addServerAttributes(of: object, mask: mask, to: &attributes, context)
+    try nameOwners(in: &attributes, mask: mask, context)
     return attributes
+  }
+
+  /// Gives a Kerberos client names instead of numeric IDs, which may differ on its host.
+  func nameOwners(in attributes: inout FileAttributes, mask: Bitmap4, _ context: Context)
+    throws(Nfsstat4)
+  {
+    guard context.caller.flavor != .sys, !mask.intersection(ServerAttributes.owners).isEmpty else {
+      return
+    }
+    try fileSystem.nameOwners(in: &attributes)
   }
 
   private func versionAttributes(
@@ -157,7 +168,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
 
   /// Decodes and validates the attributes that a client wants to set.
   /// - Throws: NFS4ERR_ATTRNOTSUPP for one that the object's file system does not support,
-  ///   NFS4ERR_INVAL for one that cannot be set, NFS4ERR_BADXDR.
+  ///   NFS4ERR_INVAL for one that cannot be set, NFS4ERR_BADXDR, or an error of `resolveOwners`.
   func decodeSettable(
     _ fattr: Fattr4, on object: FileSystem.Object, _ context: Context
   ) throws(Nfsstat4) -> FileAttributes {
@@ -169,7 +180,8 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
     guard mask.isSubset(of: FileAttributes.writable),
       mask.intersection(FileAttributes.delegatedTimes).isEmpty
     else { throw .NFS4ERR_INVAL }
-    guard let attributes = try? FileAttributes(decoding: fattr) else { throw .NFS4ERR_BADXDR }
+    guard var attributes = try? FileAttributes(decoding: fattr) else { throw .NFS4ERR_BADXDR }
+    try fileSystem.resolveOwners(in: &attributes, for: context.caller)
     return attributes
   }
 
@@ -213,6 +225,13 @@ enum ServerAttributes {
   static let writers = Bitmap4(attributes: [
     FATTR4.SIZE, FATTR4.CHANGE, FATTR4.TIME_MODIFY, FATTR4.TIME_METADATA,
   ])
+
+  /// The attributes that name users and groups.
+  static let owners = Bitmap4(attributes: [FATTR4.OWNER, FATTR4.OWNER_GROUP, FATTR4.ACL])
+
+  /// What a client needs to maintain its cache and its lease, with whichever security flavor.
+  static let anyFlavor = writers.union(
+    Bitmap4(attributes: [FATTR4.SPACE_USED, FATTR4.TIME_ACCESS, FATTR4.LEASE_TIME]))
 
   /// Those that every client gets.
   static let common = Bitmap4(attributes: [

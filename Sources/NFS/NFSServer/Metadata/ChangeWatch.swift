@@ -51,7 +51,7 @@ package final class ChangeWatch<FileSystem: VirtualFileSystem>: Sendable {
 
   private func check(at file: NfsFh4, holder: Clientid4) {
     guard let address = sessions.withTable({ $0.client(holder)?.address }) else { return }
-    let caller = Caller(principal: .none, address: address)
+    let caller = Caller.server(for: address)
     let change: Changeid4
     do throws(Nfsstat4) {
       change = try operations.fileSystem.version(

@@ -26,14 +26,17 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
   /// - Parameter generation: a recent value of `DeviceRegistry.choiceGeneration`.
   /// - Returns: the ranking and its generation, which may be newer than `generation`.
   func ranked(
-    for object: FileSystem.Object, _ client: ClientLocation, at generation: UInt64
+    for object: FileSystem.Object, _ client: ClientLocation, usesKerberos: Bool = false,
+    at generation: UInt64
   ) -> (ranked: [RankedCandidate], generation: UInt64) {
-    let question = RankingCache.Question(client: client, exportID: object.exportID)
+    let question = RankingCache.Question(
+      client: client, exportID: object.exportID, usesKerberos: usesKerberos)
     if let known = rankings.withLock({ $0.ranking(for: question, at: generation) }) {
       return (known, generation)
     }
     let (all, hysteresis, current) = withState {
-      ($0.devices.candidates, $0.devices.clientHysteresis, $0.devices.choiceGeneration)
+      let all = usesKerberos ? $0.devices.kerberosCandidates : $0.devices.candidates
+      return (all, $0.devices.clientHysteresis, $0.devices.choiceGeneration)
     }
     // Read the rules after the generation, because a reload changes the rules first.
     let isAllowed = exportPolicy.peersAllowed(for: object)
@@ -47,10 +50,11 @@ public final class DataServerSelector<FileSystem: VirtualFileSystem>: StateAcces
     return (ranked, current)
   }
 
-  /// Whether any data server may serve an object's export to the client at an address.
-  public func hasDataServer(for object: FileSystem.Object, client: HostAddress) -> Bool {
+  /// Whether any data server may serve an object's export to a caller.
+  public func hasDataServer(for object: FileSystem.Object, caller: Caller) -> Bool {
     let generation = withState { $0.devices.choiceGeneration }
-    return !ranked(for: object, location(of: client), at: generation).ranked.isEmpty
+    let (client, usesKerberos) = (location(of: caller.address), caller.flavor != .sys)
+    return !ranked(for: object, client, usesKerberos: usesKerberos, at: generation).ranked.isEmpty
   }
 
   /// The locality of a client, and how far from it a data server may be.

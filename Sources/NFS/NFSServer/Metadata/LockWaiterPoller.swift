@@ -33,7 +33,7 @@ public final class LockWaiterPoller<FileSystem: VirtualFileSystem>: StateAccess 
   /// it about once a second.
   /// - Parameter exportID: the export to check; nil for all.
   public func poll(in exportID: UInt32? = nil) {
-    let nobody = Caller(principal: .none, address: .unknown)
+    let nobody = Caller.server(for: .unknown)
     for (file, waiter) in waitersForProcesses()
     where exportID == nil || exportID == fileSystem.exportID(of: file) {
       guard let address = sessions.withTable({ $0.client(waiter.clientid)?.address }) else {

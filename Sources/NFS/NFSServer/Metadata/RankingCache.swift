@@ -9,6 +9,7 @@ struct RankingCache: Sendable {
   struct Question: Hashable, Sendable {
     let client: ClientLocation
     let exportID: UInt32
+    var usesKerberos = false
   }
 
   /// The number of candidates that LAYOUTGET needs: the best, and a fallback if that one failed.

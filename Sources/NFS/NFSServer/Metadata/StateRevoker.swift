@@ -39,8 +39,8 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
     for (file, readers, servers) in withState({ $0.servedFiles }) {
       var isServed = !stalled.contains(fileSystem.exportID(of: file))
       for reader in readers where isServed {
-        let caller = Caller(
-          principal: .none, address: addresses[reader] ?? .unknown,
+        let caller = Caller.server(
+          for: addresses[reader] ?? .unknown,
           transport: sessions.withTable { $0.client(reader)?.transport })
         do throws(Nfsstat4) {
           let object = try fileSystem.object(file, for: caller)
@@ -66,7 +66,7 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
         return directives
       })
     for server in withState({ Array($0.devices.servers.values) }) {
-      let caller = Caller(principal: .none, address: addresses[server.clientid] ?? .unknown)
+      let caller = Caller.server(for: addresses[server.clientid] ?? .unknown)
       let isAllowed = (try? fileSystem.object(fileSystem.root().handle, for: caller)) != nil
       // The peer registers again, is refused for as long as the rules exclude it, and reports the
       // reason.
@@ -112,7 +112,7 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
   private func isStale(_ file: NfsFh4) -> Bool {
     do throws(Nfsstat4) {
       do throws(Nfsstat4) {
-        _ = try fileSystem.object(file, for: Caller(principal: .none, address: .unknown))
+        _ = try fileSystem.object(file, for: Caller.server(for: .unknown))
       } catch {
         // An export's list of clients is checked before the handle is resolved.
         guard error == .NFS4ERR_ACCESS else { throw error }

@@ -30,6 +30,7 @@ extension MetadataOperations {
       throw .NFS4ERR_INVAL
     }
     var mask = arguments.attrRequest.intersection(context.attributes)
+    if context.hasWrongFlavor { mask = mask.intersection(ServerAttributes.anyFlavor) }
     if context.isAbsent {
       guard mask.contains(bit: FATTR4.FS_LOCATIONS) else { throw .NFS4ERR_MOVED }
       mask = mask.intersection(Referral.attributes)

@@ -37,6 +37,10 @@ extension MetadataOperations {
     let stateid = try context.resolve(arguments.stateid)
     guard exportPolicy.mayBeServedByPeers(object) else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
     try admission.admitLayout()
+    // The layout entitles a peer to the file, and the stateid may be that of another user.
+    if context.caller.flavor != .sys, try !permissions.mayRead(object, context) {
+      throw .NFS4ERR_LAYOUTUNAVAILABLE
+    }
     let version = try currentVersion(of: object)
     guard version.size >= policy.minFileBytes else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
     try awaitSettling(of: object, version, &context)
@@ -48,6 +52,7 @@ extension MetadataOperations {
     let (granted, generation) = try choose(
       for: file, object, version, stateid, arguments, context, mayServe: isServable)
     context.currentStateid = granted.stateid
+    kerberosReaders.record(context)
     let isRoomy = layoutBytes + SignedGrant.prefixBytes <= Int(arguments.maxcount)
     // After any failure the data server sends PROXY_OPEN, which reports the cause.
     let signed = isRoomy ? try? signedHandle(for: granted, object, version, stateid, context) : nil
@@ -72,11 +77,14 @@ extension MetadataOperations {
       )
     }
     issue(directives)
+    let usesKerberos = context.caller.flavor != .sys
     var (latest, isRestricted) = (noticed, wasRestricted)
     while true {
       let client = selector.location(of: context.caller.address, isRestricted: isRestricted)
       let (ranked, generation) =
-        mayServe ? selector.ranked(for: object, client, at: latest) : ([], latest)
+        mayServe
+        ? selector.ranked(for: object, client, usesKerberos: usesKerberos, at: latest)
+        : ([], latest)
       if mayServe, ranked.isEmpty { layoutMonitor.recordNoDataServer(context) }
       let granted = try withState { state throws(Nfsstat4) -> (LayoutState, UInt32)? in
         // Rank again if the data servers or the client's restriction changed in the meantime.
@@ -128,6 +136,8 @@ extension MetadataOperations {
     _ stateid: Stateid4, _ context: Context
   ) throws(Nfsstat4) -> NfsFh4? {
     let (file, reader) = (layout.file, context.clientid)
+    // A signed grant names no principal, so it would be valid without Kerberos too.
+    guard context.caller.flavor == .sys else { return nil }
     guard SignedGrant.prefixBytes + file.bytes.readableBytes <= NFS4.FHSIZE, version.hasName,
       exportPolicy.isWorldReadable(object, change: version.change)
     else { return nil }

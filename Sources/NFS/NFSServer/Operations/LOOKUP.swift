@@ -9,8 +9,9 @@ extension MetadataOperations {
     let found = try object(named: arguments.objname, in: directory, context)
     let isCrossing = found.exportID != directory.exportID
     // This comes first, because an operation that is delayed must leave the context unchanged.
+    // A peer cannot relay Kerberos credentials, so such a mount stays here.
     let referral =
-      isCrossing && !context.isRelayed
+      isCrossing && !context.isRelayed && context.caller.flavor == .sys
       ? try referrer.referral(to: found, from: directory, context) : nil
     context.set(found)
     context.referral = referral

@@ -89,6 +89,7 @@ extension MetadataOperations {
     if !context.isRelayed { layoutMonitor.recordOpen(arguments.claim, by: clientid) }
     context.set(found.object)
     context.currentStateid = grant.stateid
+    if request.access & OPEN4.SHARE_ACCESS_READ != 0 { kerberosReaders.record(context) }
     context.isOpenedToRead = request.access == OPEN4.SHARE_ACCESS_READ
     return OPEN4resok(
       stateid: grant.isOpen ? grant.stateid : .anonymous, cinfo: found.directoryChange,
@@ -333,6 +334,7 @@ extension MetadataOperations {
     }
     guard case .readDelegation(let openFile, _) = use else { return false }
     return !fileSystem.isReplaced(openFile)
+      && kerberosReaders.mayVouch(for: context.caller.principal, of: clientid, file: file)
   }
 
   // MARK: Opening the file

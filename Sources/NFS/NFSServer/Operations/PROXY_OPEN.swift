@@ -27,7 +27,11 @@ extension MetadataOperations {
     caller.transport = client.transport
     // A client on the peer's own host reaches the peer from a loopback address.
     if client.relay != nil { caller.address = client.address }
-    let object = try object(try routing.handle(routed: arguments.fh), for: caller, context)
+    let handle = try routing.handle(routed: arguments.fh)
+    guard kerberosReaders.mayVouch(for: caller.principal, of: reader, file: handle) else {
+      throw .NFS4ERR_PNFS_NO_LAYOUT
+    }
+    let object = try object(handle, for: caller, context)
     guard object.type == .NF4REG else { throw .NFS4ERR_WRONG_TYPE }
     guard exportPolicy.mayBeServed(object, byPeerAt: context.caller.address) else {
       throw .NFS4ERR_PNFS_NO_LAYOUT
@@ -82,7 +86,8 @@ extension MetadataOperations {
   /// data server's certificate does not extend to its clients.
   private func reading(_ arguments: PROXY_OPEN4args) throws(Nfsstat4) -> Caller {
     guard let credential = try? OpaqueAuth(xdr: arguments.cred),
-      let principal = try? RPCPrincipal(credential),
+      let principal = try? credential.flavor == AuthFlavor.rpcsecGss
+        ? RPCPrincipal.kerberos(KerberosPrincipal(xdr: credential.body)) : RPCPrincipal(credential),
       let from = Uaddr(arguments.from)
     else { throw .NFS4ERR_INVAL }
     return Caller(

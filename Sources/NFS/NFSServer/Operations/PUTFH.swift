@@ -1,3 +1,4 @@
+import NFSSessions
 import NFSv4
 import VFS
 
@@ -6,6 +7,9 @@ extension MetadataOperations {
   func putfh(_ arguments: PUTFH4args, _ context: inout Context) throws(Nfsstat4) -> Void4 {
     do throws(Nfsstat4) {
       context.set(try object(arguments.object, for: context.caller, context))
+    } catch .NFS4ERR_WRONGSEC {
+      context.set(try object(arguments.object, for: context.caller.withAnyFlavor, context))
+      context.hasWrongFlavor = true
     } catch {
       guard error == .NFS4ERR_ACCESS else { throw error }
       guard context.mayBlock else { throw .wouldBlock }
@@ -14,6 +18,24 @@ extension MetadataOperations {
       context.isExcluded = true
     }
     return Void4()
+  }
+
+  /// Whether an operation may run although the export of the current filehandle does not list the
+  /// caller's flavor (RFC 8881 §2.6.3.1).
+  func mayIgnoreFlavor(_ opnum: NfsOpnum4, _ context: Context) -> Bool {
+    let client = sessions.withTable { $0.client(context.clientid) }
+    let isMachine = client?.isMachine(context.caller.principal) == true
+    switch opnum {
+    // These check the flavor themselves.
+    case .OP_LOOKUP, .OP_LOOKUPP, .OP_SECINFO, .OP_SECINFO_NO_NAME: return true
+    // Linux sends these with CLOSE and DELEGRETURN. It also asks the root for the lease time, with
+    // the flavor of its client ID.
+    case .OP_GETATTR: return isMachine || context.isAtRoot
+    case .OP_SETATTR: return isMachine
+    case _ where SessionTable.releasing.contains(bit: Int(opnum.rawValue)):
+      return isMachine || client?.usesKerberos == false
+    default: return opnum.setsFilehandle
+    }
   }
 
   /// GETFH (RFC 8881 §18.8).
@@ -30,5 +52,12 @@ extension MetadataOperations {
       throw .wouldBlock
     }
     return known
+  }
+}
+
+extension NfsOpnum4 {
+  /// Whether this is a "put filehandle" operation (RFC 8881 §2.6.3.1.1).
+  var setsFilehandle: Bool {
+    [.OP_PUTFH, .OP_PUTROOTFH, .OP_PUTPUBFH, .OP_RESTOREFH].contains(self)
   }
 }

@@ -5,11 +5,14 @@ extension MetadataOperations {
   func putrootfh(_: Void4, _ context: inout Context) throws(Nfsstat4) -> Void4 {
     let root = try fileSystem.root()
     defer { if context.current?.handle == root.handle { recordMount(of: root, nil, context) } }
+    defer { context.isAtRoot = true }
     // The root may belong to a secure export, which PUTFH checks.
     guard context.caller.isPrivileged else {
       return try putfh(PUTFH4args(object: root.handle), &context)
     }
     context.set(root)
+    let flavors = exportPolicy.flavors(of: root, entry: nil, for: context.caller)
+    context.hasWrongFlavor = root.exportID != 0 && !flavors.contains(context.caller.flavor)
     return Void4()
   }
 }

@@ -72,6 +72,8 @@ extension MetadataOperations {
       }
       if attributes.rdattrError == nil || attributes.rdattrError == .NFS4_OK {
         attributes.addServerAttributes(from: common)
+        // This fails only on an event loop.
+        try? attributeProvider.nameOwners(in: &attributes, mask: mask, context)
         if let fileid = attributes.fileid { fileids?.append(fileid) }
       } else if mask.contains(bit: FATTR4.RDATTR_ERROR) || mask.isEmpty {
         fileids = nil

@@ -15,9 +15,7 @@ extension MetadataOperations {
       // SECINFO is how a client follows up on this error (RFC 8881 §2.6.3.1).
       guard error == .NFS4ERR_WRONGSEC else { throw error }
     }
-    context.current = nil
-    context.currentStateid = nil
-    return flavors
+    return flavors(of: directory, entry: arguments.name, &context)
   }
 
   /// Unlike LOOKUP, SECINFO returns NFS4ERR_NOTDIR even for a symbolic link (RFC 8881 §15.2).
@@ -25,7 +23,18 @@ extension MetadataOperations {
     guard object.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
   }
 
-  var flavors: SECINFO4resok {
-    SECINFO4resok(flavors: [.flavor(AuthFlavor.sys), .flavor(AuthFlavor.none)])
+  /// Returns the results of SECINFO and SECINFO_NO_NAME, and consumes the current filehandle.
+  func flavors(of object: FileSystem.Object, entry: [UInt8]?, _ context: inout Context)
+    -> SECINFO4resok
+  {
+    (context.current, context.currentStateid, context.hasWrongFlavor) = (nil, nil, false)
+    guard !context.isRelayed else { return SECINFO4resok([.sys]) }
+    let flavors = exportPolicy.flavors(of: object, entry: entry, for: context.caller)
+    // A client that is set up for Kerberos uses it for its client ID, whatever it mounts.
+    let client = sessions.withTable { $0.client(context.clientid) }
+    if !flavors.contains(.sys), context.caller.flavor == .sys, client?.usesKerberos == false {
+      serverState.events?.lacksKerberos(context.caller)
+    }
+    return SECINFO4resok(flavors)
   }
 }

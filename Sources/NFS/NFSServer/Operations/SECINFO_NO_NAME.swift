@@ -6,12 +6,15 @@ extension MetadataOperations {
     _ arguments: SECINFO_NO_NAME4args, _ context: inout Context
   ) throws(Nfsstat4) -> SECINFO4resok {
     let object = try context.object()
-    if arguments.style == .SECINFO_STYLE4_PARENT {
-      try requireDirectory(object)
-      _ = try fileSystem.parent(of: object, for: context.caller)
+    guard arguments.style == .SECINFO_STYLE4_PARENT else {
+      return flavors(of: object, entry: nil, &context)
     }
-    context.current = nil
-    context.currentStateid = nil
-    return flavors
+    try requireDirectory(object)
+    do throws(Nfsstat4) {
+      _ = try fileSystem.parent(of: object, for: context.caller)
+    } catch {
+      guard error == .NFS4ERR_WRONGSEC else { throw error }
+    }
+    return flavors(of: object, entry: Array("..".utf8), &context)
   }
 }

@@ -37,6 +37,7 @@ extension MetadataOperations {
       attrsset = Self.delegatedAccessTime
       return SETATTR4resok(attrsset: attrsset)
     }
+    guard !context.hasWrongFlavor else { throw .NFS4ERR_WRONGSEC }
     guard context.mayBlock else { throw .wouldBlock }
     let attributes = try attributeProvider.decodeSettable(
       arguments.objAttributes, on: object, context)

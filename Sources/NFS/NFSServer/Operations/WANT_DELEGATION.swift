@@ -11,6 +11,9 @@ extension MetadataOperations {
     switch arguments.claim {
     case .fh: break
     case .previous(let claimed):
+      if context.caller.flavor != .sys, try !permissions.mayRead(object, context) {
+        throw .NFS4ERR_RECLAIM_BAD
+      }
       return try admission.reclaimDelegation(claimed, on: object, context)
     // Delegations are not preserved across a client restart (RFC 8881 §10.2.1).
     case .delegPrevFh: throw .NFS4ERR_NO_GRACE

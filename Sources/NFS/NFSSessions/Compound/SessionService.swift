@@ -269,6 +269,10 @@ public final class SessionService: Sendable {
     operationCount: Int, requestBytes: Int, principal: RPCPrincipal
   ) -> UInt64 {
     var hash = mix64(UInt64(operationCount) << 32 ^ UInt64(requestBytes))
+    if let user = principal.kerberos {
+      // The low bits differ by flavor, so that a cached reply is never sent with less protection.
+      return mix64(hash ^ user.name.stableHash) << 3 | UInt64(user.service.rawValue) << 1
+    }
     if case .sys(let uid, let gid, let gids) = principal {
       hash = gids.reduce(mix64(hash ^ UInt64(uid) << 32 ^ UInt64(gid))) { mix64($0 ^ UInt64($1)) }
     }
@@ -404,6 +408,7 @@ public final class SessionService: Sendable {
   private func checkAccess(of caller: Caller, for target: SessionTable.Target) throws(Nfsstat4) {
     try checkPort(of: caller, for: target)
     if table.withLock({ $0.isForeign(target, to: caller) }) { throw target.refusal }
+    try change { table throws(Nfsstat4) in try table.checkMachine(caller.principal, for: target) }
   }
 
   /// Refuses an unprivileged caller that refers to a privileged client.

@@ -23,10 +23,14 @@ extension SessionTable {
     isNameTaken: (ReclaimKey) -> Bool = { _ in false }
   ) throws(Nfsstat4) -> EXCHANGE_ID4resok {
     guard isWellFormed(arguments.flags) else { throw .NFS4ERR_INVAL }
+    var protection: StateProtectOps4?
     switch arguments.stateProtect {
     case .none: break
-    // Machine credentials need RPCSEC_GSS, and no SSV algorithm is supported.
-    case .machCred: throw .NFS4ERR_INVAL
+    case .machCred(let wanted):
+      guard principal.hasIntegrity else { throw .NFS4ERR_INVAL }
+      protection = StateProtectOps4(
+        mustEnforce: Self.machineOnly, mustAllow: wanted.mustAllow.intersection(Self.releasing))
+    // No SSV algorithm is supported.
     case .ssv(let wanted):
       let isComplete = !wanted.hashAlgs.isEmpty && !wanted.encrAlgs.isEmpty && wanted.window > 0
       throw isComplete ? .NFS4ERR_ENCR_ALG_UNSUPP : .NFS4ERR_INVAL
@@ -34,6 +38,9 @@ extension SessionTable {
     let owner = arguments.clientowner
     let key = PrincipalKey(principal)
     let confirmed = confirmedByOwner[owner.ownerid].flatMap { clients[$0] }
+    if let confirmed, confirmed.principal == key {
+      try checkMachine(principal, for: .client(confirmed.clientid))
+    }
     if arguments.flags.contains(.UPD_CONFIRMED_REC_A) {
       guard let confirmed else { throw .NFS4ERR_NOENT }
       guard confirmed.owner.verifier == owner.verifier else { throw .NFS4ERR_NOT_SAME }
@@ -44,7 +51,10 @@ extension SessionTable {
     if let confirmed {
       // An unprivileged user who takes the kernel's owner first must neither lock the kernel out
       // nor share a client ID with it.
-      let outranks = isPrivileged && !confirmed.isPrivileged && secureExports != .SECURE1_NONE
+      // A caller on a reserved port displaces a Kerberos client only from that client's address.
+      let outranks =
+        isPrivileged && !confirmed.isPrivileged && secureExports != .SECURE1_NONE
+        && (!confirmed.usesKerberos || confirmed.address == address)
       if confirmed.principal != key || outranks {
         // Another principal uses this owner. Its record stays while it is in use, even if it has
         // lost its sessions and is about to create a new one.
@@ -67,6 +77,7 @@ extension SessionTable {
       principal: key, address: address, now: now)
     record.isPrivileged = isPrivileged
     record.member = member
+    record.stateProtection = protection
     record.relay = relay
     record.transport = transport
     record.followsReferrals = arguments.flags.contains(.SUPP_MOVED_REFER)
@@ -90,7 +101,8 @@ extension SessionTable {
     if record.isConfirmed { flags.insert(.CONFIRMED_R) }
     return EXCHANGE_ID4resok(
       clientid: record.clientid, sequenceid: record.createSequence, flags: flags,
-      stateProtect: .none, serverOwner: identity.owner, serverScope: identity.scope,
+      stateProtect: record.stateProtection.map { .machCred($0) } ?? .none,
+      serverOwner: identity.owner, serverScope: identity.scope,
       serverImplId: identity.implementation)
   }
 }

@@ -26,7 +26,8 @@ extension SessionTable {
   ///   - requestBytes: the size of the COMPOUND.
   /// - Throws: NFS4ERR_BADSESSION, NFS4ERR_BADSLOT, NFS4ERR_BAD_HIGH_SLOT, NFS4ERR_SEQ_MISORDERED,
   ///   NFS4ERR_SEQ_FALSE_RETRY, NFS4ERR_DELAY while the slot's previous request is running, or the
-  ///   status for a request that exceeds the session's limits.
+  ///   status for a request that exceeds the session's limits. Under SP4_MACH_CRED, a new
+  ///   connection gets NFS4ERR_CONN_NOT_BOUND_TO_SESSION.
   public mutating func sequence(
     _ arguments: SEQUENCE4args, fingerprint: UInt64, operationCount: Int, requestBytes: Int,
     connection: ConnectionID, now: Instant
@@ -35,7 +36,12 @@ extension SessionTable {
       throw .NFS4ERR_BADSESSION
     }
     try check(arguments, operationCount: operationCount, requestBytes: requestBytes, session)
-    if !session.isBound { bind(connection, to: arguments.sessionid, back: false) }
+    if !session.isBound {
+      guard clients[session.clientid]?.stateProtection == nil else {
+        throw .NFS4ERR_CONN_NOT_BOUND_TO_SESSION
+      }
+      bind(connection, to: arguments.sessionid, back: false)
+    }
     let running = Slot.State.running(since: now)
     let retried = try take(arguments, session, fingerprint: fingerprint, leaving: running)
     if let slot = retried {

@@ -42,6 +42,8 @@ public struct ClientRecord: Sendable {
 
   /// The principal that may use the client ID (RFC 8881 §2.4.3).
   var principal: PrincipalKey
+  /// The operations that were agreed under SP4_MACH_CRED (RFC 8881 §2.10.8.3); nil for SP4_NONE.
+  var stateProtection: StateProtectOps4?
   /// Whether a privileged caller created the client ID: see `SessionTable.isProtected`.
   public internal(set) var isPrivileged = false
   /// The cluster member that created the client ID; nil for an NFS client.
@@ -68,6 +70,14 @@ public struct ClientRecord: Sendable {
     host = HostKey(address: address.bytes)
     self.renewed = now
   }
+
+  /// Whether a Kerberos principal created the client ID.
+  public var usesKerberos: Bool { if case .kerberos = principal { true } else { false } }
+
+  /// Whether a call comes from that principal, with krb5i or krb5p.
+  public func isMachine(_ caller: RPCPrincipal) -> Bool {
+    caller.hasIntegrity && PrincipalKey(caller) == principal
+  }
 }
 
 /// How a client was replaced. Either its host has rebooted, or a second client uses its name.
@@ -88,11 +98,22 @@ public struct ClientReplacement: Sendable {
 enum PrincipalKey: Hashable, Sendable {
   case none
   case sys(uid: UInt32)
+  case kerberos(name: [UInt8])
 
   init(_ principal: RPCPrincipal) {
     switch principal {
     case .none: self = .none
     case .sys(let uid, _, _): self = .sys(uid: uid)
+    case .kerberos(let principal): self = .kerberos(name: principal.name)
     }
   }
+}
+
+extension RPCPrincipal {
+  var hasIntegrity: Bool { kerberos.map { $0.service != .RPC_GSS_SVC_NONE } ?? false }
+}
+
+extension [UInt8] {
+  /// A hash of a principal's name that is the same in every process and release.
+  var stableHash: UInt64 { xxh3Hash64(ByteBuffer(bytes: self), seed: 0) }
 }

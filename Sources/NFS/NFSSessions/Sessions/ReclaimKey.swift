@@ -7,7 +7,8 @@ import NFSv4
 public struct ReclaimKey: Hashable, Sendable {
   /// `co_ownerid`.
   public let ownerid: [UInt8]
-  /// The UID of the principal that created the client ID; nil for AUTH_NONE.
+  /// The UID of the principal that created the client ID; nil for AUTH_NONE. For a Kerberos
+  /// principal it is a hash of the name with the top bit set, which AUTH_SYS cannot claim.
   public let uid: UInt32?
 
   /// The key of the record shared by cut-off clients, which may keep using their state for a while.
@@ -31,7 +32,8 @@ public struct ReclaimKey: Hashable, Sendable {
     let uid: UInt32? =
       switch principal {
       case .none: nil
-      case .sys(let uid): uid
+      case .sys(let uid): uid & 0x7fff_ffff
+      case .kerberos(let name): UInt32(truncatingIfNeeded: name.stableHash) | 0x8000_0000
       }
     self.init(ownerid: owner.ownerid, uid: uid)
   }

@@ -1,4 +1,5 @@
 import NFSv4
+import ONCRPC
 import Support
 import VFS
 
@@ -59,6 +60,37 @@ extension SessionTable {
       return clients[clientid].map { isProtected(.owner($0.owner)) } ?? false
     case .session(let sessionid):
       return clientid(of: sessionid).flatMap { clients[$0]?.isPrivileged } == true
+    }
+  }
+}
+
+/// SP4_MACH_CRED (RFC 8881 §2.10.8.3), which keeps other principals away from a client's sessions.
+extension SessionTable {
+  /// The operations that need the machine's principal. Linux accepts no others in this set.
+  static let machineOnly = bitmap(
+    .OP_BIND_CONN_TO_SESSION, .OP_EXCHANGE_ID, .OP_CREATE_SESSION, .OP_DESTROY_SESSION,
+    .OP_DESTROY_CLIENTID)
+
+  /// The operations with which the machine may release its users' state, whatever an export's
+  /// flavors. It can then do so after their tickets have expired.
+  public static let releasing = bitmap(
+    .OP_CLOSE, .OP_OPEN_DOWNGRADE, .OP_LOCKU, .OP_DELEGRETURN, .OP_LAYOUTRETURN, .OP_TEST_STATEID,
+    .OP_FREE_STATEID)
+
+  private static func bitmap(_ operations: NfsOpnum4...) -> Bitmap4 {
+    operations.reduce(into: Bitmap4()) { $0.insert(bit: Int($1.rawValue)) }
+  }
+
+  /// - Throws: NFS4ERR_WRONG_CRED if a client ID or session is protected against the caller.
+  func checkMachine(_ caller: RPCPrincipal, for target: Target) throws(Nfsstat4) {
+    let client: ClientRecord? =
+      switch target {
+      case .owner: nil
+      case .client(let id): clients[id]
+      case .session(let id): clientid(of: id).flatMap { clients[$0] }
+      }
+    if let client, client.stateProtection != nil, !client.isMachine(caller) {
+      throw .NFS4ERR_WRONG_CRED
     }
   }
 }

@@ -40,6 +40,11 @@ public struct DeviceRegistry: Sendable {
     servers.values.filter(\.isSelectable).map(\.candidate)
   }
 
+  /// The data servers that new layouts may name for a client that uses Kerberos.
+  public var kerberosCandidates: [Candidate] {
+    servers.values.filter { $0.isSelectable && $0.acceptsKerberos }.map(\.candidate)
+  }
+
   // MARK: Lookups
 
   /// Returns the data server that a client has registered, if any.
@@ -136,6 +141,13 @@ public struct DeviceRegistry: Sendable {
     servers[id]?.lastFault = now
     generation &+= 1
     return true
+  }
+
+  /// Records whether a data server has a usable keytab.
+  public mutating func setAcceptsKerberos(_ accepts: Bool, of id: UInt64) {
+    guard servers[id]?.acceptsKerberos == !accepts else { return }
+    servers[id]?.acceptsKerberos = accepts
+    generation &+= 1
   }
 
   /// Advances the state of an address after a probe.

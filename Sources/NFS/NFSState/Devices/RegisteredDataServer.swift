@@ -45,6 +45,8 @@ public struct RegisteredDataServer: Sendable {
   public internal(set) var isDraining = false
   /// False while its connection is down. New layouts do not name an unreachable data server.
   public var isReachable = true
+  /// Whether its last report said that it has a usable keytab.
+  public internal(set) var acceptsKerberos = false
 
   /// The addresses that are known to be the data server's: those of `hosts` at which it has been
   /// reached, and then `origin`. The others are only claims.

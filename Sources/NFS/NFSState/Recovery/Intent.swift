@@ -153,18 +153,38 @@ extension Caller {
   fileprivate init(stored decoder: inout XDRDecoder) throws(XDRError) {
     let ids = try decoder.array(limit: 1 << 16) { d throws(XDRError) in try d.uint32() }
     self.init(
-      principal: ids.count < 2 ? .none : .sys(uid: ids[0], gid: ids[1], gids: Array(ids[2...])),
+      principal: RPCPrincipal(stored: ids),
       address: HostAddress(try decoder.bytes(limit: 16)), isPrivileged: try decoder.bool(),
       transport: TransportSecurity.allCases.dropFirst(Int(try decoder.uint32())).first)
   }
 
   fileprivate func store(to encoder: inout XDREncoder) {
-    let ids: [UInt32] =
-      if case .sys(let uid, let gid, let gids) = principal { [uid, gid] + gids } else { [] }
-    encoder.array(ids) { $1.uint32($0) }
+    encoder.array(principal.stored) { $1.uint32($0) }
     encoder.opaque(address)
     encoder.bool(isPrivileged)
     let transports = TransportSecurity.allCases
     encoder.count(transport.flatMap(transports.firstIndex) ?? transports.count)
+  }
+}
+
+/// A principal is stored as a list of IDs. A Kerberos principal has the reserved user ID, which an
+/// older release reads as the anonymous user, followed by its service and the bytes of its name.
+extension RPCPrincipal {
+  fileprivate init(stored ids: [UInt32]) {
+    if ids.count < 2 {
+      self = .none
+    } else if ids[0] == .max, let service = RpcGssSvc(rawValue: ids[1]) {
+      self = .kerberos(.init(name: ids[2...].map(UInt8.init(clamping:)), service: service))
+    } else {
+      self = .sys(uid: ids[0], gid: ids[1], gids: Array(ids[2...]))
+    }
+  }
+
+  fileprivate var stored: [UInt32] {
+    switch self {
+    case .none, .sys(.max, _, _): []
+    case .sys(let uid, let gid, let gids): [uid, gid] + gids
+    case .kerberos(let user): [.max, user.service.rawValue] + user.name.map(UInt32.init)
+    }
   }
 }

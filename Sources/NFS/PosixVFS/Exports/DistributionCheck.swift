@@ -49,6 +49,8 @@ public struct DistributionCheck: Sendable {
     guard let export = tree.registry.export(id: self.export) else { throw .NFS4ERR_STALE }
     let isPrivate = entry.privateChange != nil
     if isPrivate, !export.definition.servesPrivateFiles { throw .NFS4ERR_ACCESS }
+    // The export accepted AUTH_SYS when this entry was made.
+    if export.requiresKerberos, !isPrivate || entry.permissionClass != nil { throw .NFS4ERR_ACCESS }
     guard let source = entry.source else { return nil }
     let visibility = tree.serveRules.visibility
     // Try the path first, because resolving a handle displaces a cached object and pins its mount.

@@ -77,17 +77,23 @@ public final class Export: Sendable {
     rules.withLock { $0 }.definition.isClientAllowed(address)
   }
 
-  /// Whether the caller's address, source port and transport may use the export.
+  /// Whether the caller's address, source port, transport and flavor may use the export.
   func admits(_ caller: Caller) -> Bool {
-    let rules = rules.withLock { $0 }
-    let admitsPort = caller.isPrivileged || !rules.definition.isSecure
+    let (rules, flavor) = (rules.withLock { $0 }, caller.flavor)
+    // As in the kernel's server, only AUTH_SYS depends on a reserved port.
+    let admitsPort =
+      caller.isPrivileged || !rules.definition.isSecure || flavor != .sys
+      || rules.definition.requiresKerberos
     return admitsPort && rules.definition.isClientAllowed(caller.address)
+      && (caller.ignoresFlavor || rules.definition.flavors.contains(flavor))
       && rules.definition.acceptsTransport(of: caller)
       && caller.relay.map { rules.definition.isClientAllowed($0.address) } != false
   }
 
   /// Whether at least some clients may write.
   var isWritable: Bool { rules.withLock { $0 }.definition.isWritable }
+
+  var requiresKerberos: Bool { rules.withLock { $0 }.definition.requiresKerberos }
 
   var updatesAccessTimes: Bool { rules.withLock { $0 }.definition.updatesAccessTimes }
 
@@ -98,13 +104,13 @@ public final class Export: Sendable {
   }
 
   /// The identity under which a principal's requests are carried out.
-  /// - Throws: NFS4ERR_DELAY while its groups are being looked up.
-  func identity(of principal: RPCPrincipal, groups: GroupCache) throws(Nfsstat4) -> CallerIdentity {
+  /// - Throws: see `NameService.user`.
+  func identity(of principal: RPCPrincipal, accounts: NameService) throws(Nfsstat4)
+    -> CallerIdentity
+  {
     let rule = rules.withLock { $0 }.identityRule
-    guard rule.managesGroups, rule.squash != .all, case .sys(let uid, let gid, _) = principal else {
-      return CallerIdentity(principal, rule)
-    }
-    return CallerIdentity(.sys(uid: uid, gid: gid, gids: try groups.groups(of: uid)), rule)
+    guard rule.squash != .all else { return CallerIdentity(.none, rule) }
+    return CallerIdentity(try accounts.user(principal, managesGroups: rule.managesGroups), rule)
   }
 
   /// Applies new rules.

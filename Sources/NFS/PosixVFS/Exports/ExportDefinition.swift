@@ -27,6 +27,11 @@ public struct ExportDefinition: Sendable {
   public var isSecure = true
   /// The transport security modes that clients may use.
   public var transports = TransportSecurity.allCases
+  /// The security flavors that clients may use, in order of preference.
+  public var flavors: [SecurityFlavor] = [.sys]
+  /// Whether no host is trusted to state user IDs. All files are then private, and a peer gets
+  /// only those that its clients have open.
+  public var requiresKerberos: Bool { !flavors.contains(.sys) }
   /// Whether supplementary groups come from this host's user database instead of the request.
   public var managesGroups = false
   /// Whether clients that state no preference get write delegations.
@@ -36,7 +41,7 @@ public struct ExportDefinition: Sendable {
   /// Whether changes to names and attributes are on stable storage before they are acknowledged.
   /// Clients rely on this and never resend them. File content is covered by COMMIT instead.
   public var isSynchronous = true
-  /// The identity of squashed callers and of callers without AUTH_SYS.
+  /// The identity of squashed callers, of AUTH_NONE and of unknown Kerberos principals.
   public var anonymousUID: UInt32
   public var anonymousGID: UInt32
   /// Whether the client at an address (4 or 16 bytes in network order) may use the export.

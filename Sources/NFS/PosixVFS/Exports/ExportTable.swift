@@ -1,5 +1,6 @@
 import Glibc
 import NFSv4
+import Support
 import VFS
 
 /// An immutable snapshot of the exports and their namespace. Each reload replaces it.
@@ -95,6 +96,21 @@ struct PseudoNode: Sendable {
   /// The exports at and below this directory.
   var exports: some Sequence<Export> { directory.exportsBelow.lazy.map { table.exports[$0] } }
 
-  /// Whether the caller may use any export here or below.
-  func isVisible(to caller: Caller) -> Bool { exports.contains { $0.admits(caller) } }
+  /// Whether the caller may use any export here or below, with a suitable flavor.
+  func isVisible(to caller: Caller) -> Bool { exports.contains { $0.admits(caller.withAnyFlavor) } }
+
+  /// Returns the flavors for this directory, best first.
+  ///
+  /// Linux takes the first flavor of the root that works, and keeps it until an export refuses it.
+  /// So `sys` comes first, which lets users without a ticket reach the exports that need none,
+  /// unless an export that accepts `sys` prefers something else.
+  func flavors(for caller: Caller) -> [SecurityFlavor] {
+    let admitting = exports.filter { $0.admits(caller.withAnyFlavor) }
+    let own = admitting.first { $0 === export }?.definition.flavors
+    if let own, !isRoot { return own }
+    let below = admitting.map(\.definition.flavors)
+    let preferred = below.filter { $0.contains(.sys) }.flatMap { $0.prefix { $0 != .sys } }
+    var seen = Set<SecurityFlavor>()
+    return ((own ?? preferred + [.sys]) + below.joined()).filter { seen.insert($0).inserted }
+  }
 }

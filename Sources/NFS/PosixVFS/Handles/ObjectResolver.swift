@@ -113,8 +113,10 @@ final class ObjectResolver: Sendable {
 
   /// Returns the object that a caller sees at a pseudo directory: the export's root if the caller
   /// may use the export, otherwise the pseudo directory itself.
+  /// - Throws: NFS4ERR_WRONGSEC if the export would admit the caller with another flavor.
   func objectAt(_ node: PseudoNode, for caller: Caller) throws(Nfsstat4) -> PosixObject {
     guard let export = node.export, node.isRoot || export.admits(caller) else {
+      if node.export?.admits(caller.withAnyFlavor) == true { throw .NFS4ERR_WRONGSEC }
       return pseudoObject(node)
     }
     return try rootObject(of: export)

@@ -67,8 +67,8 @@ struct NewAttributes {
       guard let bytes = Int64(exactly: size) else { throw .NFS4ERR_FBIG }
       self.size = bytes
     }
-    if let owner = attributes.owner { uid = try Owners.id(owner, isGroup: false) }
-    if let group = attributes.ownerGroup { gid = try Owners.id(group, isGroup: true) }
+    uid = try attributes.owner?.numericID()
+    gid = try attributes.ownerGroup?.numericID()
     try setMode(attributes, isNew: isNew)
     if let aces = attributes.acl {
       guard type != .NF4LNK else { throw .NFS4ERR_ATTRNOTSUPP }

@@ -9,23 +9,23 @@ import VFS
 final class AccessControl: Sendable {
   private let host: HostFiles
   private let registry: ExportRegistry
-  private let groups: GroupCache
+  private let accounts: NameService
   private let problems: ProblemTracker
   /// Cached permission checks. Only a security module can change an object's permissions without
   /// changing its ctime.
   private let rights = TableLock(
     AccessCache<AccessKey, Bool>(limit: 16_384, lifetime: 10 * 1_000_000_000))
 
-  init(host: HostFiles, registry: ExportRegistry, groups: GroupCache, problems: ProblemTracker) {
+  init(host: HostFiles, registry: ExportRegistry, accounts: NameService, problems: ProblemTracker) {
     self.host = host
     self.registry = registry
-    self.groups = groups
+    self.accounts = accounts
     self.problems = problems
   }
 
   /// The credentials under which the caller's requests run in an export.
   func identity(of caller: Caller, in export: Export) throws(Nfsstat4) -> CallerIdentity {
-    try export.identity(of: caller.principal, groups: groups)
+    try export.identity(of: caller.principal, accounts: accounts)
   }
 
   // MARK: Export rules
@@ -42,14 +42,20 @@ final class AccessControl: Sendable {
       guard !file.export.isWithdrawn else { throw .NFS4ERR_STALE }
       if file.export.admits(caller) { return }
       // Clients must pass through the root export's root to reach the other exports.
-      if let node = registry.node(of: object), node.isRoot, node.isVisible(to: caller) { return }
+      if let node = registry.node(of: object), node.isRoot,
+        node.exports.contains(where: { $0.admits(caller) })
+      {
+        return
+      }
       try checkAdmitted(caller, to: file.export)
     }
   }
 
-  /// - Throws: NFS4ERR_ACCESS if the export does not admit the caller's address, port or transport.
+  /// - Throws: NFS4ERR_ACCESS if the export does not admit the caller's address, port or transport,
+  ///   or NFS4ERR_WRONGSEC if it would admit the caller with another flavor.
   func checkAdmitted(_ caller: Caller, to export: Export) throws(Nfsstat4) {
     if export.admits(caller) { return }
+    if export.admits(caller.withAnyFlavor) { throw .NFS4ERR_WRONGSEC }
     try checkPort(of: caller, for: [export])
     try checkTransport(of: caller, for: [export], else: .NFS4ERR_ACCESS)
     throw .NFS4ERR_ACCESS
@@ -76,7 +82,7 @@ final class AccessControl: Sendable {
       let paths = exports.map { $0.definition.pseudo }.joined(separator: ", ")
       problems.logger.audit(.hostRefused, by: caller, object: "export \(paths)")
     }
-    guard !caller.isPrivileged,
+    guard !caller.isPrivileged, caller.flavor == .sys,
       let export = exports.first(where: { $0.definition.isSecure && $0.isAllowed(caller.address) })
     else { return }
     problems.reportUnprivileged(caller, using: "export \(export.definition.pseudo)")
@@ -165,7 +171,7 @@ final class AccessControl: Sendable {
       try WorldRights(of: file.descriptor, status) == (isExecutable ? [.read, .execute] : .read)
     else { return 0 }
     // The mount's options and the server of a network file system can still withhold rights.
-    let anonymous = try file.export.identity(of: .none, groups: groups)
+    let anonymous = try file.export.identity(of: .none, accounts: accounts)
     guard try isGranted(R_OK, to: anonymous, object, file, seen: status) else { return 0 }
     let read = Access.read | Access.readXattr | Access.listXattr
     guard try isGranted(X_OK, to: anonymous, object, file, seen: status) else {

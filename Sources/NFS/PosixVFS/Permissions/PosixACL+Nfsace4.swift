@@ -129,9 +129,9 @@ private struct Translation {
       case "OWNER@": self = .owner
       case "GROUP@": self = .group
       case "EVERYONE@": self = .everyone
-      case let text:
+      default:
         let isGroup = ace.flag & ACE4.IDENTIFIER_GROUP != 0
-        let id = try Owners.id(text, isGroup: isGroup)
+        let id = try OwnerName(ace.who).numericID()
         self = isGroup ? .namedGroup(id) : .user(id)
       }
     }

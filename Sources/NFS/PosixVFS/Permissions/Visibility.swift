@@ -6,7 +6,8 @@ import Support
 import Synchronization
 
 /// Decides which objects are *public*: every user of the export may read the object and search all
-/// directories from the export's root to one of its names. All other objects are *private*.
+/// directories from the export's root to one of its names. All other objects are *private*, and
+/// so is everything in an export that requires Kerberos.
 ///
 /// A directory that not every user may search *guards* the objects below it. An object's
 /// ``PermissionClass`` consists of its own `Permissions` and those of its guards.
@@ -235,7 +236,8 @@ final class Visibility: Sendable {
   private func isWorldReadable(_ object: Descriptor, _ status: FileStatus, _ export: Export)
     throws(Nfsstat4) -> Bool
   {
-    try allowsEveryUser(status.isDirectory ? R_OK | X_OK : R_OK, object, status, export)
+    if export.requiresKerberos { return false }
+    return try allowsEveryUser(status.isDirectory ? R_OK | X_OK : R_OK, object, status, export)
   }
 
   /// - Parameter wanted: a combination of `R_OK` and `X_OK`.

@@ -17,6 +17,15 @@ public protocol AttributeReading<Object, OpenFile>: FileSystemTypes {
   /// - Throws: an I/O error, if the implementation has to ask for them.
   func exclusiveCreateAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4
 
+  /// Replaces the numeric IDs in the owner, the group and the ACL with `name@domain` (RFC 8881
+  /// §5.9). An ID stays numeric if it has no name or the name service is slow.
+  /// - Throws: NFS4ERR_DELAY on an event loop, if a name is not cached.
+  func nameOwners(in attributes: inout FileAttributes) throws(Nfsstat4)
+
+  /// Replaces each `name@domain` in the owner, the group and the ACL with its numeric ID.
+  /// - Throws: NFS4ERR_BADOWNER, or NFS4ERR_DELAY while a name is being looked up.
+  func resolveOwners(in attributes: inout FileAttributes, for caller: Caller) throws(Nfsstat4)
+
   /// ACCESS (RFC 8881 §18.1): the bits of `wanted` that are granted.
   /// - Throws: NFS4ERR_STALE if the object no longer exists, or NFS4ERR_DELAY while the caller's
   ///   groups are being looked up.
@@ -30,6 +39,10 @@ public protocol AttributeReading<Object, OpenFile>: FileSystemTypes {
 }
 
 extension AttributeReading {
+  public func nameOwners(in attributes: inout FileAttributes) {}
+
+  public func resolveOwners(in attributes: inout FileAttributes, for caller: Caller) {}
+
   // The default suits a file system that cannot create files.
   public func exclusiveCreateAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4 { Bitmap4() }
 }

@@ -13,7 +13,11 @@ public enum OwnerName: XDRCodable, Hashable, Sendable {
   case name([UInt8])
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let text = try decoder.opaque(limit: NFS4.OPAQUE_LIMIT).readableBytesView
+    self.init(try decoder.opaque(limit: NFS4.OPAQUE_LIMIT).readableBytesView)
+  }
+
+  /// Parses the text of an owner.
+  public init(_ text: some Collection<UInt8>) {
     if let id = Self.number(text) {
       self = .id(id)
     } else {
@@ -28,7 +32,7 @@ public enum OwnerName: XDRCodable, Hashable, Sendable {
     }
   }
 
-  private static func number(_ text: ByteBufferView) -> UInt32? {
+  private static func number(_ text: some Collection<UInt8>) -> UInt32? {
     guard let first = text.first, text.count <= 10, first != UInt8(ascii: "0") || text.count == 1
     else { return nil }
     var value: UInt64 = 0

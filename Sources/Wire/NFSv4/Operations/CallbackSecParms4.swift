@@ -1,27 +1,6 @@
 import ONCRPC
 import XDR
 
-/// The protection level of RPCSEC_GSS (RFC 2203 §5.3.1).
-///
-///     enum rpc_gss_svc_t {
-///         RPC_GSS_SVC_NONE = 1, RPC_GSS_SVC_INTEGRITY = 2, RPC_GSS_SVC_PRIVACY = 3
-///     };
-public enum RpcGssSvc: UInt32, XDRCodable, Sendable {
-  case RPC_GSS_SVC_NONE = 1
-  case RPC_GSS_SVC_INTEGRITY = 2
-  case RPC_GSS_SVC_PRIVACY = 3
-
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "rpc_gss_svc_t", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
-}
-
 /// RPCSEC_GSS contexts for callbacks (RFC 8881 §18.36.1).
 ///
 ///     struct gss_cb_handles4 {

@@ -9,6 +9,7 @@ import XDR
 /// - the data server is registered and has a backchannel;
 /// - the filehandle carries this MDS's cookie;
 /// - the stateid is that client's open or delegation of that file, and allows reading;
+/// - a Kerberos principal has used the file at the MDS itself, from that client;
 /// - the principal may read the file, and peers may serve it; and
 /// - the client holds a layout for the file.
 ///
@@ -43,7 +44,8 @@ public struct PROXY_OPEN4args: XDRCodable, Hashable, Sendable {
   public var stateid: Stateid4
   public var access: UInt32
   public var client: ClientOwner4
-  /// An encoded `OpaqueAuth`: at most 400 bytes, of which AUTH_SYS needs 348.
+  /// An encoded `OpaqueAuth`: at most 400 bytes, of which AUTH_SYS needs 348. For RPCSEC_GSS, the
+  /// body is a `KerberosPrincipal`.
   public var cred: ByteBuffer
   public var from: Netaddr4
 

@@ -1,4 +1,5 @@
 import ONCRPC
+import Support
 import XDR
 
 /// Returns the security flavors that are allowed for a directory entry, and consumes the current
@@ -104,5 +105,43 @@ public struct RpcsecGssInfo: XDRCodable, Hashable, Sendable {
     encoder.opaque(oid)
     encoder.uint32(qop)
     service.encode(to: &encoder)
+  }
+}
+
+extension SecurityFlavor {
+  /// The flavor with which a call was made.
+  @inlinable public init(_ principal: RPCPrincipal) {
+    switch principal.kerberos?.service {
+    case nil: self = .sys
+    case .RPC_GSS_SVC_NONE: self = .krb5
+    case .RPC_GSS_SVC_INTEGRITY: self = .krb5i
+    case .RPC_GSS_SVC_PRIVACY: self = .krb5p
+    }
+  }
+
+  /// The RPCSEC_GSS service; nil for `sys`.
+  public var service: RpcGssSvc? {
+    switch self {
+    case .sys: nil
+    case .krb5: .RPC_GSS_SVC_NONE
+    case .krb5i: .RPC_GSS_SVC_INTEGRITY
+    case .krb5p: .RPC_GSS_SVC_PRIVACY
+    }
+  }
+}
+
+extension SECINFO4resok {
+  /// The object identifier of Kerberos V5, 1.2.840.113554.1.2.2 (RFC 1964 §1).
+  private static let kerberos: [UInt8] = [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x12, 1, 2, 2]
+
+  /// Lists flavors in their order of preference. `sys` includes AUTH_NONE.
+  public init(_ flavors: [SecurityFlavor]) {
+    self.init(
+      flavors: flavors.flatMap { flavor -> [Secinfo4] in
+        guard let service = flavor.service else {
+          return [.flavor(AuthFlavor.sys), .flavor(AuthFlavor.none)]
+        }
+        return [.gss(RpcsecGssInfo(oid: Self.kerberos, qop: 0, service: service))]
+      })
   }
 }

@@ -7,8 +7,8 @@ enum ExcusedErrors {
     FHEXPIRED: filehandles are persistent
     MOVED: one check for all operations after a referral, which ReferralTests covers
     ADMIN_REVOKED EXPIRED: state is revoked only with its client, whose session is then gone
-    WRONG_CRED: state protection requires RPCSEC_GSS, which is not supported
-    WRONGSEC: every supported flavor is allowed on every export
+    WRONG_CRED: one check for SP4_MACH_CRED, which ProcessTests.KerberosTests covers
+    WRONGSEC: one check for an export's flavors, which ProcessTests.KerberosTests covers
     UNSAFE_COMPOUND: a filehandle's flavor never changes within a COMPOUND
     DEADSESSION: sessions are not persistent, so they are either alive or unknown
     SERVERFAULT: used only for internal errors and for opens at a limit (RecallableStateTests)

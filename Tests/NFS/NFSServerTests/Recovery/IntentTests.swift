@@ -3,6 +3,7 @@ import NFSServer
 import NFSState
 import NFSv4
 import NIOCore
+import ONCRPC
 import Synchronization
 import Testing
 import XDR
@@ -81,6 +82,22 @@ import XDR
     caller.principal = sys(uid)
     let reply = server.reply(request, caller: caller, connection: client.connection)
     return try CompoundResults(try #require(reply)).status
+  }
+
+  @Test("the retry of a Kerberos user's change is answered only for that principal and flavor")
+  func kerberos() throws {
+    let call = request(.mkdir, by: client)
+    func send(_ name: String, _ service: RpcGssSvc, to server: TestServer) throws -> Nfsstat4 {
+      var caller = client.caller
+      caller.principal = .kerberos(KerberosPrincipal(name: Array(name.utf8), service: service))
+      let reply = server.reply(call, caller: caller, connection: client.connection)
+      return try CompoundResults(try #require(reply)).status
+    }
+    #expect(try send("a@R", .RPC_GSS_SVC_PRIVACY, to: client.server) == .NFS4_OK)
+    let next = nextLeader()
+    #expect(try send("b@R", .RPC_GSS_SVC_PRIVACY, to: next) == .NFS4ERR_BADSESSION)
+    #expect(try send("a@R", .RPC_GSS_SVC_NONE, to: next) == .NFS4ERR_BADSESSION)
+    #expect(try send("a@R", .RPC_GSS_SVC_PRIVACY, to: next) == .NFS4_OK)
   }
 
   @Test(

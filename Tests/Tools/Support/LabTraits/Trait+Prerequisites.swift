@@ -15,6 +15,11 @@ extension Trait where Self == ConditionTrait {
     return .enabled(if: reason == nil, "needs a Linux guest: \(reason ?? "")")
   }
 
+  /// Skips a test unless files can belong to users other than root.
+  public static var needsOtherUsers: Self {
+    .enabled(if: Prerequisites.hasOtherUsers, "needs real root")
+  }
+
   /// Skips a test unless a program is installed.
   public static func needs(_ program: String) -> Self {
     let path = (ProcessInfo.processInfo.environment["PATH"] ?? "") + ":/usr/sbin:/sbin"

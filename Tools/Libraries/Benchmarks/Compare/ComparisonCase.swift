@@ -1,4 +1,5 @@
 import LoadGenerator
+import ONCRPC
 
 /// One load that is run against several servers in turn.
 public struct ComparisonCase: Sendable {
@@ -31,6 +32,8 @@ public struct ComparisonCase: Sendable {
   public var contestants: [Contestant]
   /// A local copy of the file that is read.
   public var copyPath: String?
+  /// See `ClientIdentity.kerberos`.
+  public var kerberos: (server: String, cache: String, service: RpcGssSvc)?
 
   public init(
     _ key: String, _ title: String, _ measure: ComparedMetric.Measure,
@@ -50,7 +53,8 @@ public struct ComparisonCase: Sendable {
   public func measure(rounds: Int, verifier: UInt64) throws -> ComparedMetric {
     let copy = try copyPath.map { try FileCopy(path: $0) }
     let loads = try contestants.map { contestant in
-      let identity = ClientIdentity(name: "\(contestant.name)-\(key)", verifier: verifier)
+      var identity = ClientIdentity(name: "\(contestant.name)-\(key)", verifier: verifier)
+      identity.kerberos = kerberos
       let load = try Self.load(contestant, identity, copy)
       try Self.warm(load)
       return load

@@ -126,6 +126,8 @@ public struct Export: Sendable {
   public var clients = ["0.0.0.0/0", "::/0"]
   /// `secure`: whether clients must connect from a port below 1024.
   public var isSecure = true
+  /// `sec`; empty for the default.
+  public var flavors: [String] = []
   /// `write_delegations`
   public var delegatesWriting = false
   /// `serve.metadata`
@@ -153,7 +155,7 @@ public struct Export: Sendable {
       let flag = { (value: Bool, standard: Bool) -> Bool? in value == standard ? nil : value }
       let values: Values = [
         "path": path, "pseudo": pseudo, "access": isWritable ? "rw" : "ro", "clients": clients,
-        "squash": squash.rawValue, "secure": flag(isSecure, true),
+        "squash": squash.rawValue, "secure": flag(isSecure, true), "sec": flavors.unlessEmpty,
         "write_delegations": flag(delegatesWriting, false),
         "serve.metadata": flag(servesMetadata, false), "serve.private": flag(servesPrivate, false),
       ]

@@ -31,7 +31,7 @@ public final class Load {
       return LoadConnection(
         socket: session.channel.socket, sessionid: session.sessionid, slotCount: slotCount,
         sequenceid: session.sequenceid, firstTurn: firstTurn,
-        recordBytes: Self.longestRecord(of: plan))
+        recordBytes: Self.longestRecord(of: plan), kerberos: session.channel.kerberos)
     }
   }
 

@@ -1,5 +1,9 @@
 import Glibc
+import NFSClient
 import NFSv4
+import NIOCore
+import ONCRPC
+import RPC
 
 /// One connection of a load, with its slots and buffers. It is confined to the load's thread.
 final class LoadConnection {
@@ -14,6 +18,8 @@ final class LoadConnection {
     var offset = 0
     /// The stateid from the turn's last reply, in wire byte order.
     var stateid: (UInt64, UInt64) = (0, 0)
+    /// With Kerberos, unwraps the results of the request in flight.
+    var unwrap: ((ByteBuffer) throws -> ByteBuffer)?
   }
 
   /// The maximum number of slots. The low byte of a request's xid identifies its slot.
@@ -31,7 +37,12 @@ final class LoadConnection {
   var wholeInterval = 1
   /// Whether the last reply was received with all of its data.
   private(set) var isWhole = true
+  /// Whether the last reply could not be unwrapped, because its data was discarded.
+  private(set) var isOpaque = false
   private var replyCount = 0
+  private let kerberos: GSSClient?
+  /// The most that RPCSEC_GSS adds to a request.
+  private static let wrapBytes = 256
 
   private let input = UnsafeMutableRawPointer.allocate(byteCount: inputBytes, alignment: 64)
   private var inputStart = 0
@@ -47,16 +58,16 @@ final class LoadConnection {
   ///   - recordBytes: the size of the longest request.
   init(
     socket: PlainSocket, sessionid: Sessionid4, slotCount: Int, sequenceid: UInt32, firstTurn: Int,
-    recordBytes: Int
+    recordBytes: Int, kerberos: GSSClient? = nil
   ) {
-    self.socket = socket
+    (self.socket, self.kerberos) = (socket, kerberos)
     self.sessionid = sessionid
     slots = (0..<slotCount).map {
       Slot(sequenceid: $0 == 0 ? sequenceid : 0, turn: firstTurn + $0)
     }
     free = Array((0..<slotCount).reversed())
     // Each slot has at most one request in flight.
-    outputLimit = slotCount * recordBytes
+    outputLimit = slotCount * (recordBytes + Self.wrapBytes)
     output = .allocate(byteCount: max(64, outputLimit), alignment: 64)
   }
 
@@ -69,8 +80,8 @@ final class LoadConnection {
   var isFlushed: Bool { outputStart == outputEnd }
 
   /// Queues a slot's next request.
-  func append(_ step: LoadStep, slot index: Int) {
-    if outputEnd + step.record.count > outputLimit {
+  func append(_ step: LoadStep, slot index: Int) throws {
+    if outputEnd + step.record.count + Self.wrapBytes > outputLimit {
       memmove(output, output + outputStart, outputEnd - outputStart)
       outputEnd -= outputStart
       outputStart = 0
@@ -97,6 +108,13 @@ final class LoadConnection {
       (record + step.record.count - 12).storeBytes(
         of: UInt64(slots[index].offset).bigEndian, as: UInt64.self)
     }
+    guard let kerberos else { return }
+    let plain = UnsafeRawBufferPointer(start: record + 4, count: step.record.count - 4)
+    guard case .call(var call) = try RPCMessage(record: ByteBuffer(bytes: plain)) else { return }
+    slots[index].unwrap = try kerberos.protect(&call)
+    let wrapped = LoadStep.record(of: call)
+    record.copyMemory(from: wrapped, byteCount: wrapped.count)
+    outputEnd += wrapped.count - step.record.count
   }
 
   /// Sends as much as the socket accepts without blocking.
@@ -169,14 +187,28 @@ final class LoadConnection {
   private var isNextWhole: Bool { (replyCount + 1) % wholeInterval == 0 }
 
   /// Returns the next complete reply without its record mark. It is valid until the next `receive`.
-  func nextReply() -> UnsafeRawBufferPointer? {
+  ///
+  /// With Kerberos it is unwrapped, and looks like a reply to AUTH_SYS. Of a long reply whose
+  /// payload was discarded, only the XID and the length are meaningful: see `isOpaque`.
+  func nextReply() throws -> UnsafeRawBufferPointer? {
     guard inputEnd - inputStart >= 4 else { return nil }
     let byteCount = recordBytes
     guard inputEnd - inputStart >= byteCount else { return nil }
     isWhole = isNextWhole
     replyCount += 1
     defer { inputStart += byteCount }
-    return UnsafeRawBufferPointer(start: input + inputStart + 4, count: byteCount - 4)
+    let record = UnsafeMutableRawBufferPointer(start: input + inputStart + 4, count: byteCount - 4)
+    isOpaque = kerberos != nil && !isWhole && byteCount > Self.smallBytes
+    guard kerberos != nil, !isOpaque else { return UnsafeRawBufferPointer(record) }
+    guard case .reply(let reply) = try RPCMessage(record: ByteBuffer(bytes: record)),
+      reply.status == .success,
+      let results = try slots[Int(reply.xid & 0xff) % slots.count].unwrap?(reply.results)
+    else { throw ClientError.malformed("the server refused a Kerberos call") }
+    record[8..<24].copyBytes(from: repeatElement(0, count: 16))
+    results.withUnsafeReadableBytes {
+      UnsafeMutableRawBufferPointer(rebasing: record[24...]).copyMemory(from: $0)
+    }
+    return UnsafeRawBufferPointer(rebasing: record[..<(24 + results.readableBytes)])
   }
 
   private func put(_ value: UInt32, at pointer: UnsafeMutableRawPointer) {

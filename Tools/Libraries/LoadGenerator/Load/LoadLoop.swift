@@ -74,7 +74,7 @@ final class LoadLoop {
       interval = 1e9 / rate
       nextDue = Double(start)
     }
-    begin(at: start)
+    try begin(at: start)
     while true {
       for connection in connections where !connection.isFlushed { try connection.flush() }
       if isDone, isOver(at: monotonicNanoseconds()) { break }
@@ -104,7 +104,7 @@ final class LoadLoop {
       try connection.flush()
     }
     if !hasAny { wait() }
-    if plan.rate != nil { begin(at: monotonicNanoseconds()) }
+    if plan.rate != nil { try begin(at: monotonicNanoseconds()) }
   }
 
   private func wait() {
@@ -123,11 +123,11 @@ final class LoadLoop {
   // MARK: Turns
 
   /// Starts the turns that are due.
-  private func begin(at now: UInt64) {
+  private func begin(at now: UInt64) throws {
     guard plan.rate != nil else {
       for connection in connections {
         while !isOver(at: now), let slot = connection.free.popLast() {
-          begin(slot, of: connection, due: now)
+          try begin(slot, of: connection, due: now)
         }
       }
       return
@@ -136,7 +136,7 @@ final class LoadLoop {
       guard let connection = connectionWithCapacity(), let slot = connection.free.popLast() else {
         return
       }
-      begin(slot, of: connection, due: UInt64(nextDue))
+      try begin(slot, of: connection, due: UInt64(nextDue))
       nextDue += interval
     }
   }
@@ -149,22 +149,22 @@ final class LoadLoop {
     return nil
   }
 
-  private func begin(_ slot: Int, of connection: LoadConnection, due: UInt64) {
+  private func begin(_ slot: Int, of connection: LoadConnection, due: UInt64) throws {
     let next = connection.slots[slot].turn + turnStride
     connection.slots[slot].turn = next < plan.turns.count ? next : next % turnStride
     connection.slots[slot].step = 0
     connection.slots[slot].due = due
     begunCount += 1
-    send(slot, of: connection)
+    try send(slot, of: connection)
   }
 
-  private func send(_ slot: Int, of connection: LoadConnection) {
+  private func send(_ slot: Int, of connection: LoadConnection) throws {
     let turn = connection.slots[slot].turn % plan.turns.count
     let step = plan.turns[turn][connection.slots[slot].step]
     if let readBytes = step.readBytes {
       connection.slots[slot].offset = nextOffset(readBytes, connection)
     }
-    connection.append(step, slot: slot)
+    try connection.append(step, slot: slot)
   }
 
   private func nextOffset(_ readBytes: Int, _ connection: LoadConnection) -> Int {
@@ -184,22 +184,23 @@ final class LoadLoop {
       nextRenewal = now + Self.renewalNanoseconds
       try renew()
     }
-    while let reply = connection.nextReply() {
+    while let reply = try connection.nextReply() {
       let word = { (offset: Int) -> UInt32 in
         UInt32(bigEndian: reply.loadUnaligned(fromByteOffset: offset, as: UInt32.self))
       }
       // Expect an accepted, successful RPC reply with no verifier and an untagged COMPOUND.
-      guard reply.count >= 36, word(4) == 1, word(8) == 0, word(16) == 0, word(20) == 0,
-        word(28) == 0, Int(word(0) & 0xff) < connection.slots.count
+      guard reply.count >= 36, word(4) == 1, word(8) == 0,
+        connection.isOpaque || word(16) | word(20) | word(28) == 0,
+        Int(word(0) & 0xff) < connection.slots.count
       else { throw ClientError.malformed("expected a COMPOUND reply") }
       let slot = Int(word(0) & 0xff)
       let turn = plan.turns[connection.slots[slot].turn % plan.turns.count]
       let step = turn[connection.slots[slot].step]
-      guard word(24) == 0 else {
+      guard connection.isOpaque || word(24) == 0 else {
         try refused(word(24), slot, connection)
         continue
       }
-      if let readBytes = step.readBytes {
+      if let readBytes = step.readBytes, !connection.isOpaque || reply.count < readBytes {
         try check(
           reply, readBytes, at: connection.slots[slot].offset, isWhole: connection.isWhole)
       }
@@ -211,7 +212,7 @@ final class LoadLoop {
       }
       if connection.slots[slot].step + 1 < turn.count {
         connection.slots[slot].step += 1
-        send(slot, of: connection)
+        try send(slot, of: connection)
         continue
       }
       allTurnCount += 1
@@ -222,7 +223,7 @@ final class LoadLoop {
         latencies.record(now &- connection.slots[slot].due)
       }
       if !isOver(at: now), plan.rate == nil {
-        begin(slot, of: connection, due: now)
+        try begin(slot, of: connection, due: now)
       } else {
         connection.free.append(slot)
       }
@@ -236,7 +237,7 @@ final class LoadLoop {
     }
     // Retry immediately. The cost of retries is part of the measurement.
     delayCount += 1
-    send(slot, of: connection)
+    try send(slot, of: connection)
   }
 
   private func check(

@@ -32,21 +32,19 @@ public struct LoadStep: Sendable {
         cachethis: false))
     build(&builder)
     let arguments = builder.finish()
-    record = Self.record(xid: 0, credential: identity.user, arguments: arguments)
+    record = Self.record(
+      of: RPCCall(
+        xid: 0, prog: NFS4.program, vers: NFS4.version, proc: NFS4.PROC_COMPOUND,
+        cred: identity.user, arguments: arguments))
     // The tag, minor version, operation count and SEQUENCE opcode precede the session ID.
     sessionOffset = record.count - arguments.readableBytes + 16
   }
 
   /// Encodes a call as an RPC record, including its record mark.
-  static func record(
-    xid: UInt32, credential: OpaqueAuth, arguments: ByteBuffer
-  ) -> [UInt8] {
+  static func record(of call: RPCCall) -> [UInt8] {
     var encoder = XDREncoder()
     encoder.uint32(0)
-    RPCCall(
-      xid: xid, prog: NFS4.program, vers: NFS4.version, proc: NFS4.PROC_COMPOUND,
-      cred: credential, arguments: arguments
-    ).encode(to: &encoder)
+    call.encode(to: &encoder)
     var record = encoder.finishContiguous()
     record.setInteger(
       recordMark(recordBytes: record.readableBytes - 4), at: record.readerIndex)

@@ -8,6 +8,8 @@ public struct MetaLoad: Sendable {
   public enum Kind: String, CaseIterable, Codable, Sendable {
     /// LOOKUP GETFH GETATTR.
     case lookup
+    /// GETATTR of the directory.
+    case getattr
     /// OPEN GETFH ACCESS GETATTR, then CLOSE.
     case open
     /// Like `open`, with LAYOUTGET in the same COMPOUND.
@@ -84,10 +86,11 @@ public struct MetaLoad: Sendable {
         let file = try session.lookup(path + "/" + name)
         return openAndClose(identity, directory, name, file)
       }
-    case .readdir:
+    case .readdir, .getattr:
       let turn = [
         step { builder in
           builder.append(PUTFH.self, putDirectory)
+          guard kind == .readdir else { return builder.append(GETATTR.self, attributes) }
           builder.append(READDIR.self, PlainSession.readdir(cookie: 0, verifier: 0))
         }
       ]

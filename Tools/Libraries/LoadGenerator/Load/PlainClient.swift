@@ -3,6 +3,7 @@ import NFSClient
 import NFSv4
 import NIOCore
 import ONCRPC
+import RPC
 
 /// A synchronous NFSv4.1 client on blocking sockets, which sets up the state for a load on any
 /// server. It is confined to one thread.
@@ -30,6 +31,11 @@ public final class PlainClient {
   public func session(slotCount: Int) throws -> PlainSession {
     let channel = PlainChannel(
       socket: try PlainSocket(to: server), minorversion: identity.minorversion)
+    if let (server, cache, service) = identity.kerberos {
+      channel.kerberos = try GSSClient(server: server, cache: cache, service: service) {
+        try channel.exchange(NFS4.PROC_NULL, $1, as: $0)
+      }
+    }
     var parameters = SessionParameters(owner: identity.owner, minorversion: identity.minorversion)
     parameters.exchangeFlags = role == .data ? .USE_PNFS_DS : []
     parameters.sessionFlags = []
@@ -79,6 +85,7 @@ extension PlainClient {
 /// Calls and replies over one socket, one at a time.
 final class PlainChannel {
   let socket: PlainSocket
+  var kerberos: GSSClient?
   private let minorversion: UInt32
   private var xid: UInt32 = 1
 
@@ -106,10 +113,8 @@ final class PlainChannel {
     for _ in 0..<600 {
       var builder = CompoundBuilder(minorversion: minorversion)
       build(&builder)
-      xid &+= 1
-      try socket.send(
-        LoadStep.record(xid: xid, credential: credential, arguments: builder.finish()))
-      var results = try CompoundResults(try reply())
+      var results = try CompoundResults(
+        exchange(NFS4.PROC_COMPOUND, builder.finish(), as: credential))
       do throws(CompoundError) {
         return try read(&results)
       } catch {
@@ -120,6 +125,19 @@ final class PlainChannel {
       }
     }
     throw ClientError.status(.NFS4ERR_DELAY, operation: "COMPOUND")
+  }
+
+  /// Calls a procedure and returns its results.
+  func exchange(_ procedure: UInt32, _ arguments: ByteBuffer, as credential: OpaqueAuth) throws
+    -> ByteBuffer
+  {
+    xid &+= 1
+    var call = RPCCall(
+      xid: xid, prog: NFS4.program, vers: NFS4.version, proc: procedure, cred: credential,
+      arguments: arguments)
+    let unwrap = try kerberos?.protect(&call) ?? { $0 }
+    try socket.send(LoadStep.record(of: call))
+    return try unwrap(reply())
   }
 
   private func reply() throws -> ByteBuffer {

@@ -18,6 +18,7 @@ public struct ChoiceReport: Sendable {
       TextTable.printable(choice.reason), "client locality: \(choice.place)",
     ]
     lines += [choice.mount, choice.user].compactMap { $0.map(TextTable.printable) }
+    lines += (choice.kerberos ?? []).map { "Kerberos: " + TextTable.printable($0) }
     guard !choice.candidates.isEmpty else { return lines.joined(separator: "\n") }
     lines.append("")
     lines += TextTable.lines(

@@ -1,0 +1,64 @@
+import CKerberos
+import Dispatch
+import Synchronization
+
+/// Translates between numeric IDs and the names in NFSv4 (RFC 8881 §5.9), as idmapd.conf(5) says.
+///
+/// That file is read once, at the first use. Lookups may block on the name service. The
+/// library does not distinguish an unknown name from a failed lookup.
+public enum IDMap {
+  /// This host's ID domain; nil if /etc/idmapd.conf names a method that cannot be loaded.
+  public static let domain: String? = {
+    var name = [CChar](repeating: 0, count: Int(NFS4_MAX_DOMAIN_LEN))
+    guard nfs4_init_name_mapping(nil) == 0, nfs4_get_default_domain(nil, &name, name.count) == 0
+    else { return nil }
+    // The library's plug-ins read their settings at their first use, without a lock.
+    var (mechanism, root) = (terminated("krb5".utf8), terminated("root@".utf8))
+    var (uid, gid): (UInt32, UInt32) = (0, 0)
+    nfs4_gss_princ_to_ids(&mechanism, &root, &uid, &gid)
+    nfs4_name_to_gid(&root, &gid)
+    isLoaded.store(true, ordering: .releasing)
+    return String(terminated: name)
+  }()
+
+  private static let isLoaded = Atomic<Bool>(false)
+
+  /// The same as ``domain``, or nil if it has not been loaded yet. It does not block.
+  public static var loadedDomain: String? { isLoaded.load(ordering: .acquiring) ? domain : nil }
+
+  /// Loads ``domain`` on another thread. Without a configured domain, the library asks DNS.
+  public static func loadInBackground() {
+    DispatchQueue(label: "p2pnfs.IDMap").async { _ = domain }
+  }
+
+  /// Returns the user and the primary group of a principal; nil if it is unknown or of a foreign
+  /// realm, and has no static mapping.
+  public static func user(ofPrincipal principal: [UInt8]) -> (uid: UInt32, gid: UInt32)? {
+    var (mechanism, name) = (terminated("krb5".utf8), terminated(principal))
+    var (uid, gid): (UInt32, UInt32) = (.max, .max)
+    guard domain != nil, !principal.contains(0),
+      nfs4_gss_princ_to_ids(&mechanism, &name, &uid, &gid) == 0, uid != .max
+    else { return nil }
+    return (uid, gid)
+  }
+
+  /// Returns the ID of `name@domain`; nil if the name is unknown or of another domain.
+  public static func id(of owner: [UInt8], isGroup: Bool) -> UInt32? {
+    var (name, id) = (terminated(owner), UInt32.max)
+    guard domain != nil, !owner.contains(0) else { return nil }
+    return (isGroup ? nfs4_name_to_gid(&name, &id) : nfs4_name_to_uid(&name, &id)) == 0 ? id : nil
+  }
+
+  /// Returns `name@domain` for an ID; nil if it has no name.
+  public static func name(of id: UInt32, isGroup: Bool) -> [UInt8]? {
+    guard var domain = domain.map({ terminated($0.utf8) }) else { return nil }
+    var name = [CChar](repeating: 0, count: 1024)
+    let lookup = isGroup ? nfs4_gid_to_name : nfs4_uid_to_name
+    guard lookup(id, &domain, &name, name.count) == 0 else { return nil }
+    return name.prefix { $0 != 0 }.map(UInt8.init(truncatingIfNeeded:))
+  }
+
+  private static func terminated(_ bytes: some Sequence<UInt8>) -> [CChar] {
+    bytes.map(CChar.init(truncatingIfNeeded:)) + [0]
+  }
+}

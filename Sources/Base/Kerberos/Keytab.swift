@@ -1,0 +1,152 @@
+import CKerberos
+import Glibc
+import Telemetry
+
+/// A file with the keys of service principals. All methods may block.
+public struct Keytab: Hashable, Sendable, CustomStringConvertible {
+  /// Describes one key.
+  public struct Entry: Hashable, Sendable {
+    /// For example `nfs/mds.example.org@EXAMPLE.ORG`.
+    public let principal: String
+    /// The key version number (kvno).
+    public let version: UInt32
+    /// When the key was written, in seconds since 1970.
+    let time: Int32
+  }
+
+  /// The KDC's response to a key.
+  public enum Verdict: Sendable {
+    case current
+    case faulty(Problem)
+    /// The key could not be tested, for the given reason.
+    case unknown(String)
+  }
+
+  /// The default of `clockskew` in krb5.conf(5), in seconds.
+  public static let skewLimitSeconds = 300
+
+  /// Nil for the system's keytab.
+  public let path: String?
+
+  public init(path: String?) { self.path = path }
+
+  /// The path, also for the system's keytab.
+  public var description: String {
+    var name = [CChar](repeating: 0, count: 1024)
+    _ = try? open { krb5_kt_get_name($0, $1, &name, 1024) }
+    let text = String(terminated: name)
+    return path ?? String(text.dropFirst(text.hasPrefix("FILE:") ? 5 : 0))
+  }
+
+  /// Returns all entries.
+  /// - Throws: `kerberos_keytab_unusable`.
+  public func entries() throws(Problem) -> [Entry] {
+    var entries: [Entry] = []
+    do throws(Failure) {
+      try open { context, keytab in
+        var (cursor, entry) = (krb5_kt_cursor?.none, krb5_keytab_entry())
+        let code = krb5_kt_start_seq_get(context, keytab, &cursor)
+        guard code == 0 else { return code }
+        while krb5_kt_next_entry(context, keytab, &entry, &cursor) == 0 {
+          defer { krb5_free_keytab_entry_contents(context, &entry) }
+          var name: UnsafeMutablePointer<CChar>?
+          guard krb5_unparse_name(context, entry.principal, &name) == 0, let name else { continue }
+          entries.append(
+            Entry(principal: String(cString: name), version: entry.vno, time: entry.timestamp))
+          krb5_free_unparsed_name(context, name)
+        }
+        return krb5_kt_end_seq_get(context, keytab, &cursor)
+      }
+    } catch {
+      throw Problem(.kerberosKeytabUnusable, subject: description, detail: error.text)
+    }
+    return entries
+  }
+
+  /// Returns the newest key of an NFS server.
+  /// - Parameter host: the server's name; nil for any.
+  /// - Throws: `kerberos_keytab_unusable` or `kerberos_principal_missing`.
+  public func serviceKey(host: String?) throws(Problem) -> Entry {
+    let prefix = "nfs/" + (host.map { $0.lowercased() + "@" } ?? "")
+    let keys = try entries().filter { $0.principal.lowercased().hasPrefix(prefix) }
+    if let newest = keys.max(by: { ($0.time, $0.version) < ($1.time, $1.version) }) {
+      return newest
+    }
+    throw Problem(
+      .kerberosPrincipalMissing, subject: description,
+      detail: "it has no key for nfs/\(host ?? "HOST")")
+  }
+
+  /// Tests a key and this host's clock by asking the KDC for a ticket, as `kinit -k` does.
+  public func verify(_ key: Entry) -> Verdict {
+    // In Active Directory only the computer account can log in. Its services share its key.
+    let account = try? entries().last { $0.principal.contains("$@") && $0.version == key.version }
+    func fault(_ kind: Problem.Kind, _ text: String) -> Verdict {
+      let detail = "\(key.principal), version \(key.version): \(text)"
+      return .faulty(Problem(kind, subject: description, detail: detail))
+    }
+    var skewSeconds = 0
+    do throws(Failure) {
+      try open { context, keytab in
+        var (client, ticket) = (krb5_principal?.none, krb5_creds())
+        var code = krb5_parse_name(context, (account ?? key).principal, &client)
+        guard code == 0 else { return code }
+        defer { krb5_free_principal(context, client) }
+        code = krb5_get_init_creds_keytab(context, &ticket, client, keytab, 0, nil, nil)
+        skewSeconds = abs(Int(UInt32(bitPattern: ticket.times.authtime)) - time(nil))
+        krb5_free_cred_contents(context, &ticket)
+        return code
+      }
+    } catch {
+      return switch error.code {
+      case KRB5KDC_ERR_PREAUTH_FAILED, KRB5KRB_AP_ERR_BAD_INTEGRITY:
+        fault(.kerberosKeyStale, "it does not match the KDC's current key")
+      case KRB5KRB_AP_ERR_SKEW, KRB5_KDCREP_SKEW: fault(.kerberosClockSkew, error.text)
+      default: .unknown(error.text)
+      }
+    }
+    guard skewSeconds > Self.skewLimitSeconds else { return .current }
+    return fault(.kerberosClockSkew, "the KDC's clock differs from this host's by \(skewSeconds) s")
+  }
+
+  /// Returns the name under which rpc.gssd looks for the server at a numeric address, which is the
+  /// result of a reverse lookup; nil if there is none.
+  public static func hostName(of address: String) -> String? {
+    var (hints, found) = (addrinfo(), UnsafeMutablePointer<addrinfo>?.none)
+    hints.ai_flags = AI_NUMERICHOST
+    guard getaddrinfo(address, nil, &hints, &found) == 0, let info = found?.pointee else {
+      return nil
+    }
+    defer { freeaddrinfo(found) }
+    var name = [CChar](repeating: 0, count: 1025)
+    let status = getnameinfo(info.ai_addr, info.ai_addrlen, &name, 1025, nil, 0, NI_NAMEREQD)
+    return status == 0 ? String(terminated: name) : nil
+  }
+
+  private struct Failure: Error {
+    let code: Int
+    let text: String
+  }
+
+  private func open(_ body: (krb5_context?, krb5_keytab?) -> krb5_error_code) throws(Failure) {
+    var (context, keytab) = (krb5_context?.none, krb5_keytab?.none)
+    func check(_ code: krb5_error_code) throws(Failure) {
+      guard code != 0 else { return }
+      let text = krb5_get_error_message(context, code)
+      defer { krb5_free_error_message(context, text) }
+      throw Failure(code: Int(code), text: text.map { String(cString: $0) } ?? "error \(code)")
+    }
+    try check(krb5_init_context(&context))
+    defer { krb5_free_context(context) }
+    try check(
+      path.map { krb5_kt_resolve(context, $0, &keytab) } ?? krb5_kt_default(context, &keytab))
+    defer { krb5_kt_close(context, keytab) }
+    try check(body(context, keytab))
+  }
+}
+
+extension String {
+  init(terminated text: [CChar]) {
+    self.init(decoding: text.prefix { $0 != 0 }.map(UInt8.init(truncatingIfNeeded:)), as: UTF8.self)
+  }
+}

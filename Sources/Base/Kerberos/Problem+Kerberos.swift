@@ -1,0 +1,41 @@
+import Telemetry
+
+/// Faults in a Kerberos set-up. The daemons and `p2pnfs doctor` report them in the same words.
+extension Problem.Kind {
+  public static let kerberosKeytabUnusable = Self(
+    "kerberos_keytab_unusable",
+    summary: "the keytab is missing or unreadable, so Kerberos clients cannot use this server",
+    remedy: "install a keytab for nfs/HOST that the daemon's user can read; see 'kerberos.keytab'")
+  public static let kerberosPrincipalMissing = Self(
+    "kerberos_principal_missing",
+    summary: "the principal that Kerberos clients ask for is missing from the keytab or the KDC",
+    remedy: "in kadmin, run 'addprinc -randkey nfs/HOST' and 'ktadd -k KEYTAB nfs/HOST'")
+  public static let kerberosKeyStale = Self(
+    "kerberos_key_stale", summary: "the keytab and the tickets have different key versions",
+    remedy: """
+      if 'klist -k' shows a lower version than 'kvno nfs/HOST', install the current key; otherwise \
+      run kinit again on the client
+      """)
+  public static let kerberosClockSkew = Self(
+    "kerberos_clock_skew", summary: "the clock skew between hosts is too great for Kerberos",
+    remedy: "synchronize the clocks of the client, the server and the KDC, for example with chrony")
+  public static let kerberosNoReverseDNS = Self(
+    "kerberos_no_reverse_dns",
+    summary:
+      "a peer's address has no reverse DNS name, which Kerberos clients need to use the peer",
+    remedy: "add a PTR record, or a line in /etc/hosts, with the host name of its nfs/ principal")
+  public static let kerberosUserUnknown = Self(
+    "kerberos_user_unknown",
+    summary: "a Kerberos principal maps to no user, so it is treated as the anonymous user",
+    remedy: """
+      on the MDS, check 'id NAME' and that Local-Realms in /etc/idmapd.conf lists the realm; \
+      restart the MDS after changing that file
+      """)
+  public static let kerberosNotUsed = Self(
+    "kerberos_not_used", summary: "an export requires Kerberos, but a client does not use it",
+    remedy: "on the client, install /etc/krb5.keytab, start rpc.gssd and run 'p2pnfs doctor'")
+  public static let idDomainMismatch = Self(
+    "id_domain_mismatch",
+    summary: "a client has another ID domain than the MDS, so it sees 'nobody' and cannot chown",
+    remedy: "set the same Domain in /etc/idmapd.conf on both, and run 'nfsidmap -c' on the client")
+}

@@ -1,0 +1,191 @@
+import Glibc
+import Kerberos
+import NFSv4
+import NIOPosix
+import ONCRPC
+import Support
+import Telemetry
+import VFS
+
+extension Problem.Kind {
+  static let groupLookupFailed = Problem.Kind(
+    "group_lookup_failed",
+    summary: "cannot look up a user's groups for manage_gids, so only the primary group counts",
+    remedy: "check the name service on the MDS host with 'id UID'")
+  static let nameLookupFailed = Problem.Kind(
+    "name_lookup_failed", summary: "cannot look up a Kerberos principal or the name of an owner",
+    remedy: "check /etc/idmapd.conf on the MDS host, and its name service with 'id NAME'")
+}
+
+/// This host's users and groups, for `manage_gids`, Kerberos principals and the names of owners.
+public final class NameService: Sendable {
+  private struct Owner: Hashable {
+    let name: OwnerName
+    let isGroup: Bool
+  }
+
+  private let groups: NameCache<UInt32, [UInt32]>
+  private let users: NameCache<[UInt8], RPCPrincipal>
+  /// Maps IDs to names and names to IDs. An unknown owner maps to itself.
+  private let owners: NameCache<Owner, OwnerName>
+  private let problems: ProblemTracker
+
+  init(problems: ProblemTracker, groups: NameCache<UInt32, [UInt32]>? = nil) {
+    self.problems = problems
+    self.groups =
+      groups
+      ?? NameCache(
+        problems: problems, failure: .groupLookupFailed, subject: { "uid \($0)" },
+        lookup: Self.systemGroups)
+    users = NameCache(
+      problems: problems, failure: .nameLookupFailed,
+      subject: { String(decoding: $0, as: UTF8.self) }, lookup: { Self.lookUpUser($0, problems) })
+    owners = NameCache(
+      problems: problems, failure: .nameLookupFailed,
+      subject: { "owner " + String(decoding: $0.name.text, as: UTF8.self) },
+      lookup: Self.lookUpOwner)
+  }
+
+  /// Discards all results, so that changes of accounts apply to the next request.
+  public func invalidate() {
+    groups.invalidate()
+    users.invalidate()
+    owners.invalidate()
+  }
+
+  /// Returns a principal's IDs before squashing, or `none` for the anonymous user.
+  /// - Throws: NFS4ERR_DELAY during the lookup, or NFS4ERR_ACCESS if that of a Kerberos user fails.
+  func user(_ principal: RPCPrincipal, managesGroups: Bool) throws(Nfsstat4) -> RPCPrincipal {
+    switch principal {
+    case .sys(let uid, let gid, _) where managesGroups:
+      return .sys(uid: uid, gid: gid, gids: try groups.value(for: uid) ?? [])
+    case .kerberos(let principal):
+      guard let user = try users.value(for: principal.name) else { throw .NFS4ERR_ACCESS }
+      return user
+    case .sys, .none: return principal
+    }
+  }
+
+  /// See `AttributeReading.nameOwners`.
+  func nameOwners(in attributes: inout FileAttributes) throws(Nfsstat4) {
+    try Self.mapOwners(in: &attributes) { owner throws(Nfsstat4) in
+      do throws(Nfsstat4) {
+        return try owners.value(for: owner) ?? owner.name
+      } catch {
+        // The client would retry the whole COMPOUND, which may already have changed something.
+        guard MultiThreadedEventLoopGroup.currentEventLoop == nil else { throw error }
+        return owner.name
+      }
+    }
+  }
+
+  /// See `AttributeReading.resolveOwners`.
+  func resolveOwners(in attributes: inout FileAttributes, for caller: Caller) throws(Nfsstat4) {
+    // Linux sends its own numeric IDs on a mount that has negotiated Kerberos at the root. It
+    // changes to names after this error (RFC 8881 §5.9).
+    if caller.flavor != .sys {
+      for case .id? in [attributes.owner, attributes.ownerGroup] { throw .NFS4ERR_BADOWNER }
+    }
+    try Self.mapOwners(in: &attributes) { owner throws(Nfsstat4) in
+      guard case .name(let name) = owner.name else { return owner.name }
+      guard let found = try owners.value(for: owner) else { throw .NFS4ERR_BADOWNER }
+      if case .id = found { return found }
+      let parts = String(decoding: name, as: UTF8.self).lowercased().split(separator: "@")
+      if let theirs = parts.dropFirst().last, let ours = IDMap.domain, theirs != ours.lowercased() {
+        problems.report(
+          Problem(
+            .idDomainMismatch, subject: "client \(caller.addressText)",
+            detail: "it has \(theirs), and the MDS has \(ours)"))
+      }
+      throw .NFS4ERR_BADOWNER
+    }
+  }
+
+  private static func mapOwners(
+    in attributes: inout FileAttributes, _ transform: (Owner) throws(Nfsstat4) -> OwnerName
+  ) throws(Nfsstat4) {
+    if let name = attributes.owner {
+      attributes.owner = try transform(Owner(name: name, isGroup: false))
+    }
+    if let name = attributes.ownerGroup {
+      attributes.ownerGroup = try transform(Owner(name: name, isGroup: true))
+    }
+    // Special identifiers such as OWNER@ have no domain.
+    for (index, ace) in (attributes.acl ?? []).enumerated() where ace.who.last != UInt8(ascii: "@")
+    {
+      let owner = Owner(name: OwnerName(ace.who), isGroup: ace.flag & ACE4.IDENTIFIER_GROUP != 0)
+      attributes.acl?[index].who = try transform(owner).text
+    }
+  }
+
+  // MARK: Lookups, which may block
+
+  private static func lookUpOwner(_ owner: Owner) -> OwnerName {
+    switch owner.name {
+    case .id(let id): IDMap.name(of: id, isGroup: owner.isGroup).map { .name($0) } ?? owner.name
+    case .name(let name): IDMap.id(of: name, isGroup: owner.isGroup).map { .id($0) } ?? owner.name
+    }
+  }
+
+  private static func lookUpUser(_ principal: [UInt8], _ problems: ProblemTracker) -> RPCPrincipal?
+  {
+    guard let domain = IDMap.domain else { return nil }
+    let name = String(decoding: principal, as: UTF8.self)
+    if let (uid, gid) = IDMap.user(ofPrincipal: principal) {
+      problems.resolve(.kerberosUserUnknown, subject: name)
+      return systemGroups(of: uid).map { .sys(uid: uid, gid: gid, gids: $0) }
+    }
+    // Root on a client uses its machine's principal, which is expected to have no account.
+    if !name.contains("/"), !name.contains("$@") {
+      // libnfsidmap reports a failure of the name service as an unknown user.
+      var (user, found) = (passwd(), UnsafeMutablePointer<passwd>?.none)
+      var strings = [CChar](repeating: 0, count: 65_536)
+      let status = getpwnam_r(String(name.prefix { $0 != "@" }), &user, &strings, 65_536, &found)
+      guard status == 0 || status == ENOENT else { return nil }
+      let detail = "the ID domain is \(domain)"
+      problems.report(Problem(.kerberosUserUnknown, subject: name, detail: detail))
+    }
+    return RPCPrincipal.none
+  }
+
+  /// Looks up a user's groups through the name service switch, as id(1) does.
+  /// - Returns: no groups for an unknown user, or nil if the lookup failed.
+  static func systemGroups(of uid: UInt32) -> [UInt32]? {
+    var strings = [CChar](repeating: 0, count: 65_536)
+    return strings.withUnsafeMutableBufferPointer { strings -> [UInt32]? in
+      var user = passwd()
+      var found: UnsafeMutablePointer<passwd>?
+      guard let start = strings.baseAddress else { return nil }
+      let status = getpwuid_r(uid, &user, start, strings.count, &found)
+      guard found != nil else { return status == 0 || status == ENOENT ? [] : nil }
+      // NGROUPS_MAX: the kernel accepts no more.
+      var count: Int32 = 65_536
+      var groups = [gid_t](repeating: 0, count: Int(count))
+      guard getgrouplist(user.pw_name, user.pw_gid, &groups, &count) >= 0 else { return nil }
+      return Array(groups.prefix(Int(count)))
+    }
+  }
+
+  var tableSizes: [TableSize] {
+    [
+      TableSize("user_groups", groups.count), TableSize("group_lookups", groups.pendingCount),
+      TableSize("mapped_names", users.count + owners.count),
+      TableSize("name_lookups", users.pendingCount + owners.pendingCount),
+    ]
+  }
+}
+
+extension OwnerName {
+  fileprivate var text: [UInt8] {
+    switch self {
+    case .id(let id): Array("\(id)".utf8)
+    case .name(let name): name
+    }
+  }
+
+  /// - Throws: NFS4ERR_BADOWNER for a name, and for 2^32 - 1, which chown(2) would ignore.
+  func numericID() throws(Nfsstat4) -> UInt32 {
+    guard case .id(let id) = self, id != .max else { throw .NFS4ERR_BADOWNER }
+    return id
+  }
+}
