@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import re
 import shlex
 import subprocess
 import tempfile
@@ -57,6 +58,11 @@ def conda(package):
 def debian_root():
     """The directory of the Debian root that all hosts share. Never write to it."""
     return Path(run([REPOSITORY / "Tools/lib/debian-root"], timeout=1800).stdout.strip())
+
+
+def metric(host, name):
+    metrics = host.run("curl -fsS --noproxy '*' http://127.0.0.1:9700/metrics").stdout
+    return sum(map(float, re.findall(rf"^p2pnfs_{name}\S* (\S+)", metrics, re.M)))
 
 
 def self_signed(directory, address):

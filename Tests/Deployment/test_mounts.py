@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 from guests import Guest
-from support import run, wait_until
+from support import metric, run, wait_until
 
 EXAMPLES = "/usr/share/p2pnfs/mounts"
 FILE_BYTES = 2 << 20
@@ -94,11 +94,6 @@ def mounted_address(node, directory):
     options = node.output(f"ls {directory}/ >/dev/null; findmnt -nt nfs4 -o OPTIONS {directory}")
     address = re.search(r",addr=([\d.]+)", options)[1]
     return PEER if address.startswith("127.80.") else address
-
-
-def metric(host, name):
-    metrics = host.run("curl -fsS --noproxy '*' http://127.0.0.1:9700/metrics").stdout
-    return sum(map(float, re.findall(rf"^p2pnfs_{name}\S* (\S+)", metrics, re.M)))
 
 
 def bytes_from_peer(node):

@@ -3,6 +3,7 @@
 # shellcheck shell=bash disable=SC2154 # Tools/package sets the variables.
 
 library_packages='libc6 liblz4-1 libsqlite3-0 libstdc++6 libxxhash0'
+library_packages+=' libgssapi-krb5-2 libkrb5-3 libnfsidmap1'
 
 # archive TAR-ARGUMENT...: writes a tar stream that depends only on names, modes and contents.
 archive() {
@@ -16,6 +17,8 @@ make_deb() {
   mkdir -p debian/p2pnfs/DEBIAN
   cp -al "$stage/usr" debian/p2pnfs
   touch debian/control
+  # This library has no symbols file, so dpkg would require a later version than Ubuntu 22.04 has.
+  echo 'libnfsidmap 1 libnfsidmap1' >debian/shlibs.local
   local depends=${library_packages// /, }
   [ -n "$fast" ] || depends=$(dpkg-shlibdeps -O --warnings=0 debian/p2pnfs/usr/bin/*)
   cd debian/p2pnfs || return
@@ -71,8 +74,8 @@ make_tar() {
   archive "$name" | compress >"$1"
 }
 
-# image_base ROOT: extracts the programs' libraries, and the tools that the Helm chart's scripts
-# run, from the build machine's Debian release. It needs no privileges.
+# image_base ROOT: extracts the programs' libraries, and the tools and the SSSD client that the
+# Helm chart uses, from the build machine's Debian release. It needs no privileges.
 image_base() {
   local root=$1 cache=$repository/.build-image package applet
   mkdir -p "$cache/lists/partial" archives/partial "$root"/{etc,var/lib/dpkg/status.d}
@@ -81,7 +84,7 @@ image_base() {
   "${apt[@]}" update
   # shellcheck disable=SC2086 # The list is split on purpose.
   "${apt[@]}" install --download-only --no-install-recommends busybox curl jq nftables \
-    $library_packages
+    libnss-sss $library_packages
   for package in archives/*.deb; do
     dpkg-deb --extract "$package" "$root"
     # Vulnerability scanners read this directory in images that have no package manager.
