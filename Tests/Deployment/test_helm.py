@@ -88,6 +88,7 @@ def test_the_chart_passes_lint_and_has_the_version_of_the_programs(programs):
     ("exports.models.storageClass=a", "set options.access to rw"),
     ("mds.failover.enabled=true", "failover needs etcd"),
     ("mds.hostNetwork=true", "mds.nodeSelector"),
+    ("exports.home.options.sec={sys,krb5p}", "set kerberos.mdsKeytabSecret"),
 ])
 def test_a_wrong_value_is_named(setting, message):
     result = helm("template", "--set", setting, check=False)
@@ -115,6 +116,20 @@ def test_only_the_volumes_of_a_read_only_export_are_mounted_read_only():
                for (kind, name), item in objects.items() if kind == "PersistentVolume"}
     assert options["models"] == options["home"] | {"ro"} and "ro" not in options["home"]
     assert options["home"] >= {"nosuid", "nodev"}
+
+
+def test_only_the_mds_gets_its_kerberos_key_and_the_users():
+    values = "mdsKeytabSecret=mds-keytab", "sssdHostPath=/pipes", "files.passwd=alice"
+    objects = render(*(f"--set=kerberos.{value}" for value in values))
+    mds = json.dumps(objects["StatefulSet", "p2pnfs-mds"])
+    for text in "mds-keytab", "/pipes", "/etc/passwd", "/etc/nsswitch.conf":
+        assert f'"{text}"' in mds
+    assert objects["DaemonSet", "p2pnfs-peer"] == render()["DaemonSet", "p2pnfs-peer"]
+
+
+def test_a_kerberos_peer_looks_up_its_name_as_its_node_does():
+    peer = render("--set", "kerberos.peerKeytabHostPath=/a")["DaemonSet", "p2pnfs-peer"]
+    assert peer["spec"]["template"]["spec"]["dnsPolicy"] == "Default"
 
 
 def test_with_existing_secrets_the_output_is_reproducible():

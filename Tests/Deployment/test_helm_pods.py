@@ -5,8 +5,12 @@ import os
 import re
 
 import pytest
+from guests import Guest
 from kube import CHART, HELM_4, POD_RANGE, SERVER, Cluster, Node, manifest, tool
+from realm import Realm
 from support import REPOSITORY, run, wait_until
+
+SERVICE = "p2pnfs-mds.p2pnfs.svc.cluster.local"
 
 
 class Installation(Cluster):
@@ -123,6 +127,51 @@ def test_changed_clients_are_applied_without_a_restart(cluster):
     cluster.upgrade()
     wait_until(lambda: '"changed":"exports"' in cluster.kubectl("logs p2pnfs-mds-0"), "the reload")
     assert cluster.containers() == containers
+
+
+@pytest.fixture(scope="module")
+def realm(cluster):
+    """Adds the Kerberos export /home. The nodes have no keytabs yet."""
+    realm = Realm(cluster.network)
+    realm.add_key(f"nfs/{SERVICE}", cluster.directory / "mds.keytab")
+    cluster.follow("Kerberos")
+    cluster.shell(f"mkdir -m 755 home; install -d -o {realm.uid} -m 700 home/alice")
+    # Masquerading changes the source port of a client outside the cluster.
+    options = {"access": "rw", "sec": ["krb5p"], "serve": {"private": True}, "secure": False}
+    cluster.values["exports"]["home"] = {"volume": cluster.volume("home"), "options": options}
+    users = {"passwd": f"alice:x:{realm.uid}:100::/:\n", "group": "users:x:100:\n"}
+    cluster.values["kerberos"] = {
+        "mdsKeytabSecret": "p2pnfs-keytab", "peerKeytabHostPath": "/var/keytab",
+        "files": realm.files | users}
+    cluster.upgrade()
+    return realm
+
+
+def test_the_mds_maps_a_kerberos_user(cluster, realm):
+    client = Guest(cluster.network, "client")
+    address = cluster.get("service p2pnfs-mds")["spec"]["clusterIP"]
+    realm.join(client, {address: SERVICE})
+    client.run(f"""ip route add {address} via {cluster.nodes[0].address}
+        systemctl start rpc-gssd; mount -t nfs4 {SERVICE}:/home /mnt""")
+    realm.as_alice(client, "touch /mnt/alice/new")
+    assert (cluster.directory / "home/alice/new").stat().st_uid == realm.uid
+    client.run("umount /mnt")
+    client.power_off()
+
+
+def test_a_running_peer_finds_the_kerberos_key_of_its_node(cluster, realm):
+    def lacks_key(node):
+        pods = f"-l app.kubernetes.io/component=peer --field-selector spec.nodeName={node}"
+        status = cluster.kubectl(f"exec $(kubectl get pods {pods} -o name) -- p2pnfs status --json")
+        return "kerberos_keytab_unusable" in status
+
+    wait_until(lambda: lacks_key("node1") and lacks_key("node2"), "the problem")
+    # The directory node1 is that node's /var.
+    keytab = cluster.directory / "node1/keytab/krb5.keytab"
+    realm.add_key("nfs/node1.example.org", keytab)
+    os.chown(keytab, 990, 990)
+    wait_until(lambda: not lacks_key("node1"), "the keytab")
+    assert lacks_key("node2")
 
 
 def test_a_single_mds_is_converted_to_failover(cluster):

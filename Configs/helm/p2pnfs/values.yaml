@@ -35,6 +35,20 @@ existingSecrets:
   # A Secret with the entries "admin-token" and "read-token".
   tokens: ""
 
+# For exports whose options.sec lists krb5, krb5i or krb5p; see docs/guides/kubernetes.md.
+kerberos:
+  # A Secret with the entry "krb5.keytab", which has the key of the MDS. Peers do not get it.
+  mdsKeytabSecret: ""
+  # A directory on each node, such as /etc/p2pnfs, whose file krb5.keytab has that node's own key
+  # and is readable by user 990. Without it, Kerberos clients read from the MDS.
+  peerKeytabHostPath: ""
+  # The contents of krb5.conf, idmapd.conf, passwd and group in /etc, by name. Peers get only
+  # krb5.conf. Changing a file restarts the pods that have it.
+  files: {}
+  # The directory with the sockets of SSSD on the nodes of the MDS, such as /var/lib/sss/pipes.
+  # The MDS then looks up users and groups there too.
+  sssdHostPath: ""
+
 # The "placement" section of both roles; see docs/guides/tuning.md.
 placement:
   max_distance: node

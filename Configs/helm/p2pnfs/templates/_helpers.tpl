@@ -118,6 +118,9 @@ admin:
   metrics_listen: "{{ $any }}:9700"
   token_file: /run/p2pnfs/admin-token
   read_token_file: /run/p2pnfs/read-token
+{{- if .Values.kerberos.mdsKeytabSecret }}
+kerberos: {keytab: /run/kerberos/krb5.keytab}
+{{- end }}
 {{- if .Values.mds.failover.enabled }}
 {{- with .Values.mds.clusterIP }}
 advertise: {{ quote . }}
@@ -138,4 +141,7 @@ cache: {path: /var/cache/p2pnfs}
 placement: {{ toJson .Values.placement }}
 gossip: {key_file: /run/p2pnfs/key, listen: "0.0.0.0:{{ .Values.peer.ports.gossip }}"}
 admin: {listen: "127.0.0.1:{{ .Values.peer.ports.admin }}"}
+{{- if .Values.kerberos.peerKeytabHostPath }}
+kerberos: {keytab: /run/kerberos/krb5.keytab}
+{{- end }}
 {{- end }}

@@ -10,6 +10,11 @@
 {{- if and $export.storageClass (not (include "p2pnfs.isWritable" $export)) }}
 {{- fail (printf "exports.%s.storageClass creates directories: set options.access to rw" $name) }}
 {{- end }}
+{{- if without (dig "options" "sec" list $export) "sys" }}
+{{- if not (and $.Values.kerberos.mdsKeytabSecret (get $.Values.kerberos.files "krb5.conf") (get $.Values.kerberos.files "idmapd.conf")) }}
+{{- fail (printf "exports.%s uses Kerberos: set kerberos.mdsKeytabSecret, and krb5.conf and idmapd.conf in kerberos.files" $name) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- if and $mds.hostNetwork (not $mds.nodeSelector) }}
 {{- fail "mds.hostNetwork needs nodes without a peer: select them with mds.nodeSelector" }}

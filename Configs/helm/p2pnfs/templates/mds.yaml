@@ -1,6 +1,11 @@
 {{- $name := print (include "p2pnfs.name" .) "-mds" }}
 {{- $mds := .Values.mds }}
 {{- $labels := include "p2pnfs.podLabels" (list . "mds") }}
+{{- $kerberos := .Values.kerberos }}
+{{- $etc := deepCopy $kerberos.files }}
+{{- if $kerberos.sssdHostPath }}
+{{- $_ := set $etc "nsswitch.conf" "hosts: files dns\npasswd: files sss\ngroup: files sss\n" }}
+{{- end }}
 {{- $config := mergeOverwrite (include "p2pnfs.mdsConfig" . | fromYaml) $mds.config -}}
 apiVersion: v1
 kind: ConfigMap
@@ -8,6 +13,14 @@ kind: ConfigMap
 data:
   mds.yml: |
     {{- toYaml $config | nindent 4 }}
+{{- with $etc }}
+---
+apiVersion: v1
+kind: ConfigMap
+{{ include "p2pnfs.metadata" (list $ "-etc") }}
+data:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
 ---
 apiVersion: v1
 kind: Service
@@ -51,6 +64,9 @@ spec:
         kubectl.kubernetes.io/default-container: mds
         # The daemon reloads the omitted keys without a restart.
         checksum/config: {{ omit $config "exports" "localities" "tls" | toJson | sha256sum }}
+        {{- with $etc }}
+        checksum/etc: {{ toJson . | sha256sum }}
+        {{- end }}
         {{- with $mds.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -123,6 +139,15 @@ spec:
             - {name: secret, mountPath: /run/p2pnfs, readOnly: true}
             - {name: state, mountPath: /var/lib/p2pnfs}
             - {name: tmp, mountPath: /tmp}
+            {{- if $kerberos.mdsKeytabSecret }}
+            - {name: keytab, mountPath: /run/kerberos, readOnly: true}
+            {{- end }}
+            {{- range $file, $_ := $etc }}
+            - {name: etc, mountPath: /etc/{{ $file }}, subPath: {{ $file }}, readOnly: true}
+            {{- end }}
+            {{- if $kerberos.sssdHostPath }}
+            - {name: sssd, mountPath: /var/lib/sss/pipes, readOnly: true}
+            {{- end }}
             {{- if $mds.failover.enabled }}
             - {name: etcd, mountPath: /run/etcd, readOnly: true}
             {{- end }}
@@ -155,6 +180,18 @@ spec:
               - secret: {name: {{ include "p2pnfs.secretName" (list . "key") | quote }}}
               - secret: {name: {{ include "p2pnfs.secretName" (list . "tokens") | quote }}}
         - {name: tmp, emptyDir: {}}
+        {{- with $kerberos.mdsKeytabSecret }}
+        - name: keytab
+          secret: {secretName: {{ quote . }}, defaultMode: 256}
+        {{- end }}
+        {{- if $etc }}
+        - name: etc
+          configMap: {name: {{ include "p2pnfs.name" . }}-etc}
+        {{- end }}
+        {{- with $kerberos.sssdHostPath }}
+        - name: sssd
+          hostPath: {path: {{ quote . }}, type: Directory}
+        {{- end }}
         {{- if $mds.failover.enabled }}
         - name: etcd
           secret: {secretName: {{ quote $mds.failover.tlsSecret }}, defaultMode: 256}

@@ -1,5 +1,6 @@
 {{- $name := include "p2pnfs.name" . }}
 {{- $peer := .Values.peer }}
+{{- $krb5Conf := get .Values.kerberos.files "krb5.conf" }}
 {{- $labels := include "p2pnfs.podLabels" (list . "peer") }}
 {{- /* A peer that relays writes needs the capability for PR_SET_IO_FLUSHER. */}}
 {{- $privileges := list . 990 }}
@@ -28,6 +29,9 @@ spec:
         {{- $labels | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: peer
+        {{- with $krb5Conf }}
+        checksum/etc: {{ sha256sum . }}
+        {{- end }}
         {{- with $peer.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -39,7 +43,12 @@ spec:
       priorityClassName: {{ quote $peer.priorityClassName }}
       # The MDS matches a node's kernel with its peer by their common address.
       hostNetwork: true
+      {{- if .Values.kerberos.peerKeytabHostPath }}
+      # The peer's key must match its reverse name. The cluster's DNS would return a Service's name.
+      dnsPolicy: Default
+      {{- else }}
       dnsPolicy: ClusterFirstWithHostNet
+      {{- end }}
       securityContext: {fsGroup: 990, seccompProfile: {type: RuntimeDefault}}
       nodeSelector: {{ toJson $peer.nodeSelector }}
       tolerations:
@@ -115,6 +124,12 @@ spec:
             - {name: secret, mountPath: /run/p2pnfs, readOnly: true}
             - {name: cache, mountPath: /var/cache/p2pnfs}
             - {name: tmp, mountPath: /tmp}
+            {{- if .Values.kerberos.peerKeytabHostPath }}
+            - {name: keytab, mountPath: /run/kerberos, readOnly: true}
+            {{- end }}
+            {{- if $krb5Conf }}
+            - {name: etc, mountPath: /etc/krb5.conf, subPath: krb5.conf, readOnly: true}
+            {{- end }}
         {{- if $peer.startupTaint.enabled }}
         - name: untaint
           {{- include "p2pnfs.container" (list . 990) | nindent 10 }}
@@ -137,3 +152,12 @@ spec:
             items: [{key: key, path: key}]
         - name: cache
           hostPath: {path: {{ quote $peer.cacheHostPath }}, type: DirectoryOrCreate}
+        {{- with .Values.kerberos.peerKeytabHostPath }}
+        # With a directory, the peer starts without a keytab, and sees one that is replaced.
+        - name: keytab
+          hostPath: {path: {{ quote . }}, type: DirectoryOrCreate}
+        {{- end }}
+        {{- if $krb5Conf }}
+        - name: etc
+          configMap: {name: {{ $name }}-etc}
+        {{- end }}
