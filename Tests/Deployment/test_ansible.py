@@ -14,7 +14,8 @@ from pathlib import Path
 import pytest
 import yaml
 from guests import Guest
-from support import REPOSITORY, Container, need_packages, run, self_signed, wait_until
+from realm import Realm
+from support import REPOSITORY, Container, metric, need_packages, run, self_signed, wait_until
 
 TOOLS = REPOSITORY / ".build-deployment/ansible"
 
@@ -167,6 +168,11 @@ def test_a_directory_with_other_files_is_not_given_to_the_peer(site):
     assert site.peers[0].output("stat --format '%U %a' /srv") == "root 755"
 
 
+def test_a_peer_is_not_given_the_kerberos_key_of_another_host(site):
+    output = site.play("--limit node1", fails=True, p2pnfs_keytab="all.keytab")
+    assert "mds has the same one" in output and "node2 has the same one" in output
+
+
 def test_a_package_that_cannot_be_installed_leaves_the_peer_serving(site):
     (site.directory / "empty.deb").touch()
     output = site.play("--limit p2pnfs_peers", fails=True, p2pnfs_package="empty.deb")
@@ -226,6 +232,32 @@ def test_a_mount_is_made_once_and_stays_on_its_peer_during_a_restart(network, pr
     assert f",addr={mds.address}" not in node.output("findmnt -n -o OPTIONS /mnt/images")
     assert " ro,nosuid,nodev,noatime," in node.output("grep /mnt/images /etc/fstab")
     assert not node.succeeds("grep /mnt/old /etc/fstab /proc/mounts")
+    node.power_off()
+
+
+def test_both_units_serve_a_kerberos_user_before_and_after_a_key_rotation(network, programs, deb):
+    realm, mds, node = Realm(network), Container(network, "filer"), Guest(network, "desk")
+    site = Site(network, programs, deb, [mds], [node])
+    for host in site.hosts:
+        host.install(deb)
+        realm.join(host, {each.address: f"{each.name}.example.org" for each in site.hosts})
+    site.variables["p2pnfs_package"] = ""
+    site.variables["p2pnfs_keytab"] = "{{ inventory_dir }}/{{ inventory_hostname }}.keytab"
+    site.mds["exports"][0] |= {"sec": ["krb5p"], "serve": {"private": True}}
+    site.peer["admin"] = {"metrics_listen": "127.0.0.1:9700"}
+    site.mounts[0] |= {"src": "filer.example.org:/images", "opts": "sec=krb5p"}
+    site.inventory["p2pnfs_peers"]["vars"]["p2pnfs_mounts"] = site.mounts
+    digest = mds.output("""cd /srv/images; head -c 2M /dev/urandom >a
+        chown alice a; chmod 600 a; touch -d yesterday a; sha256sum a""").split()[0]
+    for restarted in ["filer", "desk"], []:
+        for host in site.hosts:
+            realm.add_key(f"nfs/{host.name}.example.org", site.directory / f"{host.name}.keytab")
+        assert changed(site.play(), "Run the service") == restarted
+        before = metric(node, "read_bytes_total")
+        assert digest in realm.as_alice(node, "sha256sum /mnt/images/a")
+        # The client would silently read from the MDS if the peer refused its context.
+        assert metric(node, "read_bytes_total") >= before + 2**21
+        node.run("umount /mnt/images")
     node.power_off()
 
 

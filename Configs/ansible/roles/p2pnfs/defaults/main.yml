@@ -19,6 +19,11 @@ p2pnfs_host_config: {}
 # NAME: CONTENTS. They never appear in Ansible's output.
 p2pnfs_secrets: {}
 
+# For Kerberos, a keytab on the control machine with the key of this host's nfs/ principal, such as
+# "{{ inventory_dir }}/keytabs/{{ inventory_hostname }}.keytab". Each peer needs its own. It can be
+# encrypted with ansible-vault.
+p2pnfs_keytab: ""
+
 # Entries for /etc/fstab, which are also mounted. Each has src (HOST:/EXPORT), path, and optionally
 # opts, and "state: absent" to unmount and remove it. A changed entry applies at the next mount.
 # Each gets nosuid and nodev, and ro if the inventory shows that its export is read-only.

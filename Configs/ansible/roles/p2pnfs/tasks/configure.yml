@@ -23,6 +23,16 @@
   no_log: true
   diff: false
 
+# The daemon notices a new keytab without a reload.
+- name: Write the keytab
+  ansible.builtin.copy:
+    src: "{{ p2pnfs_keytab }}"
+    dest: /etc/p2pnfs/krb5.keytab
+    owner: "{{ p2pnfs_user }}"
+    mode: "0600"
+  when: p2pnfs_keytab | length > 0
+  diff: false
+
 - name: Validate and write the configuration
   ansible.builtin.copy:
     content: "# Managed by Ansible.\n{{ p2pnfs_settings | to_nice_yaml(indent=2) }}"

@@ -9,6 +9,16 @@
     fail_msg: Correct the variable in the failed assertion; see the role's defaults/main.yml.
     quiet: true
 
+# The holder of a service's key can act as any user towards that service. Comparing with two peers
+# is enough to detect a value that was set for the whole group.
+- name: Check that the peer does not share its keytab
+  ansible.builtin.assert:
+    that: p2pnfs_keytab != hostvars[item].p2pnfs_keytab | default('')
+    fail_msg: A peer needs its own p2pnfs_keytab, but {{ item }} has the same one.
+    quiet: true
+  loop: "{{ groups.p2pnfs_mds | d([]) + (groups.p2pnfs_peers | d([]))[:2] if p2pnfs_keytab else [] }}"
+  when: p2pnfs_role == 'peer' and item != inventory_hostname
+
 - name: Install the package
   ansible.builtin.include_tasks: install.yml
   when: p2pnfs_package | length > 0

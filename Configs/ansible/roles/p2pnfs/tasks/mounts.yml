@@ -28,6 +28,15 @@
         state: reloaded
       when: p2pnfs_lacks_nft and not ansible_check_mode
 
+# It starts at boot only if the host already has /etc/krb5.keytab.
+- name: Start rpc.gssd for mounts with Kerberos
+  ansible.builtin.systemd:
+    name: rpc-gssd.service
+    state: started
+  when:
+    - p2pnfs_mounts | map(attribute='opts', default='') | join(',') is search('sec=[^,]*krb5')
+    - not ansible_check_mode
+
 # The peer is only ordered before the mount. If it were required, its restart would unmount.
 - name: Update /etc/fstab
   ansible.builtin.lineinfile:

@@ -9,6 +9,7 @@ p2pnfs_base:
 p2pnfs_settings: >-
   {{ p2pnfs_base[p2pnfs_role] | combine(
        {'gossip': {'key_file': '/etc/p2pnfs/key'}} if p2pnfs_key else {},
+       {'kerberos': {'keytab': '/etc/p2pnfs/krb5.keytab'}} if p2pnfs_keytab else {},
        p2pnfs_config, p2pnfs_host_config, recursive=true) }}
 p2pnfs_secret_files: "{{ p2pnfs_secrets | combine({'key': p2pnfs_key} if p2pnfs_key else {}) }}"
 p2pnfs_data_directory: >-
