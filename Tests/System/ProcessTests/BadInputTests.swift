@@ -348,7 +348,9 @@ extension ProcessTests {
         call.proc = NFS4.PROC_COMPOUND
         try expect(.garbageArgs) { _ in }
         for flavor in [2, 3, 6, 390_003, .max] as [UInt32] {
-          try expect(.authError(.AUTH_REJECTEDCRED)) {
+          // A peer always supports RPCSEC_GSS (6), so there the fault is the malformed body.
+          let isSupported = flavor == 6 && target == .peer
+          try expect(.authError(isSupported ? .AUTH_BADCRED : .AUTH_REJECTEDCRED)) {
             $0.cred = OpaqueAuth(flavor: flavor, body: ByteBuffer(repeating: 0, count: 16))
           }
         }
