@@ -356,7 +356,7 @@ extension MetadataService: MetadataEvents {
       return
     }
     diagnostics.mounted(by: caller.address)
-    if caller.flavor != .sys {
+    if caller.usesKerberos {
       problems.resolve(.kerberosNotUsed, subject: "client \(caller.addressText)")
     }
     logger.audit(.mount, by: caller, object: "export \(path)")

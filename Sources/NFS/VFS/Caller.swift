@@ -37,6 +37,9 @@ public struct Caller: Hashable, Sendable {
   /// How the request identifies its user.
   @inlinable public var flavor: SecurityFlavor { SecurityFlavor(principal) }
 
+  /// Whether the flavor is krb5, krb5i or krb5p.
+  @inlinable public var usesKerberos: Bool { flavor != .sys }
+
   /// Returns the anonymous caller for a lookup that the server makes itself, on behalf of a host.
   public static func server(for address: HostAddress, transport: TransportSecurity? = nil) -> Caller
   {

@@ -261,7 +261,7 @@ final class DataServer: RPCService {
         let handle = try run.arguments(PUTFH.self).object
         context.set(handle, hasLayout: !isMount || isFromLayout(handle))
         if context.hasLayout { try check(handle) }
-        guard context.hasLayout || context.caller.flavor == .sys else {
+        guard context.hasLayout || !context.caller.usesKerberos else {
           throw .fail(.NFS4ERR_WRONGSEC)
         }
       case .OP_READ:

@@ -48,7 +48,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
   func nameOwners(in attributes: inout FileAttributes, mask: Bitmap4, _ context: Context)
     throws(Nfsstat4)
   {
-    guard context.caller.flavor != .sys, !mask.intersection(ServerAttributes.owners).isEmpty else {
+    guard context.caller.usesKerberos, !mask.intersection(ServerAttributes.owners).isEmpty else {
       return
     }
     try fileSystem.nameOwners(in: &attributes)

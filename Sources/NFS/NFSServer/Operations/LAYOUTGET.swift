@@ -38,7 +38,7 @@ extension MetadataOperations {
     guard exportPolicy.mayBeServedByPeers(object) else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
     try admission.admitLayout()
     // The layout entitles a peer to the file, and the stateid may be that of another user.
-    if context.caller.flavor != .sys, try !permissions.mayRead(object, context) {
+    if context.caller.usesKerberos, try !permissions.mayRead(object, context) {
       throw .NFS4ERR_LAYOUTUNAVAILABLE
     }
     let version = try currentVersion(of: object)
@@ -77,7 +77,7 @@ extension MetadataOperations {
       )
     }
     issue(directives)
-    let usesKerberos = context.caller.flavor != .sys
+    let usesKerberos = context.caller.usesKerberos
     var (latest, isRestricted) = (noticed, wasRestricted)
     while true {
       let client = selector.location(of: context.caller.address, isRestricted: isRestricted)
@@ -137,7 +137,7 @@ extension MetadataOperations {
   ) throws(Nfsstat4) -> NfsFh4? {
     let (file, reader) = (layout.file, context.clientid)
     // A signed grant names no principal, so it would be valid without Kerberos too.
-    guard context.caller.flavor == .sys else { return nil }
+    guard !context.caller.usesKerberos else { return nil }
     guard SignedGrant.prefixBytes + file.bytes.readableBytes <= NFS4.FHSIZE, version.hasName,
       exportPolicy.isWorldReadable(object, change: version.change)
     else { return nil }

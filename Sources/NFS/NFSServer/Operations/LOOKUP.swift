@@ -11,7 +11,7 @@ extension MetadataOperations {
     // This comes first, because an operation that is delayed must leave the context unchanged.
     // A peer cannot relay Kerberos credentials, so such a mount stays here.
     let referral =
-      isCrossing && !context.isRelayed && context.caller.flavor == .sys
+      isCrossing && !context.isRelayed && !context.caller.usesKerberos
       ? try referrer.referral(to: found, from: directory, context) : nil
     context.set(found)
     context.referral = referral

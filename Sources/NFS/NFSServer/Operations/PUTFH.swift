@@ -23,14 +23,14 @@ extension MetadataOperations {
   /// Whether an operation may run although the export of the current filehandle does not list the
   /// caller's flavor (RFC 8881 §2.6.3.1).
   func mayIgnoreFlavor(_ opnum: NfsOpnum4, _ context: Context) -> Bool {
-    let client = sessions.withTable { $0.client(context.clientid) }
-    let isMachine = client?.isMachine(context.caller.principal) == true
+    var client: ClientRecord? { sessions.withTable { $0.client(context.clientid) } }
+    var isMachine: Bool { client?.isMachine(context.caller.principal) == true }
     switch opnum {
     // These check the flavor themselves.
     case .OP_LOOKUP, .OP_LOOKUPP, .OP_SECINFO, .OP_SECINFO_NO_NAME: return true
     // Linux sends these with CLOSE and DELEGRETURN. It also asks the root for the lease time, with
     // the flavor of its client ID.
-    case .OP_GETATTR: return isMachine || context.isAtRoot
+    case .OP_GETATTR: return context.isAtRoot || isMachine
     case .OP_SETATTR: return isMachine
     case _ where SessionTable.releasing.contains(bit: Int(opnum.rawValue)):
       return isMachine || client?.usesKerberos == false

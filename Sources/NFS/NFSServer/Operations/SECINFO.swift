@@ -31,8 +31,9 @@ extension MetadataOperations {
     guard !context.isRelayed else { return SECINFO4resok([.sys]) }
     let flavors = exportPolicy.flavors(of: object, entry: entry, for: context.caller)
     // A client that is set up for Kerberos uses it for its client ID, whatever it mounts.
-    let client = sessions.withTable { $0.client(context.clientid) }
-    if !flavors.contains(.sys), context.caller.flavor == .sys, client?.usesKerberos == false {
+    if !flavors.contains(.sys), !context.caller.usesKerberos,
+      sessions.withTable({ $0.client(context.clientid)?.usesKerberos }) == false
+    {
       serverState.events?.lacksKerberos(context.caller)
     }
     return SECINFO4resok(flavors)

@@ -11,7 +11,7 @@ extension MetadataOperations {
     switch arguments.claim {
     case .fh: break
     case .previous(let claimed):
-      if context.caller.flavor != .sys, try !permissions.mayRead(object, context) {
+      if context.caller.usesKerberos, try !permissions.mayRead(object, context) {
         throw .NFS4ERR_RECLAIM_BAD
       }
       return try admission.reclaimDelegation(claimed, on: object, context)

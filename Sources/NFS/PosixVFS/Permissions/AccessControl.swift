@@ -82,7 +82,7 @@ final class AccessControl: Sendable {
       let paths = exports.map { $0.definition.pseudo }.joined(separator: ", ")
       problems.logger.audit(.hostRefused, by: caller, object: "export \(paths)")
     }
-    guard !caller.isPrivileged, caller.flavor == .sys,
+    guard !caller.isPrivileged, !caller.usesKerberos,
       let export = exports.first(where: { $0.definition.isSecure && $0.isAllowed(caller.address) })
     else { return }
     problems.reportUnprivileged(caller, using: "export \(export.definition.pseudo)")

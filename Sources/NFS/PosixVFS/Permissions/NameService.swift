@@ -83,7 +83,7 @@ public final class NameService: Sendable {
   func resolveOwners(in attributes: inout FileAttributes, for caller: Caller) throws(Nfsstat4) {
     // Linux sends its own numeric IDs on a mount that has negotiated Kerberos at the root. It
     // changes to names after this error (RFC 8881 §5.9).
-    if caller.flavor != .sys {
+    if caller.usesKerberos {
       for case .id? in [attributes.owner, attributes.ownerGroup] { throw .NFS4ERR_BADOWNER }
     }
     try Self.mapOwners(in: &attributes) { owner throws(Nfsstat4) in
