@@ -67,9 +67,6 @@ extension Chunk: FastHashable {
 /// A file version in the block exchange, with everything a peer needs to fetch its blocks from the
 /// MDS without opening it.
 public struct ExchangedFile: Hashable, Sendable {
-  /// The maximum length of a filehandle (RFC 8881 §3.1).
-  public static let handleLimitBytes = 128
-
   public var version: FileVersion
   /// The metadata server's filehandle.
   public var handle: [UInt8]

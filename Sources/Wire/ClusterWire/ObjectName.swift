@@ -80,11 +80,6 @@ public struct ObjectName: Hashable, Sendable {
     guard let start = bytes.getInteger(at: bytes.readerIndex, as: UInt16.self) else { return false }
     return start >> 8 == handleVersion && start & 0xff < 4 && bytes.readableBytes >= 30
   }
-
-  /// Whether a handle in the block exchange identifies a directory object or bundle, not a file.
-  public static func isObject(_ handle: NfsFh4) -> Bool {
-    handle.bytes.readableBytesView.first.flatMap(Kind.init) != nil
-  }
 }
 
 extension FileVersion {

@@ -36,7 +36,6 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
     var blocks: [UInt64]
     /// The change attribute, in nanoseconds.
     var change: UInt64
-    var isServed = true
     var isWorldReadable = false
   }
 
@@ -135,11 +134,6 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
     }
   }
 
-  /// Sets whether peers may serve a file.
-  func setServed(_ isServed: Bool, _ file: UInt64) {
-    state.withLock { $0.files[file]?.isServed = isServed }
-  }
-
   // MARK: VirtualFileSystem
 
   func root() throws(Nfsstat4) -> Object { Object(id: Self.rootID) }
@@ -185,7 +179,7 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
   }
 
   func mayBeServedByPeers(_ object: Object) -> Bool {
-    state.withLock { $0.files[object.id]?.isServed ?? false }
+    state.withLock { $0.files[object.id] != nil }
   }
 
   func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
