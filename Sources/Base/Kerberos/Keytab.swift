@@ -109,6 +109,28 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
     return fault(.kerberosClockSkew, "the KDC's clock differs from this host's by \(skewSeconds) s")
   }
 
+  /// Returns the encryption types that krb5.conf permits, in the order in which Linux prefers them.
+  ///
+  /// A client offers only the types that it prefers to that of its ticket (RFC 4537), so only this
+  /// order gives all its contexts the same type. Linux sizes a mount's reply buffers for the first
+  /// context (`gss_update_rslack`), and 7.2 fails with EIO if another has a longer checksum.
+  func encryptionTypes() throws(GSSError) -> [krb5_enctype] {
+    var permitted: [krb5_enctype] = []
+    do throws(Failure) {
+      try open { context, _ in
+        var list: UnsafeMutablePointer<krb5_enctype>?
+        let code = krb5_get_permitted_enctypes(context, &list)
+        while let type = list?[permitted.count], type != ENCTYPE_NULL { permitted.append(type) }
+        krb5_free_enctypes(context, list)
+        return code
+      }
+    } catch {
+      throw GSSError(error.text)
+    }
+    let first = [ENCTYPE_AES256_CTS_HMAC_SHA384_192, ENCTYPE_AES128_CTS_HMAC_SHA256_128]
+    return first.filter(permitted.contains) + permitted.filter { !first.contains($0) }
+  }
+
   /// Returns the name under which rpc.gssd looks for the server at a numeric address, which is the
   /// result of a reverse lookup; nil if there is none.
   public static func hostName(of address: String) -> String? {

@@ -53,6 +53,10 @@ public final class SecurityContext: Sendable {
     let store = ["rcache": "none:", "keytab": keytab.path].compactMapValues { $0 }
     var credential = try credential(of: service, GSS_C_ACCEPT, store: store)
     defer { gss_release_cred(&ignored, &credential) }
+    var types = try keytab.encryptionTypes()
+    try GSSError.check {
+      gss_krb5_set_allowable_enctypes(&$0, credential, UInt32(types.count), &types)
+    }
     let context = SecurityContext()
     var (reply, text) = (gss_buffer_desc(), gss_buffer_desc())
     defer { _ = reply.take() }

@@ -95,7 +95,12 @@ extension WaitingClients {
         try await bed.waitForPeers()
         #expect(try await bed.read("krb5p/data") == fileBytes)
 
-        try await bed.realm.admin("ktadd -k mds.keytab \(KerberosRealm.service("mds"))")
+        // A newer kernel now gets aes-sha2 tickets, although it has mounted with an aes-sha1 one.
+        let (service, types) = (KerberosRealm.service("mds"), "aes256-sha2,aes256-sha1")
+        try await bed.realm.admin(
+          "ktadd -k mds.keytab -e \(types) \(service)",
+          "setstr \(service) session_enctypes \(types)")
+        try await bed.guest.check("cat /mnt/krb5p/log", as: KerberosRealm.bob)
         #expect(try await bed.read("krb5p/data", as: KerberosRealm.bob) == fileBytes)
 
         await bed.realm.stopKDC()
