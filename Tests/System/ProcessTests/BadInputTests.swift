@@ -348,9 +348,8 @@ extension ProcessTests {
         call.proc = NFS4.PROC_COMPOUND
         try expect(.garbageArgs) { _ in }
         for flavor in [2, 3, 6, 390_003, .max] as [UInt32] {
-          // A peer always supports RPCSEC_GSS (6), so there the fault is the malformed body.
-          let isSupported = flavor == 6 && target == .peer
-          try expect(.authError(isSupported ? .AUTH_BADCRED : .AUTH_REJECTEDCRED)) {
+          // RPCSEC_GSS (6) is supported, so its fault is the malformed body.
+          try expect(.authError(flavor == 6 ? .AUTH_BADCRED : .AUTH_REJECTEDCRED)) {
             $0.cred = OpaqueAuth(flavor: flavor, body: ByteBuffer(repeating: 0, count: 16))
           }
         }

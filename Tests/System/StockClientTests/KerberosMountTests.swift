@@ -38,8 +38,7 @@ extension WaitingClients {
         #expect(try await bed.read("sys/data", as: Guest.User(uid: 1003, gid: 1003)) == fileBytes)
         #expect(try await bed.read("krb5p/data") == fileBytes)
         try await bed.guest.check("umount /mnt/*")
-        let problems = try await bed.cluster.mds.status().problems
-        #expect(problems.filter { $0.kind.hasPrefix("kerberos") } == [])
+        #expect(try await bed.problems() == [])
       }
     }
 
@@ -116,6 +115,25 @@ extension WaitingClients {
         let count = try #require(Int(try await writer.check()))
         let log = try String(contentsOfFile: bed.cluster.exportPath + "/log", encoding: .utf8)
         #expect(log.split(whereSeparator: \.isWhitespace).map { Int($0) } == Array(0..<count))
+      }
+    }
+
+    @Test("a mount with sec=sys outlasts the end of Kerberos, which its client uses for the lease")
+    func switchedOff() async throws {
+      try await KerberosTestBed.run { cluster, _ in
+        cluster.mds.configuration.exports[3].servesMetadata = false
+      } _: { bed in
+        try await bed.mount("sys", options: "sec=sys")
+        try await bed.realm.shell("mv mds.keytab saved")
+        try await bed.cluster.mds.start { $0.exports.removeFirst(3) }
+        let writer = try bed.guest.start(
+          "echo new >/mnt/sys/new", as: Guest.User(uid: 1003, gid: KerberosRealm.staff))
+        try await eventually("the missing keytab is reported", within: .seconds(60)) {
+          try await bed.problems().contains("kerberos_client_locked_out")
+        }
+        try await bed.realm.shell("mv saved mds.keytab")
+        _ = try await writer.check(within: .seconds(120))
+        #expect(try await bed.problems() == [])
       }
     }
 

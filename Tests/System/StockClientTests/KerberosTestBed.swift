@@ -79,6 +79,11 @@ struct KerberosTestBed: Sendable {
     }
   }
 
+  /// Returns the kinds of the Kerberos problems that the MDS lists.
+  func problems() async throws -> [String] {
+    try await cluster.mds.status().problems.map(\.kind).filter { $0.hasPrefix("kerberos") }
+  }
+
   /// Waits until the output of `p2pnfs why` for a client contains a text.
   func waitForWhy(_ text: String, on index: Int = 0, path: String = "/krb5p/data") async throws {
     var output = ""

@@ -69,7 +69,7 @@ struct PeerProcess {
     self.problems = problems
     kerberos = GSSServer(
       program: NFS4.program, keytab: settings.kerberos.keytab, problems: problems)
-    // Clients of the previous process may return before the MDS says that it uses Kerberos.
+    // Clients may arrive before the MDS says that it uses Kerberos.
     kerberos.enable()
     kerberos.keys.tick()
     self.logger = logger

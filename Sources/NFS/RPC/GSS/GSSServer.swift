@@ -14,6 +14,11 @@ extension Problem.Kind {
     "kerberos_contexts_evicted",
     summary: "the table of Kerberos contexts is full, so idle users have to authenticate again",
     remedy: "check whether this client creates Kerberos contexts in a loop")
+  static let kerberosClientLockedOut = Self(
+    "kerberos_client_locked_out",
+    summary:
+      "a client can no longer renew its lease with Kerberos, so its mounts of this server hang",
+    remedy: "restore the keytab, and name it in 'kerberos.keytab' until the client has unmounted")
 }
 
 /// The server side of RPCSEC_GSS version 1 with Kerberos (RFC 2203). Thread-safe.
@@ -38,6 +43,8 @@ public final class GSSServer: Sendable {
   private let problems: ProblemTracker
   private let isEnabled = Atomic<Bool>(false)
   private let table = TableLock(ContextTable<Context>())
+  /// The hosts that have presented an unknown context, as the clients of a previous process do.
+  private let returningHosts = TableLock(BoundedCache<HostAddress, Bool>(capacity: 65_536))
   private let acceptor = DispatchQueue(label: "p2pnfs.GSSAccept")
 
   /// - Parameters:
@@ -49,26 +56,35 @@ public final class GSSServer: Sendable {
     keys = KeytabMonitor(Keytab(path: keytab), problems: problems)
   }
 
-  /// Starts to accept calls. This cannot be undone, because a Linux client with a keytab then uses
-  /// Kerberos to renew its lease, even if all its mounts have `sec=sys`.
+  /// Starts to accept new clients. A Linux client with a keytab then renews its lease with
+  /// Kerberos, even if all its mounts have `sec=sys`, and never changes back. The clients of a
+  /// previous process are therefore accepted without this call.
   public func enable() { isEnabled.store(true, ordering: .relaxed) }
 
   /// Removes unused contexts. Call it about once a second.
   public func expire() { table.withLock { $0.expire(now: MonotonicClock.now()) } }
 
-  public var tableSizes: [TableSize] { table.withLock { $0.tableSizes } }
+  public var tableSizes: [TableSize] {
+    table.withLock { $0.tableSizes } + [
+      TableSize("gss_returning_hosts", returningHosts.withLock { $0.count })
+    ]
+  }
 
   /// Answers an RPCSEC_GSS call, or verifies it and passes it on. Call it on the event loop.
   func received(_ call: RPCCall, on connection: RPCConnection, for service: any RPCService) {
     do throws(AuthStat) {
-      guard isEnabled.load(ordering: .relaxed), call.prog == program,
-        connection.identity.member == nil
-      else { throw .AUTH_REJECTEDCRED }
+      guard call.prog == program, connection.identity.member == nil else {
+        throw .AUTH_REJECTEDCRED
+      }
       guard let credential = try? RpcGssCred(xdr: call.cred.body),
         credential.procedure == .RPCSEC_GSS_DATA || call.proc == 0
       else { throw .AUTH_BADCRED }
       switch credential.procedure {
-      case .RPCSEC_GSS_INIT: acceptor.async { self.createContext(call, on: connection) }
+      case .RPCSEC_GSS_INIT:
+        guard isEnabled.load(ordering: .relaxed) || isReturning(connection) else {
+          throw .AUTH_REJECTEDCRED
+        }
+        acceptor.async { self.createContext(call, on: connection) }
       // Kerberos needs only one round trip.
       case .RPCSEC_GSS_CONTINUE_INIT: throw .AUTH_REJECTEDCRED
       case .RPCSEC_GSS_DATA:
@@ -82,6 +98,10 @@ public final class GSSServer: Sendable {
     } catch {
       connection.reply(xid: call.xid, .authError(error))
     }
+  }
+
+  private func isReturning(_ connection: RPCConnection) -> Bool {
+    returningHosts.withLock { $0.use(connection.remoteHost) != nil }
   }
 
   private func createContext(_ call: RPCCall, on connection: RPCConnection) {
@@ -98,6 +118,7 @@ public final class GSSServer: Sendable {
       // Each call signs its handle, so no captured call is valid in a context with a new one.
       let handle = UInt128.random(in: .min ... .max)
       table.withLock { $0.add(Context(accepted), as: handle) }
+      problems.resolve(.kerberosClientLockedOut, subject: Self.subject(connection))
       let results = RpcGssInitRes(
         handle: ByteBuffer(integer: handle), window: SequenceWindow.size, token: accepted.token)
       connection.reply(xid: call.xid, .success, verifier: .gss(verifier), results: [results.xdr])
@@ -105,6 +126,8 @@ public final class GSSServer: Sendable {
       // Do not report this if the monitor already reports the keytab, or no export uses Kerberos.
       if keys.isUsable, keys.isRequired {
         report(error.cause ?? .kerberosCallRefused, connection, error.description)
+      } else if isReturning(connection) {
+        report(.kerberosClientLockedOut, connection, error.description)
       }
       if error.cause != nil { keys.scheduleRetest() }
       let results = RpcGssInitRes(major: error.major, minor: error.minor)
@@ -120,7 +143,10 @@ public final class GSSServer: Sendable {
     guard let service = RpcGssSvc(rawValue: credential.service) else { throw .AUTH_BADCRED }
     guard let handle: UInt128 = credential.handle.peekInteger(),
       let context = table.withLock({ $0[handle] })
-    else { throw .RPCSEC_GSS_CREDPROBLEM }
+    else {
+      returningHosts.withLock { $0[connection.remoteHost] = true }
+      throw .RPCSEC_GSS_CREDPROBLEM
+    }
     guard call.verf.flavor == AuthFlavor.rpcsecGss,
       (try? context.security.verify(call.verf.body, of: call.signedHeader)) != nil
     else {
@@ -170,7 +196,11 @@ public final class GSSServer: Sendable {
   }
 
   private func report(_ kind: Problem.Kind, _ connection: RPCConnection, _ detail: String) {
-    let subject = "client \(connection.remoteAddress?.ipAddress ?? "unknown")"
-    problems.report(Problem(kind, subject: subject, detail: detail), for: .seconds(120))
+    problems.report(
+      Problem(kind, subject: Self.subject(connection), detail: detail), for: .seconds(120))
+  }
+
+  private static func subject(_ connection: RPCConnection) -> String {
+    "client \(connection.remoteAddress?.ipAddress ?? "unknown")"
   }
 }
