@@ -115,7 +115,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       serverState: serverState, sessions: sessions, selector: selector, directories: directories,
       recovery: recovery, cluster: cluster)
     layoutMonitor = LayoutUsageMonitor(
-      serverState: serverState, policy: policy, selector: selector, counters: counters)
+      serverState: serverState, policy: policy, selector: selector, counters: counters,
+      kerberosReaders: kerberosReaders)
     copier = BackgroundCopier(
       serverState: serverState, sessions: sessions, barrier: barrier, counters: counters)
     revoker = StateRevoker(serverState: serverState, sessions: sessions)
@@ -285,13 +286,13 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       TableSize("rankings", selector.rankingCount),
       TableSize("referrals", referrer.count),
       TableSize("early_readers", earlyReaders.withLock { $0.count }),
-      TableSize("kerberos_readers", kerberosReaders.count),
       TableSize("kept_files", keptFiles.count),
       TableSize("file_offers", keptFiles.offerCount),
     ]
     let parts: [[TableSize]] = [
       withState { $0.tableSizes }, recovery.tableSizes, rangeLocks.tableSizes,
       attributeProvider.tableSizes, directories.withLog { $0.tableSizes },
+      kerberosReaders.tableSizes,
     ]
     return local + parts.joined()
   }

@@ -164,6 +164,17 @@ extension MetadataState {
     return (restricted, layouts.recall(remote, now: now))
   }
 
+  /// Recalls a layout that a READ has bypassed, unless its data server had a fault after `since`.
+  /// - Returns: the data server's address and the recall, or nil if nothing is recalled.
+  public mutating func recallBypassedLayout(
+    of file: NfsFh4, heldBy clientid: Clientid4, since: Instant, now: Instant
+  ) -> (Netaddr4, [MetadataDirective])? {
+    guard let layout = layouts.layout(of: file, heldBy: clientid), layout.recalled == nil,
+      let address = devices.healthyAddress(of: layout.dataServer, since: since)
+    else { return nil }
+    return (address, layouts.recall([layout.stateid.other], now: now))
+  }
+
   // MARK: Layouts and grants
 
   /// Grants a read layout for the whole file.

@@ -118,6 +118,27 @@ extension WaitingClients {
       }
     }
 
+    @Test("while the KDC is down, a user without a ticket for the peer waits for it only once")
+    func withoutKDC() async throws {
+      try await KerberosTestBed.run { cluster, _ in
+        let script = #"cd "$0"; for name in a b c; do cp -p data $name; done"#
+        try await cluster.mds.node.run(["sh", "-ec", script, cluster.exportPath])
+      } _: { bed in
+        try await bed.waitForPeers()
+        try await bed.mount("krb5p")
+        #expect(try await bed.read("krb5p/data") == fileBytes)
+        try await bed.guest.check("ls /mnt/krb5p", as: KerberosRealm.bob)
+        try await bed.realm.withHangingKDC {
+          _ = try await bed.read("krb5p/a", as: KerberosRealm.bob)
+        }
+        try await bed.waitForWhy("could not authenticate to a peer")
+        // With the KDC back, a layout would bring these READs to the peer.
+        try await bed.realm.startKDC()
+        #expect(try await bed.read("krb5p/b", as: KerberosRealm.bob) == 0)
+        #expect(try await bed.read("krb5p/c") == fileBytes)
+      }
+    }
+
     @Test("a mount with sec=sys outlasts the end of Kerberos, which its client uses for the lease")
     func switchedOff() async throws {
       try await KerberosTestBed.run { cluster, _ in

@@ -67,6 +67,16 @@ public final class KerberosRealm: Sendable {
   /// Kills the KDC.
   public func stopKDC() async { await kdc.withLock { $0 }?.kill() }
 
+  /// Runs `body` while the KDC does not reply, and kills it once a request has waited a second.
+  /// - Throws: the error of `body`, or ``LabError`` if no request arrives.
+  public func withHangingKDC(_ body: @Sendable () async throws -> Void) async throws {
+    kdc.withLock { $0 }?.stop()
+    async let result: Void = body()
+    try await shell("until ss -Hlnu | grep -q 'UNCONN *[1-9]'; do sleep 0.1; done; sleep 1")
+    await stopKDC()
+    try await result
+  }
+
   /// Adds lines to a shared file. Daemons see them at once, and guests if they join afterwards.
   /// - Throws: the error of writing the file.
   public func append(_ text: String, to name: String) throws {

@@ -24,6 +24,10 @@ extension Problem.Kind {
     "client_cannot_reach_peer",
     summary: "a client did not reach its data server, so it is not sent to other hosts",
     remedy: "let the client reach the peers' TCP ports, or remove it from 'localities'")
+  static let kerberosPeerNotReached = Self(
+    "kerberos_peer_not_reached",
+    summary: "a user could not authenticate to a peer, and reads from the MDS for some minutes",
+    remedy: "check that the client reaches the peer and the KDC: as that user, run 'kvno nfs/PEER'")
   static let mountNotReferred = Self(
     "mount_not_referred",
     summary: "a mount of an export with serve.metadata sends all lookups and opens to the MDS",
@@ -129,6 +133,11 @@ final class ClientDiagnostics: Sendable {
       let target = Endpoint(address)?.description ?? "?"
       problems.report(
         Problem(.clientCannotReachPeer, subject: subject, detail: "\(name) was sent to \(target)"))
+    case .userMissedDataServer(let address, let principal, let backoff):
+      let detail = "\(principal) was sent to \(Endpoint(address)?.description ?? "?")"
+      problems.report(
+        Problem(.kerberosPeerNotReached, subject: "client \(subject)", detail: detail), for: backoff
+      )
     case .reachedDataServer:
       problems.resolve(.clientCannotReachPeer, subject: subject)
     }

@@ -11,16 +11,18 @@ final class LayoutUsageMonitor<FileSystem: VirtualFileSystem>: StateAccess {
   private let policy: MetadataPolicy
   private let selector: DataServerSelector<FileSystem>
   private let counters: MetadataCounters
+  private let kerberosReaders: KerberosReaders
 
   init(
     serverState: ServerState<FileSystem>, policy: MetadataPolicy,
-    selector: DataServerSelector<FileSystem>,
-    counters: MetadataCounters
+    selector: DataServerSelector<FileSystem>, counters: MetadataCounters,
+    kerberosReaders: KerberosReaders
   ) {
     self.serverState = serverState
     self.policy = policy
     self.selector = selector
     self.counters = counters
+    self.kerberosReaders = kerberosReaders
   }
 
   private func report(_ event: LayoutUsageEvent?, of clientid: Clientid4) {
@@ -55,10 +57,11 @@ final class LayoutUsageMonitor<FileSystem: VirtualFileSystem>: StateAccess {
   }
 
   /// Accounts for a READ or READ_PLUS that the MDS has served.
-  func recordRead(_ byteCount: UInt64, of file: NfsFh4, size: UInt64, by clientid: Clientid4) {
+  func recordRead(_ byteCount: UInt64, of file: NfsFh4, size: UInt64, _ context: Context) {
     counters.read(byteCount, of: file)
     guard policy.grantsLayouts, size >= policy.minFileBytes else { return }
-    let (isSmall, now) = (size <= policy.firstReadBytes, now)
+    if context.caller.usesKerberos { checkForStall(file, context) }
+    let (isSmall, clientid, now) = (size <= policy.firstReadBytes, context.clientid, now)
     let event = withState { state -> LayoutUsageEvent? in
       guard let hasRequested = state.layoutUsage[clientid]?.hasRequestedLayout else { return nil }
       guard hasRequested else {
@@ -77,6 +80,21 @@ final class LayoutUsageMonitor<FileSystem: VirtualFileSystem>: StateAccess {
       return nil
     }
     report(event, of: clientid)
+  }
+
+  /// Handles a Kerberos user whose READ has stalled and then bypassed a healthy peer.
+  private func checkForStall(_ file: NfsFh4, _ context: Context) {
+    let (clientid, now) = (context.clientid, now())
+    guard let start = kerberosReaders.stallStart(context, now: now),
+      let (address, recalls) = withState({
+        $0.recallBypassedLayout(of: file, heldBy: clientid, since: start, now: now)
+      })
+    else { return }
+    issue(recalls)
+    guard let backoff = kerberosReaders.backOff(context, now: now),
+      let user = context.caller.principal.kerberos
+    else { return }
+    report(.userMissedDataServer(address, principal: "\(user)", backoff: backoff), of: clientid)
   }
 
   /// Records that a client has sent a READ to a data server, whether or not it will be served.

@@ -6,7 +6,9 @@ extension MetadataOperations {
     let object = try context.object()
     let supported = arguments.access.applicable(to: object.type)
     let granted = try fileSystem.access(to: object, wanted: supported.rawValue, for: context.caller)
-    if granted & Access4([.READ, .EXECUTE]).rawValue != 0 { kerberosReaders.record(context) }
+    if granted & Access4([.READ, .EXECUTE]).rawValue != 0 {
+      kerberosReaders.record(context, now: now())
+    }
     return ACCESS4resok(
       supported: supported, access: supported.intersection(Access4(rawValue: granted)))
   }

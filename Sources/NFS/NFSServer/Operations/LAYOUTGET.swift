@@ -33,13 +33,18 @@ extension MetadataOperations {
     case .LAYOUTIOMODE4_ANY: throw .NFS4ERR_BADIOMODE
     }
     // `mdsthreshold` has already told the client to request no layout for this open.
-    guard !context.isReadHere else { throw .NFS4ERR_BADLAYOUT }
+    guard !context.isReadHere else {
+      kerberosReaders.recordThreshold(context)
+      throw .NFS4ERR_BADLAYOUT
+    }
     let stateid = try context.resolve(arguments.stateid)
     guard exportPolicy.mayBeServedByPeers(object) else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
     try admission.admitLayout()
-    // The layout entitles a peer to the file, and the stateid may be that of another user.
-    if context.caller.usesKerberos, try !permissions.mayRead(object, context) {
-      throw .NFS4ERR_LAYOUTUNAVAILABLE
+    if context.caller.usesKerberos {
+      // The layout entitles a peer to the file, and the stateid may be that of another user.
+      guard try permissions.mayRead(object, context),
+        !kerberosReaders.isBackingOff(context, now: now())
+      else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
     }
     let version = try currentVersion(of: object)
     guard version.size >= policy.minFileBytes else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
@@ -52,7 +57,7 @@ extension MetadataOperations {
     let (granted, generation) = try choose(
       for: file, object, version, stateid, arguments, context, mayServe: isServable)
     context.currentStateid = granted.stateid
-    kerberosReaders.record(context)
+    kerberosReaders.record(context, now: now())
     let isRoomy = layoutBytes + SignedGrant.prefixBytes <= Int(arguments.maxcount)
     // After any failure the data server sends PROXY_OPEN, which reports the cause.
     let signed = isRoomy ? try? signedHandle(for: granted, object, version, stateid, context) : nil

@@ -89,7 +89,7 @@ extension MetadataOperations {
     if !context.isRelayed { layoutMonitor.recordOpen(arguments.claim, by: clientid) }
     context.set(found.object)
     context.currentStateid = grant.stateid
-    if request.access & OPEN4.SHARE_ACCESS_READ != 0 { kerberosReaders.record(context) }
+    if request.access & OPEN4.SHARE_ACCESS_READ != 0 { kerberosReaders.record(context, now: now()) }
     context.isOpenedToRead = request.access == OPEN4.SHARE_ACCESS_READ
     return OPEN4resok(
       stateid: grant.isOpen ? grant.stateid : .anonymous, cinfo: found.directoryChange,

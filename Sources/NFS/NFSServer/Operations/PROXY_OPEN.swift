@@ -31,6 +31,7 @@ extension MetadataOperations {
     guard kerberosReaders.mayVouch(for: caller.principal, of: reader, file: handle) else {
       throw .NFS4ERR_PNFS_NO_LAYOUT
     }
+    kerberosReaders.recordArrival(of: caller.principal, on: reader, file: handle)
     let object = try object(handle, for: caller, context)
     guard object.type == .NF4REG else { throw .NFS4ERR_WRONG_TYPE }
     guard exportPolicy.mayBeServed(object, byPeerAt: context.caller.address) else {

@@ -68,7 +68,7 @@ extension MetadataOperations {
     let isAtEnd = arguments.offset + UInt64(read) >= end
     encoder.setUInt32(isAtEnd ? 1 : 0, at: eofIndex)
     context.readBytes += read
-    layoutMonitor.recordRead(UInt64(read), of: object.handle, size: size, by: context.clientid)
+    layoutMonitor.recordRead(UInt64(read), of: object.handle, size: size, context)
   }
 
   /// Updates the atime of a file that a client reads, if the file system asks for that.

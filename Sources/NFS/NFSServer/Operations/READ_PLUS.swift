@@ -37,8 +37,7 @@ extension MetadataOperations {
     encoder.setUInt32(segments.position >= size ? 1 : 0, at: eofIndex)
     encoder.setUInt32(segments.count, at: countIndex)
     context.readBytes += Int(segments.dataBytes)
-    layoutMonitor.recordRead(
-      segments.dataBytes, of: object.handle, size: size, by: context.clientid)
+    layoutMonitor.recordRead(segments.dataBytes, of: object.handle, size: size, context)
   }
 
   /// The progress of a reply.

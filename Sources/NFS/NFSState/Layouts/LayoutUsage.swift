@@ -11,6 +11,8 @@ public enum LayoutUsageEvent: Hashable, Sendable {
   case outsideLocalities
   /// The client tried to use the data server at this address and did not reach it.
   case missedDataServer(Netaddr4)
+  /// One Kerberos user did not reach that data server, and gets no layouts during the backoff.
+  case userMissedDataServer(Netaddr4, principal: String, backoff: Duration)
   /// The client has reached a remote data server for the first time, or one that it failed to reach
   /// before.
   case reachedDataServer
