@@ -120,11 +120,30 @@ public final class NameService: Sendable {
 
   // MARK: Lookups, which may block
 
-  private static func lookUpOwner(_ owner: Owner) -> OwnerName {
-    switch owner.name {
-    case .id(let id): IDMap.name(of: id, isGroup: owner.isGroup).map { .name($0) } ?? owner.name
-    case .name(let name): IDMap.id(of: name, isGroup: owner.isGroup).map { .id($0) } ?? owner.name
-    }
+  private static func lookUpOwner(_ owner: Owner) -> OwnerName? {
+    let found: OwnerName? =
+      switch owner.name {
+      case .id(let id): IDMap.name(of: id, isGroup: owner.isGroup).map { .name($0) }
+      case .name(let name): IDMap.id(of: name, isGroup: owner.isGroup).map { .id($0) }
+      }
+    return found ?? (isFailing(for: owner) ? nil : owner.name)
+  }
+
+  /// Whether the name service returns an error, which libnfsidmap reports as an unknown name.
+  private static func isFailing(for owner: Owner) -> Bool {
+    var (user, foundUser) = (passwd(), UnsafeMutablePointer<passwd>?.none)
+    var (entry, foundEntry) = (group(), UnsafeMutablePointer<group>?.none)
+    let name = String(decoding: owner.name.text.prefix { $0 != UInt8(ascii: "@") }, as: UTF8.self)
+    let size = 65_536
+    var strings = [CChar](repeating: 0, count: size)
+    let status =
+      switch (owner.name, owner.isGroup) {
+      case (.id(let id), false): getpwuid_r(id, &user, &strings, size, &foundUser)
+      case (.id(let id), true): getgrgid_r(id, &entry, &strings, size, &foundEntry)
+      case (.name, false): getpwnam_r(name, &user, &strings, size, &foundUser)
+      case (.name, true): getgrnam_r(name, &entry, &strings, size, &foundEntry)
+      }
+    return ![0, ENOENT, ERANGE].contains(status)
   }
 
   private static func lookUpUser(_ principal: [UInt8], _ problems: ProblemTracker) -> RPCPrincipal?
@@ -137,11 +156,7 @@ public final class NameService: Sendable {
     }
     // Root on a client uses its machine's principal, which is expected to have no account.
     if !name.contains("/"), !name.contains("$@") {
-      // libnfsidmap reports a failure of the name service as an unknown user.
-      var (user, found) = (passwd(), UnsafeMutablePointer<passwd>?.none)
-      var strings = [CChar](repeating: 0, count: 65_536)
-      let status = getpwnam_r(String(name.prefix { $0 != "@" }), &user, &strings, 65_536, &found)
-      guard status == 0 || status == ENOENT else { return nil }
+      if isFailing(for: Owner(name: .name(principal), isGroup: false)) { return nil }
       let detail = "the ID domain is \(domain)"
       problems.report(Problem(.kerberosUserUnknown, subject: name, detail: detail))
     }
