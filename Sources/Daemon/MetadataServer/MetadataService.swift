@@ -376,9 +376,13 @@ extension MetadataService: MetadataEvents {
   }
 
   func lacksKerberos(_ caller: Caller) {
-    // Without a usable keytab here, no client can use Kerberos.
-    guard kerberos.keys.isUsable else { return }
-    problems.report(Problem(.kerberosNotUsed, subject: "client \(caller.addressText)"))
+    // A client also falls back to AUTH_SYS if this server lacks the key for its ticket.
+    let subject = "client \(caller.addressText)"
+    let refusals = [Problem.Kind.kerberosKeyStale, .kerberosPrincipalMissing].map(\.name)
+    guard kerberos.keys.isUsable,
+      !problems.active.contains(where: { $0.subject == subject && refusals.contains($0.kind) })
+    else { return }
+    problems.report(Problem(.kerberosNotUsed, subject: subject))
   }
 
   func dataServerRegistered(on connection: ConnectionID, gossip: Netaddr4) {

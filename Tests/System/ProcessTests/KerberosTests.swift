@@ -268,7 +268,14 @@ extension ServiceTests {
       await #expect(throws: (any Error).self) {
         try await bed.cluster.stranger.inside { _ = try bed.connect(cache) }
       }
-      #expect(try await bed.problems().contains("kerberos_key_stale"))
+      // Linux then tries AUTH_SYS, which is no fault of the client.
+      try await bed.cluster.stranger.inside {
+        let client = try RawClient(RawConnection(to: bed.mds))
+        try client.perform(
+          SECINFO.self, SECINFO4args(name: Array("krb5p".utf8)), on: client.lookup(""))
+      }
+      #expect(
+        try await Set(bed.problems().filter { $0.hasPrefix("kerberos") }) == ["kerberos_key_stale"])
       try await bed.realm.shell("mv current mds.keytab")
       try await bed.cluster.stranger.inside {
         _ = try RawClient(bed.connect(cache)).open("krb5p/small")

@@ -32,6 +32,17 @@ extension WaitingClients {
           let copy = bed.cluster.exportPath + "/" + flavor
           try await bed.cluster.mds.node.run(["cmp", bed.cluster.exportPath + "/data", copy])
         }
+        // The groups that a client claims do not count.
+        for (uid, gid, verdict) in [
+          ("1001", "1001", "may read it"), ("1002", "2000", "may not read it"),
+        ] {
+          let why = try await bed.cluster.mds.command(
+            "why", "/krb5p/closed", "--client", bed.cluster.nodes[0].address, "--user", uid,
+            "--groups", gid)
+          #expect(why.contains(verdict))
+        }
+        let status = try await bed.cluster.mds.command("status")
+        #expect(status.contains("kerberos") && !status.contains("set serve.metadata"))
         // The data server's session, which uses krb5i, has to serve a mount of the peer too.
         try await bed.mount("sys")
         #expect(try await bed.guest.hasMounted("/mnt/sys", from: bed.cluster.nodes[0]))

@@ -189,14 +189,15 @@ extension MetadataCluster {
     let restriction = restriction(ofClientsAt: client.host)
     let location = service.operations.selector.location(
       of: client.host, isRestricted: restriction != nil)
-    let explainer = MountExplainer(service: service)
-    if case let directory = try object(path), directory.type == .NF4DIR {
+    let target = try object(path)
+    let usesKerberos = KerberosExplainer(service, client: client).isUsed(for: target)
+    let explainer = MountExplainer(service: service, usesKerberos: usesKerberos)
+    if target.type == .NF4DIR {
       return explainer.choice(
-        ofDirectory: directory, at: path, client: client, place: Self.words(location.locality))
+        ofDirectory: target, at: path, client: client, place: Self.words(location.locality))
     }
     let found = try find(path)
     let limit = distanceLimit(of: client, restriction)
-    let usesKerberos = KerberosExplainer(service, client: client).isUsed(for: found.object)
     let (servers, candidates, hysteresis) = service.operations.withState { state in
       (
         Array(state.devices.servers.values),
@@ -260,14 +261,19 @@ extension MetadataCluster {
     let target = try object(path)
     let isDirectory = target.type == .NF4DIR
     let parent = "/" + path.split(separator: "/").dropLast().joined(separator: "/")
-    let caller = Caller(
-      principal: .sys(uid: ids[0], gid: ids[1], gids: Array(ids[2...])), address: client.host
-    ).withAnyFlavor
-    let verdict = MountExplainer(service: service).rights(
+    let usesKerberos = KerberosExplainer(service, client: client).isUsed(for: target)
+    // With Kerberos, root on a client has the machine's principal, which maps to no user.
+    let (uid, claimed) = (ids[0], Array(ids[1...]))
+    guard let gids = usesKerberos ? (uid == 0 ? [] : NameService.systemGroups(of: uid)) : claimed
+    else { return "uid \(uid) cannot be checked now: the MDS's name service fails" }
+    let principal = gids.first.map { RPCPrincipal.sys(uid: uid, gid: $0, gids: Array(gids[1...])) }
+    let caller = Caller(principal: principal ?? RPCPrincipal.none, address: client.host)
+      .withAnyFlavor
+    let verdict = MountExplainer(service: service, usesKerberos: usesKerberos).rights(
       of: caller, to: target, in: isDirectory ? target : try object(parent), client: client,
       refusal: isDirectory ? nil : try find(path).refusal)
-    let groups = Set(ids.dropFirst()).sorted().map(String.init).joined(separator: ", ")
-    return "uid \(ids[0]) (groups \(groups)) \(verdict)"
+    let groups = Set(gids).sorted().map(String.init).joined(separator: ", ")
+    return "uid \(uid) (\(gids.isEmpty ? "anonymous" : "groups " + groups)) \(verdict)"
   }
 
   private func restriction(ofClientsAt address: HostAddress) -> LayoutUsage.Restriction? {

@@ -12,6 +12,8 @@ import VFS
 /// Explains for `p2pnfs why` which server handles an export with `serve.metadata`. May block.
 struct MountExplainer {
   let service: MetadataService
+  /// Whether the client would mount the export with Kerberos.
+  let usesKerberos: Bool
 
   static let notExported = "the export's 'clients' list does not include this address"
 
@@ -62,7 +64,7 @@ struct MountExplainer {
           : !rights.access.isDisjoint(with: [.READ, .EXECUTE])
         return "may not read it: "
           + (isAllowed ? "they may not search a directory above it" : "its mode or ACL forbids it")
-          + Self.caveat(for: caller)
+          + caveat(for: caller)
       }
       guard rights.access.contains(.READ) else { return "may execute it, but not read it" }
       isListable = try tree.rights(to: directory, in: directory, for: caller).isReadable
@@ -82,7 +84,8 @@ struct MountExplainer {
   }
 
   /// Returns why the MDS may see a user differently from the node.
-  private static func caveat(for caller: Caller) -> String {
+  private func caveat(for caller: Caller) -> String {
+    if usesKerberos { return " (with Kerberos, the MDS takes groups from its own name service)" }
     guard case .sys(let uid, _, let gids) = caller.principal else { return "" }
     if uid == 0 { return " (root is an anonymous user unless the export sets 'squash: none')" }
     return gids.count < 16 ? "" : " (NFS sends only 16 groups; see the export's 'manage_gids')"
@@ -90,9 +93,7 @@ struct MountExplainer {
 
   /// Returns whether peers can serve a directory without the MDS, and the reason.
   private func distribution(of directory: PosixObject) -> (isServed: Bool, reason: String) {
-    if directory.requiresKerberos {
-      return (false, "the MDS serves all directories of an export that requires Kerberos")
-    }
+    if usesKerberos { return (false, "the MDS serves all directories of a Kerberos mount") }
     guard directory.isMetadataServedByPeers else {
       return (false, "the MDS serves all directories of an export without 'serve.metadata'")
     }
@@ -123,6 +124,7 @@ struct MountExplainer {
   /// Returns a sentence that says where a new mount goes; nil unless peers serve the metadata.
   func mount(of object: PosixObject, client: IPAddress) -> String? {
     guard object.isMetadataServedByPeers, object.isExported(to: client.host) else { return nil }
+    if usesKerberos { return "a new mount uses Kerberos, so it stays at the MDS" }
     guard let peer = service.operations.referrer.targets(for: object, client: client.host).last,
       let address = IPAddress(bytes: peer)
     else {

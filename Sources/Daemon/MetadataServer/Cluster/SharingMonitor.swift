@@ -26,6 +26,8 @@ final class SharingMonitor: Sendable {
       } else if caller.relay != nil {
         // A peer cannot tell this, because it knows nothing about what is in a private directory.
         lacksServePrivate(object) ? .private : .relayed
+      } else if caller.usesKerberos {
+        reading ?? .kerberos
       } else {
         reading ?? (object.isMetadataServedByPeers ? .directMount : .noMetadata)
       }
@@ -69,9 +71,7 @@ final class SharingMonitor: Sendable {
       if definition.servesMetadata { entry.cured.insert(.noMetadata) }
       if definition.servesPrivateFiles { entry.cured.insert(.private) }
       // Such an export cannot have `serve.metadata`.
-      if path == "/" || definition.requiresKerberos
-        || all.contains(where: { $0.definition.pseudo.hasPrefix(path + "/") })
-      {
+      if path == "/" || all.contains(where: { $0.definition.pseudo.hasPrefix(path + "/") }) {
         entry.avoidable.remove(.noMetadata)
       }
       if !operations.policy.grantsLayouts { entry.avoidable = [] }

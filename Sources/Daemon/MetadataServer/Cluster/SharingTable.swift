@@ -18,7 +18,7 @@ struct SharingTable: Sendable {
     case relayed
     case noMetadata = "no_metadata"
     case directMount = "direct_mount"
-    case `private`
+    case `private`, kerberos
     case noPeer = "no_peer"
     case notCacheable = "not_cacheable"
     case smallFile = "small_file"
@@ -30,7 +30,8 @@ struct SharingTable: Sendable {
 
     var advice: String {
       switch self {
-      case .peer, .change, .operation, .openAtMDS, .notHeld, .locks: "only the MDS can answer"
+      case .peer, .change, .operation, .openAtMDS, .notHeld, .locks, .kerberos:
+        "only the MDS can answer"
       case .noMetadata: "set serve.metadata"
       case .directMount: "mount again, on a node with a peer"
       case .private: "set serve.private"

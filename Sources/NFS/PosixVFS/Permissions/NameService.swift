@@ -164,8 +164,8 @@ public final class NameService: Sendable {
   }
 
   /// Looks up a user's groups through the name service switch, as id(1) does.
-  /// - Returns: no groups for an unknown user, or nil if the lookup failed.
-  static func systemGroups(of uid: UInt32) -> [UInt32]? {
+  /// - Returns: the primary group first; no groups for an unknown user; nil if the lookup failed.
+  public static func systemGroups(of uid: UInt32) -> [UInt32]? {
     var strings = [CChar](repeating: 0, count: 65_536)
     return strings.withUnsafeMutableBufferPointer { strings -> [UInt32]? in
       var user = passwd()
