@@ -254,6 +254,7 @@ extension WaitingClients {
         #expect(
           healthy.status == 0 && healthy.output.contains("accepted by the KDC"), "\(healthy.output)"
         )
+        #expect(healthy.output.ranges(of: "has the same ID domain").count == 1)
 
         try await bed.guest.check(
           """

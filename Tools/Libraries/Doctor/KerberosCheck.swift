@@ -1,6 +1,7 @@
 import ClusterRPC
 import Glibc
 import Kerberos
+import NIOCore
 import NIOPosix
 import Settings
 import Telemetry
@@ -23,15 +24,22 @@ public enum KerberosCheck {
   public static func findings(_ machine: Machine, peer: PeerSettings?, servers: [Endpoint]) async
     -> [Finding]
   {
-    let named = servers.map { HostPort(host: $0.host, port: $0.port) }
-    let configured = (peer?.mds ?? []).map { HostPort(host: $0.host, port: $0.port) }
-    let all = Array((named + configured + NFSMount.all(machine).map(\.server)).uniqued().prefix(32))
+    let mounted = NFSMount.all(machine).map(\.server)
+    // One server may be known both by its name and by its address.
+    func resolved(_ server: Endpoint) -> HostPort {
+      let address = try? SocketAddress.makeAddressResolvingHost(server.host, port: server.port)
+      let numeric = HostPort(host: address?.ipAddress ?? server.host, port: server.port)
+      return mounted.contains(numeric) ? numeric : HostPort(host: server.host, port: server.port)
+    }
+    let named = servers.map(resolved)
+    let all = Array((named + (peer?.mds ?? []).map(resolved) + mounted).uniqued().prefix(32))
     let statuses = await all.concurrentMap { server in
       try? await Prober(group: MultiThreadedEventLoopGroup.singleton).clientStatus(at: server)
     }
     var findings: [Finding] = []
     for (server, status) in zip(all, statuses) {
-      if named.contains(server) {
+      // `MountCheck` lists the problems of the mounted servers.
+      if named.contains(server), !mounted.contains(server) {
         findings +=
           status?.problems.map { Finding($0, reportedBy: "the server \(server)") } ?? [
             Finding(
@@ -55,7 +63,7 @@ public enum KerberosCheck {
     guard isOffered || isMounted else { return findings }
     findings += [gssDaemon(machine), machineKey()].compactMap { $0 }
     // Report faults as advice, because this host might need only the exports with `sec=sys`.
-    guard !isMounted, servers.isEmpty, !NFSMount.all(machine).isEmpty else { return findings }
+    guard !isMounted, servers.isEmpty, !mounted.isEmpty else { return findings }
     return findings.map {
       Finding($0.level == .bad ? .advice : $0.level, $0.text, remedy: $0.remedy)
     }

@@ -87,7 +87,7 @@ public enum MountCheck {
     let isServedByPeers = status.exports(shownAt: parts.joined(separator: "/")).contains {
       $0.servesMetadata && parts.starts(with: $0.path.split(separator: "/"))
     }
-    guard isServedByPeers else { return nil }
+    guard isServedByPeers, !mount.usesKerberos else { return nil }
     return Finding(
       .advice, "\(mount.name) sends all lookups and opens to the metadata server, not to a peer",
       remedy: "start this node's peer, then unmount and mount again")

@@ -10,6 +10,7 @@ struct NFSMount: Hashable {
   var path = "/"
   /// The layout type in use, such as `LAYOUT_NFSV4_1_FILES`; nil without pNFS.
   var layoutType: String?
+  var usesKerberos = false
 
   /// Whether the server is a cluster's mount address, and therefore the peer on this host.
   var isAtMountAddress: Bool { server.host.hasPrefix("127.80.") }
@@ -39,7 +40,7 @@ struct NFSMount: Hashable {
         name: "\(fields[0]) on \(fields[1])",
         server: HostPort(host: address, port: port == 0 ? 2049 : port),
         path: "/" + fields[0].drop { $0 != "/" }.dropFirst(),
-        layoutType: layoutTypes[fields[1]])
+        layoutType: layoutTypes[fields[1]], usesKerberos: fields[3].contains("sec=krb5"))
     }
   }
 
