@@ -385,6 +385,12 @@ extension MetadataService: MetadataEvents {
     problems.report(Problem(.kerberosNotUsed, subject: subject))
   }
 
+  func refusedFlavor(of caller: Caller) {
+    let (subject, detail) = ("client \(caller.addressText)", "sec=\(caller.flavor.rawValue)")
+    problems.report(
+      Problem(.kerberosFlavorRefused, subject: subject, detail: detail), for: .seconds(120))
+  }
+
   func dataServerRegistered(on connection: ConnectionID, gossip: Netaddr4) {
     peers.gossip?.registered(from: connections[connection], gossip)
     audit(.registration, on: connection)

@@ -122,6 +122,7 @@ extension MetadataOperations {
     if context.hasWrongFlavor, opnum.setsFilehandle, !run.isLastOperation,
       let next = run.decoder.nextUInt32.flatMap(NfsOpnum4.init), !mayIgnoreFlavor(next, context)
     {
+      if opnum == .OP_PUTFH { serverState.events?.refusedFlavor(of: context.caller) }
       throw OperationFailure(.NFS4ERR_WRONGSEC)
     }
 

@@ -25,6 +25,9 @@ public protocol MetadataEvents: AnyObject, Sendable {
   /// A client that does not use Kerberos has tried to enter an export that requires it.
   func lacksKerberos(_ caller: Caller)
 
+  /// A client has used a filehandle with a security flavor that its export does not list.
+  func refusedFlavor(of caller: Caller)
+
   /// A client has reached the root of an export for the first time, as it does when it mounts.
   /// - Parameter name: the last component of the export's path, or nil for the server's root.
   func mounted(export id: UInt32, named name: [UInt8]?, by caller: Caller)
@@ -58,6 +61,7 @@ extension MetadataEvents {
   public func refusedOpen(of handle: NfsFh4, name: [UInt8]?, by caller: Caller) {}
   public func refusedUnprivileged(_ caller: Caller) {}
   public func lacksKerberos(_ caller: Caller) {}
+  public func refusedFlavor(of caller: Caller) {}
   public func dataServerRegistered(on connection: ConnectionID, gossip: Netaddr4) {}
   public func registrationRefused(on connection: ConnectionID, _ status: Nfsstat4) {}
   public func layoutUsageChanged(_ event: LayoutUsageEvent, of clientid: Clientid4) {}

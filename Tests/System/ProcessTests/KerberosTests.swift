@@ -86,6 +86,7 @@ extension ServiceTests {
         #expect(
           try client.perform(SECINFO.self, weaker, on: client.lookup("")) == .init([.krb5i, .krb5]))
       }
+      #expect(try await bed.problems().contains("kerberos_flavor_refused"))
     }
 
     @Test("a call is refused if a byte is altered, its body is another's, or it is replayed")

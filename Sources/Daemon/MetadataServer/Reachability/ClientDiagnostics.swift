@@ -24,6 +24,10 @@ extension Problem.Kind {
     "client_cannot_reach_peer",
     summary: "a client did not reach its data server, so it is not sent to other hosts",
     remedy: "let the client reach the peers' TCP ports, or remove it from 'localities'")
+  static let kerberosFlavorRefused = Self(
+    "kerberos_flavor_refused",
+    summary: "a mount uses a security flavor that its export does not list, so its calls fail",
+    remedy: "mount again on the client, or add the flavor to the export's 'sec'")
   static let kerberosPeerNotReached = Self(
     "kerberos_peer_not_reached",
     summary: "a user could not authenticate to a peer, and reads from the MDS for some minutes",
