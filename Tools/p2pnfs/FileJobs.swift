@@ -32,6 +32,12 @@ struct Warm: AsyncParsableCommand {
         + "instead of loading all of them on every peer.", valueName: "N"))
   var copies: Int?
 
+  @Option(
+    help: ArgumentHelp(
+      "Skip files outside this directory, even if a symbolic link leads to them. May be repeated.",
+      valueName: "DIRECTORY"))
+  var within: [String] = []
+
   @OptionGroup var skipping: SkipOption
 
   func validate() throws {
@@ -44,8 +50,10 @@ struct Warm: AsyncParsableCommand {
   }
 
   func run() async throws {
-    let job = try await options.run(
-      .warm, files.paths, bytesPerSecond: rate.flatMap { ByteSize($0)?.bytes }, copies: copies)
+    let job = try await options.run(.warm, files.paths) { request in
+      request.bytesPerSecond = rate.flatMap { ByteSize($0)?.bytes }
+      (request.copies, request.within) = (copies, within.isEmpty ? nil : within)
+    }
     try skipping.check(job, "loaded")
   }
 }

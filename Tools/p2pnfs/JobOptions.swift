@@ -44,12 +44,9 @@ struct JobOptions: ParsableArguments {
   /// - Returns: the job's final state, or nil with --background.
   @discardableResult
   func run(
-    _ action: JobAction, _ paths: [String], bytesPerSecond: Int? = nil, copies: Int? = nil
+    _ action: JobAction, _ paths: [String], configure: (inout JobRequest) -> Void = { _ in }
   ) async throws -> JobDocument? {
-    guard let job = try await submit(action, paths, bytesPerSecond: bytesPerSecond, copies: copies)
-    else {
-      return nil
-    }
+    guard let job = try await submit(action, paths, configure: configure) else { return nil }
     try conclude(job)
     return job
   }
@@ -58,13 +55,11 @@ struct JobOptions: ParsableArguments {
   /// - Parameter deadline: when to stop waiting.
   /// - Returns: its last state; nil with --background.
   func submit(
-    _ action: JobAction, _ paths: [String], bytesPerSecond: Int? = nil, copies: Int? = nil,
-    deadline: ContinuousClock.Instant? = nil
+    _ action: JobAction, _ paths: [String], deadline: ContinuousClock.Instant? = nil,
+    configure: (inout JobRequest) -> Void = { _ in }
   ) async throws -> JobDocument? {
-    var request = JobRequest(
-      action: action, paths: paths, peers: peerList == nil ? nil : peers,
-      bytesPerSecond: bytesPerSecond)
-    request.copies = copies
+    var request = JobRequest(action: action, paths: paths, peers: peerList == nil ? nil : peers)
+    configure(&request)
     let bytes = try request.json()
     let issued = try await node.body { () throws(AdminClient.Failure) in
       try await node.client.post("/v1/jobs", json: bytes)

@@ -219,7 +219,8 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
           + "valid actions are \(actions)")
     }
     try check(
-      JSONText.value(bytes), knows: ["action", "paths", "peers", "bytes_per_second", "copies"])
+      JSONText.value(bytes),
+      knows: ["action", "paths", "peers", "bytes_per_second", "copies", "within"])
     return job
   }
 

@@ -24,6 +24,11 @@ extension ServiceTests {
       try await waitUntil("both peers report") {
         try await cluster.job("pin /small").text.split(separator: " done ").count == 3
       }
+      for path in ["/model", "/model/weights"] {
+        let confined = try await cluster.job("warm \(path) --within /model --within /absent")
+        #expect(confined.status != 0 && confined.text.contains("no cacheable files"))
+      }
+      #expect(try await cluster.job("warm /model/absolute --within /").status == 0)
       let result = try await cluster.job("warm /model --copies 1")
       #expect(result.status == 1 && result.text.contains("2 of 2"), "\(result.text)")
       for part in [

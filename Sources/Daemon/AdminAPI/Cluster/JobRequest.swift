@@ -11,6 +11,8 @@ public struct JobRequest: Codable, Hashable, Sendable {
   public var bytesPerSecond: Int?
   /// For `warm`, the number of peers in each zone that get each block; nil for all of them.
   public var copies: Int?
+  /// The directories that no path or symbolic link may leave; nil for no such limit.
+  public var within: [String]?
 
   /// Creates a request.
   public init(

@@ -21,11 +21,15 @@ struct FileSelection: Sendable {
   private var directories: Set<[UInt8]> = []
 
   /// Lists the files. May block on disk I/O.
-  init(_ paths: [String], for action: JobAction, in tree: PosixTree) throws(AdminRefusal) {
+  /// - Parameter within: see `JobRequest.within`.
+  init(_ paths: [String], within: [String]?, for action: JobAction, in tree: PosixTree)
+    throws(AdminRefusal)
+  {
     var seen: Set<NfsFh4> = []
+    let allowed = within?.compactMap { try? tree.paths.follow($0).path }
     for path in paths {
       let (top, real) = try Self.object(at: path, in: tree)
-      let isWhole = tree.paths.walk(top, path: real, seen: &seen) { found, path in
+      let isWhole = tree.paths.walk(top, path: real, within: allowed, seen: &seen) { found, path in
         do throws(Nfsstat4) {
           try add(found.get(), at: path, for: action, in: tree)
         } catch {
@@ -88,6 +92,7 @@ struct FileSelection: Sendable {
     case .NFS4ERR_XDEV: "it is a symbolic link that leads out of the export"
     case .NFS4ERR_NOENT, .NFS4ERR_NOTDIR, .NFS4ERR_STALE:
       "it is a dangling symbolic link, or has just been removed"
+    case .NFS4ERR_PERM: "it is outside the directories of --within"
     case .NFS4ERR_SYMLINK: "its symbolic links form a loop"
     default: "the server cannot read it (\(status))"
     }

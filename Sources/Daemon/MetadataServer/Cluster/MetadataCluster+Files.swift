@@ -61,11 +61,12 @@ extension MetadataCluster {
   ///
   /// For `warm` and `pin`, this method waits two seconds and lists the files again if any has just
   /// been written, because peers cannot fetch a file until that long after its last change.
-  func files(_ paths: [String], for action: JobAction) async throws(AdminRefusal) -> FileSelection {
+  func files(of request: JobRequest) async throws(AdminRefusal) -> FileSelection {
+    let (paths, action) = (request.paths ?? [], request.action)
     let tree = service.operations.fileSystem
     func list() async throws(AdminRefusal) -> FileSelection {
       try await threads.run(for: paths) { () throws(AdminRefusal) in
-        try FileSelection(paths, for: action, in: tree)
+        try FileSelection(paths, within: request.within, for: action, in: tree)
       }
       .get()
     }

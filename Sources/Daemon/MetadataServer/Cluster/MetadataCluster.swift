@@ -272,7 +272,7 @@ final class MetadataCluster: ClusterSource {
     if let copies = request.copies, copies > peers.count {
       throw .invalid("\(copies) copies need as many peers, but only \(peers.count) are reporting")
     }
-    let found = try await files(paths, for: request.action)
+    let found = try await files(of: request)
     let id = String(UInt64.random(in: 0x1000_0000...0xffff_ffff), radix: 16)
     do throws(JobTable.Refusal) {
       try state.withLock { state throws(JobTable.Refusal) in

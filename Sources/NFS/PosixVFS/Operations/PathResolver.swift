@@ -76,14 +76,22 @@ public struct PathResolver: Sendable {
   /// symbolic links. Each directory is visited once.
   /// - Parameters:
   ///   - path: the path of `object`, without links.
+  ///   - within: directories, without links. An object outside them yields NFS4ERR_PERM.
   ///   - seen: the directories that have been visited.
   ///   - body: gets each object with such a path, or else the error with the path of the name that
   ///     could not be followed or listed. It returns false to stop.
   /// - Returns: false if `body` did.
   public func walk(
-    _ object: PosixObject, path: String, depth: Int = 0, seen: inout Set<NfsFh4>,
+    _ object: PosixObject, path: String, within: [String]? = nil, depth: Int = 0,
+    seen: inout Set<NfsFh4>,
     _ body: (Result<PosixObject, Nfsstat4>, String) -> Bool
   ) -> Bool {
+    guard
+      within?.contains(where: { $0 == "/" || (path + "/").utf8.starts(with: ($0 + "/").utf8) })
+        ?? true
+    else {
+      return body(.failure(.NFS4ERR_PERM), path)
+    }
     if object.type == .NF4REG { return body(.success(object), path) }
     guard object.type == .NF4DIR, seen.insert(object.handle).inserted else { return true }
     guard depth < 256 else { return body(.failure(.NFS4ERR_NAMETOOLONG), path) }
@@ -99,7 +107,9 @@ public struct PathResolver: Sendable {
       do throws(Nfsstat4) {
         let child = try child(name, of: object)
         let (next, real) = child.type == .NF4LNK ? try follow(below) : (child, below)
-        guard walk(next, path: real, depth: depth + 1, seen: &seen, body) else { return false }
+        guard walk(next, path: real, within: within, depth: depth + 1, seen: &seen, body) else {
+          return false
+        }
       } catch {
         guard body(.failure(error), below) else { return false }
       }
