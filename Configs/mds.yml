@@ -67,8 +67,8 @@ exports:
     # requests a write delegation gets one regardless; Linux does not request them. Default false.
     write_delegations: false
     # Whether reading a file updates its access time: noatime, or relatime for sites that purge
-    # files by atime. Reads served by peers count too, and the ctime never changes. The systemd unit
-    # needs ReadWritePaths= with the path for relatime. Default noatime.
+    # files by atime. Reads served by peers count too, except with serve.metadata. The ctime never
+    # changes. The systemd unit needs ReadWritePaths= with the path for relatime. Default noatime.
     atime: noatime
     # The files that peers may cache and serve. Clients read all others from the MDS. An admitted
     # peer can fetch the allowed public files. Each list has at most 256 patterns, relative

@@ -32,6 +32,9 @@ public final class ExportMonitor: Sendable {
     var problems: [Problem] = []
     for export in registry.exports {
       let definition = export.definition
+      if definition.updatesAccessTimes, definition.servesMetadata {
+        problems.append(Problem(.atimeIncomplete, subject: definition.path))
+      }
       for mount in export.knownMounts {
         let subject = mount.id == 0 ? definition.path : mount.mountPoint ?? definition.path
         var kinds = mount.overlayProblems
@@ -125,6 +128,10 @@ extension Problem.Kind {
     "overlay_copy_up_stale",
     summary: "on this kernel an overlay's filehandles become stale after a copy-up",
     remedy: "mount it with index=on,nfs_export=on, or use Linux 6.6 or newer")
+  static let atimeIncomplete = Problem.Kind(
+    "atime_incomplete",
+    summary: "an export has 'atime: relatime', but reads through a peer's mount update no atime",
+    remedy: "remove 'serve.metadata' if files are purged by atime, and 'atime: relatime' otherwise")
   static let atimeNotRecorded = Problem.Kind(
     "atime_not_recorded",
     summary: "an export has 'atime: relatime', but its mount is read-only or noatime",
