@@ -36,8 +36,8 @@ struct Why: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "The user's groups as names or gids with commas, the primary one first. (default: those of "
-        + "the account)", valueName: "GROUPS"))
+      "The user's groups as names or gids with commas, the primary one first. They do not count "
+        + "with Kerberos. (default: those of the account)", valueName: "GROUPS"))
   var groups: String?
 
   @Flag(help: "Print the result as JSON.")

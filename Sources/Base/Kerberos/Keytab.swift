@@ -111,9 +111,10 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
 
   /// Returns the encryption types that krb5.conf permits, in the order in which Linux prefers them.
   ///
-  /// A client offers only the types that it prefers to that of its ticket (RFC 4537), so only this
-  /// order gives all its contexts the same type. Linux sizes a mount's reply buffers for the first
-  /// context (`gss_update_rslack`), and 7.2 fails with EIO if another has a longer checksum.
+  /// A client offers only the encryption types that it ranks above its ticket's type (RFC 4537).
+  /// The server must use the same ranking, or one client's contexts could get different types.
+  /// Linux sizes a mount's reply buffers for its first context (`gss_update_rslack`), and
+  /// Linux 7.2 fails with EIO if a later context has a longer checksum.
   func encryptionTypes() throws(GSSError) -> [krb5_enctype] {
     var permitted: [krb5_enctype] = []
     do throws(Failure) {

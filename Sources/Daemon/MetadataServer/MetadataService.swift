@@ -376,7 +376,8 @@ extension MetadataService: MetadataEvents {
   }
 
   func lacksKerberos(_ caller: Caller) {
-    // A client also falls back to AUTH_SYS if this server lacks the key for its ticket.
+    // A correctly configured client also falls back to AUTH_SYS if this server lacks the key for
+    // its ticket. That is reported as another problem, so do not blame the client.
     let subject = "client \(caller.addressText)"
     let refusals = [Problem.Kind.kerberosKeyStale, .kerberosPrincipalMissing].map(\.name)
     guard kerberos.keys.isUsable,

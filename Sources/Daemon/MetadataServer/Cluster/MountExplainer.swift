@@ -93,7 +93,7 @@ struct MountExplainer {
 
   /// Returns whether peers can serve a directory without the MDS, and the reason.
   private func distribution(of directory: PosixObject) -> (isServed: Bool, reason: String) {
-    if usesKerberos { return (false, "the MDS serves all directories of a Kerberos mount") }
+    if usesKerberos { return (false, "with Kerberos, the MDS answers all lookups and listings") }
     guard directory.isMetadataServedByPeers else {
       return (false, "the MDS serves all directories of an export without 'serve.metadata'")
     }
@@ -124,7 +124,7 @@ struct MountExplainer {
   /// Returns a sentence that says where a new mount goes; nil unless peers serve the metadata.
   func mount(of object: PosixObject, client: IPAddress) -> String? {
     guard object.isMetadataServedByPeers, object.isExported(to: client.host) else { return nil }
-    if usesKerberos { return "a new mount uses Kerberos, so it stays at the MDS" }
+    if usesKerberos { return "a new mount would use Kerberos, so it is not referred to a peer" }
     guard let peer = service.operations.referrer.targets(for: object, client: client.host).last,
       let address = IPAddress(bytes: peer)
     else {

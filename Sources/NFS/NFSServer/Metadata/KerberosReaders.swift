@@ -10,8 +10,8 @@ import VFS
 /// A second user of a delegated file sends only ACCESS. If an entry has been evicted, the peer
 /// refuses a READ, and the client's next LAYOUTGET restores the entry.
 ///
-/// It also finds the users who cannot authenticate to a peer, and withholds their layouts. While
-/// the KDC is down, Linux would wait for it at each file before it reads from the MDS.
+/// This type also withholds layouts from users who cannot authenticate to a peer. Otherwise, while
+/// the KDC is down, Linux would wait for the KDC at each file before it reads from the MDS.
 final class KerberosReaders: Sendable {
   /// A READ that reaches the MDS sooner than this has cost little, and may predate the layout.
   private static let stall = Duration.seconds(1)
@@ -29,7 +29,7 @@ final class KerberosReaders: Sendable {
   private enum Progress {
     /// If the client has a layout, the user's first READ should arrive at the peer.
     case expectedAtPeer(since: Instant)
-    /// A READ at the MDS does not suggest a fault.
+    /// The user has reached the peer or was told to read from the MDS, so a READ here is normal.
     case mayReadAtMDS
   }
 
@@ -77,7 +77,7 @@ final class KerberosReaders: Sendable {
 
   // MARK: Users who cannot authenticate to a peer
 
-  /// Records that `mdsthreshold` keeps the caller's READs of the current file at the MDS.
+  /// Records that the `mdsthreshold` attribute told the caller to read this file from the MDS.
   func recordThreshold(_ context: CompoundContext<some VirtualFileSystem>) {
     guard let reader = reader(context) else { return }
     readers.withLock { $0.update(reader) { $0 = .mayReadAtMDS } }

@@ -82,7 +82,8 @@ final class LayoutUsageMonitor<FileSystem: VirtualFileSystem>: StateAccess {
     report(event, of: clientid)
   }
 
-  /// Handles a Kerberos user whose READ has stalled and then bypassed a healthy peer.
+  /// Recalls the layout and withholds new ones if a Kerberos user's first READ arrives late at the
+  /// MDS instead of at a healthy peer. That suggests that the user has no ticket for the peer.
   private func checkForStall(_ file: NfsFh4, _ context: Context) {
     let (clientid, now) = (context.clientid, now())
     guard let start = kerberosReaders.stallStart(context, now: now),

@@ -129,7 +129,8 @@ public final class NameService: Sendable {
     return found ?? (isFailing(for: owner) ? nil : owner.name)
   }
 
-  /// Whether the name service returns an error, which libnfsidmap reports as an unknown name.
+  /// Whether looking up `owner` fails with an error. libnfsidmap reports errors as unknown names,
+  /// so this asks the name service directly.
   private static func isFailing(for owner: Owner) -> Bool {
     var (user, foundUser) = (passwd(), UnsafeMutablePointer<passwd>?.none)
     var (entry, foundEntry) = (group(), UnsafeMutablePointer<group>?.none)
