@@ -105,11 +105,13 @@ extension WaitingClients {
         try await bed.waitForPeers()
         #expect(try await bed.read("krb5p/data") == fileBytes)
 
-        // A newer kernel now gets aes-sha2 tickets, although it has mounted with an aes-sha1 one.
-        let (service, types) = (KerberosRealm.service("mds"), "aes256-sha2,aes256-sha1")
+        // The client has mounted with an aes-sha1 ticket. Linux 6.1, which also lacks TLS, supports
+        // no later type.
+        let type = Guest.supportsTLS ? "aes256-sha2" : "aes256-sha1"
+        let service = KerberosRealm.service("mds")
         try await bed.realm.admin(
-          "ktadd -k mds.keytab -e \(types) \(service)",
-          "setstr \(service) session_enctypes \(types)")
+          "ktadd -k mds.keytab -e \(type) \(service)",
+          "setstr \(service) session_enctypes \(type)")
         try await bed.guest.check("cat /mnt/krb5p/log", as: KerberosRealm.bob)
         #expect(try await bed.read("krb5p/data", as: KerberosRealm.bob) == fileBytes)
 
