@@ -386,8 +386,9 @@ extension MetadataService: MetadataEvents {
     problems.report(Problem(.kerberosNotUsed, subject: subject))
   }
 
-  func refusedFlavor(of caller: Caller) {
-    let (subject, detail) = ("client \(caller.addressText)", "sec=\(caller.flavor.rawValue)")
+  func refusedFlavor(of caller: Caller, export id: UInt32) {
+    let path = operations.fileSystem.registry.export(id: id)?.definition.pseudo ?? "?"
+    let (subject, detail) = ("client \(caller.addressText)", "\(path), sec=\(caller.flavor)")
     problems.report(
       Problem(.kerberosFlavorRefused, subject: subject, detail: detail), for: .seconds(120))
   }

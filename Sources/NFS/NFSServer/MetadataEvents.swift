@@ -26,7 +26,7 @@ public protocol MetadataEvents: AnyObject, Sendable {
   func lacksKerberos(_ caller: Caller)
 
   /// A client has used a filehandle with a security flavor that its export does not list.
-  func refusedFlavor(of caller: Caller)
+  func refusedFlavor(of caller: Caller, export id: UInt32)
 
   /// A client has reached the root of an export for the first time, as it does when it mounts.
   /// - Parameter name: the last component of the export's path, or nil for the server's root.
@@ -61,7 +61,7 @@ extension MetadataEvents {
   public func refusedOpen(of handle: NfsFh4, name: [UInt8]?, by caller: Caller) {}
   public func refusedUnprivileged(_ caller: Caller) {}
   public func lacksKerberos(_ caller: Caller) {}
-  public func refusedFlavor(of caller: Caller) {}
+  public func refusedFlavor(of caller: Caller, export id: UInt32) {}
   public func dataServerRegistered(on connection: ConnectionID, gossip: Netaddr4) {}
   public func registrationRefused(on connection: ConnectionID, _ status: Nfsstat4) {}
   public func layoutUsageChanged(_ event: LayoutUsageEvent, of clientid: Clientid4) {}

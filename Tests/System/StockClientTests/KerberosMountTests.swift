@@ -32,6 +32,7 @@ extension WaitingClients {
           let copy = bed.cluster.exportPath + "/" + flavor
           try await bed.cluster.mds.node.run(["cmp", bed.cluster.exportPath + "/data", copy])
         }
+        try await bed.alice("cp /mnt/krb5/data /mnt/krb5p/across")
         // The groups that a client claims do not count.
         for (uid, gid, verdict) in [
           ("1001", "1001", "may read it"), ("1002", "2000", "may not read it"),
