@@ -53,8 +53,8 @@ public final class KeytabMonitor: Sendable {
   public func scheduleRetest() { state.withLock { $0.needsRetest = true } }
 
   /// Starts a check in the background if one is due. Call it about once a second.
-  /// - Parameter address: the address by which clients find a peer; nil for an MDS, whose clients
-  ///   use the name in their mount command.
+  /// - Parameter address: the address by which clients find a peer; nil keeps the previous one. An
+  ///   MDS has none, because its clients use the name in their mount command.
   public func tick(address: @autoclosure () -> String? = nil) {
     let now = MonotonicClock.now()
     let isDue = state.withLock { state in
@@ -77,6 +77,7 @@ public final class KeytabMonitor: Sendable {
   }
 
   private func check(address: String?, now: Instant) throws(Problem) {
+    let address = address ?? state.withLock { $0.host?.address }
     let key = try keytab.serviceKey(host: address.flatMap { isRequired ? name(of: $0, now) : nil })
     let needsTest = state.withLock { state in
       // A new key is usable until it is tested, because the test is slow while the KDC is down.

@@ -286,7 +286,11 @@ struct PeerProcess {
         cacheDirectory.tick()
         mountPort.tick()
         credentials.tick()
-        kerberos.keys.tick(address: Endpoint(reporter.status.reachableAddress)?.host)
+        // While the MDS is away, the peer may know only its wildcard address.
+        kerberos.keys.tick(
+          address: Endpoint(reporter.status.reachableAddress).flatMap {
+            $0.isEverywhere ? nil : $0.host
+          })
         kerberos.expire()
       }
       let backlog = control.repeating(every: .milliseconds(500)) {
