@@ -273,7 +273,8 @@ extension MetadataCluster {
     let verdict = MountExplainer(service: service, usesKerberos: usesKerberos).rights(
       of: caller, to: target, in: isDirectory ? target : try object(parent), client: client,
       refusal: isDirectory ? nil : try find(path).refusal)
-    let groups = Set(gids).sorted().map(String.init).joined(separator: ", ")
+    let names = Set(gids).sorted().map(String.init)
+    let groups = names.prefix(17).joined(separator: ", ") + (names.count > 17 ? " and more" : "")
     return "uid \(uid) (\(gids.isEmpty ? "anonymous" : "groups " + groups)) \(verdict)"
   }
 
