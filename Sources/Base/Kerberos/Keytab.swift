@@ -18,7 +18,9 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
   public enum Verdict: Sendable {
     case current
     case faulty(Problem)
-    /// The key could not be tested, for the given reason.
+    /// No KDC has replied; with the library's message.
+    case unreachable(String)
+    /// The key could not be tested for another reason.
     case unknown(String)
   }
 
@@ -102,6 +104,7 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
       case KRB5KDC_ERR_PREAUTH_FAILED, KRB5KRB_AP_ERR_BAD_INTEGRITY:
         fault(.kerberosKeyStale, "it does not match the KDC's current key")
       case KRB5KRB_AP_ERR_SKEW, KRB5_KDCREP_SKEW: fault(.kerberosClockSkew, error.text)
+      case KRB5_KDC_UNREACH: .unreachable(error.text)
       default: .unknown(error.text)
       }
     }

@@ -19,6 +19,10 @@ extension Problem.Kind {
   public static let kerberosClockSkew = Self(
     "kerberos_clock_skew", summary: "the clock skew between hosts is too great for Kerberos",
     remedy: "synchronize the clocks of the client, the server and the KDC, for example with chrony")
+  static let kerberosKDCUnreachable = Self(
+    "kerberos_kdc_unreachable",
+    summary: "the KDC has stopped replying, so users without a ticket for a peer read from the MDS",
+    remedy: "check the KDC and the route to it, with 'kinit' on the MDS")
   public static let kerberosNoReverseDNS = Self(
     "kerberos_no_reverse_dns",
     summary:

@@ -185,6 +185,8 @@ public struct MetadataRole: Service {
       authority.tick()
       kerberos.keys.tick()
       kerberos.expire()
+      service.operations.kerberosReaders.isKDCDown.store(
+        kerberos.keys.watchKDC(), ordering: .relaxed)
       if status.health() == .healthy { onBeat() }
     }
     // Stores what the next leader would otherwise lack. It runs before a planned handover.

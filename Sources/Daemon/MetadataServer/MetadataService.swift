@@ -307,10 +307,11 @@ final class MetadataService: RPCService {
         client.principal = principal
         return runner.start(call, client, on: connection)
       }
-      let caller = Caller(
+      var caller = Caller(
         principal: principal, address: connection.remoteHost,
         isPrivileged: members.isPrivileged(connection), member: connection.identity.member?.id,
         transport: connection.identity.transport)
+      caller.contextNumber = call.protection?.contextNumber ?? 0
       runner.start(call, caller, on: connection)
     default:
       connection.reply(to: call, .procUnavail)

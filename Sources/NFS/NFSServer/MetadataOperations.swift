@@ -41,7 +41,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// The buffer pool for large READs. Return each buffer once its reply is sent.
   public let buffers: ReplyBuffers
   let earlyReaders = TableLock(EarlyReaders())
-  let kerberosReaders = KerberosReaders()
+  public let kerberosReaders = KerberosReaders()
   /// The optional parts of the file system.
   let capabilities: FileSystemCapabilities<FileSystem.Object, FileSystem.OpenFile>
   /// The export rules for peers and delegations.

@@ -33,6 +33,8 @@ public struct Caller: Hashable, Sendable {
   public var transport: TransportSecurity?
   /// Whether an export's `sec` option is ignored, as it is for the server's own lookups.
   public var ignoresFlavor = false
+  /// At the MDS, the `CallProtection.contextNumber` of a Kerberos call; otherwise 0.
+  public var contextNumber = 0
 
   /// How the request identifies its user.
   @inlinable public var flavor: SecurityFlavor { SecurityFlavor(principal) }

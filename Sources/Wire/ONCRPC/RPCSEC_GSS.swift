@@ -153,6 +153,8 @@ public struct KerberosPrincipal: XDRCodable, Hashable, Sendable, CustomStringCon
 /// with the same XID, and have the genuine reply sent without protection.
 public protocol CallProtection: AnyObject, Sendable {
   var principal: KerberosPrincipal { get }
+  /// The serial number of the security context. A later context has a higher one.
+  var contextNumber: Int { get }
 
   /// Returns the verifier and the signed or encrypted results of the reply; nil if that fails.
   func protect(_ results: [ByteBuffer]) -> (verifier: OpaqueAuth, results: [ByteBuffer])?

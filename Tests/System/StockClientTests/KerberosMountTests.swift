@@ -132,24 +132,44 @@ extension WaitingClients {
       }
     }
 
-    @Test("while the KDC is down, a user without a ticket for the peer waits for it only once")
+    @Test("while the KDC is down, only users with a ticket for the peer are sent there")
     func withoutKDC() async throws {
+      try await KerberosTestBed.run { bed in
+        try await bed.waitForPeers()
+        try await bed.mount("krb5i")
+        try await bed.mount("krb5p")
+        #expect(try await bed.read("krb5p/data") == fileBytes)
+        try await bed.guest.check("ls /mnt/krb5i", as: KerberosRealm.bob)
+        await bed.realm.stopKDC()
+        try await bed.waitForWhy("the KDC has stopped replying")
+        let layouts = try #require(await bed.cluster.mds.status().counters["layouts"])
+        #expect(try await bed.read("krb5i/data", as: KerberosRealm.bob) == 0)
+        #expect(try await bed.cluster.mds.status().counters["layouts"] == layouts)
+        #expect(try await bed.read("krb5p/closed") == fileBytes)
+        try await bed.realm.startKDC()
+        try await eventually("the problem ends", within: .seconds(60)) {
+          try await bed.problems() == []
+        }
+      }
+    }
+
+    @Test("a user waits only once for a KDC whose failure the MDS cannot see")
+    func unnoticedKDCFailure() async throws {
       try await KerberosTestBed.run { cluster, _ in
-        let script = #"cd "$0"; for name in a b c; do cp -p data $name; done"#
-        try await cluster.mds.node.run(["sh", "-ec", script, cluster.exportPath])
+        cluster.mds.prefix.append("KRB5_CONFIG=/dev/null")
       } _: { bed in
         try await bed.waitForPeers()
         try await bed.mount("krb5p")
-        #expect(try await bed.read("krb5p/data") == fileBytes)
+        #expect(try await bed.read("krb5p/closed") == fileBytes)
         try await bed.guest.check("ls /mnt/krb5p", as: KerberosRealm.bob)
         try await bed.realm.withHangingKDC {
-          _ = try await bed.read("krb5p/a", as: KerberosRealm.bob)
+          _ = try await bed.read("krb5p/data", as: KerberosRealm.bob)
         }
         try await bed.waitForWhy("could not authenticate to a peer")
         // With the KDC back, a layout would bring these READs to the peer.
         try await bed.realm.startKDC()
-        #expect(try await bed.read("krb5p/b", as: KerberosRealm.bob) == 0)
-        #expect(try await bed.read("krb5p/c") == fileBytes)
+        #expect(try await bed.read("krb5p/data", as: KerberosRealm.bob) == 0)
+        #expect(try await bed.read("krb5p/closed") == fileBytes)
       }
     }
 

@@ -129,7 +129,7 @@ public enum KerberosCheck {
     return switch keytab.verify(key) {
     case .current: Finding(.good, "\(name) is accepted by the KDC")
     case .faulty(let problem): Finding(problem)
-    case .unknown(let reason):
+    case .unreachable(let reason), .unknown(let reason):
       Finding(
         .advice, "\(name) could not be tested: \(reason)",
         remedy: "check that the KDC is reachable and has the principal: kvno \(key.principal)")

@@ -2,6 +2,7 @@ import NFSState
 import NFSv4
 import ONCRPC
 import Support
+import Synchronization
 import VFS
 
 /// Records which Kerberos principals the MDS itself has allowed to read which files. A peer can
@@ -12,7 +13,7 @@ import VFS
 ///
 /// This type also withholds layouts from users who cannot authenticate to a peer. Otherwise, while
 /// the KDC is down, Linux would wait for the KDC at each file before it reads from the MDS.
-final class KerberosReaders: Sendable {
+public final class KerberosReaders: Sendable {
   /// A READ that reaches the MDS sooner than this has cost little, and may predate the layout.
   private static let stall = Duration.seconds(1)
 
@@ -26,21 +27,31 @@ final class KerberosReaders: Sendable {
     let file: NfsFh4
   }
 
-  private enum Progress {
-    /// If the client has a layout, the user's first READ should arrive at the peer.
-    case expectedAtPeer(since: Instant)
-    /// The user has reached the peer or was told to read from the MDS, so a READ here is normal.
-    case mayReadAtMDS
+  /// A user who has reached a peer may fail to do so with the next ticket. An arrival therefore
+  /// counts only for the context (`Caller.contextNumber`) that the user then had at the MDS.
+  private struct ReaderState {
+    /// The time and the context of the last OPEN, ACCESS or LAYOUTGET.
+    var allowed: (at: Instant, context: Int)
+    /// The last context in which the user reached the peer, or was told to read from the MDS.
+    var routedContext = 0
   }
 
-  private let readers = TableLock(BoundedCache<Reader, Progress>(capacity: 262_144))
-  private let backoffs = TableLock(
-    BoundedCache<User, (until: Instant, doublings: Int)>(capacity: 65_536))
+  private struct UserState {
+    /// The last context in which the user reached a peer.
+    var arrivedContext = 0
+    var backoffEnd = Instant.zero
+    var failures = 0
+  }
+
+  /// While this is set, only the users who have already reached a peer get layouts.
+  public let isKDCDown = Atomic(false)
+  private let readers = TableLock(BoundedCache<Reader, ReaderState>(capacity: 262_144))
+  private let users = TableLock(BoundedCache<User, UserState>(capacity: 65_536))
 
   var tableSizes: [TableSize] {
     [
       TableSize("kerberos_readers", readers.withLock { $0.count }),
-      TableSize("kerberos_backoffs", backoffs.withLock { $0.count }),
+      TableSize("kerberos_users", users.withLock { $0.count }),
     ]
   }
 
@@ -55,11 +66,8 @@ final class KerberosReaders: Sendable {
   /// Records that OPEN, ACCESS or LAYOUTGET has found the current file readable for the caller.
   func record(_ context: CompoundContext<some VirtualFileSystem>, now: @autoclosure () -> Instant) {
     guard let reader = reader(context) else { return }
-    let expected = Progress.expectedAtPeer(since: now())
-    readers.withLock {
-      if case .mayReadAtMDS = $0.use(reader) { return }
-      $0[reader] = expected
-    }
+    let allowed = (now(), context.caller.contextNumber)
+    readers.withLock { $0[reader, default: ReaderState(allowed: allowed)].allowed = allowed }
   }
 
   /// Whether a peer or a client is believed when it says that a principal has a file open. With
@@ -72,7 +80,7 @@ final class KerberosReaders: Sendable {
 
   func expire(now: Instant) {
     readers.withLock { $0.expire(unusedFor: .seconds(3600), now: now) }
-    backoffs.withLock { $0.expire(unusedFor: .seconds(7200), now: now) }
+    users.withLock { $0.expire(unusedFor: .seconds(7200), now: now) }
   }
 
   // MARK: Users who cannot authenticate to a peer
@@ -80,42 +88,50 @@ final class KerberosReaders: Sendable {
   /// Records that the `mdsthreshold` attribute told the caller to read this file from the MDS.
   func recordThreshold(_ context: CompoundContext<some VirtualFileSystem>) {
     guard let reader = reader(context) else { return }
-    readers.withLock { $0.update(reader) { $0 = .mayReadAtMDS } }
+    readers.withLock { $0.update(reader) { $0.routedContext = $0.allowed.context } }
   }
 
   /// Records that a peer has received a principal's READ.
   func recordArrival(of principal: RPCPrincipal, on clientid: Clientid4, file: NfsFh4) {
     guard let principal = principal.kerberos else { return }
     let user = User(clientid: clientid, principal: principal)
-    readers.withLock { $0.update(Reader(user: user, file: file)) { $0 = .mayReadAtMDS } }
-    backoffs.withLock { $0[user] = nil }
+    var number = 0
+    readers.withLock {
+      $0.update(Reader(user: user, file: file)) {
+        number = $0.allowed.context
+        $0.routedContext = number
+      }
+    }
+    users.withLock { $0[user] = UserState(arrivedContext: number) }
   }
 
   /// Returns since when the caller's first READ of the current file has been expected at a peer;
   /// nil unless it is overdue.
   func stallStart(_ context: CompoundContext<some VirtualFileSystem>, now: Instant) -> Instant? {
-    guard let reader = reader(context),
-      case .expectedAtPeer(let since) = readers.withLock({ $0[reader] }), now - since >= Self.stall
+    guard let reader = reader(context), let state = readers.withLock({ $0[reader] }),
+      state.routedContext < context.caller.contextNumber, now - state.allowed.at >= Self.stall
     else { return nil }
-    return since
+    return state.allowed.at
   }
 
   /// Withholds the caller's layouts, for twice as long as the last time.
   /// - Returns: for how long, or nil if they are withheld already.
   func backOff(_ context: CompoundContext<some VirtualFileSystem>, now: Instant) -> Duration? {
     guard let user = reader(context)?.user else { return nil }
-    return backoffs.withLock {
-      let previous = $0[user]
-      if let previous, now < previous.until { return nil }
-      let doublings = previous.map { min($0.doublings + 1, LayoutUsage.doublingLimit) } ?? 0
-      let backoff = LayoutUsage.shortBackoff * (1 << doublings)
-      $0[user] = (now + backoff, doublings)
+    return users.withLock {
+      let state = $0[user] ?? UserState()
+      guard now >= state.backoffEnd else { return nil }
+      let backoff = LayoutUsage.shortBackoff * (1 << min(state.failures, LayoutUsage.doublingLimit))
+      $0[user] = UserState(backoffEnd: now + backoff, failures: state.failures + 1)
       return backoff
     }
   }
 
-  func isBackingOff(_ context: CompoundContext<some VirtualFileSystem>, now: Instant) -> Bool {
-    guard let user = reader(context)?.user else { return false }
-    return backoffs.withLock { $0[user].map { now < $0.until } ?? false }
+  /// Whether the caller can be expected to authenticate to a peer without a long wait.
+  func mayUsePeers(_ context: CompoundContext<some VirtualFileSystem>, now: Instant) -> Bool {
+    guard let user = reader(context)?.user else { return true }
+    let state = users.withLock { $0[user] } ?? UserState()
+    let hasTicket = state.arrivedContext >= context.caller.contextNumber
+    return now >= state.backoffEnd && (hasTicket || !isKDCDown.load(ordering: .relaxed))
   }
 }

@@ -43,7 +43,7 @@ extension MetadataOperations {
     if context.caller.usesKerberos {
       // The layout entitles a peer to the file, and the stateid may be that of another user.
       guard try permissions.mayRead(object, context),
-        !kerberosReaders.isBackingOff(context, now: now())
+        kerberosReaders.mayUsePeers(context, now: now())
       else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
     }
     let version = try currentVersion(of: object)

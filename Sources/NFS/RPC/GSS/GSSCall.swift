@@ -12,10 +12,13 @@ import XDR
 ///     struct rpc_gss_priv_data { opaque databody_priv<>; };
 final class GSSCall: CallProtection {
   let principal: KerberosPrincipal
+  let contextNumber: Int
   private let context: SecurityContext
   private let sequence: UInt32
 
-  init(_ principal: KerberosPrincipal, context: SecurityContext, sequence: UInt32) {
+  init(_ principal: KerberosPrincipal, context: SecurityContext, number: Int = 0, sequence: UInt32)
+  {
+    contextNumber = number
     (self.principal, self.context, self.sequence) = (principal, context, sequence)
   }
 

@@ -27,6 +27,8 @@ extension Problem.Kind {
 /// connection of its own, from an ordinary port and without TLS.
 public final class GSSServer: Sendable {
   private final class Context: Sendable {
+    private static let count = Atomic(0)
+    let number = count.add(1, ordering: .relaxed).newValue
     let security: SecurityContext
     let client: [UInt8]
     let expiry: Instant
@@ -169,7 +171,8 @@ public final class GSSServer: Sendable {
     } else if !table.withLock({ $0.confirm(handle) }) {
       report(.kerberosContextsEvicted, connection, principal.description)
     }
-    return GSSCall(principal, context: context.security, sequence: credential.sequence)
+    return GSSCall(
+      principal, context: context.security, number: context.number, sequence: credential.sequence)
   }
 
   private func deliver(
