@@ -24,6 +24,8 @@ struct CompareTestBed {
   private let ganesha: Daemon?
   /// The path of a credential cache, if the servers require Kerberos.
   private let tickets: String?
+  /// Keeps the KDC running. Without it, the MDS grants no layouts to new clients.
+  private let realm: KerberosRealm?
 
   // MARK: Setup
 
@@ -43,6 +45,7 @@ struct CompareTestBed {
     try Self.makeFiles(root, megabytes: megabytes)
     let settled = ContinuousClock.now + Cluster.settlingTime
     progress.note("Starting servers")
+    self.realm = realm
     try await realm?.add(host: node.name, at: node.address)
     tickets = try await realm?.tickets(of: "alice", for: [node.name])
     ganesha = try await Self.startGanesha(on: node, root: root, realm: realm)
