@@ -142,9 +142,9 @@ extension WaitingClients {
         try await bed.guest.check("ls /mnt/krb5i", as: KerberosRealm.bob)
         await bed.realm.stopKDC()
         try await bed.waitForWhy("the KDC has stopped replying")
-        let layouts = try #require(await bed.cluster.mds.status().counters["layouts"])
+        let layouts = try #require(await bed.cluster.mds.status().counters["layouts_granted"])
         #expect(try await bed.read("krb5i/data", as: KerberosRealm.bob) == 0)
-        #expect(try await bed.cluster.mds.status().counters["layouts"] == layouts)
+        #expect(try await bed.cluster.mds.status().counters["layouts_granted"] == layouts)
         #expect(try await bed.read("krb5p/closed") == fileBytes)
         try await bed.realm.startKDC()
         try await eventually("the problem ends", within: .seconds(60)) {
