@@ -24,7 +24,7 @@ public final class KerberosReaders: Sendable {
 
   private struct Reader: Hashable {
     let user: User
-    let file: NfsFh4
+    var file: NfsFh4
   }
 
   /// A user who has reached a peer may fail to do so with the next ticket. An arrival therefore
@@ -59,13 +59,13 @@ public final class KerberosReaders: Sendable {
     guard let principal = context.caller.principal.kerberos, let object = context.current,
       object.type == .NF4REG
     else { return nil }
-    return Reader(
-      user: User(clientid: context.clientid, principal: principal), file: object.handle.detached())
+    return Reader(user: User(clientid: context.clientid, principal: principal), file: object.handle)
   }
 
   /// Records that OPEN, ACCESS or LAYOUTGET has found the current file readable for the caller.
   func record(_ context: CompoundContext<some VirtualFileSystem>, now: @autoclosure () -> Instant) {
-    guard let reader = reader(context) else { return }
+    guard var reader = reader(context) else { return }
+    reader.file = reader.file.detached()
     let allowed = (now(), context.caller.contextNumber)
     readers.withLock { $0[reader, default: ReaderState(allowed: allowed)].allowed = allowed }
   }
