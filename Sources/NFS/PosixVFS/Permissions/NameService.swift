@@ -144,7 +144,8 @@ public final class NameService: Sendable {
       case (.name, false): getpwnam_r(name, &user, &strings, size, &foundUser)
       case (.name, true): getgrnam_r(name, &entry, &strings, size, &foundEntry)
       }
-    return ![0, ENOENT, ERANGE].contains(status)
+    // The members of a large group may not fit in the buffer.
+    return status != 0 && status != ENOENT && !(owner.isGroup && status == ERANGE)
   }
 
   private static func lookUpUser(_ principal: [UInt8], _ problems: ProblemTracker) -> RPCPrincipal?
