@@ -156,9 +156,12 @@ public final class SessionService: Sendable {
     _ header: CompoundArguments, decoder: XDRDecoder, requestBytes: Int, caller: Caller,
     connection: ConnectionID, mayWait: Bool
   ) -> Opening? {
+    var rest = decoder
+    _ = try? rest.uint32()
+    let isCached = (try? SEQUENCE4args(from: &rest))?.cachethis == true
     let fingerprint = Self.fingerprint(
       operationCount: header.operationCount, requestBytes: requestBytes,
-      principal: caller.principal)
+      principal: caller.principal, operations: isCached ? rest.remainder : nil)
     let now = now()
     var verdict: SequenceVerdict?
     var run = CompoundRun(
@@ -265,10 +268,13 @@ public final class SessionService: Sendable {
 
   /// Returns a hash that distinguishes a retry from a different request with the same sequence ID.
   /// It is the same in every process, and is stored in intents.
+  /// - Parameter operations: what follows SEQUENCE, if the reply will be cached. The retry of any
+  ///   other request gets no results, so READs and WRITEs need not be hashed.
   public static func fingerprint(
-    operationCount: Int, requestBytes: Int, principal: RPCPrincipal
+    operationCount: Int, requestBytes: Int, principal: RPCPrincipal, operations: ByteBuffer? = nil
   ) -> UInt64 {
     var hash = mix64(UInt64(operationCount) << 32 ^ UInt64(requestBytes))
+    if let operations { hash = xxh3Hash64(operations, seed: hash) }
     if let user = principal.kerberos {
       // The low bits differ by flavor, so that a cached reply is never sent with less protection.
       return mix64(hash ^ user.name.stableHash) << 3 | UInt64(user.service.rawValue) << 1
