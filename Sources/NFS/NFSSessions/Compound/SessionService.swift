@@ -413,7 +413,9 @@ public final class SessionService: Sendable {
   /// Refuses a request that names a client owner, client ID or session that its caller may not use.
   private func checkAccess(of caller: Caller, for target: SessionTable.Target) throws(Nfsstat4) {
     try checkPort(of: caller, for: target)
-    if table.withLock({ $0.isForeign(target, to: caller) }) { throw target.refusal }
+    if table.withLock({ $0.isForeign(target, to: caller) || $0.isAdopted(target) }) {
+      throw target.refusal
+    }
     try change { table throws(Nfsstat4) in try table.checkMachine(caller.principal, for: target) }
   }
 

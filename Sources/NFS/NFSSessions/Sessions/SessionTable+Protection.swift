@@ -47,6 +47,15 @@ extension SessionTable {
     }
   }
 
+  /// Whether the target belongs to the MDS, so that only the MDS may change or extend it.
+  func isAdopted(_ target: Target) -> Bool {
+    switch target {
+    case .owner: false
+    case .client(let id): clients[id]?.sessions.contains { isAdopted(.session($0)) } ?? false
+    case .session(let id): sessions[id]?.sharing == .adopted
+    }
+  }
+
   /// Whether only privileged callers may use the target. That is the case if a privileged caller
   /// created a client ID for its owner, and at least one export is secure.
   func isProtected(_ target: Target) -> Bool {
