@@ -190,6 +190,9 @@ extension MetadataOperations {
     case .OP_PUTFH:
       guard let arguments = try? PUTFH4args(from: &decoder) else { return current }
       return UInt64(fileSystem.exportID(of: arguments.object))
+    case .OP_PROXY_OPEN:
+      let file = try? routing.handle(routed: PROXY_OPEN4args(from: &decoder).fh)
+      return file.map { UInt64(fileSystem.exportID(of: $0)) } ?? current
     case .OP_COPY, .OP_CLONE, .OP_LINK, .OP_RENAME:
       return exportQueue(between: work.context.saved?.exportID ?? 0, UInt32(current))
     default:
