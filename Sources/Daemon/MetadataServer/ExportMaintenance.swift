@@ -46,6 +46,8 @@ final class ExportMaintenance: Sendable {
     let tree = operations.fileSystem
     tree.cache.closeIdleReaders()
     let objects = tree.cache.localObjectsByExport
+    // `objects` keeps them open until the threads of their exports release them.
+    if withMounts { tree.cache.evictUnused() }
     for export in tree.registry.exports
     where objects[export.id] != nil || withMounts && export.hasNestedMounts {
       guard busyWithCache.withLock({ $0.insert(export.id).inserted }) else { continue }

@@ -65,6 +65,20 @@ public final class DescriptorCache: Sendable {
     }
   }
 
+  /// Evicts the objects that have not been used since the last call, if the kernel can find them
+  /// again by their handles.
+  public func evictUnused() {
+    let evicted = objects.withLock { objects in
+      objects.takeUnused().compactMap { object -> PosixObject? in
+        guard case .file(let file) = object.backing, file.mount.isLocal,
+          file.mount.handleMount != nil
+        else { return nil }
+        return objects.remove(object.handle)
+      }
+    }
+    withExtendedLifetime(evicted) {}
+  }
+
   /// Closes every descriptor that only the cache holds.
   func releaseAll() {
     // Closed outside the locks.

@@ -117,6 +117,12 @@ struct ObjectCache {
     return gone
   }
 
+  /// Returns the objects that have not been used since the last call.
+  mutating func takeUnused() -> [PosixObject] {
+    defer { for index in slots.indices { slots[index].isUsed = false } }
+    return slots.filter { !$0.isUsed }.map(\.object)
+  }
+
   func isPinned(_ handle: NfsFh4) -> Bool { pins[handle] != nil }
 
   /// The mounts that have pinned objects.
