@@ -309,7 +309,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   }
 
   private func refuse(_ token: ExchangeToken, _ refusal: FetchRefusal) {
-    if let call = take(token)?.call { call.reply(refusal.wire(in: call.version)) }
+    take(token)?.call.reply(refusal.wire)
   }
 
   private func take(_ token: ExchangeToken) -> (call: MemberCall, request: FetchRequest)? {

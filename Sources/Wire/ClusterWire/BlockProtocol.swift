@@ -9,7 +9,7 @@ import XDR
 /// "unauthenticated".
 ///
 ///     program P2P_BLOCK_PROGRAM {
-///         version P2P_BLOCK_V5 {
+///         version P2P_BLOCK_V6 {
 ///             void          NULL(void) = 0;
 ///             CLUSTER_INFO1res CLUSTER_INFO(key_codes1) = 1; /* MDS; unauthenticated */
 ///             JOIN1res      JOIN(JOIN1args) = 2;          /* MDS; unauthenticated, over TLS */
@@ -33,7 +33,7 @@ import XDR
 ///             HANDOFF1res   HANDOFF(HANDOFF1args) = 24;
 ///             nfsstat4      RELAY(RELAY1args) = 25;          /* MDS */
 ///             ADMIT1res     ADMIT(ADMIT1args) = 26;          /* MDS; after RELAY */
-///         } = 5;
+///         } = 6;
 ///     } = 0x20503250;
 ///
 /// Only the MDS serves the procedures marked "MDS".
@@ -45,7 +45,7 @@ public enum BlockProtocol {
   public static let versions: ClosedRange<UInt32> = {
     let text = getenv("P2PNFS_PROTOCOL_VERSIONS").map { String(cString: $0) } ?? ""
     let bounds = text.split(separator: "-").compactMap { UInt32($0) }
-    return bounds.count == 2 && bounds[0] <= bounds[1] ? bounds[0]...bounds[1] : 4...5
+    return bounds.count == 2 && bounds[0] <= bounds[1] ? bounds[0]...bounds[1] : 6...6
   }()
   /// The version with which the base procedures are called.
   public static let baseVersion: UInt32 = 4

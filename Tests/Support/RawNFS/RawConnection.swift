@@ -222,7 +222,8 @@ public final class RawConnection {
   /// Returns a call of the block program, with a new transaction ID.
   public func blockCall(_ procedure: BlockProtocol.Procedure, _ arguments: ByteBuffer) -> RPCCall {
     RPCCall(
-      xid: nextXid(), prog: BlockProtocol.program, vers: BlockProtocol.baseVersion,
+      xid: nextXid(), prog: BlockProtocol.program,
+      vers: procedure.isBase ? BlockProtocol.baseVersion : BlockProtocol.versions.upperBound,
       proc: procedure.rawValue, arguments: arguments)
   }
 

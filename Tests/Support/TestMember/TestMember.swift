@@ -43,9 +43,12 @@ extension RPCConnection {
   /// Calls a procedure of the block program.
   func callBlocks(
     _ procedure: UInt32, _ arguments: ByteBuffer = ByteBuffer(),
-    version: UInt32 = BlockProtocol.baseVersion
+    version: UInt32? = nil
   ) async throws -> ByteBuffer {
-    try await call(
+    let isBase = BlockProtocol.Procedure(rawValue: procedure)?.isBase == true
+    let version =
+      version ?? (isBase ? BlockProtocol.baseVersion : BlockProtocol.versions.upperBound)
+    return try await call(
       program: BlockProtocol.program, version: version, procedure: procedure,
       arguments: arguments, timeout: .seconds(30)
     ).get()

@@ -330,13 +330,13 @@ extension ProcessTests {
         try expect(.progMismatch(low: 4, high: 4)) { $0.vers = .max }
         try expect(.procUnavail) { $0.proc = 2 }
         if target == .mds {
-          try expect(.progMismatch(low: 4, high: 5)) {
+          try expect(.progMismatch(low: 6, high: 6)) {
             $0.prog = BlockProtocol.program
             $0.vers = 1
           }
           try expect(.procUnavail) {
             $0.prog = BlockProtocol.program
-            $0.vers = BlockProtocol.baseVersion
+            $0.vers = BlockProtocol.versions.upperBound
             $0.proc = 99
           }
           try expect(.garbageArgs) {

@@ -138,6 +138,7 @@ extension ServiceTests {
 
     private static func versions() async throws {
       let cluster = try await Cluster.create()
+      cluster.mds.prefix = ["env", "P2PNFS_PROTOCOL_VERSIONS=6-7"]
       let mds = try await cluster.mds.start()
       func start(_ peer: Cluster.Server<PeerConfiguration>, speaking range: String?) async throws {
         peer.prefix = range.map { ["env", "P2PNFS_PROTOCOL_VERSIONS=" + $0] } ?? []
@@ -148,17 +149,17 @@ extension ServiceTests {
           try await cluster.peer.status().protocolVersion == version
         }
       }
-      try await start(cluster.peer, speaking: nil)
-      try await waitForVersion(5)
-      try await start(cluster.strangerPeer, speaking: "4-4")
-      try await waitForVersion(4)
+      try await start(cluster.peer, speaking: "6-7")
+      try await waitForVersion(7)
+      try await start(cluster.strangerPeer, speaking: nil)
+      try await waitForVersion(6)
       try await eventually("status lists the versions") {
-        try await cluster.mds.command("status").contains("protocol 4 is in use; peers: 1 of")
+        try await cluster.mds.command("status").contains("protocol 6 is in use; peers: 1 of")
       }
       try await cluster.stranger.inside { try PeerReader(cluster).readWhole() }
-      try await start(cluster.strangerPeer, speaking: nil)
-      try await waitForVersion(5)
-      #expect(try await mds.status().protocolVersion == 5)
+      try await start(cluster.strangerPeer, speaking: "6-7")
+      try await waitForVersion(7)
+      #expect(try await mds.status().protocolVersion == 7)
 
       cluster.mds.prefix = ["env", "P2PNFS_PROTOCOL_VERSIONS=9-9"]
       try await cluster.mds.start().waitFor("version_incompatible")

@@ -34,14 +34,14 @@ extension MemberCall {
 }
 
 extension FetchRefusal {
-  /// Returns the reply that expresses this refusal in a version of the protocol.
-  public func wire(in version: UInt32) -> FETCH1res {
+  /// The reply that expresses this refusal.
+  public var wire: FETCH1res {
     switch self {
     case .missing: .missing
     case .busy: .busy
     case .elsewhere(let member, let rank): .elsewhere(member: member, rank: rank.rawValue)
     case .gone: .gone
-    case .stalled: version >= 5 ? .stalled : .busy
+    case .stalled: .stalled
     }
   }
 }

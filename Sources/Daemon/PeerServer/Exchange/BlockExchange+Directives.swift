@@ -27,7 +27,7 @@ extension BlockExchange {
       case .replyToLocate(let token, let reply): replyToLocate(token, reply)
       case .upload(.send(let token, let key)): send(token, key)
       case .upload(.refuse(let token, let refusal)):
-        if let call = takeCall(token) { call.reply(refusal.wire(in: call.version)) }
+        takeCall(token)?.reply(refusal.wire)
       case .fail(let key, let failure): fail(key, failure)
       case .reportCorrupt(let member): reportCorrupt(member)
       }
