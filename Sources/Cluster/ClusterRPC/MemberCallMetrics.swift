@@ -30,7 +30,9 @@ extension MemberCallCounts.Key {
     if program == BlockProtocol.program {
       return BlockProtocol.Procedure(rawValue: procedure).map { "\($0)" } ?? "other"
     }
-    guard procedure == NFS4.PROC_COMPOUND else { return "other" }
+    guard [NFS4.PROC_COMPOUND, RelayStatement1.procedure].contains(procedure) else {
+      return "other"
+    }
     // Each NFS client chooses the number of its callback program.
     return program == NFS4.program ? "COMPOUND" : "CB_COMPOUND"
   }

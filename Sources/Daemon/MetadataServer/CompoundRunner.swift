@@ -1,3 +1,4 @@
+import ClusterWire
 import Dispatch
 import NFSServer
 import NFSSessions
@@ -9,6 +10,7 @@ import RPC
 import Support
 import Synchronization
 import VFS
+import XDR
 
 /// Decides on which thread each part of a COMPOUND runs, and sends the reply.
 ///
@@ -107,7 +109,8 @@ final class CompoundRunner: Sendable {
       }
     case .garbage:
       connection.reply(to: call, .garbageArgs)
-    case .reply(let results):
+    case .reply(var results):
+      if call.proc == RelayStatement1.procedure { results.insert(statement(on: call).xdr, at: 0) }
       connection.reply(to: call, .success, results: results)
     case .run(let opened):
       guard var work = operations.begin(opened) else {
@@ -208,12 +211,43 @@ final class CompoundRunner: Sendable {
     operations.dropIfGone(work)
     var results = operations.close(&work)
     sharing.record(work)
+    if call.proc == RelayStatement1.procedure { results.insert(statement(on: work).xdr, at: 0) }
     guard let server = work.registeredServer else {
       return reply(&results, to: call, on: connection)
     }
     diagnostics.peerRegistered(on: connection)
     prober.registered(server) { [results] in connection.reply(to: call, .success, results: results)
     }
+  }
+
+  /// Returns the statement on a relayed COMPOUND that has run in a session.
+  private func statement(on work: MetadataOperations<PosixTree>.Work) -> RelayStatement1 {
+    var statement = RelayStatement1()
+    statement.hasRun = true
+    statement.lock = work.lockPoint
+    if let export = work.object?.exportID,
+      operations.fileSystem.pseudoPath(ofExport: export, admitting: work.run.caller) != nil
+    {
+      statement.admitted = export
+    }
+    return statement
+  }
+
+  /// Returns the statement on any other relayed COMPOUND.
+  private func statement(on call: RPCCall) -> RelayStatement1 {
+    var statement = RelayStatement1()
+    statement.hasRun = SessionService.isOutsideSession(call.arguments)
+    var decoder = XDRDecoder(call.arguments)
+    _ = try? CompoundArguments(from: &decoder)
+    let id: Sessionid4? =
+      switch try? NfsOpnum4(rawValue: decoder.uint32()) {
+      case .OP_SEQUENCE: try? SEQUENCE4args(from: &decoder).sessionid
+      case .OP_BIND_CONN_TO_SESSION: try? BIND_CONN_TO_SESSION4args(from: &decoder).sessid
+      case .OP_DESTROY_SESSION: try? DESTROY_SESSION4args(from: &decoder).sessionid
+      default: nil
+      }
+    if let id, sessions.withTable({ $0.clientid(of: id) == nil }) { statement.ended = id }
+    return statement
   }
 
   /// - Parameter results: must be the only reference, so that a large READ's buffer can be reused.

@@ -294,7 +294,8 @@ final class MetadataService: RPCService {
     switch call.proc {
     case NFS4.PROC_NULL:
       connection.reply(to: call, .success)
-    case NFS4.PROC_COMPOUND:
+    case NFS4.PROC_COMPOUND,
+      RelayStatement1.procedure where connections.relayedClient(on: connection.id) != nil:
       let principal: RPCPrincipal
       do throws(AuthStat) {
         principal = try call.principal()
@@ -345,6 +346,8 @@ extension MetadataService: MetadataEvents {
   func send(_ directives: [MetadataDirective]) { callbacks.issue(directives) }
 
   func filesCleared(_ files: [NfsFh4]) { runner.resume(files) }
+
+  func logLocalChanges(onThreadOf export: UInt32) { blocks.directories?.logReported(on: export) }
 
   func clientsDropped(_ clients: [ClientRecord]) {
     for client in clients { diagnostics.dropped(client) { connections[$0] } }

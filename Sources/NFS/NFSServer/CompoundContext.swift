@@ -1,3 +1,4 @@
+import ClusterWire
 import NFSSessions
 import NFSv4
 import Support
@@ -43,6 +44,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var registeredServer: UInt64?
   /// Whether the running operation is PROXY_REOPEN.
   var isReopening = false
+  /// Set when a relayed client has been granted a lock.
+  var lockPoint: RelayStatement1.LockPoint?
   /// Set while the current filehandle is the root of an export with `serve.metadata` that LOOKUP
   /// has found.
   var referral: Referral?

@@ -101,7 +101,7 @@ extension MetadataOperations {
     // Peers (docs/reference/peer-protocol.md)
     case .OP_REGISTER_DS: try row(REGISTER_DS.self, registerDs)
     case .OP_UNREGISTER_DS: try row(UNREGISTER_DS.self, unregisterDs)
-    case .OP_PROXY_REOPEN: try row(PROXY_REOPEN.self, proxyReopen, [.inline])
+    case .OP_PROXY_REOPEN: try row(PROXY_REOPEN.self, proxyReopen)
     case .OP_PROXY_OPEN: try row(PROXY_OPEN.self, proxyOpen, [.inline])
     case .OP_PROXY_SYNC: try row(PROXY_SYNC.self, proxySync, [.inline])
 
@@ -136,9 +136,7 @@ extension MetadataOperations {
       }
       if context.isAbsent, !opnum.isAllowedIfAbsent { try run.refuse(opnum, .NFS4ERR_MOVED) }
       // A relayed client must not gain the rights of the member whose connection it uses.
-      if opnum.isPeerExtension, context.isRelayed != (opnum == .OP_PROXY_REOPEN) {
-        try run.refuse(opnum, .NFS4ERR_PERM)
-      }
+      if opnum.isPeerExtension, context.isRelayed { try run.refuse(opnum, .NFS4ERR_PERM) }
       if context.hasWrongFlavor, !mayIgnoreFlavor(opnum, context) {
         try run.refuse(opnum, .NFS4ERR_WRONGSEC)
       }
@@ -192,6 +190,9 @@ extension MetadataOperations {
       return UInt64(fileSystem.exportID(of: arguments.object))
     case .OP_PROXY_OPEN:
       let file = try? routing.handle(routed: PROXY_OPEN4args(from: &decoder).fh)
+      return file.map { UInt64(fileSystem.exportID(of: $0)) } ?? current
+    case .OP_PROXY_REOPEN:
+      let file = try? PROXY_REOPEN4args(from: &decoder).entries.first?.key.handle
       return file.map { UInt64(fileSystem.exportID(of: $0)) } ?? current
     case .OP_COPY, .OP_CLONE, .OP_LINK, .OP_RENAME:
       return exportQueue(between: work.context.saved?.exportID ?? 0, UInt32(current))

@@ -16,6 +16,10 @@ public protocol MetadataEvents: AnyObject, Sendable {
   /// Nothing blocks these files any more: requests that wait for them can be run again.
   func filesCleared(_ files: [NfsFh4])
 
+  /// A lock has been granted, so the directory log must have all changes that were made on the
+  /// server until now. Unlike the other methods, this one may block on the export's file system.
+  func logLocalChanges(onThreadOf export: UInt32)
+
   /// Clients have expired, restarted or been removed. Their state is released afterwards.
   func clientsDropped(_ clients: [ClientRecord])
 
@@ -54,6 +58,7 @@ public protocol MetadataEvents: AnyObject, Sendable {
 /// Only `send` is needed for correctness. The other events are ignored by default.
 extension MetadataEvents {
   public func filesCleared(_ files: [NfsFh4]) {}
+  public func logLocalChanges(onThreadOf export: UInt32) {}
   public func clientsDropped(_ clients: [ClientRecord]) {}
   public func mounted(export id: UInt32, named name: [UInt8]?, by caller: Caller) {}
   public func unreferredMountBegan(_ mount: UnreferredMount) {}

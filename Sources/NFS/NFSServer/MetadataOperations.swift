@@ -1,3 +1,4 @@
+import ClusterWire
 import NFSSessions
 import NFSState
 import NFSv4
@@ -34,8 +35,6 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   public let lockWaiters: LockWaiterPoller<FileSystem>
   /// The leases of the peers that serve metadata, and the log of changed directories.
   public let directories: DirectoryLeases<FileSystem>
-  /// The files that are open on the nodes of those peers.
-  public let keptFiles: KeptFiles<FileSystem>
   /// The counters of served requests.
   public let counters = MetadataCounters()
   /// The buffer pool for large READs. Return each buffer once its reply is sent.
@@ -81,9 +80,6 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       instance: identity.instance,
       scheduler: scheduler, now: now)
     directories = DirectoryLeases(serverState: serverState, leaseSeconds: identity.leaseSeconds)
-    keptFiles = KeptFiles(
-      serverState: serverState, leaseSeconds: identity.leaseSeconds,
-      holdLimit: min(65_536, policy.delegatedFiles / 4))
     reaper = ClientReaper(
       serverState: serverState, recovery: recovery, directories: directories,
       lease: .seconds(Int64(identity.leaseSeconds)))
@@ -146,6 +142,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     public var object: FileSystem.Object? { context.current }
     /// Whether the COMPOUND has tried to change something.
     public var isChange: Bool { context.isChange }
+    /// Set if the COMPOUND of a relayed client has been granted a lock.
+    public var lockPoint: RelayStatement1.LockPoint? { context.lockPoint }
     /// Whether `advance` is waiting for a new file to settle, or for another change of the same
     /// name. No event signals the end of that wait, so the caller must poll.
     public var isSettling: Bool { context.isSettling }
@@ -244,15 +242,17 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// Releases any state created by a request whose client was dropped while it ran. The client
   /// still gets the reply, so that state is honoured until the lease that the request renewed
   /// expires.
-  public func dropIfGone(_ work: Work) {
-    guard !work.context.ticket.isInherited, sessions.withTable({ !$0.knows(work.clientid) }) else {
+  public func dropIfGone(_ work: Work) { dropIfGone(work.context) }
+
+  func dropIfGone(_ context: Context) {
+    guard !context.ticket.isInherited, sessions.withTable({ !$0.knows(context.clientid) }) else {
       return
     }
-    let end = work.began + .seconds(Int64(sessions.identity.leaseSeconds))
+    let end = context.began + .seconds(Int64(sessions.identity.leaseSeconds))
     let now = now()
     issue(
       withState {
-        $0.drop(client: work.clientid, servesUntil: end, trustsUntil: end, now: now)
+        $0.drop(client: context.clientid, servesUntil: end, trustsUntil: end, now: now)
       })
   }
 
@@ -264,7 +264,6 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     }
     recalls.revokeOverdue()
     directories.advanceTime()
-    keptFiles.expire()
     referrer.expire(now: currentTime)
     let now = now()
     issue(withState { $0.noticeOverload(now: now) })
@@ -286,8 +285,6 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       TableSize("rankings", selector.rankingCount),
       TableSize("referrals", referrer.count),
       TableSize("early_readers", earlyReaders.withLock { $0.count }),
-      TableSize("kept_files", keptFiles.count),
-      TableSize("file_offers", keptFiles.offerCount),
     ]
     let parts: [[TableSize]] = [
       withState { $0.tableSizes }, recovery.tableSizes, rangeLocks.tableSizes,

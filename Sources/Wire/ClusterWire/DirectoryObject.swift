@@ -53,10 +53,6 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     FATTR4.MOUNTED_ON_FILEID,
   ])
 
-  /// The size of the largest file that a peer loads completely before it answers an OPEN, in bytes.
-  /// A higher value needs fewer `held` files at the MDS, but makes an open wait for more data.
-  public static let wholeFileBytes: UInt64 = 256 << 10
-
   /// The properties of an entry that determine which requests a peer can serve without the MDS.
   public struct Flags: OptionSet, Hashable, Sendable {
     public let rawValue: UInt32
@@ -71,9 +67,6 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     public static let cacheable = Flags(rawValue: 1 << 2)
     /// The file system supports extended attributes, and the object has none that clients can see.
     public static let noExtendedAttributes = Flags(rawValue: 1 << 3)
-    /// The MDS keeps the file readable, even if it is removed, until every peer has acknowledged
-    /// the end of this directory object and has named its open files.
-    public static let held = Flags(rawValue: 1 << 4)
 
     public init(rawValue: UInt32) { self.rawValue = rawValue }
   }

@@ -1,3 +1,4 @@
+import NFSv4
 import Support
 import XDR
 
@@ -58,5 +59,65 @@ public struct RELAY1args: XDRCodable, Hashable, Sendable {
     encoder.uint32(UInt32(Self.transports.firstIndex(of: transport) ?? 0))
     encoder.bool(isQuery)
     encoder.opaque(mounted.bytes)
+  }
+}
+
+/// What the MDS tells a peer about a COMPOUND that the peer has relayed. It precedes the results,
+/// and the client does not get it.
+///
+///     struct lockpoint1 { uint64_t epoch; uint64_t position; changeid4 *change; };
+///     struct RelayStatement1 {
+///         bool ran; uint32_t admitted; sessionid4 *ended; lockpoint1 *lock;
+///     };
+public struct RelayStatement1: XDRCodable, Hashable, Sendable {
+  /// The procedure of the NFS program that is COMPOUND with a statement. Only relays may call it.
+  public static let procedure: UInt32 = 0x5032_5000
+
+  /// The state that a node must have reached when it reads after a lock was granted.
+  public struct LockPoint: Hashable, Sendable {
+    /// The end of the directory log, which includes all changes that inotify had reported.
+    public var epoch: UInt64
+    public var position: UInt64
+    /// The locked file's change attribute; nil if no cached version of it may be used.
+    public var change: Changeid4?
+
+    public init(epoch: UInt64, position: UInt64, change: Changeid4?) {
+      self.epoch = epoch
+      self.position = position
+      self.change = change
+    }
+  }
+
+  /// Whether the MDS has just run the COMPOUND, rather than replayed or rejected it.
+  public var hasRun = false
+  /// The export of the last filehandle, if it admits the caller's address, port and transport; or 0.
+  public var admitted: UInt32 = 0
+  /// The session that the COMPOUND names, if it does not exist for any caller.
+  public var ended: Sessionid4?
+  /// Set if the COMPOUND has been granted a lock.
+  public var lock: LockPoint?
+
+  public init() {}
+
+  public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    hasRun = try decoder.bool()
+    admitted = try decoder.uint32()
+    ended = try decoder.optional(Sessionid4.init(from:))
+    lock = try decoder.optional { d throws(XDRError) in
+      LockPoint(
+        epoch: try d.uint64(), position: try d.uint64(),
+        change: try d.optional { d throws(XDRError) in try d.uint64() })
+    }
+  }
+
+  public func encode(to encoder: inout XDREncoder) {
+    encoder.bool(hasRun)
+    encoder.uint32(admitted)
+    encoder.optional(ended) { $0.encode(to: &$1) }
+    encoder.optional(lock) { lock, encoder in
+      encoder.uint64(lock.epoch)
+      encoder.uint64(lock.position)
+      encoder.optional(lock.change) { $1.uint64($0) }
+    }
   }
 }

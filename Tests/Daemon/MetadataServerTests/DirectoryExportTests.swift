@@ -48,9 +48,8 @@ import VFS
 
   init() throws { try self.init(servesPrivate: false) }
 
-  private init(servesPrivate: Bool, contentLimitBytes: Int = 1 << 20, holdLimit: Int = 100) throws {
-    var policy = MetadataPolicy(leaseSeconds: 90) { _ in Locality() }
-    policy.delegatedFiles = 4 * holdLimit
+  private init(servesPrivate: Bool, contentLimitBytes: Int = 1 << 20) throws {
+    let policy = MetadataPolicy(leaseSeconds: 90) { _ in Locality() }
     fixture = try TreeFixture()
     try fixture.directory("export/sub")
     try fixture.directory("export/closed", mode: 0o750)
@@ -289,22 +288,30 @@ import VFS
     #expect(directories.tableSizes.contains(TableSize("directory_watches", 16)))
   }
 
-  @Test("the files that an old object holds give way to those of a new one")
-  func heldFiles() throws {
-    let bed = try Self(servesPrivate: false, holdLimit: 2)
-    let contents = String(repeating: "l", count: 300_000)
-    for path in ["sub/old", "sub/older", "new"] { try bed.fixture.file("export/" + path, contents) }
-    #expect(try bed.entries("sub")["old"]?.flags.contains(.held) == true)
-    #expect(try bed.entries()["new"]?.flags.contains(.held) == false)
-    for _ in 0..<4 {
-      _ = try bed.isLogged(after: DirectoryExport.evictionInterval)
-      let (epoch, now) = (try bed.name().high, bed.operations.currentTime)
-      bed.operations.directories.withLog {
-        let request = PROXY_SYNC4args(epoch: epoch, position: $0.revision, state: .serving)
-        _ = $0.sync(request, from: 1, as: .init(owner: [1], address: [127, 0, 0, 1]), now: now)
-      }
+  @Test("an object that no peer uses ends with its watches, and the cached descriptors follow")
+  func unused() throws {
+    #expect(try mayFetch(name()))
+    for _ in 0..<7 { _ = try isLogged(after: .seconds(30)) }
+    let tables = ["directory_objects", "directory_watches", "distributed_files"]
+    for table in tables {
+      #expect((directories.tableSizes + tree.tableSizes).contains(TableSize(table, 0)), "\(table)")
     }
-    #expect(try bed.entries()["new"]?.flags.contains(.held) == true)
+    guard try tree.walk("env/a").regularFile().mount.handleMount != nil else { return }
+    for _ in 0..<2 { tree.cache.evictUnused() }
+    #expect(tree.cache.objectCount == 0)
+  }
+
+  @Test("a lock in any export logs a change that would wait for the next check", arguments: [0, 1])
+  func lock(exportOffset: UInt32) throws {
+    let before = try name()
+    _ = try fetch(before)
+    // This event changes nothing, and uses up the immediate comparison of the entries.
+    close(open(fixture.path("export/b"), O_WRONLY))
+    directories.logReported(on: before.directory.exportID)
+    #expect(try name() == before)
+    try change("b") { try fixture.file("export/b", "new") }
+    directories.logReported(on: before.directory.exportID &+ exportOffset)
+    #expect(try name() != before)
   }
 
   @Test("a peer that is not admitted to a class learns that it may track it, but not upload it")

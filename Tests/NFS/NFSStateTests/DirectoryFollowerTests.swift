@@ -12,7 +12,7 @@ import Support
     var reply = PROXY_SYNC4resok(
       epoch: epoch, position: 0, leaseSeconds: 90, exports: [1, 2], entries: [])
     reply.leases = follower.wanted.map { .init($0, seconds: $0.export == 1 ? 5 : 90) }
-    if follower.apply(reply, sentAt: now, to: &cache) { follower.acknowledge(reply) }
+    _ = follower.apply(reply, sentAt: now, to: &cache)
   }
 
   @Test("a peer that has served no call asks for no lease")

@@ -13,6 +13,8 @@ private struct Follower {
   /// The leases that the peer asks for, and when those that it got end.
   var wanted = [PROXY_SYNC4resok.Lease(.init(export: 1), seconds: 90)]
   var expiry: [UInt32: Instant] = [:]
+  var withheld: [UInt64] = []
+  var used: [UInt64] = []
 
   /// Sends a request, and applies the reply unless it is lost.
   @discardableResult
@@ -20,7 +22,9 @@ private struct Follower {
     _ log: inout DirectoryLog, now: Instant = .zero, isLost: Bool = false, name: UInt8? = nil
   ) -> PROXY_SYNC4resok {
     let peer = DirectoryLog.Peer(owner: [name ?? UInt8(clientid)], address: [10, 0, 0, 1])
-    let request = PROXY_SYNC4args(epoch: epoch, position: position, state: .accepting)
+    var request = PROXY_SYNC4args(epoch: epoch, position: position, state: .accepting)
+    request.withheld = withheld
+    request.used = used
     let reply = log.sync(request, from: clientid, as: peer, granting: wanted, now: now)
     guard !isLost else { return reply }
     if reply.epoch != epoch { (versions, expiry) = ([:], [:]) }
@@ -66,6 +70,29 @@ extension DirectoryLog {
       results.append(log.change(11))
     }
     #expect(results == [false, false, true])
+  }
+
+  @Test(
+    "a withheld object delays only its own changes, and only until the lease ends",
+    arguments: [false, true])
+  mutating func withheld(isReleased: Bool) {
+    _ = log.distribute(2, [20])
+    _ = (log.change(11), log.change(20))
+    peer.withheld = [1]
+    for _ in 0..<2 { peer.sync(&log) }
+    var results = [log.change(11), log.change(20)]
+    if isReleased { peer.withheld = [] }
+    peer.sync(&log, now: .seconds(80))
+    results.append(log.change(11, now: .seconds(isReleased ? 80 : 90)))
+    #expect(results == [false, true, true])
+  }
+
+  @Test("an object is idle unless a peer reports its use, although its lease is renewed")
+  mutating func idle() {
+    _ = log.distribute(2, [20])
+    peer.used = [2]
+    peer.sync(&log, now: .seconds(80))
+    #expect([1, 2].map { log.isIdle($0, now: .seconds(160)) } == [true, false])
   }
 
   @Test("a change waits for an entry that was made earlier, and other changes do not")
@@ -283,7 +310,6 @@ extension DirectoryLog {
       reply.exports = [1]
       var node = nodes[index]
       let hasNews = node.follower.apply(reply, sentAt: now, to: &node.cache)
-      node.follower.acknowledge(reply)
       nodes[index] = node
       return hasNews ? 1 + sync(index) : 1
     }

@@ -215,7 +215,7 @@ extension ProcessTests {
       #expect(mds.isRunning)
     }
 
-    @Test("a file that is open only through a peer survives its removal and a restart of the MDS")
+    @Test("a file that a peer has opened survives its removal and a restart of the MDS")
     func removedFile() async throws {
       let cluster = try await Cluster.create()
       let first = try await cluster.mds.start {
@@ -230,7 +230,6 @@ extension ProcessTests {
         try RawClient(to: cluster.mdsNode.address).lookup(
           "small", in: Self.root(of: "env", cluster))
       }
-      // An open at the MDS would make the next grace period wait for this client.
       try await eventually("the peer has the directory") {
         try await node.inside {
           let client = try RawClient(to: node.address)
@@ -238,13 +237,11 @@ extension ProcessTests {
         }
         return try await peer.metric(#"mount_objects_loaded_total{kind="directory"}"#) > 0
       }
+      let holder = RawClient.parameters(ClientOwner4(verifier: 1, ownerid: [1]))
       try await node.inside {
-        let client = try RawClient(to: node.address, owner: "holder")
+        let client = try RawClient(RawConnection(to: node.address), parameters: holder)
+        try client.completeReclaims()
         try client.perform(OPEN.self, client.opening("small"), on: client.lookup("env"))
-      }
-      #expect(try await first.entries("opens") == 0)
-      try await eventually("the peer has named the file") {
-        try await first.entries("kept_files") == 1
       }
       try await eventually("the file is removed") {
         try await cluster.stranger.inside {
@@ -258,6 +255,13 @@ extension ProcessTests {
       }
       await first.kill()
       let second = try await cluster.mds.start()
+      try await node.inside {
+        let client = try RawClient(RawConnection(to: node.address), parameters: holder)
+        var reclaim = client.opening("")
+        reclaim.claim = .previous(.OPEN_DELEGATE_NONE)
+        try client.perform(OPEN.self, reclaim, on: handle)
+        try client.completeReclaims()
+      }
       try await eventually("the grace period is over") {
         second.log.contains(/(?s)grace period begins.*grace period is over/)
       }

@@ -120,7 +120,7 @@ extension StockClients {
       }
     }
 
-    @Test("an open just after a change on the server reads one whole version, or fails")
+    @Test("an open just after a change on the server reads one whole version")
     func unnoticedChanges() async throws {
       let cluster = try await prepare()
       let guest = try await referred(0, cluster)
@@ -146,10 +146,7 @@ extension StockClients {
       let sum = "md5sum < large/file"
       let large = try await guest.run(start + sum)
       let current = try await cluster.expected(sum, in: "unnoticed")
-      #expect(large.output == current || large.error.contains("Stale file"), "\(large.error)")
-      try await eventually("the next open succeeds") {
-        try await guest.run(start + sum).output == current
-      }
+      #expect(large.output == current, "\(large.error)")
     }
 
     /// Waits until the peer has the directories in a folder, and fills its cache with a command. It
@@ -315,7 +312,6 @@ extension StockClients {
         try await guest.run("cd /mnt/fresh/upgrade/\(tree)/app && md5sum < data; ls").output
       }
       for tree in trees.dropLast() { #expect(try await look(tree) == new, "\(tree)") }
-      // The peer's acknowledgements of those changes have named all its open files.
       try await cluster.onHost("rsync -a --delete v2/ local/", in: "upgrade")
       try await eventually("the change on the server is visible", within: .seconds(30)) {
         try await look("local") == new
@@ -367,7 +363,7 @@ extension StockClients {
           - peer.metric(#"p2pnfs_mount_relayed_calls_total{reason="renewal"}"#)
       }
       let before = try await relayed()
-      #expect(try await read("a.h5", at: "/mnt/env")["LOCK"] == 1)
+      #expect(try await read("a.h5", at: "/mnt/env")["LOCK"] == 0)
       let cost = try await relayed() - before
       #expect(try await read("b.h5", at: "/mnt/env")["LOCK"] == 0)
       #expect(try await cost <= read("a.h5", at: "/mnt/control").values.reduce(0, +))

@@ -20,7 +20,8 @@ import XDR
     PERMIT1reply.self, RELAY1args.self, REPORT1.self, REPORT1reply.self, REPORT_CORRUPT1args.self,
     STATUS1res.self, SYNC1.self, TRUST1args.self, TRUST1res.self, WITHDRAWN1args.self,
     WITHDRAWN1res.self, CB_PROXY_REVOKE4args.self, PROXY_OPEN4args.self, PROXY_OPEN4resok.self,
-    PROXY_REOPEN4args.self, PROXY_SYNC4args.self, PROXY_SYNC4resok.self, REGISTER_DS4args.self,
+    PROXY_REOPEN4args.self, PROXY_REOPEN4resok.self, RelayStatement1.self, PROXY_SYNC4args.self,
+    PROXY_SYNC4resok.self, REGISTER_DS4args.self,
     REGISTER_DS4resok.self, UNREGISTER_DS4args.self,
   ]
   private let file = URL(filePath: #filePath).deletingLastPathComponent().appending(

@@ -24,13 +24,13 @@ struct SharingTable: Sendable {
     case smallFile = "small_file"
     case noDirectory = "no_directory"
     case noLease = "no_lease"
-    case notHeld = "not_held"
+    case largeFile = "large_file"
     case openAtMDS = "open_at_mds"
-    case changed, permissions, locks, operation, draining, fallback
+    case changed, permissions, operation, draining, fallback
 
     var advice: String {
       switch self {
-      case .peer, .change, .operation, .openAtMDS, .notHeld, .locks, .kerberos:
+      case .peer, .change, .operation, .openAtMDS, .largeFile, .kerberos:
         "only the MDS can answer"
       case .noMetadata: "set serve.metadata"
       case .directMount: "mount again, on a node with a peer"

@@ -33,6 +33,9 @@ final class DirectoryExport: Sendable {
   /// The highest average rate at which one large directory is listed again and again, in entries
   /// per second. While such a directory keeps changing, relaying its calls costs less.
   private static let indexRate = 20_000
+  /// The maximum number of objects that a LOCK compares with the file system. A higher value can
+  /// delay a lock for longer, and invalidates fewer unchanged objects.
+  private static let checksPerLock = 8
   /// The maximum number of remembered refusals.
   private static let recordLimit = 4096
   /// How long after the end of an object its packs are checked. The change comes a little later.
@@ -80,11 +83,9 @@ final class DirectoryExport: Sendable {
     var reported: Set<UInt64> = []
     var checking: Set<UInt32> = []
     var nextEviction = Instant.zero
-    /// When held files may be released for others; nil while no new object has lacked any.
-    var nextRelease: Instant?
-    /// The offers of removed objects. Each lasts until all peers have acknowledged the revision at
-    /// which its object was first seen to be invalid, and have thereby named their open files.
-    var retired: [(offer: KeptFiles<PosixTree>.Offer, export: UInt32, revision: UInt64?)] = []
+    /// The objects whose entries have not been compared since an event, with its serial number.
+    var unverified: [UInt64: Int] = [:]
+    var lastEvent = 0
     /// The packs of invalidated objects, by the upper halves of their IDs.
     var outdatedPacks: [(ids: [UInt64], due: Instant)] = []
 
@@ -93,10 +94,14 @@ final class DirectoryExport: Sendable {
       distributed.removeValue(forKey: distribution.key)
       weight -= distribution.weight
       contentBytes -= contents.removeValue(forKey: distribution.key)?.readableBytes ?? 0
-      if let offer = distribution.snapshot.offer {
-        retired.append((offer, distribution.name.directory.exportID, nil))
-      }
-      if builds[distribution.key] == nil { due[distribution.key] = nil }
+      forget(distribution.key)
+    }
+
+    /// Forgets the checks of an object, unless it is distributed or being built.
+    mutating func forget(_ key: UInt64) {
+      guard builds[key] == nil, distributed[key] == nil else { return }
+      due[key] = nil
+      unverified[key] = nil
     }
   }
 
@@ -105,6 +110,8 @@ final class DirectoryExport: Sendable {
   private let schedule: @Sendable (_ export: UInt32, @escaping @Sendable (Bool) -> Void) -> Void
   private let watch = DirectoryWatch()
   private let table = Mutex(Table())
+  /// Held while events are on their way from the kernel to `table`.
+  private let reading = Mutex(())
   private let built: Counter
   private let evicted: Counter
   private let declined: Counter
@@ -160,7 +167,7 @@ final class DirectoryExport: Sendable {
     defer {
       table.withLock { table in
         table.builds[key] = nil
-        if table.distributed[key] == nil { table.due[key] = nil }
+        table.forget(key)
       }
       checkReported()
     }
@@ -338,9 +345,6 @@ final class DirectoryExport: Sendable {
       if let previous { table.remove(previous) }
       (table.distributed[key], table.contents[key]) = (made, bytes)
       table.weight += made.weight
-      if made.snapshot.unheldCount > 0, table.nextRelease == nil {
-        table.nextRelease = now + Self.evictionInterval
-      }
       table.contentBytes += bytes.readableBytes
       while table.contentBytes > contentLimitBytes, let oldest = table.contents.removeOldest() {
         table.contentBytes -= oldest.value.readableBytes
@@ -438,19 +442,50 @@ final class DirectoryExport: Sendable {
   func startNotifications() { watch.onEvents { [weak self] in self?.readEvents() } }
 
   private func readEvents() {
-    let changed = watch.takeChanged()
-    table.withLock { table in
-      for (key, names) in changed {
-        table.reported.insert(key)
-        // A large directory has one inotify watch, so pass each event on to the page with the name.
-        guard let head = table.distributed[key]?.snapshot, let pages = head.paged?.pages else {
-          continue
+    reading.withLock { _ in
+      let changed = watch.takeChanged()
+      table.withLock { table in
+        table.lastEvent += 1
+        for (key, names) in changed {
+          var keys: Set = [key]
+          // A large directory has one inotify watch, so pass each event on to the page with the name.
+          if let head = table.distributed[key]?.snapshot, let pages = head.paged?.pages {
+            let parts = names.isEmpty ? Array(1...UInt32(pages.count)) : names.flatMap(head.pages)
+            keys.formUnion(parts.map { key &+ UInt64($0) })
+          }
+          table.reported.formUnion(keys)
+          for key in keys
+          where table.builds[key] != nil
+            || table.distributed[key]?.snapshot.isAffected(by: names) == true
+          {
+            table.unverified[key] = table.lastEvent
+          }
         }
-        let parts = names.isEmpty ? Array(1...UInt32(pages.count)) : names.flatMap(head.pages)
-        table.reported.formUnion(parts.map { key &+ UInt64($0) })
       }
     }
     checkReported()
+  }
+
+  /// Logs every change that inotify has reported until now. Call it on a thread of `export`.
+  ///
+  /// It compares a few objects of that export with the file system. Any other object with events is
+  /// invalidated unseen, because its file system may be stalled.
+  func logReported(on export: UInt32) {
+    readEvents()
+    var keys = table.withLock { Set($0.unverified.keys) }
+    let own = table.withLock { table in
+      keys.compactMap { table.builds[$0] == nil ? table.distributed[$0] : nil }
+        .filter { $0.name.directory.exportID == export }
+    }
+    for known in own.prefix(Self.checksPerLock) where validate(known, entries: true) {
+      keys.remove(known.key)
+    }
+    operations.directories.logging { [keys, now = operations.currentTime] log in
+      for key in keys {
+        log.cancelBuild(of: key)
+        log.log(key, now: now)
+      }
+    }
   }
 
   /// Starts to check the directories with events, except those that have to wait for a running
@@ -512,13 +547,8 @@ final class DirectoryExport: Sendable {
   /// Releases invalidated directory objects and starts the validations that are due. Call it about
   /// once a second, but not on an event loop.
   func tick() {
-    if operations.keptFiles.takeRefusals() > 0 {
-      problems.report(Problem(.openFilesNotKept, subject: "peers' mounts"), for: Problem.recurrence)
-    }
     readEvents()
-    releaseOffers()
     let (now, sweep) = (operations.currentTime, operations.directories.withLog { $0.sweepInterval })
-    releaseHeldFiles(now: now)
     releaseLogged(now: now)
     suspect(takeRemounted())
     let due = table.withLock { table -> [UInt32: [Distribution]] in
@@ -541,22 +571,6 @@ final class DirectoryExport: Sendable {
         }
         _ = table.withLock { $0.validating.remove(export) }
       }
-    }
-  }
-
-  /// Invalidates the oldest objects that hold files, if newer ones could not hold theirs. One walk
-  /// of a large tree would otherwise use up the limit for good.
-  private func releaseHeldFiles(now: Instant) {
-    let all = table.withLock { table -> [Distribution] in
-      guard let due = table.nextRelease, due <= now else { return [] }
-      table.nextRelease = nil
-      return table.distributed.map(\.value)
-    }
-    var wanted = all.reduce(7) { $0 + ($1.snapshot.offer?.heldCount ?? 0) } / 8
-    for known in all where wanted > 0 {
-      guard let count = known.snapshot.offer?.heldCount, count > 0 else { continue }
-      log(known)
-      wanted -= count
     }
   }
 
@@ -583,35 +597,6 @@ final class DirectoryExport: Sendable {
     withExtendedLifetime(ended) {}
   }
 
-  private func releaseOffers() {
-    guard table.withLock({ !$0.retired.isEmpty }) else { return }
-    let (latest, acknowledged) = operations.directories.withLog {
-      ($0.revision, $0.acknowledgedRevision)
-    }
-    let exports = table.withLock { table in
-      defer {
-        for index in table.retired.indices where table.retired[index].revision == nil {
-          table.retired[index].revision = latest
-        }
-      }
-      return Set(table.retired.filter { $0.revision ?? .max <= acknowledged }.map(\.export))
-    }
-    for export in exports {
-      // The last close of a removed file can block on its file system.
-      schedule(export) { [self] mayRun in
-        guard mayRun else { return }
-        let released = table.withLock { table in
-          let kept = table.retired.partition {
-            $0.export == export && $0.revision ?? .max <= acknowledged
-          }
-          defer { table.retired.removeSubrange(kept...) }
-          return Array(table.retired[kept...])
-        }
-        withExtendedLifetime(released) {}
-      }
-    }
-  }
-
   /// Returns the directories that may list a mount point that has appeared or disappeared.
   private func takeRemounted() -> [UInt64] {
     let exports = operations.fileSystem.monitor.takeExportsWithChangedMounts()
@@ -622,17 +607,29 @@ final class DirectoryExport: Sendable {
   }
 
   /// - Parameter entries: whether to compare the attributes of the entries too.
-  private func validate(_ distribution: Distribution, entries: Bool) {
-    guard operations.directories.withLog({ distribution.isCurrent(in: $0) }) else { return }
-    // If no peer reads the log, the object is unused, so drop it instead of revalidating it.
-    guard operations.directories.withLog({ $0.holderCount > 0 }) else { return log(distribution) }
+  /// - Returns: whether the object is still valid.
+  @discardableResult
+  private func validate(_ distribution: Distribution, entries: Bool) -> Bool {
+    let (key, now) = (distribution.key, operations.currentTime)
+    let event = table.withLock { $0.unverified[key] }
+    guard operations.directories.withLog({ distribution.isCurrent(in: $0) }) else { return false }
+    if operations.directories.withLog({ $0.holderCount == 0 || $0.isIdle(key, now: now) }) {
+      // Peers drop their copies, so that the MDS need not keep checking who may have them.
+      let id = FileID(hashing: distribution.name.handle.bytes).high
+      _ = operations.fileSystem.serveRules.distributed.withdraw([id])
+      log(distribution)
+      return false
+    }
+    let changed: [UInt64]?
     do throws(DirectoryScanner.Failure) {
       var scanner = try DirectoryScanner(distribution.name.directory, operations: operations)
-      let changed = try scanner.differences(from: distribution.snapshot, entries: entries)
-      if let changed { log(distribution, changed: changed) }
+      changed = try scanner.differences(from: distribution.snapshot, entries: entries)
     } catch {
-      log(distribution, changed: [distribution.snapshot.fileid])
+      changed = [distribution.snapshot.fileid]
     }
+    if let changed { log(distribution, changed: changed) }
+    table.withLock { if entries, $0.unverified[key] == event { $0.unverified[key] = nil } }
+    return changed == nil
   }
 
   var tableSizes: [TableSize] {
@@ -661,8 +658,4 @@ extension Problem.Kind {
     "directories_unwatched",
     summary: "a directory cannot be watched, so peers see changes on the server up to 30 s late",
     remedy: "raise fs.inotify.max_user_watches and fs.inotify.max_user_instances on the MDS's host")
-  static let openFilesNotKept = Problem.Kind(
-    "open_files_not_kept",
-    summary: "the MDS cannot keep some files open for peers' mounts; removing them causes ESTALE",
-    remedy: "do not remove files of an export with 'serve.metadata' while programs use them")
 }

@@ -8,7 +8,7 @@ import Support
 import VFS
 
 /// What the MDS remembers of a directory object, to read its bundles and to notice changes. It
-/// takes about 24 bytes for each entry, because it has no names.
+/// takes about 28 bytes for each entry, because it has no names.
 struct DirectorySnapshot: Sendable {
   /// The files of a `DirectoryObject.Pack`.
   struct Pack: Sendable {
@@ -38,10 +38,14 @@ struct DirectorySnapshot: Sendable {
   var paged: DirectoryObject?
   /// The watches on the directory and its subdirectories, whose attributes it includes.
   var watches: [DirectoryWatch.Watch] = []
-  /// The files that peers may open without asking.
-  var offer: KeptFiles<PosixTree>.Offer?
-  /// The number of its large files that the MDS had no room to hold.
-  var unheldCount = 0
+  /// The `DirectoryObject.fingerprint` of each stable entry.
+  var stableNames: [UInt32] = []
+
+  /// Whether events with these names, from `DirectoryWatch.takeChanged`, can outdate the object.
+  func isAffected(by names: Set<[UInt8]>) -> Bool {
+    names.isEmpty
+      || names.contains { $0.isEmpty || stableNames.contains(DirectoryObject.fingerprint(of: $0)) }
+  }
 
   /// Returns the parts of a large directory that may list a name.
   func pages(listing name: [UInt8]) -> [UInt32] {
@@ -264,8 +268,6 @@ struct DirectoryScanner {
     var entry: DirectoryObject.Entry
     let seen: DirectoryInspector.Observation
     let member: Member
-    /// A large file that peers may cache.
-    var held: PosixObject?
     var watch: DirectoryWatch.Watch?
   }
 
@@ -306,9 +308,6 @@ struct DirectoryScanner {
     if details.age < horizon, isDescribed || object.type == .NF4DIR || attributes.numlinks != 1 {
       result.entry.flags.insert(.relisted)
     }
-    if details.isCacheable, result.member.size > DirectoryObject.wholeFileBytes {
-      result.held = object
-    }
     return result
   }
 
@@ -317,40 +316,25 @@ struct DirectoryScanner {
     let offset = result.object.classes.count - inspector.classes.count
     let entries = try names.map { name throws(Failure) in try describe(name) }
     result.object.classes += inspector.classes.dropFirst(1 - offset).map(wire)
-    var offered: [UInt32: [UInt64]] = [:]
     for described in entries {
       var entry = described.entry
       let version = entry.flags.contains(.stable) ? described.seen.version : nil
-      if version != nil { result.described.insert(described.seen.fileid) }
       if version == nil, described.seen.version != nil { result.snapshot.hasUnstableEntries = true }
-      if entry.flags.contains(.cacheable) {
-        offered[entry.classIndex, default: []].append(FileID(hashing: entry.handle.bytes).high)
+      if version != nil {
+        entry.classIndex += UInt32(offset)
+        result.described.insert(described.seen.fileid)
+        result.snapshot.stableNames.append(DirectoryObject.fingerprint(of: entry.name))
+        if let watch = described.watch { result.snapshot.watches.append(watch) }
       }
-      if version != nil { entry.classIndex += UInt32(offset) }
       result.object.entries.append(entry)
       result.snapshot.marks.append(version ?? described.seen.identity)
     }
-    result.snapshot.watches += entries.compactMap(\.watch)
     for (classIndex, pack, members) in pack(entries) {
       result.object.classes[classIndex + offset].pack = pack.id
       result.snapshot.packs.append(pack)
       for (index, member) in zip(pack.entries, members) {
         result.object.entries[Int(index)].member = member
       }
-    }
-    guard watch != nil, !offered.isEmpty else { return }
-    let groups = offered.map { [distributed = tree.serveRules.distributed] index, ids in
-      let value = inspector.classes[Int(index)].value
-      return KeptFiles<PosixTree>.Group(ids: ids) {
-        value.isPublic || distributed.wasAdmitted($0, to: value.id)
-      }
-    }
-    let offer = KeptFiles.Offer(
-      groups, holding: entries.compactMap(\.held), of: operations.keptFiles)
-    result.snapshot.offer = offer
-    result.snapshot.unheldCount = entries.count { $0.held != nil } - offer.heldCount
-    for index in entries.indices.filter({ entries[$0].held != nil }).prefix(offer.heldCount) {
-      result.object.entries[index].flags.insert(.held)
     }
   }
 
@@ -439,8 +423,6 @@ struct DirectoryScanner {
     // A large directory stays in its region, because it is costly to distribute again.
     var isOutdated =
       snapshot.region.isHot && snapshot.start == nil && !region(of: snapshot.fileid).isHot
-    let unheldCount = snapshot.unheldCount
-    if unheldCount > 0, unheldCount <= operations.keptFiles.spareHoldCount { isOutdated = true }
     for (name, mark) in zip(names, snapshot.marks) {
       let seen = try observe(name.bytes)
       if mark & 1 == 1 {

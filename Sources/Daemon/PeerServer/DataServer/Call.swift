@@ -29,8 +29,8 @@ enum Awaited: Sendable {
   case lease
   /// The MDS has to decide the caller's rights to a permission class.
   case verdict(ADMIT1args)
-  /// The MDS has to learn of this open.
-  case reopening(StateidOther)
+  /// The MDS has to make a statement on this open.
+  case reopening(MountOpen.Key)
 }
 
 /// The sender of a call.
@@ -71,6 +71,12 @@ struct Call: Sendable {
     var loaded: ObjectRead?
     /// Whether the current operation has had a grant, or has asked for one.
     var hasUsedGrant = false
+    /// The opens on which the MDS has made a statement since the call arrived.
+    var asked: [MountOpen.Key] = []
+    /// Whether the MDS has to see the call, unless it concerns a pin, which the MDS does not have.
+    var isInDoubt = false
+    /// Whether the call has opened or closed a file.
+    var hasOpened = false, hasClosed = false
     /// The number of READs by their most distant source.
     var reads = SourceCounts()
 
@@ -95,8 +101,6 @@ struct Call: Sendable {
   /// The way to the MDS, if the session is a mount's.
   let relay: Relay?
   let began: Instant
-  /// Whether the call has been run again because the MDS reported its file to be gone.
-  var hasFoundRemoval = false
 
   /// Ends the COMPOUND with a failure of its next operation.
   mutating func fail(_ status: Nfsstat4) {

@@ -115,7 +115,8 @@ extension DataServer {
     let generation = generation
     let recent = recentSources.value(making: SourceCache.init)
     if let entry = recent.entry(for: frame, in: record, generation: generation),
-      entry.isPrivileged == isPrivileged, hasLease, now < entry.source.expires
+      entry.isPrivileged == isPrivileged, entry.address == connection.remoteHost, hasLease,
+      now < entry.source.expires
     {
       return entry
     }
@@ -134,12 +135,13 @@ extension DataServer {
       requester: Requester(caller: caller, clientid: client, mount: mount), now: now)
     context.set(handle, hasLayout: mount == nil || isFromLayout(handle))
     guard context.hasLayout ? (try? check(handle)) != nil : mount?.mayAnswer(at: now) == true,
+      context.hasLayout || (try? mounts.operations.pinnedData(&context) == nil) == true,
       let source = try? source(frame.read.stateid, &context),
       case .file(let file) = source.contents.object
     else { return nil }
     let entry = SourceCache.Entry(
       frame, in: record, generation: generation, source: source, file: file,
-      isPrivileged: isPrivileged,
+      isPrivileged: isPrivileged, address: connection.remoteHost,
       fingerprint: SessionService.fingerprint(
         operationCount: ReadFrame.operationCount, requestBytes: frame.argumentBytes,
         principal: caller.principal))

@@ -97,7 +97,7 @@ final class DataServer: RPCService {
     if let relay = clients.currentValue?.remove(connection) {
       // Free the slots, because the client retries these calls on its next connection.
       for call in relay.waiting.values.compactMap({ $0.take() }) { sessions.release(call.run) }
-      relay.close()
+      mounts.close(relay)
     }
     members.closed(connection)
     sessions.connectionClosed(connection.id)
@@ -144,10 +144,14 @@ final class DataServer: RPCService {
     mounts.isForMount(compound, by: caller, on: connection) { [self] isForMount in
       guard connection.channel.isActive else { return }
       guard isForMount else { return start(request, by: caller, on: connection) }
-      mounts.send(
-        compound, as: request.relayedCredential, by: caller, on: relay(for: connection), .session
-      ) {
-        connection.reply(to: request, $0)
+      let relay = relay(for: connection)
+      var compound = compound
+      try? compound.translate { stateid, _ in stateid }
+      relay.sessionlessCount += 1
+      mounts.send(compound, as: request.relayedCredential, by: caller, on: relay, .session) {
+        [self] reply in
+        relay.sessionlessCount -= 1
+        mounts.store.whenSaved { connection.reply(to: request, with: reply) }
       }
     }
   }
@@ -168,7 +172,10 @@ final class DataServer: RPCService {
         connection: connection, relay: relay, began: now)
       if let mount = requester.mount, !isForLayout(run) {
         mounts.counters.calls.add(1, ordering: .relaxed)
-        guard !ticket.isRetry, mount.mayAnswer(at: now) else {
+        call.context.isInDoubt =
+          !mount.mayAnswer(at: now)
+          || ticket.isRetry && RelayedCompound(request.arguments)?.isReadOnly != true
+        if call.context.isInDoubt, pinnedOpen(firstHandle(of: run), call) == nil {
           return divert(&call, .relay(.session))
         }
       } else if requester.mount == nil, isForMount(run) {
@@ -184,10 +191,19 @@ final class DataServer: RPCService {
   }
 
   private func isForLayout(_ run: CompoundRun) -> Bool {
+    firstHandle(of: run).map(isFromLayout) ?? false
+  }
+
+  private func firstHandle(of run: CompoundRun) -> NfsFh4? {
     var decoder = run.decoder
     guard run.remainingOperations > 0, (try? decoder.uint32()) == NfsOpnum4.OP_PUTFH.rawValue
-    else { return false }
-    return (try? NfsFh4(from: &decoder)).map(isFromLayout) ?? false
+    else { return nil }
+    return try? NfsFh4(from: &decoder)
+  }
+
+  private func pinnedOpen(_ handle: NfsFh4?, _ call: Call) -> MountOpen? {
+    guard let handle else { return nil }
+    return mounts.store.withTable { $0.pinned(handle, for: call.context.requester)?.open }
   }
 
   private func isForMount(_ run: CompoundRun) -> Bool {
@@ -297,8 +313,10 @@ final class DataServer: RPCService {
     _ arguments: READ4args, _ context: inout Call.Context, _ meter: inout CompoundMeter
   ) throws(Detour) -> READ4resok {
     let count = min(Int(arguments.count), limits.readBytes)
-    if !context.hasLayout, let data = mounts.operations.readRemoved(arguments, context) {
-      return data
+    if !context.hasLayout, var data = try mounts.operations.pinnedData(&context) {
+      data.moveReaderIndex(forwardBy: Int(min(arguments.offset, UInt64(data.readableBytes))))
+      let slice = data.readSlice(length: min(count, data.readableBytes)) ?? ByteBuffer()
+      return READ4resok(eof: data.readableBytes == 0, data: [slice])
     }
     let source = try source(arguments.stateid, &context)
     let (range, isEOF) = source.contents.range(offset: arguments.offset, count: count)
@@ -371,6 +389,7 @@ final class DataServer: RPCService {
         switch result {
         case .success(let loaded):
           call.context.loaded = loaded
+          if case .reopening(let key) = awaited { call.context.asked.append(key) }
           proceed(&call)
         case .failure(let detour): divert(&call, detour)
         }
@@ -394,12 +413,10 @@ final class DataServer: RPCService {
     case .verdict(let question):
       mounts.ask(question, for: call) { resume($0 ? .success(nil) : .failure(.relay(.noLease))) }
     case .lease: mounts.lease.afterNextSync { resume(.success(nil)) }
-    case .reopening(let stateid):
+    case .reopening(let key):
       // Like a relayed call, it waits for as long as the MDS is away.
       mayTimeOut = false
-      mounts.reopen(stateid, for: call) {
-        resume($0 == .NFS4_OK ? .success(nil) : .failure(.fail($0)))
-      }
+      if let ticket = call.run.ticket { mounts.reopen(key, for: ticket) { resume(.success(nil)) } }
     }
     if mayTimeOut {
       let deadline = call.began + limits.preparation
@@ -467,13 +484,21 @@ final class DataServer: RPCService {
   // MARK: Replying
 
   private func relay(_ call: inout Call, _ reason: RelayReason) {
-    guard let relay = call.relay, var compound = RelayedCompound(call.request.arguments),
-      compound.isAllowedInSession
-    else { return divert(&call, .fail(.NFS4ERR_NOTSUPP)) }
+    assert(!call.context.hasClosed, "the MDS would run the CLOSE again")
+    guard let relay = call.relay, var compound = RelayedCompound(call.request.arguments) else {
+      return divert(&call, .fail(.NFS4ERR_NOTSUPP))
+    }
     do throws(Detour) {
-      try compound.translate {
-        [clientid = call.context.requester.clientid] stateid, opnum throws(Detour) in
-        try mounts.store.translate(stateid, of: clientid, for: opnum)
+      // The MDS may no longer have a file that is open here.
+      if let open = pinnedOpen(call.context.handle, call), !open.awaitsReclaim,
+        !call.context.asked.contains(open.key)
+      {
+        throw .park(.reopening(open.key))
+      }
+      try compound.translate { [context = call.context] stateid, opnum throws(Detour) in
+        try mounts.store.withTable { table throws(Detour) in
+          try table.translate(stateid, locks: opnum == .OP_LOCK, context)
+        }
       }
     } catch {
       return divert(&call, error)
@@ -491,14 +516,11 @@ final class DataServer: RPCService {
     let waiting = WaitingCall(call)
     let message = mounts.send(
       compound, as: call.request.relayedCredential, by: call.context.caller, on: relay, reason
-    ) { [self] reply in
-      guard var call = waiting.take(hasProgressed: true) else { return }
-      // The peer has the rest of a file that the MDS has just reported to be gone.
-      if reply.hasFoundRemoval, !exchange(&call.hasFoundRemoval, with: true) {
-        return advance(&call)
-      }
+    ) { [self, isReadOnly = compound.isReadOnly] reply in
+      guard let call = waiting.take(hasProgressed: true) else { return }
       sessions.release(call.run)
-      call.connection.reply(to: call.request, reply)
+      guard !isReadOnly else { return call.connection.reply(to: call.request, with: reply) }
+      mounts.store.whenSaved { call.connection.reply(to: call.request, with: reply) }
     }
     // After NFS4ERR_DELAY the client sends a new call, which the MDS would run a second time.
     waiting.limitStalls { [isReadOnly = compound.isReadOnly, ticket = call.run.ticket] in
@@ -511,8 +533,17 @@ final class DataServer: RPCService {
   private func reply(_ call: inout Call) {
     if !call.context.hasLayout, let handle = call.context.handle {
       call.run.meter.exportID = handle.exportID
+      if call.run.status != .NFS4ERR_DELAY { call.relay?.hasAnswered = true }
     }
-    call.connection.reply(to: call.request, .success, results: sessions.close(&call.run))
+    let results = sessions.close(&call.run)
+    if call.context.hasOpened || call.context.hasClosed {
+      mounts.lease.reopener.schedule()
+      mounts.store.whenSaved { [connection = call.connection, request = call.request] in
+        connection.reply(to: request, .success, results: results)
+      }
+    } else {
+      call.connection.reply(to: call.request, .success, results: results)
+    }
     guard call.context.reads.total > 0 else { return }
     counters.took(MonotonicClock.now() - call.began, reads: call.context.reads)
   }

@@ -24,14 +24,13 @@ enum RelayReason: String, CaseIterable, Sendable {
   case changed
   case permissions
   case `private`
-  case locks
-  case notHeld = "not_held"
+  case largeFile = "large_file"
   case openAtMDS = "open_at_mds"
   case notCacheable = "not_cacheable"
   case blockUnavailable = "block_unavailable"
   case timeout
   /// A call of the peer's own, in a client's session.
-  case renewal, reopen
+  case renewal
 
   init(_ fallback: ReadFallback) {
     switch fallback {

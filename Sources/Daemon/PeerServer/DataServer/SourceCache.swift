@@ -2,6 +2,7 @@ import Glibc
 import NFSState
 import NFSv4
 import NIOCore
+import Support
 
 /// A per-event-loop cache of `ReadSource`s, keyed by the raw request bytes. It lets a READ that
 /// resembles an earlier one find its file without decoding and hashing.
@@ -23,18 +24,21 @@ final class SourceCache: @unchecked Sendable {
     let file: BlockFile
     /// See `GrantKey.isPrivileged`.
     let isPrivileged: Bool
+    let address: HostAddress
     /// The fingerprint of a request of `argumentBytes` bytes; see `SessionService.fingerprint`.
     let fingerprint: UInt64
     let argumentBytes: Int
 
     init(
       _ frame: ReadFrame, in record: UnsafeRawBufferPointer, generation: UInt64,
-      source: ReadSource, file: BlockFile, isPrivileged: Bool, fingerprint: UInt64
+      source: ReadSource, file: BlockFile, isPrivileged: Bool, address: HostAddress,
+      fingerprint: UInt64
     ) {
       (sessionid, stateid) = (frame.sequence.sessionid, frame.read.stateid.other)
       names = Array(record[frame.credential]) + Array(record[frame.handle])
       (self.generation, self.source, self.fingerprint) = (generation, source, fingerprint)
       (self.file, self.isPrivileged) = (file, isPrivileged)
+      self.address = address
       argumentBytes = frame.argumentBytes
     }
 

@@ -68,6 +68,7 @@ final class MetadataClient: Sendable {
     var isStopping = false
     /// Whether RECLAIM_COMPLETE has yet to be sent in this session.
     var isReclaiming = false
+    var disconnectedAt = MonotonicClock.now()
     var epoch = LeaderEpoch()
     /// The latest MDS that the peer has reached. Its connection may be closed.
     var leader: LeaderContact?
@@ -101,7 +102,6 @@ final class MetadataClient: Sendable {
   ) {
     self.configuration = configuration
     self.grants = grants
-    directories = DirectoryLease(grants: grants)
     self.group = group
     self.control = control ?? ControlLoop(group.next())
     self.logger = logger
@@ -113,6 +113,7 @@ final class MetadataClient: Sendable {
         credential: configuration.credential, waitingLimit: Self.waitingLimit,
         timeout: Self.requestTimeout),
       now: MonotonicClock.now)
+    directories = DirectoryLease(grants: grants, session: session, loop: self.control.loop)
     session.setDelegate(self)
   }
 
@@ -121,6 +122,12 @@ final class MetadataClient: Sendable {
     state.withLock { $0.registration != nil } && grants.lease.isValid(now: MonotonicClock.now())
   }
   var isDraining: Bool { state.withLock { $0.isDraining } }
+  /// Whether the peer has had no connection to the MDS for longer than a short lease.
+  var isUnreachable: Bool {
+    session.connection == nil
+      && MonotonicClock.now() - state.withLock { $0.disconnectedAt }
+        > .seconds(PROXY_SYNC.shortLeaseSeconds)
+  }
   /// Whether the peer is going to register, but has not done so in this session.
   var isRegistering: Bool {
     configuration.registration != nil
@@ -251,6 +258,7 @@ final class MetadataClient: Sendable {
     guard session.id != nil else { throw ConnectionFailure.sessionLost }
     session.attach(connection)
     defer {
+      state.withLock { $0.disconnectedAt = MonotonicClock.now() }
       session.detach(connection)
       // The host of a replaced leader may never close its connections.
       for relay in state.withLock({ $0.relays.values }) { relay.close() }
@@ -271,8 +279,6 @@ final class MetadataClient: Sendable {
   private func completeReclaim() async throws {
     guard state.withLock({ $0.isReclaiming }) else { return }
     grants.dropRetainedGrants()
-    // Report open files first: after its grace period, the MDS deletes unreported removed files.
-    await directories.announceOpenFiles(in: session)
     try await session.reclaimComplete()
     state.withLock { $0.isReclaiming = false }
   }

@@ -9,14 +9,11 @@ import VFS
 
 /// Follows the MDS's directory log with PROXY_SYNC, which also renews the peer's leases.
 ///
-///     reply ─▶ outdated objects are dropped ─▶ the next request names open files and acknowledges
+///     reply ─▶ outdated objects are dropped ─▶ their opens go to the MDS ─▶ acknowledgement
 ///
 /// The MDS lets a change proceed when every lease holder has acknowledged it. The acknowledgement
 /// does not wait for running calls: they overlap the change, so they may show the state before it.
 final class DirectoryLease: Sendable {
-  /// The longest time between requests while the MDS has not been told of an open file.
-  private static let announcementInterval = Duration.seconds(1)
-
   /// How long the decision to serve a READ also covers similar ones. Leases must last that long.
   static let reuseTime = Duration.milliseconds(100)
   /// How long calls are relayed instead of waiting for a lease, after the MDS has granted none.
@@ -41,9 +38,12 @@ final class DirectoryLease: Sendable {
     var lastSent: Instant?
     /// When the last request whose reply was applied was sent.
     var currentAt: Instant?
+    /// Whether the last request has left some entries unacknowledged.
+    var isWithholding = false
   }
 
   let store = MountStore()
+  let reopener: Reopener
   private let changes = Atomic<UInt64>(0)
   /// Yields after each request has ended and its reply has been applied. It has one consumer.
   let exchanges: AsyncStream<Void>
@@ -53,10 +53,13 @@ final class DirectoryLease: Sendable {
   private let wakeUps: AsyncStream<Void>
   private let wakeUp: AsyncStream<Void>.Continuation
 
-  init(grants: GrantStore) {
+  init(grants: GrantStore, session: ClientSession, loop: any EventLoop) {
     self.grants = grants
     (wakeUps, wakeUp) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
     (exchanges, exchanged) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
+    reopener = Reopener(store: store, session: session, loop: loop) { [state, wakeUp] in
+      if state.withLock({ $0.isWithholding }) { wakeUp.yield() }
+    }
   }
 
   /// Calls `body` with the directory objects, and requests or renews the leases that they need. No
@@ -85,7 +88,7 @@ final class DirectoryLease: Sendable {
   }
 
   /// Records attributes that the MDS is about to report to a client.
-  func record(_ files: [(NfsFh4, FileAttributes)], sentAt: Instant) {
+  func record(_ files: [(NfsFh4, FileAttributes)], for clientid: Clientid4, sentAt: Instant) {
     let now = MonotonicClock.now()
     withCache { cache in
       for (handle, attributes) in files {
@@ -95,6 +98,19 @@ final class DirectoryLease: Sendable {
         if attributes.type == .NF4DIR { cache.recordDirectory(handle, now: now) }
       }
     }
+    store.withTable { table in
+      for (handle, attributes) in files where attributes.change != nil {
+        table.show(attributes.change, of: handle, to: clientid)
+      }
+    }
+    changes.wrappingAdd(1, ordering: .releasing)
+  }
+
+  /// Keeps calls from seeing anything that is older than a lock which the MDS has granted.
+  /// - Parameter point: nil if the MDS has not stated it.
+  func reach(_ point: RelayStatement1.LockPoint?) {
+    let now = MonotonicClock.now()
+    state.withLock { $0.view.follower.require(point.map { ($0.epoch, $0.position) }, now: now) }
     changes.wrappingAdd(1, ordering: .releasing)
   }
 
@@ -161,10 +177,9 @@ final class DirectoryLease: Sendable {
   /// Reads the log if the last request is older than `interval`.
   /// - Returns: whether a request will be sent, which renews the session's lease too.
   func syncIfOlder(than interval: Duration, now: Instant) -> Bool {
-    let limit = unannouncedCount > 0 ? min(interval, Self.announcementInterval) : interval
     let (isDue, isIdle) = state.withLock { state in
       let age = state.lastSent.map { now - $0 } ?? interval
-      return (age >= limit, age < interval * 2)
+      return (age >= interval, age < interval * 2)
     }
     if isDue { requestSync() }
     return isDue && isIdle
@@ -177,39 +192,23 @@ final class DirectoryLease: Sendable {
       state.view.follower.end(&state.view.cache)
     }
     changes.wrappingAdd(1, ordering: .releasing)
-    store.withTable { $0.markAnnounced(nil, at: nil) }
   }
 
   /// Gives the leases back before the peer exits, so that changes need not wait for them to expire.
   func release(in session: ClientSession) async {
-    // The MDS keeps the open files for the next process.
-    if session.connection != nil { await announceOpenFiles(in: session, timeout: .seconds(1)) }
+    setDraining(true)
+    var isSettled: Bool { store.withTable { $0.unsettled.isEmpty } }
+    for _ in 0..<100 where !isSettled && session.connection != nil {
+      _ = store.withTable { $0.withhold { _ in false } }
+      reopener.send()
+      try? await Task.sleep(for: .milliseconds(10))
+    }
+    await withCheckedContinuation { done in store.whenSaved { done.resume() } }
     state.withLock { $0.mode = .released }
     end()
-    guard exports?.isEmpty == false, session.connection != nil else { return }
+    guard isSettled, exports?.isEmpty == false, session.connection != nil else { return }
     let arguments = PROXY_SYNC4args(epoch: 0, position: 0, state: .released)
     _ = try? await session.call(PROXY_SYNC.self, arguments, timeout: .seconds(1))
-  }
-
-  /// Returns a PROXY_SYNC request that reports the open files that are due, and asks for no lease.
-  private func announcement() -> PROXY_SYNC4args {
-    // Read the position first, so that the request has every file that was opened before it.
-    let (log, mode, host) = state.withLock { ($0.view.follower.acknowledged, $0.mode, $0.host) }
-    var request = PROXY_SYNC4args(
-      epoch: log.epoch, position: log.position, state: mode, open: dueFiles())
-    request.host = host
-    return request
-  }
-
-  /// Reports to the MDS the open files that have not yet been reported in this session.
-  func announceOpenFiles(in session: ClientSession, timeout: TimeAmount? = nil) async {
-    for _ in stride(from: 0, to: unannouncedCount, by: PROXY_SYNC.openLimit) {
-      let (request, now) = (announcement(), MonotonicClock.now())
-      guard (try? await session.call(PROXY_SYNC.self, request, timeout: timeout)) != nil else {
-        return
-      }
-      store.withTable { $0.markAnnounced(Set(request.open), at: now) }
-    }
   }
 
   // MARK: Following the log
@@ -254,38 +253,29 @@ final class DirectoryLease: Sendable {
       return state.view.follower.apply(reply, sentAt: sentAt, to: &state.view.cache)
     }
     changes.wrappingAdd(1, ordering: .releasing)
-    guard hasNews else { return dueFiles().count == PROXY_SYNC.openLimit }
-    // The acknowledgement lets the MDS remove files, so first report the open files that would not
-    // fit into the same request.
-    while unannouncedCount > PROXY_SYNC.openLimit {
-      guard await send(in: session) != nil else { return false }
-    }
-    state.withLock { if $0.view.follower.resets == resets { $0.view.follower.acknowledge(reply) } }
-    return true
+    return hasNews
   }
 
   private func send(
     in session: ClientSession
   ) async -> (reply: PROXY_SYNC4resok, sentAt: Instant, resets: Int)? {
     let now = MonotonicClock.now()
-    let resets = state.withLock { state -> Int? in
+    let prepared = state.withLock { state -> (PROXY_SYNC4args, Int)? in
       guard state.mode != .released else { return nil }
+      let (epoch, position) = state.view.follower.acknowledged
+      var request = PROXY_SYNC4args(
+        epoch: epoch, position: position, state: state.mode,
+        leases: Array(state.view.follower.wanted.prefix(PROXY_SYNC.exportLimit)))
+      request.host = state.host
+      request.used = state.view.cache.takeUsed(now: now)
+      request.withheld = store.withTable { $0.withhold(unless: state.view.cache.isCurrent) }
+      state.isWithholding = !request.withheld.isEmpty
       state.lastSent = now
-      return state.view.follower.resets
+      return (request, state.view.follower.resets)
     }
-    guard let resets else { return nil }
-    var request = announcement()
-    request.leases = Array(
-      state.withLock { $0.view.follower.wanted }.prefix(PROXY_SYNC.exportLimit))
-    guard let reply = try? await session.call(PROXY_SYNC.self, request) else { return nil }
-    store.withTable { $0.markAnnounced(Set(request.open), at: now) }
-    return (reply, now, resets)
+    guard let (request, resets) = prepared else { return nil }
+    // This also resumes the reopens after an outage.
+    reopener.send()
+    return (try? await session.call(PROXY_SYNC.self, request)).map { ($0, now, resets) }
   }
-
-  private func dueFiles() -> [NfsFh4] {
-    let limit = MonotonicClock.now() - leaseTime / 2
-    return store.withTable { $0.due(announcedBefore: limit) }
-  }
-
-  private var unannouncedCount: Int { store.withTable { $0.unannouncedCount } }
 }

@@ -6,7 +6,7 @@ import Support
 /// Finds names, attributes and a user's rights in a peer's directory objects, under the leases that
 /// they need. Each method throws what the call must do instead, if it has no result yet.
 struct DirectoryView: Sendable {
-  var cache = DirectoryCache()
+  var cache = DirectoryCache(entryLimit: 128 * MountTable.configuredLimit)
   var follower = DirectoryFollower()
   /// Whether a call has needed a lease that must be requested or renewed now.
   var isSyncDue = false

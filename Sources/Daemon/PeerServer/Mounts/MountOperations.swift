@@ -1,5 +1,4 @@
 import ClusterWire
-import Glibc
 import NFSSessions
 import NFSState
 import NFSv4
@@ -21,40 +20,22 @@ final class MountOperations: Sendable {
     case grant(Stateid4)
   }
 
-  /// The files of an export with the same extension, or the same name if they have none.
-  private struct FileKind: Hashable {
-    let user: RPCPrincipal
-    let export: UInt32
-    let suffix: ArraySlice<UInt8>
-
-    init(_ file: ListedFile, _ user: RPCPrincipal) {
-      (self.user, export) = (user, file.id.export)
-      suffix = file.name[(file.name.lastIndex(of: UInt8(ascii: ".")) ?? 0)...]
-    }
-  }
-
-  /// How long a lock makes the peer relay similar opens. Each time, one file costs the MDS three
-  /// calls more than with plain NFS. A longer time relays more opens that need no lock.
-  private static let lockMemory = Duration.seconds(300)
+  /// How long the READs of a file are relayed after a lock has found that it has a writer.
+  static let writerMemory = Duration.seconds(30)
 
   private let lease: DirectoryLease
   private let store: MountStore
   private let reader: ObjectReader
   /// The files whose READs are relayed until some time, because the cache could not serve them.
   private let unavailable = TableLock(BoundedCache<NfsFh4, Instant>(capacity: 4096))
-  /// Until when each user's opens of a kind of file are relayed; see `recordLock`.
-  private let locked = TableLock(BoundedCache<FileKind, Instant>(capacity: 256))
 
   init(lease: DirectoryLease, reader: ObjectReader) {
     (self.lease, store, self.reader) = (lease, lease.store, reader)
   }
 
-  var unavailableCount: Int { unavailable.withLock { $0.count } + locked.withLock { $0.count } }
+  var unavailableCount: Int { unavailable.withLock { $0.count } }
 
-  func expire(now: Instant) {
-    unavailable.withLock { $0.expire(now: now) }
-    locked.withLock { $0.expire(unusedFor: Self.lockMemory, now: now) }
-  }
+  func expire(now: Instant) { unavailable.withLock { $0.expire(now: now) } }
 
   /// Runs an operation other than PUTFH, READ and READ_PLUS, and encodes its results.
   func perform(
@@ -66,6 +47,7 @@ final class MountOperations: Sendable {
     case .OP_LOOKUP:
       let name = try run.arguments(LOOKUP.self).objname
       let file = try withObjects(context) { view throws(Detour) in try view.lookup(name, context) }
+      show(file, context)
       context.set(file.handle, file: file)
     case .OP_GETATTR:
       let mask = try run.arguments(GETATTR.self).attrRequest
@@ -76,7 +58,7 @@ final class MountOperations: Sendable {
       do throws(Detour) {
         try file(&context).encodeAttributes(mask, to: &encoder)
       } catch {
-        // Opens that only the peer knows are reclaimed and closed without the MDS. The client asks
+        // The peer reclaims and closes its own opens without relaying the call. The client asks
         // for attributes then only to refresh its cache, and copes with getting none.
         guard context.stateid != nil || precedesLocalClose(run, context) else { throw error }
         Fattr4().encode(to: &encoder)
@@ -84,7 +66,7 @@ final class MountOperations: Sendable {
     case .OP_ACCESS:
       let (wanted, file) = (try run.arguments(ACCESS.self).access, try file(&context))
       let supported = wanted.applicable(to: file.type)
-      let granted = try access(to: file, includesWriting: true, context)
+      let granted = try access(to: file, includesWriting: true, &context)
       ACCESS4resok(supported: supported, access: supported.intersection(granted))
         .encode(to: &encoder)
     case .OP_READLINK:
@@ -104,20 +86,28 @@ final class MountOperations: Sendable {
       LISTXATTRS4resok(cookie: arguments.cookie, names: [], eof: true).encode(to: &encoder)
     case .OP_OPEN: try open(run.arguments(OPEN.self), run, &context).encode(to: &encoder)
     case .OP_CLOSE:
-      try close(run.arguments(CLOSE.self).openStateid, isLast: run.isLastOperation, context)
+      try close(run.arguments(CLOSE.self).openStateid, isLast: run.isLastOperation, &context)
       Stateid4.invalid.encode(to: &encoder)
-    case .OP_LOCK, .OP_LOCKU:
-      var decoder = run.decoder
-      if opnum == .OP_LOCK, case .openOwner(let locker) = try? LOCK4args(from: &decoder).locker {
-        recordLock(under: locker.openStateid, context)
+    case .OP_SEEK:
+      let arguments = try run.arguments(SEEK.self)
+      guard let data = try pinnedData(&context) else { throw .relay(.operation) }
+      let (size, isHole) = (UInt64(data.readableBytes), arguments.what == .NFS4_CONTENT_HOLE)
+      guard arguments.offset < size else { throw .fail(.NFS4ERR_NXIO) }
+      encoder.bool(isHole)
+      encoder.uint64(isHole ? size : arguments.offset)
+    case .OP_LOCK, .OP_LOCKU, .OP_LOCKT:
+      // No client can have a file that is gone open for writing, so no lock on it conflicts.
+      guard run.isLastOperation, try pinned(&context)?.open.verdict == .gone else {
+        throw .relay(.operation)
       }
-      // No other node can reach a file that the MDS has lost, so no lock on it conflicts.
-      guard run.isLastOperation, removed(context) != nil else { throw .relay(.operation) }
+      guard opnum != .OP_LOCKT else { return }
       var stateid = Stateid4(seqid: 0, other: .randomOfPeer())
       if opnum == .OP_LOCKU {
         stateid = try run.arguments(LOCKU.self).lockStateid
-      } else if case .lockOwner(let known) = try run.arguments(LOCK.self).locker {
-        stateid = known.lockStateid
+      } else {
+        let lock = try run.arguments(LOCK.self)
+        guard [.READ_LT, .READW_LT].contains(lock.locktype) else { throw .fail(.NFS4ERR_OPENMODE) }
+        if case .lockOwner(let known) = lock.locker { stateid = known.lockStateid }
       }
       stateid.seqid &+= 1
       stateid.encode(to: &encoder)
@@ -130,8 +120,8 @@ final class MountOperations: Sendable {
   private func withObjects<Value>(
     _ context: Call.Context, _ body: (inout DirectoryView) throws(Detour) -> Value
   ) throws(Detour) -> Value {
-    try lease.withObjects(
-      of: context.currentHandle().exportID, for: context.caller, body)
+    guard !context.isInDoubt else { throw .relay(.session) }
+    return try lease.withObjects(of: context.currentHandle().exportID, for: context.caller, body)
   }
 
   /// Returns the directory entry of the current filehandle.
@@ -143,46 +133,48 @@ final class MountOperations: Sendable {
     return file
   }
 
-  /// Like `listedFile`, but also finds an open file that has been removed.
+  /// Returns the attributes for the client: those of a pin if the file is read from that.
   private func file(_ context: inout Call.Context) throws(Detour) -> ListedFile {
-    do throws(Detour) {
-      return try listedFile(&context)
-    } catch {
-      guard let file = removed(context)?.file else { throw error }
-      return file
+    if !context.hasOpened, let (open, pin) = try pinned(&context), open.verdict != .refused {
+      return (open.verdict == .gone ? pin.file.unlinked() : nil) ?? pin.file
     }
+    let file = try listedFile(&context)
+    show(file, context)
+    return file
   }
 
-  /// Returns the current file if the MDS has lost it and the caller may read the peer's copy.
-  private func removed(_ context: Call.Context) -> (file: ListedFile, data: ByteBuffer)? {
-    guard let handle = context.handle, let found = store.withTable({ $0.removed[handle] }) else {
-      return nil
-    }
-    return removedAccess(to: found.file, context).isDisjoint(with: [.READ, .EXECUTE]) ? nil : found
+  private func show(_ file: ListedFile, _ context: Call.Context) {
+    store.withTable { $0.show(file.change, of: file.handle, to: context.requester.clientid) }
   }
 
-  /// Returns the caller's rights to a file about which the MDS can no longer be asked.
-  private func removedAccess(to file: ListedFile, _ context: Call.Context) -> Access4 {
-    let (known, caller) = (file.permissions.value, context.caller)
-    if let verdict = lease.withCache({ $0.verdict(on: known.id, for: caller, now: context.now) }),
-      verdict.admission != .undecided, verdict.access.contains(.READ)
-    {
-      return verdict.access
+  /// Returns the pin of the current file, if the MDS has stated since the call arrived that it admits
+  /// the client but cannot provide the pinned version.
+  private func pinned(_ context: inout Call.Context) throws(Detour) -> (open: MountOpen, pin: Pin)?
+  {
+    let (handle, requester) = (try context.currentHandle(), context.requester)
+    guard let (open, pin) = store.withTable({ $0.pinned(handle, for: requester) }),
+      !open.awaitsReclaim
+    else { return nil }
+    if context.asked.contains(open.key) {
+      return [.overwritten, .gone, .refused].contains(open.verdict) ? (open, pin) : nil
     }
-    if known.access != 0 { return Access4(rawValue: known.access) }
-    let isOpener = store.withTable { table in
-      table.opens.values.contains { $0.key.handle == file.handle && $0.opener == caller.principal }
-    }
-    return isOpener ? .READ : []
+    if open.verdict == nil, (try? listedFile(&context))?.change == pin.file.change { return nil }
+    throw .park(.reopening(open.key))
   }
 
   /// Returns the caller's ACCESS bits for the current file.
-  private func access(to file: ListedFile, includesWriting: Bool = false, _ context: Call.Context)
-    throws(Detour) -> Access4
-  {
+  private func access(
+    to file: ListedFile, includesWriting: Bool = false, _ context: inout Call.Context
+  ) throws(Detour) -> Access4 {
     if let access = context.access { return access }
-    guard file === context.file else { return removedAccess(to: file, context) }
-    return try withObjects(context) { view throws(Detour) in
+    if file !== context.file {
+      guard let (open, pin) = try pinned(&context), open.verdict == .gone else {
+        throw .relay(.changed)
+      }
+      let common = Access4(rawValue: file.permissions.value.access)
+      return open.opener == context.caller ? pin.access : common
+    }
+    return try withObjects(context) { [context] view throws(Detour) in
       try view.rights(to: file, includesWriting: includesWriting, context).access
     }
   }
@@ -206,7 +198,7 @@ final class MountOperations: Sendable {
   private func hasNoExtendedAttributes(_ context: inout Call.Context) throws(Detour) -> Bool {
     let file = try file(&context)
     guard file.flags.contains(.noExtendedAttributes) else { return false }
-    guard try access(to: file, context).contains(.READ) else { throw .relay(.permissions) }
+    guard try access(to: file, &context).contains(.READ) else { throw .relay(.permissions) }
     return true
   }
 
@@ -239,7 +231,7 @@ final class MountOperations: Sendable {
     try withObjects(context) { view throws(Detour) in
       for entry in page where !mask.isSubset(of: ListedFile.lastingAttributes) {
         view.cache.setParent(of: entry)
-        _ = try view.usable(entry, now: context.now)
+        show(try view.usable(entry, now: context.now), context)
       }
     }
     do throws(Nfsstat4) {
@@ -251,8 +243,7 @@ final class MountOperations: Sendable {
 
   // MARK: Opens
 
-  /// Opens a file for reading, provided that it stays readable if it is removed: the peer pins a
-  /// small file, and the MDS holds a large one.
+  /// Opens a small file for reading, and pins it until the MDS has opened it too.
   private func open(
     _ arguments: OPEN4args, _ run: CompoundRun, _ context: inout Call.Context
   ) throws(Detour) -> OPEN4resok {
@@ -279,62 +270,39 @@ final class MountOperations: Sendable {
     case .previous(.OPEN_DELEGATE_NONE):
       guard let stateid = store.withTable({ $0.reclaim(key) }) else { throw .relay(.openAtMDS) }
       (results.stateid, context.stateid) = (stateid, stateid)
+      context.hasOpened = true
       return results
     default: throw .relay(.operation)
     }
     guard file.type == .NF4REG else { throw .relay(.operation) }
+    guard file.size <= PROXY_REOPEN.fileLimitBytes else { throw .relay(.largeFile) }
     let access = try requireData(of: file, includesWriting: true, context)
-    let kind = FileKind(file, context.caller.principal)
-    guard locked.withLock({ $0.isEmpty || $0[kind] ?? context.now <= context.now }) else {
-      throw .relay(.locks)
+    let contents = reader.contents(of: file, loaded: context.loaded?.object)
+    let range = contents.range(offset: 0, count: Int(file.size)).range
+    guard let data = try reader.read(contents.object, range, by: nil, context).slices?.joined()
+    else {
+      throw .relay(.blockUnavailable)
     }
-    let assumption = try assumption(file, context)
+    assert(data.readableBytes == file.size)
     key.handle = file.handle
-    // Record the open under the lock that applies the log, so that the acknowledgement of a later
-    // entry names the file.
+    context.now = MonotonicClock.now()
+    let pin = Pin(file: file, data: data, access: access, since: context.now)
+    // Check again and record the open under the lock that applies the log, so that the peer cannot
+    // acknowledge a later entry without it.
     results.stateid = try withObjects(context) { [context] view throws(Detour) in
-      guard view.cache.isCurrent(file.source) else { throw .relay(.changed) }
-      let opener = context.caller.principal
-      guard let stateid = store.withTable({ $0.open(key, by: opener, assuming: assumption) }) else {
+      let source = try view.directory(file.source.directory, part: file.source.part, context)
+      guard source.name == file.source else { throw .relay(.changed) }
+      show(try view.usable(file, now: context.now), context)
+      guard let stateid = store.withTable({ $0.open(key, by: context.caller, pinning: pin) }) else {
         throw .relay(.openAtMDS)
       }
       return stateid
     }
+    context.hasOpened = true
     reader.recordOpen(of: file)
     context.set(file.handle, file: file)
     (context.stateid, context.access) = (results.stateid, access)
     return results
-  }
-
-  /// Learns from a lock on a file that the peer has opened by itself.
-  ///
-  /// Some libraries lock every file that they read. Without a delegation, each lock is a call to
-  /// the MDS and empties the client's page cache. A relayed OPEN gets the client a delegation.
-  private func recordLock(under stateid: Stateid4, _ context: Call.Context) {
-    let open = store.withTable { $0.open(stateid.other, of: context.requester.clientid) }
-    guard let open, let file = open.assumption?.file else { return }
-    locked.withLock { $0[FileKind(file, open.opener)] = context.now + Self.lockMemory }
-  }
-
-  private func assumption(_ file: ListedFile, _ context: Call.Context) throws(Detour)
-    -> MountOpen.Assumption
-  {
-    var time = timespec()
-    clock_gettime(CLOCK_REALTIME, &time)
-    var assumption = MountOpen.Assumption(
-      file: file, contents: reader.contents(of: file, loaded: context.loaded?.object),
-      openedAt: Nfstime4(seconds: Int64(time.tv_sec), nseconds: UInt32(time.tv_nsec)))
-    let isHeld = file.flags.contains(.held)
-    guard isHeld || file.size <= DirectoryObject.wholeFileBytes else { throw .relay(.notHeld) }
-    // The first block of a held file is needed to tell an append from an overwrite later.
-    let object = assumption.contents.object
-    let range = assumption.contents.range(offset: 0, count: isHeld ? 1 : Int(file.size)).range
-    if isHeld, reader.read(object, range).map(reader.isLocal) == true { return assumption }
-    guard let slices = try reader.read(object, range, by: nil, context).slices else {
-      throw .relay(.blockUnavailable)
-    }
-    if !isHeld { assumption.pinned = slices.joined() }
-    return assumption
   }
 
   /// Whether the peer is sure to answer the operations that follow an OPEN, which cannot be undone.
@@ -355,24 +323,20 @@ final class MountOperations: Sendable {
     }
   }
 
-  private func close(_ sent: Stateid4, isLast: Bool, _ context: Call.Context) throws(Detour) {
+  /// Closes a file. The reply waits for the MDS, unless any change of the file has to wait for the
+  /// peer, which then closes it at the MDS first.
+  private func close(_ sent: Stateid4, isLast: Bool, _ context: inout Call.Context) throws(Detour) {
     guard isLast else { throw .relay(.operation) }
-    let (stateid, handle) = (sent == .current ? context.stateid ?? sent : sent, context.handle)
-    let status = store.withTable { table -> Nfsstat4? in
-      guard let open = table.open(stateid.other, of: context.requester.clientid),
-        open.upstream == nil
-      else { return nil }
-      guard open.key.handle == handle, stateid.seqid <= open.stateid.seqid else {
-        return .NFS4ERR_BAD_STATEID
-      }
-      guard stateid.seqid == 0 || stateid.seqid == open.stateid.seqid else {
-        return .NFS4ERR_OLD_STATEID
-      }
-      table.apply(.openEnded(stateid.other))
-      return .NFS4_OK
+    guard !context.hasClosed else { return }
+    let stateid = sent == .current ? context.stateid ?? sent : sent
+    let listed = try? listedFile(&context)
+    let pending = try store.withTable { [context] table throws(Detour) in
+      try table.close(stateid, listedIn: listed?.source, context)
     }
-    guard let status else { throw .relay(.openAtMDS) }
-    guard status == .NFS4_OK else { throw .fail(status) }
+    context.hasClosed = true
+    if let (key, source) = pending, lease.withCache({ source.map($0.isCurrent) }) != true {
+      throw .park(.reopening(key))
+    }
   }
 
   private func precedesLocalClose(_ run: CompoundRun, _ context: Call.Context) -> Bool {
@@ -380,26 +344,22 @@ final class MountOperations: Sendable {
     guard run.followingCount == 1, (try? decoder.uint32()) == NfsOpnum4.OP_CLOSE.rawValue,
       let other = try? CLOSE4args(from: &decoder).openStateid.other
     else { return false }
-    let open = store.withTable { $0.open(other, of: context.requester.clientid) }
-    return open != nil && open?.upstream == nil
+    return store.withTable { $0.open(other, of: context.requester.clientid) }?.isRelayed == false
   }
 
   // MARK: Reading
 
   /// Relays the READs of a file for a while, so that they do not all wait for the same failure.
-  func relayReads(of handle: NfsFh4) {
-    let end = MonotonicClock.now() + DirectoryCache.retryInterval
-    unavailable.withLock { $0[handle.detached()] = end }
+  func relayReads(of handle: NfsFh4, for time: Duration = DirectoryCache.retryInterval) {
+    let end = MonotonicClock.now() + time
+    unavailable.withLock { $0[handle.detached()] = max(end, $0[handle] ?? end) }
   }
 
-  /// Serves a READ of an open file that has been removed; nil for any other file.
-  func readRemoved(_ arguments: READ4args, _ context: Call.Context) -> READ4resok? {
-    guard let data = removed(context)?.data else { return nil }
-    let start = Int(min(arguments.offset, UInt64(data.readableBytes)))
-    let count = min(Int(arguments.count), data.readableBytes - start)
-    return data.getSlice(at: data.readerIndex + start, length: count).map {
-      READ4resok(eof: start + count == data.readableBytes, data: [$0])
-    }
+  /// Returns the current file's contents if the caller must read them from a pin, and may.
+  func pinnedData(_ context: inout Call.Context) throws(Detour) -> ByteBuffer? {
+    guard let (open, pin) = try pinned(&context) else { return nil }
+    let isPublic = open.verdict == .gone && pin.file.permissions.value.isPublic
+    return isPublic || open.opener == context.caller ? pin.data : nil
   }
 
   /// Decides what allows the caller to read the current file with a stateid.
@@ -408,7 +368,6 @@ final class MountOperations: Sendable {
       try context.currentHandle(), context.requester.clientid, context.now
     )
     let open = store.withTable { $0.open(stateid.other, of: clientid) }
-    guard open?.isMixed != true else { throw .fail(.NFS4ERR_STALE) }
     guard open?.key.handle ?? handle == handle else { throw .fail(.NFS4ERR_BAD_STATEID) }
     guard unavailable.withLock({ $0[handle] ?? now <= now }) else {
       throw .relay(.blockUnavailable)
@@ -421,19 +380,20 @@ final class MountOperations: Sendable {
       guard file.type == .NF4REG else { throw .relay(.operation) }
       // Each READ is checked, because another user of the node reads with the opener's stateid.
       _ = try requireData(of: file, context)
-      let assumed = open?.assumption
-      guard assumed?.file.change ?? file.change == file.change else { throw .relay(.changed) }
       return .directory(
         ReadSource(
-          contents: assumed.flatMap { $0.file === file ? $0.contents : nil }
-            ?? reader.contents(of: file, loaded: context.loaded?.object),
-          reader: file.size > DirectoryObject.wholeFileBytes ? clientid : nil,
+          contents: reader.contents(of: file, loaded: context.loaded?.object),
+          reader: file.size > PROXY_REOPEN.fileLimitBytes ? clientid : nil,
           expires: now + DirectoryLease.reuseTime))
     } catch .relay(let reason)
-      where stateid != .anonymous && ![.draining, .notCacheable, .private].contains(reason)
+      where stateid != .anonymous
+      && ![.session, .draining, .notCacheable, .private].contains(reason)
     {
       // The MDS decides. It lets the opener continue whatever the permissions are now.
-      return .grant(try store.translate(stateid, of: clientid))
+      return .grant(
+        try store.withTable { [context] table throws(Detour) in
+          try table.translate(stateid, context)
+        })
     }
   }
 

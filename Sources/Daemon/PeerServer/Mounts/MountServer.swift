@@ -40,7 +40,14 @@ final class MountServer: Sendable {
     var expected = BoundedCache<[UInt8], Bool>(capacity: 1024)
     /// When each client of `store` was last seen to be alive.
     var seen: [Clientid4: Instant] = [:]
+    /// The connections from ordinary ports that are exempt from the listener's memory budget.
+    var exempt: Set<ConnectionID> = []
   }
+
+  /// The maximum size of `State.exempt`, which is the highest `nconnect`.
+  private static let exemptLimit = 16
+  /// The number of opens beyond which the peer keeps none for clients whose lease has ended.
+  private static let courtesyLimit = 1 << 20
 
   let member: MemberID
   let sessions: SessionService
@@ -72,8 +79,7 @@ final class MountServer: Sendable {
       "relayed a mount's call to the MDS; the troubleshooting guide has the reasons", logger: logger
     )
     let folder = getenv("RUNTIME_DIRECTORY").map { String(cString: $0) } ?? directory
-    store.restore(
-      from: "\(folder)/mounts-\(String(member.rawValue, radix: 16))", problems: problems)
+    store.restore("mounts-\(String(member.rawValue, radix: 16))", in: folder, problems: problems)
     for client in store.withTable({ $0.clients.values }) { accept(client) }
   }
 
@@ -165,25 +171,41 @@ final class MountServer: Sendable {
     store.withTable { $0.endSession(id, of: session.clientid) }
   }
 
-  func endClient(_ clientid: Clientid4) {
+  func endSessions(of clientid: Clientid4) {
     for session in store.withTable({ $0.clients[clientid]?.sessions }) ?? [] {
       endSession(session.id)
     }
-    store.withTable { if $0.clients[clientid] != nil { $0.apply(.clientEnded(clientid)) } }
+  }
+
+  func endClient(_ clientid: Clientid4) {
+    endSessions(of: clientid)
+    store.withTable { if $0.clients[clientid] != nil { $0.apply(.client(clientid, nil)) } }
   }
 
   func session(_ id: Sessionid4) -> MountSession? { state.withLock { $0.sessions[id] } }
 
   /// Returns the session of a call, and makes the call's relay the one for its renewals.
   func session(_ id: Sessionid4, on relay: Relay) -> MountSession? {
-    if relay.session?.id != id {
-      relay.session = session(id)
-      // The listener's memory budget would stop reading after some 30 stalled calls, and so block
-      // the cached reads behind them. The session's slots bound the memory instead.
-      relay.connection.setCallsInFlight(RPCConnectionLimits().callsInFlight)
-    }
+    if relay.session?.id != id { relay.session = session(id) }
     relay.session?.setRelay(relay)
+    if !relay.isExempt, relay.session?.isAdmitted == true { exempt(relay) }
     return relay.session
+  }
+
+  /// Lets a session's slots bound a connection's memory. The listener's budget would stop reading
+  /// after some 30 stalled calls, and so block the cached reads behind them.
+  private func exempt(_ relay: Relay) {
+    let connection = relay.connection
+    relay.isExempt =
+      connection.identity.hasReservedPort
+      || state.withLock { $0.exempt.count < Self.exemptLimit && $0.exempt.insert(connection.id).0 }
+    if relay.isExempt { connection.setCallsInFlight(RPCConnectionLimits().callsInFlight) }
+  }
+
+  /// Ends a relay, because the client's connection has closed.
+  func close(_ relay: Relay) {
+    _ = state.withLock { $0.exempt.remove(relay.connection.id) }
+    relay.close()
   }
 
   /// Whether any client has a session. Linux destroys it at the last unmount.
@@ -207,35 +229,51 @@ final class MountServer: Sendable {
   @discardableResult
   func send(
     _ compound: RelayedCompound, as credential: OpaqueAuth, by caller: Caller, on relay: Relay,
-    _ reason: RelayReason, completion: @escaping @Sendable (RelayedReply) -> Void
+    _ reason: RelayReason,
+    completion: @escaping @Sendable (Result<[ByteBuffer], RPCCallError>) -> Void
   ) -> UInt64 {
-    let isRoutine = [.session, .operation, .firstUse, .renewal, .locks].contains(reason)
+    let isRoutine = [.session, .operation, .firstUse, .renewal, .largeFile, .openAtMDS].contains(
+      reason)
     relayed.record(reason, level: isRoutine ? .debug : .info)
     let epoch = lease.withCache { $0.epoch }
-    return relay.send(compound.arguments, as: credential) { result, sentAt in
-      guard case .success(let reply) = result else { return completion(RelayedReply(result)) }
-      var recorder = ReplyRecorder(
-        reply, to: compound, by: caller, epoch: epoch, sentAt: sentAt, mounts: self)
-      completion(recorder.run())
+    return relay.send(compound.arguments, as: credential) { [self] result in
+      let reply = result.map { response in
+        if case let export = response.statement.admitted, export != 0 {
+          lease.withCache { $0.admit(caller, to: export, epoch: epoch) }
+        }
+        var recorder = ReplyRecorder(response, to: compound, by: caller, self)
+        return recorder.run()
+      }
+      completion(reply)
     }
   }
 
-  /// Tells the MDS of an open that a call needs there.
-  /// - Parameter completion: called on any thread, with NFS4_OK if the call can continue.
-  func reopen(
-    _ stateid: StateidOther, for call: Call, completion: @escaping @Sendable (Nfsstat4) -> Void
-  ) {
-    guard let session = call.context.requester.mount, let relay = call.relay else {
-      return completion(.NFS4ERR_BAD_STATEID)
+  /// Renews a client's lease at the MDS.
+  private func renew(_ session: MountSession, _ arguments: SEQUENCE4args, on relay: Relay) {
+    var builder = CompoundBuilder(minorversion: session.minorversion)
+    builder.append(SEQUENCE.self, arguments)
+    guard relay.connection.channel.isActive, let compound = RelayedCompound(builder.finish()) else {
+      return session.endRenewal(isBehind: false)
     }
-    session.withPeerSlot {
-      do throws(Nfsstat4) {
-        try await PeerSlot(mounts: self, session: session, relay: relay).reopen(stateid)
-        completion(.NFS4_OK)
-      } catch {
-        completion(error)
+    relay.connection.eventLoop.execute { [self] in
+      send(compound, as: .none, by: .server(for: .unknown), on: relay, .renewal) {
+        let status = try? CompoundResults($0.get().joined()).status
+        session.endRenewal(isBehind: status == .NFS4ERR_SEQ_MISORDERED)
       }
     }
+  }
+
+  /// Gets the MDS's statement on an open that a call needs.
+  /// - Parameter completion: called on any thread.
+  func reopen(
+    _ key: MountOpen.Key, for ticket: SlotTicket, completion: @escaping @Sendable () -> Void
+  ) {
+    assert(key.clientid == ticket.clientid)
+    let waiter = Reopener.Waiter(key: key) { [self] hasClientEnded in
+      if hasClientEnded { endSessions(of: key.clientid) }
+      completion()
+    }
+    lease.reopener.ask(waiter, in: .init(session: ticket.sessionid, number: ticket.slotid))
   }
 
   // MARK: Directory objects
@@ -246,9 +284,10 @@ final class MountServer: Sendable {
   func ask(_ question: ADMIT1args, for call: Call, completion: @escaping @Sendable (Bool) -> Void) {
     guard let relay = call.relay, relay.isConnected else { return completion(false) }
     let (caller, epoch) = (call.context.caller, lease.withCache { $0.epoch })
-    _ = relay.send([question.xdr], to: .ADMIT, as: call.request.cred) { [lease] result, sentAt in
-      guard let verdict = try? ADMIT1res(xdr: result.get()) else { return completion(false) }
-      let now = MonotonicClock.now()
+    _ = relay.send([question.xdr], to: .ADMIT, as: call.request.cred) { [lease] result in
+      guard let response = try? result.get(), let verdict = try? ADMIT1res(xdr: response.results)
+      else { return completion(false) }
+      let (sentAt, now) = (response.sentAt, MonotonicClock.now())
       lease.withCache {
         $0.record(verdict, to: question, for: caller, epoch: epoch, sentAt: sentAt, now: now)
       }
@@ -300,7 +339,7 @@ final class MountServer: Sendable {
   func expire(now: Instant) {
     sessions.expire()
     operations.expire(now: now)
-    store.maintain()
+    store.maintain(now: now)
     var seen = state.withLock { state in
       state.exchanged.expire(unusedFor: .seconds(300), now: now)
       state.expected.expire(unusedFor: .seconds(300), now: now)
@@ -310,16 +349,25 @@ final class MountServer: Sendable {
       let lastCall = sessions.withTable { $0.client(session.clientid)?.renewed } ?? .zero
       seen[session.clientid] =
         session.isWaiting ? now : max(lastCall, seen[session.clientid] ?? now)
-      guard let relay = session.beginRenewal(lastCall: lastCall, now: now) else { continue }
-      session.withPeerSlot {
-        await PeerSlot(mounts: self, session: session, relay: relay).renew()
-        session.endRenewal()
+      if let (relay, arguments) = session.beginRenewal(lastCall: lastCall, now: now) {
+        renew(session, arguments, on: relay)
       }
     }
-    // The MDS has dropped such a client by now, unless it is away and the client waits for it.
+    // The lease of such a client has ended by now, unless the MDS is away and the client waits for it.
     let isAway = client.session.connection == nil
     let limit = now - max(.seconds(60), lease.leaseTime * 2)
-    for (clientid, time) in seen where time < limit && !isAway { endClient(clientid) }
+    for (clientid, time) in seen where time < limit && !isAway {
+      // The MDS keeps its opens and locks until another client wants them.
+      let isKept = store.withTable { table in
+        table.opens.count < Self.courtesyLimit
+          && table.opens.keys.contains { $0.clientid == clientid }
+      }
+      guard isKept, limit - time < .seconds(86_400) else {
+        endClient(clientid)
+        continue
+      }
+      endSessions(of: clientid)
+    }
     let known = store.withTable { $0.clients }
     state.withLock { state in
       state.seen.merge(isAway ? seen.mapValues { _ in now } : seen, uniquingKeysWith: max)
@@ -329,9 +377,11 @@ final class MountServer: Sendable {
 
   var tableSizes: [TableSize] {
     let (clients, opens) = store.withTable { ($0.clients.count, $0.opens.count) }
+    let (pins, unsettled) = store.withTable { ($0.pinCount, $0.unsettled.count) }
     let pending = state.withLock { $0.exchanged.count + $0.expected.count }
     return lease.withCache { $0.tableSizes } + [
       TableSize("mount_clients", clients + pending), TableSize("mount_open_files", opens),
+      TableSize("mount_pins", pins), TableSize("mount_unsettled", unsettled),
       TableSize("mount_addresses", gate.count),
       TableSize("mount_unavailable_files", operations.unavailableCount),
       TableSize("mount_relayed_exports", counters.relayed.withLock { $0.count }),

@@ -20,14 +20,13 @@ final class MountSession: Sendable {
     var progressedAt = Instant.zero
     /// The sequence ID of the peer's slot. An earlier process may have left it at any value.
     var sequenceid = UInt32.random(in: 0...(.max))
-    /// The last task that uses the peer's slot.
-    var lastTask: Task<Void, Never>?
+    var isAdmitted = false
   }
 
   let id: Sessionid4
   let clientid: Clientid4
   let minorversion: UInt32
-  /// The slot for the peer's own calls, which follows those of the client.
+  /// The slot in which the peer renews the client's lease. It follows those of the client.
   let peerSlot: UInt32
   private let state = TableLock(State())
 
@@ -45,8 +44,9 @@ final class MountSession: Sendable {
   }
 
   /// Records that a request has renewed the client's lease at the MDS.
-  func confirm(sentAt: Instant, lease: Duration, flags: Seq4Status) {
+  func confirm(sentAt: Instant, lease: Duration, flags: Seq4Status, isAdmitted: Bool) {
     state.withLock { state in
+      if isAdmitted { state.isAdmitted = true }
       state.validUntil = max(state.validUntil, sentAt + lease * (1 - LeaseClock.margin))
       state.renewAt = max(state.renewAt, sentAt + lease / 3)
       // A client that has asked for no backchannel always gets CB_PATH_DOWN.
@@ -54,21 +54,38 @@ final class MountSession: Sendable {
     }
   }
 
+  /// Makes the peer relay all calls until the next `confirm`.
+  func doubt() { state.withLock { $0.hasNews = true } }
+
+  /// Whether an export has admitted a call in this session.
+  var isAdmitted: Bool { state.withLock { $0.isAdmitted } }
+
   /// Starts a renewal if one is due, or if the MDS may have restarted.
   /// - Parameter lastCall: when the client last called the peer.
-  /// - Returns: the relay to send it on. `endRenewal` must follow.
-  func beginRenewal(lastCall: Instant, now: Instant) -> Relay? {
+  /// - Returns: the relay to send it on, and its arguments. `endRenewal` must follow.
+  func beginRenewal(lastCall: Instant, now: Instant) -> (Relay, SEQUENCE4args)? {
     state.withLock { state in
       // Renew only a client that is alive, so that a dead one loses its locks in time.
       guard !state.isRenewing, now - lastCall < .seconds(Int64(PROXY_SYNC.shortLeaseSeconds)),
         let relay = state.relay, now >= state.renewAt || !relay.isConnected
       else { return nil }
       state.isRenewing = true
-      return relay
+      state.sequenceid &+= 1
+      let arguments = SEQUENCE4args(
+        sessionid: id, sequenceid: state.sequenceid, slotid: peerSlot, highestSlotid: peerSlot,
+        cachethis: false)
+      return (relay, arguments)
     }
   }
 
-  func endRenewal() { state.withLock { $0.isRenewing = false } }
+  /// - Parameter isBehind: whether the MDS has refused the sequence ID as too old.
+  func endRenewal(isBehind: Bool) {
+    state.withLock { state in
+      state.isRenewing = false
+      if isBehind { state.sequenceid &+= 1 << 31 }
+    }
+  }
+
   func setRelay(_ relay: Relay) { state.withLock { $0.relay = relay } }
 
   var hasEnded: Bool { state.withLock { $0.hasEnded } }
@@ -102,29 +119,5 @@ final class MountSession: Sendable {
   /// Linux sleeps for 15 s before it repeats a READ that got NFS4ERR_DELAY.
   func isStalled(now: Instant) -> Bool {
     state.withLock { $0.waitingCount > waitingLimit && now - $0.progressedAt >= Self.stallTime }
-  }
-
-  // MARK: The peer's slot
-
-  /// Runs `body` after all earlier users of the peer's slot.
-  func withPeerSlot(_ body: @escaping @Sendable () async -> Void) {
-    state.withLock { state in
-      state.lastTask = Task { [previous = state.lastTask] in
-        await previous?.value
-        await body()
-      }
-    }
-  }
-
-  /// Returns the arguments of the next SEQUENCE on the peer's slot.
-  /// - Parameter isBehind: whether the MDS has refused the last sequence ID as too old.
-  func nextSequence(isBehind: Bool) -> SEQUENCE4args {
-    let sequenceid = state.withLock { state in
-      state.sequenceid &+= isBehind ? 1 << 31 : 1
-      return state.sequenceid
-    }
-    return SEQUENCE4args(
-      sessionid: id, sequenceid: sequenceid, slotid: peerSlot, highestSlotid: peerSlot,
-      cachethis: false)
   }
 }

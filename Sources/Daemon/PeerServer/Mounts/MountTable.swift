@@ -1,3 +1,5 @@
+import ClusterWire
+import Glibc
 import NFSState
 import NFSv4
 import NIOCore
@@ -25,105 +27,136 @@ struct MountClient: Sendable, Equatable {
 /// One open-owner's open of a file.
 ///
 /// A client expects one stateid for it, whose seqid rises by one with each OPEN, whether the peer
-/// or the MDS answers. The first of them to answer issues that stateid. If the MDS opens the file
-/// later, the peer translates.
+/// or the MDS answers. The first of them to answer issues that stateid, and the peer translates.
 struct MountOpen: Sendable {
-  struct Key: Hashable, Sendable {
-    var clientid: Clientid4
-    var owner: [UInt8]
-    var handle: NfsFh4
-  }
-
-  /// The same open at the MDS.
-  struct Upstream: Sendable, Equatable {
-    var other: StateidOther
-    /// The client's seqid minus the MDS's.
-    var seqidOffset: UInt32
-  }
-
-  /// The version of the file that the peer has opened without asking the MDS.
-  struct Assumption: Sendable {
-    let file: ListedFile
-    let contents: FileContents
-    /// The time of day of the OPEN.
-    let openedAt: Nfstime4
-    /// The whole file, unless the MDS holds it.
-    var pinned: ByteBuffer?
-  }
+  typealias Key = PROXY_REOPEN4args.Key
 
   var key: Key
   /// The stateid as the client knows it.
   var stateid: Stateid4
-  var opener: RPCPrincipal
-  var upstream: Upstream?
-  /// Whether the peer has granted read access that the MDS does not know of.
-  var isLocal: Bool
+  var opener: Caller
+  /// The stateid at the MDS.
+  var upstream: StateidOther?
+  /// The number of OPENs that the peer has answered, which is the client's seqid minus the MDS's.
+  var localCount: UInt32 = 0
   /// Whether the open belongs to the client's previous client ID and may be reclaimed.
   var awaitsReclaim = false
+  var mayHaveLocks = false
+  /// Whether the client has seen a version other than the pinned one, or has locked the file.
+  var isOutdated = false
+  /// The MDS's latest statement since the last OPEN, and the change attribute that came with it.
+  var verdict: PROXY_REOPEN4resok.Verdict?
+  var statedChange: Changeid4 = 0
 
-  // The other fields do not outlive the process.
+  /// Whether the MDS has answered an OPEN. It then answers all further ones, and the CLOSE.
+  var isRelayed: Bool { stateid.seqid != localCount }
+}
 
-  /// Nil once the MDS has confirmed that the client's data belongs to the current version.
-  var assumption: Assumption?
-  /// Whether the file had been overwritten before it was opened. The client has part of the old
-  /// version, so it must not get the rest from the new one.
-  var isMixed = false
-  var announcedAt: Instant?
+/// The whole version of a file that the peer has opened without asking the MDS.
+struct Pin: Sendable {
+  /// How long it can stand in for an overwritten file. This is Linux's `acregmax`, for which a
+  /// client may use its own cache in the same way. A shorter time mixes versions for slower readers.
+  static let overwrittenLifetime = Duration.seconds(60)
+
+  let file: ListedFile
+  let data: ByteBuffer
+  /// The opener's rights.
+  let access: Access4
+  let since: Instant
 }
 
 /// The clients of a peer's mounts and their opens. It does no I/O: ``MountStore`` saves `changes`.
+///
+///     OPEN at the peer ─▶ pinned and unsettled ─▶ PROXY_REOPEN ─┬─▶ an open at the MDS
+///                                                               └─▶ pinned; each use asks again
+///
+/// It has these invariants:
+/// - Every open that a client has at the MDS is listed, so that no open gets a second stateid.
+/// - Every pin belongs to an open, and every open to a client.
+/// - An open is pinned until the MDS has made a statement on it or has answered an OPEN for it.
 struct MountTable: Sendable {
-  /// A change that has to outlive the process.
+  typealias Key = MountOpen.Key
+
+  /// A change that has to outlive the process. Nil removes a value.
   enum Change: Sendable {
-    case client(MountClient)
-    case clientEnded(Clientid4)
-    case open(MountOpen)
-    case openEnded(StateidOther)
+    case client(Clientid4, MountClient?)
+    case open(Key, MountOpen?)
+    case pin(Key, Pin?)
+    case unsettled(Key, Unsettled?)
   }
 
-  /// The maximum number of opens. Further ones are relayed and not recorded.
-  static let openLimit = 65_536
-  /// The maximum total size of pinned files, in bytes. Further opens of small files are relayed.
+  /// An OPEN or a CLOSE that the peer has answered, and that the MDS has not confirmed.
+  struct Unsettled: Sendable {
+    /// The directory object whose end the peer must not acknowledge until then.
+    var source: ObjectName?
+    var dueAt = Instant.zero
+    /// Whether the MDS may have the file open.
+    var wasSent = true
+  }
+
+  /// How long the MDS is not told of an open. A longer time lets more files be closed before that,
+  /// and leaves more of them to their pins after a change on the server.
+  static let reopenDelay = Duration.seconds(1)
+  /// How long a CLOSE waits for others that can share its request.
+  static let closeDelay = Duration.milliseconds(250)
+  /// The maximum total size of pinned files, in bytes. Further opens are relayed.
   static let pinLimitBytes = 64 << 20
 
+  /// The maximum number of pins, and of unsettled calls. Further calls wait for the MDS. Tests lower
+  /// it with the variable P2PNFS_MOUNT_TABLE_LIMIT, which also shrinks the directory cache.
+  static var configuredLimit: Int {
+    let wanted = getenv("P2PNFS_MOUNT_TABLE_LIMIT").flatMap { Int(String(cString: $0)) }
+    return max(1, min(wanted ?? .max, PROXY_SYNC.keyLimit / 2))
+  }
+
+  let limit = configuredLimit
   private(set) var clients: [Clientid4: MountClient] = [:]
-  private(set) var opens: [StateidOther: MountOpen] = [:]
-  private var stateids: [MountOpen.Key: StateidOther] = [:]
-  /// The open files that no longer exist at the MDS, with their contents.
-  private(set) var removed: [NfsFh4: (file: ListedFile, data: ByteBuffer)] = [:]
+  private(set) var opens: [Key: MountOpen] = [:]
+  private var keys: [StateidOther: Key] = [:]
+  private var pins: [NfsFh4: [Key: Pin]] = [:]
+  private(set) var pinCount = 0
   private var pinnedBytes = 0
+  private(set) var unsettled: [Key: Unsettled] = [:]
   private var lastStateid = StateidOther.randomOfPeer()
   /// The changes that have not been saved yet.
   var changes: [Change] = []
 
   /// The changes that recreate the table.
-  var snapshot: [Change] { clients.values.map(Change.client) + opens.values.map(Change.open) }
+  var snapshot: [Change] {
+    let parts: [[Change]] = [
+      clients.map { .client($0, $1) }, opens.map { .open($0, $1) },
+      pins.values.joined().map { .pin($0, $1) }, unsettled.map { .unsettled($0, $1) },
+    ]
+    return Array(parts.joined())
+  }
 
   mutating func apply(_ change: Change) {
-    changes.append(change)
     switch change {
-    case .client(let client): clients[client.clientid] = client
-    case .clientEnded(let clientid):
-      clients[clientid] = nil
-      removeOpens { $0.key.clientid == clientid }
-    case .open(let open):
-      let previous = opens.updateValue(open, forKey: open.stateid.other)
-      if previous == nil { stateids[open.key] = open.stateid.other }
-      pinnedBytes += open.pinnedBytes - (previous?.pinnedBytes ?? 0)
-    case .openEnded(let other):
-      guard let open = opens.removeValue(forKey: other) else { return }
-      stateids[open.key] = nil
-      pinnedBytes -= open.pinnedBytes
-      let handle = open.key.handle
-      if removed[handle] != nil, !opens.values.contains(where: { $0.key.handle == handle }) {
-        removed[handle] = nil
-      }
+    case .client(let clientid, let client):
+      clients[clientid] = client
+      guard client == nil else { break }
+      for key in opens.keys where key.clientid == clientid { apply(.open(key, nil)) }
+      unsettled = unsettled.filter { $0.key.clientid != clientid }
+    case .open(let key, let open):
+      assert(open == nil || open?.key == key && clients[key.clientid] != nil)
+      if let previous = exchange(&opens[key], with: open) { keys[previous.stateid.other] = nil }
+      if let open { keys[open.stateid.other] = key } else { apply(.pin(key, nil)) }
+    case .pin(let key, let pin):
+      assert(pin == nil || opens[key] != nil)
+      let previous = self.pin(key)
+      guard pin != nil || previous != nil else { return }
+      pins[key.handle, default: [:]][key] = pin
+      if pins[key.handle]?.isEmpty == true { pins[key.handle] = nil }
+      pinCount += (pin == nil ? 0 : 1) - (previous == nil ? 0 : 1)
+      pinnedBytes += (pin?.data.readableBytes ?? 0) - (previous?.data.readableBytes ?? 0)
+      assert((0...Self.pinLimitBytes).contains(pinnedBytes))
+    case .unsettled(let key, let value):
+      guard exchange(&unsettled[key], with: value) != nil || value != nil else { return }
     }
+    changes.append(change)
   }
 
-  private mutating func removeOpens(where isEnded: (MountOpen) -> Bool) {
-    for open in opens.values.filter(isEnded) { apply(.openEnded(open.stateid.other)) }
-  }
+  private mutating func save(_ open: MountOpen) { apply(.open(open.key, open)) }
 
   // MARK: Clients
 
@@ -133,19 +166,22 @@ struct MountTable: Sendable {
   mutating func add(_ session: MountClient.Session, of client: MountClient) -> [Sessionid4] {
     var current = clients[client.clientid] ?? client
     if !current.sessions.contains(session) { current.sessions.append(session) }
-    apply(.client(current))
+    apply(.client(current.clientid, current))
+    // A restarted MDS can give the kernel's owner to an ordinary user who asks first.
     let replaced = clients.values.filter {
       $0.owner.ownerid == current.owner.ownerid && $0.clientid != current.clientid
+        && (current.caller.isPrivileged || !$0.caller.isPrivileged)
     }
     for previous in replaced {
       // The same verifier means that the MDS has lost the client's state, and not the client.
       let kept = opens.values.filter { $0.key.clientid == previous.clientid && $0.upstream == nil }
-      let gone = removed
-      apply(.clientEnded(previous.clientid))
-      for var open in kept where previous.owner == current.owner {
-        (open.key.clientid, open.awaitsReclaim) = (current.clientid, true)
-        apply(.open(open))
-        removed[open.key.handle] = gone[open.key.handle]
+        .map { ($0, pin($0.key)) }
+      apply(.client(previous.clientid, nil))
+      for case (var open, let pin?) in kept where previous.owner == current.owner {
+        open.key.clientid = current.clientid
+        open.awaitsReclaim = true
+        save(open)
+        apply(.pin(open.key, pin))
       }
     }
     return replaced.flatMap(\.sessions).map(\.id)
@@ -154,52 +190,81 @@ struct MountTable: Sendable {
   mutating func endSession(_ id: Sessionid4, of clientid: Clientid4) {
     guard var client = clients[clientid] else { return }
     client.sessions.removeAll { $0.id == id }
-    apply(.client(client))
+    apply(.client(clientid, client))
   }
 
   /// Forgets the opens that a client has not reclaimed.
   mutating func endReclaim(of clientid: Clientid4) {
-    removeOpens { $0.key.clientid == clientid && $0.awaitsReclaim }
+    for (key, open) in opens where key.clientid == clientid && open.awaitsReclaim {
+      apply(.open(key, nil))
+    }
   }
 
-  // MARK: Opens that the peer answers
+  // MARK: Calls that the peer answers
 
   /// Returns an open of a client; nil if the stateid is of another kind or not valid.
   func open(_ other: StateidOther, of clientid: Clientid4) -> MountOpen? {
-    opens[other].flatMap { $0.key.clientid == clientid && !$0.awaitsReclaim ? $0 : nil }
+    keys[other].flatMap { opens[$0] }
+      .flatMap { $0.key.clientid == clientid && !$0.awaitsReclaim ? $0 : nil }
   }
 
   /// Opens a file for reading.
-  /// - Returns: nil if the MDS must do it, because it has this open too or a limit is reached.
-  mutating func open(
-    _ key: MountOpen.Key, by opener: RPCPrincipal, assuming assumption: MountOpen.Assumption
-  ) -> Stateid4? {
-    var known = stateids[key].flatMap { opens[$0] }
-    if let unclaimed = known, unclaimed.awaitsReclaim {
-      apply(.openEnded(unclaimed.stateid.other))
-      known = nil
-    }
-    guard known?.upstream == nil, known != nil || opens.count < Self.openLimit,
-      pinnedBytes + (assumption.pinned?.readableBytes ?? 0) <= Self.pinLimitBytes
+  /// - Returns: nil if the MDS must do it.
+  mutating func open(_ key: Key, by opener: Caller, pinning pin: Pin) -> Stateid4? {
+    var open = opens[key] ?? MountOpen(key: key, stateid: newStateid(), opener: opener)
+    guard clients[key.clientid] != nil, !open.isRelayed, !open.awaitsReclaim, open.opener == opener,
+      open.verdict ?? .done == .done, open.localCount < Int32.max
     else { return nil }
-    var open = known ?? MountOpen(key: key, stateid: newStateid(), opener: opener, isLocal: true)
-    open.stateid.seqid = open.stateid.seqid % .max + 1
-    open.assumption = assumption
-    apply(.open(open))
+    let known = self.pin(key)
+    let hasCapacity =
+      max(pinCount, unsettled.count) < limit
+      && pinnedBytes + pin.data.readableBytes <= Self.pinLimitBytes
+    guard known.map({ $0.file.change == pin.file.change }) ?? hasCapacity else { return nil }
+    open.localCount += 1
+    open.stateid.seqid += 1
+    open.verdict = nil
+    if known == nil { open.isOutdated = false }
+    save(open)
+    guard known == nil else { return open.stateid }
+    apply(.pin(key, pin))
+    let pending = Unsettled(
+      source: pin.file.source, dueAt: pin.since + Self.reopenDelay, wasSent: unsettled[key] != nil)
+    apply(.unsettled(key, pending))
     return open.stateid
   }
 
-  /// Restores an open that the client had at this peer under its previous client ID.
-  mutating func reclaim(_ key: MountOpen.Key) -> Stateid4? {
-    guard var open = stateids[key].flatMap({ opens[$0] }), open.upstream == nil else { return nil }
-    if open.awaitsReclaim {
-      let gone = removed[key.handle]
-      apply(.openEnded(open.stateid.other))
-      (open.stateid, open.awaitsReclaim, removed[key.handle]) = (newStateid(), false, gone)
-    }
-    open.stateid.seqid += 1
-    apply(.open(open))
+  /// Restores an open that the MDS never had, and so cannot let the client reclaim.
+  mutating func reclaim(_ key: Key) -> Stateid4? {
+    guard var open = opens[key], open.awaitsReclaim else { return nil }
+    open.stateid = Stateid4(seqid: 1, other: newStateid().other)
+    open.localCount = 1
+    open.awaitsReclaim = false
+    save(open)
+    apply(.unsettled(key, Unsettled(source: pin(key)?.file.source)))
     return open.stateid
+  }
+
+  /// Closes a file whose OPENs the peer has answered.
+  /// - Parameter source: the current directory object that lists the file, if there is one.
+  /// - Returns: what the MDS has yet to confirm. Without a source, the reply must wait for that.
+  mutating func close(_ stateid: Stateid4, listedIn source: ObjectName?, _ context: Call.Context)
+    throws(Detour) -> (key: Key, source: ObjectName?)?
+  {
+    guard let open = open(stateid.other, of: context.requester.clientid), !open.isRelayed else {
+      throw .relay(.openAtMDS)
+    }
+    guard open.key.handle == context.handle, stateid.seqid <= open.stateid.seqid else {
+      throw .fail(.NFS4ERR_BAD_STATEID)
+    }
+    guard [0, open.stateid.seqid].contains(stateid.seqid) else { throw .fail(.NFS4ERR_OLD_STATEID) }
+    apply(.open(open.key, nil))
+    guard open.upstream != nil || unsettled[open.key]?.wasSent == true else {
+      apply(.unsettled(open.key, nil))
+      return nil
+    }
+    let source = !open.mayHaveLocks && unsettled.count < limit ? source : nil
+    apply(.unsettled(open.key, Unsettled(source: source, dueAt: context.now + Self.closeDelay)))
+    return (open.key, source)
   }
 
   private mutating func newStateid() -> Stateid4 {
@@ -207,114 +272,156 @@ struct MountTable: Sendable {
     return Stateid4(seqid: 0, other: lastStateid)
   }
 
-  /// Records that the MDS no longer has a file.
-  /// - Returns: whether the file is open and the peer has its contents.
-  mutating func markRemoved(_ handle: NfsFh4) -> Bool {
-    if removed[handle] != nil { return true }
-    guard
-      let assumption = opens.values.first(where: {
-        $0.key.handle == handle && $0.assumption?.pinned != nil
-      })?.assumption, let file = assumption.file.unlinked(), let data = assumption.pinned
-    else { return false }
-    removed[file.handle] = (file, data)
+  // MARK: Pins
+
+  private func pin(_ key: Key) -> Pin? { pins[key.handle]?[key] }
+
+  /// Returns a pinned open of a file by the same client, address, kind of port and transport. It
+  /// prefers the caller's own.
+  func pinned(_ handle: NfsFh4, for requester: Requester) -> (open: MountOpen, pin: Pin)? {
+    var found: (MountOpen, Pin)?
+    for (key, pin) in pins[handle] ?? [:] where key.clientid == requester.clientid {
+      guard let open = opens[key] else { continue }
+      var caller = requester.caller
+      if open.opener == caller { return (open, pin) }
+      caller.principal = open.opener.principal
+      if open.opener == caller { found = (open, pin) }
+    }
+    return found
+  }
+
+  /// Records that a client is about to see a version of a file. It would cache the pinned bytes of
+  /// an overwritten version under the new change attribute, and keep them indefinitely.
+  /// - Parameter change: nil if the client needs the current version, whichever that is.
+  mutating func show(_ change: Changeid4?, of handle: NfsFh4, to clientid: Clientid4) {
+    for (key, pin) in pins[handle] ?? [:]
+    where key.clientid == clientid && pin.file.change != change {
+      guard var open = opens[key], !exchange(&open.isOutdated, with: true) else { continue }
+      save(open)
+      if open.verdict == .overwritten { apply(.pin(key, nil)) }
+    }
+  }
+
+  // MARK: PROXY_REOPEN
+
+  /// The state of an open when it was put into a request. The file is closed if `open` is nil.
+  struct Sent: Sendable {
+    let key: Key
+    let open: MountOpen?
+    let pin: Pin?
+  }
+
+  /// Returns the keys for `PROXY_SYNC4args.withheld`, and makes their calls due.
+  mutating func withhold(unless isCurrent: (ObjectName) -> Bool) -> [UInt64] {
+    var withheld: Set<UInt64> = []
+    for (key, pending) in unsettled {
+      guard let source = pending.source, !isCurrent(source) else { continue }
+      unsettled[key]?.dueAt = .zero
+      withheld.insert(source.key)
+    }
+    assert(withheld.count <= PROXY_SYNC.keyLimit)
+    return Array(withheld)
+  }
+
+  /// Returns what to send for an open; nil if there is nothing to tell or ask the MDS.
+  mutating func send(_ key: Key) -> Sent? {
+    let open = opens[key]
+    guard unsettled[key] != nil || pin(key) != nil || open != nil && open?.upstream == nil else {
+      return nil
+    }
+    unsettled[key]?.wasSent = true
+    return Sent(key: key, open: open, pin: pin(key))
+  }
+
+  /// Applies the MDS's statement.
+  /// - Returns: false if the open has to be sent again.
+  mutating func settle(_ sent: Sent, by result: PROXY_REOPEN4resok.Result, now: Instant) -> Bool {
+    let key = sent.key
+    guard result.verdict != .undecided else {
+      unsettled[key]?.dueAt = now + Self.reopenDelay
+      return false
+    }
+    guard opens[key]?.stateid.other == sent.open?.stateid.other,
+      pin(key) == nil || pin(key)?.file.change == sent.pin?.file.change
+    else {
+      // The client has closed the file meanwhile, or has opened it again.
+      if opens[key] == nil, unsettled[key] == nil { apply(.unsettled(key, Unsettled())) }
+      unsettled[key]?.wasSent = true
+      return false
+    }
+    apply(.unsettled(key, nil))
+    guard var open = opens[key] else { return true }
+    let keepsPin =
+      switch result.verdict {
+      case .done, .excluded: false
+      // A further change is one of a file that the MDS knows to be open, as without peers.
+      case .overwritten:
+        !open.isOutdated && (open.verdict != .overwritten || open.statedChange == result.change)
+          && now - (sent.pin?.since ?? now) < Pin.overwrittenLifetime
+      // Other users of the client share its page cache, and may read the current version.
+      case .refused: result.modified == sent.pin?.file.modified
+      case .gone, .clientEnded, .undecided: open.upstream == nil
+      }
+    if result.other != .zero { open.upstream = result.other }
+    open.verdict = result.verdict
+    open.statedChange = result.change
+    save(open)
+    if !keepsPin { apply(.pin(key, nil)) }
     return true
   }
 
-  // MARK: Opens at the MDS
+  // MARK: Calls that the MDS answers
 
   /// Records the MDS's reply to a client's OPEN.
   /// - Parameter reads: whether the OPEN has asked for read access.
   /// - Returns: the stateid for the client.
-  mutating func opened(
-    _ key: MountOpen.Key, as stateid: Stateid4, reads: Bool, by opener: RPCPrincipal
-  ) -> Stateid4 {
-    var known = stateids[key].flatMap { opens[$0] }
+  mutating func opened(_ key: Key, as stateid: Stateid4, reads: Bool, by opener: Caller) -> Stateid4
+  {
+    guard clients[key.clientid] != nil else { return stateid }
     // With another stateid, the MDS has closed or lost the earlier open.
-    if let ended = known,
-      ended.awaitsReclaim || ended.upstream?.other ?? stateid.other != stateid.other
+    if let known = opens[key],
+      known.awaitsReclaim || known.upstream ?? stateid.other != stateid.other
     {
-      apply(.openEnded(ended.stateid.other))
-      known = nil
+      apply(.open(key, nil))
     }
-    guard known != nil || opens.count < Self.openLimit else { return stateid }
-    var open = known ?? MountOpen(key: key, stateid: stateid, opener: opener, isLocal: false)
-    if open.upstream == nil {
-      let offset = known.map { $0.stateid.seqid &+ 1 &- stateid.seqid } ?? 0
-      open.upstream = MountOpen.Upstream(other: stateid.other, seqidOffset: offset)
+    // A request that is under way must end before the CLOSE, or it would open the file again.
+    if opens[key] == nil || reads && unsettled[key]?.wasSent != true {
+      apply(.unsettled(key, nil))
+      apply(.pin(key, nil))
     }
-    // The client revalidates its cache with this reply, so the peer stops tracking its version.
-    (open.isLocal, open.assumption, open.isMixed) = (open.isLocal && !reads, nil, false)
+    var open = opens[key] ?? MountOpen(key: key, stateid: stateid, opener: opener)
+    open.upstream = stateid.other
+    defer { show(nil, of: key.handle, to: key.clientid) }
     return advance(open, to: stateid)
   }
 
   /// Records the MDS's new seqid for an open, and returns the client's stateid for it.
   mutating func advance(_ open: MountOpen, to stateid: Stateid4) -> Stateid4 {
     var open = open
-    let seqid = stateid.seqid &+ (open.upstream?.seqidOffset ?? 0)
+    let seqid = stateid.seqid &+ open.localCount
     open.stateid.seqid = max(open.stateid.seqid, seqid)
-    apply(.open(open))
+    save(open)
     return Stateid4(seqid: seqid, other: open.stateid.other)
-  }
-
-  /// Records the MDS's reply to PROXY_REOPEN, which the client does not see.
-  /// - Returns: false if the client has closed the file meanwhile.
-  mutating func reopened(_ key: MountOpen.Key, as stateid: Stateid4, isMixed: Bool) -> Bool {
-    guard var open = stateids[key].flatMap({ opens[$0] }) else { return false }
-    let offset = open.stateid.seqid &- stateid.seqid
-    // The reply to a later OPEN may have overtaken this one.
-    if open.upstream.map({ Int32(bitPattern: offset &- $0.seqidOffset) < 0 }) ?? true {
-      open.upstream = MountOpen.Upstream(other: stateid.other, seqidOffset: offset)
-    }
-    (open.isLocal, open.isMixed, open.assumption) = (false, isMixed && open.assumption != nil, nil)
-    apply(.open(open))
-    return true
   }
 
   /// Returns the MDS's stateid for one that a client has sent.
   /// - Throws: a wait if the MDS has to learn of the open first, or the status of the call.
-  func translate(_ stateid: Stateid4, of clientid: Clientid4, for opnum: NfsOpnum4) throws(Detour)
-    -> Stateid4
+  mutating func translate(_ stateid: Stateid4, locks: Bool = false, _ context: Call.Context)
+    throws(Detour) -> Stateid4
   {
-    guard let open = open(stateid.other, of: clientid) else { return stateid }
-    // A lock would give the client another stateid to read with.
-    guard !open.isMixed || ![.OP_READ, .OP_READ_PLUS, .OP_LOCK].contains(opnum) else {
-      throw .fail(.NFS4ERR_STALE)
+    guard var open = open(stateid.other, of: context.requester.clientid) else { return stateid }
+    assert(open.upstream != nil || open.verdict != nil || pin(open.key) != nil)
+    if unsettled[open.key] != nil || open.upstream == nil, !context.asked.contains(open.key) {
+      throw .park(.reopening(open.key))
     }
-    guard let upstream = open.upstream, !open.isLocal else {
-      throw removed[open.key.handle] == nil
-        ? .park(.reopening(stateid.other)) : .fail(.NFS4ERR_STALE)
+    guard let upstream = open.upstream else {
+      throw .fail(open.verdict == .gone ? .NFS4ERR_STALE : .NFS4ERR_ACCESS)
     }
-    guard stateid.seqid != 0 else { return Stateid4(seqid: 0, other: upstream.other) }
-    let seqid = stateid.seqid &- upstream.seqidOffset
-    guard Int32(bitPattern: seqid) > 0 || upstream.seqidOffset == 0 else {
-      throw .fail(.NFS4ERR_OLD_STATEID)
-    }
-    return Stateid4(seqid: seqid, other: upstream.other)
-  }
-
-  // MARK: Naming open files to the MDS
-
-  /// The number of opens that the MDS has never been told of.
-  var unannouncedCount: Int { opens.values.count { $0.upstream == nil && $0.announcedAt == nil } }
-
-  /// Returns the files for the next PROXY_SYNC, starting with those that were never announced.
-  func due(announcedBefore limit: Instant) -> [NfsFh4] {
-    var files = Set<NfsFh4>()
-    for isNew in [true, false] {
-      for open in opens.values where open.upstream == nil && files.count < PROXY_SYNC.openLimit {
-        if open.announcedAt.map({ !isNew && $0 < limit }) ?? true { files.insert(open.key.handle) }
-      }
-    }
-    return Array(files)
-  }
-
-  /// - Parameter handles: nil for all files, with a `time` of nil when the MDS may have restarted.
-  mutating func markAnnounced(_ handles: Set<NfsFh4>?, at time: Instant?) {
-    guard handles?.isEmpty != true else { return }
-    for index in opens.values.indices
-    where handles?.contains(opens.values[index].key.handle) ?? true {
-      opens.values[index].announcedAt = time
-    }
+    if locks, !exchange(&open.mayHaveLocks, with: true) { save(open) }
+    guard stateid.seqid != 0 else { return Stateid4(seqid: 0, other: upstream) }
+    guard stateid.seqid >= open.localCount else { throw .fail(.NFS4ERR_OLD_STATEID) }
+    let seqid = stateid.seqid - open.localCount
+    return Stateid4(seqid: seqid == 0 ? PROXY_REOPEN.seqid : seqid, other: upstream)
   }
 }
 
@@ -323,8 +430,4 @@ extension StateidOther {
   var isOfPeer: Bool { high >> 56 == 0xff }
 
   static func randomOfPeer() -> Self { Self(high: 0xff << 56, low: .random(in: 1...(.max))) }
-}
-
-extension MountOpen {
-  fileprivate var pinnedBytes: Int { assumption?.pinned?.readableBytes ?? 0 }
 }

@@ -1,5 +1,6 @@
 import ClusterWire
 import Logging
+import NFSSessions
 import NFSv4
 import NIOCore
 import ONCRPC
@@ -17,8 +18,14 @@ import XDR
 /// It is `@unchecked Sendable` because only the client connection's event loop accesses it, apart
 /// from `isConnected`.
 final class Relay: @unchecked Sendable {
-  /// Receives the result of a call and the time at which the call was last sent.
-  typealias Completion = @Sendable (Result<ByteBuffer, RPCCallError>, _ sentAt: Instant) -> Void
+  /// The MDS's reply to a call, and the time at which the call was last sent.
+  struct Response: Sendable {
+    let statement: RelayStatement1
+    let results: ByteBuffer
+    let sentAt: Instant
+  }
+
+  typealias Completion = @Sendable (Result<Response, RPCCallError>) -> Void
 
   private struct Message {
     /// Nil for a COMPOUND.
@@ -34,11 +41,20 @@ final class Relay: @unchecked Sendable {
   private static let callTimeout = TimeAmount.seconds(60)
   /// How long sent data may remain unacknowledged before the connection is replaced.
   private static let silenceLimit = TimeAmount.seconds(10)
+  /// How long calls wait for an unreachable MDS on one connection; see `watchForOutage`.
+  private static let outageInterval = TimeAmount.seconds(1)
 
   /// The client's connection.
   let connection: RPCConnection
   /// The client's calls that are parked or relayed.
-  var waiting: [ObjectIdentifier: WaitingCall] = [:]
+  var waiting: [ObjectIdentifier: WaitingCall] = [:] { didSet { watchForOutage() } }
+  /// The number of relayed calls outside a session.
+  var sessionlessCount = 0 { didSet { watchForOutage() } }
+  /// Whether the peer has answered a call from its cache since the last check for an outage.
+  var hasAnswered = false
+  /// Whether the connection is exempt from the listener's memory budget.
+  var isExempt = false
+  private var isWatching = false
   /// The session that the connection has used last.
   var session: MountSession?
   private let client: MetadataClient
@@ -94,8 +110,22 @@ final class Relay: @unchecked Sendable {
   }
 
   private func fail(_ error: RPCCallError) {
-    for message in exchange(&messages, with: [:]).values {
-      message.completion(.failure(error), .zero)
+    for message in exchange(&messages, with: [:]).values { message.completion(.failure(error)) }
+  }
+
+  /// Closes the client's connection while it only waits for an unreachable MDS. Linux ends the calls
+  /// of a `soft` mount only while it has no connection, and a hard mount sends them again.
+  private func watchForOutage() {
+    guard waiting.count + sessionlessCount > 0, !isClosed, !exchange(&isWatching, with: true) else {
+      return
+    }
+    hasAnswered = false
+    connection.eventLoop.scheduleTask(in: Self.outageInterval) { [self] in
+      isWatching = false
+      guard waiting.count + sessionlessCount > 0, !hasAnswered, client.isUnreachable else {
+        return watchForOutage()
+      }
+      connection.close()
     }
   }
 
@@ -103,18 +133,25 @@ final class Relay: @unchecked Sendable {
     guard let upstream, let message = messages[number] else { return }
     messages[number]?.wasSent = true
     let sentAt = MonotonicClock.now()
+    // An MDS of another version makes no statements. The peer then relays all calls.
+    let isStated = message.procedure == nil && !client.state.withLock { $0.isIncompatible }
     let (program, version, procedure) =
       message.procedure.map { (BlockProtocol.program, BlockProtocol.baseVersion, $0.rawValue) }
-      ?? (NFS4.program, NFS4.version, NFS4.PROC_COMPOUND)
+      ?? (NFS4.program, NFS4.version, isStated ? RelayStatement1.procedure : NFS4.PROC_COMPOUND)
     upstream.call(
       program: program, version: version, procedure: procedure,
       credential: message.credential, arguments: ByteBuffer(), payload: message.arguments,
       timeout: Self.callTimeout
-    ).whenComplete { result in
+    ).flatMapThrowing { bytes in
+      var decoder = XDRDecoder(bytes)
+      var statement = isStated ? try RelayStatement1(from: &decoder) : RelayStatement1()
+      if !isStated { statement.hasRun = SessionService.isOutsideSession(message.arguments[0]) }
+      return Response(statement: statement, results: decoder.remainder, sentAt: sentAt)
+    }.whenComplete { result in
       let result = result.mapError { $0 as? RPCCallError ?? .closed }
       switch result {
       case .success, .failure(.refused):
-        self.messages.removeValue(forKey: number)?.completion(result, sentAt)
+        self.messages.removeValue(forKey: number)?.completion(result)
       case .failure: upstream.close()
       }
     }
@@ -186,24 +223,7 @@ final class Relay: @unchecked Sendable {
       client.call(
         program: call.prog, version: call.vers, procedure: call.proc, credential: call.cred,
         arguments: ByteBuffer(), payload: [call.arguments], timeout: MetadataClient.requestTimeout
-      ).whenComplete { connection.reply(to: call, RelayedReply($0)) }
-    }
-  }
-}
-
-/// The reply to a relayed call or callback.
-struct RelayedReply: Sendable {
-  var status = RPCReplyStatus.success
-  var results: ByteBuffer?
-  /// Whether the call has failed because its file is gone, but the peer has that file's contents.
-  var hasFoundRemoval = false
-
-  init(_ result: Result<ByteBuffer, some Error>) {
-    switch result {
-    case .success(let bytes): results = bytes
-    case .failure(let error):
-      status =
-        if case .refused(let refusal) = error as? RPCCallError { refusal } else { .systemErr }
+      ).whenComplete { connection.reply(to: call, with: $0.map { [$0] }) }
     }
   }
 }
@@ -212,8 +232,16 @@ extension RPCConnection {
   /// Whether the remote end is in this process's network namespace.
   var isFromThisHost: Bool { remoteHost.scope == .host || localAddress?.hostAddress == remoteHost }
 
-  func reply(to call: RPCCall, _ reply: RelayedReply) {
-    self.reply(to: call, reply.status, results: reply.results.map { [$0] } ?? [])
+  /// Passes on the reply to a relayed call or callback.
+  func reply(to call: RPCCall, with result: Result<[ByteBuffer], some Error>) {
+    switch result {
+    case .success(let results): reply(to: call, .success, results: results)
+    case .failure(let error):
+      guard case .refused(let refusal) = error as? RPCCallError else {
+        return reply(to: call, .systemErr)
+      }
+      reply(to: call, refusal)
+    }
   }
 
   /// Calls RELAY at the MDS.

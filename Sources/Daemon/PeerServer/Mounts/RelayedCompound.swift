@@ -3,6 +3,37 @@ import NFSv4
 import NIOCore
 import XDR
 
+/// Replaces values in an encoded message without copying the rest, which can hold file data.
+struct Splice: Sendable {
+  private var done: [ByteBuffer] = []
+  private var rest: ByteBuffer
+
+  init(_ message: ByteBuffer) { rest = message }
+
+  /// The bytes to send.
+  var pieces: [ByteBuffer] { done + [rest] }
+
+  /// Decodes a value of the message, and encodes it again if `body` has changed it. Values must be
+  /// edited in their order.
+  /// - Returns: the new value; nil if it is malformed.
+  @discardableResult
+  mutating func edit<Value: XDRCodable & Equatable, Failure>(
+    _: Value.Type, at decoder: inout XDRDecoder, _ body: (inout Value) throws(Failure) -> Void
+  ) throws(Failure) -> Value? {
+    let skipped = rest.readableBytes - decoder.remainingBytes
+    assert(skipped >= 0)
+    guard let old = try? Value(from: &decoder) else { return nil }
+    var new = old
+    try body(&new)
+    guard new != old, let start = rest.readSlice(length: skipped) else { return new }
+    var encoder = XDREncoder()
+    new.encode(to: &encoder)
+    done += [start] + encoder.finish()
+    rest = decoder.remainder
+    return new
+  }
+}
+
 /// The arguments of a COMPOUND that is about to be relayed, with the position of each operation.
 struct RelayedCompound: Sendable {
   struct Operation: Sendable {
@@ -16,52 +47,35 @@ struct RelayedCompound: Sendable {
     }
   }
 
-  /// A copy of the start of the arguments, up to the last field that has been rewritten.
-  private var rewritten = ByteBuffer()
-  /// The rest, which is not copied because it can hold the data of a WRITE.
-  private var unchanged: ByteBuffer
-  private let byteCount: Int
+  private var message: Splice
   let minorversion: UInt32
   /// The operations up to the first one that cannot be decoded.
   private(set) var operations: [Operation] = []
-  /// Whether a client may send it in a session. A peer's operations would give the client rights
-  /// that it lacks, and the results that create a session are only rewritten outside one.
-  private(set) var isAllowedInSession = true
 
   /// - Returns: nil if the header is malformed.
   init?(_ arguments: ByteBuffer) {
     var decoder = XDRDecoder(arguments)
+    var start = decoder
     guard let header = try? CompoundArguments(from: &decoder) else { return nil }
-    (unchanged, byteCount, minorversion) = (arguments, arguments.readableBytes, header.minorversion)
-    let countIndex = index(of: decoder) - 4
+    message = Splice(arguments)
+    minorversion = header.minorversion
     while operations.count < header.operationCount {
       let opnum = (try? decoder.uint32()).flatMap(NfsOpnum4.init) ?? .OP_ILLEGAL
-      if opnum.isPeerExtension && opnum != .OP_ILLEGAL || opnum == .OP_EXCHANGE_ID
-        || opnum == .OP_CREATE_SESSION
-      {
-        isAllowedInSession = false
-      }
       let operation = Operation(opnum: opnum, rest: decoder)
       guard (try? OperationCatalogue.skipArguments(of: opnum, from: &decoder)) == true else {
         // The MDS reports the error. It must not run anything that the peer has not seen.
-        replace(at: countIndex, with: ByteBuffer(integer: UInt32(operations.count + 1)))
+        let count = operations.count + 1
+        message.edit(CompoundArguments.self, at: &start) { $0.operationCount = count }
         break
       }
       operations.append(operation)
     }
-    // The peer keeps a slot for its own calls.
-    if let first = operations.first, let wanted = first.arguments(CREATE_SESSION.self) {
-      let slots = wanted.foreChanAttrs.maxrequests
-      replace(
-        at: index(of: first.rest) + 36,
-        with: ByteBuffer(integer: slots == 0 ? 0 : max(slots, slots &+ 1)))
-    }
   }
 
   /// The bytes to send.
-  var arguments: [ByteBuffer] { [rewritten, unchanged] }
+  var arguments: [ByteBuffer] { message.pieces }
 
-  /// Whether the COMPOUND changes nothing, so that it does no harm if it runs late.
+  /// Whether the COMPOUND changes nothing, so that it does no harm if it runs late or twice.
   var isReadOnly: Bool {
     operations.allSatisfy {
       switch $0.opnum {
@@ -78,43 +92,49 @@ struct RelayedCompound: Sendable {
     operations.contains { $0.opnum.isChange || $0.arguments(OPEN.self)?.isChange == true }
   }
 
-  /// Replaces every stateid that can be that of an open.
+  /// Replaces every stateid that can be that of an open, and adds the peer's slot to new sessions.
   mutating func translate(_ stateid: (Stateid4, NfsOpnum4) throws(Detour) -> Stateid4)
     throws(Detour)
   {
     for operation in operations {
-      for offset in Self.stateidOffsets(of: operation) {
-        let rest = operation.rest.remainder
-        guard let bytes = rest.getSlice(at: rest.readerIndex + offset, length: 16),
-          let sent = try? Stateid4(xdr: bytes), case let new = try stateid(sent, operation.opnum),
-          new != sent
-        else { continue }
-        replace(at: index(of: operation.rest) + offset, with: new.xdr)
+      var decoder = operation.rest
+      func replace<Value: XDRCodable & Equatable>(_ fields: WritableKeyPath<Value, Stateid4>...)
+        throws(Detour)
+      {
+        try message.edit(Value.self, at: &decoder) { value throws(Detour) in
+          for field in fields {
+            value[keyPath: field] = try stateid(value[keyPath: field], operation.opnum)
+          }
+        }
+      }
+      switch operation.opnum {
+      // Their arguments start with the stateid.
+      case .OP_READ, .OP_READ_PLUS, .OP_WRITE, .OP_SETATTR, .OP_OPEN_DOWNGRADE, .OP_SEEK,
+        .OP_ALLOCATE, .OP_DEALLOCATE, .OP_IO_ADVISE, .OP_FREE_STATEID:
+        try replace(\Stateid4.self)
+      case .OP_CLOSE: try replace(\CLOSE4args.openStateid)
+      case .OP_COPY: try replace(\COPY4args.srcStateid, \.dstStateid)
+      case .OP_CLONE: try replace(\CLONE4args.srcStateid, \.dstStateid)
+      case .OP_LOCK:
+        try message.edit(LOCK4args.self, at: &decoder) { arguments throws(Detour) in
+          guard case .openOwner(var locker) = arguments.locker else { return }
+          locker.openStateid = try stateid(locker.openStateid, .OP_LOCK)
+          arguments.locker = .openOwner(locker)
+        }
+      case .OP_TEST_STATEID:
+        try message.edit(TEST_STATEID4args.self, at: &decoder) { arguments throws(Detour) in
+          for (index, sent) in arguments.stateids.enumerated() {
+            arguments.stateids[index] = try stateid(sent, .OP_TEST_STATEID)
+          }
+        }
+      case .OP_CREATE_SESSION:
+        message.edit(CREATE_SESSION4args.self, at: &decoder) {
+          if (1..<UInt32.max).contains($0.foreChanAttrs.maxrequests) {
+            $0.foreChanAttrs.maxrequests += 1
+          }
+        }
+      default: break
       }
     }
-  }
-
-  /// Returns the positions of stateids in an operation's arguments, in bytes.
-  private static func stateidOffsets(of operation: Operation) -> [Int] {
-    switch operation.opnum {
-    case .OP_READ, .OP_READ_PLUS, .OP_WRITE, .OP_SETATTR, .OP_OPEN_DOWNGRADE, .OP_SEEK,
-      .OP_ALLOCATE, .OP_DEALLOCATE, .OP_IO_ADVISE, .OP_FREE_STATEID:
-      [0]
-    case .OP_CLOSE: [4]
-    case .OP_COPY, .OP_CLONE: [0, 16]
-    case .OP_LOCK: if case .openOwner = operation.arguments(LOCK.self)?.locker { [32] } else { [] }
-    case .OP_TEST_STATEID:
-      (operation.arguments(TEST_STATEID.self)?.stateids ?? []).indices.map { 4 + 16 * $0 }
-    default: []
-    }
-  }
-
-  private func index(of decoder: XDRDecoder) -> Int { byteCount - decoder.remainingBytes }
-
-  private mutating func replace(at index: Int, with bytes: ByteBuffer) {
-    let missing = max(0, index + bytes.readableBytes - rewritten.readableBytes)
-    guard let start = unchanged.readSlice(length: missing) else { return }
-    rewritten.writeImmutableBuffer(start)
-    rewritten.setBuffer(bytes, at: index)
   }
 }

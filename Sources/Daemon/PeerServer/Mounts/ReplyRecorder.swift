@@ -1,3 +1,4 @@
+import ClusterWire
 import NFSSessions
 import NFSState
 import NFSv4
@@ -8,46 +9,55 @@ import XDR
 
 /// Reads the MDS's reply to a relayed COMPOUND before the client gets it. It records sessions,
 /// opens and attributes, and rewrites the few results that differ between the MDS and the peer.
+///
+/// Admissions and the ends of sessions come from the MDS's statement alone. A replayed reply gives
+/// no rights, and only brings the client's own opens up to date.
 struct ReplyRecorder {
   private let mounts: MountServer
   private let compound: RelayedCompound
   private let caller: Caller
-  /// The epoch of the directory log, and the time, when the COMPOUND was sent.
-  private let epoch: UInt64
+  private let statement: RelayStatement1
+  /// When the COMPOUND was sent; zero if the reply may be older than that.
   private let sentAt: Instant
-  private var reply: ByteBuffer
+  private var reply: Splice
   private var decoder: XDRDecoder
   private var session: MountSession?
   /// The current filehandle; nil after a LOOKUP or an OPEN by name, until GETFH reveals it.
   private var handle: NfsFh4?
   /// The directory in which the current file was looked up.
   private var parent: NfsFh4?
-  /// An OPEN whose file is not known yet, and the position of its stateid in the reply.
-  private var unnamedOpen: (arguments: OPEN4args, stateid: Stateid4, index: Int)?
+  /// An OPEN whose file is not known yet, and the position of its results in the reply.
+  private var unnamedOpen: (arguments: OPEN4args, results: XDRDecoder)?
   /// Whether the previous operation has created the current object.
   private var isCreated = false
   /// The current stateid, as the client knows it.
   private var stateid: Stateid4?
 
   init(
-    _ reply: ByteBuffer, to compound: RelayedCompound, by caller: Caller, epoch: UInt64,
-    sentAt: Instant, mounts: MountServer
+    _ response: Relay.Response, to compound: RelayedCompound, by caller: Caller,
+    _ mounts: MountServer
   ) {
-    (self.reply, decoder, self.compound) = (reply, XDRDecoder(reply), compound)
-    (self.caller, self.epoch, self.sentAt, self.mounts) = (caller, epoch, sentAt, mounts)
+    reply = Splice(response.results)
+    decoder = XDRDecoder(response.results)
+    statement = response.statement
+    sentAt = statement.hasRun ? response.sentAt : .zero
+    self.compound = compound
+    self.caller = caller
+    self.mounts = mounts
   }
 
   /// Returns the reply for the client.
-  mutating func run() -> RelayedReply {
-    var hasFoundRemoval = false
+  mutating func run() -> [ByteBuffer] {
+    if let id = statement.ended { mounts.endSession(id) }
     do throws(XDRError) {
       _ = (try decoder.uint32(), try decoder.opaque(limit: NFS4.tagLimitBytes))
       for (position, operation) in compound.operations.prefix(Int(try decoder.uint32()))
         .enumerated()
       {
-        let (_, status) = (try decoder.uint32(), try Nfsstat4(from: &decoder))
+        guard try decoder.uint32() == operation.opnum.rawValue else { break }
+        let status = try Nfsstat4(from: &decoder)
         guard status == .NFS4_OK else {
-          hasFoundRemoval = failed(at: position, status)
+          failed(at: position, status)
           break
         }
         try succeeded(operation)
@@ -55,29 +65,23 @@ struct ReplyRecorder {
     } catch {
       // The client finds the same fault.
     }
-    var result = RelayedReply(Result<ByteBuffer, Never>.success(reply))
-    result.hasFoundRemoval = hasFoundRemoval
-    return result
+    return reply.pieces
   }
 
-  /// The position in `reply` of the next result.
-  private var index: Int { reply.writerIndex - decoder.remainingBytes }
-
   private mutating func succeeded(_ operation: RelayedCompound.Operation) throws(XDRError) {
-    let start = index
-    // PUTFH alone also succeeds for a client that the export no longer admits.
-    if let handle, [.OP_GETATTR, .OP_ACCESS, .OP_LOOKUP, .OP_READDIR].contains(operation.opnum) {
-      mounts.lease.withCache { $0.admit(caller, to: handle, epoch: epoch) }
-    }
     if operation.changesDirectory { postpone(handle) }
     switch operation.opnum {
     case .OP_SEQUENCE:
-      let results = try SEQUENCE4resok(from: &decoder)
-      session = mounts.session(results.sessionid)
-      session?.confirm(sentAt: sentAt, lease: mounts.lease.leaseTime, flags: results.statusFlags)
-      guard let highest = session.map({ $0.peerSlot - 1 }) else { return }
-      reply.setInteger(min(highest, results.highestSlotid), at: start + 24)
-      reply.setInteger(min(highest, results.targetHighestSlotid), at: start + 28)
+      session = operation.arguments(SEQUENCE.self).flatMap { mounts.session($0.sessionid) }
+      let highest = session.map { $0.peerSlot - 1 } ?? .max
+      let results = reply.edit(SEQUENCE4resok.self, at: &decoder) {
+        $0.highestSlotid = min(highest, $0.highestSlotid)
+        $0.targetHighestSlotid = min(highest, $0.targetHighestSlotid)
+      }
+      guard statement.hasRun, let flags = results?.statusFlags else { return }
+      session?.confirm(
+        sentAt: sentAt, lease: mounts.lease.leaseTime, flags: flags,
+        isAdmitted: statement.admitted != 0)
     case .OP_PUTFH: move(to: operation.arguments(PUTFH.self)?.object)
     case .OP_LOOKUP: move(to: nil, in: handle)
     case .OP_PUTROOTFH, .OP_PUTPUBFH, .OP_LOOKUPP, .OP_RESTOREFH: move(to: nil)
@@ -85,15 +89,16 @@ struct ReplyRecorder {
     case .OP_GETATTR:
       let attributes = try GETATTR4resok(from: &decoder).objAttributes
       guard let handle else { return }
-      mounts.lease.record([(handle, try FileAttributes(decoding: attributes))], sentAt: sentAt)
+      record([(handle, try FileAttributes(decoding: attributes))])
     case .OP_READDIR:
       let files = try READDIR4resok(from: &decoder).entries.compactMap { entry in
         (try? FileAttributes(decoding: entry.attrs)).flatMap { all in
           all.filehandle.map { ($0, all) }
         }
       }
-      mounts.lease.record(files, sentAt: sentAt)
+      record(files)
     case .OP_OPEN:
+      let start = decoder
       let results = try OPEN4resok(from: &decoder)
       guard let arguments = operation.arguments(OPEN.self) else { return }
       let file = handle
@@ -102,18 +107,21 @@ struct ReplyRecorder {
       case .fh, .previous, .delegCurFh, .delegPrevFh: move(to: handle)
       }
       guard results.rflags & OPEN4.RESULT_NO_OPEN_STATEID == 0 else { return }
-      unnamedOpen = (arguments, results.stateid, start)
+      unnamedOpen = (arguments, start)
       if handle != nil, let file { named(file.detached()) }
     case .OP_OPEN_DOWNGRADE:
-      let changed = try OPEN_DOWNGRADE4resok(from: &decoder).openStateid
-      guard let other = resolve(operation.arguments(OPEN_DOWNGRADE.self)?.openStateid),
-        let clientid = session?.clientid
-      else { return }
-      stateid = mounts.store.withTable { table in
-        table.open(other, of: clientid).map { table.advance($0, to: changed) }
+      unnamedOpen = nil
+      let other = resolve(operation.arguments(OPEN_DOWNGRADE.self)?.openStateid) ?? .zero
+      stateid = reply.edit(Stateid4.self, at: &decoder) { [mounts, session] changed in
+        mounts.store.withTable { table in
+          guard let open = session.flatMap({ table.open(other, of: $0.clientid) }) else { return }
+          changed = table.advance(open, to: changed)
+        }
       }
-      if let stateid { reply.setBuffer(stateid.xdr, at: start) }
-    case .OP_EXCHANGE_ID, .OP_CREATE_SESSION: try created(by: operation)
+    case .OP_LOCK:
+      _ = try LOCK4resok(from: &decoder)
+      locked()
+    case .OP_EXCHANGE_ID, .OP_CREATE_SESSION: created(by: operation)
     default:
       try OperationCatalogue.skipResults(of: operation.opnum, from: &decoder)
       if [.OP_CREATE, .OP_SECINFO, .OP_SECINFO_NO_NAME].contains(operation.opnum) { move(to: nil) }
@@ -122,15 +130,10 @@ struct ReplyRecorder {
     }
   }
 
-  /// - Returns: whether the current file is gone and the peer has its contents.
-  private mutating func failed(at position: Int, _ status: Nfsstat4) -> Bool {
-    let operation = compound.operations[position]
-    if status == .NFS4ERR_BADSESSION || status == .NFS4ERR_DEADSESSION {
-      let id =
-        operation.arguments(SEQUENCE.self)?.sessionid
-        ?? operation.arguments(BIND_CONN_TO_SESSION.self)?.sessid
-        ?? operation.arguments(DESTROY_SESSION.self)?.sessionid
-      if let id { mounts.endSession(id) }
+  private func failed(at position: Int, _ status: Nfsstat4) {
+    // Leave the session's calls to the MDS until it has accepted one again.
+    if position == 0, let id = compound.operations[0].arguments(SEQUENCE.self)?.sessionid {
+      mounts.session(id)?.doubt()
     }
     // A client does not repeat a CLOSE after these errors.
     if [.NFS4ERR_STALE, .NFS4ERR_BAD_STATEID, .NFS4ERR_EXPIRED, .NFS4ERR_ACCESS].contains(status) {
@@ -138,17 +141,29 @@ struct ReplyRecorder {
         ended(by: close)
       }
     }
-    guard status == .NFS4ERR_STALE, let file = operation.arguments(PUTFH.self)?.object ?? handle
-    else {
-      return false
-    }
-    return mounts.store.withTable { $0.markRemoved(file) }
   }
 
   // MARK: Files
 
   private mutating func move(to file: NfsFh4?, in directory: NfsFh4? = nil) {
     (handle, parent, unnamedOpen, stateid) = (file, directory, nil, nil)
+  }
+
+  private func record(_ files: [(NfsFh4, FileAttributes)]) {
+    if let session { mounts.lease.record(files, for: session.clientid, sentAt: sentAt) }
+  }
+
+  /// Makes all further reads on this node at least as new as a lock on the current file.
+  private func locked() {
+    defer { mounts.lease.reach(statement.lock) }
+    guard let handle, let session else { return }
+    mounts.store.withTable { $0.show(nil, of: handle, to: session.clientid) }
+    var attributes = FileAttributes()
+    attributes.change = statement.lock?.change
+    record([(handle, attributes)])
+    if attributes.change == nil {
+      mounts.operations.relayReads(of: handle, for: MountOperations.writerMemory)
+    }
   }
 
   /// Keeps the peer from asking for the object of a directory that its client is filling.
@@ -165,14 +180,12 @@ struct ReplyRecorder {
         if cache.parent(of: file) == nil { cache.setParent(of: file, to: parent) }
       }
     }
-    guard let open = unnamedOpen.take(), let clientid = session?.clientid else { return }
+    guard var open = unnamedOpen.take(), let clientid = session?.clientid else { return }
     let key = MountOpen.Key(clientid: clientid, owner: open.arguments.owner.owner, handle: file)
     let reads = open.arguments.shareAccess & OPEN4.SHARE_ACCESS_READ != 0
-    let issued = mounts.store.withTable {
-      $0.opened(key, as: open.stateid, reads: reads, by: caller.principal)
+    stateid = reply.edit(Stateid4.self, at: &open.results) { [mounts, caller] issued in
+      issued = mounts.store.withTable { $0.opened(key, as: issued, reads: reads, by: caller) }
     }
-    stateid = issued
-    if issued != open.stateid { reply.setBuffer(issued.xdr, at: open.index) }
   }
 
   private func resolve(_ sent: Stateid4?) -> StateidOther? {
@@ -181,23 +194,24 @@ struct ReplyRecorder {
 
   // MARK: Clients and sessions
 
-  private mutating func created(by operation: RelayedCompound.Operation) throws(XDRError) {
-    let start = index
+  private mutating func created(by operation: RelayedCompound.Operation) {
+    unnamedOpen = nil
     if let arguments = operation.arguments(EXCHANGE_ID.self) {
-      var results = try EXCHANGE_ID4resok(from: &decoder)
-      mounts.exchanged(results.clientid, for: arguments.clientowner, by: caller)
       // With the MDS's identity, Linux would take the peer for another address of the MDS.
       let identity = mounts.sessions.identity
-      results.flags = results.flags.subtracting(.MASK_PNFS).union(identity.roles)
-      results.serverOwner = identity.owner
-      results.serverOwner.majorId += " mounts".utf8
-      results.serverScope = identity.scope
-      reply.moveWriterIndex(to: start)
-      reply.writeImmutableBuffer(results.xdr)
+      let results = reply.edit(EXCHANGE_ID4resok.self, at: &decoder) {
+        $0.flags = $0.flags.subtracting(.MASK_PNFS).union(identity.roles)
+        $0.serverOwner = identity.owner
+        $0.serverOwner.majorId += " mounts".utf8
+        $0.serverScope = identity.scope
+      }
+      guard statement.hasRun, let results else { return }
+      mounts.exchanged(results.clientid, for: arguments.clientowner, by: caller)
     } else if let arguments = operation.arguments(CREATE_SESSION.self) {
-      var results = try CREATE_SESSION4resok(from: &decoder)
-      results.foreChanAttrs.maxrequests = max(2, results.foreChanAttrs.maxrequests) - 1
-      reply.setBuffer(results.xdr, at: start)
+      let results = reply.edit(CREATE_SESSION4resok.self, at: &decoder) {
+        $0.foreChanAttrs.maxrequests = max(2, $0.foreChanAttrs.maxrequests) - 1
+      }
+      guard statement.hasRun, let results else { return }
       let session = MountClient.Session(
         id: results.sessionid, minorversion: compound.minorversion, channel: results.foreChanAttrs)
       mounts.adopt(session, of: arguments.clientid, by: caller)
@@ -205,15 +219,17 @@ struct ReplyRecorder {
   }
 
   private func ended(by operation: RelayedCompound.Operation) {
-    if let id = operation.arguments(DESTROY_SESSION.self)?.sessionid { mounts.endSession(id) }
-    if let id = operation.arguments(DESTROY_CLIENTID.self)?.clientid { mounts.endClient(id) }
+    if statement.hasRun {
+      if let id = operation.arguments(DESTROY_SESSION.self)?.sessionid { mounts.endSession(id) }
+      if let id = operation.arguments(DESTROY_CLIENTID.self)?.clientid { mounts.endClient(id) }
+    }
     guard let clientid = session?.clientid else { return }
     if operation.arguments(RECLAIM_COMPLETE.self)?.oneFs == false {
       mounts.store.withTable { $0.endReclaim(of: clientid) }
     }
     guard let other = resolve(operation.arguments(CLOSE.self)?.openStateid) else { return }
     mounts.store.withTable {
-      if $0.open(other, of: clientid) != nil { $0.apply(.openEnded(other)) }
+      if let open = $0.open(other, of: clientid) { $0.apply(.open(open.key, nil)) }
     }
   }
 }

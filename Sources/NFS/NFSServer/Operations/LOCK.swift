@@ -1,3 +1,4 @@
+import ClusterWire
 import NFSSessions
 import NFSState
 import NFSv4
@@ -37,6 +38,10 @@ extension MetadataOperations {
     try admission.admitLock(arguments, on: object.handle, context)
     let locker = try resolved(arguments.locker, context)
     let (file, clientid, now) = (object.handle.detached(), context.clientid, now())
+    // Look now, because the descriptor that holds the locks can be open for writing itself.
+    let hasWriter =
+      context.isRelayed && !rangeLocks.isInUse(file)
+      && (try? fileSystem.isBeingWritten(serverState.anyOpenFile(of: object, context))) == true
     let outcome = try rangeLocks.withFile(file) { locks throws(Nfsstat4) in
       do throws(Nfsstat4) {
         return try take(
@@ -54,11 +59,20 @@ extension MetadataOperations {
     switch outcome {
     case .locked(let stateid):
       context.currentStateid = stateid
+      if context.isRelayed { context.lockPoint = lockPoint(of: object, hasWriter: hasWriter) }
       return LOCK4resok(lockStateid: stateid)
     case .denied(let conflict):
       denied = conflict
       throw .NFS4ERR_DENIED
     }
+  }
+
+  /// Finds the changes that programs on the server have made before a lock was granted.
+  private func lockPoint(of object: FileSystem.Object, hasWriter: Bool) -> RelayStatement1.LockPoint
+  {
+    let change = hasWriter ? nil : try? fileSystem.version(of: object).change
+    serverState.events?.logLocalChanges(onThreadOf: object.exportID)
+    return directories.withLog { .init(epoch: $0.epoch, position: $0.position, change: change) }
   }
 
   private enum LockOutcome: Sendable {

@@ -53,7 +53,7 @@ extension MetadataOperations {
       arguments.claim)
     let clientid = context.clientid
     let hasBackchannel = sessions.withTable { $0.hasBackchannel(clientid) }
-    mayDelegate = mayDelegate && request.mayHaveDelegation && hasBackchannel
+    mayDelegate = mayDelegate && request.mayHaveDelegation && hasBackchannel && !context.isReopening
     // Truncation creates a new version, and a watched file cannot be written.
     if found.isTruncated { mayDelegate = false }
     // Start watching for local writers before the client can read under the delegation.
@@ -155,7 +155,7 @@ extension MetadataOperations {
     var isTruncated = false
     /// Whether the file's owner may open it regardless of its mode, because of an earlier open.
     var isOwnerTrusted = false
-    /// Whether the caller already has the file open for reading, by a delegation or at its peer.
+    /// Whether the caller already has the file open for reading, under a delegation.
     var isOpenToCaller = false
   }
 
@@ -210,13 +210,7 @@ extension MetadataOperations {
       let isOpen = try checkDelegation(claim.delegateStateid, on: object, context)
       return Found(object: try openable(object), isOwnerTrusted: true, isOpenToCaller: isOpen)
     case .fh:
-      var found = Found(object: try openable(current), isOwnerTrusted: context.isReopening)
-      if context.isReopening, let peer = context.caller.relay?.member,
-        try !permissions.mayRead(current, context)
-      {
-        found.isOpenToCaller = keptFiles.wasOffered(current.handle, to: peer)
-      }
-      return found
+      return Found(object: try openable(current), isOwnerTrusted: context.isReopening)
     case .previous:
       return Found(object: try openable(current), isOwnerTrusted: true)
     case .delegCurFh(let stateid):
@@ -355,6 +349,9 @@ extension MetadataOperations {
     if request.access & OPEN4.SHARE_ACCESS_WRITE != 0 { _ = try capabilities.writing() }
     if let held = withState({ $0.opens.existing(object.handle, owner: owner, in: &$0.index) }) {
       let added = request.access & ~held.access
+      if added == 0, context.isReopening, held.opener == caller.principal {
+        return Opened(file: held.openFile, covers: held.access)
+      }
       if added != 0, held.opener == caller.principal {
         let file = try capabilities.writing().upgrade(
           held.openFile, adding: FileAccess(rawValue: added), for: caller)
@@ -470,6 +467,9 @@ extension MetadataOperations {
       } else {
         stateid = try open(&state)
         delegation = wanted.granted(on: file, version: version, to: clientid, &state)
+      }
+      if context.isReopening {
+        state.opens.setSeqid(previous?.stateid.seqid ?? PROXY_REOPEN.seqid, of: stateid.other)
       }
       if case .read(let read) = delegation, opened.covers == OPEN4.SHARE_ACCESS_READ {
         state.delegations.keepReader(

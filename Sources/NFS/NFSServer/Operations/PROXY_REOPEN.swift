@@ -1,17 +1,95 @@
+import NFSSessions
 import NFSv4
+import NIOCore
+import ONCRPC
+import Support
+import VFS
 
 extension MetadataOperations {
-  /// PROXY_REOPEN. Opens a file that a relayed client has already opened at its peer.
+  /// PROXY_REOPEN. Opens and closes files for the clients that a peer relays, with the checks and
+  /// limits of their own calls.
   func proxyReopen(
-    _ arguments: PROXY_REOPEN4args, _ context: inout Context
-  ) throws(Nfsstat4) -> Stateid4 {
-    context.isReopening = true
-    defer { context.isReopening = false }
+    _ arguments: PROXY_REOPEN4args, _ context: Context
+  ) throws(Nfsstat4) -> PROXY_REOPEN4resok {
+    guard let member = cluster.member(on: context.ticket.connection)?.id else {
+      throw .NFS4ERR_PERM
+    }
+    let results = arguments.entries.map { entry -> PROXY_REOPEN4resok.Result in
+      let clientid = entry.key.clientid
+      guard let client = sessions.withTable({ $0.client(clientid) }), client.isConfirmed,
+        client.relay?.member == member
+      else { return .init(.clientEnded) }
+      guard let credential = entry.opener else { return close(entry.key) }
+      guard let principal = try? RPCPrincipal(credential) else { return .init(.excluded) }
+      var caller = Caller(
+        principal: principal, address: client.address, isPrivileged: client.isPrivileged,
+        transport: client.transport)
+      caller.relay = client.relay
+      var asClient = Context(
+        clientid: clientid, caller: caller, ticket: context.ticket, attributes: context.attributes,
+        began: context.began)
+      asClient.isReopening = true
+      defer { dropIfGone(asClient) }
+      do throws(Nfsstat4) {
+        return try reopen(entry, &asClient)
+      } catch {
+        return result(for: error, on: asClient.current)
+      }
+    }
+    return PROXY_REOPEN4resok(results: results)
+  }
+
+  private func reopen(_ entry: PROXY_REOPEN4args.Entry, _ context: inout Context) throws(Nfsstat4)
+    -> PROXY_REOPEN4resok.Result
+  {
+    let object = try object(entry.key.handle, for: context.caller, context)
+    context.set(object)
     let request = OPEN4args(
-      seqid: 0, shareAccess: OPEN4.SHARE_ACCESS_READ | OPEN4.SHARE_ACCESS_WANT_NO_DELEG,
-      shareDeny: OPEN4.SHARE_DENY_NONE,
-      owner: StateOwner4(clientid: context.clientid, owner: arguments.owner), openhow: .nocreate,
+      seqid: 0, shareAccess: OPEN4.SHARE_ACCESS_READ, shareDeny: OPEN4.SHARE_DENY_NONE,
+      owner: StateOwner4(clientid: context.clientid, owner: entry.key.owner), openhow: .nocreate,
       claim: .fh)
-    return try open(request, &context).stateid
+    var result = PROXY_REOPEN4resok.Result(.done)
+    result.other = try open(request, &context).stateid.other
+    guard let pinned = entry.pinned else { return result }
+    let stateid = Stateid4(seqid: 0, other: result.other)
+    let file = try permissions.fileForIO(object, stateid, .read, context).file
+    result.change = try fileSystem.version(of: file).change
+    guard result.change != pinned.change else { return result }
+    let byteCount = Int(min(UInt64(pinned.size), PROXY_REOPEN.fileLimitBytes))
+    var start = ByteBuffer()
+    start.writeWithUnsafeMutableBytes(minimumWritableBytes: byteCount) {
+      (try? fileSystem.read(file, at: 0, into: .init(rebasing: $0[..<byteCount]))) ?? 0
+    }
+    if xxh3Hash64(start, seed: 0) != pinned.digest { result.verdict = .overwritten }
+    return result
+  }
+
+  /// - Parameter object: the file, if its export has admitted the client.
+  private func result(for failure: Nfsstat4, on object: FileSystem.Object?)
+    -> PROXY_REOPEN4resok.Result
+  {
+    switch failure {
+    case .NFS4ERR_STALE, .NFS4ERR_BADHANDLE, .NFS4ERR_FHEXPIRED: return .init(.gone)
+    case .NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_WRONGSEC, .NFS4ERR_SHARE_DENIED:
+      guard let object else { return .init(.excluded) }
+      var result = PROXY_REOPEN4resok.Result(.refused)
+      let mask = Bitmap4(attributes: [FATTR4.TIME_MODIFY])
+      result.modified = try? fileSystem.attributes(of: object, mask: mask).timeModify
+      return result
+    default: return .init(.undecided)
+    }
+  }
+
+  /// Closes a file, unless an OPEN of the client has overtaken this request and taken the open over.
+  private func close(_ key: PROXY_REOPEN4args.Key) -> PROXY_REOPEN4resok.Result {
+    let owner = StateOwner4(clientid: key.clientid, owner: key.owner)
+    let closed = try? withState { state throws(Nfsstat4) in
+      guard let stateid = state.opens.existing(key.handle, owner: owner, in: &state.index)?.stateid,
+        stateid.seqid == PROXY_REOPEN.seqid
+      else { throw .NFS4ERR_BAD_STATEID }
+      return try state.close(stateid, clientid: key.clientid, file: key.handle)
+    }
+    issue(closed?.1 ?? [])
+    return .init(.done)
   }
 }

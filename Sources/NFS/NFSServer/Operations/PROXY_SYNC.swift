@@ -20,7 +20,6 @@ extension MetadataOperations {
       return reply
     }
     let peer = arguments.state == .released ? nil : try leaseHolder(context)
-    try keptFiles.keep(arguments.open, in: exports, context)
     let long = sessions.identity.leaseSeconds
     let short = min(long, PROXY_SYNC.shortLeaseSeconds)
     let wanted = Dictionary(grouping: arguments.leases, by: \.export)

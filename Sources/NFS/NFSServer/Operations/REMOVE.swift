@@ -15,19 +15,12 @@ extension MetadataOperations {
       try permissions.checkRemovable(victim)
     }
     defer { barrier.endChange(of: changed) }
-    try prepareRemoval(of: victim, context)
+    try permissions.checkRemovable(victim)
     let (name, handle, caller) = (arguments.target, victim.handle.detached(), context.caller)
     let change = try once(.removes(handle), name, in: directory, &context) { () throws(Nfsstat4) in
       try capabilities.namespace().remove(
         name, in: directory, expecting: .object(handle), for: caller)
     }
     return REMOVE4resok(cinfo: change)
-  }
-
-  /// Checks that an object may lose its name, and keeps it readable for the mounts of absent peers.
-  func prepareRemoval(of victim: FileSystem.Object, _ context: Context) throws(Nfsstat4) {
-    try permissions.checkRemovable(victim)
-    guard directories.withLog({ [now = now()] in $0.hasSilentHolder(now: now) }) else { return }
-    try keptFiles.keepIfOffered(victim, context)
   }
 }

@@ -20,7 +20,7 @@ extension MetadataOperations {
       if let replaced { try permissions.checkRemovable(replaced) }
     }
     defer { barrier.endChange(of: changed) }
-    if let replaced { try prepareRemoval(of: replaced, context) }
+    if let replaced { try permissions.checkRemovable(replaced) }
     let caller = context.caller
     let change = try once(
       .links(moved.handle.detached()), arguments.newname, in: target,

@@ -113,13 +113,19 @@ package final class ListedFile: Sendable {
       attrVals: ByteBuffer(bytes: entry.attributes.attrVals.readableBytesView))
   }
 
+  /// The file's attributes and flags, as an entry without a name.
+  package var entry: DirectoryObject.Entry {
+    var entry = DirectoryObject.Entry(name: [], cookie: 0, handle: handle, attributes: attributes)
+    entry.flags = flags
+    return entry
+  }
+
   /// Returns the file as it is after its last name was removed.
   package func unlinked() -> ListedFile? {
     guard var decoded = try? FileAttributes(decoding: attributes) else { return nil }
     decoded.numlinks = 0
-    var entry = DirectoryObject.Entry(
-      name: [], cookie: 0, handle: handle, attributes: Fattr4(decoded))
-    entry.flags = flags
+    var entry = entry
+    entry.attributes = Fattr4(decoded)
     return ListedFile(entry, permissions, in: source)
   }
 

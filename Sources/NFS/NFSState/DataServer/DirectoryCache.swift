@@ -52,7 +52,11 @@ package struct DirectoryCache: Sendable {
   package var seen: SeenVersions
   /// When objects that were not available may be requested again.
   private var retries = BoundedCache<ObjectName, (at: Instant, wait: Duration)>(capacity: 4096)
-  private var verdicts = BoundedCache<Question, (ADMIT1res, until: Instant)>(capacity: 16_384)
+  private var verdicts: BoundedCache<Question, (ADMIT1res, until: Instant)>
+  /// The keys of the objects whose use is to be reported, and of all that have been used since a
+  /// time. The log's size bounds both.
+  private var unreported: Set<UInt64> = []
+  private var used = (keys: Set<UInt64>(), since: Instant.zero)
   private var admissions = BoundedCache<Admission, Bool>(capacity: 4096)
 
   /// - Parameter entryLimit: the maximum number of entries in all cached directories. Each takes
@@ -60,6 +64,7 @@ package struct DirectoryCache: Sendable {
   package init(entryLimit: Int = 131_072) {
     self.entryLimit = entryLimit
     directories = BoundedCache(capacity: entryLimit)
+    verdicts = BoundedCache(capacity: entryLimit / 8)
     seen = SeenVersions(capacity: entryLimit)
     parents = ParentHints(capacity: 96 * entryLimit)
   }
@@ -87,14 +92,14 @@ package struct DirectoryCache: Sendable {
     admissions.removeAll()
   }
 
-  /// Whether the MDS has accepted a call of this caller in an export, in the current epoch.
+  /// Whether the MDS has admitted this caller to an export, in the current epoch.
   package func isAdmitted(_ caller: Caller, to export: UInt32) -> Bool {
     admissions[Admission(caller, export)] != nil
   }
 
-  /// Records that the MDS accepted a relayed call that was sent in `epoch`.
-  package mutating func admit(_ caller: Caller, to handle: NfsFh4, epoch: UInt64) {
-    if epoch == self.epoch, epoch != 0 { admissions[Admission(caller, handle.exportID)] = true }
+  /// Records an admission that the MDS has stated for a call that was sent in `epoch`.
+  package mutating func admit(_ caller: Caller, to export: UInt32, epoch: UInt64) {
+    if epoch == self.epoch, epoch != 0 { admissions[Admission(caller, export)] = true }
   }
 
   // MARK: Permissions
@@ -149,6 +154,7 @@ package struct DirectoryCache: Sendable {
     if let known = directories.use(key), known.version == version(of: key, part: part),
       known.handle == handle
     {
+      if used.keys.insert(key).inserted { unreported.insert(key) }
       return .found(known)
     }
     guard epoch != 0, handle.bytes.readableBytes <= ObjectName.directoryLimitBytes else {
@@ -156,6 +162,14 @@ package struct DirectoryCache: Sendable {
     }
     let name = name(of: handle, part: part)
     return now < retries[name]?.at ?? .zero ? .unavailable : .missing(name)
+  }
+
+  /// Returns the value for `PROXY_SYNC4args.used`.
+  package mutating func takeUsed(now: Instant) -> [UInt64] {
+    if now - used.since >= PROXY_SYNC.useInterval { used = ([], now) }
+    let keys = Array(unreported.prefix(PROXY_SYNC.keyLimit))
+    unreported.subtract(keys)
+    return keys
   }
 
   /// Records the result of loading an object.

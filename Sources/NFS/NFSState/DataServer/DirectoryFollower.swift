@@ -27,6 +27,8 @@ package struct DirectoryFollower: Sendable {
 
   /// The leases that are running or wanted.
   private var leases: [Region: Lease] = [:]
+  /// If set, no lease counts until a request that is sent after this time has read the whole log.
+  private var behindSince: Instant?
 
   package init() {}
 
@@ -38,12 +40,22 @@ package struct DirectoryFollower: Sendable {
 
   /// Whether the peer may use a region's directory objects at this time.
   package func hasLease(on region: Region, at time: Instant) -> Bool {
-    time < leases[region.covering]?.end ?? .zero || time < leases[region]?.end ?? .zero
+    guard behindSince == nil else { return false }
+    return time < leases[region.covering]?.end ?? .zero || time < leases[region]?.end ?? .zero
   }
 
   /// Whether the peer has any lease in an export, so that its copy of the log is recent.
   package func hasLease(in export: UInt32, at time: Instant) -> Bool {
-    leases.contains { $0.export == export && time < $1.end }
+    behindSince == nil && leases.contains { $0.export == export && time < $1.end }
+  }
+
+  /// Suspends all leases until the peer has read the log up to a position.
+  /// - Parameter point: nil for the log's end, wherever that is now.
+  package mutating func require(_ point: (epoch: UInt64, position: UInt64)?, now: Instant) {
+    if let point, point.epoch == acknowledged.epoch, point.position <= acknowledged.position {
+      return
+    }
+    behindSince = now
   }
 
   /// Records that a call needs the lease on a region, in an export that the MDS has listed.
@@ -73,6 +85,7 @@ package struct DirectoryFollower: Sendable {
     }
     // In a new epoch, the peer's copy of the log is incomplete until a reply grants a lease.
     if reply.epoch != acknowledged.epoch { endLeases() }
+    if reply.leaseSeconds > 0, behindSince ?? sentAt <= sentAt { behindSince = nil }
     for lease in reply.leases {
       let duration = Duration.seconds(Int64(lease.seconds)) * (1 - LeaseClock.margin)
       leases[lease.region] = Lease(
@@ -84,12 +97,8 @@ package struct DirectoryFollower: Sendable {
       reply.exports.contains(region.export) && (lease.isWanted || sentAt < lease.end)
         && (region == region.covering || !granted.contains(region.covering))
     }
+    defer { acknowledged = (reply.epoch, reply.position) }
     return (reply.epoch, reply.position) != acknowledged
-  }
-
-  /// Lets the next request acknowledge a reply that has been applied.
-  package mutating func acknowledge(_ reply: PROXY_SYNC4resok) {
-    acknowledged = (reply.epoch, reply.position)
   }
 
   /// Ends all leases, because the session that they belong to has ended.

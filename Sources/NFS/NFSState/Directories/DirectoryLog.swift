@@ -29,6 +29,9 @@ public struct DirectoryLog: Sendable {
   /// The number of entries that the MDS compares with the file system each second, to find changes
   /// that inotify has missed. A higher value finds them sooner in a large tree, and costs more CPU.
   static let sweepRate = 20_000
+  /// How long an object outlasts the last report of its use. A longer time spares a later job the
+  /// building of new objects, and keeps watches and checks for longer.
+  static let idleTime = Duration.seconds(150)
   /// The maximum number of files that may change during a build before the build is abandoned.
   static let overlapLimit = 1 << 16
 
@@ -46,6 +49,8 @@ public struct DirectoryLog: Sendable {
   private struct Holder {
     let peer: Peer
     var acknowledged: Serial
+    /// See `PROXY_SYNC4args.withheld`.
+    var withheld: Set<UInt64> = []
     /// The log position in the last reply. The peer must acknowledge it to renew its lease.
     var sent: Serial
     /// When the peer is forgotten. None of its leases lasts longer.
@@ -74,6 +79,8 @@ public struct DirectoryLog: Sendable {
     /// The key of its head, if it is a page; or the keys of its distributed pages.
     let head: UInt64?
     var pages: Set<UInt64> = []
+    /// When it was built, or when a peer last reported its use.
+    var usedAt: Instant
     /// The entry that has invalidated it.
     var ended: Serial?
   }
@@ -88,6 +95,7 @@ public struct DirectoryLog: Sendable {
 
   private struct Build {
     let epoch: UInt64
+    let began: Instant
     /// The number of the head, if the object is a page.
     let head: UInt32?
     /// The file IDs whose changes ended during the build; nil if there were too many.
@@ -161,6 +169,9 @@ public struct DirectoryLog: Sendable {
     var mayRenew = peer != nil && sent == head
     if let previous = holder {
       holder?.acknowledged = max(previous.acknowledged, acknowledged ?? 0)
+      if let acknowledged, acknowledged >= previous.acknowledged {
+        holder?.withheld = Set(request.withheld)
+      }
       // Renew only if the peer acknowledged the last reply, or it could delay a change forever.
       mayRenew = mayRenew && max(previous.acknowledged, acknowledged ?? 0) >= previous.sent
     } else if let peer, mayRenew {
@@ -169,6 +180,9 @@ public struct DirectoryLog: Sendable {
       isTracking = true
     }
     guard var holder else { return reply }
+    for key in request.used {
+      if let number = distributed[key] { objects[number]?.usedAt = now }
+    }
     if mayRenew {
       holder.expiry = max(holder.expiry, now + .seconds(Int64(leaseSeconds)))
       holder.leases = holder.leases.filter { $0.value > now }
@@ -238,7 +252,13 @@ public struct DirectoryLog: Sendable {
     guard var entry = pending.removeValue(forKey: serial) else { return true }
     // Stop at the first peer that is missing, because every acknowledgement causes a check.
     while let (clientid, leaseEnd) = entry.holders.last {
-      guard leaseEnd <= now || holders[clientid]?.acknowledged ?? serial >= serial else {
+      let isMissing = holders[clientid].map { holder in
+        holder.acknowledged < serial
+          || !holder.withheld.isEmpty
+            && entry.objects.compactMap { objects[$0]?.key }.contains(
+              where: holder.withheld.contains)
+      }
+      guard leaseEnd <= now || isMissing != true else {
         pending[serial] = entry
         return false
       }
@@ -262,19 +282,8 @@ public struct DirectoryLog: Sendable {
 
   // MARK: Entries
 
-  /// A value that increases with every new entry and every new epoch.
-  public var revision: Serial { head }
-
-  /// The `revision` up to which every peer, with or without a lease, has acknowledged the log.
-  public var acknowledgedRevision: Serial {
-    holders.values.reduce(head) { min($0, $1.acknowledged) }
-  }
-
-  /// Whether a peer has not been heard from since its lease ended, and has missed a change. It may
-  /// have opened files that it has not named.
-  public func hasSilentHolder(now: Instant) -> Bool {
-    holders.values.contains { $0.acknowledged < head && $0.leases.values.contains { $0 <= now } }
-  }
+  /// The number of the latest entry in this epoch.
+  public var position: UInt64 { head - start }
 
   /// How often each distributed directory is compared with the file system.
   public var sweepInterval: Duration { .seconds(max(30, describers.count / Self.sweepRate)) }
@@ -400,6 +409,11 @@ public struct DirectoryLog: Sendable {
   /// Whether peers may be using an object that describes a file.
   public func isDescribed(_ fileid: UInt64) -> Bool { !describers[fileid].isEmpty }
 
+  /// Whether no peer has reported the use of a distributed object for a long time.
+  public func isIdle(_ key: UInt64, now: Instant) -> Bool {
+    distributed[key].flatMap { objects[$0] }.map { now - $0.usedAt > Self.idleTime } ?? false
+  }
+
   /// Whether this version of a directory object has been built and is still valid.
   /// - Parameter head: the key of the directory's head, which is `key` unless the object is a page.
   public func isDistributed(_ key: UInt64, head: UInt64, epoch: UInt64, version: UInt64) -> Bool {
@@ -421,7 +435,7 @@ public struct DirectoryLog: Sendable {
     guard untrackedCount == 0, distributed[key] == nil, builds[key] == nil,
       key == head || distributed[head] != nil, !activity.objects.isBusy(key, now: now)
     else { return false }
-    builds[key] = Build(epoch: epoch, head: key == head ? nil : distributed[head])
+    builds[key] = Build(epoch: epoch, began: now, head: key == head ? nil : distributed[head])
     return true
   }
 
@@ -451,7 +465,8 @@ public struct DirectoryLog: Sendable {
     repeat { lastObject &+= 1 } while objects[lastObject] != nil
     let files = Array(Set(fileids.map(Describers.hash)))
     objects[lastObject] = Object(
-      key: key, region: region, directory: directory, files: files, head: head?.key)
+      key: key, region: region, directory: directory, files: files, head: head?.key,
+      usedAt: build.began)
     distributed[key] = lastObject
     describers.insert(files, of: lastObject)
     return true

@@ -14,7 +14,9 @@ enum StateidKind: UInt64 {
 /// Validates a stateid's seqid. 0 means the current one (RFC 8881 §8.2.2).
 func checkSeqid(_ seqid: UInt32, current: UInt32) throws(Nfsstat4) {
   guard seqid != 0, seqid != current else { return }
-  throw seqid < current ? .NFS4ERR_OLD_STATEID : .NFS4ERR_BAD_STATEID
+  // The seqid wraps around, and that of a peer's open starts just before it does.
+  let isOld = seqid < current || seqid == PROXY_REOPEN.seqid
+  throw isOld ? .NFS4ERR_OLD_STATEID : .NFS4ERR_BAD_STATEID
 }
 
 /// Returns the next seqid, skipping 0.

@@ -156,6 +156,11 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
     setShares(&open, access: open.access | access, deny: open.deny | deny, in: &index)
   }
 
+  /// Replaces the seqid of an open, because the client has not seen its latest change.
+  public mutating func setSeqid(_ seqid: UInt32, of other: StateidOther) {
+    opens[other]?.stateid.seqid = seqid
+  }
+
   /// Reverts an upgrade.
   /// - Returns: false if the open is gone, or is not the one that `previous` is a copy of.
   mutating func restore(

@@ -53,6 +53,8 @@ public final class DirectoryWatch: Sendable {
     IN_ATTRIB, IN_CLOSE_WRITE, IN_CREATE, IN_DELETE, IN_DELETE_SELF, IN_MODIFY, IN_MOVE_SELF,
     IN_MOVED_FROM, IN_MOVED_TO,
   ].reduce(UInt32(0)) { $0 | UInt32($1) }
+  /// The events that change the directory itself, beside the entry that they name.
+  private static let namingEvents = UInt32(IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO)
   /// The size of `struct inotify_event` without its name.
   private static let headerBytes = 16
   /// The pause between notifications. A longer one makes a busy writer cheaper, and lets peers see
@@ -109,7 +111,8 @@ public final class DirectoryWatch: Sendable {
   }
 
   /// Returns the tokens of the directories that had events since the last call, each with the names
-  /// in those events. If the kernel has dropped events, it returns all tokens, without names.
+  /// in those events. An empty name stands for the directory itself. If the kernel has dropped
+  /// events, it returns all tokens, without names.
   public func takeChanged() -> [UInt64: Set<[UInt8]>] {
     guard let instance = table.withLock({ $0.instance }) else { return [:] }
     var names: [Int32: Set<[UInt8]>] = [:]
@@ -125,6 +128,8 @@ public final class DirectoryWatch: Sendable {
           let nameBytes = bytes.loadUnaligned(fromByteOffset: offset + 12, as: UInt32.self)
           let name = bytes[(offset + Self.headerBytes)...].prefix(Int(nameBytes)).prefix { $0 != 0 }
           names[number, default: []].insert(Array(name))
+          let mask = bytes.loadUnaligned(fromByteOffset: offset + 4, as: UInt32.self)
+          if mask & Self.namingEvents != 0 { names[number]?.insert([]) }
           offset += Self.headerBytes + Int(nameBytes)
         }
       }

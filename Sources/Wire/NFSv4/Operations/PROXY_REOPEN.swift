@@ -1,28 +1,168 @@
+import ONCRPC
 import XDR
 
-/// Repeats at the MDS an open for reading that a peer has answered by itself. The peer sends it in
-/// its client's session before it relays a call that needs the open, such as LOCK. The current
-/// filehandle is the file, and the RPC credential is that of the user who opened it.
+/// Turns opens for reading that a peer has answered into opens of its clients at the MDS, and closes
+/// them again. A peer sends it in its own session, for the files of one export.
 ///
-/// Unlike OPEN, it succeeds if the file has lost its name or its permissions in the meantime. It
-/// fails with NFS4ERR_PERM on a connection that does not relay a client's calls.
+/// Each entry states whether a file is open, so repeating it changes nothing. It never advances a
+/// seqid, and never waits for a change of the file.
 public enum PROXY_REOPEN: NfsOperation {
   public typealias Arguments = PROXY_REOPEN4args
-  /// The stateid of the owner's open, which now includes read access.
-  public typealias Resok = Stateid4
+  public typealias Resok = PROXY_REOPEN4resok
   public static let opnum = NfsOpnum4.OP_PROXY_REOPEN
+
+  /// The maximum number of entries in one request.
+  public static let entryLimit = 256
+  /// The size of the largest file that a peer opens by itself, in bytes. A higher value saves calls
+  /// to the MDS, but makes an open wait for more data.
+  public static let fileLimitBytes: UInt64 = 1 << 20
+  /// The seqid of an open for which the MDS has seen no OPEN of the client. It is followed by 1.
+  public static let seqid = UInt32.max
 }
 
-///     struct PROXY_REOPEN4args { opaque pra_owner<NFS4_OPAQUE_LIMIT>; };
+///     struct pinned4 { changeid4 change; uint32_t size; uint64_t xxh3; };
+///     struct reopen4 {
+///         clientid4 clientid; opaque owner<NFS4_OPAQUE_LIMIT>; nfs_fh4 file;
+///         opaque_auth *opener; pinned4 *pinned;
+///     };
+///     struct PROXY_REOPEN4args { reopen4 pra_entries<256>; };
 public struct PROXY_REOPEN4args: XDRCodable, Hashable, Sendable {
-  /// The open-owner of the client's OPEN.
-  public var owner: [UInt8]
+  /// Identifies the open of one file by one open-owner.
+  public struct Key: XDRCodable, Hashable, Sendable {
+    public var clientid: Clientid4
+    public var owner: [UInt8]
+    public var handle: NfsFh4
 
-  public init(owner: [UInt8]) { self.owner = owner }
+    public init(clientid: Clientid4, owner: [UInt8], handle: NfsFh4) {
+      self.clientid = clientid
+      self.owner = owner
+      self.handle = handle
+    }
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    owner = try decoder.bytes(limit: NFS4.OPAQUE_LIMIT)
+    public init(from decoder: inout XDRDecoder) throws(XDRError) {
+      clientid = try decoder.uint64()
+      owner = try decoder.bytes(limit: NFS4.OPAQUE_LIMIT)
+      handle = try NfsFh4(from: &decoder).detached()
+    }
+
+    public func encode(to encoder: inout XDREncoder) {
+      encoder.uint64(clientid)
+      encoder.opaque(owner)
+      handle.encode(to: &encoder)
+    }
   }
 
-  public func encode(to encoder: inout XDREncoder) { encoder.opaque(owner) }
+  /// The version of a file that the peer has opened, with its size in bytes and their XXH3-64.
+  public struct Version: Hashable, Sendable {
+    public var change: Changeid4
+    public var size: UInt32
+    public var digest: UInt64
+
+    public init(change: Changeid4, size: UInt32, digest: UInt64) {
+      self.change = change
+      self.size = size
+      self.digest = digest
+    }
+  }
+
+  /// One file that is open or has been closed.
+  public struct Entry: Hashable, Sendable {
+    public var key: Key
+    /// The credential of the OPEN; nil to close the file, unless the client has also opened it at
+    /// the MDS.
+    public var opener: OpaqueAuth?
+    public var pinned: Version?
+
+    public init(_ key: Key, opener: OpaqueAuth? = nil, pinned: Version? = nil) {
+      self.key = key
+      self.opener = opener
+      self.pinned = pinned
+    }
+  }
+
+  public var entries: [Entry]
+
+  public init(entries: [Entry]) { self.entries = entries }
+
+  public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    entries = try decoder.array(limit: PROXY_REOPEN.entryLimit) { d throws(XDRError) in
+      Entry(
+        try Key(from: &d), opener: try d.optional(OpaqueAuth.init(from:)),
+        pinned: try d.optional { d throws(XDRError) in
+          Version(change: try d.uint64(), size: try d.uint32(), digest: try d.uint64())
+        })
+    }
+  }
+
+  public func encode(to encoder: inout XDREncoder) {
+    encoder.array(entries) { entry, encoder in
+      entry.key.encode(to: &encoder)
+      encoder.optional(entry.opener) { $0.encode(to: &$1) }
+      encoder.optional(entry.pinned) { version, encoder in
+        encoder.uint64(version.change)
+        encoder.uint32(version.size)
+        encoder.uint64(version.digest)
+      }
+    }
+  }
+}
+
+///     struct reopened4 { uint32_t verdict; opaque other[12]; changeid4 change; nfstime4 *mtime; };
+///     struct PROXY_REOPEN4resok { reopened4 prr_results<256>; };
+public struct PROXY_REOPEN4resok: XDRCodable, Hashable, Sendable {
+  /// What the MDS states about an entry.
+  public enum Verdict: UInt32, Sendable {
+    /// The file is closed, or it is open and starts with the pinned bytes.
+    case done
+    /// The file is open, but the pinned bytes have been overwritten.
+    case overwritten
+    /// The file no longer exists.
+    case gone
+    /// The opener may no longer read the file.
+    case refused
+    /// The export no longer admits the client.
+    case excluded
+    /// The MDS has no such client of this peer.
+    case clientEnded
+    /// The entry must be sent again, because of a limit, the grace period or an I/O error.
+    case undecided
+  }
+
+  /// The result for one entry.
+  public struct Result: Hashable, Sendable {
+    public var verdict: Verdict
+    /// The stateid, if the file is open.
+    public var other = StateidOther.zero
+    /// The current change attribute of an overwritten file.
+    public var change: Changeid4 = 0
+    /// The current modification time of a refused file.
+    public var modified: Nfstime4?
+
+    public init(_ verdict: Verdict) { self.verdict = verdict }
+  }
+
+  /// One result for each entry, in the same order.
+  public var results: [Result]
+
+  public init(results: [Result]) { self.results = results }
+
+  public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    results = try decoder.array(limit: PROXY_REOPEN.entryLimit) { d throws(XDRError) in
+      guard let verdict = Verdict(rawValue: try d.uint32()) else { throw .badValue("verdict") }
+      var result = Result(verdict)
+      result.other = try StateidOther(from: &d)
+      result.change = try d.uint64()
+      result.modified = try d.optional(Nfstime4.init(from:))
+      return result
+    }
+  }
+
+  public func encode(to encoder: inout XDREncoder) {
+    encoder.array(results) { result, encoder in
+      encoder.uint32(result.verdict.rawValue)
+      result.other.encode(to: &encoder)
+      encoder.uint64(result.change)
+      encoder.optional(result.modified) { $0.encode(to: &$1) }
+    }
+  }
 }

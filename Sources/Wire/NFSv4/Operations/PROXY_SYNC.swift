@@ -10,8 +10,10 @@ public enum PROXY_SYNC: NfsOperation {
   public typealias Resok = PROXY_SYNC4resok
   public static let opnum = NfsOpnum4.OP_PROXY_SYNC
 
-  /// The maximum number of open files in one request.
-  public static let openLimit = 256
+  /// The maximum length of each list of keys in a request.
+  public static let keyLimit = 2048
+  /// How often a peer reports that it keeps using a directory object.
+  public static let useInterval = Duration.seconds(45)
   /// The maximum number of log entries in one reply.
   public static let entryLimit = 2048
   /// The maximum number of directories in the log. The MDS starts a new epoch beyond it.
@@ -65,7 +67,8 @@ public enum PROXY_SYNC: NfsOperation {
 ///         uint64_t psa_epoch;
 ///         uint64_t psa_position;
 ///         uint32_t psa_state;
-///         nfs_fh4  psa_open<256>;
+///         uint64_t psa_withheld<2048>;
+///         uint64_t psa_used<2048>;
 ///         dirregion4 psa_leases<1024>;
 ///         opaque   psa_host<255>;
 ///     };
@@ -86,29 +89,30 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
   /// The peer acknowledges all entries of that epoch up to this number.
   public var position: UInt64
   public var state: State
-  /// Files that are open on the node. The MDS keeps each readable for two lease periods, even if
-  /// it is removed. It does that before it processes the acknowledgement.
-  public var open: [NfsFh4]
+  /// The keys of the directory objects whose end the peer does not acknowledge yet, because it has
+  /// opened or closed files of theirs that await ``PROXY_REOPEN``.
+  public var withheld: [UInt64] = []
+  /// The keys of the directory objects that the peer has used recently. The MDS ends all others.
+  public var used: [UInt64] = []
   /// The regions on which the peer wants a lease.
   public var leases: [PROXY_SYNC.Region]
   /// The peer's host name if it accepts new mounts at the cluster's mount address, or else empty.
   public var host: [UInt8] = []
 
   public init(
-    epoch: UInt64, position: UInt64, state: State, open: [NfsFh4] = [],
-    leases: [PROXY_SYNC.Region] = []
+    epoch: UInt64, position: UInt64, state: State, leases: [PROXY_SYNC.Region] = []
   ) {
     (self.epoch, self.position, self.state) = (epoch, position, state)
-    (self.open, self.leases) = (open, leases)
+    self.leases = leases
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     (epoch, position) = (try decoder.uint64(), try decoder.uint64())
     guard let state = State(rawValue: try decoder.uint32()) else { throw .badValue("psa_state") }
     self.state = state
-    open = try decoder.array(limit: PROXY_SYNC.openLimit) { d throws(XDRError) in
-      try NfsFh4(from: &d)
-    }
+    let limit = PROXY_SYNC.keyLimit
+    withheld = try decoder.array(limit: limit) { d throws(XDRError) in try d.uint64() }
+    used = try decoder.array(limit: limit) { d throws(XDRError) in try d.uint64() }
     leases = try decoder.array(limit: PROXY_SYNC.exportLimit) { d throws(XDRError) in
       PROXY_SYNC.Region(export: try d.uint32(), label: try d.uint32())
     }
@@ -119,8 +123,7 @@ public struct PROXY_SYNC4args: XDRCodable, Hashable, Sendable {
     encoder.uint64(epoch)
     encoder.uint64(position)
     encoder.uint32(state.rawValue)
-    encoder.count(open.count)
-    for file in open { file.encode(to: &encoder) }
+    for keys in [withheld, used] { encoder.array(keys) { $1.uint64($0) } }
     encoder.array(leases) { $1.uint32s($0.export, $0.label) }
     encoder.opaque(host)
   }

@@ -33,31 +33,61 @@ import VFS
     _ = store.withTable { $0.add(session, of: client) }
   }
 
+  private static let caller = Caller(
+    principal: .sys(uid: 1, gid: 2, gids: [3]), address: [127, 0, 0, 1], transport: .plain)
+  private static let source = ObjectName(.directory, directory: handle, high: 1, low: 0)
+  private var context: Call.Context {
+    let requester = Requester(caller: Self.caller, clientid: 1, mount: nil)
+    return Call.Context(requester: requester, now: .zero, handle: Self.handle)
+  }
+  private var isPinned: Bool { store.withTable { $0.pinCount > 0 } }
+
   private func open(_ key: MountOpen.Key = key, byteCount: Int = 1) throws -> Stateid4? {
     let entry = DirectoryObject.Entry(
       name: [1], cookie: 3, handle: key.handle, attributes: Fattr4())
-    let name = ObjectName(.directory, directory: key.handle, high: 1, low: 0)
-    let assumption = MountOpen.Assumption(
-      file: try #require(ListedFile(entry, .init(.init(id: 1)), in: name)),
-      contents: FileContents(BlockFile(handle: key.handle, change: 1, size: 1, blockBytes: 4096)),
-      openedAt: Nfstime4(seconds: 0, nseconds: 0),
-      pinned: ByteBuffer(repeating: 1, count: byteCount))
-    return store.withTable {
-      $0.open(key, by: .sys(uid: 1, gid: 2, gids: [3]), assuming: assumption)
-    }
+    let pin = Pin(
+      file: try #require(ListedFile(entry, .init(.init(id: 1)), in: Self.source)),
+      data: ByteBuffer(repeating: 1, count: byteCount), access: .READ, since: .zero)
+    return store.withTable { $0.open(key, by: Self.caller, pinning: pin) }
+  }
+
+  /// - Returns: whether the MDS has to be told.
+  @discardableResult
+  private func close(_ stateid: Stateid4?) throws -> Bool {
+    try store.withTable { try $0.close(stateid ?? .invalid, listedIn: Self.source, context) } != nil
+  }
+
+  /// Runs a PROXY_REOPEN, and `meanwhile` before its reply.
+  private func reopen(
+    _ verdict: PROXY_REOPEN4resok.Verdict = .done, change: Changeid4 = 1, now: Instant = .zero,
+    meanwhile: () throws -> Void = {}
+  ) throws {
+    let sent = try #require(store.withTable { $0.send(Self.key) })
+    try meanwhile()
+    var result = PROXY_REOPEN4resok.Result(verdict)
+    if [.done, .overwritten].contains(verdict) { result.other = Self.mds(0).other }
+    result.change = change
+    _ = store.withTable { $0.settle(sent, by: result, now: now) }
   }
 
   private func relayOpen(_ reply: Stateid4, reads: Bool = true) -> Stateid4 {
-    store.withTable { $0.opened(Self.key, as: reply, reads: reads, by: .none) }
+    store.withTable { $0.opened(Self.key, as: reply, reads: reads, by: Self.caller) }
   }
 
   private func translate(_ stateid: Stateid4?) -> String {
-    do throws(Detour) {
-      return "\(try store.translate(stateid ?? .invalid, of: 1))"
+    do {
+      return "\(try store.withTable { try $0.translate(stateid ?? .invalid, context) })"
+    } catch Detour.park(.reopening) {
+      return "reopen"
     } catch {
-      if case .park(.reopening) = error { return "reopen" }
       return "\(error)"
     }
+  }
+
+  private func save() {
+    let done = DispatchSemaphore(value: 0)
+    store.whenSaved { done.signal() }
+    done.wait()
   }
 
   @Test("the seqid rises by one with each OPEN, whether the peer or the MDS answers")
@@ -68,7 +98,8 @@ import VFS
     #expect(translate(stateids[3]) == "\(Self.mds(2))")
     // The MDS must see that a CLOSE has been overtaken by an OPEN.
     #expect(translate(stateids[2]) == "\(Self.mds(1))")
-    #expect(translate(stateids[1]).contains("OLD_STATEID"))
+    #expect(translate(stateids[1]) == "\(Self.mds(PROXY_REOPEN.seqid))")
+    #expect(translate(stateids[0]).contains("OLD_STATEID"))
     #expect(try open() == nil)
   }
 
@@ -91,10 +122,50 @@ import VFS
     var stateid = try open()
     if afterOpenForWriting { stateid = relayOpen(Self.mds(1), reads: false) }
     #expect(translate(stateid) == "reopen")
-    let reopened = Self.mds(afterOpenForWriting ? 2 : 1)
-    #expect(store.withTable { $0.reopened(Self.key, as: reopened, isMixed: false) })
-    #expect(translate(stateid) == "\(reopened)")
-    #expect(relayOpen(Self.mds(reopened.seqid + 1)).seqid == (stateid?.seqid ?? 0) + 1)
+    try reopen()
+    let reopened = Self.mds(afterOpenForWriting ? 1 : PROXY_REOPEN.seqid)
+    #expect(translate(stateid) == "\(reopened)" && !isPinned)
+    #expect(relayOpen(Self.mds(afterOpenForWriting ? 2 : 1)).seqid == (stateid?.seqid ?? 0) + 1)
+  }
+
+  @Test("the MDS hears of a close only if it may have the open, and changes wait for that")
+  func closing() throws {
+    var withheld: [UInt64] { store.withTable { $0.withhold { _ in false } } }
+    #expect(try !close(open()) && withheld.isEmpty)
+    let stateid = try open()
+    try reopen { try close(stateid) }
+    // A further brief open does not hide the close.
+    #expect(try close(open()) && withheld == [Self.source.key])
+    try reopen()
+    #expect(withheld.isEmpty)
+  }
+
+  @Test("an overwritten version is pinned until anything newer matters", arguments: 0..<5)
+  func overwritten(event: Int) throws {
+    _ = try open()
+    for _ in 0..<2 { try reopen(.overwritten) }
+    #expect(try isPinned && open() == nil)
+    switch event {
+    case 0, 1: store.withTable { $0.show(event == 0 ? nil : 1, of: Self.handle, to: 1) }
+    case 2: _ = relayOpen(Self.mds(1), reads: false)
+    case 3: try reopen(.overwritten, change: 2)
+    default: try reopen(.overwritten, now: .zero + Pin.overwrittenLifetime)
+    }
+    #expect(!isPinned)
+  }
+
+  @Test("a pin is hidden from another client, address or kind of port")
+  func foreign() throws {
+    _ = try open()
+    try reopen(.gone)
+    var callers = [Caller](repeating: Self.caller, count: 4)
+    callers[2].isPrivileged = false
+    callers[3].address = [10, 0, 0, 1]
+    let found = zip(callers, [1, 2, 1, 1] as [Clientid4]).map { caller, clientid in
+      let requester = Requester(caller: caller, clientid: clientid, mount: nil)
+      return store.withTable { $0.pinned(Self.handle, for: requester) != nil }
+    }
+    #expect(found == [true, false, false, false])
   }
 
   @Test(
@@ -113,7 +184,7 @@ import VFS
     let first = try #require(try open(byteCount: MountTable.pinLimitBytes))
     let other = MountOpen.Key(clientid: 1, owner: [8], handle: Self.handle)
     #expect(try open(other) == nil)
-    store.withTable { $0.apply(.openEnded(first.other)) }
+    try close(first)
     #expect(try open(other) != nil)
   }
 
@@ -121,22 +192,24 @@ import VFS
   func journal() throws {
     try withTemporaryDirectory { directory in
       let (path, problems) = (directory + "/mounts", ProblemTracker(logger: quiet))
-      store.restore(from: path, problems: problems)
-      for _ in 0..<10_000 {
-        let stateid = try #require(try open())
-        store.withTable { $0.apply(.openEnded(stateid.other)) }
+      store.restore("mounts", in: directory, problems: problems)
+      for _ in 0..<200 {
+        try close(open(byteCount: 100_000))
+        save()
       }
-      _ = try open()
-      let stateid = relayOpen(Self.mds(1))
+      let stateid = try open(byteCount: 3)
+      save()
       let saved = try Data(contentsOf: URL(fileURLWithPath: path))
-      #expect(saved.count < 400_000)
+      #expect(saved.count < 2 * MountStore.slackBytes)
       // The process was killed in the middle of a further record.
       try (saved + [0, 0, 0, 3, 1]).write(to: URL(fileURLWithPath: path))
       let next = MountStore()
-      next.restore(from: path, problems: problems)
+      next.restore("mounts", in: directory, problems: problems)
       #expect(next.withTable { $0.clients } == store.withTable { $0.clients })
-      #expect(next.withTable { $0.opens.values.map(\.opener) } == [.sys(uid: 1, gid: 2, gids: [3])])
-      #expect(try next.translate(stateid, of: 1) == Self.mds(1))
+      let restored = next.withTable { $0.send(Self.key) }
+      #expect(restored?.open?.opener == Self.caller && restored?.open?.stateid == stateid)
+      #expect(restored?.pin?.data == ByteBuffer(repeating: 1, count: 3))
+      #expect(next.withTable { $0.unsettled.count } == 1)
     }
   }
 
@@ -144,16 +217,21 @@ import VFS
   func unwritable() throws {
     try withTemporaryDirectory { directory in
       let problems = ProblemTracker(logger: quiet)
-      store.restore(from: directory + "/missing/mounts", problems: problems)
+      let path = directory + "/missing/mounts"
+      store.restore("mounts", in: directory + "/missing", problems: problems)
       #expect(try open() != nil)
-      store.maintain()
+      save()
+      store.maintain(now: .zero)
       #expect(problems.active.map(\.kind) == ["mount_table_unwritable"])
       try FileManager.default.createDirectory(
         atPath: directory + "/missing", withIntermediateDirectories: false)
-      store.maintain()
-      try FileManager.default.removeItem(atPath: directory + "/missing/mounts")
-      store.maintain()
-      #expect(FileManager.default.fileExists(atPath: directory + "/missing/mounts"))
+      for _ in 0..<2 {
+        for _ in 0..<3000 where access(path, F_OK) != 0 {
+          store.maintain(now: .zero)
+          usleep(10_000)
+        }
+        try FileManager.default.removeItem(atPath: path)
+      }
     }
   }
 }

@@ -123,12 +123,12 @@ import Testing
   func reserved() async throws {
     try await withMount { _, client in
       let file = try client.lookup("env")
-      let reopen = PROXY_REOPEN4args(owner: [1])
+      let reopen = PROXY_REOPEN4args(entries: [])
       let results = try client.compound {
         $0.append(PUTFH.self, PUTFH4args(object: file))
         $0.append(PROXY_REOPEN.self, reopen)
       }
-      #expect(results.status == .NFS4ERR_NOTSUPP)
+      #expect(results.status == .NFS4ERR_PERM)
       #expect(client.session.slots.count == 63)
       client.session.slots.append(0)
       let reply = try client.connection.results(of: client.call(client.request(slot: 63) { _ in }))
@@ -136,9 +136,31 @@ import Testing
     }
   }
 
+  @Test("a session that is created after a SEQUENCE works like any other")
+  func createdInSession() async throws {
+    try await withMount { _, client in
+      let parameters = RawClient.parameters(ClientOwner4(verifier: 1, ownerid: [2]))
+      var results = try client.compound {
+        $0.append(EXCHANGE_ID.self, parameters.exchangeId)
+        $0.append(PUTROOTFH.self, Void4())
+      }
+      let exchanged = try results.next(EXCHANGE_ID.self)
+      _ = try results.next(PUTROOTFH.self)
+      #expect(!exchanged.flags.contains(.USE_PNFS_MDS))
+      let arguments = parameters.createSession(exchanged.clientid, sequence: exchanged.sequenceid)
+      results = try client.compound { $0.append(CREATE_SESSION.self, arguments) }
+      let created = try results.next(CREATE_SESSION.self)
+      #expect(created.foreChanAttrs.maxrequests == 63)
+      let first = SEQUENCE4args(
+        sessionid: created.sessionid, sequenceid: 1, slotid: 0, highestSlotid: 0, cachethis: false)
+      _ = try client.alone(SEQUENCE.self, first)
+    }
+  }
+
   @Test("while the MDS is away, a quarter of the slots is freed, and the rest waits for its return")
   func stalled() async throws {
     try await withMount { cluster, client in
+      _ = try client.lookup("env")
       try cluster.mds.stop()
       for slot in client.session.slots.indices {
         let request = client.request(slot: slot) { $0.append(PUTROOTFH.self, Void4()) }

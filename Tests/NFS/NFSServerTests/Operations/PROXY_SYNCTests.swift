@@ -35,10 +35,8 @@ import Testing
 
     /// Acknowledges the previous reply.
     @discardableResult
-    func sync(
-      _ state: PROXY_SYNC4args.State = .accepting, open: [NfsFh4] = []
-    ) throws -> PROXY_SYNC4resok {
-      (request.state, request.open) = (state, open)
+    func sync(_ state: PROXY_SYNC4args.State = .accepting) throws -> PROXY_SYNC4resok {
+      request.state = state
       let reply = try peer.run(PROXY_SYNC.self, request)
       (request.epoch, request.position) = (reply.epoch, reply.position)
       return reply
@@ -209,19 +207,5 @@ import Testing
     restarted.server.tree.servesMetadata.withLock { $0 = false }
     // The peer has not sent RECLAIM_COMPLETE, so the grace period waits for it.
     #expect([.NFS4ERR_DELAY, .NFS4ERR_GRACE].contains(restarted.perform(change)))
-  }
-
-  @Test("an open file is kept for two lease periods")
-  func keptFiles() throws {
-    let bench = try Bench()
-    func kept() -> Int {
-      bench.server.operations.advanceTime()
-      return bench.server.operations.keptFiles.count
-    }
-    try bench.sync(open: [bench.file.handle, bench.directory.handle])
-    bench.server.pass(.seconds(2 * Int64(TestServer.leaseSeconds) - 1))
-    #expect(kept() == 1)
-    bench.server.pass(.seconds(1))
-    #expect(kept() == 0)
   }
 }

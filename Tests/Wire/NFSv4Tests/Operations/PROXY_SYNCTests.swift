@@ -4,11 +4,13 @@ import Testing
 @Suite struct PROXY_SYNCTests {
   @Test("arguments match the protocol's XDR definition")
   func arguments() {
+    var request = PROXY_SYNC4args(
+      epoch: 1 << 32 | 2, position: 3, state: .accepting, leases: [.init(export: 5, label: 6)])
+    request.withheld = [8]
+    request.used = [9]
     expectWire(
-      PROXY_SYNC4args(
-        epoch: 1 << 32 | 2, position: 3, state: .accepting, open: [NfsFh4(bytes([9]))],
-        leases: [.init(export: 5, label: 6)]),
-      [1, 2, 0, 3, 2, 1, 4, 9, 1, 5, 6, 0], [Corruption(4, 3, .badValue("psa_state"))])
+      request, [1, 2, 0, 3, 2, 1, 0, 8, 1, 0, 9, 1, 5, 6, 0],
+      [Corruption(4, 3, .badValue("psa_state"))])
   }
 
   @Test("results match the protocol's XDR definition")

@@ -95,10 +95,7 @@ final class DirectoryPeer: CoherenceParty {
       else { return self.endSync() }
       self.world.note("\(self.host.name) reads \(reply)")
       if self.flaw == .acknowledgesEarly { reply.entries = [] }
-      if self.follower.apply(reply, sentAt: sentAt, to: &self.cache) {
-        self.follower.acknowledge(reply)
-        self.isSyncWanted = true
-      }
+      if self.follower.apply(reply, sentAt: sentAt, to: &self.cache) { self.isSyncWanted = true }
       self.endSync()
     }
     session.call({ $0.append(PROXY_SYNC.self, arguments) }, finish)
