@@ -1,8 +1,7 @@
 """Upgrades and rolls back a cluster through its packages, while a node's job keeps running.
 
-The previous build differs in the protocol and in the stored state. P2PNFS_PREVIOUS names a
-directory with its programs. Otherwise they are built from the commit PREVIOUS, which takes as long
-as a first build.
+P2PNFS_PREVIOUS names a directory with the programs of the previous release. Without it, both
+packages have the current programs. The newer one always claims a further protocol version.
 """
 
 import json
@@ -15,8 +14,8 @@ import yaml
 from guests import Guest
 from support import REPOSITORY, Container, run, wait_until
 
-# The last commit with protocol version 4. After a release, this is its tag.
-PREVIOUS = "f4708a74"
+# The protocol version of the previous package, and the highest one of the newer package.
+OLD, NEW = 6, 7
 # Reads, creates, renames and removes files, and records the longest time that a round has taken.
 JOB = """
 set -e
@@ -34,16 +33,11 @@ done
 
 
 @pytest.fixture(scope="module")
-def previous_deb():
+def previous_deb(programs):
     with tempfile.TemporaryDirectory(prefix="p2pnfs-previous-") as directory:
         options = ["--fast", "--format", "deb", "--version", "0.0.9", "--output", directory]
-        if "P2PNFS_PREVIOUS" in os.environ:
-            binaries = os.environ["P2PNFS_PREVIOUS"]
-            run([REPOSITORY / "Tools/package", "--binaries", binaries, *options])
-        else:
-            run(["git", "clone", "--quiet", REPOSITORY, f"{directory}/source"])
-            run(["git", "-C", f"{directory}/source", "checkout", "--quiet", PREVIOUS])
-            run([f"{directory}/source/Tools/package", *options], timeout=7200)
+        binaries = os.environ.get("P2PNFS_PREVIOUS", programs)
+        run([REPOSITORY / "Tools/package", "--binaries", binaries, *options])
         yield next(Path(directory).glob("*.deb"))
 
 
@@ -51,7 +45,10 @@ def status(host):
     return json.loads(host.run("p2pnfs status --json", check=False).stdout or "{}")
 
 
-def install(host, deb):
+def install(host, deb, highest=OLD):
+    for role in "mds", "peer":
+        host.write(f"/etc/systemd/system/p2pnfs-{role}.service.d/versions.conf",
+                   f"[Service]\nEnvironment=P2PNFS_PROTOCOL_VERSIONS={OLD}-{highest}\n")
     host.copy(deb, "/root/p2pnfs.deb")
     host.run("dpkg --install /root/p2pnfs.deb")
 
@@ -93,11 +90,11 @@ def test_a_job_runs_through_an_upgrade_and_a_rollback_in_either_order(network, d
 
     assert_progress()
     new, old = deb, previous_deb
-    steps = [(mds, new, 4), (node, new, 5), (mds, old, 4), (node, old, None),
-             (node, new, 4), (mds, new, 5), (node, old, 4), (mds, old, None)]
+    steps = [(mds, new, OLD), (node, new, NEW), (mds, old, OLD), (node, old, OLD),
+             (node, new, OLD), (mds, new, NEW), (node, old, OLD), (mds, old, OLD)]
     for host, package, version in steps:
         node.run("touch /run/reset")
-        install(host, package)
+        install(host, package, NEW if package is new else OLD)
         assert_progress()
         wait_until(lambda: status(mds).get("peers"), "the peer has registered")
         wait_until(lambda: version in [status(one).get("protocol_version") for one in (mds, node)],
