@@ -1,3 +1,4 @@
+import Glibc
 import Logging
 import Support
 
@@ -24,6 +25,7 @@ extension BlockStore {
 
   /// Restores the pins that were in effect when the cache was closed.
   func restorePins() {
+    fchmodat(AT_FDCWD, pinsPath, 0o600, AT_SYMLINK_NOFOLLOW)
     let bytes = (try? WholeFile.read(pinsPath)) ?? []
     for line in bytes.split(separator: UInt8(ascii: "\n")) {
       let digits = Array(line.prefix { $0 > 32 })

@@ -31,7 +31,7 @@ final class OpenFile: Sendable {
     self.descriptor = descriptor
   }
 
-  /// Opens `path` with O_CLOEXEC.
+  /// Opens `path` with O_CLOEXEC. An existing file also gets `mode`.
   convenience init(
     path: String, flags: CInt, mode: mode_t = 0o600
   ) throws(BlockFileError) {
@@ -39,6 +39,7 @@ final class OpenFile: Sendable {
     var descriptor = open(path, flags | O_CLOEXEC | CInt(CLINUX_O_NOATIME), mode)
     if descriptor < 0, errno == EPERM { descriptor = open(path, flags | O_CLOEXEC, mode) }
     guard descriptor >= 0 else { throw BlockFileError(operation: "open", errno: errno) }
+    if flags & O_DIRECTORY == 0 { fchmod(descriptor, mode) }
     self.init(descriptor: descriptor)
   }
 

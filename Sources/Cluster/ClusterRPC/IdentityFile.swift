@@ -1,3 +1,4 @@
+import Glibc
 import NodeIdentity
 import Support
 
@@ -22,6 +23,7 @@ public struct IdentityFile: Sendable {
   /// Reads the file, or returns nil if there is none.
   /// - Throws: `CertificateError` if it is unreadable or corrupt.
   public init?(cacheDirectory: String) throws {
+    fchmodat(AT_FDCWD, cacheDirectory + "/identity", 0o600, AT_SYMLINK_NOFOLLOW)
     guard let text = try PrivateFile.read(cacheDirectory + "/identity") else { return nil }
     let parts = text.split(separator: "\n", maxSplits: 2, omittingEmptySubsequences: false)
     guard parts.count == 3 else { throw CertificateError("the file 'identity' is incomplete") }

@@ -1,6 +1,7 @@
 import BlockCache
 import BlockStore
 import ClusterWire
+import Glibc
 import Logging
 import NIOCore
 import Support
@@ -19,6 +20,7 @@ struct ManifestStore: Sendable {
 
   /// Returns nil if the directory is unusable. The MDS then reads the files again.
   init?(stateDirectory: String, signingKey: [UInt8], logger: Logger) {
+    fchmodat(AT_FDCWD, stateDirectory + "/manifests", 0o700, AT_SYMLINK_NOFOLLOW)
     do {
       store = try BlockStore.open(
         directory: stateDirectory + "/manifests", quotaBytes: Self.quotaBytes,

@@ -78,6 +78,7 @@ final class ServerCertificate: Sendable {
   /// in that place is set aside, because the file may be the only copy of its key.
   private static func copy(_ ca: CertificateAuthority, to directory: String, logger: Logger) {
     let path = directory + "/" + documentName
+    for end in ["", ".old"] { fchmodat(AT_FDCWD, path + end, 0o600, AT_SYMLINK_NOFOLLOW) }
     do {
       let previous = try PrivateFile.read(path)
       guard previous != ca.pem else { return }

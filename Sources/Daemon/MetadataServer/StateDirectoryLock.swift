@@ -14,6 +14,7 @@ final class StateDirectoryLock: Sendable {
     guard descriptor >= 0 else {
       throw StartError("state_dir \(directory): 'lock': \(String(cString: strerror(errno)))")
     }
+    fchmod(descriptor, 0o600)
     guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
       let code = errno
       close(descriptor)

@@ -35,6 +35,33 @@ extension ServiceTests {
       #expect(mds.isRunning)
     }
 
+    @Test("state files are private in public directories, and become so again at a restart")
+    func privateFiles() async throws {
+      let cluster = try await Cluster.create()
+      let roots = [cluster.mds.configuration.stateDirectory, cluster.cachePath]
+      func find(_ words: String...) async throws -> String {
+        try await cluster.mdsNode.run(["find"] + roots + ["-mindepth", "1"] + words)
+      }
+      try await cluster.mdsNode.run(["install", "-d", "-m", "755"] + roots)
+      cluster.mds.prefix = ["sh", "-c", "umask 0; exec \"$@\"", "sh"]
+      cluster.peer.prefix = cluster.mds.prefix
+      for owner in ["first", "second"] {
+        try await cluster.mds.start { $0.leaseSeconds = 5 }
+        try await cluster.peer.start()
+        try await cluster.stranger.inside { try PeerReader(cluster, owner: owner).readWhole() }
+        try await cluster.mds.command("pin", cluster.mds.configuration.export.pseudo + "/large")
+        try await cluster.peer.stop()
+        try await cluster.mds.stop()
+        let (all, exposed) = (try await find(), try await find("-perm", "/077"))
+        for name in ["sqlite-wal", "ca.pem", "manifests", ".segment", "identity", "pins"] {
+          #expect(all.contains(name))
+        }
+        #expect(exposed == "", "after the \(owner) run")
+        // The MDS refuses to start with an exposed filehandle key.
+        _ = try await find("!", "-name", "filehandle.key", "-exec", "chmod", "go+rX", "{}", "+")
+      }
+    }
+
     @Test("a path that is missing or not a directory is reported, with exit status 1")
     func directories() async throws {
       let cluster = try await Cluster.create()

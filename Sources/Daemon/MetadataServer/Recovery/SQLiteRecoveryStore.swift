@@ -8,6 +8,7 @@ import NFSServer
 import NFSSessions
 import NFSState
 import NFSv4
+import PosixVFS
 import Synchronization
 
 /// Stores the client recovery records in a SQLite database in the state directory.
@@ -171,6 +172,7 @@ final class SQLiteRecoveryStore: RecoveryStore {
         try db.execute(sql: "PRAGMA wal_autocheckpoint = \(max(1, reservedBytes / pageBytes / 2))")
       }
     }
+    DirectoryStateStore.makePrivate(database: path)
     let database = try DatabaseQueue(path: path, configuration: configuration)
     let history = try database.write { db -> ReclaimHistory in
       let version = try Int.fetchOne(db, sql: "PRAGMA user_version") ?? 0

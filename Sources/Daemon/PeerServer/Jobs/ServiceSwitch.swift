@@ -30,6 +30,7 @@ final class ServiceSwitch: Sendable {
   ) {
     self.mayServe = mayServe
     path = cacheDirectory + "/serve-off"
+    fchmodat(AT_FDCWD, path, 0o600, AT_SYMLINK_NOFOLLOW)
     self.client = client
     self.exchange = exchange
     self.gossip = gossip

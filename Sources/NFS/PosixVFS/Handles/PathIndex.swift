@@ -46,6 +46,7 @@ final class PathIndex: Sendable {
   /// - Parameter path: the path of the database file.
   init(path: String, logger: Logger) {
     self.path = path
+    DirectoryStateStore.restrict(database: path)
     self.logger = logger
   }
 
@@ -189,6 +190,7 @@ final class PathIndex: Sendable {
       configuration.prepareDatabase { db in
         try db.execute(sql: "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL")
       }
+      DirectoryStateStore.makePrivate(database: path)
       let database = try DatabaseQueue(path: path, configuration: configuration)
       try database.write { db in
         try db.execute(

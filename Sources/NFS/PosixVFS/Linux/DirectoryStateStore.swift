@@ -12,6 +12,8 @@ public struct DirectoryStateStore: StateStore {
   public init(directory: String) { self.directory = directory }
 
   public func read(_ name: String) throws(StateStoreError) -> [UInt8]? {
+    // An exposed filehandle key is refused instead, so that the operator learns of it.
+    if name != FilehandleKey.document { fchmodat(AT_FDCWD, path(name), 0o600, AT_SYMLINK_NOFOLLOW) }
     do { return try WholeFile.read(path(name)) } catch { throw failure(name, "read", error) }
   }
 
@@ -37,6 +39,19 @@ public struct DirectoryStateStore: StateStore {
     } catch {
       if error.errnoCode != ENOENT { throw failure(name, "removed", error) }
     }
+  }
+
+  /// Gives a SQLite database mode 0600, creating it if needed. SQLite would create it with mode
+  /// 0644, and gives new log files the mode of the database.
+  public static func makePrivate(database path: String) {
+    // Closing a descriptor of an existing database would release this process's locks on it.
+    let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+    if file >= 0 { close(file) }
+    restrict(database: path)
+  }
+
+  static func restrict(database path: String) {
+    for end in ["", "-wal", "-shm"] { fchmodat(AT_FDCWD, path + end, 0o600, AT_SYMLINK_NOFOLLOW) }
   }
 
   private func path(_ name: String) -> String { directory + "/" + name }
