@@ -117,6 +117,7 @@ final class MetadataMaintenance: Sendable {
     if !isExpiring.exchange(true, ordering: .acquiringAndReleasing) {
       clients.async {
         if !self.isStopping.load(ordering: .relaxed) { self.operations.advanceTime() }
+        self.checkLocalLockWaiters()
         self.checkStateLimits()
         self.isExpiring.store(false, ordering: .releasing)
       }
@@ -189,6 +190,14 @@ final class MetadataMaintenance: Sendable {
     operations.directories.logging { $0.renewEpoch() }
     // This blocks if an export has just stalled, so it must not run on the maintenance queue.
     walks.async { self.operations.revoker.endWithdrawn(stalled: self.stalled) }
+  }
+
+  private func checkLocalLockWaiters() {
+    guard sessions.withTable({ $0.courtesyCount }) > 0,
+      operations.withState({ $0.locks.count }) > 0,
+      let waiters = LocalLockWaiters()
+    else { return }
+    operations.courtesy.yieldLocks(where: waiters.wait(for:))
   }
 
   /// Refreshes the count of descriptors and reports the limits on client state that were reached.

@@ -352,6 +352,18 @@ extension MetadataService: MetadataEvents {
   func clientsDropped(_ clients: [ClientRecord]) {
     for client in clients { diagnostics.dropped(client) { connections[$0] } }
     callbacks.forget(clients.map(\.clientid))
+    for client in clients where client.isCourtesy {
+      logger.notice(
+        "released the opens and locks of a client whose lease had ended",
+        metadata: ["client": "\(ClientDiagnostics.text(client.address))"])
+    }
+  }
+
+  func courtesyBegan(_ client: ClientRecord) {
+    diagnostics.dropped(client) { connections[$0] }
+    logger.notice(
+      "a client's lease has ended; it keeps its opens and locks until they are needed",
+      metadata: ["client": "\(ClientDiagnostics.text(client.address))"])
   }
 
   func mounted(export id: UInt32, named name: [UInt8]?, by caller: Caller) {

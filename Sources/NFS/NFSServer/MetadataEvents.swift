@@ -23,6 +23,9 @@ public protocol MetadataEvents: AnyObject, Sendable {
   /// Clients have expired, restarted or been removed. Their state is released afterwards.
   func clientsDropped(_ clients: [ClientRecord])
 
+  /// A client's lease has ended, but it keeps its state for now.
+  func courtesyBegan(_ client: ClientRecord)
+
   /// A request for another client's session was refused because of its source port.
   func refusedUnprivileged(_ caller: Caller)
 
@@ -60,6 +63,7 @@ extension MetadataEvents {
   public func filesCleared(_ files: [NfsFh4]) {}
   public func logLocalChanges(onThreadOf export: UInt32) {}
   public func clientsDropped(_ clients: [ClientRecord]) {}
+  public func courtesyBegan(_ client: ClientRecord) {}
   public func mounted(export id: UInt32, named name: [UInt8]?, by caller: Caller) {}
   public func unreferredMountBegan(_ mount: UnreferredMount) {}
   public func unreferredMountEnded(_ mount: UnreferredMount) {}

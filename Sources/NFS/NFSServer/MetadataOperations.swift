@@ -31,6 +31,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   public let revoker: StateRevoker<FileSystem>
   /// Releases the state of clients that are gone.
   public let reaper: ClientReaper<FileSystem>
+  /// Decides when a client whose lease has ended loses its state.
+  public let courtesy: CourtesyClients<FileSystem>
   /// Detects when local processes release locks.
   public let lockWaiters: LockWaiterPoller<FileSystem>
   /// The leases of the peers that serve metadata, and the log of changed directories.
@@ -103,7 +105,9 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       serverState: serverState, sessions: sessions, recovery: recovery, directories: directories)
     barrier = ChangeBarrier(
       serverState: serverState, admission: admission, directories: directories)
-    permissions = PermissionChecker(serverState: serverState, admission: admission)
+    courtesy = CourtesyClients(serverState: serverState, sessions: sessions, recovery: recovery)
+    permissions = PermissionChecker(
+      serverState: serverState, admission: admission, courtesy: courtesy)
     attributeProvider = AttributeProvider(
       serverState: serverState, policy: policy, cluster: cluster)
     selector = DataServerSelector(serverState: serverState, policy: policy, sessions: sessions)
@@ -212,7 +216,10 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       work.run.step { opnum, run, encoder throws(OperationFailure) in
         try self.perform(opnum, &run, &work.context, &encoder)
       }
-      if mayWait, work.run.status == .NFS4ERR_DELAY, let file = work.context.awaited {
+      guard work.run.status == .NFS4ERR_DELAY, let file = work.context.awaited else { continue }
+      if courtesy.yieldDelegations(on: file) {
+        work.run.rewind(to: mark)
+      } else if mayWait {
         work.run.rewind(to: mark)
         return file
       }
@@ -258,7 +265,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
 
   /// Expires leases and runs other periodic checks. Call it about once a second.
   public func advanceTime() {
-    sessions.expire()
+    courtesy.expire()
     if withState({ $0.index.clients.isShortOfDescriptors }) {
       serverState.scheduler.runOnExportThread(0) { [self] in fileSystem.releaseCachedDescriptors() }
     }
@@ -280,6 +287,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// The table sizes (docs/design/state.md).
   public var tableSizes: [TableSize] {
     let local: [TableSize] = [
+      TableSize("courtesy_clients", sessions.withTable { $0.courtesyCount }),
       TableSize("intents", intents?.count ?? 0),
       TableSize("listings", listings.withLock { $0.count }),
       TableSize("rankings", selector.rankingCount),

@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import Lab
+import LabTraits
 import Testing
 
 extension StockClients {
@@ -140,8 +141,53 @@ extension StockClients {
       #expect(output.output == "one\ntwo\n", "\(output.error)")
     }
 
+    @Test(
+      "a lock outlasts its lease unless a client or a local process takes it", .needs("python3"))
+    func courtesy() async throws {
+      let cluster = try SharedCluster.get()
+      let guests = try await [cluster.client(0), cluster.client(1), cluster.client(2)]
+      let before = try guests.map { try courtesyCount(of: $0, cluster) }
+      let jobs = try guests.enumerated().map { index, guest in
+        try guest.start(
+          """
+          exec 3>> \(mountPoint)/lock\(index); flock 3 && touch /tmp/held
+          until [ -e /tmp/returned ]; do sleep 0.1; done
+          echo held | dd conv=fsync status=none >&3
+          """)
+      }
+      for guest in guests { try await guest.wait(for: "/tmp/held") }
+      for node in cluster.nodes { try await node.cut() }
+      try await eventually("the leases have ended", within: .seconds(30)) {
+        try zip(guests, before).allSatisfy { try courtesyCount(of: $0, cluster) > $1 }
+      }
+      try await cluster.onHost(
+        "python3 -c 'import fcntl; fcntl.lockf(open(\"lock1\", \"a\"), fcntl.LOCK_EX)'")
+      try await cluster.nodes[0].restore()
+      try await guests[0].check("exec 4>> \(mountPoint)/lock2; flock -n 4")
+      for node in cluster.nodes { try await node.restore() }
+      for guest in guests { try await guest.check("touch /tmp/returned") }
+      for (index, job) in jobs.enumerated() {
+        let error = try await job.output(within: .seconds(90)).error
+        #expect(index == 0 ? error.isEmpty : error.contains("Input/output error"), "\(error)")
+      }
+      #expect(try await cluster.onHost("grep -l held lock0 lock1 lock2") == "lock0\n")
+    }
+
+    /// How often a guest has become a courtesy client.
+    private func courtesyCount(of guest: Guest, _ cluster: StockCluster) throws -> Int {
+      let log = try String(contentsOfFile: cluster.mds.daemon.logPath, encoding: .utf8)
+      return log.split(separator: "\n").count { line in
+        line.contains("lease has ended") && "\(line) ".contains("client=\(guest.address) ")
+      }
+    }
+
+    /// Waits until a client's lease has ended, and makes it lose its state.
     private func givenUp(_ guest: Guest, _ cluster: StockCluster) async throws {
+      let before = try courtesyCount(of: guest, cluster)
       try await eventually("the MDS has expired the client", within: .seconds(30)) {
+        if try courtesyCount(of: guest, cluster) > before {
+          _ = try? await cluster.mds.command("clients", "--expire", guest.address)
+        }
         let clients = String(
           decoding: try await cluster.mds.daemon.get("/v1/clients"), as: UTF8.self)
         return !clients.contains("\"\(guest.address)\"")

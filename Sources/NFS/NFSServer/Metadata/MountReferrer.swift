@@ -140,7 +140,7 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
       let isOver =
         switch mount {
         case .waiting(_, let time), .referred(let time, _): now - time > Self.totalLimit
-        case .unreferred: !sessions.withTable { $0.knows(key.clientid) }
+        case .unreferred: !sessions.withTable { $0.hasLease(key.clientid) }
         }
       if isOver { set(key, nil) }
     }
@@ -153,7 +153,7 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
   /// client has unmounted by force, the closed port sends it on to the MDS.
   private func mountedPeer(of client: ClientRecord, for root: FileSystem.Object) -> HostAddress? {
     guard let relayed = sessions.withTable({ $0.relayedClient(owner: client.owner) }),
-      let relay = relayed.relay, !relay.mounted.isEmpty,
+      let relay = relayed.relay, !relay.mounted.isEmpty, !relayed.isCourtesy,
       serverState.exportPolicy.metadataExports(forPeerAt: relay.address).contains(root.exportID),
       // Every peer that has served a layout to the client knows its owner, and could imitate it.
       relayed.address == client.address

@@ -12,12 +12,17 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
   let serverState: ServerState<FileSystem>
   private let fileSystem: FileSystem
   private let admission: ReclaimAdmission<FileSystem>
+  private let courtesy: CourtesyClients<FileSystem>
   private let capabilities: FileSystemCapabilities<FileSystem.Object, FileSystem.OpenFile>
 
-  init(serverState: ServerState<FileSystem>, admission: ReclaimAdmission<FileSystem>) {
+  init(
+    serverState: ServerState<FileSystem>, admission: ReclaimAdmission<FileSystem>,
+    courtesy: CourtesyClients<FileSystem>
+  ) {
     self.serverState = serverState
     self.fileSystem = serverState.fileSystem
     self.admission = admission
+    self.courtesy = courtesy
     self.capabilities = serverState.capabilities
   }
 
@@ -82,6 +87,9 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
         try state.use(stateid, clientid: clientid, file: file, access: access)
       }
     }
+    if stateid == .anonymous || stateid == .readBypass && access != OPEN4.SHARE_ACCESS_READ {
+      try courtesy.yieldShares(on: object, access: access, mayBlock: context.mayBlock)
+    }
     let found = try use(object.handle)
     if case .special = found {
       for other in fileSystem.otherHandles(of: object) { _ = try use(other) }
@@ -112,6 +120,7 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
   /// - Throws: NFS4ERR_FILE_OPEN while an open of the file denies writing.
   func checkRemovable(_ victim: FileSystem.Object) throws(Nfsstat4) {
     guard victim.type == .NF4REG else { return }
+    try courtesy.yieldShares(on: victim, access: OPEN4.SHARE_ACCESS_WRITE)
     let handles = [victim.handle] + fileSystem.otherHandles(of: victim)
     let isDenied = withState { state in
       handles.contains { state.index.files.isDenied($0, access: OPEN4.SHARE_ACCESS_WRITE, deny: 0) }

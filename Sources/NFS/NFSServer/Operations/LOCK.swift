@@ -42,6 +42,14 @@ extension MetadataOperations {
     let hasWriter =
       context.isRelayed && !rangeLocks.isInUse(file)
       && (try? fileSystem.isBeingWritten(serverState.anyOpenFile(of: object, context))) == true
+    try courtesy.yieldLocks(on: object, to: request) { state in
+      switch locker {
+      case .openOwner(let new):
+        state.locks.holder(clientid: clientid, owner: new.lockOwner.owner, file: file)
+      case .lockOwner(let known):
+        try? state.locks.find(known.lockStateid, clientid: clientid, file: file).holder
+      }
+    }
     let outcome = try rangeLocks.withFile(file) { locks throws(Nfsstat4) in
       do throws(Nfsstat4) {
         return try take(

@@ -31,12 +31,11 @@ extension MetadataOperations {
     // During the grace period, a lock that is yet to be reclaimed may conflict.
     try admission.admitLockTest()
     let (file, clientid) = (object.handle, context.clientid)
-    let conflict = withState { table in
-      let owner = table.locks.holder(
-        clientid: clientid, owner: arguments.owner.owner, file: file)
-      return table.locks.conflict(request, file: file, owner: owner)
+    func owner(_ state: State) -> StateidOther? {
+      state.locks.holder(clientid: clientid, owner: arguments.owner.owner, file: file)
     }
-    if let conflict {
+    try courtesy.yieldLocks(on: object, to: request, of: owner)
+    if let conflict = withState({ $0.locks.conflict(request, file: file, owner: owner($0)) }) {
       denied = conflict
       throw .NFS4ERR_DENIED
     }

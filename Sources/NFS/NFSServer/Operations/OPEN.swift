@@ -48,6 +48,9 @@ extension MetadataOperations {
     // filehandle; this error makes it look the name up again.
     if case .fh = arguments.claim, !version.hasName, !context.isReopening { throw .NFS4ERR_STALE }
     let others = fileSystem.otherHandles(of: found.object)
+    try courtesy.yieldShares(
+      on: found.object, access: request.access | (found.isTruncated ? OPEN4.SHARE_ACCESS_WRITE : 0),
+      deny: request.deny, mayBlock: context.mayBlock)
     let (isWatched, isClear) = try checkVersionAndShares(
       at: [file] + others, version, for: context.clientid, request, isTruncated: found.isTruncated,
       arguments.claim)

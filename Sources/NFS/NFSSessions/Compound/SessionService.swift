@@ -78,25 +78,26 @@ public final class SessionService: Sendable {
     table.withLock { body(&$0) }
   }
 
-  /// Drops clients whose lease has expired. Call it about once a second.
-  public func expire() {
+  /// See `SessionTable.expire`. Call it about once a second.
+  @discardableResult
+  public func expire(courtesy: (ClientRecord) -> Duration = { _ in .zero }) -> [ClientRecord] {
     let now = now()
     traffic.expire(now: now)
-    let dropped = table.withLock { table in
-      table.expire(now: now)
-      return table.takeDropped()
+    return (try? change { $0.expire(now: now, courtesy: courtesy) }) ?? []
+  }
+
+  /// Drops the courtesy clients among these, and returns whether there were any.
+  @discardableResult
+  public func endCourtesy(of clients: [Clientid4]) -> Bool {
+    let hasDropped = try? change { table in
+      for clientid in clients where !table.hasLease(clientid) { table.drop(clientid) }
+      return !table.dropped.isEmpty
     }
-    if !dropped.isEmpty { onDropped(dropped) }
+    return hasDropped == true
   }
 
   /// Drops a client that does not reply to callbacks. See `SessionTable.cutOff`.
-  public func cutOff(_ clientid: Clientid4) {
-    let dropped = table.withLock { table in
-      table.cutOff(clientid)
-      return table.takeDropped()
-    }
-    if !dropped.isEmpty { onDropped(dropped) }
-  }
+  public func cutOff(_ clientid: Clientid4) { try? change { $0.cutOff(clientid) } }
 
   /// - Returns: the clients that used the connection.
   @discardableResult

@@ -58,9 +58,8 @@ extension SessionTable {
       if confirmed.principal != key || outranks {
         // Another principal uses this owner. Its record stays while it is in use, even if it has
         // lost its sessions and is about to create a new one.
-        guard outranks || (confirmed.sessions.isEmpty && !hasState(confirmed.clientid)) else {
-          throw .NFS4ERR_CLID_INUSE
-        }
+        let isIdle = confirmed.sessions.isEmpty && !hasState(confirmed.clientid)
+        guard outranks || isIdle || confirmed.isCourtesy else { throw .NFS4ERR_CLID_INUSE }
         // The displaced client may still hold delegations, and needs time to return them.
         if outranks { cutOff(confirmed.clientid) } else { drop(confirmed.clientid) }
       } else if confirmed.owner.verifier == owner.verifier {

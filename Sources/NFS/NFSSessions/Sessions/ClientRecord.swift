@@ -20,7 +20,9 @@ public struct ClientRecord: Sendable {
   var mayReclaim = false
   public internal(set) var sessions: [Sessionid4] = []
   /// When the lease was last renewed, on the caller's monotonic clock.
-  public internal(set) var renewed: Instant
+  public internal(set) var renewed: Instant { didSet { isCourtesy = false } }
+  /// Whether the lease has ended, so that the client keeps its state only until another needs it.
+  public internal(set) var isCourtesy = false
   /// The source address of the connection that created the client ID.
   public internal(set) var address: HostAddress
 

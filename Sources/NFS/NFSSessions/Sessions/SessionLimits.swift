@@ -30,6 +30,12 @@ public struct SessionLimits: Sendable {
   /// NFS4ERR_RETRY_UNCACHED_REP.
   public var cachedReplyBytes = 256 * 1024 * 1024
 
+  /// How long a client may keep its state after its lease has ended, as with the kernel's server.
+  public static let courtesyTime = Duration.seconds(24 * 3600)
+  /// The same for a client that has locks or may write. It is shorter because the server cannot see
+  /// a local process that polls for a lock, and peers do not serve a file that is open for writing.
+  public static let exclusiveCourtesyTime = Duration.seconds(15 * 60)
+
   public init(clients: Int = 65_536) {
     (self.clients, clientsPerAddress, sessions) = (clients, (clients + 1) / 2, 2 * clients)
   }
@@ -58,7 +64,7 @@ public struct ServerIdentity: Sendable {
   public var implementation: NfsImplId4?
   /// Identifies this run of the server. It is the upper half of every client ID.
   public var instance: UInt32
-  /// The lease time: a client that sends no request for this long loses its state.
+  /// The lease time: a client that sends no request for this long may lose its state.
   public var leaseSeconds: UInt32
 
   public init(

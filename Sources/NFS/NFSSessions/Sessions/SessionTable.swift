@@ -16,6 +16,8 @@ public struct SessionTable: Sendable {
   public var secureExports = SecureExports1.SECURE1_ALL
   /// Describes the last limit that has caused a refusal. The server takes it to report it.
   public var reachedLimit: String?
+  /// The number of courtesy clients at the last `expire`. Some may have returned or gone since.
+  public private(set) var courtesyCount = 0
 
   var clients: [Clientid4: ClientRecord] = [:]
   /// An owner has at most one confirmed and one unconfirmed record.
@@ -57,6 +59,9 @@ public struct SessionTable: Sendable {
 
   /// Whether a client exists. Cheaper than copying its record.
   public func knows(_ clientid: Clientid4) -> Bool { clients.index(forKey: clientid) != nil }
+
+  /// Whether a client exists and is not a courtesy client.
+  public func hasLease(_ clientid: Clientid4) -> Bool { clients[clientid]?.isCourtesy == false }
 
   /// Returns the client that owns a session; nil if the session does not exist.
   public func clientid(of sessionid: Sessionid4) -> Clientid4? { sessions[sessionid]?.clientid }
@@ -102,20 +107,35 @@ public struct SessionTable: Sendable {
     return dropped
   }
 
-  /// Drops every client whose lease has expired.
-  public mutating func expire(now: Instant) {
+  /// Drops every client whose lease has expired, unless it stays as a courtesy client. Those take
+  /// at most a quarter of the limit on clients, and none stays when a limit has caused a refusal.
+  /// - Parameter courtesy: returns how long after the end of its lease a client may stay.
+  /// - Returns: the new courtesy clients.
+  @discardableResult
+  public mutating func expire(
+    now: Instant, courtesy: (ClientRecord) -> Duration = { _ in .zero }
+  ) -> [ClientRecord] {
+    var kept: [ClientRecord] = []
     let lease = Duration.seconds(Int64(identity.leaseSeconds))
     for record in clients.values {
       // Unconfirmed records expire sooner, because they cost a client nothing to create.
       let limit = record.isConfirmed ? lease : min(lease, .seconds(30))
-      if now - record.renewed > limit { drop(record.clientid) }
+      let overdue = now - record.renewed - limit
+      guard overdue > .zero else { continue }
+      if overdue > courtesy(record) { drop(record.clientid) } else { kept.append(record) }
     }
+    courtesyCount = min(kept.count, reachedLimit == nil ? limits.clients / 4 : 0)
+    if kept.count > courtesyCount { kept.sort { $0.renewed > $1.renewed } }
+    for record in kept.dropFirst(courtesyCount) { drop(record.clientid) }
+    let lapsed = kept.prefix(courtesyCount).filter { !$0.isCourtesy }
+    for record in lapsed { clients[record.clientid]?.isCourtesy = true }
+    return lapsed
   }
 
   /// Restarts every lease after the server itself has stalled, because requests that would have
   /// renewed them are still unread.
   public mutating func renewAll(now: Instant) {
-    for clientid in clients.keys { clients[clientid]?.renewed = now }
+    for clientid in clients.keys where hasLease(clientid) { clients[clientid]?.renewed = now }
   }
 
   /// Drops a client that has not replied to callbacks for a whole lease period. It may still be

@@ -531,6 +531,12 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     overdue(now: now, lease: lease).reduce(into: []) { $0.insert($1.clientid) }
   }
 
+  /// Returns the clients with a recalled delegation or a write delegation on a file.
+  public func awaitedHolders(of file: NfsFh4, in index: StateIndex<OpenFile>) -> [Clientid4] {
+    let all = (index.files[file]?.delegations.ids ?? []).compactMap { delegations[$0] }
+    return all.filter { $0.recalled != nil || $0.isWriting }.map(\.clientid)
+  }
+
   // MARK: Removal
 
   /// Removes a delegation without notifying its holder.

@@ -120,6 +120,18 @@ public struct ClientTable: Sendable {
     return client.exclusionCount > 0 || !client.delegations.revoked.isEmpty
   }
 
+  /// How long a client may keep its state after its lease ends. It is zero if the state, or the
+  /// capacity that it takes, is needed now.
+  public func courtesyTime(of clientid: Clientid4) -> Duration {
+    guard hasState(clientid), !hasServed(clientid), !hasRecalled(clientid), !hasRevoked(clientid),
+      !isShortOfDescriptors, pressure.unreported[.memory] == nil
+    else { return .zero }
+    // Locks are not given up for other clients' delegations and layouts, which only save requests.
+    if excludesReaders(clientid) { return SessionLimits.exclusiveCourtesyTime }
+    let shared: [StateLimit] = [.delegatedFiles, .recallableMemory, .peerReads]
+    return shared.contains { pressure.unreported[$0] != nil } ? .zero : SessionLimits.courtesyTime
+  }
+
   /// Whether the client has delegations that are recalled.
   public func hasRecalled(_ clientid: Clientid4) -> Bool {
     clients[clientid]?.delegations.recalledCount ?? 0 > 0

@@ -43,7 +43,7 @@ struct StatePressure: Sendable {
   var areDescriptorsShort = false
   /// The time of the last periodic maintenance, which runs about once a second.
   var now = Instant.zero
-  private var unreported: [StateLimit: Clientid4] = [:]
+  private(set) var unreported: [StateLimit: Clientid4] = [:]
   private var lastRound: Instant?
 
   mutating func reached(_ limit: StateLimit, by clientid: Clientid4) {

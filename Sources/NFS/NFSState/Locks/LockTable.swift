@@ -60,6 +60,24 @@ public struct LockTable<OpenFile: Sendable>: Sendable {
       owner: StateOwner4(clientid: lock.clientid, owner: lock.owner))
   }
 
+  /// Returns the clients that hold a lock on one of the selected files.
+  public func holders(opens: OpenTable<OpenFile>, where selects: (OpenFile) -> Bool) -> [Clientid4]
+  {
+    locks.values.filter { lock in
+      opens[lock.open].map { selects($0.openFile) } == true
+        && fileLocks[lock.file]?.holds(lock.holder) == true
+    }.map(\.clientid)
+  }
+
+  /// For each waiter, a client whose lock blocks it.
+  public var awaitedHolders: [Clientid4] {
+    filesWithWaiters.compactMap { fileLocks[$0] }.flatMap { file in
+      file.waiters.compactMap {
+        file.conflict($0.span, isExclusive: $0.isExclusive, owner: $0.held)
+      }
+    }.compactMap { locks[$0.stateid]?.clientid }
+  }
+
   /// Returns the ID of a lock-owner in the file's lock table; nil if it has no lock state.
   public func holder(clientid: Clientid4, owner: [UInt8], file: NfsFh4) -> StateidOther? {
     lockByKey[OpenKey(clientid: clientid, owner: owner, file: file)]?.first

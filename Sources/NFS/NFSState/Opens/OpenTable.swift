@@ -105,6 +105,15 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
     return found?.openFile
   }
 
+  /// Returns the clients whose opens conflict with these access and deny bits.
+  public func holders(
+    of file: NfsFh4, against access: UInt32, _ deny: UInt32, in index: inout StateIndex<OpenFile>
+  ) -> [Clientid4] {
+    guard index.files.isDenied(file, access: access, deny: deny) else { return [] }
+    let all = (index.files[file]?.opens.ids ?? []).compactMap { opens[$0] }
+    return all.filter { ($0.deny & access) != 0 || ($0.access & deny) != 0 }.map(\.clientid)
+  }
+
   /// Returns all descriptors held for a file's opens and delegations.
   public func openFiles(of file: NfsFh4, in index: StateIndex<OpenFile>) -> [OpenFile] {
     guard let state = index.files[file] else { return [] }

@@ -1,6 +1,7 @@
 import CLinux
 import Glibc
 import NFSv4
+import Support
 import VFS
 
 /// Byte-range locks on the exported file itself, so that clients and local processes exclude each
@@ -71,6 +72,29 @@ struct RangeLocker: ByteRangeLocking {
     let proxy = try lockProxy(for: file)
     return try PosixRangeLocks.conflict(wanted, proxy?.descriptor ?? file.descriptor)
   }
+}
+
+/// The processes on this host that are blocked on a byte-range lock.
+public struct LocalLockWaiters {
+  /// Devices are not compared, because stat(2) reports other numbers on Btrfs and overlayfs.
+  private var inodes: Set<UInt64> = []
+
+  /// Reads /proc/locks. Returns nil if no process waits.
+  public init?() {
+    let text = String(decoding: (try? WholeFile.read("/proc/locks")) ?? [], as: UTF8.self)
+    for line in text.split(separator: "\n") {
+      // For example: "1: -> POSIX  ADVISORY  WRITE 812 08:01:5251 0 EOF".
+      let fields = line.split { $0 == " " || $0 == ":" }
+      guard fields.count > 8, fields[1] == "->", ["POSIX", "OFDLCK"].contains(fields[2]) else {
+        continue
+      }
+      if let inode = UInt64(fields[8]) { inodes.insert(inode) }
+    }
+    if inodes.isEmpty { return nil }
+  }
+
+  /// Whether one of the processes waits for a lock on this file.
+  public func wait(for file: PosixFile) -> Bool { inodes.contains(file.backing.identity.inode) }
 }
 
 /// The byte-range locks of one open file description.

@@ -59,7 +59,7 @@ import Testing
     }
   }
 
-  @Test("a client's grants end when its lease expires")
+  @Test("a client's grants end when it expires without courtesy")
   func leaseEnd() throws {
     let peer = try TestClient(server, "peer")
     try peer.register(9)

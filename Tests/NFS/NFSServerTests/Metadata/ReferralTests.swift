@@ -173,11 +173,13 @@ import Testing
 
   @Test("a client with a mount of an absent peer is referred to it until that mount's lease ends")
   func mounted() throws {
-    _ = try TestClient(server, "client 2 true", address: [10, 0, 0, 2], relay: 7)
+    let relayed = try TestClient(server, "client 2 true", address: [10, 0, 0, 2], relay: 7)
+    try relayed.open(server.tree.add("held"))
     let servers = try attributes(client(2), FATTR4.FS_LOCATIONS).fsLocations?.locations
     #expect(servers?.flatMap(\.servers) == ["127.80.0.1", "10.0.0.100"])
-    server.pass(.seconds(100_000))
+    server.pass(.seconds(91))
     server.operations.advanceTime()
+    #expect(!server.droppedClients.contains(relayed.clientid))
     #expect(getfh(try client(2)) == .NFS4_OK)
   }
 

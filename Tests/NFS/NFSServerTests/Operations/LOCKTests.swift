@@ -174,13 +174,13 @@ import VFS
     #expect(status { try client.lock(file, with: locked) } == .NFS4ERR_BAD_STATEID)
   }
 
-  @Test("an expired client's locks are released")
+  @Test("an expired client's locks are released for another client")
   func gone() throws {
     try client.lock(file, under: open)
     server.pass(.seconds(60))
     _ = try other.flags()
     server.pass(.seconds(31))
-    server.sessions.expire()
+    server.operations.advanceTime()
     #expect(throws: Never.self) { try other.lock(file, under: theirs) }
     #expect(server.operations.withState { $0.locks.count } == 1)
   }

@@ -226,6 +226,11 @@ public struct CoherenceHistory {
     guard left == 0 else { return "\(left) reads still hang after all faults have ended" }
     world.note("all clients and peers are killed")
     for session in cast.sessions { world.kill(session.host) }
+    while world.step(until: end + .seconds(15)) {}
+    // Skip the day for which courtesy clients would keep their state.
+    if let sessions = cast.server?.operations.sessions {
+      sessions.endCourtesy(of: sessions.withTable { $0.confirmedClients.map(\.clientid) })
+    }
     while world.step(until: end + .seconds(30)) {}
     let isEmpty = cast.server?.operations.withState { $0.isEmpty } ?? false
     return isEmpty ? nil : "the server still holds state for clients that are gone"
