@@ -98,9 +98,10 @@ final class MountServer: Sendable {
       let id =
         operation.arguments(BIND_CONN_TO_SESSION.self)?.sessid
         ?? operation.arguments(DESTROY_SESSION.self)?.sessionid
+      // A session ID starts with the client ID. The peer forgets the sessions of a silent client.
       let clientid =
         operation.arguments(CREATE_SESSION.self)?.clientid
-        ?? operation.arguments(DESTROY_CLIENTID.self)?.clientid ?? id.flatMap(session)?.clientid
+        ?? operation.arguments(DESTROY_CLIENTID.self)?.clientid ?? id?.high
       guard let clientid, owner(of: clientid) != nil else { return completion(false) }
       return check(connection, otherwise: true, completion)
     }
@@ -362,7 +363,7 @@ final class MountServer: Sendable {
         table.opens.count < Self.courtesyLimit
           && table.opens.keys.contains { $0.clientid == clientid }
       }
-      guard isKept, limit - time < .seconds(86_400) else {
+      guard isKept, limit - time < SessionLimits.courtesyTime else {
         endClient(clientid)
         continue
       }
