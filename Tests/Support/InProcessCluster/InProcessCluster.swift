@@ -15,6 +15,8 @@ public final class InProcessCluster {
     public var peerCount: Int
     /// The exports. Each is served at `/NAME`, from its folder in ``directory``.
     public var exports = [(name: "data", folder: "data", options: "access: rw")]
+    /// Whether the exports admit only callers on reserved ports, which need root.
+    public var isSecure = false
     /// The size of each peer's cache in RAM.
     public var memoryBytes = 16 << 20
     /// The size of each peer's cache on disk.
@@ -51,7 +53,7 @@ public final class InProcessCluster {
   /// - Throws: the error that ended a node, or ``Failure``.
   public init(_ configuration: Configuration, in directory: TemporaryDirectory) throws {
     let base = directory.path
-    let open = "clients: [127.0.0.0/8], secure: false, squash: none"
+    let open = "clients: [127.0.0.0/8], secure: \(configuration.isSecure), squash: none"
     let exports = try configuration.exports.map { name, folder, options in
       try FileManager.default.createDirectory(
         atPath: "\(base)/\(folder)", withIntermediateDirectories: true,

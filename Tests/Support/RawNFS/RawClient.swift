@@ -242,14 +242,15 @@ public final class RawClient {
     }
   }
 
-  /// Locks a whole file.
-  public func lock(_ file: File, _ type: NfsLockType4, reclaims: Bool = false) throws {
+  /// Locks a whole file, and returns the lock's stateid.
+  @discardableResult
+  public func lock(_ file: File, _ type: NfsLockType4, reclaims: Bool = false) throws -> Stateid4 {
     let owner = OpenToLockOwner4(
       openSeqid: 0, openStateid: file.stateid, lockSeqid: 0,
       lockOwner: StateOwner4(clientid: clientid, owner: [1]))
     let arguments = LOCK4args(
       locktype: type, reclaim: reclaims, offset: 0, length: .max, locker: .openOwner(owner))
-    try perform(LOCK.self, arguments, on: file.handle)
+    return try perform(LOCK.self, arguments, on: file.handle).lockStateid
   }
 
   /// Returns the attributes of a file that have these `FATTR4` numbers.
