@@ -20,8 +20,11 @@ public protocol HistoryTestBed {
   var paths: (tree: String, mirror: String) { get }
   /// The two nodes' mounts and the writer, each with its twin in the mirror.
   var clients: [(tested: any HistoryClient, twin: any HistoryClient)] { get }
-  /// Whether the peers serve private files too, and clients may write through them.
-  var isPrivate: Bool { get }
+  /// The configuration of the cluster.
+  var variant: MountHistory.Variant { get }
+  /// Returns the descriptors of the running MDS, as paths in /proc.
+  /// - Throws: if they cannot be listed.
+  func descriptors() throws -> [String]
   /// Reads the tree without peers.
   var reference: any HistoryClient { get }
   /// Returns how many calls of its mount a node's peer has passed to the MDS.
@@ -48,12 +51,34 @@ public final class HistoryRun {
     let directory: Int
     let before: View
     var isMirrored = false
+    /// The clients whose reads need not wait: they have opened or locked the file after the change.
+    var readers: Set<Int> = []
+  }
+
+  private struct OpenFile {
+    var isLocked = false
+    /// The results from the previous version of a small file that was overwritten on the server
+    /// around its open. A peer may give them until the file is locked or shows the new version.
+    var pinned: [Request: String] = [:]
+  }
+
+  /// Identifies a file. The inode number alone may be reused.
+  private struct Identity: Hashable {
+    let numbers: [UInt]
+
+    init?(_ path: String) {
+      let status = HistoryRun.status(path)
+      guard status.st_size > 0 else { return nil }
+      numbers = [status.st_dev, status.st_ino, UInt(status.st_size)]
+    }
   }
 
   private let bed: any HistoryTestBed
   private var unnoticed: Unnoticed?
-  /// The open files of each client, by directory, and whether they may fail with ESTALE.
-  private var mayBeStale: [[Int: Bool]] = [[:], [:], [:]]
+  /// The open files of each client, by directory.
+  private var openFiles: [[Int: OpenFile]] = [[:], [:], [:]]
+  /// The files that have lost their last name through NFS, by directory.
+  private var removed: [Int: Set<Identity>] = [:]
 
   /// The directories in which a stopped MDS may have had a file open for writing, or for a write
   /// lock. If it ran in this process, the file is still open, and its attributes are never final.
@@ -61,15 +86,15 @@ public final class HistoryRun {
 
   private init(_ bed: any HistoryTestBed) { self.bed = bed }
 
-  /// Runs the history of the seed P2PNFS_TEST_SEED. Shrinks it for up to five minutes if it fails.
+  /// Runs the history of a seed. If it fails, shrinks it for up to five minutes in a long run, and
+  /// otherwise only to the directories of its last steps.
   /// - Parameter withTestBed: calls its argument with a new, empty test bed.
   /// - Returns: a description of the failure, or nil.
   /// - Throws: the error of setting up a test bed.
   public static func failure(
-    episodeCount: Int, isPrivate: Bool,
+    seed: UInt64, episodeCount: Int, isPrivate: Bool,
     withTestBed: ((any HistoryTestBed) async -> Void) async throws -> Void
   ) async throws -> String? {
-    let seed = ProcessInfo.processInfo.environment["P2PNFS_TEST_SEED"].flatMap { UInt64($0) } ?? 1
     let history = MountHistory(seed: seed, episodeCount: episodeCount, isPrivate: isPrivate)
     var (steps, text) = (history.steps, "")
     func fails(_ candidate: [MountHistory.Step]) async throws -> Bool {
@@ -82,7 +107,7 @@ public final class HistoryRun {
     guard try await fails(steps) else { return nil }
     let notice = "seed \(seed), step \(steps.count): \(text); looking for a shorter history\n"
     FileHandle.standardError.write(Data(notice.utf8))
-    let deadline = ContinuousClock.now + .seconds(300)
+    let deadline = ContinuousClock.now + .seconds(TestLength.isLong ? 300 : 0)
     // The step before the last may have made a change that is checked late.
     let suspects = steps.compactMap(\.directory).suffix(2)
     for keepsFaults in [false, true] {
@@ -133,8 +158,9 @@ public final class HistoryRun {
     switch request {
     case .open: return true
     case .execute: return !isOverwriting
+    case .toggleLock: return isOverwriting
     // A file that is overwritten after the open is read as a mixture with plain NFS too.
-    case .read: return !isOverwriting || mayBeStale[client][step.directory ?? 0] == true
+    case .read: return !isOverwriting || unnoticed?.readers.contains(client) == true
     default: return false
     }
   }
@@ -154,23 +180,33 @@ public final class HistoryRun {
       let expected = try await view(heads, in: directory, users: [0], by: bed.reference)
       try await check(node, in: directory, isAmong: [expected])
     case .request(let request, let directory, let client, let user):
+      let before = files(in: directory)
       try await compare(request, in: directory, client: client, user: user)
+      switch request {
+      case .change(.remove), .change(.replace), .change(.rename):
+        removed[directory, default: []].formUnion(before.subtracting(files(in: directory)))
+      default: break
+      }
       if case .change = request { try await compare(directory) }
+      try await checkRemovedFiles(in: directory)
     case .onServer(let change, let directory, let pausesMDS):
       let before = try await view(Self.lookups, in: directory, by: bed.reference)
+      if case .write = change {
+        for node in [0, 1] { try await allowPin(in: directory, client: node) }
+      }
       if pausesMDS { try await bed.inject(.pauseMDS(.milliseconds(300))) }
       change.apply(in: "\(bed.paths.tree)/\(directory)")
       unnoticed = Unnoticed(change: change, directory: directory, before: before)
     case .fault(let fault):
       try await bed.inject(fault)
       guard case .restartMDS = fault else { return }
-      writtenByOldMDS.formUnion(mayBeStale.flatMap(\.keys))
-      for (client, files) in mayBeStale.enumerated() {
+      writtenByOldMDS.formUnion(openFiles.flatMap(\.keys))
+      for (client, files) in openFiles.enumerated() {
         let (tested, twin) = bed.clients[client]
         for directory in files.keys
         where try await twin.perform(.fstat, in: directory, as: 0) == "lost" {
           for side in [tested, twin] { _ = try await side.perform(.close, in: directory, as: 0) }
-          mayBeStale[client][directory] = nil
+          openFiles[client][directory] = nil
         }
       }
     }
@@ -181,15 +217,15 @@ public final class HistoryRun {
   private func compare(_ request: Request, in directory: Int, client: Int, user: Int) async throws {
     let (tested, twin) = bed.clients[client]
     switch request {
-    case .open: guard mayBeStale[client][directory] == nil else { return }
+    case .open: guard openFiles[client][directory] == nil else { return }
     case .read, .readAsAnother, .fstat, .toggleLock, .close:
-      guard mayBeStale[client][directory] != nil else { return }
+      guard openFiles[client][directory] != nil else { return }
     default: break
     }
     let seen = try await tested.perform(request, in: directory, as: user)
-    let isExcused = seen.contains("STALE") && mayBeStale[client][directory] == true
-    if isExcused, request != .close { return }
     var expected = [try await twin.perform(request, in: directory, as: user)]
+    let pinned = openFiles[client][directory]?.pinned[request == .readAsAnother ? .read : request]
+    if seen == pinned, request != .readAsAnother || expected[0].contains("bytes") { return }
     if seen != expected[0], unnoticed?.isMirrored == false {
       if case .open = request, expected[0].hasPrefix("size") {
         _ = try await twin.perform(.close, in: directory, as: user)
@@ -197,15 +233,57 @@ public final class HistoryRun {
       mirrorChange()
       expected.append(try await twin.perform(request, in: directory, as: user))
     }
-    guard seen == expected.last || isExcused else {
+    guard seen == expected.last else {
       throw Difference(
         description: "\(request) in \(directory) by client \(client) as user \(user) gave "
           + "\"\(seen)\" instead of \(expected)")
     }
-    if case .open(let name) = request, seen.hasPrefix("size") {
-      mayBeStale[client][directory] = isOverwritten(name, in: directory)
+    switch request {
+    case .open(let name) where seen.hasPrefix("size"):
+      openFiles[client][directory] = OpenFile()
+      guard isOverwritten(name, in: directory) else { break }
+      unnoticed?.readers.insert(client)
+      if unnoticed?.isMirrored == false { try await allowPin(in: directory, client: client) }
+    case .toggleLock where seen == "done":
+      openFiles[client][directory]?.isLocked.toggle()
+      guard openFiles[client][directory]?.isLocked == true else { break }
+      // What a client reads after a grant is at least as new as the grant.
+      openFiles[client][directory]?.pinned = [:]
+      unnoticed?.readers.insert(client)
+      mirrorChange()
+    case .read: openFiles[client][directory]?.pinned = [:]
+    case .close: openFiles[client][directory] = nil
+    default: break
     }
-    if request == .close { mayBeStale[client][directory] = nil }
+  }
+
+  /// Records the mirror's version of an open file, if a peer may have pinned it.
+  private func allowPin(in directory: Int, client: Int) async throws {
+    guard client != MountHistory.writer, openFiles[client][directory]?.isLocked == false else {
+      return
+    }
+    let twin = bed.clients[client].twin
+    let contents = try await twin.perform(.read, in: directory, as: 0)
+    guard let byteCount = Int(contents.prefix(while: \.isNumber)), byteCount <= 1 << 20 else {
+      return
+    }
+    let attributes = try await twin.perform(.fstat, in: directory, as: 0)
+    openFiles[client][directory]?.pinned = [.read: contents, .fstat: attributes]
+  }
+
+  private func files(in directory: Int) -> Set<Identity> {
+    Set(MountHistory.names.compactMap { Identity("\(bed.paths.tree)/\(directory)/\($0)") })
+  }
+
+  /// Checks that the MDS frees the space of removed files that are no longer open. It may cache a
+  /// descriptor of a file that was removed on the server, also without peers.
+  private func checkRemovedFiles(in directory: Int) async throws {
+    guard openFiles.allSatisfy({ $0[directory] == nil }),
+      let files = removed.removeValue(forKey: directory)
+    else { return }
+    try await wait(for: "the MDS to close the removed files of \(directory)", seconds: 20) {
+      try files.isDisjoint(with: bed.descriptors().compactMap(Identity.init))
+    }
   }
 
   /// Whether the unnoticed change overwrites a file, under any of its names.
@@ -286,20 +364,23 @@ public final class HistoryRun {
   /// Waits until the peers reply from a directory's object, if the directory can have one.
   /// Otherwise a test would compare the MDS with itself.
   private func distribute(_ directory: Int) async throws {
-    guard bed.isPrivate || Self.isPublic("\(bed.paths.tree)/\(directory)"),
-      mayBeStale[MountHistory.writer][directory] == nil, !writtenByOldMDS.contains(directory)
+    guard bed.variant.isPrivate || Self.isPublic("\(bed.paths.tree)/\(directory)"),
+      openFiles[MountHistory.writer][directory] == nil, !writtenByOldMDS.contains(directory)
     else { return }
     for node in [0, 1] {
       try await wait(for: "peer \(node) to list \(directory) by itself") {
         let before = try await bed.forwardedCalls(of: node)
         _ = try await bed.clients[node].tested.perform(.list, in: directory, as: 0)
-        return try await bed.forwardedCalls(of: node) == before
+        // A directory need not fit into tiny tables.
+        return try await bed.forwardedCalls(of: node) == before || bed.variant == .tinyTables
       }
     }
   }
 
-  private func wait(for event: String, until condition: () async throws -> Bool) async throws {
-    let deadline = ContinuousClock.now + .seconds(60)
+  private func wait(for event: String, seconds: Int = 60, until condition: () async throws -> Bool)
+    async throws
+  {
+    let deadline = ContinuousClock.now + .seconds(seconds)
     while try await !condition() {
       guard .now < deadline else { throw Difference(description: "no end of waiting for \(event)") }
       try await Task.sleep(for: .milliseconds(20))

@@ -49,6 +49,22 @@ public struct MountHistory {
     case partition(Int, Duration)
   }
 
+  /// The configuration of the cluster.
+  public enum Variant: CaseIterable, Sendable {
+    case readOnly
+    /// The peers serve private files too, and clients may write through them.
+    case writable
+    /// Like `writable`, with room for only a few entries in each of the peers' tables.
+    case tinyTables
+
+    /// Whether the export has `serve.private` and `access: rw`.
+    public var isPrivate: Bool { self != .readOnly }
+    /// The environment variables that the peers need.
+    public var environment: [String: String] {
+      self == .tinyTables ? ["P2PNFS_MOUNT_TABLE_LIMIT": "4"] : [:]
+    }
+  }
+
   enum Step {
     /// Waits until the peers have the directory, and reads the start of each file on one node.
     case warm(directory: Int, node: Int, byteCount: Int)
@@ -77,9 +93,25 @@ public struct MountHistory {
   /// The names that may exist in each directory.
   static let names = ["a", "b", "c"]
 
-  /// The directories for three cases that chance would seldom produce. In the first two, a
-  /// partly cached file changes just before its open. The third's node is cut off beyond its lease.
-  private static let (overwritten, touched, cutOff) = (4, 16, 9)
+  /// The cases that chance would seldom produce, by the number of their directory.
+  private enum Script: Int {
+    /// A node locks and reads a file just after a write on the server.
+    case lockedSmall = 0
+    case lockedLarge = 12
+    /// An open file is removed through NFS.
+    case removedSmall = 1
+    case removedLarge = 8
+    /// A partly cached file changes just before its open.
+    case overwrittenSmall = 2
+    case overwrittenLarge = 4
+    case touched = 16
+    /// The node is cut off beyond its lease.
+    case cutOff = 9
+
+    var byteCount: Int {
+      [.lockedLarge, .removedLarge, .overwrittenLarge].contains(self) ? 1_200_000 : 900_000
+    }
+  }
 
   /// The changes that create the files of each directory.
   var tree: [[Change]] = []
@@ -87,13 +119,14 @@ public struct MountHistory {
   private var random: SplitMix64
   private var writeCount = 0
 
-  /// Each episode opens a file close to a change. It uses the file again three episodes later.
+  /// Each episode opens a file close to a change. It uses the file again three episodes later,
+  /// or twelve, which includes restarts of a peer and of the MDS.
   /// - Parameter isPrivate: whether most directories start closed to others, and one is large.
   init(seed: UInt64, episodeCount: Int, isPrivate: Bool) {
     random = SplitMix64(seed: seed)
     for directory in 0..<Self.directoryCount {
-      if [Self.overwritten, Self.touched].contains(directory) {
-        tree.append([.write("a", byteCount: 1_200_000)])
+      if let script = Script(rawValue: directory), script != .cutOff {
+        tree.append([.write("a", byteCount: script.byteCount)])
         continue
       }
       tree.append([
@@ -106,10 +139,11 @@ public struct MountHistory {
       }
       if directory % 8 == 3 { tree[directory] += (0..<400).map { .write("\($0)", byteCount: 1) } }
     }
-    var endings: [[Step]] = [[], [], []]
+    var endings: [[Step]] = Array(repeating: [], count: 12)
     for number in 0..<episodeCount {
       let (start, ending) = episode(in: number % Self.directoryCount)
-      endings.append(ending)
+      endings.append([])
+      endings[number % 6 == 1 ? 12 : 3] += ending
       steps += start + endings.removeFirst()
       if number % 6 == 2 { steps.append(.fault(.restartPeer(pick([0, 1])))) }
       if number % 12 == 6 { steps.append(.fault(.restartMDS)) }
@@ -125,10 +159,11 @@ public struct MountHistory {
     elements[Int.random(in: elements.indices, using: &random)]
   }
 
-  /// A file is in a bundle, one block, or several. Its size is unique and identifies it.
+  /// A file is in a bundle, one block, or several, or near the 1 MiB up to which a peer opens it.
+  /// Its size is unique and identifies it.
   private mutating func size() -> Int {
     writeCount += 1
-    return pick([10, 5000, 100_000, 300_000, 300_000]) + writeCount
+    return pick([10, 5000, 100_000, 300_000, pick([1_040_000, 1_050_000])]) + writeCount
   }
 
   private mutating func change(of name: String) -> Change {
@@ -144,10 +179,15 @@ public struct MountHistory {
   }
 
   private mutating func episode(in directory: Int) -> ([Step], ending: [Step]) {
-    let fixed: Change? = [
-      Self.overwritten: .write("a", byteCount: 800_000 + size()), Self.touched: .touch("a"),
-      Self.cutOff: .replace("a", byteCount: size()),
-    ][directory]
+    let script = Script(rawValue: directory)
+    let fixed: Change? =
+      switch script {
+      case .lockedSmall, .lockedLarge, .overwrittenSmall, .overwrittenLarge:
+        .write("a", byteCount: 800_000 + size() % 200_000)
+      case .removedSmall, .removedLarge, .cutOff: .replace("a", byteCount: size())
+      case .touched: .touch("a")
+      case nil: nil
+      }
     let (node, user, name) = (
       pick([0, 1]), pick([0, 1, 2]), fixed == nil ? pick(["a", "b"]) : "a"
     )
@@ -156,6 +196,9 @@ public struct MountHistory {
     }
     func writer(_ requests: Request...) -> [Step] {
       requests.map { .request($0, directory: directory, client: Self.writer, user: 0) }
+    }
+    func neighbour(_ requests: Request...) -> [Step] {
+      requests.map { .request($0, directory: directory, client: 1 - node, user: 0) }
     }
     let change = fixed ?? change(of: name)
     let (open, throughNFS) = (reader(.open(name)), writer(.change(change)))
@@ -167,12 +210,23 @@ public struct MountHistory {
       [open, throughNFS], [open, onServer, read], [unnoticed, open, read],
       [unnoticed, reader(.execute(name)), open, read], [open, lock, either],
       [open, lock, write, writer(.close), either], [write, open, lock, either],
+      [open, writer(.change(.write(name, byteCount: size())), .change(.remove(name))), lock],
+      // The writer gets its lock only when both nodes have released theirs.
+      [
+        open, lock, neighbour(.open(name), .toggleLock), write, lock, writer(.toggleLock),
+        neighbour(.close), writer(.toggleLock), lock, writer(.close), either,
+      ],
     ]
     var cached = pick([0, 4096, .max])
-    if directory == Self.cutOff {
+    switch script {
+    case nil: break
+    case .cutOff:
       let outage = pick([Fault.pausePeer(node, .seconds(7)), .partition(node, .seconds(7))])
       choices = [[open, [.fault(outage)], throughNFS]]
-    } else if fixed != nil {
+    case .lockedSmall, .lockedLarge:
+      choices = [[open, lock, reader(.read), lock, onServer, lock, reader(.read)]]
+    case .removedSmall, .removedLarge: choices = [[open, throughNFS]]
+    case .overwrittenSmall, .overwrittenLarge, .touched:
       // This loads the first block, and starts no read-ahead.
       (choices, cached) = ([[unnoticed, open, reader(.read)]], 70_000)
     }
@@ -181,7 +235,9 @@ public struct MountHistory {
     let other = [
       Step.request(.readAsAnother, directory: directory, client: node, user: pick([1, 2]))
     ]
-    let ending = [reader(.read, .fstat), other, write, lock, writer(.close), reader(.close)]
+    let ending = [
+      reader(.read, .fstat), other, write, lock, writer(.close), reader(.toggleLock, .read, .close),
+    ]
     return ([warm] + pick(choices).joined(), Array(ending.joined()))
   }
 }

@@ -4,17 +4,21 @@ import TestHistory
 import Testing
 
 extension StockClients {
-  /// The comparison of `DifferentialTests`, with Linux clients and real daemons. It
-  /// takes minutes, so `Tools/test` runs it only if `--filter` selects it.
+  /// The comparison of `DifferentialTests`, with Linux clients and real daemons. Only the long
+  /// form has all variants, and restarts the MDS.
   @Suite struct MountHistoryTests {
     @Test(
       "programs get the same results from a peer's mount as on the server",
-      arguments: [false, true])
-    func history(isPrivate: Bool) async throws {
-      let failure = try await HistoryRun.failure(episodeCount: 24, isPrivate: isPrivate) { run in
-        try await Network.temporary { await run(try await TestBed(on: $0, isPrivate: isPrivate)) }
+      arguments: TestLength.isLong ? MountHistory.Variant.allCases : [.writable])
+    func history(variant: MountHistory.Variant) async throws {
+      for seed in TestLength.seeds {
+        let failure = try await HistoryRun.failure(
+          seed: seed, episodeCount: TestLength.isLong ? 24 : 6, isPrivate: variant.isPrivate
+        ) { run in
+          try await Network.temporary { await run(try await TestBed(on: $0, variant: variant)) }
+        }
+        if let failure { Issue.record("\(failure)") }
       }
-      if let failure { Issue.record("\(failure)") }
     }
   }
 }
@@ -24,14 +28,15 @@ extension StockClients {
 private struct TestBed: HistoryTestBed {
   let paths: (tree: String, mirror: String)
   var clients: [(tested: any HistoryClient, twin: any HistoryClient)] = []
-  let isPrivate: Bool
+  let variant: MountHistory.Variant
   let reference: any HistoryClient
   private let cluster: Cluster
   private let guests: [Guest]
   private let local: Daemon
 
-  init(on network: Network, isPrivate: Bool) async throws {
-    self.isPrivate = isPrivate
+  init(on network: Network, variant: MountHistory.Variant) async throws {
+    self.variant = variant
+    let isPrivate = variant.isPrivate
     let cluster = try await Cluster(on: network, nodeCount: 2)
     let (tree, mirror) = (cluster.exportPath, network.directory + "/mirror")
     (self.cluster, paths) = (cluster, (tree, mirror))
@@ -45,6 +50,9 @@ private struct TestBed: HistoryTestBed {
         Export(path: tree, pseudo: "/rw", isWritable: true, squash: .none),
       ]
       $0.exports[0].servesPrivate = isPrivate
+    }
+    for peer in cluster.peers {
+      peer.prefix += variant.environment.flatMap { ["env", "\($0)=\($1)"] }
     }
     try await cluster.startPeers()
     guests = try await booted
@@ -98,6 +106,11 @@ private struct TestBed: HistoryTestBed {
 
   func forwardedCalls(of node: Int) async throws -> Int {
     try await cluster.peers[node].daemon.metric("p2pnfs_mount_forwarded_calls_total")
+  }
+
+  func descriptors() throws -> [String] {
+    let folder = "/proc/\(try cluster.mds.daemon.pid)/fd/"
+    return try FileManager.default.contentsOfDirectory(atPath: folder).map { folder + $0 }
   }
 
   func inject(_ fault: MountHistory.Fault) async throws {

@@ -4,12 +4,16 @@ import TestHistory
 import TestSupport
 import Testing
 
-/// Compares peers' mounts with plain NFS while a random tree changes. Set P2PNFS_TEST_SEED to run
-/// another history.
-@Suite struct DifferentialTests {
+/// Compares peers' mounts with plain NFS while a random tree changes. See `TestLength.seeds` for
+/// other histories.
+@Suite(.serialized) struct DifferentialTests {
   @Test(
-    "every result through a peer is one that the MDS could have given", arguments: [false, true])
-  func history(isPrivate: Bool) async throws {
+    "every result through a peer is one that the MDS could have given",
+    arguments: MountHistory.Variant.allCases)
+  func history(variant: MountHistory.Variant) async throws {
+    for (name, value) in variant.environment { setenv(name, value, 1) }
+    defer { for name in variant.environment.keys { unsetenv(name) } }
+    let isPrivate = variant.isPrivate
     var configuration = InProcessCluster.Configuration(peerCount: 2)
     // A writer may have to wait for this lease, and a client waits for a minute.
     configuration.mds = "lease_seconds: 45"
@@ -20,30 +24,35 @@ import Testing
       ("mirror-rw", "mirror", "access: rw"),
       ("mirror", "mirror", isPrivate ? "access: rw" : "access: ro"),
     ]
-    let failure = try await HistoryRun.failure(
-      episodeCount: scaled(24, full: 48), isPrivate: isPrivate
-    ) { run in
-      try await InProcessCluster.with(configuration) {
-        await run(try TestBed($0, isPrivate: isPrivate))
+    let episodeCount = variant == .tinyTables ? scaled(12, full: 24) : scaled(24, full: 48)
+    for seed in TestLength.seeds {
+      let failure = try await HistoryRun.failure(
+        seed: seed, episodeCount: TestLength.isLong ? 48 : episodeCount, isPrivate: isPrivate
+      ) { run in
+        try await InProcessCluster.with(configuration) {
+          await run(try TestBed($0, variant: variant))
+        }
       }
+      if let failure { Issue.record("\(failure)") }
     }
-    if let failure { Issue.record("\(failure)") }
   }
 
-  private struct TestBed: HistoryTestBed {
+  private final class TestBed: HistoryTestBed {
     let cluster: InProcessCluster
     let paths: (tree: String, mirror: String)
     let clients: [(tested: any HistoryClient, twin: any HistoryClient)]
-    let isPrivate: Bool
+    let variant: MountHistory.Variant
     let reference: any HistoryClient
     private let mounts: [RawMount]
+    /// The files that a stopped MDS has left open in this process: inode numbers by descriptor.
+    private var abandoned: [String: UInt] = [:]
 
-    init(_ cluster: InProcessCluster, isPrivate: Bool) throws {
-      self.isPrivate = isPrivate
+    init(_ cluster: InProcessCluster, variant: MountHistory.Variant) throws {
+      self.variant = variant
       let (peers, mds) = (cluster.peers, cluster.mds)
       let mounts = try [
         (peers[0], "env"), (mds, "mirror"), (peers[1], "env"), (mds, "mirror"),
-        isPrivate ? (peers[1], "env") : (mds, "rw"),
+        variant.isPrivate ? (peers[1], "env") : (mds, "rw"),
         (mds, "mirror-rw"), (mds, ".direct/env"),
       ].enumerated().map {
         try RawMount($1.1, from: $1.0, in: cluster, writes: $0 / 2 == MountHistory.writer)
@@ -55,6 +64,17 @@ import Testing
 
     func forwardedCalls(of node: Int) throws -> Int {
       try cluster.peers[node].counter("mount_forwarded_calls")
+    }
+
+    func descriptors() throws -> [String] {
+      try FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd")
+        .map { "/proc/self/fd/" + $0 }.filter { abandoned[$0] != inode(of: $0) }
+    }
+
+    private func inode(of path: String) -> UInt {
+      var status = stat()
+      stat(path, &status)
+      return status.st_ino
     }
 
     /// Releases the locks and leases of a stopped MDS, as the end of its process would.
@@ -77,6 +97,7 @@ import Testing
       case .restartMDS:
         try cluster.mds.stop()
         try releaseLocks()
+        for path in try descriptors() { abandoned[path] = inode(of: path) }
         try cluster.mds.start()
         for mount in mounts { try mount.recover() }
       case .pauseMDS(let time):
