@@ -65,7 +65,7 @@ public struct RELAY1args: XDRCodable, Hashable, Sendable {
 /// What the MDS tells a peer about a COMPOUND that the peer has relayed. It precedes the results,
 /// and the client does not get it.
 ///
-///     struct lockpoint1 { uint64_t epoch; uint64_t position; changeid4 *change; };
+///     struct lockpoint1 { uint64_t epoch; uint64_t position; changeid4 change; bool writer; };
 ///     struct RelayStatement1 {
 ///         bool ran; uint32_t admitted; sessionid4 *ended; lockpoint1 *lock;
 ///     };
@@ -78,13 +78,16 @@ public struct RelayStatement1: XDRCodable, Hashable, Sendable {
     /// The end of the directory log, which includes all changes that inotify had reported.
     public var epoch: UInt64
     public var position: UInt64
-    /// The locked file's change attribute; nil if no cached version of it may be used.
-    public var change: Changeid4?
+    /// The locked file's change attribute.
+    public var change: Changeid4
+    /// Whether the file may be open for writing, so that no cached version of it may be used.
+    public var hasWriter: Bool
 
-    public init(epoch: UInt64, position: UInt64, change: Changeid4?) {
+    public init(epoch: UInt64, position: UInt64, change: Changeid4, hasWriter: Bool) {
       self.epoch = epoch
       self.position = position
       self.change = change
+      self.hasWriter = hasWriter
     }
   }
 
@@ -106,7 +109,7 @@ public struct RelayStatement1: XDRCodable, Hashable, Sendable {
     lock = try decoder.optional { d throws(XDRError) in
       LockPoint(
         epoch: try d.uint64(), position: try d.uint64(),
-        change: try d.optional { d throws(XDRError) in try d.uint64() })
+        change: try d.uint64(), hasWriter: try d.bool())
     }
   }
 
@@ -117,7 +120,8 @@ public struct RelayStatement1: XDRCodable, Hashable, Sendable {
     encoder.optional(lock) { lock, encoder in
       encoder.uint64(lock.epoch)
       encoder.uint64(lock.position)
-      encoder.optional(lock.change) { $1.uint64($0) }
+      encoder.uint64(lock.change)
+      encoder.bool(lock.hasWriter)
     }
   }
 }

@@ -161,7 +161,7 @@ struct ReplyRecorder {
     var attributes = FileAttributes()
     attributes.change = statement.lock?.change
     record([(handle, attributes)])
-    if attributes.change == nil {
+    if statement.lock?.hasWriter != false {
       mounts.operations.relayReads(of: handle, for: MountOperations.writerMemory)
     }
   }

@@ -38,9 +38,10 @@ extension MetadataOperations {
     try admission.admitLock(arguments, on: object.handle, context)
     let locker = try resolved(arguments.locker, context)
     let (file, clientid, now) = (object.handle.detached(), context.clientid, now())
-    // Look now, because the descriptor that holds the locks can be open for writing itself.
+    // Look now, because the descriptor that holds the locks can be open for writing itself. A
+    // writer that comes later alters the change attribute.
     let hasWriter =
-      context.isRelayed && !rangeLocks.isInUse(file)
+      context.isRelayed
       && (try? fileSystem.isBeingWritten(serverState.anyOpenFile(of: object, context))) == true
     try courtesy.yieldLocks(on: object, to: request) { state in
       switch locker {
@@ -78,9 +79,11 @@ extension MetadataOperations {
   /// Finds the changes that programs on the server have made before a lock was granted.
   private func lockPoint(of object: FileSystem.Object, hasWriter: Bool) -> RelayStatement1.LockPoint
   {
-    let change = hasWriter ? nil : try? fileSystem.version(of: object).change
+    let change = (try? fileSystem.version(of: object).change) ?? .max
     serverState.events?.logLocalChanges(onThreadOf: object.exportID)
-    return directories.withLog { .init(epoch: $0.epoch, position: $0.position, change: change) }
+    return directories.withLog {
+      .init(epoch: $0.epoch, position: $0.position, change: change, hasWriter: hasWriter)
+    }
   }
 
   private enum LockOutcome: Sendable {
