@@ -135,7 +135,9 @@ final class MountOperations: Sendable {
 
   /// Returns the attributes for the client: those of a pin if the file is read from that.
   private func file(_ context: inout Call.Context) throws(Detour) -> ListedFile {
-    if !context.hasOpened, let (open, pin) = try pinned(&context), open.verdict != .refused {
+    if !context.hasOpened, let (open, pin) = try pinned(&context),
+      open.verdict == .gone || open.verdict == .overwritten && open.opener == context.caller
+    {
       return (open.verdict == .gone ? pin.file.unlinked() : nil) ?? pin.file
     }
     let file = try listedFile(&context)

@@ -44,7 +44,7 @@ struct MountOpen: Sendable {
   var mayHaveLocks = false
   /// Whether the client has seen a version other than the pinned one, or has locked the file.
   var isOutdated = false
-  /// The MDS's latest statement since the last OPEN, and the change attribute that came with it.
+  /// The MDS's latest statement, and the change attribute that came with it.
   var verdict: PROXY_REOPEN4resok.Verdict?
   var statedChange: Changeid4 = 0
 
@@ -216,16 +216,17 @@ struct MountTable: Sendable {
       open.verdict ?? .done == .done, open.localCount < Int32.max
     else { return nil }
     let known = self.pin(key)
+    let needsPin = known == nil && open.upstream == nil
     let hasCapacity =
       max(pinCount, unsettled.count) < limit
       && pinnedBytes + pin.data.readableBytes <= Self.pinLimitBytes
-    guard known.map({ $0.file.change == pin.file.change }) ?? hasCapacity else { return nil }
+    guard known?.file.change ?? pin.file.change == pin.file.change, hasCapacity || !needsPin else {
+      return nil
+    }
     open.localCount += 1
     open.stateid.seqid += 1
-    open.verdict = nil
-    if known == nil { open.isOutdated = false }
     save(open)
-    guard known == nil else { return open.stateid }
+    guard needsPin else { return open.stateid }
     apply(.pin(key, pin))
     let pending = Unsettled(
       source: pin.file.source, dueAt: pin.since + Self.reopenDelay, wasSent: unsettled[key] != nil)
@@ -341,9 +342,7 @@ struct MountTable: Sendable {
       unsettled[key]?.dueAt = now + Self.reopenDelay
       return false
     }
-    guard opens[key]?.stateid.other == sent.open?.stateid.other,
-      pin(key) == nil || pin(key)?.file.change == sent.pin?.file.change
-    else {
+    guard opens[key]?.stateid.other == sent.open?.stateid.other else {
       // The client has closed the file meanwhile, or has opened it again.
       if opens[key] == nil, unsettled[key] == nil { apply(.unsettled(key, Unsettled())) }
       unsettled[key]?.wasSent = true
