@@ -497,7 +497,7 @@ final class DataServer: RPCService {
       }
       try compound.translate { [context = call.context] stateid, opnum throws(Detour) in
         try mounts.store.withTable { table throws(Detour) in
-          try table.translate(stateid, locks: opnum == .OP_LOCK, context)
+          try table.translate(stateid, for: opnum, context)
         }
       }
     } catch {

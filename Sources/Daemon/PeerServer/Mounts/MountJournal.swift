@@ -73,7 +73,7 @@ extension MountOpen {
     try self.init(
       key: key, stateid: Stateid4(from: &decoder), opener: Caller.decode(&decoder),
       upstream: decoder.optional(StateidOther.init(from:)), localCount: decoder.uint32(),
-      awaitsReclaim: decoder.bool(), mayHaveLocks: decoder.bool(), isOutdated: decoder.bool(),
+      awaitsReclaim: decoder.bool(), isUsedAtMDS: decoder.bool(), isOutdated: decoder.bool(),
       verdict: .init(rawValue: decoder.uint32()), statedChange: decoder.uint64())
   }
 
@@ -82,7 +82,7 @@ extension MountOpen {
     opener.encode(to: &encoder)
     encoder.optional(upstream) { $0.encode(to: &$1) }
     encoder.uint32(localCount)
-    for flag in [awaitsReclaim, mayHaveLocks, isOutdated] { encoder.bool(flag) }
+    for flag in [awaitsReclaim, isUsedAtMDS, isOutdated] { encoder.bool(flag) }
     encoder.uint32(verdict?.rawValue ?? .max)
     encoder.uint64(statedChange)
   }

@@ -41,7 +41,8 @@ struct MountOpen: Sendable {
   var localCount: UInt32 = 0
   /// Whether the open belongs to the client's previous client ID and may be reclaimed.
   var awaitsReclaim = false
-  var mayHaveLocks = false
+  /// Whether a LOCK or a CLOSE has been relayed, after which the peer must ask the MDS at each step.
+  var isUsedAtMDS = false
   /// Whether the client has seen a version other than the pinned one, or has locked the file.
   var isOutdated = false
   /// The MDS's latest statement, and the change attribute that came with it.
@@ -213,7 +214,7 @@ struct MountTable: Sendable {
   mutating func open(_ key: Key, by opener: Caller, pinning pin: Pin) -> Stateid4? {
     var open = opens[key] ?? MountOpen(key: key, stateid: newStateid(), opener: opener)
     guard clients[key.clientid] != nil, !open.isRelayed, !open.awaitsReclaim, open.opener == opener,
-      open.verdict ?? .done == .done, open.localCount < Int32.max
+      open.verdict ?? .done == .done, !open.isUsedAtMDS, open.localCount < Int32.max
     else { return nil }
     let known = self.pin(key)
     let needsPin = known == nil && open.upstream == nil
@@ -263,7 +264,7 @@ struct MountTable: Sendable {
       apply(.unsettled(open.key, nil))
       return nil
     }
-    let source = !open.mayHaveLocks && unsettled.count < limit ? source : nil
+    let source = !open.isUsedAtMDS && unsettled.count < limit ? source : nil
     apply(.unsettled(open.key, Unsettled(source: source, dueAt: context.now + Self.closeDelay)))
     return (open.key, source)
   }
@@ -405,7 +406,9 @@ struct MountTable: Sendable {
 
   /// Returns the MDS's stateid for one that a client has sent.
   /// - Throws: a wait if the MDS has to learn of the open first, or the status of the call.
-  mutating func translate(_ stateid: Stateid4, locks: Bool = false, _ context: Call.Context)
+  mutating func translate(
+    _ stateid: Stateid4, for opnum: NfsOpnum4 = .OP_READ, _ context: Call.Context
+  )
     throws(Detour) -> Stateid4
   {
     guard var open = open(stateid.other, of: context.requester.clientid) else { return stateid }
@@ -416,7 +419,9 @@ struct MountTable: Sendable {
     guard let upstream = open.upstream else {
       throw .fail(open.verdict == .gone ? .NFS4ERR_STALE : .NFS4ERR_ACCESS)
     }
-    if locks, !exchange(&open.mayHaveLocks, with: true) { save(open) }
+    if [.OP_LOCK, .OP_CLOSE].contains(opnum), !exchange(&open.isUsedAtMDS, with: true) {
+      save(open)
+    }
     guard stateid.seqid != 0 else { return Stateid4(seqid: 0, other: upstream) }
     guard stateid.seqid >= open.localCount else { throw .fail(.NFS4ERR_OLD_STATEID) }
     let seqid = stateid.seqid - open.localCount
