@@ -31,8 +31,9 @@ final class Reopener: Sendable {
   private static let interval = TimeAmount.milliseconds(250)
   /// A request also takes the calls that are due within this time, which saves further requests.
   private static let lookAhead = Duration.milliseconds(750)
-  /// How long a request may take before the connection is replaced, as for a relayed call.
-  private static let timeout = TimeAmount.seconds(60)
+  /// How long a request may take before the connection is replaced. It is long because that
+  /// would interrupt all exports. Lease renewals detect a dead connection.
+  private static let timeout = TimeAmount.hours(1)
   /// The bytes of a request that its entries may use, and the size of one without its names.
   private static let requestBytes = 60 << 10
   private static let entryBytes = 144

@@ -50,10 +50,11 @@ extension MetadataOperations {
       claim: .fh)
     var result = PROXY_REOPEN4resok.Result(.done)
     result.other = try open(request, &context).stateid.other
-    guard let pinned = entry.pinned else { return result }
     let stateid = Stateid4(seqid: 0, other: result.other)
-    let file = try permissions.fileForIO(object, stateid, .read, context).file
-    result.change = try fileSystem.version(of: file).change
+    guard let pinned = entry.pinned,
+      let file = try? permissions.fileForIO(object, stateid, .read, context).file
+    else { return result }
+    result.change = (try? fileSystem.version(of: file).change) ?? .max
     guard result.change != pinned.change else { return result }
     let byteCount = Int(min(UInt64(pinned.size), PROXY_REOPEN.fileLimitBytes))
     var start = ByteBuffer()
@@ -70,13 +71,13 @@ extension MetadataOperations {
   {
     switch failure {
     case .NFS4ERR_STALE, .NFS4ERR_BADHANDLE, .NFS4ERR_FHEXPIRED: return .init(.gone)
-    case .NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_WRONGSEC, .NFS4ERR_SHARE_DENIED:
+    case .NFS4ERR_DELAY, .NFS4ERR_GRACE, .NFS4ERR_STALE_CLIENTID: return .init(.undecided)
+    default:
       guard let object else { return .init(.excluded) }
       var result = PROXY_REOPEN4resok.Result(.refused)
       let mask = Bitmap4(attributes: [FATTR4.TIME_MODIFY])
       result.modified = try? fileSystem.attributes(of: object, mask: mask).timeModify
       return result
-    default: return .init(.undecided)
     }
   }
 

@@ -120,11 +120,11 @@ public struct PROXY_REOPEN4resok: XDRCodable, Hashable, Sendable {
     case gone
     /// The opener may no longer read the file.
     case refused
-    /// The export no longer admits the client.
+    /// The export no longer admits the client, or has failed.
     case excluded
     /// The MDS has no such client of this peer.
     case clientEnded
-    /// The entry must be sent again, because of a limit, the grace period or an I/O error.
+    /// The entry must be sent again, because of a limit or the grace period.
     case undecided
   }
 
