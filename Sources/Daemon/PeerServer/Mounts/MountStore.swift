@@ -92,15 +92,20 @@ final class MountStore: Sendable {
 
   /// Calls `resume`, on any thread, when all changes so far are saved or cannot be.
   func whenSaved(_ resume: @escaping @Sendable () -> Void) {
-    let isInRAM = state.withLock { state -> Bool? in
+    let isQuick = state.withLock { state -> Bool? in
       guard state.failure == nil, !state.table.changes.isEmpty || state.writing != nil else {
         return nil
       }
       state.waiters.append(Waiter(resume: resume))
-      return state.journal?.isInRAM == true
+      return state.journal?.isInRAM == true && state.writing == nil
     }
-    guard let isInRAM else { return resume() }
-    if isInRAM { queue.sync { write() } } else { queue.async { self.write() } }
+    guard let isQuick else { return resume() }
+    // Appending to a tmpfs takes less time than switching threads. Rewriting does not.
+    if isQuick, file.withLock({ $0.spareBytes > 0 }) {
+      queue.sync { write() }
+    } else {
+      queue.async { self.write() }
+    }
   }
 
   /// Replaces a journal that was removed or could not be written, and reports a failure. Call it
