@@ -60,6 +60,11 @@ public final class HistoryRun {
     /// The results from the previous version of a small file that was overwritten on the server
     /// around its open. A peer may give them until the file is locked or shows the new version.
     var pinned: [Request: String] = [:]
+    /// Whether the file is small and has never been locked, so that the MDS may not have the open.
+    var mayBeUnknown = false
+    /// Whether a change may have come before the MDS had the open. Only the opener may then be able
+    /// to read the file, and cannot lock it without permission.
+    var mayBeOrphan = false
   }
 
   /// Identifies a file. The inode number alone may be reused.
@@ -194,12 +199,18 @@ public final class HistoryRun {
       if case .write = change {
         for node in [0, 1] { try await allowPin(in: directory, client: node) }
       }
+      allowOrphans(of: [0, 1]) { $0 == directory }
       if pausesMDS { try await bed.inject(.pauseMDS(.milliseconds(300))) }
       change.apply(in: "\(bed.paths.tree)/\(directory)")
       unnoticed = Unnoticed(change: change, directory: directory, before: before)
     case .fault(let fault):
       try await bed.inject(fault)
-      guard case .restartMDS = fault else { return }
+      switch fault {
+      case .pausePeer(let node, .seconds(5)...), .partition(let node, .seconds(5)...):
+        return allowOrphans(of: [node]) { _ in true }
+      case .restartMDS: break
+      default: return
+      }
       writtenByOldMDS.formUnion(openFiles.flatMap(\.keys))
       for (client, files) in openFiles.enumerated() {
         let (tested, twin) = bed.clients[client]
@@ -223,6 +234,11 @@ public final class HistoryRun {
     default: break
     }
     let seen = try await tested.perform(request, in: directory, as: user)
+    if openFiles[client][directory]?.mayBeOrphan == true {
+      let isRefused = seen.contains("ACCES")
+      if request == .readAsAnother, isRefused || seen.contains("STALE") { return }
+      if request == .toggleLock, isRefused { return }
+    }
     var expected = [try await twin.perform(request, in: directory, as: user)]
     let pinned = openFiles[client][directory]?.pinned[request == .readAsAnother ? .read : request]
     if seen == pinned, request != .readAsAnother || expected[0].contains("bytes") { return }
@@ -240,12 +256,15 @@ public final class HistoryRun {
     }
     switch request {
     case .open(let name) where seen.hasPrefix("size"):
-      openFiles[client][directory] = OpenFile()
+      let byteCount = seen.firstMatch(of: #/\d+/#).flatMap { Int($0.output) } ?? .max
+      openFiles[client][directory] = OpenFile(mayBeUnknown: byteCount <= 1 << 20)
+      allowOrphans(of: [0, 1]) { $0 == unnoticed?.directory }
       guard isOverwritten(name, in: directory) else { break }
       unnoticed?.readers.insert(client)
       if unnoticed?.isMirrored == false { try await allowPin(in: directory, client: client) }
     case .toggleLock where seen == "done":
       openFiles[client][directory]?.isLocked.toggle()
+      openFiles[client][directory]?.mayBeUnknown = false
       guard openFiles[client][directory]?.isLocked == true else { break }
       // What a client reads after a grant is at least as new as the grant.
       openFiles[client][directory]?.pinned = [:]
@@ -254,6 +273,14 @@ public final class HistoryRun {
     case .read: openFiles[client][directory]?.pinned = [:]
     case .close: openFiles[client][directory] = nil
     default: break
+    }
+  }
+
+  private func allowOrphans(of nodes: [Int], in isAffected: (_ directory: Int) -> Bool) {
+    for node in nodes {
+      for (directory, file) in openFiles[node] where file.mayBeUnknown && isAffected(directory) {
+        openFiles[node][directory]?.mayBeOrphan = true
+      }
     }
   }
 
