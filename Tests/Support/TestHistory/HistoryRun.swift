@@ -196,8 +196,11 @@ public final class HistoryRun {
       try await checkRemovedFiles(in: directory)
     case .onServer(let change, let directory, let pausesMDS):
       let before = try await view(Self.lookups, in: directory, by: bed.reference)
-      if case .write = change {
+      if case .write(let name, _) = change {
         for node in [0, 1] { try await allowPin(in: directory, client: node) }
+        // After an event that changes nothing, the MDS may postpone its check of the next one.
+        try FileHandle(forWritingAtPath: "\(bed.paths.tree)/\(directory)/\(name)")?.close()
+        try await Task.sleep(for: .milliseconds(50))
       }
       allowOrphans(of: [0, 1]) { $0 == directory }
       if pausesMDS { try await bed.inject(.pauseMDS(.milliseconds(300))) }

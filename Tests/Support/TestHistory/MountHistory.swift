@@ -144,12 +144,13 @@ public struct MountHistory {
       let (start, ending) = episode(in: number % Self.directoryCount)
       endings.append([])
       endings[number % 6 == 1 ? 12 : 3] += ending
+      let first = steps.count
       steps += start + endings.removeFirst()
       if number % 6 == 2 { steps.append(.fault(.restartPeer(pick([0, 1])))) }
       if number % 12 == 6 { steps.append(.fault(.restartMDS)) }
       if number % 4 == 1 {
         let fault = Fault.partition(pick([0, 1]), .milliseconds(100))
-        steps.insert(.fault(fault), at: steps.count - pick([1, 3, 5]))
+        steps.insert(.fault(fault), at: max(first, steps.count - pick([1, 3, 5])))
       }
     }
     steps += endings.joined()
