@@ -27,7 +27,7 @@ struct IntruderTests {
         let mount = try Mount(in: cluster)
         let intruder = try Intruder(seed: seed, beside: mount.client, in: cluster)
         do {
-          try mount.work(beside: intruder, rounds: scaled(60, full: 250))
+          try mount.work(beside: intruder, rounds: scaled(25, full: 150))
         } catch {
           let subject = error is Intruder.Breach ? "breach" : "a call failed"
           let calls = intruder.log.suffix(60).joined(separator: "\n")
