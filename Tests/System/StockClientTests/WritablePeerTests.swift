@@ -2,6 +2,7 @@ import Foundation
 import Glibc
 import Lab
 import LabTraits
+import TestHistory
 import Testing
 
 /// A test of another suite, to be repeated on this suite's cluster.
@@ -51,10 +52,15 @@ extension WorkingClients {
   }
 }
 
-/// These tests take minutes, so `Tools/test` runs them only if `--filter` selects them.
+/// These tests take minutes, so `Tools/test --all` runs only the bounded form of `ThroughPeers`.
 @Suite(.serialized, .needsGuests, .timeLimit(.minutes(20)))
 enum LongWritingTests {
   @Suite(SharedCluster.writable(mountsPeers: true)) struct ThroughPeers {
+    static let bounded = [
+      "removedLocally", "special", "minorTwo", "closeToOpen", "replacing", "database",
+      "locksReclaimed",
+    ]
+
     @Test(
       "a test of plain NFS also passes through peers",
       arguments: [
@@ -69,11 +75,13 @@ enum LongWritingTests {
         RepeatedTest("pip", Plain().pip), RepeatedTest("mdsKilled", Plain().mdsKilled),
         RepeatedTest("locksReclaimed", writing.locksReclaimed),
         RepeatedTest("content 4.1") { try await writing.content(version: "4.1") },
-      ])
+      ].filter { TestLength.isLong || bounded.contains($0.testDescription) })
     func same(test: RepeatedTest) async throws { try await test.run() }
 
     @Test("killing the peers many times loses no change and repeats none")
-    func peersKilled() async throws { try await Changes.survive(.peers, times: 25) }
+    func peersKilled() async throws {
+      try await Changes.survive(.peers, times: TestLength.isLong ? 25 : 4)
+    }
   }
 
   @Suite(SharedCluster.writable(mountsPeers: true, delegatesWriting: true)) struct Delegated {
