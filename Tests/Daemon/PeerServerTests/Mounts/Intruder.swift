@@ -130,6 +130,7 @@ final class Intruder {
       default: try OperationCatalogue.skipResults(of: operation.opnum, from: &decoder)
       }
       if isBreach { throw Breach(description: "\(operation.text) reached the mount's state") }
+      if operation.opnum == .OP_PUTFH, granted.last?.opnum == .OP_PUTFH { granted.removeLast() }
       if operation.rule == .asAtMDS { granted.append(operation) }
     }
     // A peer may leave the check of a filehandle to the operation that uses it.
