@@ -361,7 +361,10 @@ final class MountOperations: Sendable {
   func pinnedData(_ context: inout Call.Context) throws(Detour) -> ByteBuffer? {
     guard let (open, pin) = try pinned(&context) else { return nil }
     let isPublic = open.verdict == .gone && pin.file.permissions.value.isPublic
-    return isPublic || open.opener == context.caller ? pin.data : nil
+    if isPublic || open.opener == context.caller { return pin.data }
+    // This user puts the current bytes into the page cache that the opener uses too.
+    store.withTable { $0.show(nil, of: open.key.handle, to: open.key.clientid) }
+    return nil
   }
 
   /// Decides what allows the caller to read the current file with a stateid.

@@ -359,7 +359,7 @@ struct MountTable: Sendable {
         !open.isOutdated && (open.verdict != .overwritten || open.statedChange == result.change)
           && now - (sent.pin?.since ?? now) < Pin.overwrittenLifetime
       // Other users of the client share its page cache, and may read the current version.
-      case .refused: result.modified == sent.pin?.file.modified
+      case .refused: !open.isOutdated || result.modified == sent.pin?.file.modified
       case .gone, .clientEnded, .undecided: open.upstream == nil
       }
     if result.other != .zero { open.upstream = result.other }
