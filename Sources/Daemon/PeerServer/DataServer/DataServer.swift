@@ -201,9 +201,9 @@ final class DataServer: RPCService {
     return try? NfsFh4(from: &decoder)
   }
 
-  private func pinnedOpen(_ handle: NfsFh4?, _ call: Call) -> MountOpen? {
+  private func pinnedOpen(_ handle: NfsFh4?, _ call: Call) -> (MountOpen, Pin)? {
     guard let handle else { return nil }
-    return mounts.store.withTable { $0.pinned(handle, for: call.context.requester)?.open }
+    return mounts.store.withTable { $0.pinned(handle, for: call.context.requester) }
   }
 
   private func isForMount(_ run: CompoundRun) -> Bool {
@@ -490,10 +490,9 @@ final class DataServer: RPCService {
     }
     do throws(Detour) {
       // The MDS may no longer have a file that is open here.
-      if let open = pinnedOpen(call.context.handle, call), !open.awaitsReclaim,
-        !call.context.asked.contains(open.key)
-      {
-        throw .park(.reopening(open.key))
+      if let (open, pin) = pinnedOpen(call.context.handle, call), !open.awaitsReclaim {
+        guard call.context.asked.contains(open.key) else { throw .park(.reopening(open.key)) }
+        if open.verdict == .gone { compound.askAboutFileSystem(at: pin.file.source.directory) }
       }
       try compound.translate { [context = call.context] stateid, opnum throws(Detour) in
         try mounts.store.withTable { table throws(Detour) in

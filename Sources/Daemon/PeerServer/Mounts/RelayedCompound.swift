@@ -47,6 +47,12 @@ struct RelayedCompound: Sendable {
     }
   }
 
+  /// What statfs(2) asks for.
+  private static let fileSystemAttributes = Bitmap4(attributes: [
+    FATTR4.FILES_AVAIL, FATTR4.FILES_FREE, FATTR4.FILES_TOTAL, FATTR4.SPACE_AVAIL,
+    FATTR4.SPACE_FREE, FATTR4.SPACE_TOTAL,
+  ])
+
   private var message: Splice
   let minorversion: UInt32
   /// The operations up to the first one that cannot be decoded.
@@ -90,6 +96,16 @@ struct RelayedCompound: Sendable {
   /// Whether the COMPOUND changes a file, a name or a lock.
   var isChange: Bool {
     operations.contains { $0.opnum.isChange || $0.arguments(OPEN.self)?.isChange == true }
+  }
+
+  /// Makes a request for the attributes of a file's file system name a directory instead.
+  mutating func askAboutFileSystem(at directory: NfsFh4) {
+    guard operations.map(\.opnum) == [.OP_SEQUENCE, .OP_PUTFH, .OP_GETATTR],
+      operations[2].arguments(GETATTR.self)?.attrRequest.isSubset(of: Self.fileSystemAttributes)
+        == true
+    else { return }
+    var decoder = operations[1].rest
+    message.edit(PUTFH4args.self, at: &decoder) { $0.object = directory }
   }
 
   /// Replaces every stateid that can be that of an open, and adds the peer's slot to new sessions.
