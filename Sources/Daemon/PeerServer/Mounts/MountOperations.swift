@@ -21,21 +21,33 @@ final class MountOperations: Sendable {
   }
 
   /// How long the READs of a file are relayed after a lock has found that it has a writer.
-  static let writerMemory = Duration.seconds(30)
+  private static let writerMemory = Duration.seconds(30)
 
   private let lease: DirectoryLease
   private let store: MountStore
   private let reader: ObjectReader
   /// The files whose READs are relayed until some time, because the cache could not serve them.
   private let unavailable = TableLock(BoundedCache<NfsFh4, Instant>(capacity: 4096))
+  /// The files that have been locked recently. Their OPENs are relayed, so that the client gets a
+  /// delegation. Without one, each lock is a call to the MDS and empties the page cache.
+  private let locked = TableLock(BoundedCache<FileID, Bool>(capacity: 4096))
 
   init(lease: DirectoryLease, reader: ObjectReader) {
     (self.lease, store, self.reader) = (lease, lease.store, reader)
   }
 
-  var unavailableCount: Int { unavailable.withLock { $0.count } }
+  var unavailableCount: Int { unavailable.withLock { $0.count } + locked.withLock { $0.count } }
 
-  func expire(now: Instant) { unavailable.withLock { $0.expire(now: now) } }
+  func expire(now: Instant) {
+    unavailable.withLock { $0.expire(now: now) }
+    locked.withLock { $0.expire(now: now) }
+  }
+
+  /// Records that the MDS has granted a lock on a file.
+  func recordLock(on handle: NfsFh4, hasWriter: Bool) {
+    locked.withLock { $0[FileID(hashing: handle.bytes)] = true }
+    if hasWriter { relayReads(of: handle, for: Self.writerMemory) }
+  }
 
   /// Runs an operation other than PUTFH, READ and READ_PLUS, and encodes its results.
   func perform(
@@ -278,6 +290,7 @@ final class MountOperations: Sendable {
     }
     guard file.type == .NF4REG else { throw .relay(.operation) }
     guard file.size <= PROXY_REOPEN.fileLimitBytes else { throw .relay(.largeFile) }
+    guard locked.withLock({ $0[file.id] == nil }) else { throw .relay(.openAtMDS) }
     let access = try requireData(of: file, includesWriting: true, context)
     let contents = reader.contents(of: file, loaded: context.loaded?.object)
     let range = contents.range(offset: 0, count: Int(file.size)).range

@@ -161,9 +161,7 @@ struct ReplyRecorder {
     var attributes = FileAttributes()
     attributes.change = statement.lock?.change
     record([(handle, attributes)])
-    if statement.lock?.hasWriter != false {
-      mounts.operations.relayReads(of: handle, for: MountOperations.writerMemory)
-    }
+    mounts.operations.recordLock(on: handle, hasWriter: statement.lock?.hasWriter != false)
   }
 
   /// Keeps the peer from asking for the object of a directory that its client is filling.
