@@ -490,7 +490,9 @@ final class DataServer: RPCService {
     }
     do throws(Detour) {
       // The MDS may no longer have a file that is open here.
-      if let (open, pin) = pinnedOpen(call.context.handle, call), !open.awaitsReclaim {
+      if let (open, pin) = pinnedOpen(call.context.handle, call), !open.awaitsReclaim,
+        !compound.mayReclaim
+      {
         guard call.context.asked.contains(open.key) else { throw .park(.reopening(open.key)) }
         if open.verdict == .gone { compound.askAboutFileSystem(at: pin.file.source.directory) }
       }

@@ -108,6 +108,13 @@ final class MountOperations: Sendable {
       encoder.bool(isHole)
       encoder.uint64(isHole ? size : arguments.offset)
     case .OP_LOCK, .OP_LOCKU, .OP_LOCKT:
+      var decoder = run.decoder
+      if opnum == .OP_LOCK, (try? LOCK4args(from: &decoder))?.reclaim == true {
+        let (handle, requester) = (try context.currentHandle(), context.requester)
+        let verdict = store.withTable { $0.pinned(handle, for: requester)?.open.verdict }
+        // See `RelayedCompound.mayReclaim`. The MDS does not delay the statement that a file is gone.
+        guard verdict == .gone else { throw .relay(.operation) }
+      }
       // No client can have a file that is gone open for writing, so no lock on it conflicts.
       guard run.isLastOperation, try pinned(&context)?.open.verdict == .gone else {
         throw .relay(.operation)

@@ -98,6 +98,12 @@ struct RelayedCompound: Sendable {
     operations.contains { $0.opnum.isChange || $0.arguments(OPEN.self)?.isChange == true }
   }
 
+  /// Whether the COMPOUND opens a file or reclaims a lock. It must not wait for PROXY_REOPEN, which
+  /// a restarted MDS can delay until the client has reclaimed everything.
+  var mayReclaim: Bool {
+    operations.contains { $0.opnum == .OP_OPEN || $0.arguments(LOCK.self)?.reclaim == true }
+  }
+
   /// Makes a request for the attributes of a file's file system name a directory instead.
   mutating func askAboutFileSystem(at directory: NfsFh4) {
     guard operations.map(\.opnum) == [.OP_SEQUENCE, .OP_PUTFH, .OP_GETATTR],
