@@ -46,8 +46,8 @@ final class MountServer: Sendable {
 
   /// The maximum size of `State.exempt`, which is the highest `nconnect`.
   private static let exemptLimit = 16
-  /// The number of opens beyond which the peer keeps none for clients whose lease has ended.
-  private static let courtesyLimit = 1 << 20
+  /// The number of clients beyond which the peer keeps none whose lease has ended.
+  private static let courtesyLimit = 16
 
   let member: MemberID
   let sessions: SessionService
@@ -358,11 +358,8 @@ final class MountServer: Sendable {
     let isAway = client.session.connection == nil
     let limit = now - max(.seconds(60), lease.leaseTime * 2)
     for (clientid, time) in seen where time < limit && !isAway {
-      // The MDS keeps its opens and locks until another client wants them.
-      let isKept = store.withTable { table in
-        table.opens.count < Self.courtesyLimit
-          && table.opens.keys.contains { $0.clientid == clientid }
-      }
+      // The MDS keeps its state until another client wants it.
+      let isKept = store.withTable { $0.clients.count < Self.courtesyLimit }
       guard isKept, limit - time < SessionLimits.courtesyTime else {
         endClient(clientid)
         continue
