@@ -73,7 +73,8 @@ struct Call: Sendable {
     var hasUsedGrant = false
     /// The opens on which the MDS has made a statement since the call arrived.
     var asked: [MountOpen.Key] = []
-    /// Whether the MDS has to see the call, unless it concerns a pin, which the MDS does not have.
+    /// Whether the session's state is uncertain, so that the call must be relayed. A call on a
+    /// pinned file is exempt, because the MDS does not have that version.
     var isInDoubt = false
     /// Whether the call has opened or closed a file.
     var hasOpened = false, hasClosed = false

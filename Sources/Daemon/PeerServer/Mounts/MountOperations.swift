@@ -377,7 +377,8 @@ final class MountOperations: Sendable {
     unavailable.withLock { $0[handle.detached()] = max(end, $0[handle] ?? end) }
   }
 
-  /// Returns the current file's contents if the caller must read them from a pin, and may.
+  /// Returns the pinned contents of the current file, if the caller must read that version and
+  /// has permission to.
   func pinnedData(_ context: inout Call.Context) throws(Detour) -> ByteBuffer? {
     guard let (open, pin) = try pinned(&context) else { return nil }
     let isPublic = open.verdict == .gone && pin.file.permissions.value.isPublic

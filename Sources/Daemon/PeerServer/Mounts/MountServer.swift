@@ -44,7 +44,8 @@ final class MountServer: Sendable {
     var exempt: Set<ConnectionID> = []
   }
 
-  /// The maximum size of `State.exempt`, which is the highest `nconnect`.
+  /// The maximum number of connections in `State.exempt`. It is the highest `nconnect` that
+  /// Linux allows.
   private static let exemptLimit = 16
   /// The number of clients beyond which the peer keeps none whose lease has ended.
   private static let courtesyLimit = 16

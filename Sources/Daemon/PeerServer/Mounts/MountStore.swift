@@ -26,8 +26,9 @@ final class MountStore: Sendable {
   private struct State: Sendable {
     var table = MountTable()
     var journal: (path: String, isInRAM: Bool, problems: ProblemTracker)?
-    /// The replies that wait for the next write, and for the running one.
+    /// The replies that wait for the next write.
     var waiters: [Waiter] = []
+    /// The replies that wait for the write in progress, and the time at which it began.
     var writing: (waiters: [Waiter], since: Instant)?
     /// Set while changes are missing from the journal, so that it has to be rewritten.
     var failure: Int32?

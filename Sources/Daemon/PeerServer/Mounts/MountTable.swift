@@ -41,11 +41,13 @@ struct MountOpen: Sendable {
   var localCount: UInt32 = 0
   /// Whether the open belongs to the client's previous client ID and may be reclaimed.
   var awaitsReclaim = false
-  /// Whether a LOCK or a CLOSE has been relayed, after which the peer must ask the MDS at each step.
+  /// Whether a LOCK or a CLOSE has been relayed. The peer then answers no further OPEN or CLOSE
+  /// of this open without the MDS.
   var isUsedAtMDS = false
   /// Whether the client has seen a version other than the pinned one, or has locked the file.
   var isOutdated = false
-  /// The MDS's latest statement, and the change attribute that came with it.
+  /// The latest result of PROXY_REOPEN for this open, and the change attribute that came with
+  /// it.
   var verdict: PROXY_REOPEN4resok.Verdict?
   var statedChange: Changeid4 = 0
 

@@ -15,7 +15,8 @@ final class Reopener: Sendable {
     let resume: @Sendable (_ hasClientEnded: Bool) -> Void
   }
 
-  /// The slot of a waiting call. A retry replaces the call, so the sessions bound their number.
+  /// The session slot of a waiting call. A retry replaces the call in its slot, so no more
+  /// calls can wait than there are slots.
   struct Slot: Hashable, Sendable {
     let session: Sessionid4
     let number: UInt32
