@@ -102,11 +102,11 @@ exports:
 # clients must remount and peers refetch all blocks. Required.
 state_dir: /var/lib/p2pnfs
 
-# How long an unresponsive client or peer is sure to keep its state, in seconds: 5 to 3600.
-# After that, a client keeps it until it is needed, for at most 24 hours. A short lease
-# detects dead nodes sooner and shortens the grace period after a restart. A long lease reduces idle
-# traffic and lets peers serve for longer while this server is down. Default 90, or 20 with
-# failover, because clients' reconnection timers follow it.
+# How long an unresponsive client or peer is sure to keep its state, in seconds: 5 to 3600. After
+# that, a client keeps it until it is needed, for at most 24 hours. A short lease detects dead nodes
+# sooner and shortens the grace period after a restart. A long lease reduces idle traffic and lets
+# peers serve for longer while this server is down. Default 90, or 20 with failover, because
+# clients' reconnection timers follow it.
 # lease_seconds: 90
 
 # Lets several metadata servers with this configuration elect a leader in etcd, which then also
