@@ -84,6 +84,7 @@ final class DataServer: RPCService {
   func opened(_ connection: RPCConnection) {
     connectionCount.wrappingAdd(1, ordering: .relaxed)
     members.opened(connection)
+    guard !mounts.isCutOff(connection) else { return connection.close() }
     // The backlog counts only the replies to clients.
     if connection.identity.member == nil {
       clients.value(making: ClientConnections.init).insert(connection)
@@ -132,6 +133,7 @@ final class DataServer: RPCService {
   // MARK: Sessions
 
   private func compound(_ request: RPCCall, on connection: RPCConnection) {
+    guard connection.channel.isActive else { return }
     let caller: Caller
     do throws(AuthStat) {
       caller = self.caller(try request.principal(), on: connection)

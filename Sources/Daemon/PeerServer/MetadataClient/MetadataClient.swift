@@ -122,11 +122,13 @@ final class MetadataClient: Sendable {
     state.withLock { $0.registration != nil } && grants.lease.isValid(now: MonotonicClock.now())
   }
   var isDraining: Bool { state.withLock { $0.isDraining } }
-  /// Whether the peer has had no connection to the MDS for longer than a short lease.
+  /// Whether the peer has had no connection to the MDS for longer than a short lease, and its
+  /// leases on directories have ended.
   var isUnreachable: Bool {
     session.connection == nil
       && MonotonicClock.now() - state.withLock { $0.disconnectedAt }
         > .seconds(PROXY_SYNC.shortLeaseSeconds)
+      && !directories.hasLeases
   }
   /// Whether the peer is going to register, but has not done so in this session.
   var isRegistering: Bool {

@@ -126,6 +126,14 @@ final class DirectoryLease: Sendable {
   /// The exports whose metadata the peer serves; nil before the MDS's first reply.
   var exports: [UInt32]? { withCache { $0.exports } }
 
+  /// Whether the peer has a lease on any directory.
+  var hasLeases: Bool {
+    let now = MonotonicClock.now()
+    return state.withLock { state in
+      state.view.cache.exports?.contains { state.view.follower.hasLease(in: $0, at: now) } == true
+    }
+  }
+
   /// The MDS's lease time, or the shortest one if the MDS has not stated it.
   var leaseTime: Duration {
     .seconds(Int64(max(PROXY_SYNC.shortLeaseSeconds, state.withLock { $0.leaseSeconds })))

@@ -42,6 +42,8 @@ final class MountServer: Sendable {
     var seen: [Clientid4: Instant] = [:]
     /// The connections from ordinary ports that are exempt from the listener's memory budget.
     var exempt: Set<ConnectionID> = []
+    /// The node's addresses and kinds of port whose mounts have been cut off in this outage.
+    var cutOff: Set<Caller> = []
   }
 
   /// The maximum number of connections in `State.exempt`. It is the highest `nconnect` that
@@ -206,8 +208,23 @@ final class MountServer: Sendable {
 
   /// Ends a relay, because the client's connection has closed.
   func close(_ relay: Relay) {
-    _ = state.withLock { $0.exempt.remove(relay.connection.id) }
+    state.withLock { state in
+      state.exempt.remove(relay.connection.id)
+      if relay.isCutOff { state.cutOff.insert(origin(of: relay.connection)) }
+    }
     relay.close()
+  }
+
+  /// Whether to close a new connection at once, because the MDS is still unreachable. Linux 6.1 to
+  /// 7.2 start a soft call's timeout again if it expires while they are connected, however briefly.
+  func isCutOff(_ connection: RPCConnection) -> Bool {
+    state.withLock { $0.cutOff.contains(origin(of: connection)) } && client.isUnreachable
+  }
+
+  private func origin(of connection: RPCConnection) -> Caller {
+    Caller(
+      principal: .none, address: connection.remoteHost,
+      isPrivileged: connection.identity.hasReservedPort, member: connection.identity.member?.id)
   }
 
   /// Whether any client has a session. Linux destroys it at the last unmount.
@@ -369,6 +386,7 @@ final class MountServer: Sendable {
     }
     let known = store.withTable { $0.clients }
     state.withLock { state in
+      if !isAway { state.cutOff = [] }
       state.seen.merge(isAway ? seen.mapValues { _ in now } : seen, uniquingKeysWith: max)
       state.seen = state.seen.filter { known[$0.key] != nil || $0.value > now }
     }

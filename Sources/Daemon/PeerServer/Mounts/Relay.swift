@@ -54,6 +54,8 @@ final class Relay: @unchecked Sendable {
   var hasAnswered = false
   /// Whether the connection is exempt from the listener's memory budget.
   var isExempt = false
+  /// Whether the peer has closed the connection because the MDS is unreachable.
+  private(set) var isCutOff = false
   private var isWatching = false
   /// The session that the connection has used last.
   var session: MountSession?
@@ -125,6 +127,7 @@ final class Relay: @unchecked Sendable {
       guard waiting.count + sessionlessCount > 0, !hasAnswered, client.isUnreachable else {
         return watchForOutage()
       }
+      isCutOff = true
       connection.close()
     }
   }
