@@ -193,13 +193,16 @@ final class MountStore: Sendable {
     }
   }
 
-  private static func contents(of path: String) -> ByteBuffer {
+  /// Returns the contents of a file, or nothing if it is missing or belongs to another ordinary user.
+  static func contents(of path: String) -> ByteBuffer {
     var bytes = ByteBuffer()
     let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
     guard descriptor >= 0 else { return bytes }
     defer { close(descriptor) }
     var status = stat()
-    guard fstat(descriptor, &status) == 0, status.st_uid == geteuid() else { return bytes }
+    guard fstat(descriptor, &status) == 0, [0, geteuid()].contains(status.st_uid) else {
+      return bytes
+    }
     while bytes.writeWithUnsafeMutableBytes(
       minimumWritableBytes: 1 << 16, { max(0, read(descriptor, $0.baseAddress, $0.count)) }) > 0
     {}

@@ -124,12 +124,31 @@ final class Relay: @unchecked Sendable {
     hasAnswered = false
     connection.eventLoop.scheduleTask(in: Self.outageInterval) { [self] in
       isWatching = false
-      guard waiting.count + sessionlessCount > 0, !hasAnswered, client.isUnreachable else {
+      guard waiting.count + sessionlessCount > 0, !hasAnswered, client.isUnreachable, mayBeSoft
+      else {
         return watchForOutage()
       }
       isCutOff = true
       connection.close()
     }
+  }
+
+  /// Whether the connection may carry a `soft` mount. A client that is cut off connects again without
+  /// a pause, which keeps a processor busy, so hard mounts are left alone where they are visible.
+  private var mayBeSoft: Bool {
+    guard connection.isFromThisHost, let address = connection.localAddress?.ipAddress else {
+      return true
+    }
+    return Self.mayHaveSoftMount(of: address, in: "/proc/self/mounts")
+  }
+
+  /// Whether a file in the format of fstab(5) lists a soft mount of a server, or no mount of it.
+  static func mayHaveSoftMount(of address: String, in path: String) -> Bool {
+    let wanted = "addr=\(address.trimmingPrefix("::ffff:"))"
+    let options = String(buffer: MountStore.contents(of: path)).split(separator: "\n")
+      .compactMap { $0.split(separator: " ").dropFirst(3).first?.split(separator: ",") }
+      .filter { $0.contains { $0 == wanted } }
+    return options.isEmpty || options.contains { !$0.contains("hard") }
   }
 
   private func transmit(_ number: UInt64) {

@@ -4,6 +4,7 @@ import NFSv4
 import NIOCore
 import ONCRPC
 import RawNFS
+import TestSupport
 import Testing
 
 @testable import PeerServer
@@ -197,6 +198,19 @@ import Testing
       for call in calls { client.connection.sendRecord(call.record) }
       let reply = try #require(try client.connection.receiveRecord())
       #expect(reply.getInteger(at: reply.readerIndex) == calls.last?.xid)
+    }
+  }
+
+  @Test("an outage cuts a client off unless all its mounts of the peer are known to be hard")
+  func softMounts() throws {
+    try withTemporaryDirectory { directory in
+      let mounts = [(1, "hard"), (2, "hard"), (2, "softerr"), (3, "soft"), (40, "hard")].map {
+        "mds:/env /mnt nfs4 rw,\($1),clientaddr=127.80.0.4,addr=127.80.0.\($0) 0 0\n"
+      }
+      let path = directory + "/mounts"
+      try Data(mounts.joined().utf8).write(to: URL(fileURLWithPath: path))
+      let results = (1...4).map { Relay.mayHaveSoftMount(of: "127.80.0.\($0)", in: path) }
+      #expect(results == [false, true, true, true])
     }
   }
 
