@@ -280,6 +280,12 @@ struct MountTable: Sendable {
 
   private func pin(_ key: Key) -> Pin? { pins[key.handle]?[key] }
 
+  /// Whether the same client reads the current version of a file, into the same page cache. It visits
+  /// all opens, which only an overwritten pin needs.
+  private func hasUnpinnedOpen(like key: Key) -> Bool {
+    opens.keys.contains { $0.clientid == key.clientid && $0.handle == key.handle && pin($0) == nil }
+  }
+
   /// Returns a pinned open of a file by the same client, address, kind of port and transport. It
   /// prefers the caller's own.
   func pinned(_ handle: NfsFh4, for requester: Requester) -> (open: MountOpen, pin: Pin)? {
@@ -359,7 +365,7 @@ struct MountTable: Sendable {
       // A further change is one of a file that the MDS knows to be open, as without peers.
       case .overwritten:
         !open.isOutdated && (open.verdict != .overwritten || open.statedChange == result.change)
-          && now - (sent.pin?.since ?? now) < Pin.overwrittenLifetime
+          && now - (sent.pin?.since ?? now) < Pin.overwrittenLifetime && !hasUnpinnedOpen(like: key)
       // Other users of the client share its page cache, and may read the current version.
       case .refused: !open.isOutdated || result.modified == sent.pin?.file.modified
       case .gone, .clientEnded, .undecided: open.upstream == nil

@@ -140,7 +140,7 @@ import VFS
     #expect(withheld.isEmpty)
   }
 
-  @Test("an overwritten version is pinned until anything newer matters", arguments: 0..<5)
+  @Test("an overwritten version is pinned until anything newer matters", arguments: 0..<6)
   func overwritten(event: Int) throws {
     _ = try open()
     for _ in 0..<2 { try reopen(.overwritten) }
@@ -149,6 +149,11 @@ import VFS
     case 0, 1: store.withTable { $0.show(event == 0 ? nil : 1, of: Self.handle, to: 1) }
     case 2: _ = relayOpen(Self.mds(1), reads: false)
     case 3: try reopen(.overwritten, change: 2)
+    case 4:
+      let other = MountOpen.Key(clientid: 1, owner: [8], handle: Self.handle)
+      let settled = MountOpen(key: other, stateid: Self.mds(1, 2), opener: Self.caller)
+      store.withTable { $0.apply(.open(other, settled)) }
+      try reopen(.overwritten)
     default: try reopen(.overwritten, now: .zero + Pin.overwrittenLifetime)
     }
     #expect(!isPinned)
