@@ -144,7 +144,7 @@ struct CacheRules: Sendable {
     let count = try? await threads.runIfActive { self.exchange.forget(isForbidden) }
     guard let count, count > 0 else { return }
     logger.notice(
-      "evicted files that were deleted or that the export rules no longer allow caching",
+      "evicted deleted files, unused directory listings, or files that may no longer be cached",
       metadata: ["files": "\(count)"])
   }
 
