@@ -93,7 +93,8 @@ public struct RelayStatement1: XDRCodable, Hashable, Sendable {
 
   /// Whether the MDS has just run the COMPOUND, rather than replayed or rejected it.
   public var hasRun = false
-  /// The export of the last filehandle, if it admits the caller's address, port and transport; or 0.
+  /// The export of the last filehandle, if it admits the caller's address, port and transport; or
+  /// 0.
   public var admitted: UInt32 = 0
   /// The session that the COMPOUND names, if it does not exist for any caller.
   public var ended: Sessionid4?

@@ -448,7 +448,8 @@ final class DirectoryExport: Sendable {
         table.lastEvent += 1
         for (key, names) in changed {
           var keys: Set = [key]
-          // A large directory has one inotify watch, so pass each event on to the page with the name.
+          // A large directory has one inotify watch, so pass each event on to the page with the
+          // name.
           if let head = table.distributed[key]?.snapshot, let pages = head.paged?.pages {
             let parts = names.isEmpty ? Array(1...UInt32(pages.count)) : names.flatMap(head.pages)
             keys.formUnion(parts.map { key &+ UInt64($0) })

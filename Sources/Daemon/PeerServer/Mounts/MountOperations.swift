@@ -112,7 +112,8 @@ final class MountOperations: Sendable {
       if opnum == .OP_LOCK, (try? LOCK4args(from: &decoder))?.reclaim == true {
         let (handle, requester) = (try context.currentHandle(), context.requester)
         let verdict = store.withTable { $0.pinned(handle, for: requester)?.open.verdict }
-        // See `RelayedCompound.mayReclaim`. The MDS does not delay the statement that a file is gone.
+        // See `RelayedCompound.mayReclaim`. The MDS does not delay the statement that a file is
+        // gone.
         guard verdict == .gone else { throw .relay(.operation) }
       }
       // No client can have a file that is gone open for writing, so no lock on it conflicts.
@@ -168,8 +169,8 @@ final class MountOperations: Sendable {
     store.withTable { $0.show(file.change, of: file.handle, to: context.requester.clientid) }
   }
 
-  /// Returns the pin of the current file, if the MDS has stated since the call arrived that it admits
-  /// the client but cannot provide the pinned version.
+  /// Returns the pin of the current file, if the MDS has stated since the call arrived that it
+  /// admits the client but cannot provide the pinned version.
   private func pinned(_ context: inout Call.Context) throws(Detour) -> (open: MountOpen, pin: Pin)?
   {
     let (handle, requester) = (try context.currentHandle(), context.requester)

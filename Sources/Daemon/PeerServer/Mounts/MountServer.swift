@@ -372,7 +372,8 @@ final class MountServer: Sendable {
         renew(session, arguments, on: relay)
       }
     }
-    // The lease of such a client has ended by now, unless the MDS is away and the client waits for it.
+    // The lease of such a client has ended by now, unless the MDS is away and the client waits for
+    // it.
     let isAway = client.session.connection == nil
     let limit = now - max(.seconds(60), lease.leaseTime * 2)
     for (clientid, time) in seen where time < limit && !isAway {

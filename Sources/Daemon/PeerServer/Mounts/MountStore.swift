@@ -193,7 +193,8 @@ final class MountStore: Sendable {
     }
   }
 
-  /// Returns the contents of a file, or nothing if it is missing or belongs to another ordinary user.
+  /// Returns the contents of a file, or nothing if it is missing or belongs to another ordinary
+  /// user.
   static func contents(of path: String) -> ByteBuffer {
     var bytes = ByteBuffer()
     let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)

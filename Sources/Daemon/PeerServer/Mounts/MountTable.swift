@@ -58,7 +58,8 @@ struct MountOpen: Sendable {
 /// The whole version of a file that the peer has opened without asking the MDS.
 struct Pin: Sendable {
   /// How long it can stand in for an overwritten file. This is Linux's `acregmax`, for which a
-  /// client may use its own cache in the same way. A shorter time mixes versions for slower readers.
+  /// client may use its own cache in the same way. A shorter time mixes versions for slower
+  /// readers.
   static let overwrittenLifetime = Duration.seconds(60)
 
   let file: ListedFile
@@ -105,8 +106,8 @@ struct MountTable: Sendable {
   /// The maximum total size of pinned files, in bytes. Further opens are relayed.
   static let pinLimitBytes = 64 << 20
 
-  /// The maximum number of pins, and of unsettled calls. Further calls wait for the MDS. Tests lower
-  /// it with the variable P2PNFS_MOUNT_TABLE_LIMIT, which also shrinks the directory cache.
+  /// The maximum number of pins, and of unsettled calls. Further calls wait for the MDS. Tests
+  /// lower it with the variable P2PNFS_MOUNT_TABLE_LIMIT, which also shrinks the directory cache.
   static var configuredLimit: Int {
     let wanted = getenv("P2PNFS_MOUNT_TABLE_LIMIT").flatMap { Int(String(cString: $0)) }
     return max(1, min(wanted ?? .max, PROXY_SYNC.keyLimit / 2))
@@ -280,8 +281,8 @@ struct MountTable: Sendable {
 
   private func pin(_ key: Key) -> Pin? { pins[key.handle]?[key] }
 
-  /// Whether the same client reads the current version of a file, into the same page cache. It visits
-  /// all opens, which only an overwritten pin needs.
+  /// Whether the same client reads the current version of a file, into the same page cache. It
+  /// visits all opens, which only an overwritten pin needs.
   private func hasUnpinnedOpen(like key: Key) -> Bool {
     opens.keys.contains { $0.clientid == key.clientid && $0.handle == key.handle && pin($0) == nil }
   }

@@ -115,8 +115,8 @@ final class Relay: @unchecked Sendable {
     for message in exchange(&messages, with: [:]).values { message.completion(.failure(error)) }
   }
 
-  /// Closes the client's connection while it only waits for an unreachable MDS. Linux ends the calls
-  /// of a `soft` mount only while it has no connection, and a hard mount sends them again.
+  /// Closes the client's connection while it only waits for an unreachable MDS. Linux ends the
+  /// calls of a `soft` mount only while it has no connection, and a hard mount sends them again.
   private func watchForOutage() {
     guard waiting.count + sessionlessCount > 0, !isClosed, !exchange(&isWatching, with: true) else {
       return
@@ -133,8 +133,9 @@ final class Relay: @unchecked Sendable {
     }
   }
 
-  /// Whether the connection may carry a `soft` mount. A client that is cut off connects again without
-  /// a pause, which keeps a processor busy, so hard mounts are left alone where they are visible.
+  /// Whether the connection may carry a `soft` mount. A client that is cut off connects again
+  /// without a pause, which keeps a processor busy, so hard mounts are left alone where they are
+  /// visible.
   private var mayBeSoft: Bool {
     guard connection.isFromThisHost, let address = connection.localAddress?.ipAddress else {
       return true

@@ -81,7 +81,8 @@ extension MetadataOperations {
     }
   }
 
-  /// Closes a file, unless an OPEN of the client has overtaken this request and taken the open over.
+  /// Closes a file, unless an OPEN of the client has overtaken this request and taken the open
+  /// over.
   private func close(_ key: PROXY_REOPEN4args.Key) -> PROXY_REOPEN4resok.Result {
     let owner = StateOwner4(clientid: key.clientid, owner: key.owner)
     let closed = try? withState { state throws(Nfsstat4) in

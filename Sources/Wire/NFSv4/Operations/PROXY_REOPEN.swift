@@ -1,8 +1,8 @@
 import ONCRPC
 import XDR
 
-/// Turns opens for reading that a peer has answered into opens of its clients at the MDS, and closes
-/// them again. A peer sends it in its own session, for the files of one export.
+/// Turns opens for reading that a peer has answered into opens of its clients at the MDS, and
+/// closes them again. A peer sends it in its own session, for the files of one export.
 ///
 /// Each entry states whether a file is open, so repeating it changes nothing. It never advances a
 /// seqid, and never waits for a change of the file.
