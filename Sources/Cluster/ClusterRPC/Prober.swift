@@ -142,7 +142,8 @@ public struct Prober: Sendable {
     timeout: TimeAmount
   ) async throws -> Reply {
     let message = try await connection.call(
-      program: BlockProtocol.program, version: BlockProtocol.baseVersion,
+      program: BlockProtocol.program,
+      version: procedure.isBase ? BlockProtocol.baseVersion : BlockProtocol.versions.lowerBound,
       procedure: procedure.rawValue, arguments: body, timeout: timeout
     ).get()
     guard let reply: Reply = REPORT1.decode(message) else { throw ConnectionFault.notMember }
