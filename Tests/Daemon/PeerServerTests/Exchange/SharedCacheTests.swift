@@ -222,7 +222,7 @@ private struct Bed {
     }
   }
 
-  @Test("an open file stays readable if it is replaced while the peer cannot name it")
+  @Test("an open file stays readable if it is removed while the peer is cut off")
   func replacedWhileAbsent() async throws {
     try await Bed.with { bed in
       for (seed, path) in ["a/d/file", "a/d/new"].enumerated() {
@@ -238,7 +238,7 @@ private struct Bed {
         (try? writer.perform(REMOVE.self, REMOVE4args(target: Array("file".utf8)), on: directory))
           != nil
       }
-      #expect(try writer.read(file.handle) == bed.files["a/d/file"])
+      #expect(try client.read(file.handle, file.stateid) == bed.files["a/d/file"])
     }
   }
 }
