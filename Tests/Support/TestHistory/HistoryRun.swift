@@ -308,7 +308,8 @@ public final class HistoryRun {
   /// Checks that the MDS frees the space of removed files that are no longer open. It may cache a
   /// descriptor of a file that was removed on the server, also without peers.
   private func checkRemovedFiles(in directory: Int) async throws {
-    guard openFiles.allSatisfy({ $0[directory] == nil }),
+    // The MDS tracks a local writer with a descriptor, and a stopped MDS in this process is one.
+    guard openFiles.allSatisfy({ $0[directory] == nil }), !writtenByOldMDS.contains(directory),
       let files = removed.removeValue(forKey: directory)
     else { return }
     try await wait(for: "the MDS to close the removed files of \(directory)", seconds: 20) {
