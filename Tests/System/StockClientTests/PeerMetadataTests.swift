@@ -253,26 +253,6 @@ extension StockClients {
       }
     }
 
-    @Test("a file that has just been opened survives its removal and the death of the peer")
-    func pinned() async throws {
-      let cluster = try await prepare()
-      let guest = try await referred(0, cluster)
-      try await cluster.onHost("mkdir -p pinned/in && echo old > pinned/in/file")
-      try await cache("pinned", reading: "cat in/file", on: guest, cluster)
-      let job = try guest.start(
-        """
-        set -e; exec 3< /mnt/env/pinned/in/file; touch /tmp/pinned
-        until [ -e /tmp/restarted ]; do sleep 0.05; done
-        stat -fc %T /proc/self/fd/3; flock -s 3; dd status=none <&3
-        """)
-      try await guest.wait(for: "/tmp/pinned")
-      unlink(cluster.exportPath + "/pinned/in/file")
-      #expect(kill(try await cluster.peer(0).pid, SIGKILL) == 0)
-      try await guest.check("touch /tmp/restarted")
-      let result = try await job.output()
-      #expect(result.output == "nfs\nold\n", "\(result.error)")
-    }
-
     @Test("a file that is created on the server is found by the first lookup after its report")
     func createdOnServer() async throws {
       let cluster = try await prepare()
@@ -339,6 +319,26 @@ extension StockClients {
       try await guest.check("touch /tmp/upgraded")
       let result = try await job.output()
       #expect(result.output == String(repeating: old, count: trees.count), "\(result.error)")
+    }
+
+    @Test("a file that has just been opened survives its removal and the death of the peer")
+    func pinned() async throws {
+      let cluster = try await prepare()
+      let guest = try await referred(0, cluster)
+      try await cluster.onHost("mkdir -p pinned/in && echo old > pinned/in/file")
+      try await cache("pinned", reading: "cat in/file", on: guest, cluster)
+      let job = try guest.start(
+        """
+        set -e; exec 3< /mnt/env/pinned/in/file; touch /tmp/pinned
+        until [ -e /tmp/restarted ]; do sleep 0.05; done
+        stat -fc %T /proc/self/fd/3; flock -s 3; dd status=none <&3
+        """)
+      try await guest.wait(for: "/tmp/pinned")
+      unlink(cluster.exportPath + "/pinned/in/file")
+      #expect(kill(try await cluster.peer(0).pid, SIGKILL) == 0)
+      try await guest.check("touch /tmp/restarted")
+      let result = try await job.output()
+      #expect(result.output == "nfs\nold\n", "\(result.error)")
     }
 
     @Test("a mount and its open files continue after the peer's process is killed")
