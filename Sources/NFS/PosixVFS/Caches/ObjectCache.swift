@@ -10,6 +10,8 @@ struct ObjectCache {
   private struct Slot {
     var object: PosixObject
     var isUsed: Bool
+    /// Whether it was added since the last `takeUnused`.
+    var isNew = true
   }
 
   private let limit: Int
@@ -119,8 +121,8 @@ struct ObjectCache {
 
   /// Returns the objects that have not been used since the last call.
   mutating func takeUnused() -> [PosixObject] {
-    defer { for index in slots.indices { slots[index].isUsed = false } }
-    return slots.filter { !$0.isUsed }.map(\.object)
+    defer { slots = slots.map { Slot(object: $0.object, isUsed: false, isNew: false) } }
+    return slots.filter { !$0.isUsed && !$0.isNew }.map(\.object)
   }
 
   func isPinned(_ handle: NfsFh4) -> Bool { pins[handle] != nil }
