@@ -52,7 +52,7 @@ extension RawClient {
     _ = (try? FETCH1res(xdr: arguments), try? LOCATE1res(xdr: arguments))
     _ = try? STATUS1res(xdr: arguments)
     _ = try? HANDOFF1res(xdr: arguments)
-    var call = connection.blockCall(.NULL, arguments)
+    var call = connection.blockCall(.init(rawValue: procedure) ?? .FETCH, arguments)
     call.proc = procedure
     // A timeout is not a failure, because some procedures delay their reply by design. The client
     // reconnects instead, which fails if the daemon hangs.
