@@ -97,7 +97,11 @@ final class DataServer: RPCService {
     connectionCount.wrappingSubtract(1, ordering: .relaxed)
     if let relay = clients.currentValue?.remove(connection) {
       // Free the slots, because the client retries these calls on its next connection.
-      for call in relay.waiting.values.compactMap({ $0.take() }) { sessions.release(call.run) }
+      for call in relay.waiting.values.compactMap({ $0.take() }) {
+        sessions.release(call.run)
+        // Nothing is sent, but only a reply returns the call's share of the memory budget.
+        connection.reply(to: call.request, .systemErr)
+      }
       mounts.close(relay)
     }
     members.closed(connection)
@@ -133,7 +137,7 @@ final class DataServer: RPCService {
   // MARK: Sessions
 
   private func compound(_ request: RPCCall, on connection: RPCConnection) {
-    guard connection.channel.isActive else { return }
+    guard connection.channel.isActive else { return connection.reply(to: request, .systemErr) }
     let caller: Caller
     do throws(AuthStat) {
       caller = self.caller(try request.principal(), on: connection)
@@ -144,7 +148,7 @@ final class DataServer: RPCService {
       let compound = RelayedCompound(request.arguments)
     else { return start(request, by: caller, on: connection) }
     mounts.isForMount(compound, by: caller, on: connection) { [self] isForMount in
-      guard connection.channel.isActive else { return }
+      guard connection.channel.isActive else { return connection.reply(to: request, .systemErr) }
       guard isForMount else { return start(request, by: caller, on: connection) }
       let relay = relay(for: connection)
       var compound = compound
