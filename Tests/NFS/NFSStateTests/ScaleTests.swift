@@ -1,3 +1,4 @@
+import Glibc
 import NFSSessions
 import NFSState
 import NFSv4
@@ -7,9 +8,25 @@ import TestSupport
 import Testing
 import Support
 
-/// Tests with as much state as a large cluster has. A quadratic algorithm would exceed the time
+/// Allows a test a minute of its thread's CPU time. A limit on the wall clock would also count the
+/// time for which the test waits behind all others.
+private struct CPULimit {
+  private let start = Self.seconds
+
+  private static var seconds: Int {
+    var time = timespec()
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
+    return time.tv_sec
+  }
+
+  func check(at location: SourceLocation = #_sourceLocation) {
+    #expect(Self.seconds - start < 60, sourceLocation: location)
+  }
+}
+
+/// Tests with as much state as a large cluster has. A quadratic algorithm would exceed the CPU
 /// limit at the full size.
-@Suite(.timeLimit(.minutes(1))) struct ScaleTests {
+@Suite struct ScaleTests {
   private typealias State = MetadataState<Int>
 
   /// The factor by which the tests are smaller than their names say.
@@ -32,6 +49,8 @@ import Support
 
   @Test("1,000 clients can create and release 100,000 opens with delegations")
   func opens() throws {
+    let limit = CPULimit()
+    defer { limit.check() }
     var state = State(instance: 1)
     let (clients, each) = (1000, 100 / divisor)
     let count = clients * each
@@ -51,6 +70,8 @@ import Support
 
   @Test("a dropped client's 100,000 opens and delegations are released in small batches")
   func parts() throws {
+    let limit = CPULimit()
+    defer { limit.check() }
     var state = State(instance: 1)
     let count = 100_000 / divisor
     for number in 0..<count {
@@ -71,6 +92,8 @@ import Support
 
   @Test("a file that 20,000 clients have open can be changed and closed")
   func oneFile() throws {
+    let limit = CPULimit()
+    defer { limit.check() }
     var state = State(instance: 1)
     let shared = file(1)
     var opens: [Stateid4] = []
@@ -88,6 +111,8 @@ import Support
 
   @Test("20,000 lock and unlock cycles finish beside 65,000 locks and 1,024 waiters")
   func locks() throws {
+    let limit = CPULimit()
+    defer { limit.check() }
     var state = State(instance: 1)
     let shared = file(1)
     let opens = try (1...2).map { try open(&state, shared, by: $0) }
@@ -132,6 +157,8 @@ import Support
 
   @Test("10,000 clients with sessions renew their leases, and half of them expire")
   func sessions() throws {
+    let limit = CPULimit()
+    defer { limit.check() }
     var limits = SessionLimits()
     limits.clientsPerAddress = 20_000
     var table = TestTable(limits: limits)
