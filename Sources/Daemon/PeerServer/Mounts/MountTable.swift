@@ -425,9 +425,9 @@ struct MountTable: Sendable {
     if unsettled[open.key] != nil || open.upstream == nil, !context.asked.contains(open.key) {
       throw .park(.reopening(open.key))
     }
+    // This status makes the client copy the file itself, and so read it from the pin.
+    if [.OP_COPY, .OP_CLONE].contains(opnum), pin(open.key) != nil { throw .fail(.NFS4ERR_XDEV) }
     guard let upstream = open.upstream else {
-      // This status makes the client copy the file itself, and so read it from the pin.
-      if [.OP_COPY, .OP_CLONE].contains(opnum) { throw .fail(.NFS4ERR_XDEV) }
       throw .fail(open.verdict == .gone ? .NFS4ERR_STALE : .NFS4ERR_ACCESS)
     }
     if [.OP_LOCK, .OP_CLOSE].contains(opnum), !exchange(&open.isUsedAtMDS, with: true) {

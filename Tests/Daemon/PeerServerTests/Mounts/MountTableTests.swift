@@ -159,6 +159,20 @@ import VFS
     #expect(!isPinned)
   }
 
+  @Test(
+    "the MDS copies no file that the client reads from a pin",
+    arguments: [PROXY_REOPEN4resok.Verdict.overwritten, .gone, .refused])
+  func copy(verdict: PROXY_REOPEN4resok.Verdict) throws {
+    let stateid = try #require(try open())
+    try reopen(verdict)
+    var context = context
+    context.asked = [Self.key]
+    let result = Result {
+      try store.withTable { try $0.translate(stateid, for: .OP_COPY, context) }
+    }
+    #expect("\(result)".contains("XDEV"))
+  }
+
   @Test("a pin is hidden from another client, address or kind of port")
   func foreign() throws {
     _ = try open()
