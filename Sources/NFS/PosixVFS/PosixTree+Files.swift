@@ -20,6 +20,17 @@ extension PosixTree: FileReading {
     return PosixFile(file.descriptor, object, file, access: [], writer: nil, opener: opener)
   }
 
+  public func keepAlive(removed handle: NfsFh4) -> PosixFile? {
+    guard let filehandle = try? registry.decode(handle),
+      let export = registry.export(id: filehandle.exportID),
+      let object = try? resolver.resolve(filehandle, handle, export, mayBeRemoved: true),
+      object.type == .NF4REG
+    else { return nil }
+    // Only the reference may hold the file, so that its space is freed with the last close.
+    defer { cache.forget(object) }
+    return keepAlive(object)
+  }
+
   public func exportID(of file: PosixFile) -> UInt32 { file.backing.export.id }
 
   public func isReplaced(_ file: PosixFile) -> Bool {

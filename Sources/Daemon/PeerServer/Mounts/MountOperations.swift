@@ -116,7 +116,7 @@ final class MountOperations: Sendable {
         // gone.
         guard verdict == .gone else { throw .relay(.operation) }
       }
-      // No client can have a file that is gone open for writing, so no lock on it conflicts.
+      // No program can have a file that is gone open for writing, so no lock on it conflicts.
       guard run.isLastOperation, try pinned(&context)?.open.verdict == .gone else {
         throw .relay(.operation)
       }

@@ -30,17 +30,27 @@ extension MetadataOperations {
         began: context.began)
       asClient.isReopening = true
       defer { dropIfGone(asClient) }
-      do throws(Nfsstat4) {
-        return try reopen(entry, &asClient)
-      } catch {
-        return result(for: error, on: asClient.current)
-      }
+      let result = reopen(entry, &asClient)
+      // A program on the server may still have a removed file open, and may write or lock it.
+      guard result.verdict == .gone, let kept = fileSystem.keepAlive(removed: entry.key.handle)
+      else { return result }
+      return withExtendedLifetime(kept) { reopen(entry, &asClient) }
     }
     return PROXY_REOPEN4resok(results: results)
   }
 
-  private func reopen(_ entry: PROXY_REOPEN4args.Entry, _ context: inout Context) throws(Nfsstat4)
+  private func reopen(_ entry: PROXY_REOPEN4args.Entry, _ context: inout Context)
     -> PROXY_REOPEN4resok.Result
+  {
+    do throws(Nfsstat4) {
+      return try attemptReopen(entry, &context)
+    } catch {
+      return result(for: error, on: context.current)
+    }
+  }
+
+  private func attemptReopen(_ entry: PROXY_REOPEN4args.Entry, _ context: inout Context)
+    throws(Nfsstat4) -> PROXY_REOPEN4resok.Result
   {
     let object = try object(entry.key.handle, for: context.caller, context)
     context.set(object)

@@ -31,8 +31,9 @@ final class ObjectResolver: Sendable {
   }
 
   /// Opens the object that a verified handle names.
+  /// - Parameter mayBeRemoved: whether to accept a regular file that has no name.
   func resolve(
-    _ filehandle: Filehandle, _ handle: NfsFh4, _ export: Export
+    _ filehandle: Filehandle, _ handle: NfsFh4, _ export: Export, mayBeRemoved: Bool = false
   ) throws(Nfsstat4) -> PosixObject {
     let descriptor: Descriptor
     let mount: FileSystemMount
@@ -63,7 +64,7 @@ final class ObjectResolver: Sendable {
     guard let type = status.type,
       mount.incarnation(of: filehandle.body, status) == filehandle.incarnation
     else { throw .NFS4ERR_STALE }
-    if host.isGone(status, handle) { throw .NFS4ERR_STALE }
+    if host.isGone(status, handle), !mayBeRemoved || type != .NF4REG { throw .NFS4ERR_STALE }
     if status.isDirectory, !export.contains(descriptor, host.procFD) { throw .NFS4ERR_STALE }
     return cache.remember(
       PosixObject(

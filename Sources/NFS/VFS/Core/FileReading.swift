@@ -25,6 +25,10 @@ public protocol FileReading<Object, OpenFile>: FileSystemTypes {
   /// held, even after the object's last name is removed. Never blocks.
   func keepAlive(_ object: Object) -> OpenFile
 
+  /// Like `keepAlive(_:)`, for a regular file that has no name but is open in another process.
+  /// - Returns: nil if there is no such file, which is the default.
+  func keepAlive(removed handle: NfsFh4) -> OpenFile?
+
   /// The export that an open file belongs to.
   func exportID(of file: OpenFile) -> UInt32
 
@@ -73,6 +77,8 @@ public protocol FileReading<Object, OpenFile>: FileSystemTypes {
 
 /// The defaults suit a file system that has one export and no cache, holes or access times.
 extension FileReading {
+  public func keepAlive(removed handle: NfsFh4) -> OpenFile? { nil }
+
   public func exportID(of file: OpenFile) -> UInt32 { 0 }
 
   public func isReplaced(_ file: OpenFile) -> Bool { false }
