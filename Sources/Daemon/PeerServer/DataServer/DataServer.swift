@@ -153,6 +153,8 @@ final class DataServer: RPCService {
       let relay = relay(for: connection)
       var compound = compound
       try? compound.translate { stateid, _ in stateid }
+      // DESTROY_CLIENTID follows, and Linux waits a second if the MDS still has an open file.
+      if compound.operations.first?.opnum == .OP_DESTROY_SESSION { mounts.lease.reopener.flush() }
       relay.sessionlessCount += 1
       mounts.send(compound, as: request.relayedCredential, by: caller, on: relay, .session) {
         [self] reply in

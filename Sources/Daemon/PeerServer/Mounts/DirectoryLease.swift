@@ -207,8 +207,7 @@ final class DirectoryLease: Sendable {
     setDraining(true)
     var isSettled: Bool { store.withTable { $0.unsettled.isEmpty } }
     for _ in 0..<100 where !isSettled && session.connection != nil {
-      _ = store.withTable { $0.withhold { _ in false } }
-      reopener.send()
+      reopener.flush()
       try? await Task.sleep(for: .milliseconds(10))
     }
     await withCheckedContinuation { done in store.whenSaved { done.resume() } }

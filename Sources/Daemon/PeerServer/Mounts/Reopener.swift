@@ -71,6 +71,12 @@ final class Reopener: Sendable {
     }
   }
 
+  /// Sends all unsettled calls without waiting until they are due.
+  func flush() {
+    _ = store.withTable { $0.withhold { _ in false } }
+    send()
+  }
+
   /// Sends a request for each export in which something is due.
   func send() {
     let now = MonotonicClock.now()
