@@ -319,12 +319,13 @@ final class MetadataClient: Sendable {
       if !mayKeepRetainedGrants(now: now) { try await completeReclaim() }
       if let drained { try await unregister(drained) }
       // The last renewal was sent slightly after its tick.
-      let interval = renewalInterval - .milliseconds(100)
-      if !directories.syncIfOlder(than: interval, now: now),
-        now - (grants.lease.lastRenewal ?? .zero) >= interval
-      {
-        session.renewLease()
-      }
+      let slack = Duration.milliseconds(100)
+      // Any call renews the lease. While others do, the log is read as rarely as on an idle peer.
+      let isDue =
+        now - (grants.lease.lastRenewal ?? .zero) >= renewalInterval - slack
+        && !directories.reopener.send(isEarly: true)
+      let interval = (isDue ? renewalInterval : idleInterval) - slack
+      if !directories.syncIfOlder(than: interval, now: now), isDue { session.renewLease() }
     }
     throw CancellationError()
   }

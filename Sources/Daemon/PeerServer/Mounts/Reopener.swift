@@ -78,15 +78,20 @@ final class Reopener: Sendable {
   }
 
   /// Sends a request for each export in which something is due.
-  func send() {
+  /// - Parameter isEarly: whether it is enough that something is due soon.
+  /// - Returns: whether a request was sent.
+  @discardableResult
+  func send(isEarly: Bool = false) -> Bool {
     let now = MonotonicClock.now()
+    let deadline = isEarly ? now + Self.lookAhead : now
     let pending =
       state.withLock { $0.waiters.values.map { (key: $0.key, dueAt: Instant.zero) } }
       + store.withTable { $0.unsettled.map { (key: $0, dueAt: $1.dueAt) } }
-    guard !pending.isEmpty, session.connection != nil else { return }
+    guard !pending.isEmpty, session.connection != nil else { return false }
     schedule()
+    var hasSent = false
     for (export, calls) in Dictionary(grouping: pending, by: \.key.handle.exportID)
-    where calls.contains(where: { $0.dueAt <= now })
+    where calls.contains(where: { $0.dueAt <= deadline })
       && state.withLock({ $0.busyExports.insert(export).inserted })
     {
       var keys: Set<MountOpen.Key> = []
@@ -97,7 +102,9 @@ final class Reopener: Sendable {
         if dueAt <= now + Self.lookAhead, byteCount <= Self.requestBytes { keys.insert(key) }
       }
       send(keys, in: export)
+      hasSent = true
     }
+    return hasSent
   }
 
   private func send(_ keys: Set<MountOpen.Key>, in export: UInt32) {
