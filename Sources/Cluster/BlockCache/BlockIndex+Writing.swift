@@ -90,6 +90,8 @@ extension BlockIndex {
         || table.contents.holder(of: content.fingerprint) != nil
     else {
       table.appendedDead(at: location)
+      // A block that lacks a part can never be read.
+      if key.isPart, !contains(key) { table.remove(key.whole) }
       return false
     }
     let (old, isHome) = (table.directory.versionToEvict(of: key.version), isHome(key))
