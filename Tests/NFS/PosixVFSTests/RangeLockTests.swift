@@ -116,16 +116,15 @@ import VFS
     #expect(try second.lock(whole, isExclusive: true) == nil)
   }
 
-  @Test("a file opened for reading can be write-locked after the open is upgraded")
-  func extended() throws {
+  @Test("a read lock does not make a file count as being written")
+  func notWriting() throws {
     let fixture = try TreeFixture()
     try fixture.file("export/f", "content")
     let tree = try fixture.writable()
     let reading = try tree.open(try tree.walk("f"), for: rootCaller)
     let locks = try tree.locker.makeLockHolder(on: reading)
     #expect(try locks.lock(range(0, 1), isExclusive: false) == nil)
-    _ = try tree.writer.upgrade(reading, adding: .write, for: rootCaller)
-    #expect(try locks.lock(range(0, 1), isExclusive: true) == nil)
+    withExtendedLifetime(locks) { #expect(!tree.isBeingWritten(reading)) }
   }
 
   @Test("a read-only export allows only shared locks")

@@ -64,6 +64,8 @@ struct HostLocks: Sendable {
       }
     }
     locks = writable
+    // The old description is still open, and its read locks would conflict with the write lock.
+    try previous.unlock(FileLocks.Span.all.range)
     return try writable.lock(request.range, isExclusive: true)
   }
 

@@ -40,10 +40,12 @@ struct RangeLocker: ByteRangeLocking {
     // The server usually has more permissions than the opener, except on an NFS mount with
     // `root_squash`.
     let (first, second) = file.backing.mount.isLocal ? (nil, file.writer) : (file.writer, nil)
-    // Open for writing too, because a client may take a write lock later. Skip that for a delegated
-    // file, which has no writers.
+    // A write lock needs a writable descriptor, which counts as a writer and so keeps the file from
+    // peers. Only a filer gets one in advance, because it may refuse to open the file later.
+    let mayWrite = file.access.contains(.write) || !file.backing.mount.isLocal
     let isWatched = WriterWatch.isWatched(file.object.handle)
-    let modes = file.backing.export.isWritable && !isWatched ? [O_RDWR, O_RDONLY] : [O_RDONLY]
+    let modes =
+      mayWrite && file.backing.export.isWritable && !isWatched ? [O_RDWR, O_RDONLY] : [O_RDONLY]
     for mode in modes {
       for identity in [first, second] {
         do {

@@ -3,7 +3,8 @@ import NFSv4
 /// Takes byte-range locks in the file system, where they also apply to processes on the server's
 /// host. Conflicts between NFS clients are resolved by the server.
 public protocol ByteRangeLocking<Object, OpenFile>: FileSystemTypes {
-  /// Creates a lock holder for a file. It starts without locks.
+  /// Creates a lock holder for a file. It starts without locks. Unless the file is open for
+  /// writing, it may refuse write locks with NFS4ERR_OPENMODE.
   /// - Throws: NFS4ERR_ACCESS or an I/O error if the file cannot be opened for locking.
   func makeLockHolder(on file: OpenFile) throws(Nfsstat4) -> any RangeLockHolder
 

@@ -120,6 +120,29 @@ import Testing
     }
   }
 
+  @Test("a read lock keeps a file's READs at the peer, and can become a write lock")
+  func readLock() async throws {
+    try await withMount { cluster, client in
+      try cluster.put([1], at: "rw/file")
+      func lock(_ type: NfsLockType4, _ file: RawClient.File) throws {
+        let locker = OpenToLockOwner4(
+          openSeqid: 0, openStateid: file.stateid, lockSeqid: 0,
+          lockOwner: StateOwner4(clientid: 0, owner: [1]))
+        let arguments = LOCK4args(
+          locktype: type, reclaim: false, offset: 0, length: 1, locker: .openOwner(locker))
+        _ = try client.perform(LOCK.self, arguments, on: file.handle)
+      }
+      let file = try client.open("rw/file")
+      try lock(.READ_LT, file)
+      try cluster.wait(for: "the peer to serve the READ") {
+        try client.read(file.handle, file.stateid) == [1] && cluster.peers[0].counter("reads") > 0
+      }
+      try cluster.wait(for: "the write lock") {
+        try nfsStatus { try lock(.WRITE_LT, client.open("rw/file", access: 3)) } == .NFS4_OK
+      }
+    }
+  }
+
   @Test("a client can use neither the peer's operations nor the peer's slot")
   func reserved() async throws {
     try await withMount { _, client in
