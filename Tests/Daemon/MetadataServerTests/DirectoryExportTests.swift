@@ -239,6 +239,16 @@ import VFS
       try fetch(try #require(entries["a"]?.bundles?.alone.name)) == ByteBuffer(string: "first"))
   }
 
+  @Test("a file that is created later gets a pack of its own")
+  func laterFile() throws {
+    let before = try bundle()
+    sleep(5)
+    try fixture.file("export/ab", "later")
+    try #require(try isLogged())
+    #expect(try bundle() == before)
+    #expect(try fetch(try bundle(of: "ab")) == ByteBuffer(string: "later"))
+  }
+
   @Test(
     "a pack is withdrawn once one of its files is gone, hidden or excluded, and not before",
     arguments: [

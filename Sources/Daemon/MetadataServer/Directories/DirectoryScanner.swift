@@ -96,6 +96,9 @@ struct DirectoryScanner {
   static let headEntryLimit = 256
   /// The maximum number of entries in a directory, and in all distributed ones together.
   static let entryLimit = 16 << 20
+  /// The longest pause between the ctimes of files in one pack, in seconds. A shorter one splits
+  /// the packs of a slow installation, and a longer one lets more new files rename an old pack.
+  private static let packGapSeconds: Int64 = 3
 
   private let operations: MetadataOperations<PosixTree>
   private var inspector: DirectoryInspector
@@ -268,6 +271,8 @@ struct DirectoryScanner {
     var entry: DirectoryObject.Entry
     let seen: DirectoryInspector.Observation
     let member: Member
+    /// Its ctime, in seconds.
+    let changedAt: Int64
     var watch: DirectoryWatch.Watch?
   }
 
@@ -288,7 +293,7 @@ struct DirectoryScanner {
       seen: seen,
       member: Member(
         handle: object.handle, change: attributes.change ?? 0, size: attributes.size ?? 0),
-      watch: added)
+      changedAt: attributes.timeMetadata?.seconds ?? 0, watch: added)
     guard seen.isSettled else { return result }
     let now = operations.currentTime
     let (isBusy, isDescribed, horizon) = operations.directories.withLog { [id = seen.fileid] in
@@ -329,25 +334,56 @@ struct DirectoryScanner {
       result.object.entries.append(entry)
       result.snapshot.marks.append(version ?? described.seen.identity)
     }
-    for (classIndex, pack, members) in pack(entries) {
-      result.object.classes[classIndex + offset].pack = pack.id
+    var packed: Set<Int> = []
+    for (known, pack, members) in pack(entries) {
+      // An element of `classes` names one pack, so each further pack needs a copy.
+      var classIndex = known + offset
+      if !packed.insert(known).inserted {
+        result.object.classes.append(result.object.classes[classIndex])
+        classIndex = result.object.classes.count - 1
+      }
+      result.object.classes[classIndex].pack = pack.id
       result.snapshot.packs.append(pack)
       for (index, member) in zip(pack.entries, members) {
+        result.object.entries[Int(index)].classIndex = UInt32(classIndex)
         result.object.entries[Int(index)].member = member
       }
     }
   }
 
-  /// Packs the small files of each class in the order of their names, which keeps related files
-  /// together.
-  private func pack(_ entries: [Described])
-    -> [(classIndex: Int, pack: DirectorySnapshot.Pack, members: [DirectoryObject.Member])]
-  {
+  /// Groups the small files that have the same class and were written together. A file that comes
+  /// later then renames no pack that peers have.
+  /// - Returns: positions in `entries`.
+  private func groups(of entries: [Described]) -> [[Int]] {
+    func rank(_ index: Int) -> (UInt32, Int64) {
+      (entries[index].entry.classIndex, entries[index].changedAt)
+    }
     let small = entries.indices.filter {
       entries[$0].entry.flags.contains(.cacheable)
         && (1...UInt64(DirectoryObject.Pack.fileLimitBytes)).contains(entries[$0].member.size)
-    }.sorted { entries[$0].entry.name.lexicographicallyPrecedes(entries[$1].entry.name) }
-    return Dictionary(grouping: small) { Int(entries[$0].entry.classIndex) }.map { index, files in
+    }
+    var groups: [[Int]] = []
+    for index in small.sorted(by: { rank($0) < rank($1) }) {
+      if let (previousClass, previousTime) = groups.last?.last.map(rank),
+        previousClass == rank(index).0, rank(index).1 &- previousTime <= Self.packGapSeconds
+      {
+        groups[groups.count - 1].append(index)
+      } else {
+        groups.append([index])
+      }
+    }
+    return groups
+  }
+
+  /// Packs each group in the order of its names, which keeps related files together.
+  private func pack(_ entries: [Described])
+    -> [(classIndex: Int, pack: DirectorySnapshot.Pack, members: [DirectoryObject.Member])]
+  {
+    groups(of: entries).map { group in
+      let files = group.sorted {
+        entries[$0].entry.name.lexicographicallyPrecedes(entries[$1].entry.name)
+      }
+      let index = Int(entries[files[0]].entry.classIndex)
       let permissionClass = inspector.classes[index].value
       var text = ByteBuffer(integer: permissionClass.isPublic ? 0 : permissionClass.id)
       var bundles: [(start: UInt16, offsets: [UInt32], byteCount: UInt32)] = []
