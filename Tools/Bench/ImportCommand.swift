@@ -24,7 +24,7 @@ struct ImportCommand: AsyncParsableCommand {
     parsing: .upToNextOption,
     help: """
       The workloads to run, each as NAME[=COUNT][+writes]. To Tools/bench, 'sites' means all that \
-      model project and home directories.
+      model project and home directories, and 'jobs' all that lock, log or open for writing.
       """)
   var workloads = ["python", "libraries", "walk", "compiler"]
 

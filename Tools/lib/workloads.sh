@@ -9,8 +9,10 @@ export P2PNFS_WORKLOADS=${P2PNFS_WORKLOADS:-$repository/.build-import}
 # The workloads that `--workloads sites` stands for.
 site_workloads=(python python-group python-acl python-writable ls directory directory-one scattered
   cxx r node python+writes python-group+writes hdf5-repeat hdf5-many build)
-# The group of the user who runs a workload with the option "user".
-project_group=4200
+# The workloads that `--workloads jobs` stands for.
+job_workloads=(mpi-io sqlite-ro sqlite hdf5-one memmap log-beside log-below log-local ccache)
+# The user who runs a workload with the option "user", and that user's second group.
+workload_user=4201 project_group=4200
 
 # need_workloads NAME[=COUNT][+writes]...: builds the workloads that are missing.
 need_workloads() {
@@ -238,6 +240,103 @@ main: $(echo ./*.c | sed 's/\.c/.o/g')" >Makefile
   # shellcheck disable=SC2016 # The client expands it.
   echo 'cd "$(mktemp -d ../home/XXXXXX)"; tar -xf $LOCAL/source.tar.gz; make -s; ./main;' \
     'cat *.o | cksum'
+}
+
+# give_to_user: makes the tree the user's own, on a writable export.
+give_to_user() {
+  chown -hR "$workload_user:$workload_user" . || die 'Only root can prepare this workload.'
+  chmod -R go= .
+  options user private writable
+}
+
+workload_mpi_io() {
+  need_packages gcc mpich libmpich-dev
+  mkdir ../local
+  mpicc.mpich -x c -o ../local/sum - >&2 <<'END'
+#include <mpi.h>
+#include <stdio.h>
+int main(int count, char **words) {
+  static unsigned char bytes[64 << 10];
+  unsigned long sum = 0;
+  MPI_File file;
+  MPI_Init(&count, &words);
+  if (MPI_File_open(MPI_COMM_SELF, words[1], MPI_MODE_RDONLY, MPI_INFO_NULL, &file)) return 1;
+  for (long offset = 0; offset < 16 << 20; offset += sizeof bytes) {
+    if (MPI_File_read_at(file, offset, bytes, sizeof bytes, MPI_BYTE, MPI_STATUS_IGNORE)) return 1;
+    for (size_t i = 0; i < sizeof bytes; i++) sum = sum * 31 + bytes[i];
+  }
+  printf("%lu\n", sum);
+  return MPI_File_close(&file) || MPI_Finalize();
+}
+END
+  head -c 16M /dev/urandom >data
+  give_to_user
+  echo 'UCX_TLS=self UCX_LOG_LEVEL=error $LOCAL/sum data'
+}
+
+# sqlite_queries URI: prints a command that scans a table of 16 MiB in 20 queries.
+sqlite_queries() {
+  need_packages python3
+  /usr/bin/python3 -c "import os, sqlite3
+with sqlite3.connect('data.db') as db:
+  db.execute('create table t(id integer primary key, x)')
+  db.executemany('insert into t values(?, ?)', ((n, os.urandom(1000)) for n in range(16000)))"
+  give_to_user
+  echo "/usr/bin/python3 -c \"import sqlite3
+db = sqlite3.connect('$1', uri=True)
+for n in range(0, 16000, 800):
+  print(*db.execute('select max(hex(substr(x, 1, 8))) from t where id between ? and ?',
+    (n, n + 799)))\""
+}
+
+workload_sqlite_ro() { sqlite_queries 'file:data.db?mode=ro'; }
+
+workload_sqlite() { sqlite_queries file:data.db; }
+
+workload_hdf5_one() {
+  hdf5_files 1 $((2 << 20)) 1
+  give_to_user
+}
+
+workload_memmap() {
+  need_packages python3 python3-pip
+  /usr/bin/python3 -m pip install --quiet --root-user-action ignore --only-binary :all: \
+    --target ../local numpy==2.2.6 >&2
+  head -c 16M /dev/urandom >data
+  give_to_user
+  echo "PYTHONPATH=\$LOCAL /usr/bin/python3 -B -c \"import numpy; print(numpy.memmap('data').sum())\""
+}
+
+# logging_job DIRECTORY: prints a command that reads 340 small files. Like Slurm, it first creates a
+# new output file in the directory.
+logging_job() {
+  mkdir logs
+  head -c $((340 * 16))K /dev/urandom | split -b 16K -d -a 3 - input
+  give_to_user
+  echo "sum=\$(mktemp); { date; cat \$(seq -f input%03g 0 339) | cksum | tee \$sum; }" \
+    ">$1/slurm-\$(date +%s%N).out; cat \$sum"
+}
+
+workload_log_beside() { logging_job .; }
+
+workload_log_below() { logging_job logs; }
+
+workload_log_local() { logging_job /tmp; }
+
+# Only the cache is on the export.
+workload_ccache() {
+  need_packages ccache gcc
+  mkdir ../local
+  local number
+  for number in $(seq 30); do
+    { echo "int values$number[] = {"; od -An -N 32K -td4 -w4 /dev/urandom | sed 's/$/,/'; echo '};'; } \
+      >"../local/$number.c"
+  done
+  local command='export CCACHE_DIR=$PWD CCACHE_TEMPDIR=/tmp; out=$(mktemp); cd $LOCAL
+for file in *.c; do ccache gcc -c -o $out $file; cksum <$out; done | cksum'
+  env -i PATH=/usr/bin:/bin LOCAL=../local sh -ec "$command" >/dev/null
+  give_to_user
+  echo "$command"
 }
 
 # need_models NAME...: prepares `Tools/bench model`. It installs the loader and its packages, and
