@@ -9,6 +9,9 @@ import XDR
 /// with its entries in the order of READDIR, and *shards* of an index from names to pages. Together
 /// the parts list all names, so a peer can also reply to lookups of missing ones.
 ///
+/// A directory whose own entry is not stable is *incomplete*. Only its permission class and the
+/// entries that it lists are valid.
+///
 ///     part     0       1 … pages        pages + 1 … pages + shards
 ///              head    entries          index
 ///

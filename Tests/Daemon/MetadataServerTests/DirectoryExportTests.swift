@@ -387,6 +387,50 @@ import VFS
     #expect(try parts.filter { try name("sub", part: $0).low > 0 } == [changed])
   }
 
+  /// Makes `sub` a directory in which a client has just created a name.
+  private func makeBusy() throws {
+    _ = try object("sub")
+    let id = try #require(try directories.snapshot(of: name("sub").directory)).fileid
+    operations.directories.withLog { [now = operations.currentTime] log in
+      _ = log.beginChange(of: [], in: [id], now: now)
+      log.endChange(of: [id])
+    }
+  }
+
+  @Test(
+    "an incomplete object outlasts new names, until its directory settles", arguments: [9, 900])
+  func incomplete(count: Int) throws {
+    try fill(count: count)
+    try makeBusy()
+    let before = try name("sub")
+    #expect(try object("sub").directory.flags == [])
+    for number in 0..<600 { try fixture.file("export/sub/log\(number)") }
+    directories.tick()
+    let parts = try 0...UInt32(object("sub").pages.count)
+    #expect(try parts.flatMap { try object("sub", part: $0).entries }.count == count)
+    #expect(try name("sub") == before)
+    _ = try isLogged(after: .seconds(4))
+    #expect(try object("sub").directory.flags.contains(.stable))
+  }
+
+  @Test(
+    "a change on the server ends an incomplete object, and clients then see a new directory",
+    arguments: ["mv 1 other", "rm 1", "echo new >1", "chmod 700 ."])
+  func incompleteChanged(command: String) throws {
+    try fill(count: 9)
+    try makeBusy()
+    let before = try name("sub")
+    _ = try fetch(before)
+    // Let the coarse clock advance.
+    let script = "sleep 0.05; cd \(fixture.export)/sub; \(command)"
+    try Process.run(URL(filePath: "/bin/sh"), arguments: ["-c", script]).waitUntilExit()
+    directories.tick()
+    #expect(try name("sub") != before)
+    let shown = try tree.change(of: tree.walk("env/sub"))
+    _ = try isLogged(after: .seconds(6))
+    #expect(try tree.change(of: tree.walk("env/sub")) != shown)
+  }
+
   @Test("an object whose bytes were dropped gets a new name when it is requested again")
   func dropped() throws {
     let bed = try Self(servesPrivate: false, contentLimitBytes: 0)

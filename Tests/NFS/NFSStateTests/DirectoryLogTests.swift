@@ -62,6 +62,20 @@ extension DirectoryLog {
     _ = log.distribute(1, [10, 11])
   }
 
+  @Test("after one acknowledged change, 1,000 new names end no incomplete object")
+  mutating func incomplete() {
+    #expect(log.beginChange(of: [], in: [10], now: .zero) != nil)
+    for _ in 0..<2 { peer.sync(&log) }
+    let permissions = DirectoryLog.permissions(of: 10)
+    let isBuilt = log.distribute(1, [permissions, 11], version: 1)
+    for _ in 0..<1000 {
+      #expect(log.beginChange(of: [], in: [10], now: .zero) == nil)
+      log.endChange(of: [10])
+    }
+    #expect(isBuilt && log.totalLogged == 1)
+    #expect(log.beginChange(of: [10, permissions], now: .zero) != nil)
+  }
+
   @Test("a change waits until the holder has acknowledged the entry, not until it has read it")
   mutating func acknowledgement() {
     var results = [log.change(11)]

@@ -220,7 +220,10 @@ public struct MountHistory {
     ]
     var cached = pick([0, 4096, .max])
     switch script {
-    case nil: break
+    case nil:
+      // A new name leaves the peers with an incomplete object when the other change comes.
+      let log = writer(.change(.write("log\(writeCount)", byteCount: size())))
+      if pick([false, true]) { choices = choices.map { [log] + $0 } }
     case .cutOff:
       let outage = pick([Fault.pausePeer(node, .seconds(7)), .partition(node, .seconds(7))])
       choices = [[open, [.fault(outage)], throughNFS]]

@@ -103,8 +103,9 @@ struct MountExplainer {
       let cause = "not every user may read and search it, and the export lacks 'serve.private'"
       return (false, "peers relay calls on the directory to the MDS: it is private: \(cause)")
     }
-    if service.blocks.directories?.snapshot(of: directory.handle) != nil {
-      return (true, "the directory is distributed to peers")
+    if let snapshot = service.blocks.directories?.snapshot(of: directory.handle) {
+      let limit = "; its names keep changing, so they relay listings and calls on new files"
+      return (true, "the directory is distributed to peers" + (snapshot.listed == nil ? "" : limit))
     }
     let cause: String
     do throws(DirectoryScanner.Failure) {

@@ -88,6 +88,16 @@ final class DirectoryExport: Sendable {
     var lastEvent = 0
     /// The packs of invalidated objects, by the upper halves of their IDs.
     var outdatedPacks: [(ids: [UInt64], due: Instant)] = []
+    /// The directories whose change attribute is to be advanced, and when.
+    var outdatedNames: [NfsFh4: Instant] = [:]
+
+    /// Records that a change on the server has ended an object. A client may have had the
+    /// directory's new attributes from the MDS and an old name from an incomplete object. It would
+    /// keep that name until the directory changes again, so the MDS changes it after the leases.
+    mutating func recordLocalChange(of known: Distribution?, now: Instant) {
+      guard let known, known.snapshot.listed != nil else { return }
+      outdatedNames[known.name.directory] = now + .seconds(PROXY_SYNC.shortLeaseSeconds + 1)
+    }
 
     mutating func remove(_ distribution: Distribution) {
       guard distributed[distribution.key] === distribution else { return }
@@ -481,12 +491,14 @@ final class DirectoryExport: Sendable {
     for known in own.prefix(Self.checksPerLock) where validate(known, entries: true) {
       keys.remove(known.key)
     }
-    operations.directories.logging { [keys, now = operations.currentTime] log in
+    let now = operations.currentTime
+    operations.directories.logging { [keys] log in
       for key in keys {
         log.cancelBuild(of: key)
         log.log(key, now: now)
       }
     }
+    table.withLock { for key in keys { $0.recordLocalChange(of: $0.distributed[key], now: now) } }
   }
 
   /// Starts to check the directories with events, except those that have to wait for a running
@@ -509,7 +521,9 @@ final class DirectoryExport: Sendable {
         // A file that is being written causes many events. Compare all entries at most once a
         // second. For other events, compare only the directory and leave its entries to `tick`.
         for known in distributions where mayRun {
-          validate(known, entries: !known.isBusy.exchange(true, ordering: .relaxed))
+          let mayLackName =
+            known.snapshot.listed != nil && table.withLock { $0.unverified[known.key] != nil }
+          validate(known, entries: !known.isBusy.exchange(true, ordering: .relaxed) || mayLackName)
         }
         table.withLock { table in
           for known in distributions where table.distributed[known.key] === known {
@@ -551,6 +565,7 @@ final class DirectoryExport: Sendable {
     readEvents()
     let (now, sweep) = (operations.currentTime, operations.directories.withLog { $0.sweepInterval })
     releaseLogged(now: now)
+    advanceOutdated(now: now)
     suspect(takeRemounted())
     let due = table.withLock { table -> [UInt32: [Distribution]] in
       table.refusedUntil.expire(unusedFor: .seconds(600), now: now)
@@ -598,6 +613,18 @@ final class DirectoryExport: Sendable {
     withExtendedLifetime(ended) {}
   }
 
+  private func advanceOutdated(now: Instant) {
+    let due = table.withLock { table in
+      defer { table.outdatedNames = table.outdatedNames.filter { $0.value > now } }
+      return table.outdatedNames.filter { $0.value <= now }.keys
+    }
+    for directory in due {
+      schedule(directory.exportID) { [operations] mayRun in
+        if mayRun { try? DirectoryScanner(directory, operations: operations).advanceChange() }
+      }
+    }
+  }
+
   /// Returns the directories that may list a mount point that has appeared or disappeared.
   private func takeRemounted() -> [UInt64] {
     let exports = operations.fileSystem.monitor.takeExportsWithChangedMounts()
@@ -629,13 +656,17 @@ final class DirectoryExport: Sendable {
       changed = [distribution.snapshot.fileid]
     }
     if let changed { log(distribution, changed: changed) }
-    table.withLock { if entries, $0.unverified[key] == event { $0.unverified[key] = nil } }
+    table.withLock { table in
+      if entries, table.unverified[key] == event { table.unverified[key] = nil }
+      if changed?.isEmpty == false { table.recordLocalChange(of: distribution, now: now) }
+    }
     return changed == nil
   }
 
   var tableSizes: [TableSize] {
-    let (count, notes) = table.withLock {
-      ($0.distributed.count, $0.refusedUntil.count + $0.outdatedPacks.count)
+    let count = table.withLock { $0.distributed.count }
+    let notes = table.withLock {
+      $0.refusedUntil.count + $0.outdatedPacks.count + $0.outdatedNames.count
     }
     return [
       TableSize("directory_objects", count), TableSize("directory_notes", notes),

@@ -1,6 +1,7 @@
 import ClusterWire
 import Crypto
 import NFSServer
+import NFSState
 import NFSv4
 import NIOCore
 import PosixVFS
@@ -8,7 +9,7 @@ import Support
 import VFS
 
 /// What the MDS remembers of a directory object, to read its bundles and to notice changes. It
-/// takes about 28 bytes for each entry, because it has no names.
+/// takes about 28 bytes for each entry, because it has no names unless it is incomplete.
 struct DirectorySnapshot: Sendable {
   /// The files of a `DirectoryObject.Pack`.
   struct Pack: Sendable {
@@ -27,6 +28,9 @@ struct DirectorySnapshot: Sendable {
   let fileid: UInt64
   let permissionClass: PermissionClass
   let region: PROXY_SYNC.Region
+  let builtAt: Instant
+  /// If the object is incomplete, the names of its entries.
+  var listed: [[UInt8]]?
   /// For a page, the cookie after which it starts.
   var start: UInt64?
   /// For each entry, its `Observation.version` if it is stable, and else its `identity`.
@@ -99,6 +103,9 @@ struct DirectoryScanner {
   /// The longest pause between the ctimes of files in one pack, in seconds. A shorter one splits
   /// the packs of a slow installation, and a longer one lets more new files rename an old pack.
   private static let packGapSeconds: Int64 = 3
+  /// How long an incomplete object is used. A longer time relays the calls on new files for longer,
+  /// and makes peers fetch fewer objects.
+  private static let incompleteLifetime = Duration.seconds(60)
 
   private let operations: MetadataOperations<PosixTree>
   private var inspector: DirectoryInspector
@@ -155,6 +162,29 @@ struct DirectoryScanner {
     return names
   }
 
+  /// Returns the names that the index of an incomplete directory assigns to a page. New names must
+  /// not move the page's end, and changes on the server reach a page only through that index.
+  private func names(inPage part: UInt32, of head: DirectorySnapshot) throws(Failure) -> [Name] {
+    let bounds = head.paged?.pages.dropFirst(Int(part) - 1).prefix(2) ?? []
+    var names: [Name] = []
+    var count = 0
+    try Self.attempt { () throws(Nfsstat4) in
+      try inspector.list(after: bounds.first ?? 0) { name, cookie in
+        if head.pages(listing: name).contains(part) { names.append((name, cookie)) }
+        count += 1
+        return cookie != bounds.dropFirst().first && names.count < DirectoryObject.entryLimit
+          && count < 8 * DirectoryObject.entryLimit
+      }
+    }
+    return names
+  }
+
+  /// Returns the names of the entries in a snapshot, as far as they can still be told.
+  private func names(in snapshot: DirectorySnapshot) throws(Failure) -> [[UInt8]] {
+    if let listed = snapshot.listed { return listed }
+    return try names(from: snapshot.start).map(\.bytes)
+  }
+
   /// Divides a large directory into pages, without reading the attributes of its entries.
   private mutating func addPages(to object: inout DirectoryObject) throws(Failure) {
     var (pages, index, count, previous) = ([UInt64](), [UInt64](), 0, UInt64(0))
@@ -174,26 +204,37 @@ struct DirectoryScanner {
 
   // MARK: Building
 
-  /// Builds part 0 of the directory.
+  /// Builds part 0 of the directory. It is incomplete if clients are changing its names.
   mutating func scanHead() throws(Failure) -> Result {
     let directoryWatch = watch?(inspector.directory)
-    let (own, before) = (try describe(([], 0)), try observe())
-    guard own.entry.flags.contains(.stable), before.version == own.seen.version else {
-      throw .changing
+    var own = try describe(([], 0))
+    let before = try observe()
+    let isComplete = own.entry.flags.contains(.stable) && before.version == own.seen.version
+    if !isComplete {
+      // Without inotify, only the directory's own attributes reveal a change of its names in time.
+      let (id, now) = (before.fileid, operations.currentTime)
+      guard directoryWatch != nil, operations.directories.withLog({ $0.isHot(id, now: now) }),
+        !inspector.classes.isEmpty || (try? inspector.details(of: inspector.directory)) != nil
+      else { throw .changing }
+      own.entry.flags = []
     }
     var (object, snapshot) = makeHead(own.entry, before)
+    snapshot.listed = isComplete ? nil : []
+    snapshot.hasUnstableEntries = !isComplete
     snapshot.watches = directoryWatch.map { [$0] } ?? []
     let names = try names(from: nil)
     object.directory.cookie = names.first?.cookie ?? 0
-    var result: Result = (object, snapshot, [before.fileid])
+    let described = isComplete ? before.fileid : DirectoryLog.permissions(of: before.fileid)
+    var result: Result = (object, snapshot, [described])
     if names.count > Self.headEntryLimit {
       try addPages(to: &result.object)
       result.snapshot.paged = result.object
       result.object = result.snapshot.indexObject(part: 0) ?? result.object
     } else {
       try add(names, to: &result)
+      guard isComplete || !result.object.entries.isEmpty else { throw .changing }
     }
-    guard try observe().version == before.version else { throw .changing }
+    if isComplete, try observe().version != before.version { throw .changing }
     let (known, letters) = (Set(names.map(\.bytes)), UInt8(ascii: "a")...UInt8(ascii: "z"))
     let swapped = names.lazy.map { $0.bytes.map { letters.contains($0 | 0x20) ? $0 ^ 0x20 : $0 } }
     // A peer compares bytes, but lookups ignore case on ext4 with `casefold` and on SMB shares.
@@ -209,7 +250,7 @@ struct DirectoryScanner {
   {
     let snapshot = DirectorySnapshot(
       mark: seen.version ?? 0, fileid: seen.fileid, permissionClass: inspector.classes[0].value,
-      region: region(of: seen.fileid))
+      region: region(of: seen.fileid), builtAt: operations.currentTime)
     var object = DirectoryObject(directory: entry, class: wire(inspector.classes[0]))
     object.region = snapshot.region.label
     return (object, snapshot)
@@ -222,9 +263,14 @@ struct DirectoryScanner {
     }
     let snapshot = DirectorySnapshot(
       mark: head.mark, fileid: head.fileid, permissionClass: head.permissionClass,
-      region: head.region, start: object.pages[Int(part) - 1])
+      region: head.region, builtAt: head.builtAt, listed: head.listed,
+      start: object.pages[Int(part) - 1])
     (object.pages, object.index) = ([], [])
     var result: Result = (object, snapshot, [])
+    guard head.listed == nil else {
+      try add(names(inPage: part, of: head), to: &result)
+      return result
+    }
     try add(names(from: snapshot.start), to: &result)
     guard try observe().version == head.mark else { throw .changing }
     return result
@@ -319,7 +365,16 @@ struct DirectoryScanner {
   private mutating func add(_ names: [Name], to result: inout Result) throws(Failure) {
     // The inspector of a page has not seen the directory, whose class comes first.
     let offset = result.object.classes.count - inspector.classes.count
-    let entries = try names.map { name throws(Failure) in try describe(name) }
+    var entries: [Described] = []
+    for name in names {
+      if result.snapshot.listed == nil {
+        entries.append(try describe(name))
+      } else if let described = try? describe(name), described.entry.flags.contains(.stable) {
+        // Nothing would end an incomplete object when the name of an unstable entry is removed.
+        entries.append(described)
+        result.snapshot.listed?.append(name.bytes)
+      }
+    }
     result.object.classes += inspector.classes.dropFirst(1 - offset).map(wire)
     for described in entries {
       var entry = described.entry
@@ -419,11 +474,11 @@ struct DirectoryScanner {
   func members(_ positions: ArraySlice<UInt16>, of snapshot: DirectorySnapshot) throws(Failure)
     -> [Member]
   {
-    let names = try names(from: snapshot.start)
+    let names = try names(in: snapshot)
     guard names.count == snapshot.marks.count else { throw .changing }
     return try positions.map { position throws(Failure) in
       try Self.attempt { () throws(Nfsstat4) in
-        let object = try inspector.object(named: names[Int(position)].bytes)
+        let object = try inspector.object(named: names[Int(position)])
         let version = try tree.version(of: object)
         guard try inspector.observe(object).version == snapshot.marks[Int(position)] else {
           throw .NFS4ERR_NOENT
@@ -433,25 +488,30 @@ struct DirectoryScanner {
     }
   }
 
+  /// See `DirectoryInspector.advanceChange`.
+  func advanceChange() { inspector.advanceChange() }
+
   /// Returns the position of a file in a snapshot, if it is listed in its current version.
   func position(of name: [UInt8], in snapshot: DirectorySnapshot) -> Int? {
     (try? observe(name))?.version.flatMap(snapshot.marks.firstIndex)
   }
 
   /// Compares a directory with one of its objects.
-  /// - Parameter entries: false to compare only the directory itself, which covers its names.
+  /// - Parameter entries: false to compare only the directory itself, which covers the names of a
+  ///   complete object.
   /// - Returns: nil if the directory object is still valid. Otherwise the file IDs that have
   ///   changed. An empty list means that the object should be built again, although none of the
   ///   attributes that peers use has changed.
   mutating func differences(from snapshot: DirectorySnapshot, entries: Bool) throws(Failure)
     -> [UInt64]?
   {
-    guard try observe().version == snapshot.mark else { return [snapshot.fileid] }
+    if snapshot.listed == nil, try observe().version != snapshot.mark { return [snapshot.fileid] }
     guard entries else { return nil }
     let classes = try Self.attempt { [inspector, tree] () throws(Nfsstat4) in
       try tree.serveRules.classes(of: inspector.directory)
     }
     guard classes.contains(snapshot.permissionClass) else { return [snapshot.fileid] }
+    if let listed = snapshot.listed { return try differences(in: listed, from: snapshot) }
     guard snapshot.paged == nil else { return nil }
     let names = try names(from: snapshot.start)
     guard names.count == snapshot.marks.count else { return [snapshot.fileid] }
@@ -470,5 +530,22 @@ struct DirectoryScanner {
       }
     }
     return isOutdated || !changed.isEmpty ? changed : nil
+  }
+
+  /// Compares the entries of an incomplete object. It is replaced when the directory has settled,
+  /// or in order to list the newer files.
+  private mutating func differences(in listed: [[UInt8]], from snapshot: DirectorySnapshot)
+    throws(Failure) -> [UInt64]?
+  {
+    var changed: [UInt64] = []
+    for (name, mark) in zip(listed, snapshot.marks) {
+      let seen = try observe(name)
+      if seen.version != mark { changed.append(seen.fileid) }
+    }
+    guard changed.isEmpty else { return changed }
+    guard snapshot.start == nil else { return nil }
+    let hasSettled = try describe(([], 0)).entry.flags.contains(.stable)
+    let isOld = operations.currentTime - snapshot.builtAt > Self.incompleteLifetime
+    return hasSettled || isOld ? [] : nil
   }
 }

@@ -63,8 +63,10 @@ struct DirectoryView: Sendable {
   {
     guard context.file?.type ?? .NF4DIR == .NF4DIR else { throw .relay(.operation) }
     let head = try directory(context.currentHandle(), context)
-    guard try rights(to: usable(head.file, now: context.now), context).access.isSuperset(of: needed)
-    else { throw .relay(.permissions) }
+    if head.isComplete { _ = try usable(head.file, now: context.now) }
+    guard try rights(to: head.file, context).access.isSuperset(of: needed) else {
+      throw .relay(.permissions)
+    }
     return head
   }
 
@@ -80,6 +82,7 @@ struct DirectoryView: Sendable {
       }
     }
     guard let found else {
+      guard head.isComplete else { throw .relay(.changed) }
       throw (try? NFS4.checkName(name)) == nil ? .relay(.operation) : .fail(.NFS4ERR_NOENT)
     }
     cache.setParent(of: found)

@@ -235,6 +235,7 @@ final class MountOperations: Sendable {
     }
     let (head, directory) = try withObjects(context) { view throws(Detour) in
       let head = try view.head(allowing: [.READ, .LOOKUP], context)
+      guard head.isComplete else { throw .relay(.changed) }
       return (head, try view.directory(head.handle, part: head.part(after: cookie), context))
     }
     let (entries, part) = (directory.entries, Int(directory.name.part))

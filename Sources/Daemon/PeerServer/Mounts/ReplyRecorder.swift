@@ -69,7 +69,9 @@ struct ReplyRecorder {
   }
 
   private mutating func succeeded(_ operation: RelayedCompound.Operation) throws(XDRError) {
-    if operation.changesDirectory { postpone(handle) }
+    if [.OP_REMOVE, .OP_RENAME].contains(operation.opnum) { postpone(handle) }
+    // An incomplete object outlasts new names, so it is worth asking for in an old directory.
+    if operation.addsName { postpone(handle, onlyFurther: true) }
     switch operation.opnum {
     case .OP_SEQUENCE:
       session = operation.arguments(SEQUENCE.self).flatMap { mounts.session($0.sessionid) }
@@ -164,10 +166,11 @@ struct ReplyRecorder {
     mounts.operations.recordLock(on: handle, hasWriter: statement.lock?.hasWriter != false)
   }
 
-  /// Keeps the peer from asking for the object of a directory that its client is filling.
-  private func postpone(_ directory: NfsFh4?) {
+  /// Keeps the peer from asking for the object of a directory that its client is changing.
+  private func postpone(_ directory: NfsFh4?, onlyFurther: Bool = false) {
     guard let directory else { return }
-    mounts.lease.withCache { $0.postpone(directory, now: MonotonicClock.now()) }
+    let now = MonotonicClock.now()
+    mounts.lease.withCache { $0.postpone(directory, onlyFurther: onlyFurther, now: now) }
   }
 
   private mutating func named(_ file: NfsFh4) {
@@ -233,11 +236,9 @@ struct ReplyRecorder {
 }
 
 extension RelayedCompound.Operation {
-  /// Whether it can add or remove a name in the current directory.
-  fileprivate var changesDirectory: Bool {
-    guard let open = arguments(OPEN.self) else {
-      return [.OP_CREATE, .OP_REMOVE, .OP_RENAME, .OP_LINK].contains(opnum)
-    }
+  /// Whether it can add a name to the current directory without removing one.
+  fileprivate var addsName: Bool {
+    guard let open = arguments(OPEN.self) else { return [.OP_CREATE, .OP_LINK].contains(opnum) }
     if case .nocreate = open.openhow { return false }
     return true
   }

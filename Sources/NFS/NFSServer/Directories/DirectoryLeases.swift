@@ -80,22 +80,29 @@ public final class DirectoryLeases<FileSystem: VirtualFileSystem>: StateAccess {
   var isTracking: Bool { withLog { $0.isTracking } }
 
   /// Invalidates the directory objects that contain attributes of files that are about to change.
-  /// - Parameter check: throws if the change is bound to fail. Called before peers are affected.
+  /// - Parameters:
+  ///   - directories: those that gain or lose a name.
+  ///   - check: throws if the change is bound to fail. Called before peers are affected.
   /// - Returns: the value to pass to `endChange`; nil if the operation must wait for
   ///   `context.awaited`.
   func beginChange(
-    of objects: [FileSystem.Object], _ context: inout Context,
+    of objects: [FileSystem.Object], in directories: [FileSystem.Object] = [],
+    _ context: inout Context,
     check: (Context) throws(Nfsstat4) -> Void
   ) throws(Nfsstat4) -> Change? {
     if withLog({ $0.beginUntrackedChange() }) { return .untracked }
-    let fileids = try fileids(of: objects)
+    let permissions = try fileids(of: objects.filter { $0.type == .NF4DIR })
+      .map(DirectoryLog.permissions)
+    let files = try fileids(of: objects) + permissions
+    let parents = try fileids(of: directories)
+    let fileids = files + parents
     var isChecked = false
     while true {
       let now = now()
       let outcome = table.withLock {
         [isChecked] table -> (isTried: Bool, awaited: DirectoryLog.Serial?) in
         guard isChecked || !table.log.isAffected(by: fileids) else { return (false, nil) }
-        let awaited = table.log.beginChange(of: fileids, now: now)
+        let awaited = table.log.beginChange(of: files, in: parents, now: now)
         if let awaited { table.awaited.insert(awaited) }
         return (true, awaited)
       }

@@ -34,15 +34,16 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
   /// Recalls other clients' state on files that are about to change, and grants no new state on
   /// them until `endChange`.
   /// - Parameters:
-  ///   - objects: everything that changes, including the directories that gain or lose a name.
+  ///   - objects: everything that changes, apart from `parents`.
+  ///   - parents: the directories that gain or lose a name.
   ///   - logsDirectories: false if no directory object can describe the result.
   ///   - isAdmitted: whether the grace period has already been checked.
   ///   - check: throws if the change is bound to fail. Called only if others would be affected.
   /// - Throws: NFS4ERR_DELAY until the state has been returned; the errors of `admitChange` and
   ///   `check`.
   func beginChange(
-    of objects: [FileSystem.Object], isAdmitted: Bool = false, logsDirectories: Bool = true,
-    _ context: inout Context,
+    of objects: [FileSystem.Object] = [], in parents: [FileSystem.Object] = [],
+    isAdmitted: Bool = false, logsDirectories: Bool = true, _ context: inout Context,
     check: (Context) throws(Nfsstat4) -> Void = { _ throws(Nfsstat4) in }
   ) throws(Nfsstat4) -> Change {
     if !isAdmitted { try admission.admitChange() }
@@ -57,7 +58,7 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
       try check(context)
     }
     if logsDirectories {
-      begun.logged = try directories.beginChange(of: objects, &context, check: check)
+      begun.logged = try directories.beginChange(of: objects, in: parents, &context, check: check)
       if begun.logged == nil { awaited = context.awaited }
     }
     for file in files {

@@ -20,7 +20,7 @@ extension MetadataOperations {
       arguments.createattrs, on: directory, context)
     guard attributes.size == nil else { throw .NFS4ERR_INVAL }
     try admission.admitCreation()
-    let changed = try barrier.beginChange(of: [directory], isAdmitted: true, &context) {
+    let changed = try barrier.beginChange(in: [directory], isAdmitted: true, &context) {
       context throws(Nfsstat4) in
       guard try existing(arguments.objname, in: directory, context) == nil else {
         throw .NFS4ERR_EXIST

@@ -8,7 +8,7 @@ extension MetadataOperations {
     guard object.type != .NF4DIR else { throw .NFS4ERR_ISDIR }
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     try NFS4.checkName(arguments.newname)
-    let changed = try barrier.beginChange(of: [object, directory], &context) {
+    let changed = try barrier.beginChange(of: [object], in: [directory], &context) {
       context throws(Nfsstat4) in
       try permissions.checkDirectoryChange(in: directory, context)
     }

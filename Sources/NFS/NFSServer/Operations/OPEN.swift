@@ -279,12 +279,12 @@ extension MetadataOperations {
   ///
   /// Returns nil instead if the name exists, since OPEN then creates nothing. If the name is
   /// removed concurrently, OPEN may create it after all. That is safe: the removal itself keeps the
-  /// directory from being distributed to peers.
+  /// directory from having a complete object.
   private func beginCreating(
     _ name: Component4, in directory: FileSystem.Object, _ context: inout Context
   ) throws(Nfsstat4) -> ChangeBarrier<FileSystem>.Change? {
     if directories.isTracking, try existing(name, in: directory, context) != nil { return nil }
-    return try barrier.beginChange(of: [directory], isAdmitted: true, &context) {
+    return try barrier.beginChange(in: [directory], isAdmitted: true, &context) {
       context throws(Nfsstat4) in
       try permissions.checkDirectoryChange(in: directory, context)
     }

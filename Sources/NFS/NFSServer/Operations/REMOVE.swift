@@ -9,7 +9,7 @@ extension MetadataOperations {
     let directory = try context.object()
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     let victim = try fileSystem.lookup(arguments.target, in: directory, for: context.caller)
-    let changed = try barrier.beginChange(of: [victim, directory], &context) {
+    let changed = try barrier.beginChange(of: [victim], in: [directory], &context) {
       context throws(Nfsstat4) in
       try permissions.checkDirectoryChange(in: directory, losing: victim, context)
       try permissions.checkRemovable(victim)

@@ -13,8 +13,9 @@ extension MetadataOperations {
     try NFS4.checkName(arguments.newname)
     let moved = try fileSystem.lookup(arguments.oldname, in: source, for: context.caller)
     let replaced = try existing(arguments.newname, in: target, context)
-    let objects = [moved, source, target] + (replaced.map { [$0] } ?? [])
-    let changed = try barrier.beginChange(of: objects, &context) { context throws(Nfsstat4) in
+    let objects = [moved] + (replaced.map { [$0] } ?? [])
+    let changed = try barrier.beginChange(of: objects, in: [source, target], &context) {
+      context throws(Nfsstat4) in
       try permissions.checkDirectoryChange(in: source, losing: moved, context)
       try permissions.checkDirectoryChange(in: target, losing: replaced, context)
       if let replaced { try permissions.checkRemovable(replaced) }

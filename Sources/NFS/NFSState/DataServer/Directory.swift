@@ -38,6 +38,9 @@ package final class Directory: Sendable {
     weight = entries.reduce(4 + otherBytes / 512) { $0 + 1 + $1.target.count / 512 }
   }
 
+  /// Whether the directory has no names other than those that its parts list.
+  package var isComplete: Bool { file.flags.contains(.stable) }
+
   /// Returns the part of a directory in which a READDIR probably continues. Call it on the head.
   ///
   /// Most file systems list entries in ascending or descending order of their cookies.

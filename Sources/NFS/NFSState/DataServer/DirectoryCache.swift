@@ -194,9 +194,11 @@ package struct DirectoryCache: Sendable {
   }
 
   /// Relays the calls on a directory for a while, because it has just been changed.
-  package mutating func postpone(_ directory: NfsFh4, now: Instant) {
+  /// - Parameter onlyFurther: whether to do nothing unless its calls are relayed already.
+  package mutating func postpone(_ directory: NfsFh4, onlyFurther: Bool = false, now: Instant) {
     let name = name(of: directory, part: 0)
     let known = retries[name] ?? (now, Self.retryInterval)
+    guard !onlyFurther || now < known.at else { return }
     retries[name] = (max(known.at, now + Self.retryInterval), known.wait)
   }
 

@@ -33,10 +33,15 @@ struct ChangeActivity: Sendable {
     records[id] = Record(changedAt: now, busyUntil: now + record.wait, wait: record.wait)
   }
 
-  /// Makes a directory recent but not busy, because one of its entries has changed.
+  /// Records a change that makes something recent, but not busy.
   mutating func touch(_ id: UInt64, now: Instant) { records[id, default: Record()].changedAt = now }
 
   func isBusy(_ id: UInt64, now: Instant) -> Bool { now < records[id]?.busyUntil ?? .zero }
+
+  /// Whether the last change was less than the shortest wait ago.
+  func hasJustChanged(_ id: UInt64, now: Instant) -> Bool {
+    records[id].map { now - $0.changedAt < Self.waits.lowerBound } ?? false
+  }
 
   func isRecent(_ id: UInt64, now: Instant) -> Bool {
     records[id].map { now - $0.changedAt < Self.memory } ?? false

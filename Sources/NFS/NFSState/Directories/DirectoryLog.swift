@@ -19,6 +19,9 @@ import Support
 /// Files are identified by file ID, which is the same through every export of a file system. A
 /// collision only causes a needless entry. Directory objects are identified by `ObjectName.key`. An
 /// entry for the head of a large directory also invalidates its pages.
+///
+/// An *incomplete* object does not describe its directory, but only ``permissions(of:)`` it. It
+/// therefore stays valid while names that it does not list come and go.
 public struct DirectoryLog: Sendable {
   /// A point in the log. Unlike the number of an entry, it keeps increasing across epochs.
   public typealias Serial = UInt64
@@ -348,6 +351,10 @@ public struct DirectoryLog: Sendable {
 
   // MARK: Changes
 
+  /// Returns the ID that stands for a directory's permissions and its place in the tree. Every
+  /// change of the directory must name it, unless it changes only the directory's entries.
+  public static func permissions(of directory: UInt64) -> UInt64 { ~directory }
+
   /// Starts a change without declaring its file IDs, which is allowed while `isTracking` is false.
   /// - Returns: whether it has begun. If so, `endUntrackedChange` must follow.
   public mutating func beginUntrackedChange() -> Bool {
@@ -363,15 +370,24 @@ public struct DirectoryLog: Sendable {
   }
 
   /// Invalidates the directory objects that contain attributes of files that are about to change.
+  /// - Parameter directories: those that gain or lose a name. `endChange` needs them too.
   /// - Returns: nil if the change has begun, and `endChange` must follow. Otherwise try again when
   ///   the result `isAcknowledged`.
-  public mutating func beginChange(of fileids: [UInt64], now: Instant) -> Serial? {
-    for fileid in fileids {
+  public mutating func beginChange(
+    of files: [UInt64], in directories: [UInt64] = [], now: Instant
+  ) -> Serial? {
+    let fileids = files + directories
+    for (position, fileid) in fileids.enumerated() {
       let described = keys(describing: fileid)
       activity.files.record(fileid, hasInvalidated: !described.isEmpty, now: now)
       for key in described {
         guard let object = distributed[key].flatMap({ objects[$0] }) else { continue }
-        activity.objects.record(key, hasInvalidated: true, now: now)
+        // Further names in that directory will not end the object's successor.
+        if position >= files.count, !activity.objects.hasJustChanged(key, now: now) {
+          activity.objects.touch(key, now: now)
+        } else {
+          activity.objects.record(key, hasInvalidated: true, now: now)
+        }
         activity.files.touch(object.directory, now: now)
         log(key, now: now)
       }
@@ -447,7 +463,7 @@ public struct DirectoryLog: Sendable {
   ///   - region: all parts of a directory must have the same one.
   ///   - directory: the file ID of its directory.
   ///   - fileids: the files whose attributes peers may rely on. For a head, they include the
-  ///     directory.
+  ///     directory, or its permissions if the head is incomplete.
   /// - Returns: whether the object may be sent to peers.
   public mutating func endBuild(
     of key: UInt64, in region: Region, directory: UInt64, describing fileids: Set<UInt64>

@@ -120,6 +120,9 @@ public struct DirectoryInspector {
     return try observe { () throws(Nfsstat4) in try tree.host.status(of: entry.descriptor) }
   }
 
+  /// Gives the directory a new change attribute, so that clients look its names up again.
+  public func advanceChange() { _ = try? tree.changes.changing(file.descriptor, file.mount) {} }
+
   /// Looks up a name.
   /// - Throws: NFS4ERR_NOENT; I/O errors.
   public func object(named name: [UInt8]) throws(Nfsstat4) -> PosixObject {

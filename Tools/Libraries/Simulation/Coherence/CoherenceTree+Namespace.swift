@@ -43,8 +43,9 @@ extension CoherenceTree: NamespaceMutation {
         if isStable(object) { entry.flags = .stable }
         return entry
       }
-    let own = DirectoryObject.Entry(
+    var own = DirectoryObject.Entry(
       name: [], cookie: 0, handle: Object(id: directory).handle, attributes: described(directory))
+    own.flags = .stable
     var object = DirectoryObject(directory: own, class: DirectoryObject.Class(id: 1))
     object.entries = entries
     return object

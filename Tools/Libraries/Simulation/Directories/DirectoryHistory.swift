@@ -13,6 +13,8 @@ public enum DirectoryFlaw: CaseIterable, Sendable {
   case forgetsLeaseHolders
   /// The MDS sends an object although a change overlapped its build.
   case sendsSpoiledObjects
+  /// The MDS lists a file in an incomplete object without describing it.
+  case listsUnstableNames
   /// After a failover, the new leader does not wait for the peers that held leases.
   case leaderSkipsLeaseHolders
   /// The peer accepts a leader with a lower epoch than it has seen.
@@ -38,6 +40,8 @@ public struct DirectoryHistory {
     case delay
     /// A peer replied from a directory object.
     case reply
+    /// It did so from an incomplete object that lacked some of the directory's names.
+    case incompleteReply
     /// A peer forwarded a call because it had no lease.
     case callWithoutLease
     /// The MDS discarded an object because a change overlapped its build.

@@ -33,9 +33,12 @@ final class DirectoryOracle {
   func replied(from directory: Directory, describing id: UInt64, on host: CoherenceHost) {
     count(.reply)
     let listing = tree.listing(of: id)
-    let isCurrent =
+    let hasAllNames =
       directory.file.change == tree.changeAttribute(of: id)
       && directory.entries.count == listing.count
+    if !hasAllNames, !directory.isComplete { count(.incompleteReply) }
+    let isCurrent =
+      (hasAllNames || !directory.isComplete)
       && directory.entries.allSatisfy { entry in
         guard let id = listing[entry.name], CoherenceTree.Object(id: id).handle == entry.handle
         else { return false }

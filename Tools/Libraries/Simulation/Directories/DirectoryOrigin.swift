@@ -51,13 +51,18 @@ final class DirectoryOrigin {
     let isHot = directories.withLog { $0.isHot(directory, now: now) }
     let region = PROXY_SYNC.Region(export: 1, hash: directory * 4, isHot: isHot)
     world.post(after: world.latency, on: server.host) { [self] in
-      var described: Set = [directory]
+      let isComplete = !isHot || world.chance(1, in: 2)
+      var described: Set = [isComplete ? directory : DirectoryLog.permissions(of: directory)]
       var object = server.tree.scan(directory) { entry in
         let isStable = !server.operations.withState {
           $0.index.files.isClosedToReaders(entry.handle)
         }
         if isStable { described.insert(entry.id) }
         return isStable
+      }
+      if !isComplete {
+        object.directory.flags = []
+        object.entries.removeAll { !$0.flags.contains(.stable) && flaw != .listsUnstableNames }
       }
       object.region = region.label
       world.post(after: world.latency, on: server.host) { [self, described, object] in
