@@ -414,9 +414,9 @@ import VFS
   }
 
   @Test(
-    "a change on the server ends an incomplete object, and clients then see a new directory",
-    arguments: ["mv 1 other", "rm 1", "echo new >1", "chmod 700 ."])
-  func incompleteChanged(command: String) throws {
+    "a change on the server ends an incomplete object, and a lost name changes the directory again",
+    arguments: ["mv 1 other", "mv 1 2", "rm 1", "echo new >1", "chmod 700 ."], [false, true])
+  func incompleteChanged(command: String, hasEnded: Bool) throws {
     try fill(count: 9)
     try makeBusy()
     let before = try name("sub")
@@ -424,11 +424,12 @@ import VFS
     // Let the coarse clock advance.
     let script = "sleep 0.05; cd \(fixture.export)/sub; \(command)"
     try Process.run(URL(filePath: "/bin/sh"), arguments: ["-c", script]).waitUntilExit()
+    let shown = try tree.change(of: tree.walk("env/sub"))
+    if hasEnded { operations.directories.withLog { $0.log(before.key, now: .zero) } }
     directories.tick()
     #expect(try name("sub") != before)
-    let shown = try tree.change(of: tree.walk("env/sub"))
-    _ = try isLogged(after: .seconds(6))
-    #expect(try tree.change(of: tree.walk("env/sub")) != shown)
+    let hasAdvanced = try tree.change(of: tree.walk("env/sub")) != shown
+    #expect(hasAdvanced == ["mv", "rm"].contains(command.prefix(2)))
   }
 
   @Test("an object whose bytes were dropped gets a new name when it is requested again")

@@ -36,6 +36,8 @@ final class DirectoryExport: Sendable {
   /// The maximum number of objects that a LOCK compares with the file system. A higher value can
   /// delay a lock for longer, and invalidates fewer unchanged objects.
   private static let checksPerLock = 8
+  /// How often `outdateNames` checks whether the peers have acknowledged the end of an object.
+  private static let acknowledgementPoll = DispatchTimeInterval.milliseconds(50)
   /// The maximum number of remembered refusals.
   private static let recordLimit = 4096
   /// How long after the end of an object its packs are checked. The change comes a little later.
@@ -61,7 +63,9 @@ final class DirectoryExport: Sendable {
     }
 
     func interval(sweep: Duration) -> Duration {
-      snapshot.hasUnstableEntries ? DirectoryExport.settlingInterval : sweep
+      // No event tells a page of an incomplete directory that its file has got a further name.
+      let isSettling = snapshot.hasUnstableEntries || snapshot.listed != nil
+      return isSettling ? DirectoryExport.settlingInterval : sweep
     }
   }
 
@@ -88,16 +92,8 @@ final class DirectoryExport: Sendable {
     var lastEvent = 0
     /// The packs of invalidated objects, by the upper halves of their IDs.
     var outdatedPacks: [(ids: [UInt64], due: Instant)] = []
-    /// The directories whose change attribute is to be advanced, and when.
-    var outdatedNames: [NfsFh4: Instant] = [:]
-
-    /// Records that a change on the server has ended an object. A client may have had the
-    /// directory's new attributes from the MDS and an old name from an incomplete object. It would
-    /// keep that name until the directory changes again, so the MDS changes it after the leases.
-    mutating func recordLocalChange(of known: Distribution?, now: Instant) {
-      guard let known, known.snapshot.listed != nil else { return }
-      outdatedNames[known.name.directory] = now + .seconds(PROXY_SYNC.shortLeaseSeconds + 1)
-    }
+    /// The directories for which `outdateNames` waits.
+    var outdatedNames: Set<NfsFh4> = []
 
     mutating func remove(_ distribution: Distribution) {
       guard distributed[distribution.key] === distribution else { return }
@@ -452,6 +448,7 @@ final class DirectoryExport: Sendable {
   func startNotifications() { watch.onEvents { [weak self] in self?.readEvents() } }
 
   private func readEvents() {
+    var unlinked: [(known: Distribution, fileids: [UInt64])] = []
     reading.withLock { _ in
       let changed = watch.takeChanged()
       table.withLock { table in
@@ -465,6 +462,10 @@ final class DirectoryExport: Sendable {
             keys.formUnion(parts.map { key &+ UInt64($0) })
           }
           table.reported.formUnion(keys)
+          for known in keys.compactMap({ table.distributed[$0] }) {
+            let fileids = known.snapshot.unlinked(by: names)
+            if !fileids.isEmpty { unlinked.append((known, fileids)) }
+          }
           for key in keys
           where table.builds[key] != nil
             || table.distributed[key]?.snapshot.isAffected(by: names) == true
@@ -474,7 +475,41 @@ final class DirectoryExport: Sendable {
         }
       }
     }
+    let now = operations.currentTime
+    for (known, fileids) in unlinked {
+      // A busy file was changed by a client, which has waited for the peers.
+      let isSafe = operations.directories.withLog { log in
+        fileids.allSatisfy { log.isBusy($0, now: now) }
+      }
+      if !isSafe { outdateNames(in: known) }
+    }
     checkReported()
+  }
+
+  /// Makes clients look up the names in a directory again, because a program on the server has
+  /// removed one that an incomplete object lists.
+  ///
+  /// A client may have had the directory's new change attribute from the MDS and then the old name
+  /// from its peer. It would keep that name until the directory changes again, so the MDS changes
+  /// it as soon as no peer uses the object.
+  private func outdateNames(in known: Distribution) {
+    let directory = known.name.directory
+    guard table.withLock({ $0.outdatedNames.insert(directory).inserted }) else { return }
+    advanceChange(of: directory, [DirectoryLog.permissions(of: known.snapshot.fileid)])
+  }
+
+  private func advanceChange(of directory: NfsFh4, _ fileids: [UInt64]) {
+    let now = operations.currentTime
+    guard operations.directories.logging({ $0.beginChange(of: fileids, now: now) }) == nil else {
+      return DispatchQueue.global().asyncAfter(deadline: .now() + Self.acknowledgementPoll) {
+        [weak self] in self?.advanceChange(of: directory, fileids)
+      }
+    }
+    schedule(directory.exportID) { [self] mayRun in
+      _ = table.withLock { $0.outdatedNames.remove(directory) }
+      if mayRun { try? DirectoryScanner(directory, operations: operations).advanceChange() }
+      operations.directories.withLog { $0.endChange(of: fileids) }
+    }
   }
 
   /// Logs every change that inotify has reported until now. Call it on a thread of `export`.
@@ -491,14 +526,12 @@ final class DirectoryExport: Sendable {
     for known in own.prefix(Self.checksPerLock) where validate(known, entries: true) {
       keys.remove(known.key)
     }
-    let now = operations.currentTime
-    operations.directories.logging { [keys] log in
+    operations.directories.logging { [keys, now = operations.currentTime] log in
       for key in keys {
         log.cancelBuild(of: key)
         log.log(key, now: now)
       }
     }
-    table.withLock { for key in keys { $0.recordLocalChange(of: $0.distributed[key], now: now) } }
   }
 
   /// Starts to check the directories with events, except those that have to wait for a running
@@ -565,7 +598,6 @@ final class DirectoryExport: Sendable {
     readEvents()
     let (now, sweep) = (operations.currentTime, operations.directories.withLog { $0.sweepInterval })
     releaseLogged(now: now)
-    advanceOutdated(now: now)
     suspect(takeRemounted())
     let due = table.withLock { table -> [UInt32: [Distribution]] in
       table.refusedUntil.expire(unusedFor: .seconds(600), now: now)
@@ -613,18 +645,6 @@ final class DirectoryExport: Sendable {
     withExtendedLifetime(ended) {}
   }
 
-  private func advanceOutdated(now: Instant) {
-    let due = table.withLock { table in
-      defer { table.outdatedNames = table.outdatedNames.filter { $0.value > now } }
-      return table.outdatedNames.filter { $0.value <= now }.keys
-    }
-    for directory in due {
-      schedule(directory.exportID) { [operations] mayRun in
-        if mayRun { try? DirectoryScanner(directory, operations: operations).advanceChange() }
-      }
-    }
-  }
-
   /// Returns the directories that may list a mount point that has appeared or disappeared.
   private func takeRemounted() -> [UInt64] {
     let exports = operations.fileSystem.monitor.takeExportsWithChangedMounts()
@@ -654,12 +674,10 @@ final class DirectoryExport: Sendable {
       changed = try scanner.differences(from: distribution.snapshot, entries: entries)
     } catch {
       changed = [distribution.snapshot.fileid]
+      if distribution.snapshot.listed != nil { outdateNames(in: distribution) }
     }
     if let changed { log(distribution, changed: changed) }
-    table.withLock { table in
-      if entries, table.unverified[key] == event { table.unverified[key] = nil }
-      if changed?.isEmpty == false { table.recordLocalChange(of: distribution, now: now) }
-    }
+    table.withLock { if entries, $0.unverified[key] == event { $0.unverified[key] = nil } }
     return changed == nil
   }
 

@@ -29,8 +29,8 @@ struct DirectorySnapshot: Sendable {
   let permissionClass: PermissionClass
   let region: PROXY_SYNC.Region
   let builtAt: Instant
-  /// If the object is incomplete, the names of its entries.
-  var listed: [[UInt8]]?
+  /// If the object is incomplete, its entries.
+  var listed: [(name: [UInt8], fileid: UInt64)]?
   /// For a page, the cookie after which it starts.
   var start: UInt64?
   /// For each entry, its `Observation.version` if it is stable, and else its `identity`.
@@ -49,6 +49,12 @@ struct DirectorySnapshot: Sendable {
   func isAffected(by names: Set<[UInt8]>) -> Bool {
     names.isEmpty
       || names.contains { $0.isEmpty || stableNames.contains(DirectoryObject.fingerprint(of: $0)) }
+  }
+
+  /// Returns the files of an incomplete object that may have lost their names in those events.
+  func unlinked(by names: Set<[UInt8]>) -> [UInt64] {
+    guard let listed, names.isEmpty || names.contains([]) else { return [] }
+    return listed.filter { names.isEmpty || names.contains($0.name) }.map(\.fileid)
   }
 
   /// Returns the parts of a large directory that may list a name.
@@ -181,7 +187,7 @@ struct DirectoryScanner {
 
   /// Returns the names of the entries in a snapshot, as far as they can still be told.
   private func names(in snapshot: DirectorySnapshot) throws(Failure) -> [[UInt8]] {
-    if let listed = snapshot.listed { return listed }
+    if let listed = snapshot.listed { return listed.map(\.name) }
     return try names(from: snapshot.start).map(\.bytes)
   }
 
@@ -198,6 +204,7 @@ struct DirectoryScanner {
       }
     }
     indexedCount = index.count
+    guard !pages.isEmpty else { throw .changing }
     guard index.count <= Self.entryLimit else { throw .unsuitable }
     (object.pages, object.index) = (pages, index.sorted())
   }
@@ -220,7 +227,6 @@ struct DirectoryScanner {
     }
     var (object, snapshot) = makeHead(own.entry, before)
     snapshot.listed = isComplete ? nil : []
-    snapshot.hasUnstableEntries = !isComplete
     snapshot.watches = directoryWatch.map { [$0] } ?? []
     let names = try names(from: nil)
     object.directory.cookie = names.first?.cookie ?? 0
@@ -372,7 +378,7 @@ struct DirectoryScanner {
       } else if let described = try? describe(name), described.entry.flags.contains(.stable) {
         // Nothing would end an incomplete object when the name of an unstable entry is removed.
         entries.append(described)
-        result.snapshot.listed?.append(name.bytes)
+        result.snapshot.listed?.append((name.bytes, described.seen.fileid))
       }
     }
     result.object.classes += inspector.classes.dropFirst(1 - offset).map(wire)
@@ -511,7 +517,7 @@ struct DirectoryScanner {
       try tree.serveRules.classes(of: inspector.directory)
     }
     guard classes.contains(snapshot.permissionClass) else { return [snapshot.fileid] }
-    if let listed = snapshot.listed { return try differences(in: listed, from: snapshot) }
+    if snapshot.listed != nil { return try differences(fromIncomplete: snapshot) }
     guard snapshot.paged == nil else { return nil }
     let names = try names(from: snapshot.start)
     guard names.count == snapshot.marks.count else { return [snapshot.fileid] }
@@ -534,12 +540,14 @@ struct DirectoryScanner {
 
   /// Compares the entries of an incomplete object. It is replaced when the directory has settled,
   /// or in order to list the newer files.
-  private mutating func differences(in listed: [[UInt8]], from snapshot: DirectorySnapshot)
-    throws(Failure) -> [UInt64]?
+  /// - Throws: `changing` if a name no longer leads to its file.
+  private mutating func differences(fromIncomplete snapshot: DirectorySnapshot) throws(Failure)
+    -> [UInt64]?
   {
     var changed: [UInt64] = []
-    for (name, mark) in zip(listed, snapshot.marks) {
-      let seen = try observe(name)
+    for (entry, mark) in zip(snapshot.listed ?? [], snapshot.marks) {
+      let seen = try observe(entry.name)
+      guard seen.fileid == entry.fileid else { throw .changing }
       if seen.version != mark { changed.append(seen.fileid) }
     }
     guard changed.isEmpty else { return changed }
