@@ -84,7 +84,7 @@ final class DataServer: RPCService {
   func opened(_ connection: RPCConnection) {
     connectionCount.wrappingAdd(1, ordering: .relaxed)
     members.opened(connection)
-    guard !mounts.isCutOff(connection) else { return connection.close() }
+    guard !mounts.isCutOff(connection) else { return mounts.turnAway(connection) }
     // The backlog counts only the replies to clients.
     if connection.identity.member == nil {
       clients.value(making: ClientConnections.init).insert(connection)

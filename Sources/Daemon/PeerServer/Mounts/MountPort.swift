@@ -104,9 +104,11 @@ final class MountPort: Sendable {
         problems.report(Problem(.mountPortUnavailable, subject: Self.subject, detail: reason))
       } catch {}
       let sockets = [main ?? node?.socket, loopback?.listening.socket].compactMap { $0 }
+      mounts.setListeners(sockets)
       keeper.keep(servesMetadata || keeper.isKept && mounts.mayBeInUse ? sockets : [])
       if lease.hasSentMode { onSettled() }
     }
+    mounts.setListeners([])
     await node?.listener.close()
     await loopback?.listening.listener.close()
     if let loopback { close(loopback.lock) }

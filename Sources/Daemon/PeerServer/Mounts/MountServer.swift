@@ -44,11 +44,16 @@ final class MountServer: Sendable {
     var exempt: Set<ConnectionID> = []
     /// The node's addresses and kinds of port whose mounts have been cut off in this outage.
     var cutOff: Set<Caller> = []
+    /// The listening sockets on port 2049.
+    var listeners: [Int32] = []
   }
 
   /// The maximum number of connections in `State.exempt`. It is the highest `nconnect` that
   /// Linux allows.
   private static let exemptLimit = 16
+  /// How long port 2049 ignores connections after one was cut off. It must outlast the client's
+  /// immediate attempt, and end well before TCP repeats that after a second.
+  private static let pause = TimeAmount.milliseconds(250)
   /// The number of clients beyond which the peer keeps none whose lease has ended.
   private static let courtesyLimit = 16
 
@@ -219,6 +224,23 @@ final class MountServer: Sendable {
   /// 7.2 start a soft call's timeout again if it expires while they are connected, however briefly.
   func isCutOff(_ connection: RPCConnection) -> Bool {
     state.withLock { $0.cutOff.contains(origin(of: connection)) } && client.isUnreachable
+  }
+
+  /// Closes a connection for which `isCutOff` holds, and delays the next one. Linux would connect
+  /// again without a pause, and so be connected for most of the time.
+  func turnAway(_ connection: RPCConnection) {
+    setPaused(true)
+    connection.eventLoop.scheduleTask(in: Self.pause) { [self] in setPaused(false) }
+    connection.close()
+  }
+
+  /// Sets the sockets on which mounts connect. An earlier process may have left them paused.
+  func setListeners(_ sockets: [Int32]) {
+    if state.withLock({ exchange(&$0.listeners, with: sockets) }) != sockets { setPaused(false) }
+  }
+
+  private func setPaused(_ isPaused: Bool) {
+    for socket in state.withLock({ $0.listeners }) { MountSocket.setPaused(isPaused, socket) }
   }
 
   private func origin(of connection: RPCConnection) -> Caller {

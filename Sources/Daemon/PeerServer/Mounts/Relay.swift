@@ -133,9 +133,8 @@ final class Relay: @unchecked Sendable {
     }
   }
 
-  /// Whether the connection may carry a `soft` mount. A client that is cut off connects again
-  /// without a pause, which keeps a processor busy, so hard mounts are left alone where they are
-  /// visible.
+  /// Whether the connection may carry a `soft` mount. Cutting a client off also delays other
+  /// connections to the port, so hard mounts are left alone where they are visible.
   private var mayBeSoft: Bool {
     guard connection.isFromThisHost, let address = connection.localAddress?.ipAddress else {
       return true

@@ -58,6 +58,14 @@ enum MountSocket {
     }
   }
 
+  /// Sets whether a listening socket ignores new connections. It then demands the highest possible
+  /// TTL (RFC 5082), which needs no privilege and does not give up the port.
+  static func setPaused(_ isPaused: Bool, _ socket: Int32) {
+    var minimum: Int32 = isPaused ? 255 : 0
+    setsockopt(socket, Int32(IPPROTO_IP), IP_MINTTL, &minimum, 4)
+    setsockopt(socket, Int32(IPPROTO_IPV6), IPV6_MINHOPCOUNT, &minimum, 4)
+  }
+
   /// Returns the address to which a socket is bound.
   static func address(of socket: Int32) -> SocketAddress? {
     var (storage, length) = (sockaddr_in6(), socklen_t(MemoryLayout<sockaddr_in6>.size))
