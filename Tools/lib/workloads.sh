@@ -271,7 +271,7 @@ int main(int count, char **words) {
 END
   head -c 16M /dev/urandom >data
   give_to_user
-  echo 'UCX_TLS=self UCX_LOG_LEVEL=error $LOCAL/sum data'
+  echo 'UCX_TLS=self UCX_LOG_FILE=stderr $LOCAL/sum data'
 }
 
 # sqlite_queries URI: prints a command that scans a table of 16 MiB in 20 queries.
