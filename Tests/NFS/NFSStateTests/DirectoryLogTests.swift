@@ -261,13 +261,16 @@ extension DirectoryLog {
     #expect(replies.map(\.leaseSeconds) == [0, 90])
   }
 
-  @Test("a logged directory has a new name, which is built only after the quiet period")
+  @Test("a logged directory has a new name, which after a second change waits for a quiet period")
   mutating func quiet() {
     _ = log.change(11)
+    let isBuiltAtOnce = log.distribute(1, [10, 12], version: 1)
+    #expect(isBuiltAtOnce)
+    _ = log.change(12)
     let later = Instant.seconds(2)
     let results = [
-      log.distribute(1, [10], version: 1), log.distribute(1, [10], version: 0, now: later),
-      log.distribute(1, [10], version: 1, now: later),
+      log.distribute(1, [10], version: 2), log.distribute(1, [10], version: 1, now: later),
+      log.distribute(1, [10], version: 2, now: later),
     ]
     #expect(results == [false, false, true])
   }

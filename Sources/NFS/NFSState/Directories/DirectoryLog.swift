@@ -377,13 +377,13 @@ public struct DirectoryLog: Sendable {
     of files: [UInt64], in directories: [UInt64] = [], now: Instant
   ) -> Serial? {
     let fileids = files + directories
-    for (position, fileid) in fileids.enumerated() {
+    for fileid in fileids {
       let described = keys(describing: fileid)
       activity.files.record(fileid, hasInvalidated: !described.isEmpty, now: now)
       for key in described {
         guard let object = distributed[key].flatMap({ objects[$0] }) else { continue }
-        // Further names in that directory will not end the object's successor.
-        if position >= files.count, !activity.objects.hasJustChanged(key, now: now) {
+        // The object's successor leaves out what is changing, so it is worth building at once.
+        if !activity.objects.hasJustChanged(key, now: now) {
           activity.objects.touch(key, now: now)
         } else {
           activity.objects.record(key, hasInvalidated: true, now: now)
