@@ -230,7 +230,10 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// Whether a client's request may stop waiting for `awaited`, which `advance` returned.
   public func isClear(_ awaited: NfsFh4, for clientid: Clientid4) -> Bool {
     directories.isAcknowledged(awaited)
-      ?? withState { $0.delegations.isClear(awaited, for: clientid, in: $0.index) }
+      ?? withState {
+        $0.index.files.isClearForIdleOpen(awaited)
+          || $0.delegations.isClear(awaited, for: clientid, in: $0.index)
+      }
   }
 
   /// Fails the next operation with NFS4ERR_DELAY, which ends the COMPOUND.

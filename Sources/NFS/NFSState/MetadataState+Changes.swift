@@ -16,6 +16,9 @@ import Support
 /// The operation does not wait for recalled layouts, because a data server without a grant asks the
 /// MDS before it serves a READ, and is refused. A dead reader, or one whose READ hangs at a fenced
 /// data server, therefore delays no one.
+///
+/// Many programs open a file for writing and only read it. Such an *idle* open recalls the
+/// delegations of clients, and leaves these steps to its first write.
 extension MetadataState {
   /// Starts a client's change of a file and recalls conflicting state.
   ///

@@ -197,7 +197,7 @@ extension MetadataState {
     } else {
       _ = try openOrDelegation(stateid, clientid: clientid, file: file)
     }
-    guard !index.files.isClosedToReaders(file), held?.recalled == nil || !isLayoutStateid else {
+    guard !index.files.isClosedToPeers(file), held?.recalled == nil || !isLayoutStateid else {
       throw .NFS4ERR_BADLAYOUT
     }
     if let held, !isLayoutStateid, !isInOpen { layouts.recordForgotten(held, now: now, in: &index) }

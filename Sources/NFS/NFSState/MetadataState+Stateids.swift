@@ -8,17 +8,25 @@ extension MetadataState {
   /// - Parameters:
   ///   - access, deny: OPEN4_SHARE_ACCESS_* (without the want bits) and OPEN4_SHARE_DENY_*.
   ///   - openFile: the file, open for `covers`, which includes `access`.
+  ///   - isIdle: whether `openFile` is for an idle open (see `OpenState.isIdle`).
   ///   - capacity: how the limits apply to a new open.
-  /// - Throws: NFS4ERR_SHARE_DENIED; NFS4ERR_DELAY at a limit, or after a concurrent upgrade.
+  /// - Throws: NFS4ERR_SHARE_DENIED; NFS4ERR_DELAY at a limit, after a concurrent upgrade, or if
+  ///   another client has got a delegation since `recallClients`.
   public mutating func open(
     _ file: NfsFh4, owner: StateOwner4, access: UInt32, deny: UInt32, openFile: OpenFile,
-    covers: UInt32, opener: RPCPrincipal, capacity: OpenCapacity = .needed
+    covers: UInt32, isIdle: Bool = false, opener: RPCPrincipal, capacity: OpenCapacity = .needed
   ) throws(Nfsstat4) -> Stateid4 {
     try index.files.checkShares(file, access: access, deny: deny)
+    if isIdle, access & OPEN4.SHARE_ACCESS_WRITE != 0 {
+      guard delegations.ofClients(on: file, except: owner.clientid, in: index).isEmpty else {
+        throw .NFS4ERR_DELAY
+      }
+      index.files.endWaitOfOpen(file)
+    }
     if var open = opens.existing(file, owner: owner, in: &index) {
       try opens.upgrade(
-        &open, access: access, deny: deny, openFile: openFile, covers: covers, opener: opener,
-        in: &index)
+        &open, access: access, deny: deny, openFile: openFile, covers: covers, isIdle: isIdle,
+        opener: opener, in: &index)
       return open.stateid
     }
     // A client must be able to open a file that it is using before it returns a recalled
@@ -29,8 +37,8 @@ extension MetadataState {
     try opens.checkCapacity(
       owner.clientid, capacity, needsDescriptor: !replacesDelegation, in: &index)
     return opens.add(
-      file, owner: owner, access: access, deny: deny, openFile: openFile, opener: opener,
-      in: &index)
+      file, owner: owner, access: access, deny: deny, openFile: openFile, isIdle: isIdle,
+      opener: opener, in: &index)
   }
 
   /// Rolls back an OPEN after a later step of it failed.
@@ -77,7 +85,8 @@ extension MetadataState {
   /// Resolves the stateid of an I/O operation and checks its access (RFC 8881 §8.2, §9.1.2).
   /// - Parameter access: OPEN4_SHARE_ACCESS_READ or _WRITE.
   /// - Throws: NFS4ERR_OPENMODE; NFS4ERR_LOCKED for a special stateid that conflicts with a share
-  ///   reservation; the errors of `OpenTable.find` and `DelegationTable.find`.
+  ///   reservation; NFS4ERR_DELAY for writing under an idle open; the errors of `OpenTable.find`
+  ///   and `DelegationTable.find`.
   public func use(
     _ stateid: Stateid4, clientid: Clientid4, file: NfsFh4, access: UInt32
   ) throws(Nfsstat4) -> FileUse<OpenFile> {
@@ -95,6 +104,7 @@ extension MetadataState {
     }
     if let open = opened {
       guard open.access & access != 0 else { throw .NFS4ERR_OPENMODE }
+      guard access == OPEN4.SHARE_ACCESS_READ || !open.isIdle else { throw .NFS4ERR_DELAY }
       return .open(open.openFile, opener: open.opener)
     }
     let isWriting = delegations[stateid.other]?.isWriting == true

@@ -209,7 +209,7 @@ public struct MetadataState<OpenFile: Sendable>: Sendable {
     var directives: [MetadataDirective] = []
     for file in revocation.files {
       grants.unblock(file, revocation: id, in: &index)
-      if index.files[file]?.awaited != nil {
+      if index.files[file]?.isChangeAwaited == true {
         directives += delegations.recallFromDataServers(file, now: now, in: &index)
       }
       delegations.recordIfClear(file, in: &index)

@@ -354,7 +354,7 @@ struct DirectoryScanner {
     let handles = object.type == .NF4REG ? [object.handle] + tree.otherHandles(of: object) : []
     // Observe the file again last. That reveals a writer that has come after the other checks.
     guard !isBusy,
-      !operations.withState({ handles.contains(where: $0.index.files.isClosedToReaders) }),
+      !operations.withState({ handles.contains(where: $0.index.files.isClosedToPeers) }),
       let details = try? self.inspector.details(of: object),
       (try? inspector.observe(object))?.version == seen.version
     else { return result }

@@ -94,7 +94,8 @@ final class EtcdRecoveryStore: RecoveryStore {
     static let revoked = Flags(rawValue: 8)
     static let privileged = Flags(rawValue: 16)
     static let admitsOpens = Flags(rawValue: 32)
-    static let all = Flags(rawValue: 63)
+    static let hasIdleOpens = Flags(rawValue: 64)
+    static let isPeer = Flags(rawValue: 128)
   }
 
   private static func encode(_ changes: [ReclaimChange]) -> [UInt8] {
@@ -112,6 +113,8 @@ final class EtcdRecoveryStore: RecoveryStore {
         if record.isRevoked { flags.insert(.revoked) }
         if record.isPrivileged { flags.insert(.privileged) }
         if record.excludes == .caching { flags.insert(.admitsOpens) }
+        if record.excludes == .firstWrite { flags.insert(.hasIdleOpens) }
+        if record.isPeer { flags.insert(.isPeer) }
       }
       if key.uid != nil { flags.insert(.hasUID) }
       writer.uint8(flags.rawValue)
@@ -127,15 +130,17 @@ final class EtcdRecoveryStore: RecoveryStore {
     var changes: [ReclaimChange] = []
     while !reader.isAtEnd {
       let flags = Flags(rawValue: try reader.uint8())
-      guard flags.isSubset(of: .all) else { throw CorruptDocument() }
       let uid = try reader.uint32()
       let length = Int(try reader.uint32())
       let key = ReclaimKey(
         ownerid: try reader.bytes(length), uid: flags.contains(.hasUID) ? uid : nil)
-      let exclusion: ReclaimRecord.Exclusion = flags.contains(.admitsOpens) ? .caching : .opens
-      let record = ReclaimRecord(
+      let exclusion: ReclaimRecord.Exclusion =
+        flags.contains(.admitsOpens)
+        ? .caching : flags.contains(.hasIdleOpens) ? .firstWrite : .opens
+      var record = ReclaimRecord(
         key: key, excludes: flags.contains(.excludesReaders) ? exclusion : .nothing,
         isRevoked: flags.contains(.revoked), isPrivileged: flags.contains(.privileged))
+      record.isPeer = flags.contains(.isPeer)
       changes.append(flags.contains(.removed) ? .remove(key) : .put(record))
     }
     return changes

@@ -257,22 +257,27 @@ final class SQLiteRecoveryStore: RecoveryStore {
 
   private static func record(_ row: Row) throws -> ReclaimRecord {
     guard let owner = Data.fromDatabaseValue(row[0]), let uid = Int64.fromDatabaseValue(row[1]),
-      let exclusion = Int64.fromDatabaseValue(row[2]),
+      let exclusion = Int.fromDatabaseValue(row[2]), (0..<8).contains(exclusion),
       let isRevoked = Bool.fromDatabaseValue(row[3]),
       let isPrivileged = Bool.fromDatabaseValue(row[5]),
       let stated = Data.fromDatabaseValue(row[4]), owner.count <= NFS4.OPAQUE_LIMIT
     else { throw Corruption.digest }
-    let record = ReclaimRecord(
+    var record = ReclaimRecord(
       key: ReclaimKey(ownerid: Array(owner), uid: uid < 0 ? nil : UInt32(exactly: uid)),
-      excludes: exclusion == 0 ? .nothing : exclusion == 2 ? .caching : .opens,
+      excludes: exclusions[exclusion % 4],
       isRevoked: isRevoked, isPrivileged: isPrivileged)
+    record.isPeer = exclusion >= 4
     guard digest(record) == stated else { throw Corruption.digest }
     return record
   }
 
-  /// The value of the column `excludesReaders`.
+  /// The meaning of each value of the column `excludesReaders`. A peer's value is higher by 4.
+  private static let exclusions: [ReclaimRecord.Exclusion] = [
+    .nothing, .opens, .caching, .firstWrite,
+  ]
+
   private static func exclusion(_ record: ReclaimRecord) -> UInt8 {
-    record.excludes == .nothing ? 0 : record.excludes == .caching ? 2 : 1
+    UInt8(exclusions.firstIndex(of: record.excludes) ?? 1) + (record.isPeer ? 4 : 0)
   }
 
   private static func digest(_ record: ReclaimRecord) -> Data {

@@ -382,7 +382,8 @@ struct MountTable: Sendable {
   // MARK: Calls that the MDS answers
 
   /// Records the MDS's reply to a client's OPEN.
-  /// - Parameter reads: whether the OPEN has asked for read access.
+  /// - Parameter reads: whether the OPEN has asked for read access alone. Otherwise the MDS must
+  ///   still learn of the peer's OPENs, or it would refuse a downgrade to their access.
   /// - Returns: the stateid for the client.
   mutating func opened(_ key: Key, as stateid: Stateid4, reads: Bool, by opener: Caller) -> Stateid4
   {

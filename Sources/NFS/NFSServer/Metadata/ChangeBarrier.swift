@@ -76,6 +76,42 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     throw .NFS4ERR_DELAY
   }
 
+  /// Recalls other clients' delegations on a file that is about to get an idle open.
+  /// - Throws: NFS4ERR_DELAY until they have been returned.
+  func recallClients(of object: FileSystem.Object, _ context: inout Context) throws(Nfsstat4) {
+    let (file, clientid, now) = (object.handle.detached(), context.clientid, now())
+    let (isReady, directives) = withState {
+      $0.delegations.recallClients(of: file, for: clientid, now: now, in: &$0.index)
+    }
+    issue(directives)
+    guard !isReady else { return }
+    context.awaited = file
+    throw .NFS4ERR_DELAY
+  }
+
+  /// Takes a file from the peers if a stateid belongs to an idle open. Call it before any use of
+  /// the stateid that needs write access.
+  /// - Parameter isAdmitted: whether the grace period does not apply.
+  /// - Throws: the errors of `admitChange`, `beginChange` and `FileWriting.prepareWriting`.
+  func beginWriting(
+    _ object: FileSystem.Object, under stateid: Stateid4, isAdmitted: Bool = false,
+    _ context: inout Context
+  ) throws(Nfsstat4) {
+    let (file, clientid) = (object.handle, context.clientid)
+    let idle = withState {
+      $0.opens.idle(under: stateid, clientid: clientid, file: file, locks: $0.locks, in: &$0.index)
+    }
+    guard let open = idle else { return }
+    guard context.mayBlock else { throw .wouldBlock }
+    if !isAdmitted { try admission.admitChange(.firstWrite) }
+    let change = try beginChange(of: [object], isAdmitted: true, &context)
+    defer { endChange(of: change) }
+    // Any remaining delegation is the caller's. Its kernel lease would block this server too.
+    _ = serverState.stopWatching(object)
+    let writable = try serverState.capabilities.writing().prepareWriting(open.openFile)
+    withState { $0.opens.beginWriting(open.stateid.other, through: writable, in: &$0.index) }
+  }
+
   /// Recalls another client's write delegation on a file that is about to be read.
   /// - Throws: NFS4ERR_DELAY while that client may still have cached writes.
   func recallWriter(of object: FileSystem.Object, _ context: inout Context) throws(Nfsstat4) {

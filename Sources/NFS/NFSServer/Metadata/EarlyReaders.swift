@@ -33,7 +33,7 @@ extension MetadataOperations {
     guard version.size >= ContentVersion.largeBytes else { return }
     guard !version.isSettled else { return earlyReaders.withLock { $0.settled(object.handle) } }
     guard context.mayBlock else { throw .NFS4ERR_DELAY }
-    guard context.mayWait, withState({ !$0.index.files.isClosedToReaders(object.handle) }),
+    guard context.mayWait, withState({ !$0.index.files.isClosedToPeers(object.handle) }),
       (try? fileSystem.openUnchecked(object)).map(fileSystem.isBeingWritten) == false,
       earlyReaders.withLock({ $0.waits(for: object.handle, version, now: now()) })
     else { return }

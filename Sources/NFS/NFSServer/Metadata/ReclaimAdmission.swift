@@ -35,6 +35,7 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     /// Whether the client has sent RECLAIM_COMPLETE.
     let hasCompletedReclaim: Bool
     let isPrivileged: Bool
+    var isPeer = false
 
     init(_ client: ClientRecord) {
       key = ReclaimKey(client)
@@ -111,6 +112,17 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
       client, excludes: denies ? .opens : excludes ? .caching : .nothing, context)
     guard isStored || !excludes else { throw .NFS4ERR_DELAY }
     return isStored && mayDelegate
+  }
+
+  /// Records that a client is about to get an idle open.
+  /// - Returns: false if the record cannot be stored.
+  func admitIdleOpen(_ context: Context) throws(Nfsstat4) -> Bool {
+    try hold(try requestingClient(context.clientid), excludes: .firstWrite, context)
+  }
+
+  /// See `Recovery.mayHaveIdleOpens`.
+  func mayHaveIdleOpens(_ context: Context) throws(Nfsstat4) -> Bool {
+    recovery.mayHaveIdleOpens(try requestingClient(context.clientid).key)
   }
 
   /// Checks an open under a delegation that the client held before the grace period or reclaimed in
@@ -242,7 +254,8 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   ///   the grace period after a restart could end and the file could change while the data server
   ///   still serves it.
   func admitDataServer(_ server: Clientid4, _ context: Context) throws(Nfsstat4) {
-    let client = try requestingClient(server)
+    var client = try requestingClient(server)
+    client.isPeer = true
     try recovery.admit(.share, by: nil)
     guard try hold(client, excludes: .nothing, context) else { throw .NFS4ERR_PNFS_NO_LAYOUT }
   }
@@ -252,7 +265,9 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   private func hold(
     _ client: RequestingClient, excludes: ReclaimRecord.Exclusion, _ context: Context
   ) throws(Nfsstat4) -> Bool {
-    if recovery.isHeld(client.key, excludes: excludes, isPrivileged: client.isPrivileged) {
+    if recovery.isHeld(
+      client.key, excludes: excludes, isPrivileged: client.isPrivileged, isPeer: client.isPeer)
+    {
       return true
     }
     guard context.mayBlock else { throw .wouldBlock }
@@ -261,7 +276,8 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
 
   /// See `Recovery.hold`.
   private func hold(_ client: RequestingClient, excludes: ReclaimRecord.Exclusion) -> Bool {
-    recovery.hold(client.key, excludes: excludes, isPrivileged: client.isPrivileged)
+    recovery.hold(
+      client.key, excludes: excludes, isPrivileged: client.isPrivileged, isPeer: client.isPeer)
   }
 
   /// Checks that a byte-range lock may be granted or reclaimed, and writes the client's recovery
@@ -298,8 +314,8 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   /// - Throws: NFS4ERR_GRACE while state may still be reclaimed, or data servers that do not know
   ///   of the restart may still serve; NFS4ERR_DELAY if other clients' loss of state cannot be
   ///   stored.
-  func admitChange() throws(Nfsstat4) {
-    try recovery.admit(.exclude, by: nil)
+  func admitChange(_ request: GracePeriod.Request = .exclude) throws(Nfsstat4) {
+    try recovery.admit(request, by: nil)
     guard recovery.storeLosses() else { throw .NFS4ERR_DELAY }
   }
 
@@ -377,10 +393,14 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
           table.quietClient(key, ignoringRequestsAfter: since).map { (key: key, clientid: $0) }
         }
       }
-      let released = withState { state in
-        clients.filter { !state.index.clients.excludesReaders($0.clientid) }
+      let (released, withoutIdleOpens) = withState { state in
+        (
+          clients.filter { !state.index.clients.excludesReaders($0.clientid) },
+          clients.filter { !state.opens.hasIdleOpens($0.clientid, in: &state.index) }
+        )
       }
       recovery.stopExcluding(released.map(\.key))
+      recovery.stopExcluding(withoutIdleOpens.map(\.key), onlyIdleOpens: true)
     }
   }
 }

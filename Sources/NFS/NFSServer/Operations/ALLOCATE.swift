@@ -21,6 +21,7 @@ extension MetadataOperations {
     try requireOrdinary(object)
     guard length > 0, length <= .max - offset else { throw .NFS4ERR_INVAL }
     let stateid = try context.resolve(stateid)
+    try barrier.beginWriting(object, under: stateid, &context)
     let (file, isSpecial, _) = try unlocked { () throws(Nfsstat4) in
       try permissions.fileForIO(object, stateid, .write, context)
     }

@@ -5,7 +5,7 @@ extension MetadataOperations {
   /// one, if the file system supports it.
   func clone(_ arguments: CLONE4args, _ context: inout Context) throws(Nfsstat4) -> Void4 {
     let pair = try unlocked { () throws(Nfsstat4) in
-      try copyPair(from: arguments.srcStateid, to: arguments.dstStateid, context)
+      try copyPair(from: arguments.srcStateid, to: arguments.dstStateid, &context)
     }
     guard arguments.count <= .max - arguments.srcOffset,
       arguments.count <= .max - arguments.dstOffset

@@ -10,7 +10,7 @@ extension MetadataOperations {
   ///   data itself. After NFS4ERR_NOTSUPP a stock client would never send COPY again. …
   func copy(_ arguments: COPY4args, _ context: inout Context) throws(Nfsstat4) -> COPY4resok {
     let pair = try copyPair(
-      from: arguments.srcStateid, to: arguments.dstStateid, context,
+      from: arguments.srcStateid, to: arguments.dstStateid, &context,
       isLocal: arguments.sourceServer.isEmpty)
     // The source and destination must be different files (RFC 7862 §15.2.3).
     guard pair.source.object.handle != pair.target.object.handle else { throw .NFS4ERR_INVAL }
@@ -58,7 +58,8 @@ extension MetadataOperations {
   /// Returns the source and destination files after checking their stateids. The special current
   /// stateid refers to the saved stateid for the source.
   func copyPair(
-    from srcStateid: Stateid4, to dstStateid: Stateid4, _ context: Context, isLocal: Bool = true
+    from srcStateid: Stateid4, to dstStateid: Stateid4, _ context: inout Context,
+    isLocal: Bool = true
   ) throws(Nfsstat4) -> (source: CopySide, target: CopySide) {
     let target = try context.object()
     guard isLocal else { throw .NFS4ERR_OFFLOAD_DENIED }
@@ -71,8 +72,9 @@ extension MetadataOperations {
       sourceStateid = saved
     }
     let read = try permissions.fileForIO(source, sourceStateid, .read, context)
-    let written = try permissions.fileForIO(
-      target, try context.resolve(dstStateid), .write, context)
+    let targetStateid = try context.resolve(dstStateid)
+    try barrier.beginWriting(target, under: targetStateid, &context)
+    let written = try permissions.fileForIO(target, targetStateid, .write, context)
     return (
       CopySide(object: source, file: read.file, isSpecial: read.isSpecial),
       CopySide(object: target, file: written.file, isSpecial: written.isSpecial)

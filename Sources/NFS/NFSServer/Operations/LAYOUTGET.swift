@@ -168,7 +168,7 @@ extension MetadataOperations {
     else { return nil }
     let others = fileSystem.otherHandles(of: object)
     let (grant, isToBeKept) = try withState { state throws(Nfsstat4) in
-      guard !others.contains(where: state.index.files.isClosedToReaders),
+      guard !others.contains(where: state.index.files.isClosedToPeers),
         state.devices.servers[server.id] != nil
       else { throw .NFS4ERR_PNFS_NO_LAYOUT }
       // Prefer the delegation's stateid, because the client reads with it even after CLOSE.

@@ -37,6 +37,16 @@ extension MetadataOperations {
       type: arguments.locktype, offset: arguments.offset, length: arguments.length)
     try admission.admitLock(arguments, on: object.handle, context)
     let locker = try resolved(arguments.locker, context)
+    // The kernel grants a write lock only on a writable descriptor. An open that had such a lock
+    // before a restart was not idle, so its reclaim need not wait for peers.
+    if request.isExclusive {
+      let stateid =
+        switch locker {
+        case .openOwner(let new): new.openStateid
+        case .lockOwner(let known): known.lockStateid
+        }
+      try barrier.beginWriting(object, under: stateid, isAdmitted: arguments.reclaim, &context)
+    }
     let (file, clientid, now) = (object.handle.detached(), context.clientid, now())
     // Look now, because the descriptor that holds the locks can be open for writing itself. A
     // writer that comes later alters the change attribute.

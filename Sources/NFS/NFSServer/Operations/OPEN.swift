@@ -9,8 +9,8 @@ extension MetadataOperations {
   ///
   /// Finds or creates the file, opens it with the caller's permissions, and records the open. An
   /// OPEN that writes, denies reading or truncates first recalls other clients' state on the file,
-  /// and modifies the file only afterwards. If the client allows it, a read delegation takes the
-  /// place of the open (RFC 9754 §4).
+  /// and modifies the file only afterwards. An idle open leaves layouts and peers alone. If the
+  /// client allows it, a read delegation takes the place of the open (RFC 9754 §4).
   func open(_ arguments: OPEN4args, _ context: inout Context) throws(Nfsstat4) -> OPEN4resok {
     if arguments.isChange { context.isChange = true }
     do throws(Nfsstat4) {
@@ -66,7 +66,7 @@ extension MetadataOperations {
       mayDelegate = watched != nil
       if watched == nil, !rangeLocks.isInUse(file) { fileSystem.trackLocalWriter(of: opened.file) }
     }
-    let changed = isClear ? nil : try beginOpening(found, request, &context)
+    let changed = isClear ? nil : try beginOpening(found, opened, request, &context)
     defer { barrier.endChange(of: changed) }
     let grant = try enter(
       found, opened, request, owner: owner, version: version, arguments, others: others,
@@ -340,6 +340,31 @@ extension MetadataOperations {
   private struct Opened {
     let file: FileSystem.OpenFile
     let covers: UInt32
+    /// Whether the open is idle, so that `file` may not be ready for writing.
+    var isIdle = false
+    /// Whether peers may go on serving the file.
+    var sparesPeers = false
+  }
+
+  /// Whether an OPEN for writing may leave the file with the peers until its first write. That is
+  /// worthwhile if it also reads, and if peers can serve the file at all.
+  private func maySparePeers(_ found: Found, _ request: OpenRequest, _ context: Context)
+    throws(Nfsstat4) -> Bool
+  {
+    let object = found.object
+    guard request.mayOnlyRead, !found.isTruncated, !exportPolicy.delegatesWriting(object),
+      hasPeers(for: object), try capabilities.writing().canWriteLater(object),
+      withState({ !$0.index.files.isDelegatedForWriting(object.handle) }),
+      exportPolicy.mayBeServedByPeers(object), fileSystem.otherHandles(of: object).isEmpty
+    else { return false }
+    return try admission.admitIdleOpen(context)
+  }
+
+  private func hasPeers(for object: FileSystem.Object) -> Bool {
+    guard let isAllowed = exportPolicy.peersAllowed(for: object) else {
+      return directories.isTracking || withState { !$0.devices.servers.isEmpty }
+    }
+    return withState { $0.devices.servers }.values.contains { $0.origin.map(isAllowed) ?? true }
   }
 
   /// Opens the file with the caller's permissions, including any access that the open-owner already
@@ -350,24 +375,38 @@ extension MetadataOperations {
     let (object, caller) = (found.object, context.caller)
     if let file = found.file { return Opened(file: file, covers: request.access) }
     if request.access & OPEN4.SHARE_ACCESS_WRITE != 0 { _ = try capabilities.writing() }
-    if let held = withState({ $0.opens.existing(object.handle, owner: owner, in: &$0.index) }) {
+    let held = withState { $0.opens.existing(object.handle, owner: owner, in: &$0.index) }
+    var sparesPeers = false
+    var isIdle = held?.isIdle == true
+    if held?.isWriting != true {
+      sparesPeers = try maySparePeers(found, request, context)
+      if sparesPeers { isIdle = true }
+      if request.reclaimsWriter, try admission.mayHaveIdleOpens(context) { isIdle = true }
+    }
+    func access(_ bits: UInt32) -> FileAccess {
+      let writesLater = isIdle && bits & OPEN4.SHARE_ACCESS_WRITE != 0
+      return FileAccess(rawValue: bits).union(writesLater ? .later : [])
+    }
+    func opened(_ file: FileSystem.OpenFile, covers: UInt32) -> Opened {
+      Opened(file: file, covers: covers, isIdle: isIdle, sparesPeers: sparesPeers)
+    }
+    if let held {
       let added = request.access & ~held.access
       if added == 0, context.isReopening, held.opener == caller.principal {
-        return Opened(file: held.openFile, covers: held.access)
+        return opened(held.openFile, covers: held.access)
       }
       if added != 0, held.opener == caller.principal {
         let file = try capabilities.writing().upgrade(
-          held.openFile, adding: FileAccess(rawValue: added), for: caller)
-        return Opened(file: file, covers: held.access | added)
+          held.openFile, adding: access(added), for: caller)
+        return opened(file, covers: held.access | added)
       }
       if added != 0 {
         // Another user shares this open-owner, so check that user's permissions for the combined
         // access.
         let both = held.access | added
         let file = try fileSystem.open(
-          object, access: FileAccess(rawValue: both), ownerOverride: found.isOwnerTrusted,
-          for: caller)
-        return Opened(file: file, covers: both)
+          object, access: access(both), ownerOverride: found.isOwnerTrusted, for: caller)
+        return opened(file, covers: both)
       }
     }
     // A program keeps its open file even if a local process has changed the mode since.
@@ -375,15 +414,18 @@ extension MetadataOperations {
       return Opened(file: try fileSystem.openUnchecked(object), covers: request.access)
     }
     let file = try fileSystem.open(
-      object, access: FileAccess(rawValue: request.access),
-      ownerOverride: found.isOwnerTrusted, for: caller)
-    return Opened(file: file, covers: request.access)
+      object, access: access(request.access), ownerOverride: found.isOwnerTrusted, for: caller)
+    return opened(file, covers: request.access)
   }
 
   /// Recalls other clients' state that conflicts with this open.
   private func beginOpening(
-    _ found: Found, _ request: OpenRequest, _ context: inout Context
+    _ found: Found, _ opened: Opened, _ request: OpenRequest, _ context: inout Context
   ) throws(Nfsstat4) -> ChangeBarrier<FileSystem>.Change? {
+    if opened.sparesPeers {
+      try barrier.recallClients(of: found.object, &context)
+      return nil
+    }
     guard request.excludesReaders || found.isTruncated else {
       try barrier.recallWriter(of: found.object, &context)
       return nil
@@ -445,7 +487,8 @@ extension MetadataOperations {
       func open(_ state: inout State) throws(Nfsstat4) -> Stateid4 {
         try state.open(
           file, owner: owner, access: request.access, deny: request.deny, openFile: opened.file,
-          covers: opened.covers, opener: context.caller.principal, capacity: request.capacity)
+          covers: opened.covers, isIdle: opened.isIdle, opener: context.caller.principal,
+          capacity: request.capacity)
       }
       var wanted = preference
       if others.contains(where: state.index.files.isClosedToReaders) { wanted.mayHave = false }
@@ -493,7 +536,7 @@ extension MetadataOperations {
   ) throws(Nfsstat4) {
     var size = FileAttributes()
     size.size = 0
-    let isWriter = opened.covers & OPEN4.SHARE_ACCESS_WRITE != 0
+    let isWriter = opened.covers & OPEN4.SHARE_ACCESS_WRITE != 0 && !opened.isIdle
     let change = try capabilities.writing().setAttributes(
       size, of: object, through: isWriter ? opened.file : nil, for: context.caller)
     guard change.status != .NFS4_OK else { return }
@@ -514,6 +557,10 @@ private struct OpenRequest {
   let deny: UInt32
   let creation: Creation?
   let mayHaveDelegation: Bool
+  /// Whether this is a new open for reading and writing, without a sign that it will write.
+  let mayOnlyRead: Bool
+  /// Whether this reclaims an open for writing that had no write delegation.
+  let reclaimsWriter: Bool
 
   /// - Parameters:
   ///   - validBits: the bits that `share_access` may have.
@@ -553,6 +600,12 @@ private struct OpenRequest {
       mayHaveDelegation = false
       capacity = .exchanged
     }
+    mayOnlyRead =
+      mayHaveDelegation && access == OPEN4.SHARE_ACCESS_BOTH && deny == OPEN4.SHARE_DENY_NONE
+      && want != OPEN4.SHARE_ACCESS_WANT_WRITE_DELEG && want != OPEN4.SHARE_ACCESS_WANT_ANY_DELEG
+    reclaimsWriter =
+      capacity == .reclaimed && access & OPEN4.SHARE_ACCESS_WRITE != 0
+      && arguments.claim != .previous(.OPEN_DELEGATE_WRITE)
     // Creation requires a claim by name.
     if creation != nil {
       guard case .null = arguments.claim else { throw .NFS4ERR_INVAL }

@@ -50,7 +50,7 @@ extension MetadataOperations {
     let others = fileSystem.otherHandles(of: object)
     let isPrivate = exportPolicy.isServedPrivately(object)
     let (grant, delegation, isToBeKept) = try withState { state throws(Nfsstat4) in
-      guard !others.contains(where: state.index.files.isClosedToReaders) else {
+      guard !others.contains(where: state.index.files.isClosedToPeers) else {
         throw .NFS4ERR_PNFS_NO_LAYOUT
       }
       // A stateid can be guessed, so only a layout or the relay proves that this peer is the

@@ -50,7 +50,9 @@ extension MetadataOperations {
     }
     var file: FileSystem.OpenFile?
     if attributes.size != nil {
-      file = try resizable(object, try context.resolve(arguments.stateid), context)
+      let stateid = try context.resolve(arguments.stateid)
+      try barrier.beginWriting(object, under: stateid, &context)
+      file = try resizable(object, stateid, context)
     }
     let (mask, isOpen) = (arguments.objAttributes.attrmask, file != nil)
     let changed = try barrier.beginChange(of: [object], &context) { context throws(Nfsstat4) in

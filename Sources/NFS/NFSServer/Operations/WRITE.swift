@@ -3,9 +3,9 @@ import NFSv4
 extension MetadataOperations {
   /// WRITE (RFC 8881 §18.32).
   ///
-  /// An open for writing already excludes other clients' delegations, layouts and grants. With a
-  /// special stateid they are recalled first. Byte-range locks are advisory and do not block
-  /// writes.
+  /// An open for writing excludes other clients' delegations, layouts and grants, at the latest
+  /// from its first write. With a special stateid they are recalled for each write. Byte-range
+  /// locks are advisory and do not block writes.
   ///
   /// If the file will not stay open until a COMMIT, as with a special stateid, the data is written
   /// synchronously, because the kernel might not report a writeback error to a later open.
@@ -18,6 +18,7 @@ extension MetadataOperations {
       throw .NFS4ERR_INVAL
     }
     let stateid = try context.resolve(arguments.stateid)
+    try barrier.beginWriting(object, under: stateid, &context)
     let (file, isSpecial, isBrief) = try permissions.fileForIO(object, stateid, .write, context)
     let changed = isSpecial ? try barrier.beginChange(of: [object], &context) : nil
     defer { barrier.endChange(of: changed) }

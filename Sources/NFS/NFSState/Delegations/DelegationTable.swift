@@ -163,7 +163,10 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     _ file: NfsFh4, change: Changeid4, to clientid: Clientid4,
     for purpose: DelegationPurpose = .new, in index: inout StateIndex<OpenFile>
   ) -> DelegationState? {
-    guard !index.files.isClosedToReaders(file) else { return nil }
+    let isClosed =
+      purpose == .dataServer
+      ? index.files.isClosedToPeers(file) : index.files.isClosedToReaders(file)
+    guard !isClosed else { return nil }
     let key = ClientFile(clientid: clientid, file: file)
     if let other = delegationByKey[key], let held = delegations[other] {
       return held.change == change ? held : nil
@@ -197,6 +200,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
       guard state.delegations.ids.isEmpty, state.layouts.ids.isEmpty, state.grants.ids.isEmpty,
         state.grants.revocations.isEmpty, state.awaited == nil,
         state.changeCount <= (isOpening ? 1 : 0),
+        state.opens.idleCount == 0 || purpose == .reclaim,
         state.opens.ids.allSatisfy({ opens[$0]?.clientid == clientid })
       else { return nil }
     }
@@ -335,6 +339,16 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
     return state.delegations.ids.count == owned
   }
 
+  /// Returns the delegations on a file that belong neither to a data server nor to this client.
+  func ofClients(on file: NfsFh4, except clientid: Clientid4, in index: StateIndex<OpenFile>)
+    -> [StateidOther]
+  {
+    (index.files[file]?.delegations.ids ?? []).filter { other in
+      guard let holder = delegations[other]?.clientid else { return false }
+      return holder != clientid && index.clients[holder]?.registration.id == nil
+    }
+  }
+
   /// Whether no other client may have cached writes of the file.
   public func isClear(
     _ file: NfsFh4, forReading clientid: Clientid4, in index: inout StateIndex<OpenFile>
@@ -372,9 +386,10 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
 
   /// Reports the file as cleared if the last conflict of a waiting change has gone.
   func recordIfClear(_ file: NfsFh4, in index: inout StateIndex<OpenFile>) {
-    guard let state = index.files[file], state.awaited != nil, state.grants.revocations.isEmpty,
-      state.delegations.recalledCount == 0, state.delegations.ids.count <= 1
+    guard let state = index.files[file], state.awaited != nil, state.delegations.recalledCount == 0
     else { return }
+    guard state.isChangeAwaited else { return index.events.cleared.append(file) }
+    guard state.grants.revocations.isEmpty, state.delegations.ids.count <= 1 else { return }
     // A delegation that was not recalled belongs to the waiting client.
     if let other = state.delegations.ids.first, let holder = delegations[other]?.clientid {
       guard index.clients[holder]?.registration.id == nil else { return }
@@ -462,6 +477,19 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
       held.clientid != clientid
     else { return (true, []) }
     return (false, recall(writer, now: now, in: &index))
+  }
+
+  /// Recalls the delegations of other clients for an idle open. Data servers keep theirs.
+  /// - Returns: whether there are none. Otherwise retry as for `beginChange`.
+  public mutating func recallClients(
+    of file: NfsFh4, for clientid: Clientid4, now: Instant, in index: inout StateIndex<OpenFile>
+  ) -> (isReady: Bool, directives: [MetadataDirective]) {
+    let held = ofClients(on: file, except: clientid, in: index)
+    guard !held.isEmpty else { return (true, []) }
+    index.files.markAwaited(file, isChange: false, now: now)
+    var directives: [MetadataDirective] = []
+    for other in held { directives += recall(other, now: now, in: &index) }
+    return (false, directives)
   }
 
   /// Recalls a file's delegations, except the one that the changing client may keep. Data servers'
@@ -591,7 +619,7 @@ public struct DelegationTable<OpenFile: Sendable>: Sendable {
   ) {
     guard let other = delegationByKey[ClientFile(clientid: server, file: file)],
       delegations[other]?.recalled == nil,
-      index.files[file]?.awaited == nil || index.clients[server]?.registration.id == nil
+      index.files[file]?.isChangeAwaited != true || index.clients[server]?.registration.id == nil
     else { return }
     remove(other, in: &index)
   }

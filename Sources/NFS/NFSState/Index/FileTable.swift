@@ -13,8 +13,12 @@ struct FileState<OpenFile: Sendable>: Sendable {
   fileprivate(set) var isReportPending = false
   /// The number of operations that are changing the file now.
   fileprivate(set) var changeCount = 0
-  /// When a change last had to wait for conflicting state to be returned.
-  fileprivate(set) var awaited: Instant?
+  /// When a change or an idle open last had to wait for conflicting state to be returned.
+  fileprivate(set) var awaited: Instant? {
+    didSet { if awaited == nil { isChangeAwaited = false } }
+  }
+  /// Whether a change is waiting, which conflicts with the state of data servers too.
+  fileprivate(set) var isChangeAwaited = false
 
   var isEmpty: Bool {
     opens.ids.isEmpty && delegations.ids.isEmpty && layouts.ids.isEmpty && grants.ids.isEmpty
@@ -90,13 +94,28 @@ public struct FileTable<OpenFile: Sendable>: Sendable {
     if isDenied(file, access: access, deny: deny) { throw .NFS4ERR_SHARE_DENIED }
   }
 
-  /// Whether no delegation, layout or grant may be issued on the file now, because it is open for
-  /// writing, an open denies reading, or a change is running or pending.
+  /// Whether no client may get a delegation on the file now, because it is open for writing, an
+  /// open denies reading, or a change is running or pending.
   public func isClosedToReaders(_ file: NfsFh4) -> Bool {
     guard let state = files[file] else { return false }
     return state.opens.shares.writers > 0 || state.opens.shares.readDeniers > 0
       || state.delegations.recalledCount > 0
       || state.changeCount > 0 || state.awaited != nil || state.delegations.writer != nil
+  }
+
+  /// Whether peers may not start to serve the file now. Unlike `isClosedToReaders`, this disregards
+  /// idle opens, and the recalls for which they wait.
+  public func isClosedToPeers(_ file: NfsFh4) -> Bool {
+    guard let state = files[file] else { return false }
+    return state.opens.shares.writers > state.opens.idleCount || state.opens.shares.readDeniers > 0
+      || state.delegations.recalledCount > 0 && state.awaited == nil
+      || state.changeCount > 0 || state.isChangeAwaited || state.delegations.writer != nil
+  }
+
+  /// Whether only an idle open has waited for the file, and its recalls are complete.
+  public func isClearForIdleOpen(_ file: NfsFh4) -> Bool {
+    guard let state = files[file], state.awaited != nil else { return false }
+    return !state.isChangeAwaited && !state.isReportPending && state.delegations.recalledCount == 0
   }
 
   /// Whether any client has a write delegation on a file.
@@ -137,9 +156,18 @@ public struct FileTable<OpenFile: Sendable>: Sendable {
   }
 
   /// Records that a change is waiting for state to be returned, which stops new grants on the file.
-  mutating func markAwaited(_ file: NfsFh4, now: Instant) {
-    update(file) { $0.awaited = now }
+  /// - Parameter isChange: false for an idle open, which stops only clients' delegations.
+  mutating func markAwaited(_ file: NfsFh4, isChange: Bool = true, now: Instant) {
+    update(file) {
+      $0.awaited = now
+      if isChange { $0.isChangeAwaited = true }
+    }
     awaitedFiles.insert(file)
+  }
+
+  /// Records that an idle open no longer waits.
+  mutating func endWaitOfOpen(_ file: NfsFh4) {
+    update(file) { if !$0.isChangeAwaited { $0.awaited = nil } }
   }
 
   /// Reopens files to readers if the client that wanted to change them did not retry. Call it about

@@ -12,10 +12,17 @@ public struct OpenState<OpenFile: Sendable>: Sendable {
   public internal(set) var deny: UInt32
   /// The combinations of access and deny bits that the OPENs requested.
   var combinations: ShareCombinations
-  /// The file, open for at least `access`. OPEN_DOWNGRADE does not reopen it.
+  /// Whether the open allows writing but has not been used for that yet. Peers keep serving the
+  /// file until then.
+  public internal(set) var isIdle: Bool
+  /// The file, open for at least `access`, except that an idle open may not be ready for writing.
+  /// OPEN_DOWNGRADE does not reopen it.
   public internal(set) var openFile: OpenFile
   /// The user who opened the file. READ and WRITE by this user need no further permission check.
   public internal(set) var opener: RPCPrincipal
+
+  /// Whether the open allows writing and is not idle.
+  public var isWriting: Bool { access & OPEN4.SHARE_ACCESS_WRITE != 0 && !isIdle }
 }
 
 /// The state that authorizes a client's READ, WRITE or similar operation.
@@ -52,14 +59,12 @@ struct ShareCounts: Sendable {
   var readDeniers = 0
   var writeDeniers = 0
 
-  mutating func add(access: UInt32, deny: UInt32, _ sign: Int = 1) {
+  mutating func add(access: UInt32, deny: UInt32, _ sign: Int) {
     if access & OPEN4.SHARE_ACCESS_READ != 0 { readers += sign }
     if access & OPEN4.SHARE_ACCESS_WRITE != 0 { writers += sign }
     if deny & OPEN4.SHARE_DENY_READ != 0 { readDeniers += sign }
     if deny & OPEN4.SHARE_DENY_WRITE != 0 { writeDeniers += sign }
   }
-
-  mutating func remove(access: UInt32, deny: UInt32) { add(access: access, deny: deny, -1) }
 
   func conflicts(access: UInt32, deny: UInt32) -> Bool {
     access & OPEN4.SHARE_ACCESS_READ != 0 && readDeniers > 0

@@ -7,6 +7,14 @@ struct FileOpens: Sendable {
   fileprivate(set) var ids: Set<StateidOther> = []
   /// The number of opens that read, write, deny reading and deny writing.
   fileprivate(set) var shares = ShareCounts()
+  /// The number of idle opens, which also count as writers in `shares`.
+  fileprivate(set) var idleCount = 0
+
+  fileprivate mutating func count(_ open: OpenState<some Sendable>, _ sign: Int) {
+    shares.add(access: open.access, deny: open.deny, sign)
+    if open.isIdle { idleCount += sign }
+    assert((0...shares.writers).contains(idleCount))
+  }
 }
 
 /// The part of a client's record that `OpenTable` maintains.
@@ -14,6 +22,7 @@ struct ClientOpens: Sendable {
   fileprivate(set) var ids: Set<StateidOther> = []
   /// The number of opens reserved by `reserveOpen`.
   fileprivate var reservedCount = 0
+  fileprivate var idleCount = 0
   /// The times of the first and the last OPEN that were refused at a limit since an OPEN last
   /// succeeded.
   fileprivate var refusals: ClosedRange<Instant>?
@@ -76,11 +85,29 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
       .flatMap { opens[$0] }
   }
 
+  /// Returns the idle open that an open or lock stateid of the client belongs to, if any.
+  public func idle(
+    under stateid: Stateid4, clientid: Clientid4, file: NfsFh4, locks: LockTable<OpenFile>,
+    in index: inout StateIndex<OpenFile>
+  ) -> OpenState<OpenFile>? {
+    guard index.files.change(file, { $0.opens.idleCount }) ?? 0 > 0,
+      let open = opens[locks[stateid.other]?.open ?? stateid.other]
+    else { return nil }
+    return open.isIdle && open.clientid == clientid && open.file == file ? open : nil
+  }
+
+  /// Whether a client has any idle open.
+  public func hasIdleOpens(_ clientid: Clientid4, in index: inout StateIndex<OpenFile>) -> Bool {
+    index.clients.change(clientid) { $0.opens.idleCount > 0 } ?? false
+  }
+
   func anyOpen(
     of clientid: Clientid4, file: NfsFh4, access: UInt32, in index: StateIndex<OpenFile>
   ) -> OpenState<OpenFile>? {
     for other in index.files[file]?.opens.ids ?? [] {
-      if let open = opens[other], open.clientid == clientid, open.access & access != 0 {
+      if let open = opens[other], open.clientid == clientid, open.access & access != 0,
+        !open.isIdle
+      {
         return open
       }
     }
@@ -100,7 +127,7 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
     for other in owned.count < all.count ? owned : all {
       guard let open = opens[other], open.clientid == clientid, open.file == file else { continue }
       found = open
-      if open.access & OPEN4.SHARE_ACCESS_WRITE != 0 { break }
+      if open.isWriting { break }
     }
     return found?.openFile
   }
@@ -126,21 +153,23 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
   /// Adds a new open. The caller has checked the share reservations and the limits.
   mutating func add(
     _ file: NfsFh4, owner: StateOwner4, access: UInt32, deny: UInt32, openFile: OpenFile,
-    opener: RPCPrincipal, in index: inout StateIndex<OpenFile>
+    isIdle: Bool, opener: RPCPrincipal, in index: inout StateIndex<OpenFile>
   ) -> Stateid4 {
     let stateid = index.newStateid(.open)
-    opens[stateid.other] = OpenState(
+    let open = OpenState(
       stateid: stateid, clientid: owner.clientid, owner: owner.owner, file: file, access: access,
       deny: deny, combinations: ShareCombinations(access: access, deny: deny),
-      openFile: openFile, opener: opener)
+      isIdle: isIdle && access & OPEN4.SHARE_ACCESS_WRITE != 0, openFile: openFile, opener: opener)
+    opens[stateid.other] = open
     openByKey[OpenKey(clientid: owner.clientid, owner: owner.owner, file: file)] = stateid.other
     index.files.update(file) {
       $0.opens.ids.insert(stateid.other)
-      $0.opens.shares.add(access: access, deny: deny)
+      $0.opens.count(open, 1)
     }
     index.clients.update(owner.clientid) {
       $0.opens.ids.insert(stateid.other)
       $0.opens.refusals = nil
+      if open.isIdle { $0.opens.idleCount += 1 }
       $0.exclusionCount += Self.exclusions(access: access, deny: deny)
     }
     index.clients.chargeRequired(of: owner.clientid)
@@ -152,9 +181,11 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
   /// - Throws: NFS4ERR_DELAY if neither the old nor the new file is open for the combined access.
   mutating func upgrade(
     _ open: inout OpenState<OpenFile>, access: UInt32, deny: UInt32, openFile: OpenFile,
-    covers: UInt32, opener: RPCPrincipal, in index: inout StateIndex<OpenFile>
+    covers: UInt32, isIdle: Bool, opener: RPCPrincipal, in index: inout StateIndex<OpenFile>
   ) throws(Nfsstat4) {
-    if open.access & ~covers == 0 {
+    // The first write may have come while the new file was being opened.
+    if open.access & ~covers == 0, !(isIdle && open.isWriting) {
+      if isIdle { open.isIdle = true }
       index.events.closed.append(open.openFile)
       open.openFile = openFile
       open.opener = opener
@@ -163,6 +194,18 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
     }
     open.combinations.insert(access: access, deny: deny)
     setShares(&open, access: open.access | access, deny: open.deny | deny, in: &index)
+  }
+
+  /// Ends the idleness of an open, if it still is idle. A change of the file must be in progress.
+  /// - Parameter openFile: its file, now ready for writing.
+  public mutating func beginWriting(
+    _ other: StateidOther, through openFile: OpenFile, in index: inout StateIndex<OpenFile>
+  ) {
+    guard var open = opens[other], open.isIdle else { return }
+    assert(index.files.changeCount(of: [open.file]) > 0)
+    index.events.closed.append(exchange(&open.openFile, with: openFile))
+    open.isIdle = false
+    store(open, in: &index)
   }
 
   /// Replaces the seqid of an open, because the client has not seen its latest change.
@@ -202,17 +245,25 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
     _ open: inout OpenState<OpenFile>, access: UInt32, deny: UInt32,
     in index: inout StateIndex<OpenFile>
   ) {
-    index.files.update(open.file) {
-      $0.opens.shares.remove(access: open.access, deny: open.deny)
-      $0.opens.shares.add(access: access, deny: deny)
-    }
     index.clients[open.clientid]?.exclusionCount +=
       Self.exclusions(access: access, deny: deny)
       - Self.exclusions(access: open.access, deny: open.deny)
     open.access = access
     open.deny = deny
+    if access & OPEN4.SHARE_ACCESS_WRITE == 0 { open.isIdle = false }
     open.stateid.seqid = nextSeqid(open.stateid.seqid)
-    opens[open.stateid.other] = open
+    store(open, in: &index)
+  }
+
+  /// Replaces an open, and updates the counts of its file.
+  private mutating func store(_ open: OpenState<OpenFile>, in index: inout StateIndex<OpenFile>) {
+    guard let previous = exchange(&opens[open.stateid.other], with: open) else { return }
+    index.files.update(open.file) {
+      $0.opens.count(previous, -1)
+      $0.opens.count(open, 1)
+    }
+    guard open.isIdle != previous.isIdle else { return }
+    index.clients[open.clientid]?.opens.idleCount += open.isIdle ? 1 : -1
   }
 
   /// Removes an open. The caller removes the locks under it.
@@ -223,10 +274,11 @@ public struct OpenTable<OpenFile: Sendable>: Sendable {
     openByKey[OpenKey(clientid: open.clientid, owner: open.owner, file: open.file)] = nil
     index.files.update(open.file) {
       $0.opens.ids.remove(other)
-      $0.opens.shares.remove(access: open.access, deny: open.deny)
+      $0.opens.count(open, -1)
     }
     index.clients.change(open.clientid) {
       $0.opens.ids.remove(other)
+      if open.isIdle { $0.opens.idleCount -= 1 }
       $0.exclusionCount -= Self.exclusions(access: open.access, deny: open.deny)
     }
     index.clients.releaseRequired(of: open.clientid)

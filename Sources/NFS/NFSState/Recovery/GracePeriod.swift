@@ -26,6 +26,8 @@ public struct GracePeriod: Sendable {
     /// A new request that excludes readers or changes data: an open for writing or with a deny
     /// mode, a lock, or a modification.
     case exclude
+    /// The first write under an open that may have been idle before the restart.
+    case firstWrite
   }
 
   /// When the grace period ends unless further reclaims extend it.
@@ -49,6 +51,8 @@ public struct GracePeriod: Sendable {
   private var excluders = 0
   /// The number of pending clients that may hold a deny mode or a write delegation.
   private var deniers = 0
+  /// The number of pending clients that may cache a file on which another one has an idle open.
+  private var servers = 0
   /// Whether the grace period runs its full length even if all known clients finish.
   private let isWhole: Bool
   /// The number of clients that have finished reclaiming.
@@ -64,6 +68,7 @@ public struct GracePeriod: Sendable {
     privilegedNames = names.intersection(records.filter(\.isPrivileged).map(\.key.ownerid))
     excluders = pending.values.count(where: \.mayExclude)
     deniers = pending.values.count(where: \.mayDeny)
+    servers = pending.values.count(where: \.mayServe)
     isWhole = isLost
     isOver = pending.isEmpty && !isLost
     end = now + length
@@ -109,6 +114,8 @@ public struct GracePeriod: Sendable {
       guard isOver || excluders == 0 else { throw .NFS4ERR_GRACE }
     case .exclude:
       guard isOver else { throw .NFS4ERR_GRACE }
+    case .firstWrite:
+      guard isOver || servers == 0 && !isWhole else { throw .NFS4ERR_GRACE }
     }
   }
 
@@ -138,7 +145,10 @@ public struct GracePeriod: Sendable {
 
   /// Makes the grace period run its full length, because a pending client was dropped without its
   /// knowledge and may still rely on a lease from before the restart.
-  mutating func awaitCutOff() { pending[.cutOff] = ReclaimRecord(key: .cutOff, isRevoked: true) }
+  mutating func awaitCutOff() {
+    if pending[.cutOff] == nil { servers += 1 }
+    pending[.cutOff] = ReclaimRecord(key: .cutOff, isRevoked: true)
+  }
 
   /// Ends the grace period if its time is up.
   /// - Returns: the clients that did not finish. They may not reclaim after a later restart either,
@@ -151,6 +161,7 @@ public struct GracePeriod: Sendable {
       privilegedNames = []
       excluders = 0
       deniers = 0
+      servers = 0
       isOver = true
     }
     return Array(pending.keys)
@@ -162,6 +173,7 @@ public struct GracePeriod: Sendable {
     if record.isPrivileged { privilegedNames.remove(key.ownerid) }
     if record.mayExclude { excluders -= 1 }
     if record.mayDeny { deniers -= 1 }
+    if record.mayServe { servers -= 1 }
     return record
   }
 
@@ -175,4 +187,6 @@ extension ReclaimRecord {
   fileprivate var mayExclude: Bool { excludesReaders && !isRevoked }
   /// Whether the client may reclaim a deny mode or a write delegation.
   fileprivate var mayDeny: Bool { excludes == .opens && !isRevoked }
+  /// Whether the client is a peer, or may not know that it has lost a delegation.
+  fileprivate var mayServe: Bool { isPeer || isRevoked }
 }

@@ -93,11 +93,13 @@ public struct ReclaimLedger: Sendable {
   /// Records that the client is about to be granted state.
   /// - Returns: the number of the change that must be stored first, along with all earlier ones.
   public mutating func hold(
-    _ key: ReclaimKey, excludes: ReclaimRecord.Exclusion, isPrivileged: Bool = true
+    _ key: ReclaimKey, excludes: ReclaimRecord.Exclusion, isPrivileged: Bool = true,
+    isPeer: Bool = false
   ) -> UInt64 {
     let index = records.index(forKey: key)
     if let index, records.values[index].record.excludes >= excludes,
-      records.values[index].record.isPrivileged == isPrivileged
+      records.values[index].record.isPrivileged == isPrivileged,
+      records.values[index].record.isPeer || !isPeer
     {
       records.values[index].isAsking = true
       if excludes != .nothing { records.values[index].isAskingToExclude = true }
@@ -105,6 +107,7 @@ public struct ReclaimLedger: Sendable {
       var record = index.map { records.values[$0].record } ?? ReclaimRecord(key: key)
       record.excludes = max(record.excludes, excludes)
       record.isPrivileged = isPrivileged
+      if isPeer { record.isPeer = true }
       put(record)
     }
     if !grace.isOver, grace.isWaiting(for: key) { returning.insert(key) }
@@ -206,10 +209,12 @@ public struct ReclaimLedger: Sendable {
 
   /// Records that these clients held no state that excludes readers at some moment since the last
   /// `takeQuietExcluders`. No client loses anything, so no request waits for this to be stored.
-  mutating func stopExcluding(_ keys: [ReclaimKey]) {
+  /// - Parameter onlyIdleOpens: whether they have kept such state, but no idle opens.
+  mutating func stopExcluding(_ keys: [ReclaimKey], onlyIdleOpens: Bool = false) {
     for key in keys where isQuietExcluder(key) {
-      guard var record = records[key]?.record else { continue }
-      record.excludes = .nothing
+      guard var record = records[key]?.record, !onlyIdleOpens || record.excludes == .firstWrite
+      else { continue }
+      record.excludes = onlyIdleOpens ? .caching : .nothing
       records[key]?.record = record
       // The stored record already permits everything that the new one does, so the client need not
       // wait for the write.

@@ -14,6 +14,9 @@ public struct ReclaimRecord: Hashable, Sendable {
     case nothing
     /// An open for writing or a lock: others may not cache the file under a delegation or layout.
     case caching
+    /// An idle open for writing. Peers of the previous run may still serve its file, so the client
+    /// may not write under a reclaimed open until they have returned.
+    case firstWrite
     /// A deny mode or a write delegation: others may not even open the file for reading.
     case opens
   }
@@ -27,6 +30,8 @@ public struct ReclaimRecord: Hashable, Sendable {
   public var isRevoked: Bool
   /// A privileged caller created the client ID: see `SessionTable.isProtected`.
   public var isPrivileged: Bool
+  /// Whether the client is a peer that may serve files or directories.
+  public var isPeer = false
 
   public init(
     key: ReclaimKey, excludes: Exclusion = .nothing, isRevoked: Bool = false,

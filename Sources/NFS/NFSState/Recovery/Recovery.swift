@@ -70,6 +70,11 @@ public final class Recovery: Sendable {
   /// before or during the restart.
   public func isSeen(_ change: Changeid4) -> Bool { ledger.withLock { $0.seenChanges >= change } }
 
+  /// Whether any open for writing that a client reclaims may have been idle before the restart.
+  public func mayHaveIdleOpens(_ client: ReclaimKey) -> Bool {
+    ledger.withLock { $0.record(of: client)?.excludes ?? .nothing >= .firstWrite }
+  }
+
   /// Whether a client held state when the server restarted and may still reclaim it.
   public func mayReclaim(_ client: ClientRecord) -> Bool {
     // This runs for every SEQUENCE, which is not a reclaim and must not extend the grace period.
@@ -112,18 +117,24 @@ public final class Recovery: Sendable {
   /// - Returns: false if storing failed. After a restart the client could then not reclaim, and
   ///   others could reclaim conflicting state.
   public func hold(
-    _ client: ReclaimKey, excludes: ReclaimRecord.Exclusion, isPrivileged: Bool
+    _ client: ReclaimKey, excludes: ReclaimRecord.Exclusion, isPrivileged: Bool,
+    isPeer: Bool = false
   ) -> Bool {
-    makeStored(ledger.withLock { $0.hold(client, excludes: excludes, isPrivileged: isPrivileged) })
+    makeStored(
+      ledger.withLock {
+        $0.hold(client, excludes: excludes, isPrivileged: isPrivileged, isPeer: isPeer)
+      })
   }
 
   /// Like `hold`, but does not wait for storage.
   /// - Returns: false if the record is not stored yet. Call `hold` then.
   public func isHeld(
-    _ client: ReclaimKey, excludes: ReclaimRecord.Exclusion, isPrivileged: Bool
+    _ client: ReclaimKey, excludes: ReclaimRecord.Exclusion, isPrivileged: Bool,
+    isPeer: Bool = false
   ) -> Bool {
     ledger.withLock { ledger in
-      let change = ledger.hold(client, excludes: excludes, isPrivileged: isPrivileged)
+      let change = ledger.hold(
+        client, excludes: excludes, isPrivileged: isPrivileged, isPeer: isPeer)
       return ledger.isStored(change)
     }
   }
@@ -169,8 +180,8 @@ public final class Recovery: Sendable {
   }
 
   /// See `ReclaimLedger.stopExcluding`.
-  public func stopExcluding(_ clients: [ReclaimKey]) {
-    ledger.withLock { $0.stopExcluding(clients) }
+  public func stopExcluding(_ clients: [ReclaimKey], onlyIdleOpens: Bool = false) {
+    ledger.withLock { $0.stopExcluding(clients, onlyIdleOpens: onlyIdleOpens) }
   }
 
   /// Ends the grace period if its time is up. Call it about once a second.

@@ -52,9 +52,12 @@ final class FileOpener: Sendable {
     }
     // Permissions are checked. The descriptor's identity matters only for writes and on remote file
     // systems.
-    if file.mount.isLocal, !access.contains(.write) {
+    if file.mount.isLocal,
+      !access.contains(.write) || access.contains(.later) && mayOpenLater(status)
+    {
       return try openShared(object, file, writer: identity, extending: other)
     }
+    let access = access.subtracting(.later)
     let descriptor: Descriptor
     do {
       descriptor = try reopen(file.descriptor, access: access, as: identity)
@@ -64,6 +67,28 @@ final class FileOpener: Sendable {
     }
     return PosixFile(
       descriptor, object, file, access: access, writer: identity, extending: other, opener: self)
+  }
+
+  /// Whether opening a local file for writing can wait until it is written. Any writable descriptor
+  /// counts as a local writer, and so keeps the file from peers.
+  func mayOpenLater(_ status: FileStatus) -> Bool {
+    // Without privileges, a later chmod would lock the server out.
+    guard case .switching = host.callers else { return false }
+    // Only a writable descriptor keeps a program from being started, and so from refusing writes.
+    return status.mode & 0o111 == 0 && status.attributes & Permissions.inodeFlags == 0
+  }
+
+  /// See `FileWriting.prepareWriting`.
+  func prepareWriting(_ file: PosixFile) throws(Nfsstat4) -> PosixFile {
+    guard file.writing == nil else { return file }
+    do throws(Nfsstat4) {
+      return PosixFile(
+        try reopen(file.backing.descriptor, access: .write, as: nil), file.object, file.backing,
+        access: .write, writer: file.writer, extending: file, opener: self)
+    } catch {
+      // I/O operations may not return these errors (RFC 8881 §15.2).
+      throw [.NFS4ERR_PERM, .NFS4ERR_SHARE_DENIED].contains(error) ? .NFS4ERR_ACCESS : error
+    }
   }
 
   /// A file that was just created through `made`, which is open for reading and writing.

@@ -47,6 +47,15 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     return access.isSubset(of: file.access) ? file : opened
   }
 
+  func canWriteLater(_ object: PosixObject) -> Bool {
+    guard case .file(let file) = object.backing, file.mount.isLocal else { return true }
+    return (try? host.status(of: file.descriptor)).map(opener.mayOpenLater) == true
+  }
+
+  func prepareWriting(_ file: PosixFile) throws(Nfsstat4) -> PosixFile {
+    try opener.prepareWriting(file)
+  }
+
   func write(
     _ file: PosixFile, at offset: UInt64, _ data: UnsafeRawBufferPointer, stability: StableHow4
   ) throws(Nfsstat4) -> (count: Int, committed: StableHow4) {

@@ -24,7 +24,7 @@ struct Permissions: Hashable, Sendable {
     ].map { Array($0.utf8) })
   private static let covered = Set(["system.nfs4_dacl", "system.nfs4_sacl"].map { Array($0.utf8) })
   /// STATX_ATTR_IMMUTABLE and STATX_ATTR_APPEND.
-  private static let inodeFlags: UInt64 = 0x10 | 0x20
+  static let inodeFlags: UInt64 = 0x10 | 0x20
 
   private var numbers: [UInt64]
   private var attributes: [[UInt8]] = []

@@ -24,6 +24,14 @@ public protocol FileWriting<Object, OpenFile>: FileSystemTypes {
     _ file: OpenFile, adding access: FileAccess, for caller: Caller
   ) throws(Nfsstat4) -> OpenFile
 
+  /// Whether an open with `FileAccess.later` would keep `isBeingWritten` false.
+  func canWriteLater(_ object: Object) -> Bool
+
+  /// Returns a file that was opened with `FileAccess.later`, ready for writing. No permission is
+  /// checked again. `file` is unchanged; the result can replace it.
+  /// - Throws: NFS4ERR_DELAY, or an error that a write would have now.
+  func prepareWriting(_ file: OpenFile) throws(Nfsstat4) -> OpenFile
+
   /// SETATTR (RFC 8881 §18.30).
   ///
   /// Errors that can be detected in advance fail the call before anything is set: a read-only
@@ -73,6 +81,13 @@ public protocol FileWriting<Object, OpenFile>: FileSystemTypes {
 }
 
 extension FileWriting {
+  /// The default suits a file system that does not detect writers.
+  public func canWriteLater(_ object: Object) -> Bool { true }
+
+  /// The default suits a file system that ignores `FileAccess.later`.
+  /// - Throws: nothing.
+  public func prepareWriting(_ file: OpenFile) throws(Nfsstat4) -> OpenFile { file }
+
   /// The default suits a file system whose writes are always stable.
   public func isUncommitted(_ file: OpenFile) -> Bool { false }
 }

@@ -116,6 +116,9 @@ public struct FileAccess: OptionSet, Hashable, Sendable {
 
   public static let read = FileAccess(rawValue: 1)
   public static let write = FileAccess(rawValue: 2)
+  /// With `write`: `FileWriting.prepareWriting` will precede the first write, if there is any. The
+  /// permission is checked now. This is not a value of the protocol.
+  public static let later = FileAccess(rawValue: 4)
 
   public init(rawValue: UInt32) { self.rawValue = rawValue }
 }

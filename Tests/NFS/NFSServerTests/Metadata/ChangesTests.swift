@@ -33,7 +33,7 @@ import Testing
     let (writer, file, root) = (writer, file, MemoryTree.rootObject)
     return [
       ("OPEN for writing", { try writer.open(file, access: 2) }),
-      ("OPEN for both", { try writer.open(file, access: 3) }),
+      ("OPEN that denies", { try writer.open(file, access: 3, deny: 2) }),
       ("truncating OPEN", { try writer.create("file", .unchecked(sizeAttribute(0)), access: 1) }),
       ("WRITE", { try writer.write(file) }),
       ("size", { try writer.setattr(file, .size(3)) }),

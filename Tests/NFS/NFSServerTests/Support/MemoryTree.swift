@@ -312,7 +312,11 @@ final class MemoryTree: VirtualFileSystem, NamespaceMutation, SpaceManagement, S
     guard may(access, node, caller) || ownerOverride && owns(node, caller) else {
       throw .NFS4ERR_ACCESS
     }
-    return OpenFile(id: object.id, access: access)
+    return OpenFile(id: object.id, access: access.contains(.later) ? .read : access)
+  }
+
+  func prepareWriting(_ file: OpenFile) throws(Nfsstat4) -> OpenFile {
+    OpenFile(id: file.id, access: file.access.union(.write))
   }
 
   func upgrade(

@@ -55,7 +55,7 @@ final class DirectoryOrigin {
       var described: Set = [isComplete ? directory : DirectoryLog.permissions(of: directory)]
       var object = server.tree.scan(directory) { entry in
         let isStable = !server.operations.withState {
-          $0.index.files.isClosedToReaders(entry.handle)
+          $0.index.files.isClosedToPeers(entry.handle)
         }
         if isStable { described.insert(entry.id) }
         return isStable
