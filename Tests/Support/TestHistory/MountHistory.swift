@@ -29,7 +29,7 @@ public struct MountHistory {
     case execute(String)
     /// Opens a file, reads up to `byteCount` bytes and closes it.
     case head(String, byteCount: Int)
-    /// The writer opens files for writing, and takes write locks.
+    /// The writer opens files for reading and writing, and takes write locks.
     case open(String)
     case read, fstat, close
     /// Reads the open file with the credential of a user who need not have opened it.
@@ -212,6 +212,11 @@ public struct MountHistory {
       [unnoticed, reader(.execute(name)), open, read], [open, lock, either],
       [open, lock, write, writer(.close), either], [write, open, lock, either],
       [open, writer(.change(.write(name, byteCount: size())), .change(.remove(name))), lock],
+      // The peers serve the file while the writer has it open, until it is written.
+      [
+        writer(.open(name)), open, reader(.read),
+        writer(.change(.write(name, byteCount: size())), .close),
+      ],
       // The writer gets its lock only when both nodes have released theirs.
       [
         open, lock, neighbour(.open(name), .toggleLock), write, lock, writer(.toggleLock),

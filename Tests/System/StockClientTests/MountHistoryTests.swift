@@ -220,7 +220,7 @@ private struct Agent: HistoryClient {
       if verb == 'head':
         with open(path, 'rb') as file: return digest(file.read(min(int(count), 1 << 22)))
       if verb == 'open':
-        fd = os.open(path, os.O_WRONLY if writes else os.O_RDONLY)
+        fd = os.open(path, os.O_RDWR if writes else os.O_RDONLY)
         s = os.fstat(fd)
         files[key] = fd, is_local and rights(fd)
         return describe(s)

@@ -229,7 +229,7 @@ final class RawMount: HistoryClient {
 
   private func opening(_ claim: OpenClaim4) -> OPEN4args {
     var arguments = client.opening(
-      "", access: isWriter ? OPEN4.SHARE_ACCESS_WRITE : OPEN4.SHARE_ACCESS_READ)
+      "", access: isWriter ? OPEN4.SHARE_ACCESS_BOTH : OPEN4.SHARE_ACCESS_READ)
     (arguments.claim, arguments.owner.owner) = (claim, [UInt8(user)])
     return arguments
   }

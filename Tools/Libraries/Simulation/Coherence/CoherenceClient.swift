@@ -36,6 +36,8 @@ final class CoherenceClient: CoherenceParty {
   /// when they are recalled or lost, because a READ can reach a peer at any later time.
   private var signedLayouts: [UInt64: [(layout: Layout, peer: Int)]] = [:]
   private var mustReclaim: [UInt64: Bool] = [:]
+  /// The file that is open for writing.
+  private var writable: UInt64?
   private(set) var failure: String?
   private(set) var doneCount = 0
   /// Whether the client has stopped starting new operations.
@@ -62,6 +64,7 @@ final class CoherenceClient: CoherenceParty {
   func start() {
     (opens, delegations, layouts, mustReclaim) = ([:], [:], [:], [:])
     signedLayouts = [:]
+    writable = nil
     session.restart()
     scheduleNext()
     scheduleRenewal()
@@ -88,7 +91,7 @@ final class CoherenceClient: CoherenceParty {
     }
     switch Int.random(in: 0..<10, using: &world.random) {
     case 0, 1: write(file, done)
-    case 2: truncate(file, done)
+    case 2: setAttributes(of: file, done)
     case 3: read(file, blockCount: 20, done)
     default: read(file, blockCount: Int.random(in: 1...3, using: &world.random), done)
     }
@@ -112,13 +115,15 @@ final class CoherenceClient: CoherenceParty {
     }
     mustReclaim[file] = nil
     let object = CoherenceTree.Object(id: file)
+    let access: UInt32 = file == writable ? 3 : 1
     session.call(
       { builder in
         builder.append(PUTFH.self, PUTFH4args(object: object.handle))
         builder.append(
           OPEN.self,
           Self.opening(
-            1, .previous(isDelegated ? .OPEN_DELEGATE_READ : .OPEN_DELEGATE_NONE)))
+            access,
+            .previous(isDelegated && access == 1 ? .OPEN_DELEGATE_READ : .OPEN_DELEGATE_NONE)))
       },
       { [weak self] results in
         guard let self, var results else { return }
@@ -410,11 +415,17 @@ final class CoherenceClient: CoherenceParty {
 
   // MARK: Writing
 
+  /// Opens a file for reading and writing. It often reads for a while before its first write.
   private func write(_ file: CoherenceTree.Object, _ completion: @escaping () -> Void) {
     open(file, writing: true) { [weak self] stateid in
       guard let self, let stateid else { return completion() }
-      self.writeBlocks(file, stateid, left: self.world.chance(1, in: 2) ? 1 : 2) { [weak self] in
-        self?.close(file, completion)
+      self.writable = file.id
+      self.readBlocks(file, stateid, left: self.world.pick([0, 1, 6]) ?? 0) { [weak self] in
+        guard let self else { return }
+        self.writeBlocks(file, stateid, left: self.world.chance(1, in: 2) ? 1 : 2) { [weak self] in
+          self?.writable = nil
+          self?.close(file, completion)
+        }
       }
     }
   }
@@ -424,6 +435,7 @@ final class CoherenceClient: CoherenceParty {
     _ completion: @escaping () -> Void
   ) {
     guard left > 0 else { return completion() }
+    let stateid = opens[file.id] ?? stateid
     // The client keeps its own delegation but drops its cached blocks.
     delegations[file.id]?.blocks = [:]
     let offset = UInt64.random(in: 0..<3, using: &world.random) * UInt64(CoherenceTree.blockBytes)
@@ -437,20 +449,24 @@ final class CoherenceClient: CoherenceParty {
             data: ByteBuffer(integer: UInt64(0))))
       },
       { [weak self] results in
-        guard results?.status != .NFS4ERR_DELAY else {
-          self?.writeBlocks(file, stateid, left: left, completion)
-          return
+        guard let self else { return }
+        guard results?.status == .NFS4ERR_DELAY || results?.status == .NFS4ERR_GRACE else {
+          return self.writeBlocks(file, stateid, left: left - 1, completion)
         }
-        self?.writeBlocks(file, stateid, left: left - 1, completion)
+        self.world.post(after: self.world.duration(5...400), on: self.host) { [weak self] in
+          self?.writeBlocks(file, stateid, left: left, completion)
+        }
       })
   }
 
-  private func truncate(_ file: CoherenceTree.Object, _ completion: @escaping () -> Void) {
+  /// Changes the size of a file, or only its mode.
+  private func setAttributes(of file: CoherenceTree.Object, _ completion: @escaping () -> Void) {
     delegations[file.id]?.blocks = [:]
     var attributes = FileAttributes()
     attributes.size =
       UInt64.random(in: 0..<4, using: &world.random)
       * UInt64(CoherenceTree.blockBytes)
+    if world.chance(1, in: 3) { (attributes.size, attributes.mode) = (nil, 0o644) }
     let wanted = Fattr4(attributes)
     session.call(
       { builder in
@@ -462,7 +478,7 @@ final class CoherenceClient: CoherenceParty {
         guard let self, let status = results?.status else { return completion() }
         guard status == .NFS4ERR_DELAY || status == .NFS4ERR_GRACE else { return completion() }
         self.world.post(after: self.world.duration(50...800), on: self.host) { [weak self] in
-          self?.truncate(file, completion)
+          self?.setAttributes(of: file, completion)
         }
       })
   }

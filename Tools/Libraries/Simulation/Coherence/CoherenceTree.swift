@@ -160,6 +160,11 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
     OpenFile(id: file.id, access: file.access.union(access))
   }
 
+  func prepareWriting(_ file: OpenFile) throws(Nfsstat4) -> OpenFile {
+    world.interleave()
+    return OpenFile(id: file.id, access: file.access.subtracting(.later))
+  }
+
   func openUnchecked(_ object: Object) throws(Nfsstat4) -> OpenFile { OpenFile(id: object.id) }
 
   func keepAlive(_ object: Object) -> OpenFile { OpenFile(id: object.id) }
@@ -218,6 +223,8 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
     world.interleave()
     if let size = attributes.size {
       truncate(object.id, to: Int(size) / Self.blockBytes, isLocal: false)
+    } else {
+      touch(object.id)
     }
     world.interleave()
     return SetAttributesResult(status: .NFS4_OK, set: Fattr4(attributes).attrmask)
@@ -227,7 +234,7 @@ final class CoherenceTree: VirtualFileSystem, FileWriting, ExportPolicy {
   func isOwner(_ caller: Caller, of object: Object) throws(Nfsstat4) -> Bool { true }
 
   func supportedAttributes(of object: Object) throws(Nfsstat4) -> Bitmap4 {
-    Bitmap4(attributes: [FATTR4.TYPE, FATTR4.CHANGE, FATTR4.SIZE])
+    Bitmap4(attributes: [FATTR4.TYPE, FATTR4.CHANGE, FATTR4.SIZE, FATTR4.MODE])
   }
 
   func attributes(of object: Object, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes {

@@ -11,6 +11,8 @@ public enum DirectoryFlaw: CaseIterable, Sendable {
   case slowClock
   /// The MDS does not wait for the lease holders of its previous run.
   case forgetsLeaseHolders
+  /// The MDS lets a client write during the grace period under an open that was idle.
+  case forgetsIdleOpens
   /// The MDS sends an object although a change overlapped its build.
   case sendsSpoiledObjects
   /// The MDS lists a file in an incomplete object without describing it.
@@ -35,7 +37,7 @@ public struct DirectoryHistory {
   /// The events that are counted to confirm that the simulation covers the important cases.
   public enum Event: CaseIterable, Sendable {
     /// A change of this kind succeeded. `write` uses no open, and `rewrite` does.
-    case rename, link, remove, create, write, rewrite
+    case rename, link, remove, create, write, rewrite, setAttributes
     /// A client had to repeat a request.
     case delay
     /// A peer replied from a directory object.
@@ -90,6 +92,9 @@ public struct DirectoryHistory {
       world.start(serverHost)
       tree.servesMetadata.withLock { $0 = servesMetadata }
       if flaw == .forgetsLeaseHolders { disk.value.records = [:] }
+      for (key, record) in disk.value.records where flaw == .forgetsIdleOpens {
+        disk.value.records[key]?.excludes = min(record.excludes, .caching)
+      }
       let server = CoherenceServer(
         world, tree, disk, host: serverHost, leaseSeconds: CoherenceHistory.leaseSeconds)
       origin = DirectoryOrigin(server, oracle, flaw: flaw)

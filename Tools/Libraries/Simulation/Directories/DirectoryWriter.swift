@@ -80,7 +80,7 @@ final class DirectoryWriter: CoherenceParty {
     isChanging = true
     let ((directory, name), (other, newName)) = (pickName(), pickName())
     let object = CoherenceTree.Object(id: tree.listing(of: directory.id)[name] ?? 2)
-    switch Int.random(in: 0..<7, using: &world.random) {
+    switch Int.random(in: 0..<9, using: &world.random) {
     case 0, 1:
       change(.rename, of: directory) { builder in
         builder.append(SAVEFH.self, Void4())
@@ -98,6 +98,11 @@ final class DirectoryWriter: CoherenceParty {
       let arguments = CREATE4args(objtype: .lnk(newName), objname: name, createattrs: Fattr4())
       change(.create, of: directory) { $0.append(CREATE.self, arguments) }
     case 5: change(.write, of: object) { $0.append(WRITE.self, Self.writing(.anonymous)) }
+    case 6:
+      var attributes = FileAttributes()
+      attributes.mode = 0o644
+      let arguments = SETATTR4args(stateid: .anonymous, objAttributes: Fattr4(attributes))
+      change(.setAttributes, of: object) { $0.append(SETATTR.self, arguments) }
     default: rewrite(name, in: directory)
     }
   }
@@ -107,10 +112,12 @@ final class DirectoryWriter: CoherenceParty {
       stateid: stateid, offset: 0, stable: .FILE_SYNC4, data: ByteBuffer(integer: UInt64(0)))
   }
 
-  /// Opens or creates a file, writes it in place after a while, and closes it.
+  /// Opens or creates a file, writes it in place after a while, and closes it. If the open
+  /// also reads, it is idle until then.
   private func rewrite(_ name: [UInt8], in directory: CoherenceTree.Object) {
+    let access = world.chance(2, in: 3) ? OPEN4.SHARE_ACCESS_BOTH : OPEN4.SHARE_ACCESS_WRITE
     let arguments = OPEN4args(
-      seqid: 0, shareAccess: OPEN4.SHARE_ACCESS_WRITE, shareDeny: 0,
+      seqid: 0, shareAccess: access, shareDeny: 0,
       owner: StateOwner4(clientid: 0, owner: [1]), openhow: .create(.unchecked(Fattr4())),
       claim: .null(name))
     let open = { (builder: inout CompoundBuilder) in
