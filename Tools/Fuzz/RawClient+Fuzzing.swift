@@ -51,7 +51,7 @@ extension RawClient {
     // Also decode the input as replies, which a compromised member could send to a requester.
     _ = (try? FETCH1res(xdr: arguments), try? LOCATE1res(xdr: arguments))
     _ = try? STATUS1res(xdr: arguments)
-    _ = try? HANDOFF1res(xdr: arguments)
+    _ = (try? HANDOFF1res(xdr: arguments), try? BORROW1res(xdr: arguments))
     var call = connection.blockCall(.init(rawValue: procedure) ?? .FETCH, arguments)
     call.proc = procedure
     // A timeout is not a failure, because some procedures delay their reply by design. The client

@@ -9,6 +9,7 @@ import NFSv4
 import NIOCore
 import NIOPosix
 import Placement
+import PosixVFS
 import RPC
 import Support
 import Swarm
@@ -25,6 +26,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     var nextToken: ExchangeToken = 1
     /// For each member, the members that reported corrupt blocks from it.
     var reporters = BoundedCache<MemberID, Set<MemberID>>(capacity: 4096)
+    var lenders = Lenders()
   }
 
   /// Processes a peer's report from an address and returns the reply with the peer's jobs; nil if
@@ -49,6 +51,9 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   private let pool: NIOThreadPool
   private let threads: ExportThreads
   private let logger: Logger
+  /// The key that authenticates grants and loans. It is not saved, because they end with this
+  /// process.
+  let grantSecret = GrantSecret()
   let clock: @Sendable () -> Instant
   let ruleScanner: RuleScanner
   let redirects: Counter
@@ -57,6 +62,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   private let unchangedReports: Counter
   private let rulePolls: Counter
   private let permits: Counter
+  private let loans: Counter
 
   init(
     local: MemberID, locality: Locality, policy: Policy, export: BlockExport<Tree>,
@@ -89,6 +95,8 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       "reports_unchanged", "Empty status reports, which idle peers send instead of whole ones.")
     permits = metrics.counter(
       "permit_requests", "Requests from peers for permission to upload blocks to a member.")
+    loans = metrics.counter(
+      "blocks_lent", "Blocks that a peer was told to borrow from one that has the same bytes.")
     rulePolls = metrics.counter(
       "rule_polls", "Requests for the cache rules from peers that have not reported recently.")
   }
@@ -128,7 +136,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     case .WITHDRAWN: receivedWithdrawn(call)
     case .REPORT: reported(call)
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
-    case .NULL, .IDENTIFY, .HANDOFF: call.refuse()
+    case .NULL, .IDENTIFY, .HANDOFF, .BORROW: call.refuse()
     case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS, .RELAY, .ADMIT: call.refuse()
     }
   }
@@ -321,7 +329,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     let caller = Caller.server(for: call.connection.remoteHost)
     let promise = call.connection.eventLoop.makePromise(of: Void.self)
     do throws(BlockExport<Tree>.Failure) {
-      try access?.admit(request.file, member: call.member, caller: caller)
+      let audience = try access?.admit(request.file, member: call.member, caller: caller)
       let following = request.isDemand ? Int(request.indices.upperBound) - Int(index) - 1 : Int.max
       let block = call.needed(
         of: try export.read(
@@ -335,7 +343,8 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       promise.futureResult.whenComplete {
         self.sent(token, bytes: (try? $0.get()) == nil ? 0 : bytes)
       }
-      call.reply(FETCH1res.block(block), promise: promise)
+      let loan = audience.flatMap { lend(block, of: request.file, for: $0, to: call.member) }
+      call.reply(loan.map { FETCH1res.loan(block, $0) } ?? .block(block), promise: promise)
     } catch {
       if error == .refused {
         access?.auditRefusal(of: request.file, to: call.caller, mayBlock: true)
@@ -351,6 +360,33 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     }
   }
 
+  /// Records who fetches a block. If the block was only described and another peer probably has its
+  /// bytes, returns the permission to borrow them.
+  private func lend(
+    _ block: Block1, of file: ExchangedFile, for audience: Audience, to member: MemberID
+  ) -> Loan1? {
+    guard file.handle.first != ObjectName.Kind.directory.rawValue else { return nil }
+    let digests = block.manifest.pieces(of: block.index)
+    let found = state.withLock { state -> (lender: MemberID, positions: [Int])? in
+      let neighborhood = state.exchange.neighborhood
+      guard
+        let found = state.lenders.record(digests, of: file.version.file, for: audience, by: member),
+        block.bytes.readableBytes == 0, let lender = neighborhood.members[found.lender],
+        lender.isServing
+      else { return nil }
+      // A link between zones is usually slower than the MDS's, unless the MDS is behind one too.
+      let place = neighborhood.members[member]?.locality ?? Locality()
+      let limit = max(.sameZone, Distance(from: place, to: neighborhood.locality))
+      return Distance(from: place, to: lender.locality) <= limit ? found : nil
+    }
+    guard let (lender, positions) = found else { return nil }
+    loans.add(1)
+    let message = BORROW1args(digests: positions.map { digests[$0] }).message(for: member)
+    return Loan1(
+      lender: lender, positions: positions.map { UInt32($0) },
+      code: grantSecret.derived(for: lender).code(for: message))
+  }
+
   private func sent(_ token: ExchangeToken, bytes: Int) {
     let now = clock()
     apply(state.withLock { $0.exchange.sent(token, bytes: bytes, now: now) })
@@ -363,6 +399,7 @@ extension BlockOrigin {
       [
         TableSize("member_calls", state.calls.count),
         TableSize("corruption_reports", state.reporters.count),
+        TableSize("lenders", state.lenders.count),
       ]
     }
     let parts: [[TableSize]] = [

@@ -11,8 +11,6 @@ import Synchronization
 final class PeerDirectory: ClusterQueries {
   private let local: MemberID
   private let signingKey: [UInt8]
-  /// The key that authenticates grants. It is not saved, because grants end with this process.
-  private let grantSecret = GrantSecret()
   private let origin: BlockOrigin<PosixTree>
   private let connections: Connections
   private let authority: NodeAuthority
@@ -36,10 +34,10 @@ final class PeerDirectory: ClusterQueries {
   }
 
   func grantCode(for message: [UInt8], to member: MemberID) -> [UInt8]? {
-    grantSecret.derived(for: member).code(for: message)
+    origin.grantSecret.derived(for: member).code(for: message)
   }
 
-  func grantKey(of member: MemberID) -> [UInt8] { grantSecret.derived(for: member).bytes }
+  func grantKey(of member: MemberID) -> [UInt8] { origin.grantSecret.derived(for: member).bytes }
 
   var identity: ClusterIdentity {
     ClusterIdentity(member: local, gossipPort: gossip?.port ?? 0, signingKey: signingKey)

@@ -33,6 +33,7 @@ import XDR
 ///             HANDOFF1res   HANDOFF(HANDOFF1args) = 24;
 ///             nfsstat4      RELAY(RELAY1args) = 25;          /* MDS */
 ///             ADMIT1res     ADMIT(ADMIT1args) = 26;          /* MDS; after RELAY */
+///             BORROW1res    BORROW(BORROW1args) = 27;
 ///         } = 6;
 ///     } = 0x20503250;
 ///
@@ -75,6 +76,7 @@ public enum BlockProtocol {
     case HANDOFF = 24
     case RELAY = 25
     case ADMIT = 26
+    case BORROW = 27
 
     /// Whether the procedure never changes, so that a peer of any version can join, report and
     /// relay.

@@ -125,11 +125,13 @@ public struct Block1: XDRCodable, Hashable, Sendable {
 ///         FETCH1_BUSY = 3,       /* overloaded, cancelled, or the rank is too low */
 ///         FETCH1_GONE = 4,       /* from the MDS: the file was removed or has changed */
 ///         FETCH1_REFUSED = 5,    /* peers may not cache the file, or the block size is invalid */
-///         FETCH1_STALLED = 6     /* since version 5: the file system does not respond */
+///         FETCH1_STALLED = 6,    /* since version 5: the file system does not respond */
+///         FETCH1_LOAN = 7        /* from the MDS: a described block that a peer can lend */
 ///     };
 ///     union FETCH1res switch (fetch1_status status) {
 ///         case FETCH1_OK:        block1   block;
 ///         case FETCH1_ELSEWHERE: parent1  parent;
+///         case FETCH1_LOAN:      struct { block1 block; loan1 loan; };
 ///         default:               void;
 ///     };
 public enum FETCH1res: XDRCodable, Hashable, Sendable {
@@ -140,6 +142,7 @@ public enum FETCH1res: XDRCodable, Hashable, Sendable {
   case gone
   case refused
   case stalled
+  case loan(Block1, Loan1)
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     switch try decoder.uint32() {
@@ -151,6 +154,7 @@ public enum FETCH1res: XDRCodable, Hashable, Sendable {
     case 4: self = .gone
     case 5: self = .refused
     case 6: self = .stalled
+    case 7: self = .loan(try Block1(from: &decoder), try Loan1(from: &decoder))
     case let value: throw .badEnumeration(type: "fetch1_status", value: value)
     }
   }
@@ -169,6 +173,10 @@ public enum FETCH1res: XDRCodable, Hashable, Sendable {
     case .gone: encoder.uint32(4)
     case .refused: encoder.uint32(5)
     case .stalled: encoder.uint32(6)
+    case .loan(let block, let loan):
+      encoder.uint32(7)
+      block.encode(to: &encoder)
+      loan.encode(to: &encoder)
     }
   }
 }

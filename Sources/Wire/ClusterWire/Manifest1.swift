@@ -70,6 +70,11 @@ public struct Manifest1: XDRCodable, Hashable, Sendable {
     encoder.fixedOpaque(signature)
   }
 
+  /// Returns the digests under which a cache keeps a block: those of its parts, or else its own.
+  public func pieces(of index: UInt32) -> [[UInt8]] {
+    parts.isEmpty ? [digest(of: index) ?? []] : parts.map(\.digest)
+  }
+
   /// Returns the digest of the block at `index` in the file; nil if the manifest does not cover it.
   public func digest(of index: UInt32) -> [UInt8]? {
     let position = Int(index) - Int(first)

@@ -231,6 +231,7 @@ extension ProcessTests {
           (.STATUS, ByteBuffer()),
           (.TRUST, TRUST1args().xdr),
           (.HANDOFF, HANDOFF1args(file: file, indices: [2, 3]).xdr),
+          (.BORROW, BORROW1args(digests: [Array(0..<32)], code: Array(0..<16)).xdr),
           (.RENEW, JOIN1args(request: try NodeKey().signingRequest()).xdr),
           (.SYNC, SYNC1(message: ByteBuffer(repeating: 1, count: 40)).xdr),
           (.REPORT_CORRUPT, REPORT_CORRUPT1args(member: 5).xdr),

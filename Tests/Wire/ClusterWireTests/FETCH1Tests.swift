@@ -60,7 +60,7 @@ extension Fixture {
           bytes: ByteBuffer(bytes: [1, 2, 3, 4, 5]))),
       Array(words.joined()),
       [
-        Corruption(0, 7, .badEnumeration(type: "fetch1_status", value: 7)),
+        Corruption(0, 8, .badEnumeration(type: "fetch1_status", value: 8)),
         Corruption(3, 0x0010_0001, .tooLong(claimed: 0x0010_0001, limit: 1_048_576)),
         Corruption(5, 9, .tooLong(claimed: 9, limit: 8)),
         Corruption(22, 513, .tooLong(claimed: 513, limit: 512)),

@@ -22,7 +22,7 @@ import XDR
     WITHDRAWN1res.self, CB_PROXY_REVOKE4args.self, PROXY_OPEN4args.self, PROXY_OPEN4resok.self,
     PROXY_REOPEN4args.self, PROXY_REOPEN4resok.self, RelayStatement1.self, PROXY_SYNC4args.self,
     PROXY_SYNC4resok.self, REGISTER_DS4args.self,
-    REGISTER_DS4resok.self, UNREGISTER_DS4args.self,
+    REGISTER_DS4resok.self, UNREGISTER_DS4args.self, Loan1.self, BORROW1args.self, BORROW1res.self,
   ]
   private let file = URL(filePath: #filePath).deletingLastPathComponent().appending(
     path: "Samples.txt")

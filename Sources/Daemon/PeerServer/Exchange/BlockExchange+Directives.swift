@@ -110,10 +110,19 @@ extension BlockExchange {
         counters.fetchErrors.wrappingAdd(1, ordering: .relaxed)
         return .corrupt
       }
-      count(fetched.received, of: block, from: source)
-      requester.arrived(block, of: file)
+      count(fetched.received.bytes, from: source)
+      counters.fetchedBlockBytes.wrappingAdd(fetched.received.uncompressedBytes, ordering: .relaxed)
+      counters.reusedBytes.wrappingAdd(
+        max(0, block.uncompressedBytes - fetched.received.uncompressedBytes), ordering: .relaxed)
+      var (sender, byteCount) = (source, fetched.received.bytes)
+      if let (lender, borrowedBytes) = fetched.borrowed {
+        count(borrowedBytes, from: .peer(lender))
+        if borrowedBytes > byteCount { sender = .peer(lender) }
+        byteCount += borrowedBytes
+      }
+      requester.arrived(block, of: file, isBorrowed: fetched.borrowed != nil)
       if source == .origin { findHome(for: key, of: file) }
-      keep(block, plain, key, of: file, from: source, byteCount: fetched.received.bytes)
+      keep(block, plain, key, of: file, from: sender, byteCount: byteCount)
       handOff(afterStoring: block.recordBytes)
       return .arrived(bytes: fetched.received.bytes)
     case .elsewhere(let member, let rank): return .refused(.elsewhere(member, Rank(rank)))
@@ -121,15 +130,11 @@ extension BlockExchange {
     case .missing, .refused: return .refused(.missing)
     case .busy: return .refused(.busy)
     case .stalled: return .refused(.stalled)
-    case nil: return .failed
+    case .loan, nil: return .failed
     }
   }
 
-  private func count(
-    _ received: (bytes: Int, uncompressedBytes: Int), of block: StoredBlock,
-    from sender: FetchSource
-  ) {
-    let byteCount = received.bytes
+  private func count(_ byteCount: Int, from sender: FetchSource) {
     switch sender {
     case .peer(let member):
       let (isFar, locality) = state.withLock { state in
@@ -142,9 +147,6 @@ extension BlockExchange {
       if isFar { counters.farBytes.wrappingAdd(byteCount, ordering: .relaxed) }
     case .origin: counters.fetchedBytes.wrappingAdd(byteCount, ordering: .relaxed)
     }
-    counters.fetchedBlockBytes.wrappingAdd(received.uncompressedBytes, ordering: .relaxed)
-    counters.reusedBytes.wrappingAdd(
-      max(0, block.uncompressedBytes - received.uncompressedBytes), ordering: .relaxed)
   }
 
   /// Offers a verified block to the disk cache. Returns whether the writer must be scheduled.

@@ -19,6 +19,11 @@ extension BlockExchange: MemberCallHandler {
     case .STATUS: statusAsked(call)
     case .SYNC: syncAsked(call)
     case .HANDOFF: handoffRequested(call)
+    case .BORROW:
+      // Loans bypass the upload scheduler, which enforces the limit on egress.
+      requester.loans.lend(call, isWilling: fileSettings.uploads.bytesPerSecond == nil) {
+        [counters] in counters.sentBytes.wrappingAdd($0, ordering: .relaxed)
+      }
     case .PERMIT, .WITHDRAWN, .RELAY, .ADMIT: call.refuse()
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
     case .NULL, .IDENTIFY, .REPORT_CORRUPT, .REPORT, .KEEP: call.refuse()

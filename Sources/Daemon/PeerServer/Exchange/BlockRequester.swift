@@ -12,11 +12,10 @@ import Synchronization
 /// Sends FETCH calls, and avoids transferring bytes that the cache has under another name.
 ///
 ///     FETCH the manifests ─▶ the cache has each digest ─────────────────────▶ block
-///                            it lacks some ─▶ FETCH the block, or its other parts ─┘
+///                            it lacks some ─▶ BORROW, if offered ─▶ FETCH the rest ─┘
 ///
-/// The caller verifies the result like any other block. Data is never requested by its digest, and
-/// only digests that the MDS has signed for the file are looked up. A digest therefore gives no
-/// access, and a member cannot find out what else this peer has.
+/// The caller verifies the result like any other block. Only digests that the MDS has signed for
+/// the file are looked up, so a member cannot find out what else this peer has.
 final class BlockRequester: Sendable {
   /// The result of a FETCH for one block.
   struct Fetched: Sendable {
@@ -24,6 +23,8 @@ final class BlockRequester: Sendable {
     var reply: FETCH1res?
     /// The stored and uncompressed sizes of the data that crossed the network.
     var received = (bytes: 0, uncompressedBytes: 0)
+    /// The stored size of the data that a third member has lent.
+    var borrowed: (lender: MemberID, bytes: Int)?
     /// Whether the block was put together here, instead of arriving as it is.
     private(set) var isAssembled = false
 
@@ -48,6 +49,7 @@ final class BlockRequester: Sendable {
   /// about a quarter of what one thread can decrypt and verify.
   private static let stripeRate = 100e6
 
+  let loans: BlockLoans
   private let links: BlockLinks
   private let store: BlockStore
   private let threads: NIOThreadPool
@@ -58,6 +60,7 @@ final class BlockRequester: Sendable {
 
   init(links: BlockLinks, store: BlockStore, threads: NIOThreadPool) {
     (self.links, self.store, self.threads) = (links, store, threads)
+    loans = BlockLoans(links: links, store: store, threads: threads)
     stripeLimit = links.stripeCount
   }
 
@@ -78,16 +81,32 @@ final class BlockRequester: Sendable {
     let isDescribeOnly = isWorthDescribing(request.file)
     arguments.isDescribeOnly = isDescribeOnly
     ask(member, arguments, stripe: stripe) { [self] index, reply in
-      guard isDescribeOnly, case .block(let block) = reply, block.bytes.readableBytes == 0 else {
-        return completion(index, Fetched(reply))
+      let manifest: Manifest1
+      var loan: Loan1?
+      switch reply {
+      case .block(let block) where isDescribeOnly && block.bytes.readableBytes == 0:
+        manifest = block.manifest
+      case .loan(let block, let offered) where member == BlockLinks.originLink:
+        manifest = block.manifest
+        loan = offered
+      default: return completion(index, Fetched(reply))
       }
       // The MDS has chosen to send this block, so it must not redirect the request now.
       let rest = FETCH1args(
         file: request.file.wire, index: index, isDemand: request.isDemand,
         rank: member == BlockLinks.originLink ? 0 : request.rank.rawValue)
-      let manifest = block.manifest
-      let digests =
-        manifest.parts.isEmpty ? [manifest.digest(of: index) ?? []] : manifest.parts.map(\.digest)
+      let digests = manifest.pieces(of: index)
+      if let loan, !digests.allSatisfy(store.contains(digest:)) {
+        return loans.borrow(loan, of: digests) { [self] lent in
+          let held = digests.indices.map { lent[$0] ?? store.read(digest: digests[$0]) }
+          let byteCount = lent.values.reduce(0) { $0 + $1.bytes.readableBytes }
+          complete(manifest, from: held, asking: member, for: rest) { index, result in
+            var fetched = result
+            if byteCount > 0 { fetched.borrowed = (loan.lender, byteCount) }
+            completion(index, fetched)
+          }
+        }
+      }
       guard digests.contains(where: store.contains(digest:)) else {
         return ask(member, rest, stripe: stripe) { completion($0, Fetched($1)) }
       }
@@ -101,15 +120,23 @@ final class BlockRequester: Sendable {
   }
 
   /// Records a verified block before it is stored.
-  func arrived(_ block: StoredBlock, of file: ExchangedFile) {
+  func arrived(_ block: StoredBlock, of file: ExchangedFile, isBorrowed: Bool) {
     guard file.size > Self.newBlockLimit * file.blockBytes else { return }
-    let isNew = !store.contains(digest: block.digest)
+    let isNew = !isBorrowed && !store.contains(digest: block.digest)
     newBlocks.withLock { $0[file.version] = isNew ? ($0[file.version] ?? 0) + 1 : 0 }
   }
 
-  func expire(now: Instant) { newBlocks.withLock { $0.expire(now: now) } }
+  func expire(now: Instant) {
+    newBlocks.withLock { $0.expire(now: now) }
+    loans.expire(now: now)
+  }
 
-  var tableSizes: [TableSize] { [TableSize("fetched_files", newBlocks.withLock { $0.count })] }
+  var tableSizes: [TableSize] {
+    [
+      TableSize("fetched_files", newBlocks.withLock { $0.count }),
+      TableSize("failed_lenders", loans.failedCount),
+    ]
+  }
 
   private func isWorthDescribing(_ file: ExchangedFile) -> Bool {
     file.size > Self.smallBytes && file.handle.first != ObjectName.Kind.directory.rawValue

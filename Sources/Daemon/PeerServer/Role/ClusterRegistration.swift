@@ -1,5 +1,6 @@
 import AdminAPI
 import ClusterNode
+import ClusterRPC
 import Glibc
 import GossipCipher
 import Membership
@@ -69,6 +70,7 @@ struct ClusterRegistration: Sendable {
   /// peer's locality.
   func registered(_ reply: REGISTER_DS4resok, on connection: RPCConnection) async {
     exchange.setSigningKey(reply.signingKey)
+    exchange.requester.loans.setSecret(reply.grantKey.isEmpty ? nil : GrantSecret(reply.grantKey))
     let text = { (bytes: [UInt8]) in
       bytes.isEmpty ? nil : String(decoding: bytes, as: UTF8.self)
     }

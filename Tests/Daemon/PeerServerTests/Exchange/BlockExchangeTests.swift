@@ -48,6 +48,34 @@ import Testing
     }
   }
 
+  @Test("a peer lends data only to the member and for the digests that the MDS has signed")
+  func loans() async throws {
+    try await RunningExchange.with(Self.script()) { running in
+      let (exchange, secret) = (running.exchange, GrantSecret())
+      exchange.requester.loans.setSecret(secret)
+      var digests: [[UInt8]] = []
+      for index: UInt32 in [0, 1] {
+        digests.append(BlockSigner.digest(of: try await running.fetch(index).bytes))
+      }
+      await running.eventually { digests.allSatisfy(exchange.store.contains(digest:)) }
+      let code = secret.code(for: BORROW1args(digests: [digests[0]]).message(for: 2))
+      for (id, digest, count) in [(2, digests[0], 1), (2, digests[1], 0), (3, digests[0], 0)] {
+        let links = BlockLinks(
+          local: MemberID(UInt64(id)),
+          security: TestPKI.shared.credentials(id: MemberID(UInt64(id))),
+          group: running.group, logger: quiet)
+        links.setAddress(1, ("127.0.0.1", running.port))
+        let reply = try await withCheckedContinuation { done in
+          links.call(1, .BORROW, BORROW1args(digests: [digest], code: code), timeout: .seconds(30))
+          {
+            done.resume(returning: $0)
+          }
+        }.get()
+        #expect(try BORROW1res(xdr: reply).pieces.count { $0.uncompressedBytes > 0 } == count)
+      }
+    }
+  }
+
   @Test("a valid block from a member is accepted without a fetch from the MDS")
   func rightBlock() async throws {
     let script = Self.script()

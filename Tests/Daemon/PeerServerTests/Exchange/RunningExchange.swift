@@ -26,7 +26,7 @@ struct RunningExchange {
   let threads: NIOThreadPool
   /// The port on which it accepts calls from other members.
   let port: Int
-  private let group: MultiThreadedEventLoopGroup
+  let group: MultiThreadedEventLoopGroup
 
   static func with(
     _ script: ScriptedMetadataServer.Script, _ body: (RunningExchange) async throws -> Void
