@@ -17,6 +17,29 @@ public struct SharingDocument: Codable, Hashable, Sendable {
     }
   }
 
+  /// A file or a directory tree that has caused a large part of those calls or reads.
+  public struct Path: Codable, Hashable, Sendable {
+    /// The path as clients see it.
+    public var path: String
+    /// A stable identifier, such as `lock`.
+    public var reason: String
+    /// The number of COMPOUNDs that reached the MDS.
+    public var calls: Int
+    /// The bytes that clients read from the MDS.
+    public var bytes: Int
+    /// The action that changes it, or else an explanation.
+    public var advice: String
+
+    /// Creates an entry.
+    public init(path: String, reason: String, calls: Int, bytes: Int, advice: String) {
+      self.path = path
+      self.reason = reason
+      self.calls = calls
+      self.bytes = bytes
+      self.advice = advice
+    }
+  }
+
   /// The export's ID, as in metrics.
   public var id: UInt32
   /// The path that clients mount.
@@ -29,6 +52,8 @@ public struct SharingDocument: Codable, Hashable, Sendable {
   public var changes = 0.0
   /// The reasons for all other calls and reads at the MDS, largest share first.
   public var reasons: [Reason] = []
+  /// The paths that have caused the most of them in the last few minutes, largest first.
+  public var paths: [Path]?
 
   /// Creates the entry of an idle export.
   public init(id: UInt32, path: String) { (self.id, self.path) = (id, path) }

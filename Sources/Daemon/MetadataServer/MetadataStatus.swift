@@ -112,7 +112,7 @@ struct MetadataStatus: AdminSource {
       ])
     let versions = versions()
     (document.protocolVersion, document.peerVersions) = (versions.protocol, versions.peers)
-    document.sharing = service.runner.sharing.summary.map(\.document)
+    document.sharing = service.runner.sharing.documents
     return document
   }
 

@@ -55,6 +55,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var writtenBytes = 0
   /// Whether the COMPOUND has tried to change something.
   var isChange = false
+  /// The COMPOUND's last operation on an open, a delegation or a lock.
+  var stateOperation: NfsOpnum4?
 
   /// Whether the current filehandle is in a file system that the client must use at a peer.
   var isAbsent: Bool { referral?.peers.isEmpty == false }

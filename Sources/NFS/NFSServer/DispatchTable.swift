@@ -29,6 +29,11 @@ extension MetadataOperations {
     _ encoder: inout XDREncoder
   ) throws(OperationFailure) {
     if opnum.isChange { context.isChange = true }
+    switch opnum {
+    case .OP_OPEN, .OP_OPEN_DOWNGRADE, .OP_CLOSE, .OP_DELEGRETURN, .OP_LOCK, .OP_LOCKU, .OP_LOCKT:
+      context.stateOperation = opnum
+    default: break
+    }
     context.position = run.resultCount
     if context.ticket.isInherited, try replay(opnum, &run, &context, &encoder) { return }
     switch opnum {

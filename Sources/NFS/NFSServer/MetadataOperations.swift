@@ -146,6 +146,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     public var object: FileSystem.Object? { context.current }
     /// Whether the COMPOUND has tried to change something.
     public var isChange: Bool { context.isChange }
+    /// The COMPOUND's last operation on an open, a delegation or a lock.
+    public var stateOperation: NfsOpnum4? { context.stateOperation }
     /// Set if the COMPOUND of a relayed client has been granted a lock.
     public var lockPoint: RelayStatement1.LockPoint? { context.lockPoint }
     /// Whether `advance` is waiting for a new file to settle, or for another change of the same

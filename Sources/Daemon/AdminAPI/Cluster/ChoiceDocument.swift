@@ -46,6 +46,8 @@ public struct ChoiceDocument: Codable, Hashable, Sendable {
   public var user: String?
   /// For an export with a Kerberos flavor, sentences about the set-up and its faults.
   public var kerberos: [String]?
+  /// The paths at or below `path` for which the MDS has recently had the most work.
+  public var unshared: [SharingDocument.Path]?
   /// The candidates, best first and ineligible ones last.
   public var candidates: [Candidate]
 

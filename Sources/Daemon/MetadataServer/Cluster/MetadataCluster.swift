@@ -84,7 +84,7 @@ final class MetadataCluster: ClusterSource {
       state.policies.forgetPeers { reports.name(of: $0, now: now) == nil }
     }
     service.setProtocolVersion(state.withLock { $0.reports.protocolVersion })
-    service.runner.sharing.table.withLock { $0.tick(now: now) }
+    service.runner.sharing.tick(now: now)
     tickTuning(now)
     documents.tick(self)
   }
@@ -231,6 +231,7 @@ final class MetadataCluster: ClusterSource {
       document.kerberos = try KerberosExplainer(self.service, client: address).notes(on: document) {
         self.state.withLock { $0.reports.entries.values.map(\.report) }
       }
+      document.unshared = self.service.runner.sharing.paths.withLock { $0 }.largest(below: path)
       if let ids { document.user = try self.rights(of: ids, to: path, client: address) }
       return document
     }.get()
@@ -325,7 +326,7 @@ final class MetadataCluster: ClusterSource {
 
 extension MetadataCluster {
   var tableSizes: [TableSize] {
-    let sharing = [TableSize("sharing_counts", service.runner.sharing.table.withLock { $0.count })]
+    let sharing = service.runner.sharing.tableSizes
     return state.withLock { state -> [TableSize] in
       let parts = [
         state.reports.tableSizes, state.jobs.tableSizes, state.policies.tableSizes,

@@ -1,6 +1,8 @@
 import AdminAPI
 import NFSServer
 import NFSSessions
+import NFSState
+import NFSv4
 import PosixVFS
 import Support
 import Telemetry
@@ -9,6 +11,7 @@ import VFS
 /// Finds out why calls reach the MDS instead of a peer. Thread-safe.
 final class SharingMonitor: Sendable {
   let table = TableLock(SharingTable())
+  let paths = TableLock(UnsharedPaths())
   private let operations: MetadataOperations<PosixTree>
 
   init(operations: MetadataOperations<PosixTree>) { self.operations = operations }
@@ -35,6 +38,45 @@ final class SharingMonitor: Sendable {
       table.add(route, export: meter.exportID, calls: 1)
       if let reading { table.add(reading, export: meter.exportID, bytes: meter.readBytes) }
     }
+    // The other reasons apply to a whole export or client, so a path would add nothing.
+    guard caller.relay != nil || [.changed, .notCacheable, .private].contains(reading) else {
+      return
+    }
+    let detail: SharingTable.Route =
+      switch work.stateOperation {
+      case .OP_LOCK, .OP_LOCKU, .OP_LOCKT: .lock
+      case nil: route == .relayed ? .lookup : route
+      default: route == .private ? route : .openAtMDS
+      }
+    func add(at path: String?) -> Bool {
+      paths.withLock {
+        $0.add(reading ?? detail, on: object.handle, at: path, bytes: meter.readBytes)
+      }
+    }
+    if !add(at: nil) { _ = add(at: operations.fileSystem.paths.path(of: object)) }
+  }
+
+  /// Forgets the oldest counts. Call it about once a second.
+  func tick(now: Instant) {
+    table.withLock { $0.tick(now: now) }
+    paths.withLock { $0.tick(now: now) }
+  }
+
+  /// The shares of each export, with the paths that cause them.
+  var documents: [SharingDocument] {
+    let paths = paths.withLock { $0 }
+    return summary.map {
+      var document = $0.document
+      document.paths = paths.largest(below: document.path)
+      return document
+    }
+  }
+
+  var tableSizes: [TableSize] {
+    [
+      TableSize("sharing_counts", table.withLock { $0.count }),
+      TableSize("unshared_paths", paths.withLock { $0.count }),
+    ]
   }
 
   private func lacksServePrivate(_ object: PosixObject) -> Bool {
@@ -47,9 +89,9 @@ final class SharingMonitor: Sendable {
     let tree = operations.fileSystem
     guard tree.serveRules.isSelected(file) else { return .notCacheable }
     if lacksServePrivate(file) { return .private }
-    guard let version = try? tree.version(of: file), version.isSettled, version.hasName else {
-      return .changed
-    }
+    guard let version = try? tree.version(of: file), version.isSettled, version.hasName,
+      !operations.withState({ $0.index.files.isClosedToPeers(file.handle) })
+    else { return .changed }
     guard caller.relay == nil else { return .fallback }
     guard version.size >= operations.policy.minFileBytes else { return .smallFile }
     let hasPeer = operations.selector.hasDataServer(for: file, caller: caller)

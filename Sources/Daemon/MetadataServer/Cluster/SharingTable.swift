@@ -27,11 +27,15 @@ struct SharingTable: Sendable {
     case largeFile = "large_file"
     case openAtMDS = "open_at_mds"
     case changed, permissions, operation, draining, fallback
+    /// Only `UnsharedPaths` tells these apart.
+    case lock, lookup
 
     var advice: String {
       switch self {
-      case .peer, .change, .operation, .openAtMDS, .largeFile, .kerberos:
-        "only the MDS can answer"
+      case .peer, .operation, .openAtMDS, .largeFile, .kerberos: "only the MDS can answer"
+      case .change: "only the MDS changes files; keep logs and scratch files on the node"
+      case .lock: "only the MDS grants locks; open the file read-only, or switch locking off"
+      case .lookup: "names and attributes that are new or keep changing; run p2pnfs why on it"
       case .noMetadata: "set serve.metadata"
       case .directMount: "mount again, on a node with a peer"
       case .private: "set serve.private"

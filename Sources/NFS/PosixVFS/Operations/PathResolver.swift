@@ -20,7 +20,11 @@ public struct PathResolver: Sendable {
   /// Returns the path of a filehandle; nil if the file was removed or the kernel does not know its
   /// path.
   public func path(of handle: NfsFh4) -> String? {
-    guard let object = try? object(handle) else { return nil }
+    (try? object(handle)).flatMap(path(of:))
+  }
+
+  /// Returns the path of an object, as for its filehandle. Never blocks.
+  public func path(of object: PosixObject) -> String? {
     guard case .file(let file) = object.backing, let node = registry.table.node(of: file.export),
       let below = file.export.relativePath(of: file.descriptor, host.procFD),
       !RemovedFiles.keeps(below)

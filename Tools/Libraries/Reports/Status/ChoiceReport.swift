@@ -19,6 +19,7 @@ public struct ChoiceReport: Sendable {
     ]
     lines += [choice.mount, choice.user].compactMap { $0.map(TextTable.printable) }
     lines += (choice.kerberos ?? []).map { "Kerberos: " + TextTable.printable($0) }
+    lines += StatusReport.lines(of: choice.unshared ?? [])
     guard !choice.candidates.isEmpty else { return lines.joined(separator: "\n") }
     lines.append("")
     lines += TextTable.lines(

@@ -129,6 +129,18 @@ public struct StatusReport: Sendable {
       + "\(export.calls) calls, of which \(Quantity.percent(export.changes)) are changes"
     if !rows.isEmpty { rows.insert(["  NOT SHARED", "BYTES", "CALLS", ""], at: 0) }
     return ["", title] + (rows.isEmpty ? [] : TextTable.lines(rows, alignedRight: [1, 2]))
+      + lines(of: export.paths ?? [])
+  }
+
+  /// Returns a table of the paths that peers have left to the MDS; no lines if there are none.
+  static func lines(of paths: [SharingDocument.Path]) -> [String] {
+    guard !paths.isEmpty else { return [] }
+    let rows = paths.map {
+      ["  " + $0.path, Quantity.bytes($0.bytes), "\($0.calls)", $0.reason, $0.advice]
+        .map(TextTable.printable)
+    }
+    let heading = ["  RECENTLY AT THE MDS", "BYTES", "CALLS", "REASON", ""]
+    return [""] + TextTable.lines([heading] + rows, alignedRight: [1, 2])
   }
 
   /// A table of the raw counters.
