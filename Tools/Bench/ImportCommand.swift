@@ -24,7 +24,8 @@ struct ImportCommand: AsyncParsableCommand {
     parsing: .upToNextOption,
     help: """
       The workloads to run, each as NAME[=COUNT][+writes]. To Tools/bench, 'sites' means all that \
-      model project and home directories, and 'jobs' all that lock, log or open for writing.
+      model project and home directories, 'jobs' all that lock, log or open for writing, and \
+      'programs' those of various fields that run with their defaults.
       """)
   var workloads = ["python", "libraries", "walk", "compiler"]
 
@@ -38,7 +39,10 @@ struct ImportCommand: AsyncParsableCommand {
   var modes = ImportMode.allCases
 
   @Option(parsing: .upToNextOption, help: "The runs to make. Each finds what earlier ones cached.")
-  var stages = ImportRun.Stage.allCases
+  var stages = ImportRun.Stage.allCases.filter { $0 != .together }
+
+  @Option(help: "The number of nodes. The stages after 'again' run on all but the first at once.")
+  var nodes = 2
 
   @Option(help: "Additional NFS mount options, such as noatime,nocto.")
   var mountOptions: String?
@@ -60,6 +64,7 @@ struct ImportCommand: AsyncParsableCommand {
 
   func validate() throws {
     try check("round-trip", roundTrip, 1...1000)
+    try check("nodes", nodes, 2...16)
     try check("clients", clients, 1...200)
     if record != nil {
       guard command != nil || workloads.count == 1, replay == nil, modes.contains(.plain),
@@ -82,6 +87,7 @@ struct ImportCommand: AsyncParsableCommand {
   private func measure(_ progress: ProgressLine) async throws -> ImportReport {
     var plan = ImportPlan(workloads: [], modes: ImportMode.allCases.filter(modes.contains))
     plan.stages = plan.stages.filter(stages.contains)
+    plan.nodeCount = nodes
     plan.mountOptions = mountOptions
     plan.roundTrip = .milliseconds(roundTrip)
     if let replay {

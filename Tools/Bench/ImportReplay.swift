@@ -121,7 +121,7 @@ extension ImportPlan {
         let command = [program, "replay", path, root, cluster.origin.address, mode.rawValue]
         do {
           try await cluster.measure(
-            stages.filter { $0.applies(to: mode) }, of: name, mode, root: root,
+            stages.filter { $0.applies(to: mode) && $0 != .together }, of: name, mode, root: root,
             roundTrip: roundTrip
           ) { index in
             let node = cluster.nodes[index]

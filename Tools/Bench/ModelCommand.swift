@@ -71,8 +71,8 @@ struct ModelCommand: AsyncParsableCommand {
     guard stages.contains(.first) || !stages.contains(.again),
       stages.contains(.cold) || !stages.contains(.warm)
     else { throw ValidationError("--stages: again needs first, and warm needs cold") }
-    guard !stages.contains(.distant) else {
-      throw ValidationError("--stages: only 'import' has the stage distant")
+    guard !stages.contains(.distant), !stages.contains(.together) else {
+      throw ValidationError("--stages: only 'import' has the stages distant and together")
     }
   }
 

@@ -1,16 +1,20 @@
 # Builds the workloads of `Tools/bench import`. Needs common.sh and conda.sh.
 #
 # A workload is a folder with the directory to export (tree) and a shell command that runs in that
-# directory (command). It may also have programs that are installed on the node (local), and
-# options (see ImportWorkload.swift). Each is built once; remove its folder to build it again.
+# directory (command). It may also have programs that are installed on the node (local), options
+# and a companion (see ImportWorkload.swift). Each is built once; remove its folder to build it again.
 
 export P2PNFS_WORKLOADS=${P2PNFS_WORKLOADS:-$repository/.build-import}
+source "$repository/Tools/lib/programs.sh"
 
 # The workloads that `--workloads sites` stands for.
 site_workloads=(python python-group python-acl python-writable ls directory directory-one scattered
   cxx r node python+writes python-group+writes hdf5-repeat hdf5-many build)
 # The workloads that `--workloads jobs` stands for.
-job_workloads=(mpi-io sqlite-ro sqlite hdf5-one memmap log-beside log-below log-local ccache)
+job_workloads=(mpi-io sqlite-ro sqlite hdf5-one memmap notebook log-beside log-below log-local
+  ccache touched mount-only)
+# The workloads that `--workloads programs` stands for. They are built in programs.sh.
+program_workloads=(blast netcdf gdal duckdb lmdb git mdanalysis bytecode)
 # The user who runs a workload with the option "user", and that user's second group.
 workload_user=4201 project_group=4200
 
@@ -242,11 +246,11 @@ main: $(echo ./*.c | sed 's/\.c/.o/g')" >Makefile
     'cat *.o | cksum'
 }
 
-# give_to_user: makes the tree the user's own, on a writable export.
+# give_to_user [OPTION...]: makes the tree the user's own, on a writable export.
 give_to_user() {
   chown -hR "$workload_user:$workload_user" . || die 'Only root can prepare this workload.'
   chmod -R go= .
-  options user private writable
+  options user private writable fresh "$@"
 }
 
 workload_mpi_io() {
@@ -305,6 +309,27 @@ workload_memmap() {
   head -c 16M /dev/urandom >data
   give_to_user
   echo "PYTHONPATH=\$LOCAL /usr/bin/python3 -B -c \"import numpy; print(numpy.memmap('data').sum())\""
+}
+
+# The job only reads, while a notebook on the first node has the file mapped in the default mode.
+workload_notebook() {
+  workload_memmap | sed "s/'data'/&, mode='r'/"
+  cat >../companion <<'END'
+PYTHONPATH=$LOCAL /usr/bin/python3 -B -c "import numpy, os, time
+data = numpy.memmap('data'); data[0]; open('/tmp/ready', 'w')
+while os.path.exists('/tmp/ready'): time.sleep(0.1)"
+END
+}
+
+workload_touched() {
+  copy_python
+  give_to_user touched
+}
+
+# Every run mounts and unmounts, which a real node does only once.
+workload_mount_only() {
+  give_to_user
+  echo true
 }
 
 # logging_job DIRECTORY: prints a command that reads 340 small files. Like Slurm, it first creates a

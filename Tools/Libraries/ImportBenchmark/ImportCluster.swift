@@ -102,7 +102,12 @@ public struct ImportCluster: Sendable {
     _ run: inout ImportRun, at mds: Daemon, peers: [Daemon],
     _ client: @escaping @Sendable (Int) async throws -> Duration
   ) async throws -> [ObservedCall] {
-    let indices = run.stage == .first || run.stage == .again ? 0..<1 : 1..<nodes.count
+    let indices =
+      switch run.stage {
+      case .first, .again: 0..<1
+      case .cold, .warm, .distant: 1..<nodes.count
+      case .together: nodes.indices
+      }
     let memberCalls = try await Self.memberCalls(of: mds)
     let peer = indices.lowerBound == 0 ? peers.first : peers.last
     let peerRequests = try await Self.requestCount(of: peer)

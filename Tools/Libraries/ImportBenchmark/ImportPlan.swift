@@ -2,11 +2,13 @@ import Foundation
 import Lab
 import Terminal
 
-/// Runs workloads in stock Linux clients on two nodes.
+/// Runs workloads in stock Linux clients on two or more nodes.
 public struct ImportPlan: Sendable {
   public var workloads: [ImportWorkload]
   public var modes: [ImportMode]
   public var stages = ImportRun.Stage.allCases
+  /// The number of nodes. All but the first run the stages of an additional node at once.
+  public var nodeCount = 2
   /// Options to add to `vers=4.2`, and to `ro` unless the export is writable.
   public var mountOptions: String?
   /// The round-trip time to the MDS in the stage `distant`.
@@ -31,11 +33,12 @@ public struct ImportPlan: Sendable {
     observer: (ImportRun, [ObservedCall], Node) async throws -> Void = { _, _, _ in }
   ) async throws -> ImportReport {
     try await Network.temporary { network in
-      let cluster = try await ImportCluster(on: network, nodeCount: 2)
+      let cluster = try await ImportCluster(on: network, nodeCount: nodeCount)
       let images = modes.filter(\.isImage).map(\.rawValue)
-      async let first = Self.boot(on: cluster.nodes[0], images: images)
-      async let second = Self.boot(on: cluster.nodes[1], images: images)
-      let guests = try await [first, second]
+      let boots = cluster.nodes.map { node in Task { try await Self.boot(on: node, images: images) }
+      }
+      var guests: [Guest] = []
+      for boot in boots { guests.append(try await boot.value) }
       let release = try await guests[0].check("uname -r").trimmingCharacters(in: .newlines)
       var report = ImportReport(client: "Linux \(release)", roundTrip: roundTrip)
       for (number, workload) in workloads.enumerated() {
@@ -49,13 +52,17 @@ public struct ImportPlan: Sendable {
             if writes == nil {
               writes = try await costOfWrites(of: workload, on: cluster, clients, progress)
             }
-            try await measure(workload, mode, stages, on: cluster, clients, progress) {
-              run, calls in
-              var run = run
-              run.writes = writes
-              progress.note(run.summary)
-              report.runs.append(run)
-              try await observer(run, calls, cluster.origin)
+            for series in stages.split(separator: .together).map(Array.init)
+              + (stages.contains(.together) ? [[.together]] : [])
+            {
+              try await measure(workload, mode, series, on: cluster, clients, progress) {
+                run, calls in
+                var run = run
+                run.writes = writes
+                progress.note(run.summary)
+                report.runs.append(run)
+                try await observer(run, calls, cluster.origin)
+              }
             }
           } catch let error as LabError {
             report.failures.append("\(workload.name), \(mode): \(error)")
@@ -72,27 +79,54 @@ public struct ImportPlan: Sendable {
 
   /// Runs a workload on the server to learn its output, and then measures its stages in one mode.
   private func measure(
-    _ workload: ImportWorkload, _ mode: ImportMode, _ stages: [ImportRun.Stage],
+    _ original: ImportWorkload, _ mode: ImportMode, _ stages: [ImportRun.Stage],
     on cluster: ImportCluster, _ clients: [Client], _ progress: ProgressLine,
     report: (ImportRun, [ObservedCall]) async throws -> Void
   ) async throws {
     let origin = cluster.origin
     let ticker = Task { [start = ContinuousClock.now] in
       while (try? await Task.sleep(for: .seconds(progress.isTerminal ? 1 : 30))) != nil {
-        progress.show("\(workload.name), \(mode): \((.now - start).components.seconds) s so far")
+        progress.show("\(original.name), \(mode): \((.now - start).components.seconds) s so far")
       }
     }
     defer { ticker.cancel() }
-    try await workload.resetHome(on: origin)
-    let script = workload.script(in: workload.exported, local: workload.local)
+    let reference = try await original.prepared(on: origin)
+    let script = reference.script(in: reference.exported, local: reference.local)
     let expected = try await origin.run(["sh", "-c", script], within: Self.limit)
+    let workload =
+      original.options.contains(.fresh) ? try await original.prepared(on: origin) : reference
     let root = mode.isImage ? try await workload.makeImage(mode, on: origin) : workload.exported
     defer { if mode.isImage { try? FileManager.default.removeItem(atPath: root) } }
     try await cluster.measure(
       stages.filter { $0.applies(to: mode) }, of: workload.name, mode, root: root,
       options: workload.options, roundTrip: roundTrip,
       client: { try await run(workload, mode, in: clients[$0], from: origin, expected) },
-      report: report)
+      report: { run, calls in
+        try await report(run, calls)
+        if run.stage == .first { try await disturb(workload, with: clients[0], on: origin) }
+        guard run.stage == stages.last(where: { $0.applies(to: mode) }), workload.companion != nil,
+          stages.contains(.first)
+        else { return }
+        try await clients[0].guest.check(
+          "rm /tmp/ready; until busybox umount /mnt/companion; do sleep 0.1; done")
+      })
+  }
+
+  /// Does what happens to a workload between its first node and the further ones.
+  private func disturb(_ workload: ImportWorkload, with client: Client, on origin: Node)
+    async throws
+  {
+    if workload.options.contains(.touched) {
+      try await origin.run(["find", workload.root, "-exec", "touch", "-ah", "{}", "+"])
+      try await Task.sleep(for: Cluster.settlingTime * 2)
+    }
+    guard let command = workload.companion else { return }
+    var companion = workload
+    companion.command = command
+    let (guest, directory) = (client.guest, "/mnt/companion")
+    try await guest.mount(origin.address, path: ImportCluster.exportPath, at: directory)
+    _ = try guest.start(companion.script(in: directory, local: client.local), as: Self.user)
+    try await guest.check("until [ -e /tmp/ready ]; do sleep 0.1; done")
   }
 
   /// Returns what a workload's writes cost with plain NFS, apart from mounting and unmounting.

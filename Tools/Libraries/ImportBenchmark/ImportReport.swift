@@ -15,11 +15,13 @@ public struct ImportRun: Codable, Sendable {
     case warm
     /// The additional node runs again, with latency added to the MDS's link.
     case distant
+    /// All nodes run at once while all caches are empty. It needs a cluster of its own.
+    case together
 
     /// Whether this stage is worth running in `mode`, because it measures something new there.
     public func applies(to mode: ImportMode) -> Bool {
       switch self {
-      case .first, .cold: true
+      case .first, .cold, .together: true
       case .again: mode == .layouts
       case .warm: mode != .plain
       case .distant: !mode.isImage

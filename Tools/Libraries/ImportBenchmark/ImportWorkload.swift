@@ -16,6 +16,11 @@ public struct ImportWorkload: Sendable {
     /// The export is writable. It is the parent of the directory, and also holds an empty directory
     /// `home` in which every user may create files.
     case writable
+    /// Each mode starts with a new copy of the directory, in which the command has never run.
+    case fresh
+    /// After the stage `first`, the server gives all files and directories a new atime and ctime.
+    /// A new mtime would also make Python read sources that no node has needed before.
+    case touched
   }
 
   /// What a job writes beside its program: a log while that runs, and results at the end. The
@@ -40,6 +45,9 @@ public struct ImportWorkload: Sendable {
   var options: Set<Option> = []
   /// A directory that is copied to each node. The command finds it in `$LOCAL`.
   var local: String?
+  /// A command that the first node runs after the stage `first`, until the last stage has ended. It
+  /// must create /tmp/ready, and end when that file is gone.
+  var companion: String?
   /// The part of the command that only writes, if its cost is to be left out.
   var writes: String?
 
@@ -72,6 +80,7 @@ public struct ImportWorkload: Sendable {
     if FileManager.default.fileExists(atPath: folder + "/local") {
       local = URL(filePath: folder + "/local").path
     }
+    companion = try? String(contentsOfFile: folder + "/companion", encoding: .utf8)
     guard name.hasSuffix("+writes") else { return }
     options.insert(.writable)
     self.command = Self.writing(around: command)
@@ -89,11 +98,19 @@ public struct ImportWorkload: Sendable {
       + (local.map { "LOCAL=\(quoted($0)) " } ?? "") + "/bin/sh -ec \(quoted(command))"
   }
 
-  /// Creates or empties the directory `home` of a writable export.
-  func resetHome(on node: Node) async throws {
-    guard options.contains(.writable) else { return }
-    try await node.run(["rm", "-rf", exported + "/home"], within: .seconds(300))
-    try await node.run(["mkdir", "-m", "1777", exported + "/home"])
+  /// Returns the workload for one run: with its own copy of the directory if it needs one, and with
+  /// an empty directory `home` if it is writable.
+  func prepared(on node: Node) async throws -> ImportWorkload {
+    var copy = self
+    if options.contains(.fresh) {
+      copy.root = node.network.directory + "/fresh/tree"
+      let script = "rm -rf ${1%/*}; mkdir -m 755 ${1%/*}; cp -a \"$0\" $1"
+      try await node.run(["sh", "-ec", script, root, copy.root], within: .seconds(1800))
+    }
+    guard options.contains(.writable) else { return copy }
+    try await node.run(["rm", "-rf", copy.exported + "/home"], within: .seconds(300))
+    try await node.run(["mkdir", "-m", "1777", copy.exported + "/home"])
+    return copy
   }
 
   /// Builds an image of the directory, and returns a new directory that holds it as `image`.

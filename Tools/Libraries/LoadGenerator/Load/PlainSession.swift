@@ -136,9 +136,11 @@ public final class PlainSession {
   /// Opens a file for writing, waiting until conflicting delegations and layouts are returned.
   /// - Throws: `ClientError` if the server refuses the open, or a socket error.
   @discardableResult
-  public func openForWriting(_ name: String, in directory: NfsFh4) throws -> Stateid4 {
+  public func openForWriting(
+    _ name: String, in directory: NfsFh4, access: UInt32 = OPEN4.SHARE_ACCESS_WRITE
+  ) throws -> Stateid4 {
     var arguments = Self.open(name, owner: "writer")
-    arguments.shareAccess = OPEN4.SHARE_ACCESS_WRITE
+    arguments.shareAccess = access
     return try call { builder in
       builder.append(PUTFH.self, PUTFH4args(object: directory))
       builder.append(OPEN.self, arguments)
