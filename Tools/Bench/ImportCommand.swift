@@ -47,6 +47,9 @@ struct ImportCommand: AsyncParsableCommand {
   @Option(help: "Additional NFS mount options, such as noatime,nocto.")
   var mountOptions: String?
 
+  @Flag(help: "In the mode metadata, mount the node's peer without a referral from the MDS.")
+  var direct = false
+
   @Option(help: "The round-trip time to the MDS in the stage 'distant', in milliseconds.")
   var roundTrip = 2
 
@@ -88,6 +91,7 @@ struct ImportCommand: AsyncParsableCommand {
     var plan = ImportPlan(workloads: [], modes: ImportMode.allCases.filter(modes.contains))
     plan.stages = plan.stages.filter(stages.contains)
     plan.nodeCount = nodes
+    plan.isDirect = direct
     plan.mountOptions = mountOptions
     plan.roundTrip = .milliseconds(roundTrip)
     if let replay {

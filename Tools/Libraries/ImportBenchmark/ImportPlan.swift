@@ -11,6 +11,8 @@ public struct ImportPlan: Sendable {
   public var nodeCount = 2
   /// Options to add to `vers=4.2`, and to `ro` unless the export is writable.
   public var mountOptions: String?
+  /// Whether the mode `metadata` mounts the node's peer without a referral from the MDS.
+  public var isDirect = false
   /// The round-trip time to the MDS in the stage `distant`.
   public var roundTrip = Duration.milliseconds(2)
 
@@ -163,7 +165,8 @@ public struct ImportPlan: Sendable {
     let access = workload.options.contains(.writable) ? "rw" : "ro"
     let start = ContinuousClock.now
     try await guest.mount(
-      origin.address, path: ImportCluster.exportPath,
+      isDirect && mode == .metadata ? guest.node.address : origin.address,
+      path: ImportCluster.exportPath,
       options: "vers=4.2,\(access)" + (mountOptions.map { "," + $0 } ?? ""))
     let script =
       mode.isImage
