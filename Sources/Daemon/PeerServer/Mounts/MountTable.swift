@@ -44,7 +44,8 @@ struct MountOpen: Sendable {
   /// Whether a LOCK or a CLOSE has been relayed. The peer then answers no further OPEN or CLOSE
   /// of this open without the MDS.
   var isUsedAtMDS = false
-  /// Whether the client has seen a version other than the pinned one, or has locked the file.
+  /// Whether the client must not be kept from a newer version: it has seen one or has locked the
+  /// file, or the MDS has restarted.
   var isOutdated = false
   /// The latest result of PROXY_REOPEN for this open, and the change attribute that came with
   /// it.
@@ -184,6 +185,8 @@ struct MountTable: Sendable {
       for case (var open, let pin?) in kept where previous.owner == current.owner {
         open.key.clientid = current.clientid
         open.awaitsReclaim = true
+        // The restarted MDS may acknowledge a write before it learns of this open.
+        open.isOutdated = true
         save(open)
         apply(.pin(open.key, pin))
       }

@@ -198,6 +198,19 @@ import VFS
     #expect(store.withTable { Array($0.clients.keys) } == [2])
   }
 
+  @Test("a pin does not hide a write that a restarted MDS has acknowledged")
+  func writtenAfterRestart() throws {
+    _ = try open()
+    add(client: 2)
+    var key = Self.key
+    key.clientid = 2
+    let sent = try #require(store.withTable { $0.reclaim(key) == nil ? nil : $0.send(key) })
+    var result = PROXY_REOPEN4resok.Result(.overwritten)
+    result.other = Self.mds(0).other
+    _ = store.withTable { $0.settle(sent, by: result, now: .zero) }
+    #expect(!isPinned)
+  }
+
   @Test("pinned bytes are bounded, and a close frees them")
   func pins() throws {
     let first = try #require(try open(byteCount: MountTable.pinLimitBytes))
