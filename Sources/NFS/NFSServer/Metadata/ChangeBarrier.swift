@@ -89,9 +89,9 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     throw .NFS4ERR_DELAY
   }
 
-  /// Takes a file from the peers if a stateid belongs to an idle open. Call it before any use of
-  /// the stateid that needs write access.
-  /// - Parameter isAdmitted: whether the grace period does not apply.
+  /// If a stateid belongs to an idle open, stops peers from serving the file and makes the open
+  /// ready for writing. Call it before any use of the stateid that needs write access.
+  /// - Parameter isAdmitted: true to skip the wait for the peers of the previous run.
   /// - Throws: the errors of `admitChange`, `beginChange` and `FileWriting.prepareWriting`.
   func beginWriting(
     _ object: FileSystem.Object, under stateid: Stateid4, isAdmitted: Bool = false,
@@ -106,7 +106,7 @@ final class ChangeBarrier<FileSystem: VirtualFileSystem>: StateAccess {
     if !isAdmitted { try admission.admitChange(.firstWrite) }
     let change = try beginChange(of: [object], isAdmitted: true, &context)
     defer { endChange(of: change) }
-    // Any remaining delegation is the caller's. Its kernel lease would block this server too.
+    // Any remaining delegation is the caller's. Its kernel lease would fail the open below.
     _ = serverState.stopWatching(object)
     let writable = try serverState.capabilities.writing().prepareWriting(open.openFile)
     withState { $0.opens.beginWriting(open.stateid.other, through: writable, in: &$0.index) }

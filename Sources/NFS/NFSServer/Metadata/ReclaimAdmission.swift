@@ -384,23 +384,28 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   private func clearReleasedExclusions() {
     // While records cannot be stored, a client whose flag is cleared could not write again.
     guard !recovery.standing.isFailing else { return }
-    let (quiet, since) = recovery.takeQuietExcluders()
-    for start in stride(from: 0, to: quiet.count, by: 256) {
-      let batch = quiet[start..<min(start + 256, quiet.count)]
+    let idlers = recovery.takeQuietIdlers()
+    let (excluders, since) = recovery.takeQuietExcluders()
+    recovery.stopExcluding(
+      select(excluders, quietSince: since) { !$0.index.clients.excludesReaders($1) })
+    recovery.stopIdling(
+      select(idlers, quietSince: since) { !$0.opens.hasIdleOpens($1, in: &$0.index) })
+  }
+
+  /// Returns the clients that meet a condition and have no request running that began by `since`.
+  private func select(
+    _ keys: [ReclaimKey], quietSince since: Instant,
+    where condition: (inout State, Clientid4) -> Bool
+  ) -> [ReclaimKey] {
+    stride(from: 0, to: keys.count, by: 256).flatMap { start -> [ReclaimKey] in
+      let batch = keys[start..<min(start + 256, keys.count)]
       // Newer requests do not matter, because they update the ledger before they create such state.
       let clients = sessions.withTable { table in
         batch.compactMap { key in
           table.quietClient(key, ignoringRequestsAfter: since).map { (key: key, clientid: $0) }
         }
       }
-      let (released, withoutIdleOpens) = withState { state in
-        (
-          clients.filter { !state.index.clients.excludesReaders($0.clientid) },
-          clients.filter { !state.opens.hasIdleOpens($0.clientid, in: &state.index) }
-        )
-      }
-      recovery.stopExcluding(released.map(\.key))
-      recovery.stopExcluding(withoutIdleOpens.map(\.key), onlyIdleOpens: true)
+      return withState { state in clients.filter { condition(&state, $0.clientid) } }.map(\.key)
     }
   }
 }

@@ -52,7 +52,7 @@ public struct GracePeriod: Sendable {
   /// The number of pending clients that may hold a deny mode or a write delegation.
   private var deniers = 0
   /// The number of pending clients that may cache a file on which another one has an idle open.
-  private var servers = 0
+  private var cachers = 0
   /// Whether the grace period runs its full length even if all known clients finish.
   private let isWhole: Bool
   /// The number of clients that have finished reclaiming.
@@ -68,7 +68,7 @@ public struct GracePeriod: Sendable {
     privilegedNames = names.intersection(records.filter(\.isPrivileged).map(\.key.ownerid))
     excluders = pending.values.count(where: \.mayExclude)
     deniers = pending.values.count(where: \.mayDeny)
-    servers = pending.values.count(where: \.mayServe)
+    cachers = pending.values.count(where: \.mayCache)
     isWhole = isLost
     isOver = pending.isEmpty && !isLost
     end = now + length
@@ -115,7 +115,7 @@ public struct GracePeriod: Sendable {
     case .exclude:
       guard isOver else { throw .NFS4ERR_GRACE }
     case .firstWrite:
-      guard isOver || servers == 0 && !isWhole else { throw .NFS4ERR_GRACE }
+      guard isOver || cachers == 0 && !isWhole else { throw .NFS4ERR_GRACE }
     }
   }
 
@@ -146,7 +146,7 @@ public struct GracePeriod: Sendable {
   /// Makes the grace period run its full length, because a pending client was dropped without its
   /// knowledge and may still rely on a lease from before the restart.
   mutating func awaitCutOff() {
-    if pending[.cutOff] == nil { servers += 1 }
+    if pending[.cutOff] == nil { cachers += 1 }
     pending[.cutOff] = ReclaimRecord(key: .cutOff, isRevoked: true)
   }
 
@@ -161,7 +161,7 @@ public struct GracePeriod: Sendable {
       privilegedNames = []
       excluders = 0
       deniers = 0
-      servers = 0
+      cachers = 0
       isOver = true
     }
     return Array(pending.keys)
@@ -173,7 +173,7 @@ public struct GracePeriod: Sendable {
     if record.isPrivileged { privilegedNames.remove(key.ownerid) }
     if record.mayExclude { excluders -= 1 }
     if record.mayDeny { deniers -= 1 }
-    if record.mayServe { servers -= 1 }
+    if record.mayCache { cachers -= 1 }
     return record
   }
 
@@ -188,5 +188,5 @@ extension ReclaimRecord {
   /// Whether the client may reclaim a deny mode or a write delegation.
   fileprivate var mayDeny: Bool { excludes == .opens && !isRevoked }
   /// Whether the client is a peer, or may not know that it has lost a delegation.
-  fileprivate var mayServe: Bool { isPeer || isRevoked }
+  fileprivate var mayCache: Bool { isPeer || isRevoked }
 }

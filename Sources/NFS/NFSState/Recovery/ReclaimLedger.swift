@@ -31,6 +31,8 @@ public struct ReclaimLedger: Sendable {
     /// The client may have been granted state that excludes readers since the last
     /// `takeQuietExcluders`.
     var isAskingToExclude = true
+    /// The client may have been granted an idle open since the last `takeQuietIdlers`.
+    var isAskingToIdle = true
   }
 
   public private(set) var grace: GracePeriod
@@ -103,6 +105,7 @@ public struct ReclaimLedger: Sendable {
     {
       records.values[index].isAsking = true
       if excludes != .nothing { records.values[index].isAskingToExclude = true }
+      if excludes == .firstWrite { records.values[index].isAskingToIdle = true }
     } else {
       var record = index.map { records.values[$0].record } ?? ReclaimRecord(key: key)
       record.excludes = max(record.excludes, excludes)
@@ -209,19 +212,37 @@ public struct ReclaimLedger: Sendable {
 
   /// Records that these clients held no state that excludes readers at some moment since the last
   /// `takeQuietExcluders`. No client loses anything, so no request waits for this to be stored.
-  /// - Parameter onlyIdleOpens: whether they have kept such state, but no idle opens.
-  mutating func stopExcluding(_ keys: [ReclaimKey], onlyIdleOpens: Bool = false) {
-    for key in keys where isQuietExcluder(key) {
-      guard var record = records[key]?.record, !onlyIdleOpens || record.excludes == .firstWrite
-      else { continue }
-      record.excludes = onlyIdleOpens ? .caching : .nothing
-      records[key]?.record = record
-      // The stored record already permits everything that the new one does, so the client need not
-      // wait for the write.
-      let awaited = unstored[key]
-      queue(.put(record), loss: nil)
-      unstored[key] = awaited
-    }
+  mutating func stopExcluding(_ keys: [ReclaimKey]) {
+    for key in keys where isQuietExcluder(key) { lower(key, to: .nothing) }
+  }
+
+  /// Like `takeQuietExcluders`, for idle opens. Call it just before that method.
+  mutating func takeQuietIdlers() -> [ReclaimKey] {
+    let keys = records.compactMap { $0.value.record.excludes == .firstWrite ? $0.key : nil }
+    defer { for key in keys { records[key]?.isAskingToIdle = false } }
+    return keys.filter(isQuietIdler)
+  }
+
+  /// Like `stopExcluding`, for clients that had no idle open but may go on writing.
+  mutating func stopIdling(_ keys: [ReclaimKey]) {
+    for key in keys where isQuietIdler(key) { lower(key, to: .caching) }
+  }
+
+  private mutating func lower(_ key: ReclaimKey, to excludes: ReclaimRecord.Exclusion) {
+    guard var record = records[key]?.record else { return }
+    record.excludes = excludes
+    records[key]?.record = record
+    // The stored record already permits everything that the new one does, so the client need not
+    // wait for the write.
+    let awaited = unstored[key]
+    queue(.put(record), loss: nil)
+    unstored[key] = awaited
+  }
+
+  private func isQuietIdler(_ key: ReclaimKey) -> Bool {
+    guard let known = records[key] else { return false }
+    return known.record.excludes == .firstWrite && !known.isAskingToIdle
+      && !grace.isWaiting(for: key) && !returning.contains(key)
   }
 
   private func isQuietExcluder(_ key: ReclaimKey) -> Bool {

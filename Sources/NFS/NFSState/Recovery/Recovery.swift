@@ -70,7 +70,7 @@ public final class Recovery: Sendable {
   /// before or during the restart.
   public func isSeen(_ change: Changeid4) -> Bool { ledger.withLock { $0.seenChanges >= change } }
 
-  /// Whether any open for writing that a client reclaims may have been idle before the restart.
+  /// Whether a client may have had idle opens before the restart. Nobody knows which they were.
   public func mayHaveIdleOpens(_ client: ReclaimKey) -> Bool {
     ledger.withLock { $0.record(of: client)?.excludes ?? .nothing >= .firstWrite }
   }
@@ -180,9 +180,15 @@ public final class Recovery: Sendable {
   }
 
   /// See `ReclaimLedger.stopExcluding`.
-  public func stopExcluding(_ clients: [ReclaimKey], onlyIdleOpens: Bool = false) {
-    ledger.withLock { $0.stopExcluding(clients, onlyIdleOpens: onlyIdleOpens) }
+  public func stopExcluding(_ clients: [ReclaimKey]) {
+    ledger.withLock { $0.stopExcluding(clients) }
   }
+
+  /// See `ReclaimLedger.takeQuietIdlers`.
+  public func takeQuietIdlers() -> [ReclaimKey] { ledger.withLock { $0.takeQuietIdlers() } }
+
+  /// See `ReclaimLedger.stopIdling`.
+  public func stopIdling(_ clients: [ReclaimKey]) { ledger.withLock { $0.stopIdling(clients) } }
 
   /// Ends the grace period if its time is up. Call it about once a second.
   public func advance() {

@@ -74,7 +74,7 @@ final class FileOpener: Sendable {
   func mayOpenLater(_ status: FileStatus) -> Bool {
     // Without privileges, a later chmod would lock the server out.
     guard case .switching = host.callers else { return false }
-    // Only a writable descriptor keeps a program from being started, and so from refusing writes.
+    // An executable could be started meanwhile, and opening it would then fail with ETXTBSY.
     return status.mode & 0o111 == 0 && status.attributes & Permissions.inodeFlags == 0
   }
 
