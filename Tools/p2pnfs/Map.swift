@@ -30,7 +30,9 @@ struct Map: AsyncParsableCommand {
     if json {
       print(String(decoding: bytes, as: UTF8.self))
     } else {
-      print(FileMapReport(try node.decoded(bytes) { try FileMapDocument(json: $0) }).text)
+      let document = try node.decoded(bytes) { try FileMapDocument(json: $0) }
+      let lines = [FileMapReport(document).text] + StatusReport.lines(of: document.unshared ?? [])
+      print(lines.joined(separator: "\n"))
     }
   }
 }

@@ -15,7 +15,8 @@ struct Why: AsyncParsableCommand {
       overloaded, and makes the same choice for a client every time.
 
       Without --client, it shows why peers may not cache the file, or else which peers have it, \
-      as "p2pnfs map" does.
+      as "p2pnfs map" does. Both forms list the paths below PATH that have recently caused the \
+      most work at the metadata server.
 
       With --user, it also says whether that user may read the path, and whether the peer on the \
       client's node answers for them. Names and groups are looked up on this machine. Like a \

@@ -27,7 +27,7 @@ public struct SharingDocument: Codable, Hashable, Sendable {
     public var calls: Int
     /// The bytes that clients read from the MDS.
     public var bytes: Int
-    /// The action that changes it, or else an explanation.
+    /// What a user can do about it, or else what the reason means.
     public var advice: String
 
     /// Creates an entry.
@@ -52,7 +52,7 @@ public struct SharingDocument: Codable, Hashable, Sendable {
   public var changes = 0.0
   /// The reasons for all other calls and reads at the MDS, largest share first.
   public var reasons: [Reason] = []
-  /// The paths that have caused the most of them in the last few minutes, largest first.
+  /// The paths that have caused the most such calls and reads in the last few minutes.
   public var paths: [Path]?
 
   /// Creates the entry of an idle export.

@@ -48,7 +48,8 @@ extension ProcessTests {
       let relayed = try await work(at: cluster.peerNode)?.reasons.first
       #expect(relayed?.name == "private" && relayed?.calls ?? 0 > 0.8)
       #expect(try await why("500").contains("may read it; peers relay"))
-      for text in [try await why("500"), try await cluster.mds.command("status")] {
+      let brief = try await cluster.mds.command("why", "/export")
+      for text in [brief, try await why("500"), try await cluster.mds.command("status")] {
         #expect(text.contains(#/RECENTLY AT THE MDS.*\n +/export/file .* private /#))
       }
 

@@ -43,6 +43,8 @@ public struct FileMapDocument: Codable, Hashable, Sendable {
   public var holders: [Holder]
   /// Set if the path is a directory. `sizeBytes` is then the total size of its files.
   public var tree: Tree?
+  /// The paths at or below `path` for which the MDS has recently had the most work.
+  public var unshared: [SharingDocument.Path]?
 
   /// The totals for the files below a directory.
   public struct Tree: Codable, Hashable, Sendable {

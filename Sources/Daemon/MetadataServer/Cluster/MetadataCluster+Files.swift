@@ -373,6 +373,9 @@ extension MetadataOperations where FileSystem == PosixTree {
       return "it is smaller than placement.min_file_bytes"
     }
     if version.size == 0 { return "it is empty" }
+    if withState({ $0.index.files.isClosedToPeers(object.handle) }) {
+      return "a client is writing it, or has written or locked it and still has it open"
+    }
     return version.isSettled ? nil : "it was changed less than two seconds ago"
   }
 }

@@ -216,7 +216,11 @@ final class MetadataCluster: ClusterSource {
   }
 
   func map(_ path: String) async throws(AdminRefusal) -> FileMapDocument {
-    try await threads.run(for: [path]) { () throws(AdminRefusal) in try self.fileMap(path) }.get()
+    try await threads.run(for: [path]) { () throws(AdminRefusal) in
+      var document = try self.fileMap(path)
+      document.unshared = self.service.runner.sharing.paths(below: path)
+      return document
+    }.get()
   }
 
   func why(_ path: String, client: String, user: String?) async throws(AdminRefusal)
@@ -231,7 +235,7 @@ final class MetadataCluster: ClusterSource {
       document.kerberos = try KerberosExplainer(self.service, client: address).notes(on: document) {
         self.state.withLock { $0.reports.entries.values.map(\.report) }
       }
-      document.unshared = self.service.runner.sharing.paths.withLock { $0 }.largest(below: path)
+      document.unshared = self.service.runner.sharing.paths(below: path)
       if let ids { document.user = try self.rights(of: ids, to: path, client: address) }
       return document
     }.get()

@@ -11,7 +11,7 @@ import VFS
 /// Finds out why calls reach the MDS instead of a peer. Thread-safe.
 final class SharingMonitor: Sendable {
   let table = TableLock(SharingTable())
-  let paths = TableLock(UnsharedPaths())
+  private let paths = TableLock(UnsharedPaths())
   private let operations: MetadataOperations<PosixTree>
 
   init(operations: MetadataOperations<PosixTree>) { self.operations = operations }
@@ -45,8 +45,8 @@ final class SharingMonitor: Sendable {
     let detail: SharingTable.Route =
       switch work.stateOperation {
       case .OP_LOCK, .OP_LOCKU, .OP_LOCKT: .lock
-      case nil: route == .relayed ? .lookup : route
-      default: route == .private ? route : .openAtMDS
+      case nil: route == .relayed ? .lookup : route == .change ? .write : route
+      default: route == .private ? route : .open
       }
     func add(at path: String?) -> Bool {
       paths.withLock {
@@ -62,12 +62,16 @@ final class SharingMonitor: Sendable {
     paths.withLock { $0.tick(now: now) }
   }
 
+  /// See `UnsharedPaths.largest`.
+  func paths(below top: String) -> [SharingDocument.Path] {
+    paths.withLock { $0 }.largest(below: top)
+  }
+
   /// The shares of each export, with the paths that cause them.
   var documents: [SharingDocument] {
-    let paths = paths.withLock { $0 }
-    return summary.map {
+    summary.map {
       var document = $0.document
-      document.paths = paths.largest(below: document.path)
+      document.paths = paths(below: document.path)
       return document
     }
   }

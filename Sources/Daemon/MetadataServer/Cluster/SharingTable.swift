@@ -27,15 +27,16 @@ struct SharingTable: Sendable {
     case largeFile = "large_file"
     case openAtMDS = "open_at_mds"
     case changed, permissions, operation, draining, fallback
-    /// Only `UnsharedPaths` tells these apart.
-    case lock, lookup
+    /// Finer kinds of `change` and `relayed`, which only `UnsharedPaths` uses.
+    case write, lock, open, lookup
 
     var advice: String {
       switch self {
-      case .peer, .operation, .openAtMDS, .largeFile, .kerberos: "only the MDS can answer"
-      case .change: "only the MDS changes files; keep logs and scratch files on the node"
+      case .peer, .change, .operation, .openAtMDS, .largeFile, .kerberos: "only the MDS can answer"
+      case .open: "opens of large files, or for writing; peers still serve the data"
+      case .write: "only the MDS changes files; keep logs and scratch files on the node"
       case .lock: "only the MDS grants locks; open the file read-only, or switch locking off"
-      case .lookup: "names and attributes that are new or keep changing; run p2pnfs why on it"
+      case .lookup: "names and attributes that are new or keep changing, or a new mount"
       case .noMetadata: "set serve.metadata"
       case .directMount: "mount again, on a node with a peer"
       case .private: "set serve.private"

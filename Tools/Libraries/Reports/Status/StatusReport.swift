@@ -133,13 +133,13 @@ public struct StatusReport: Sendable {
   }
 
   /// Returns a table of the paths that peers have left to the MDS; no lines if there are none.
-  static func lines(of paths: [SharingDocument.Path]) -> [String] {
+  public static func lines(of paths: [SharingDocument.Path]) -> [String] {
     guard !paths.isEmpty else { return [] }
     let rows = paths.map {
       ["  " + $0.path, Quantity.bytes($0.bytes), "\($0.calls)", $0.reason, $0.advice]
         .map(TextTable.printable)
     }
-    let heading = ["  RECENTLY AT THE MDS", "BYTES", "CALLS", "REASON", ""]
+    let heading = ["  RECENTLY AT THE MDS, ALL CLIENTS", "BYTES", "CALLS", "REASON", ""]
     return [""] + TextTable.lines([heading] + rows, alignedRight: [1, 2])
   }
 
