@@ -38,6 +38,8 @@ final class FileSystemMount: Sendable {
   let hasACLs: Bool
   /// Whether it supports user extended attributes.
   let hasExtendedAttributes: Bool
+  /// Whether inotify reports its changes.
+  var reportsChanges: Bool { info.map { !$0.isChangedElsewhere } ?? isLocal }
   var isTmpfs: Bool { type == .tmpfs }
   var isBtrfs: Bool { type == .btrfs }
   /// The block size for CLONE; nil if the file system cannot share blocks.

@@ -28,6 +28,15 @@ struct MountInfo: Hashable {
     ["nfs", "nfs4", "ceph", "lustre", "gpfs", "gfs2", "ocfs2"].contains(type)
   }
 
+  /// Whether the files can change without this kernel's knowledge. Other types, also unknown ones,
+  /// are taken to be local.
+  var isChangedElsewhere: Bool {
+    let others = [
+      "9p", "afs", "beegfs", "cifs", "hostfs", "panfs", "pvfs2", "smb3", "virtiofs", "wekafs",
+    ]
+    return isSharedBetweenHosts || others.contains(type) || type.hasPrefix("fuse")
+  }
+
   /// For an NFS mount, the longest time for which the kernel trusts cached attributes. mountinfo
   /// omits the options while they have their default.
   var attributeCacheSeconds: Int64 {
