@@ -6,6 +6,11 @@ import Support
 /// Finds names, attributes and a user's rights in a peer's directory objects, under the leases that
 /// they need. Each method throws what the call must do instead, if it has no result yet.
 struct DirectoryView: Sendable {
+  /// The directories of snapshots, which filers, ZFS and CephFS find although they do not list them.
+  private static let snapshotNames = [".snapshot", ".snapshots", ".zfs", ".snap"].map {
+    Array($0.utf8)
+  }
+
   var cache = DirectoryCache(entryLimit: 128 * MountTable.configuredLimit)
   var follower = DirectoryFollower()
   /// Whether a call has needed a lease that must be requested or renewed now.
@@ -83,6 +88,7 @@ struct DirectoryView: Sendable {
     }
     guard let found else {
       guard head.isComplete else { throw .relay(.changed) }
+      guard !Self.snapshotNames.contains(name) else { throw .relay(.operation) }
       throw (try? NFS4.checkName(name)) == nil ? .relay(.operation) : .fail(.NFS4ERR_NOENT)
     }
     cache.setParent(of: found)
