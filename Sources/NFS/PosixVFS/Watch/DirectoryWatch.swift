@@ -78,10 +78,12 @@ public final class DirectoryWatch: Sendable {
 
   /// Starts to watch a directory. Do not call it on an event loop.
   /// - Parameter token: the value that `takeChanged` returns for it.
-  /// - Returns: nil if the directory is on a network file system or on FUSE.
+  /// - Returns: nil if the directory is on a network file system, on FUSE or in an image.
   /// - Throws: ``Refusal`` if inotify fails, as at `fs.inotify.max_user_watches`.
   public func add(_ directory: PosixObject, token: UInt64) throws(Refusal) -> Watch? {
-    guard case .file(let file) = directory.backing, file.mount.reportsChanges else { return nil }
+    guard case .file(let file) = directory.backing, file.mount.reportsChanges,
+      !file.mount.type.isImage
+    else { return nil }
     // Hold the lock, because the kernel may return a watch that another thread is removing.
     let (number, code) = table.withLock { table -> (Int32, Int32) in
       if table.instance == nil {
