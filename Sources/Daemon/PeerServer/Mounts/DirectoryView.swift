@@ -6,7 +6,7 @@ import Support
 /// Finds names, attributes and a user's rights in a peer's directory objects, under the leases that
 /// they need. Each method throws what the call must do instead, if it has no result yet.
 struct DirectoryView: Sendable {
-  /// The directories of snapshots, which filers, ZFS and CephFS find although they do not list them.
+  /// The directories of snapshots, which exist on filers, ZFS and CephFS without being listed.
   private static let snapshotNames = [".snapshot", ".snapshots", ".zfs", ".snap"].map {
     Array($0.utf8)
   }
