@@ -370,7 +370,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     let found = state.withLock { state -> (lender: MemberID, positions: [Int])? in
       let neighborhood = state.exchange.neighborhood
       guard
-        let found = state.lenders.record(digests, of: file.version.file, for: audience, by: member),
+        let found = state.lenders.record(digests, of: file.version, for: audience, by: member),
         block.bytes.readableBytes == 0, let lender = neighborhood.members[found.lender],
         lender.isServing
       else { return nil }
