@@ -40,6 +40,13 @@ final class DirectoryLease: Sendable {
     var currentAt: Instant?
     /// Whether the last request has left some entries unacknowledged.
     var isWithholding = false
+
+    /// Tells the table of leases that have ended. It must be called before they are renewed, and
+    /// before the MDS's statement on an open is applied.
+    func reportEndedLeases(to store: MountStore) {
+      let now = MonotonicClock.now()
+      store.withTable { $0.outdateUnconfirmedPins { view.follower.hasLease(in: $0, at: now) } }
+    }
   }
 
   let store = MountStore()
@@ -57,7 +64,9 @@ final class DirectoryLease: Sendable {
     self.grants = grants
     (wakeUps, wakeUp) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
     (exchanges, exchanged) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
-    reopener = Reopener(store: store, session: session, loop: loop) { [state, wakeUp] in
+    reopener = Reopener(store: store, session: session, loop: loop) { [state, store] in
+      state.withLock { $0.reportEndedLeases(to: store) }
+    } onReply: { [state, wakeUp] in
       if state.withLock({ $0.isWithholding }) { wakeUp.yield() }
     }
   }
@@ -252,6 +261,7 @@ final class DirectoryLease: Sendable {
     guard let (reply, sentAt, resets) = await send(in: session) else { return false }
     let hasNews = state.withLock { state -> Bool in
       guard state.view.follower.resets == resets else { return false }
+      state.reportEndedLeases(to: store)
       (state.currentAt, state.mountAddress) = (sentAt, reply.mountAddress)
       if reply.leaseSeconds > 0 {
         state.leaseSeconds = reply.leaseSeconds

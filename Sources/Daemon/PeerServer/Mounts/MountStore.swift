@@ -77,6 +77,7 @@ final class MountStore: Sendable {
       {
         for change in batch { state.table.apply(change) }
       }
+      state.table.outdateUnconfirmedPins { _ in false }
     }
     queue.sync { write() }
   }

@@ -45,7 +45,7 @@ struct MountOpen: Sendable {
   /// of this open without the MDS.
   var isUsedAtMDS = false
   /// Whether the client must not be kept from a newer version: it has seen one or has locked the
-  /// file, or the MDS has restarted.
+  /// file, or the MDS may have acknowledged a write without knowing of the open.
   var isOutdated = false
   /// The latest result of PROXY_REOPEN for this open, and the change attribute that came with
   /// it.
@@ -313,6 +313,17 @@ struct MountTable: Sendable {
       guard var open = opens[key], !exchange(&open.isOutdated, with: true) else { continue }
       save(open)
       if open.verdict == .overwritten { apply(.pin(key, nil)) }
+    }
+  }
+
+  /// Records that the MDS has stopped waiting for this peer, so that it may have acknowledged a
+  /// write to a file whose open it has not been told of. The pin must not hide that write.
+  /// - Parameter hasLease: whether the peer still has a lease in an export.
+  mutating func outdateUnconfirmedPins(unless hasLease: (_ export: UInt32) -> Bool) {
+    for key in unsettled.keys where pin(key) != nil && !hasLease(key.handle.exportID) {
+      guard var open = opens[key], open.verdict == nil, !exchange(&open.isOutdated, with: true)
+      else { continue }
+      save(open)
     }
   }
 

@@ -42,17 +42,21 @@ final class Reopener: Sendable {
   private let store: MountStore
   private let session: ClientSession
   private let loop: any EventLoop
+  private let beforeReply: @Sendable () -> Void
   private let onReply: @Sendable () -> Void
   private let state = TableLock(State())
 
-  /// - Parameter onReply: called when a reply has settled some calls.
+  /// - Parameters:
+  ///   - beforeReply: called before a reply is applied to the table.
+  ///   - onReply: called when a reply has settled some calls.
   init(
     store: MountStore, session: ClientSession, loop: any EventLoop,
-    onReply: @escaping @Sendable () -> Void
+    beforeReply: @escaping @Sendable () -> Void, onReply: @escaping @Sendable () -> Void
   ) {
     self.store = store
     self.session = session
     self.loop = loop
+    self.beforeReply = beforeReply
     self.onReply = onReply
   }
 
@@ -138,6 +142,7 @@ final class Reopener: Sendable {
     _ batch: [MountTable.Sent], _ results: [PROXY_REOPEN4resok.Result], in export: UInt32,
     _ waiters: [Slot: Waiter]
   ) {
+    beforeReply()
     let now = MonotonicClock.now()
     let repeated = store.withTable { table in
       Set(zip(batch, results).filter { !table.settle($0, by: $1, now: now) }.map(\.0.key))

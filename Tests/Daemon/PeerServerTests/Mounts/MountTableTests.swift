@@ -211,6 +211,15 @@ import VFS
     #expect(!isPinned)
   }
 
+  @Test(
+    "a pin does not hide a write that was acknowledged while the peer had no lease",
+    arguments: [false, true], [PROXY_REOPEN4resok.Verdict.overwritten, .gone])
+  func writtenWithoutLease(hasLease: Bool, verdict: PROXY_REOPEN4resok.Verdict) throws {
+    _ = try open()
+    try reopen(verdict) { store.withTable { $0.outdateUnconfirmedPins { _ in hasLease } } }
+    #expect(isPinned == (hasLease || verdict == .gone))
+  }
+
   @Test("pinned bytes are bounded, and a close frees them")
   func pins() throws {
     let first = try #require(try open(byteCount: MountTable.pinLimitBytes))
@@ -240,6 +249,7 @@ import VFS
       #expect(next.withTable { $0.clients } == store.withTable { $0.clients })
       let restored = next.withTable { $0.send(Self.key) }
       #expect(restored?.open?.opener == Self.caller && restored?.open?.stateid == stateid)
+      #expect(restored?.open?.isOutdated == true)
       #expect(restored?.pin?.data == ByteBuffer(repeating: 1, count: 3))
       #expect(next.withTable { $0.unsettled.count } == 1)
     }
