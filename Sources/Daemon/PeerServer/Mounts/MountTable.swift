@@ -310,9 +310,7 @@ struct MountTable: Sendable {
   mutating func show(_ change: Changeid4?, of handle: NfsFh4, to clientid: Clientid4) {
     for (key, pin) in pins[handle] ?? [:]
     where key.clientid == clientid && pin.file.change != change {
-      guard var open = opens[key], !exchange(&open.isOutdated, with: true) else { continue }
-      save(open)
-      if open.verdict == .overwritten { apply(.pin(key, nil)) }
+      outdate(key)
     }
   }
 
@@ -321,10 +319,14 @@ struct MountTable: Sendable {
   /// - Parameter hasLease: whether the peer still has a lease in an export.
   mutating func outdateUnconfirmedPins(unless hasLease: (_ export: UInt32) -> Bool) {
     for key in unsettled.keys where pin(key) != nil && !hasLease(key.handle.exportID) {
-      guard var open = opens[key], open.verdict == nil, !exchange(&open.isOutdated, with: true)
-      else { continue }
-      save(open)
+      if opens[key]?.verdict == nil { outdate(key) }
     }
+  }
+
+  private mutating func outdate(_ key: Key) {
+    guard var open = opens[key], !exchange(&open.isOutdated, with: true) else { return }
+    save(open)
+    if open.verdict == .overwritten { apply(.pin(key, nil)) }
   }
 
   // MARK: PROXY_REOPEN
