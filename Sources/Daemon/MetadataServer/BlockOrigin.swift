@@ -365,7 +365,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   private func lend(
     _ block: Block1, of file: ExchangedFile, for audience: Audience, to member: MemberID
   ) -> Loan1? {
-    guard file.handle.first != ObjectName.Kind.directory.rawValue else { return nil }
+    guard !file.isDirectoryObject else { return nil }
     let digests = block.manifest.pieces(of: block.index)
     let found = state.withLock { state -> (lender: MemberID, positions: [Int])? in
       let neighborhood = state.exchange.neighborhood

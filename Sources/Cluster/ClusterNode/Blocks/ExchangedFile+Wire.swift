@@ -5,6 +5,9 @@ import Support
 import Swarm
 
 extension ExchangedFile {
+  /// Whether this is a directory object, and not the data of a file or a bundle.
+  public var isDirectoryObject: Bool { handle.first == ObjectName.Kind.directory.rawValue }
+
   /// The range of valid block sizes, including those of pages.
   public static let blockSizes: ClosedRange<UInt32> = 4 * 1024...1024 * 1024
 

@@ -10,7 +10,7 @@ extension BlockExchange {
   /// Arranges for a block from the MDS to be kept by its home. Call it before storing the block.
   func findHome(for key: BlockKey, of file: ExchangedFile) {
     // A directory object is small, short-lived and of unknown size.
-    guard file.handle.first != ObjectName.Kind.directory.rawValue else { return }
+    guard !file.isDirectoryObject else { return }
     if otherHome(of: Chunk(of: key)) == nil {
       adopt(file.blocks([key.index]))
     } else {

@@ -139,7 +139,7 @@ final class BlockRequester: Sendable {
   }
 
   private func isWorthDescribing(_ file: ExchangedFile) -> Bool {
-    file.size > Self.smallBytes && file.handle.first != ObjectName.Kind.directory.rawValue
+    file.size > Self.smallBytes && !file.isDirectoryObject
       && newBlocks.withLock { $0[file.version] ?? 0 } < Self.newBlockLimit
   }
 
