@@ -70,6 +70,10 @@ exports:
     # files by atime. Reads served by peers count too, except with serve.metadata. The ctime never
     # changes. The systemd unit needs ReadWritePaths= with the path for relatime. Default noatime.
     atime: noatime
+    # If the path is on a filer or another network file system: for how long peers answer before they
+    # have a directory checked again, 0 to 86400. 0 checks at each open. A long time suits software
+    # and data sets, and "p2pnfs refresh" ends it. Default 3.
+    # revalidate_seconds: 3
     # The files that peers may cache and serve. Clients read all others from the MDS. An admitted
     # peer can fetch the allowed public files. Each list has at most 256 patterns, relative
     # to path: * matches within a name and ** across directories; ? and [a-z] work as in the shell.

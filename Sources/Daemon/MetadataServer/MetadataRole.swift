@@ -341,6 +341,7 @@ extension ExportDefinition {
     servesMetadata = serve.metadata && !requiresKerberos
     servesPrivateFiles = serve.privateFiles
     checksEachFile = serve.checksEachFile
+    revalidateTime = .seconds(export.revalidateSeconds)
     let clients = export.clients.map(\.cidr)
     peerPrefixBits = { address in
       func widest(_ ranges: [CIDR]) -> Int {

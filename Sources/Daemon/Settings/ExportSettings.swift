@@ -67,12 +67,15 @@ public struct ExportSettings: Hashable, Sendable {
   public var delegatesWriting: Bool
   /// The access time policy (configuration key `atime`), `noatime` by default.
   public var accessTimes: AccessTimes
+  /// For how many seconds peers trust a check of a directory on a network file system; 3 by
+  /// default.
+  public var revalidateSeconds: Int
   /// Selects the files that peers may serve. Clients read all other files from the MDS.
   public var serve: ServeSettings
 
   static let keys = [
     "path", "pseudo", "access", "clients", "secure", "squash", "anonuid", "anongid", "manage_gids",
-    "write_delegations", "atime", "xprtsec", "sec", "serve",
+    "write_delegations", "atime", "xprtsec", "sec", "revalidate_seconds", "serve",
   ]
 
   /// Whether a client with this address may use the export.
@@ -115,6 +118,8 @@ public struct ExportSettings: Hashable, Sendable {
     managesGroups = section.optional("manage_gids", .boolean) ?? false
     delegatesWriting = section.optional("write_delegations", .boolean) ?? false
     accessTimes = section.optional("atime", .word()) ?? .noatime
+    revalidateSeconds =
+      section.optional("revalidate_seconds", .number("a number of seconds", 0...86_400)) ?? 3
     serve = ServeSettings(section.section("serve", keys: ServeSettings.keys))
   }
 

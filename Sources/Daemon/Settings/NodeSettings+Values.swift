@@ -56,6 +56,7 @@ extension MetadataServerSettings {
       values["\(key).manage_gids"] = "\(export.managesGroups)"
       values["\(key).write_delegations"] = "\(export.delegatesWriting)"
       values["\(key).atime"] = export.accessTimes.rawValue
+      values["\(key).revalidate_seconds"] = "\(export.revalidateSeconds)"
       values["\(key).serve.include"] = list(export.serve.include)
       values["\(key).serve.exclude"] = list(export.serve.exclude)
       values["\(key).serve.peers"] = list(export.serve.peers) ?? "[]"

@@ -38,6 +38,8 @@ public struct ExportDefinition: Sendable {
   public var delegatesWriting = false
   /// Whether reads by clients update the atime as the `relatime` mount option does.
   public var updatesAccessTimes = false
+  /// For how long peers answer from what the server has last seen on a remote file system.
+  public var revalidateTime = Duration.seconds(3)
   /// Whether changes to names and attributes are on stable storage before they are acknowledged.
   /// Clients rely on this and never resend them. File content is covered by COMMIT instead.
   public var isSynchronous = true
