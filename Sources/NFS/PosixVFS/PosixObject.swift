@@ -19,6 +19,10 @@ public final class PosixObject: FileObject {
     let export: Export
     let mount: FileSystemMount
     let identity: FileIdentity
+    /// When the last uncached read of its attributes began, if the mount is remote.
+    let revalidatedAt = Mutex<Instant?>(nil)
+    /// The version to which its cached pages belong. See `FileOpener.dropOutdatedPages`.
+    let pagesVersion = Mutex<(changed: Int64, isSettled: Bool)?>(nil)
 
     init(
       descriptor: Descriptor, export: Export, mount: FileSystemMount, identity: FileIdentity
@@ -74,6 +78,12 @@ public final class PosixObject: FileObject {
   public var isMetadataServedByPeers: Bool {
     guard case .file(let file) = backing else { return false }
     return file.export.definition.servesMetadata
+  }
+
+  /// Whether the object can change without this kernel's knowledge.
+  var isRemote: Bool {
+    guard case .file(let file) = backing else { return false }
+    return file.mount.remote != nil
   }
 
   /// The `sec` option of the object's export.

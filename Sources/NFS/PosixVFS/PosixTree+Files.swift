@@ -58,6 +58,7 @@ extension PosixTree: FileReading {
     guard let reading = file.reading else { throw .NFS4ERR_OPENMODE }
     guard let start = Int64(exactly: offset) else { return 0 }
     let count = Int(min(Int64(buffer.count), .max - start))
+    opener.dropOutdatedPages(of: file)
     do throws(Errno) {
       return try Linux.read(
         reading, at: start, into: UnsafeMutableRawBufferPointer(rebasing: buffer[..<count]))
@@ -146,6 +147,15 @@ extension PosixTree: FileReading {
 }
 
 extension PosixTree: LocalWriterDetection {
+  public func revalidateTime(of object: PosixObject) -> Duration? {
+    guard case .file(let file) = object.backing, file.mount.remote != nil else { return nil }
+    return file.export.definition.revalidateTime
+  }
+
+  public func revalidate(_ object: PosixObject, maxAge: Duration) throws(Nfsstat4) {
+    if case .file(let file) = object.backing { try host.revalidate(file, maxAge: maxAge) }
+  }
+
   public func isBeingWritten(_ file: PosixFile) -> Bool {
     // A remote file system reveals its writers only through its own delegations, if at all.
     guard file.backing.mount.isLocal, let reading = file.reading else { return false }
@@ -178,8 +188,10 @@ extension PosixTree: DescriptorManagement {
   }
 
   public func handleIfRemoved(_ file: PosixFile) -> NfsFh4? {
-    guard let status = try? host.status(of: file.descriptor), status.nlink == 0 else { return nil }
-    return file.object.handle
+    let status =
+      file.object.isRemote
+      ? try? host.lastSeenStatus(of: file.descriptor) : try? host.status(of: file.descriptor)
+    return status?.nlink == 0 ? file.object.handle : nil
   }
 
   public var descriptorQuotaPerHost: Int? { cache.budget.scarceShare }

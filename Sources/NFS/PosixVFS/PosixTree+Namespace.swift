@@ -38,7 +38,10 @@ extension PosixTree: NamespaceReading {
     }
     guard let export = registry.export(id: filehandle.exportID) else { throw .NFS4ERR_STALE }
     if let caller { try permissions.checkAdmitted(caller, to: export) }
-    return try resolver.resolve(filehandle, handle, export)
+    return try resolver.resolve(filehandle, handle, export) { () throws(Nfsstat4) in
+      guard let caller else { return nil }
+      return try permissions.identity(of: caller, in: export)
+    }
   }
 
   public func cachedObject(
@@ -133,7 +136,17 @@ extension PosixTree: AttributeReading {
   public func attributes(
     of object: PosixObject, mask: Bitmap4
   ) throws(Nfsstat4) -> FileAttributes {
-    try attributeReader.attributes(of: object, mask: mask, asLastSeen: false)
+    let isConstant = object.isRemote && mask == Bitmap4(attributes: [FATTR4.FILEID])
+    return try attributeReader.attributes(of: object, mask: mask, asLastSeen: isConstant)
+  }
+
+  public func attributesAfterWrite(of object: PosixObject, mask: Bitmap4) throws(Nfsstat4)
+    -> FileAttributes
+  {
+    var attributes = try attributeReader.attributes(
+      of: object, mask: mask, asLastSeen: object.isRemote)
+    if object.isRemote { attributes.change = RemoteMount.transientChange() }
+    return attributes
   }
 
   public func supportedAttributes(of object: PosixObject) throws(Nfsstat4) -> Bitmap4 {
@@ -212,12 +225,12 @@ extension PosixTree: ExportPolicy {
     }
     try permissions.checkAdmitted(caller, to: file.export)
     let status = try host.liveStatus(of: object, file)
+    let wanted = Access4(rawValue: .max).applicable(to: object.type)
+    let access = Access4(rawValue: try access(to: object, wanted: wanted.rawValue, for: caller))
     let (value, isReachable) = try serveRules.visibility.classify(
       file, status,
       at: object.handle == directory.handle ? above : Visibility.path(ofEntryIn: above),
       for: permissions.identity(of: caller, in: file.export))
-    let wanted = Access4(rawValue: .max).applicable(to: object.type)
-    let access = Access4(rawValue: try access(to: object, wanted: wanted.rawValue, for: caller))
     guard try host.status(of: file.descriptor).changed == status.changed else {
       throw .NFS4ERR_DELAY
     }

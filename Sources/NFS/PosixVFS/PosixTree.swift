@@ -299,6 +299,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   /// Releases expired lookups and access checks.
   public func expireCaches(now: Instant) {
     permissions.expire(now: now)
+    host.readers.withLock { $0.expire(now: now) }
     names.expire(now: now)
     serveRules.visibility.expire(now: now)
   }
@@ -308,6 +309,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     let counts: [TableSize] = [
       TableSize("directory_streams", cache.streams.withLock { $0.count }),
       TableSize("kernel_leases", WriterWatch.leaseCount),
+      TableSize("known_readers", host.readers.withLock { $0.count }),
       TableSize("name_locks", mutator.nameLocks.deviceCount),
       TableSize("mounts", registry.exports.reduce(0) { $0 + $1.knownMounts.count }),
     ]

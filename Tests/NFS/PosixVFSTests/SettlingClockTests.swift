@@ -1,3 +1,4 @@
+import Support
 import Testing
 
 @testable import PosixVFS
@@ -13,6 +14,29 @@ import Testing
     let clock = SettlingClock()
     clock.record((10_000, 0), uptime: 50)
     #expect(clock.isSettled((changed, 0), isLocal: true, now: (6_410, 0), uptime: 60) == isSettled)
+  }
+
+  @Test(
+    "a remote change settles by the time since it was seen, whatever the clocks say",
+    arguments: [-600, 0, 600] as [Int64], [(1, 3), (0, 5)] as [(UInt32, Int64)])
+  func remote(skew: Int64, grain: (nanoseconds: UInt32, wait: Int64)) {
+    var clock = RemoteClock()
+    func isSettled(_ changed: Int64, after seconds: Int64) -> Bool {
+      clock.isSettled(
+        (changed, grain.nanoseconds), now: (10_000 + seconds, 0), uptime: .seconds(seconds))
+    }
+    #expect(isSettled(6_000, after: 0))
+    #expect(!isSettled(10_000 + skew, after: 0))
+    #expect(isSettled(9_990 + skew, after: 0))
+    #expect(!isSettled(10_000 + skew, after: grain.wait - 2))
+    #expect(isSettled(10_000 + skew, after: grain.wait))
+  }
+
+  @Test("a ctime in the future does not make a new remote change look old")
+  func wrongClock() {
+    var clock = RemoteClock()
+    let results = [99_000, 10_000].map { clock.isSettled(($0, 1), now: (10_000, 0), uptime: .zero) }
+    #expect(results == [false, false])
   }
 
   @Test("a file with a future timestamp from another machine is not settled")

@@ -98,6 +98,35 @@ import VFS
     #expect(list.withdrawn(since: position &- 1) == nil)
   }
 
+  @Test("a remote file is checked only when it is used, and is withdrawn after a week without use")
+  func remote() throws {
+    let fixture = try TreeFixture()
+    let names = ["used", "unused", "deleted-used", "deleted-unused"]
+    for name in names { try fixture.file("export/" + name) }
+    let first = try fixture.writable()
+    let today = HostClock.day
+    var entries: [Distributed] = []
+    for name in names {
+      var entry = try #require(first.serveRules.distributed.entry(distribute(name, first)))
+      entry.source?.checkedDay = today - 1
+      first.serveRules.distributed.apply(entry)
+      entries.append(entry)
+    }
+    first.serveRules.distributed.queue.sync {}
+    try fixture.shell("rm export/deleted-*")
+    let tree = try fixture.writable()
+    func kept(afterDays days: UInt32) -> [String] {
+      for var check in DistributionCheck.due(in: tree, now: .seconds(86_400 * days)) {
+        check.today = today + days
+        check.run()
+      }
+      return zip(names, entries).filter { tree.serveRules.distributed.mayKeep($1.id, 1) }.map(\.0)
+    }
+    tree.serveRules.distributed.recordUse(inodes: [0, 2].compactMap { entries[$0].source?.inode })
+    #expect(kept(afterDays: 0) == ["used", "unused", "deleted-unused"])
+    #expect(kept(afterDays: 6) == ["used"])
+  }
+
   @Test("only its holders may keep a private file, and only while the export allows it")
   func holders() throws {
     let fixture = try TreeFixture()

@@ -263,3 +263,6 @@ static inline int clinux_removexattr(const char *path, const char *name) {
 // Drops CAP_SYS_RESOURCE from the calling thread's effective capabilities, once per thread. With
 // it, any user that the thread impersonates could use the blocks reserved for the superuser.
 void clinux_forgo_reserves(void);
+
+// Makes CAP_DAC_READ_SEARCH effective again after setfsuid(2), for open_by_handle_at(2).
+void clinux_allow_handles(void);

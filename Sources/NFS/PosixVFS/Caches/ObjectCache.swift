@@ -200,7 +200,7 @@ struct ObjectCache {
       return pin.count == 0
     }
     guard isLast == true, let pin = pins.removeValue(forKey: object.handle) else { return nil }
-    if let reader = pin.reader, indices[object.handle] != nil {
+    if let reader = pin.reader, indices[object.handle] != nil, !object.isRemote {
       pin.object.idleReader.withLock { $0 = reader }
     }
     if let key = pin.object.fileKey {

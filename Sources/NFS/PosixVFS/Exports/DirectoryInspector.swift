@@ -4,7 +4,7 @@ import NIOCore
 import Support
 import VFS
 
-/// Reads a directory with the server's own rights, in order to describe it to peers. May block.
+/// Reads a directory in order to describe it to peers. May block.
 ///
 /// An empty name stands for the directory itself.
 public struct DirectoryInspector {
@@ -55,6 +55,7 @@ public struct DirectoryInspector {
     guard directory.type == .NF4DIR, case .file(let file) = directory.backing else {
       throw .NFS4ERR_NOTDIR
     }
+    try tree.host.revalidate(file)
     status = try tree.host.liveStatus(of: directory, file)
     guard let path = file.export.relativePath(of: file.descriptor, tree.host.procFD) else {
       throw .NFS4ERR_ACCESS
@@ -67,7 +68,7 @@ public struct DirectoryInspector {
 
   /// The file ID of the parent directory; nil for an export's root.
   public var parentFileid: UInt64? {
-    path.isEmpty ? nil : (try? Linux.status(of: "..", in: file.descriptor)).map(file.mount.fileid)
+    path.isEmpty ? nil : (try? status(of: Array("..".utf8))).map(file.mount.fileid)
   }
 
   /// Lists the directory from a READDIR cookie on. Calls `body` with each name and its cookie,
@@ -75,6 +76,8 @@ public struct DirectoryInspector {
   /// - Throws: I/O errors.
   public func list(after cookie: UInt64, _ body: ([UInt8], UInt64) -> Bool) throws(Nfsstat4) {
     var stream = try tree.directoryReader.openStream(file, at: cookie, as: nil)
+    // One READDIR renews the attributes of many entries, each of which would need a GETATTR.
+    if file.mount.type == .nfs { Linux.dropPages(of: stream.descriptor) }
     while true {
       while let continues = stream.buffer.next({ record in
         (true, record.isHidden || body(record.nameBytes, record.cookie))
@@ -94,9 +97,20 @@ public struct DirectoryInspector {
   public func observe(_ name: [UInt8]) throws(Nfsstat4) -> Observation {
     try observe { () throws(Nfsstat4) in
       guard !name.isEmpty else { return try tree.host.liveStatus(of: directory, file) }
-      return try Linux.withCString(name) { name in
-        Result { () throws(Errno) in try Linux.status(of: name, in: file.descriptor) }
-      }.mapError { Nfsstat4($0) }.get()
+      return try status(of: name)
+    }
+  }
+
+  private func status(of name: [UInt8]) throws(Nfsstat4) -> FileStatus {
+    do throws(Errno) {
+      return try tree.host.asReader(of: file.descriptor) { () throws(Errno) in
+        if file.mount.remote?.hasShortCache == false {
+          try Linux.revalidate(file.descriptor, entry: name)
+        }
+        return try Linux.status(of: name, in: file.descriptor)
+      }
+    } catch {
+      throw Nfsstat4(error)
     }
   }
 
@@ -117,6 +131,7 @@ public struct DirectoryInspector {
   /// - Throws: I/O errors.
   public func observe(_ object: PosixObject) throws(Nfsstat4) -> Observation {
     guard case .file(let entry) = object.backing else { throw .NFS4ERR_ACCESS }
+    try tree.host.revalidate(entry)
     return try observe { () throws(Nfsstat4) in try tree.host.status(of: entry.descriptor) }
   }
 
@@ -141,9 +156,10 @@ public struct DirectoryInspector {
   public mutating func details(of object: PosixObject) throws(Nfsstat4) -> Details? {
     guard case .file(let entry) = object.backing else { return nil }
     let status = try tree.host.status(of: entry.descriptor)
-    let names = try Permissions.attributeNames(of: entry.descriptor)
-    let permissions = try Permissions(
-      of: entry.descriptor, status, names: names, entry.export, entry.mount)
+    let attributes = try tree.host.securityAttributes(
+      of: entry.descriptor, status, in: entry.export)
+    let permissions = Permissions(
+      of: entry.descriptor, status, attributes, entry.export, entry.mount)
     let index: Int
     if object !== directory, let known = indices[permissions] {
       index = known
@@ -165,16 +181,12 @@ public struct DirectoryInspector {
       let reading = try tree.host.reopen(entry.descriptor, flags: flags, as: nil)
       if WriterWatch.isBeingWritten(reading) { return nil }
     }
-    // The server of a network file system may withhold a private file from this one.
-    let isAvailable =
-      classes[index].value.isPublic
-      || object.servesPrivateFiles
-        && (entry.mount.isLocal || (try? Linux.isAccessible(entry.descriptor, mode: R_OK)) == true)
+    let isAvailable = classes[index].value.isPublic || object.servesPrivateFiles
     let age = entry.mount.isLocal ? tree.options.now().seconds &- status.ctime.seconds : 0
     return Details(
       classIndex: index, target: target,
       hasNoExtendedAttributes: entry.mount.hasExtendedAttributes
-        && !names.contains { $0.starts(with: "user.".utf8) },
+        && attributes.lacksUserAttributes,
       isCacheable: isAvailable && tree.serveRules.isSelected(object),
       age: .seconds(age))
   }

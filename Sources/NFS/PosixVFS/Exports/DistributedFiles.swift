@@ -121,8 +121,19 @@ public final class DistributedFiles: Sendable {
     }
   }
 
-  /// Schedules a check whether peers may still hold the entries with these upper halves of IDs.
-  public func suspect(_ ids: [UInt64]) { table.withLock { $0.suspect(ids) } }
+  /// Schedules a check whether peers may still hold the entries with these upper halves of IDs,
+  /// and the files with these inode numbers.
+  public func suspect(_ ids: [UInt64] = [], inodes: [UInt64] = []) {
+    table.withLock { table in
+      table.suspect(ids)
+      for inode in inodes { table.suspect(inode: inode) }
+    }
+  }
+
+  /// Like `suspect`, for remote entries that are in use. Each is checked at most once a day.
+  public func recordUse(of ids: [UInt64] = [], inodes: [UInt64]) {
+    table.withLock { $0.recordUse(of: ids, inodes: inodes, today: HostClock.day) }
+  }
 
   /// Returns the packs that peers may hold of some directories, including superseded ones.
   /// - Returns: the upper half of each pack's ID, with its directory's filehandle.
@@ -157,7 +168,7 @@ public final class DistributedFiles: Sendable {
   public func withdraw(revealing files: [UInt64]) -> Int {
     guard !files.isEmpty else { return 0 }
     queue.sync {}
-    table.withLock { $0.suspectAll() }
+    table.withLock { $0.suspectAll(below: []) }
     return withdraw(files)
   }
 

@@ -6,8 +6,13 @@ import Support
 public struct DistributionCheck: Sendable {
   /// The export's ID.
   public let export: UInt32
-  let entries: [Distributed]
+  let entries: [DistributionTable.Due]
   let tree: PosixTree
+  var today = HostClock.day
+
+  /// The number of days after which an unused remote file is withdrawn without a check. A higher
+  /// value keeps caches warm for longer, and also keeps the contents of deleted files there.
+  static let retentionDays: UInt32 = 7
 
   /// Returns the checks that are due. Call it about once a second.
   /// - Parameter busy: the exports whose previous check is still running.
@@ -28,10 +33,10 @@ public struct DistributionCheck: Sendable {
     -> Bool
   {
     var isAnyHidden = false
-    for entry in entries {
+    for (entry, isSuspect) in entries {
       var next = entry
       do throws(Nfsstat4) {
-        next.source = try currentSource(of: entry, hasPack)
+        next.source = try currentSource(of: entry, isSuspect: isSuspect, hasPack)
       } catch {
         guard error == .NFS4ERR_STALE || error == .NFS4ERR_ACCESS else { continue }
         isAnyHidden = isAnyHidden || error == .NFS4ERR_ACCESS
@@ -44,14 +49,19 @@ public struct DistributionCheck: Sendable {
 
   /// - Throws: NFS4ERR_STALE if the source was deleted, NFS4ERR_ACCESS if fewer users may read it.
   private func currentSource(
-    of entry: Distributed, _ hasPack: (NfsFh4, [UInt8]) -> Bool
+    of entry: Distributed, isSuspect: Bool, _ hasPack: (NfsFh4, [UInt8]) -> Bool
   ) throws(Nfsstat4) -> Distributed.Source? {
     guard let export = tree.registry.export(id: self.export) else { throw .NFS4ERR_STALE }
     let isPrivate = entry.privateChange != nil
     if isPrivate, !export.definition.servesPrivateFiles { throw .NFS4ERR_ACCESS }
     // The export accepted AUTH_SYS when this entry was made.
     if export.requiresKerberos, !isPrivate || entry.permissionClass != nil { throw .NFS4ERR_ACCESS }
-    guard let source = entry.source else { return nil }
+    guard var source = entry.source else { return nil }
+    if let day = source.checkedDay {
+      guard today.distance(to: day).magnitude < Self.retentionDays else { throw .NFS4ERR_STALE }
+      guard isSuspect else { return source }
+      source.checkedDay = today
+    }
     let visibility = tree.serveRules.visibility
     // Try the path first, because resolving a handle displaces a cached object and pins its mount.
     if entry.pack.isEmpty, let named = try visibility.open(source.path, in: export),

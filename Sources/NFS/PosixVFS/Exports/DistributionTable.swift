@@ -14,6 +14,9 @@ struct Distributed: Hashable, Sendable {
     var changed: Int64
     /// A digest of the guards of `path`, if the entry has a permission class.
     var guards: UInt64 = 0
+    /// For a remote object, the `HostClock.day` of its last check. It is checked only when it is
+    /// used.
+    var checkedDay: UInt32?
   }
 
   /// The upper half of the entry's `FileID`, or the ID of the class.
@@ -39,10 +42,13 @@ extension Distributed: XDRCodable {
   init(from decoder: inout XDRDecoder) throws(XDRError) {
     id = try decoder.uint64()
     export = try decoder.uint32()
-    source = try decoder.optional { d throws(XDRError) in
-      Source(
-        handle: try d.bytes(limit: 128), path: try d.bytes(limit: 4096), inode: try d.uint64(),
-        changed: try d.int64(), guards: try d.uint64())
+    let kind = try decoder.uint32()
+    guard kind <= 2 else { throw .badValue("kind of source") }
+    if kind > 0 {
+      source = Source(
+        handle: try decoder.bytes(limit: 128), path: try decoder.bytes(limit: 4096),
+        inode: try decoder.uint64(), changed: try decoder.int64(), guards: try decoder.uint64(),
+        checkedDay: kind == 2 ? try decoder.uint32() : nil)
     }
     if try decoder.bool() { privateChange = try decoder.uint64() }
     let members: [MemberID] = try decoder.array(limit: 1 << 20) { d throws(XDRError) in
@@ -56,12 +62,15 @@ extension Distributed: XDRCodable {
   func encode(to encoder: inout XDREncoder) {
     encoder.uint64(id)
     encoder.uint32(export)
-    encoder.optional(source) { source, encoder in
+    // The kinds of source are none, local and remote.
+    encoder.uint32(source.map { $0.checkedDay == nil ? 1 : 2 } ?? 0)
+    if let source {
       encoder.opaque(source.handle)
       encoder.opaque(source.path)
       encoder.uint64(source.inode)
       encoder.int64(source.changed)
       encoder.uint64(source.guards)
+      if let day = source.checkedDay { encoder.uint32(day) }
     }
     encoder.optional(privateChange) { $1.uint64($0) }
     encoder.count(holders.count)
@@ -98,6 +107,9 @@ struct DistributionTable: Sendable {
   private var suspects: [UInt32: Set<UInt64>] = [:]
   /// By export, the entries that the current pass has yet to check.
   private var passes: [UInt32: [UInt64]] = [:]
+  /// By export, the directories whose remote entries the current pass and the next one must check.
+  private var passPaths: [UInt32: Set<[UInt8]>] = [:]
+  private var nextPaths: [UInt32: Set<[UInt8]>] = [:]
   private var lastPass = Instant.seconds(-60)
   private var nextPass = Instant.zero
 
@@ -173,26 +185,53 @@ struct DistributionTable: Sendable {
   /// Makes an entry the last one to be withdrawn for lack of room.
   mutating func use(_ id: UInt64) -> Distributed? { entries.use(id) }
 
+  /// Schedules a check of those remote entries that have not had one today.
+  mutating func recordUse(of ids: [UInt64], inodes: [UInt64], today: UInt32) {
+    let used = ids + inodes.flatMap { byInode[$0] ?? [] }
+    suspect(used.filter { entries[$0]?.source?.checkedDay ?? today != today })
+  }
+
   /// Starts the next pass early.
-  mutating func suspectAll() { nextPass = min(nextPass, lastPass + .seconds(5)) }
+  /// - Parameter path: the directory below which it also checks remote entries, in any export.
+  mutating func suspectAll(below path: [UInt8]?) {
+    nextPass = min(nextPass, lastPass + .seconds(5))
+    guard let path else { return }
+    for export in byExport.keys {
+      let isFull = nextPaths[export]?.count ?? 0 >= 256
+      nextPaths[export, default: []].insert(isFull ? [] : path)
+    }
+  }
+
+  /// An entry to check, and whether there is a reason to think that its source has changed.
+  typealias Due = (entry: Distributed, isSuspect: Bool)
 
   /// Returns the entries to check in this round, by export.
-  mutating func takeDue(except busy: Set<UInt32>, now: Instant) -> [UInt32: [Distributed]] {
+  mutating func takeDue(except busy: Set<UInt32>, now: Instant) -> [UInt32: [Due]] {
     if now >= nextPass {
       (lastPass, nextPass) = (now, now + Self.passInterval)
-      for (export, ids) in byExport where passes[export] == nil { passes[export] = Array(ids) }
+      for (export, ids) in byExport where passes[export] == nil {
+        passes[export] = Array(ids)
+        passPaths[export] = nextPaths.removeValue(forKey: export)
+      }
     }
-    var due: [UInt32: [Distributed]] = [:]
+    var due: [UInt32: [Due]] = [:]
     for export in Set(passes.keys).union(suspects.keys).subtracting(busy) {
-      var ids = suspects.removeValue(forKey: export) ?? []
+      let suspected = suspects.removeValue(forKey: export) ?? []
+      var ids = suspected
       var budget = Self.checksPerRound
       while budget > 0, let id = passes[export]?.popLast() {
         ids.insert(id)
         budget -= entries[id].map { $0.pack.isEmpty ? 1 : Self.filesPerPack } ?? 0
       }
       if passes[export]?.isEmpty == true { passes[export] = nil }
-      let listed = ids.compactMap { entries[$0] }
-      due[export] = listed
+      let paths = passPaths[export] ?? []
+      due[export] = ids.compactMap { entries[$0] }.map { entry in
+        (
+          entry,
+          suspected.contains(entry.id)
+            || paths.contains { entry.source?.path.starts(with: $0) == true }
+        )
+      }
     }
     return due
   }

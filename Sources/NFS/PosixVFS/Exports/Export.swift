@@ -23,6 +23,8 @@ public final class Export: Sendable {
   /// Runs maintenance that must not wait for a file system that has stalled.
   let timedCalls = Export.newTimedCalls()
   private let isWithdrawnFlag = Atomic<Bool>(false)
+  /// The uptime before which the export is not probed, unless it is used.
+  private let nextProbe = Atomic<Int64>(0)
   /// The ID in filehandles and fsids: see `ExportDefinition.exportID`.
   public let id: UInt32
   /// The exported directory, opened with `O_PATH`.
@@ -138,6 +140,18 @@ public final class Export: Sendable {
 
   /// Whether the last of the periodic checks has returned in time.
   public var isResponsive: Bool { !timedCalls.areOff }
+
+  /// Whether to check the export's response and path now. That costs a file server requests, so an
+  /// unused one is probed only every two minutes.
+  func takeProbe() -> Bool {
+    guard rootMount.remote != nil, rootMount.type != .fuse, isResponsive else { return true }
+    guard HostClock.uptime >= nextProbe.load(ordering: .relaxed) else { return false }
+    nextProbe.store(HostClock.uptime + 120, ordering: .relaxed)
+    return true
+  }
+
+  /// Makes the next probe due.
+  func recordUse() { nextProbe.store(0, ordering: .relaxed) }
 
   /// Makes a call that no cache can answer, and waits up to two seconds for it.
   @discardableResult

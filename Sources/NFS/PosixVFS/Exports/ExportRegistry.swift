@@ -270,7 +270,7 @@ public final class ExportRegistry: Sendable {
     var (others, siblings) = aliases.withLock { ($0.others[local] ?? [], $0.siblings[local] ?? []) }
     var moved: [NfsFh4] = []
     if !siblings.isEmpty, object.type == .NF4REG {
-      if let status = try? Linux.status(of: file.descriptor), status.nlink > 1 {
+      if let status = try? Linux.status(of: file.descriptor, asLastSeen: true), status.nlink > 1 {
         others += siblings
       }
       // The file may have been moved to another export locally while a client had it open.

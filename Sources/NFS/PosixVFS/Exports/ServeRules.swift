@@ -32,7 +32,8 @@ public final class ServeRules: Sendable {
   }
 
   func mayBeServedByPeers(_ object: PosixObject) -> Bool {
-    isSelected(object) && (object.servesPrivateFiles || isPublic(object))
+    if object.isRemote, let inode = object.fileKey?.inode { distributed.recordUse(inodes: [inode]) }
+    return isSelected(object) && (object.servesPrivateFiles || isPublic(object))
   }
 
   /// Whether every user of the export may read a file or list a directory, taking ACLs and the
@@ -86,6 +87,10 @@ public final class ServeRules: Sendable {
     var source = Distributed.Source(
       handle: Array(object.handle.bytes.readableBytesView), path: [], inode: status.ino,
       changed: status.changed)
+    if object.isRemote {
+      source.checkedDay = HostClock.day
+      source.path = file.export.relativePath(of: file.descriptor, host.procFD) ?? []
+    }
     guard record.pack.isEmpty else { return source }
     if let id = record.permissionClass {
       guard let name = try names(of: object).first(where: { $0.permissionClass.id == id }),
@@ -102,17 +107,19 @@ public final class ServeRules: Sendable {
 
   /// Called after a client has moved an object or changed its permissions, or with nil after the
   /// exports' rules have changed.
-  func permissionsChanged(of status: FileStatus?) {
+  /// - Parameter path: the path that the object had below its export.
+  func permissionsChanged(of status: FileStatus?, at path: @autoclosure () -> [UInt8]? = nil) {
     visibility.invalidate()
     guard let status, !status.isDirectory else {
-      return distributed.table.withLock { $0.suspectAll() }
+      let path = path()
+      return distributed.table.withLock { $0.suspectAll(below: path) }
     }
     recheck(status)
   }
 
   /// Schedules a check whether peers may still hold an object.
   func recheck(_ status: FileStatus) {
-    distributed.table.withLock { $0.suspect(inode: status.ino) }
+    distributed.suspect(inodes: [status.ino])
   }
 
   /// Whether `include`, `exclude` and `max_size` let peers serve a file.

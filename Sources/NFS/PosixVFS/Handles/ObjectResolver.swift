@@ -1,3 +1,5 @@
+import Synchronization
+import CLinux
 import NFSv4
 import VFS
 
@@ -31,9 +33,12 @@ final class ObjectResolver: Sendable {
   }
 
   /// Opens the object that a verified handle names.
-  /// - Parameter mayBeRemoved: whether to accept a regular file that has no name.
+  /// - Parameters:
+  ///   - mayBeRemoved: whether to accept a regular file that has no name.
+  ///   - user: returns the caller, whose rights a filer may require.
   func resolve(
-    _ filehandle: Filehandle, _ handle: NfsFh4, _ export: Export, mayBeRemoved: Bool = false
+    _ filehandle: Filehandle, _ handle: NfsFh4, _ export: Export, mayBeRemoved: Bool = false,
+    user: () throws(Nfsstat4) -> CallerIdentity? = { () throws(Nfsstat4) in nil }
   ) throws(Nfsstat4) -> PosixObject {
     let descriptor: Descriptor
     let mount: FileSystemMount
@@ -45,14 +50,28 @@ final class ObjectResolver: Sendable {
         mount.type.hasStableBirthTimes
           || mount.incarnation(of: filehandle.body, nil) == filehandle.incarnation
       else { throw .NFS4ERR_STALE }
-      do {
-        descriptor = try cache.withDescriptors { () throws(Errno) in
-          try Linux.open(handleType: type, bytes: bytes, mount: handleMount)
+      func open(as identity: CallerIdentity?) throws(Nfsstat4) -> Descriptor? {
+        do throws(Nfsstat4) {
+          return try cache.withDescriptors { () throws(Errno) in
+            try host.callers.attempt(as: identity) { () throws(Errno) in
+              if identity != nil { clinux_allow_handles() }
+              return try Linux.open(handleType: type, bytes: bytes, mount: handleMount)
+            }
+          }
+        } catch {
+          // Errors such as EINVAL mean that the handle is from a previous file system.
+          if error == .NFS4ERR_DELAY || error == .NFS4ERR_IO { throw error }
+          return nil
         }
-      } catch {
-        // Errors such as EINVAL mean that the handle is from a previous file system.
-        throw error == .NFS4ERR_DELAY || error == .NFS4ERR_IO ? error : .NFS4ERR_STALE
       }
+      var found = try open(as: nil)
+      // The kernel finds an uncached directory by listing those above it, which squashed root may
+      // not do.
+      if found == nil, mount.remote != nil, let user = try user() {
+        found = try open(as: user) ?? openStoredPath(of: filehandle, export, mount, as: user)
+      }
+      guard let found else { throw .NFS4ERR_STALE }
+      descriptor = found
     case .indexed(let identity):
       (descriptor, mount) = try indexResolver.open(identity, export)
     case .exportRoot:
@@ -60,12 +79,15 @@ final class ObjectResolver: Sendable {
     case .pseudo:
       throw .NFS4ERR_BADHANDLE
     }
-    let status = try host.status(of: descriptor)
+    let status =
+      mount.remote == nil
+      ? try host.status(of: descriptor) : try host.lastSeenStatus(of: descriptor)
     guard let type = status.type,
       mount.incarnation(of: filehandle.body, status) == filehandle.incarnation
     else { throw .NFS4ERR_STALE }
     if host.isGone(status, handle), !mayBeRemoved || type != .NF4REG { throw .NFS4ERR_STALE }
     if status.isDirectory, !export.contains(descriptor, host.procFD) { throw .NFS4ERR_STALE }
+    storePath(of: descriptor, status, filehandle, export, mount)
     return cache.remember(
       PosixObject(
         handle: handle.detached(), type: type,
@@ -73,6 +95,39 @@ final class ObjectResolver: Sendable {
           PosixObject.File(
             descriptor: descriptor, export: export, mount: mount,
             identity: mount.identity(of: descriptor, status)))))
+  }
+
+  /// Stores the path of a remote directory if the kernel might not find it by its handle.
+  private func storePath(
+    of descriptor: Descriptor, _ status: FileStatus, _ filehandle: Filehandle, _ export: Export,
+    _ mount: FileSystemMount
+  ) {
+    guard let remote = mount.remote, status.isDirectory else { return }
+    if (status.mode & 0o111) << 2 & ~status.mode != 0 {
+      remote.needsPaths.store(true, ordering: .relaxed)
+    }
+    guard remote.needsPaths.load(ordering: .relaxed) || index.exists,
+      case .kernel(_, let bytes) = filehandle.body,
+      let path = export.relativePath(of: descriptor, host.procFD)
+    else { return }
+    index.record(path: path, ofHandle: bytes, exportID: export.id)
+  }
+
+  /// Opens a directory by a stored path, if that still leads to the same handle.
+  private func openStoredPath(
+    of filehandle: Filehandle, _ export: Export, _ mount: FileSystemMount, as user: CallerIdentity
+  ) -> Descriptor? {
+    guard index.exists, case .kernel(_, let bytes) = filehandle.body else { return nil }
+    for path in index.paths(ofHandle: bytes, exportID: export.id) {
+      let found = try? host.callers.attempt(as: user) { () throws(Errno) in
+        try Linux.openBeneath(path, in: export.root)
+      }
+      guard let found,
+        let handle = try? Linux.handle(of: found, limitBytes: Filehandle.kernelLimitBytes)
+      else { continue }
+      if handle.bytes == bytes, handle.mountID == mount.kernelID { return found }
+    }
+    return nil
   }
 
   /// Returns the object for a descriptor that was just opened by name.
@@ -92,6 +147,7 @@ final class ObjectResolver: Sendable {
     if let identity = filehandle.indexed, let location {
       index.record([PathIndex.Entry(identity: identity, location: location)], exportID: export.id)
     }
+    storePath(of: descriptor, status, filehandle, export, mount)
     let object = cache.remember(
       PosixObject(
         handle: codec.encode(filehandle), type: type,

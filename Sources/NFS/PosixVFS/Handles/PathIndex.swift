@@ -35,10 +35,13 @@ final class PathIndex: Sendable {
     var known = BoundedCache<Key, Location>(capacity: PathIndex.memoryLimit)
     /// The rows that could not be written, for up to `memoryLimit` objects.
     var unwritten: [Key: Set<Location>] = [:]
+    var pathsUntilPruning = 0
     var hasFailed = false
   }
 
   private static let memoryLimit = 65_536
+  /// The maximum number of rows with whole paths. The oldest are removed.
+  private static let pathLimit = 1 << 20
   private let path: String
   private let logger: Logger
   private let state = Mutex(State())
@@ -91,6 +94,39 @@ final class PathIndex: Sendable {
       if !state.unwritten.isEmpty { for key in news.keys { state.unwritten[key] = nil } }
       for (key, locations) in news { state.known[key] = locations.first }
     }
+  }
+
+  /// Whether any row has ever been written.
+  var exists: Bool { access(path, F_OK) == 0 }
+
+  /// Records the whole path of a directory with a kernel handle.
+  func record(path: [UInt8], ofHandle handle: [UInt8], exportID: UInt32) {
+    let key = Self.identity(ofHandle: handle)
+    record([Entry(identity: key, location: Location(parent: key, name: path))], exportID: exportID)
+    let isDue = state.withLock { state in
+      state.pathsUntilPruning = (state.pathsUntilPruning + Self.memoryLimit - 1) % Self.memoryLimit
+      return state.pathsUntilPruning == 0
+    }
+    guard isDue else { return }
+    perform { database in
+      try database.write { db in
+        try db.execute(
+          sql: """
+            DELETE FROM name WHERE nanoseconds = ?1 AND seen <
+              (SELECT seen FROM name WHERE nanoseconds = ?1 ORDER BY seen DESC LIMIT 1 OFFSET ?2)
+            """, arguments: [key.birthNanoseconds, Self.pathLimit])
+      }
+    }
+  }
+
+  /// Returns the paths recorded for a kernel handle, most recent first.
+  func paths(ofHandle handle: [UInt8], exportID: UInt32) -> [[UInt8]] {
+    locations(of: Self.identity(ofHandle: handle), exportID: exportID).map(\.name)
+  }
+
+  /// No object has such an identity, because its birth time is invalid.
+  private static func identity(ofHandle handle: [UInt8]) -> FileIdentity {
+    FileIdentity(mountID: 0, inode: stableHash(handle), birthSeconds: 0, birthNanoseconds: .max)
   }
 
   /// Returns the location where an object was last seen.

@@ -32,6 +32,8 @@ final class FileSystemMount: Sendable {
   let isRetired = Atomic<Bool>(false)
   /// Whether an object that is open has its attributes in this machine's memory.
   let isLocal: Bool
+  /// Set if its files can change without this kernel's knowledge.
+  let remote: RemoteMount?
   /// The maximum number of hard links per file.
   let linkLimit: UInt32
   /// Whether it supports POSIX ACLs.
@@ -39,7 +41,7 @@ final class FileSystemMount: Sendable {
   /// Whether it supports user extended attributes.
   let hasExtendedAttributes: Bool
   /// Whether inotify reports its changes.
-  var reportsChanges: Bool { info.map { !$0.isChangedElsewhere } ?? isLocal }
+  var reportsChanges: Bool { remote == nil }
   var isTmpfs: Bool { type == .tmpfs }
   var isBtrfs: Bool { type == .btrfs }
   /// The block size for CLONE; nil if the file system cannot share blocks.
@@ -64,6 +66,8 @@ final class FileSystemMount: Sendable {
     type = probe.type
     info = probe.info
     isLocal = probe.type.isLocal
+    let isRemote = (probe.info?.isChangedElsewhere ?? !isLocal) && !probe.type.isImage
+    remote = isRemote ? RemoteMount(probe.info, root: status) : nil
     kernelID = status.mnt_id
     device = status.device
     rootIdentity = Self.identity(

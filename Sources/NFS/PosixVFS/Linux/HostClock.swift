@@ -16,6 +16,9 @@ enum HostClock {
     return (Int64(time.tv_sec), UInt32(time.tv_nsec))
   }
 
+  /// The number of days since 1970.
+  static var day: UInt32 { UInt32(clamping: coarse.seconds / 86_400) }
+
   /// The monotonic time, in seconds.
   static var uptime: Int64 {
     var time = timespec()

@@ -1,3 +1,6 @@
+import Glibc
+import Support
+import Synchronization
 import NFSv4
 
 /// Opens exported objects and reads their status, reporting failures as NFS status codes.
@@ -8,6 +11,7 @@ final class HostFiles: Sendable {
   let callers: CallerMode
   private let cache: DescriptorCache
   private let removedFiles: RemovedFiles
+  let readers = Mutex(KnownReaders())
 
   init(
     procFD: Descriptor, callers: CallerMode, cache: DescriptorCache, removedFiles: RemovedFiles
@@ -60,15 +64,116 @@ final class HostFiles: Sendable {
     }
   }
 
-  /// Opens a directory entry of any type with a caller's identity, or with the server's if it is
-  /// nil.
+  /// Ensures that the kernel's attributes of a remote object are no older than `maxAge`, or than
+  /// `RemoteMount.cacheTime`.
+  func revalidate(_ file: PosixObject.File, maxAge: Duration = RemoteMount.cacheTime)
+    throws(Nfsstat4)
+  {
+    guard let remote = file.mount.remote else { return }
+    file.export.recordUse()
+    if remote.hasShortCache, maxAge >= RemoteMount.cacheTime { return }
+    let now = MonotonicClock.now()
+    if let last = file.revalidatedAt.withLock({ $0 }),
+      now - last < min(maxAge, RemoteMount.cacheTime)
+    {
+      return
+    }
+    do throws(Errno) {
+      try Linux.revalidate(file.descriptor)
+    } catch {
+      throw Nfsstat4(error)
+    }
+    file.revalidatedAt.withLock { $0 = now }
+  }
+
+  /// Records that a user may read or search an object, for `asReader`.
+  func recordReader(
+    _ identity: CallerIdentity, of descriptor: Descriptor, on mount: FileSystemMount?
+  ) {
+    guard mount?.remote != nil, let status = try? lastSeenStatus(of: descriptor) else { return }
+    readers.withLock { $0.record(identity, for: status) }
+  }
+
+  /// Runs `body` as the server and, while it is refused, as each of the object's `KnownReaders`.
+  /// - Parameter serverFirst: false to try the server last.
+  func asReader<R>(
+    of descriptor: Descriptor, serverFirst: Bool = true, _ body: () throws(Errno) -> R
+  ) throws(Errno) -> R {
+    func attempt(as identity: CallerIdentity?) throws(Errno) -> R? {
+      do throws(Errno) {
+        return try callers.attempt(as: identity, body)
+      } catch {
+        guard error.code == EACCES || error.code == EPERM else { throw error }
+        return nil
+      }
+    }
+    if serverFirst, let result = try attempt(as: nil) { return result }
+    let status = try Linux.status(of: descriptor, asLastSeen: true)
+    for user in readers.withLock({ $0.users(for: status) }) {
+      if let result = try attempt(as: user) { return result }
+    }
+    if serverFirst { throw Errno(EACCES) }
+    return try body()
+  }
+
+  /// Opens a directory entry of any type with a caller's identity, or with `asReader` if it is nil.
   func open(
     _ name: [UInt8], _ file: PosixObject.File, as identity: CallerIdentity?
   ) throws(Nfsstat4) -> Descriptor {
-    try cache.withDescriptors { () throws(Errno) in
-      try callers.attempt(as: identity) { () throws(Errno) in
-        try Linux.open(name, in: file.descriptor, flags: Linux.pathFlags)
+    let opened = try open(for: file.descriptor, as: identity) { () throws(Errno) in
+      try Linux.open(name, in: file.descriptor, flags: Linux.pathFlags)
+    }
+    if let identity { recordReader(identity, of: file.descriptor, on: file.mount) }
+    return opened
+  }
+
+  /// Opens a path below a directory without following symbolic links. See `asReader`.
+  func open(path: [UInt8], below root: Descriptor) throws(Errno) -> Descriptor {
+    do throws(Errno) {
+      return try Linux.openBeneath(path, in: root)
+    } catch {
+      guard error.code == EACCES else { throw error }
+    }
+    var found = root
+    for name in path.split(separator: UInt8(ascii: "/")) {
+      found = try asReader(of: found) { [found] () throws(Errno) in
+        try Linux.openBeneath(Array(name), in: found)
       }
+    }
+    return found
+  }
+
+  private func open(
+    for object: Descriptor, as identity: CallerIdentity?, _ body: () throws(Errno) -> Descriptor
+  ) throws(Nfsstat4) -> Descriptor {
+    try cache.withDescriptors { () throws(Errno) in
+      guard let identity else { return try asReader(of: object, body) }
+      return try callers.attempt(as: identity, body)
+    }
+  }
+
+  /// Opens a directory for listing with a caller's identity, or with `asReader` if it is nil.
+  func openListing(of directory: Descriptor, as identity: CallerIdentity?) throws(Nfsstat4)
+    -> Descriptor
+  {
+    try open(for: directory, as: identity) { () throws(Errno) in
+      try Linux.open(
+        Array("\(directory.number)".utf8), in: procFD, flags: O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+    }
+  }
+
+  /// Returns an object's extended attributes, with the values of those that can affect its
+  /// permissions.
+  func securityAttributes(of file: Descriptor, _ status: FileStatus, in export: Export)
+    throws(Nfsstat4) -> SecurityAttributes
+  {
+    let mount = export.mount(kernelID: status.mnt_id)
+    do throws(Errno) {
+      return try asReader(of: file) { () throws(Errno) in
+        try SecurityAttributes(of: file, on: mount)
+      }
+    } catch {
+      throw Nfsstat4(error)
     }
   }
 

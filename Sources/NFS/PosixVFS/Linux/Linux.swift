@@ -63,11 +63,15 @@ enum Linux {
   static let pathFlag = Int32(CLINUX_O_PATH)
   static let noAccessTimeFlag = Int32(CLINUX_O_NOATIME)
   static let pathFlags = pathFlag | O_NOFOLLOW | O_CLOEXEC
+  /// It omits STATX_ATIME, which every file system reports anyway. NFS would ask its server for it
+  /// after each read.
   static let statusMask =
-    UInt32(CLINUX_STATX_BASIC_STATS) | UInt32(CLINUX_STATX_BTIME)
+    UInt32(CLINUX_STATX_BASIC_STATS) & ~0x20 | UInt32(CLINUX_STATX_BTIME)
     | UInt32(CLINUX_STATX_MNT_ID)
   static let mountMask = UInt32(CLINUX_STATX_MNT_ID)
   private static let emptyPath = Int32(CLINUX_AT_EMPTY_PATH)
+  /// `AT_STATX_FORCE_SYNC`
+  private static let forceSyncFlag: Int32 = 0x2000
   private static var statusFlags: Int32 {
     Int32(CLINUX_AT_SYMLINK_NOFOLLOW) | Int32(CLINUX_AT_NO_AUTOMOUNT) | syncFlag
   }
@@ -76,7 +80,7 @@ enum Linux {
   /// `AT_STATX_FORCE_SYNC` while cached attributes are bypassed.
   private static var syncFlag: Int32 {
     let end = bypassEnd.load(ordering: .relaxed)
-    return end != 0 && HostClock.uptime <= end ? 0x2000 : 0
+    return end != 0 && HostClock.uptime <= end ? forceSyncFlag : 0
   }
 
   /// Makes all status calls of this process contact the server of a network file system for a
@@ -125,6 +129,21 @@ enum Linux {
     let flags = emptyPath | (asLastSeen ? Int32(CLINUX_AT_STATX_DONT_SYNC) : syncFlag)
     _ = try check(clinux_statx(descriptor.number, "", flags, statusMask, &status))
     return status
+  }
+
+  /// Makes a network file system fetch the attributes of an object, or of its entry with a name. If
+  /// they have changed, the kernel also drops the object's cached names.
+  static func revalidate(_ descriptor: borrowing Descriptor, entry name: [UInt8] = []) throws(Errno)
+  {
+    var status = FileStatus()
+    let flags = statusFlags | emptyPath | forceSyncFlag
+    _ = try check(
+      withCString(name) { clinux_statx(descriptor.number, $0, flags, statusMask, &status) })
+  }
+
+  /// Drops the clean pages of a file, or the cached listing of a directory on NFS.
+  static func dropPages(of descriptor: borrowing Descriptor) {
+    _ = posix_fadvise(descriptor.number, 0, 0, POSIX_FADV_DONTNEED)
   }
 
   /// Returns the status of a directory entry, without following a symbolic link.

@@ -37,9 +37,11 @@ struct MountInfo: Hashable {
     return isSharedBetweenHosts || others.contains(type) || type.hasPrefix("fuse")
   }
 
-  /// For an NFS mount, the longest time for which the kernel trusts cached attributes. mountinfo
-  /// omits the options while they have their default.
-  var attributeCacheSeconds: Int64 {
+  /// The longest time for which the kernel trusts cached attributes of a network file system; nil
+  /// if it is not known. Cluster file systems keep their caches coherent.
+  var attributeCacheSeconds: Int64? {
+    guard type.hasPrefix("nfs") else { return isSharedBetweenHosts ? 0 : nil }
+    // mountinfo omits the options while they have their default.
     func seconds(_ name: String) -> Int64 { superblockOption(name).flatMap { Int64($0) } ?? 60 }
     return max(seconds("acregmax"), seconds("acdirmax"))
   }

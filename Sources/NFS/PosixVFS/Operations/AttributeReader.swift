@@ -104,7 +104,9 @@ final class AttributeReader: Sendable {
     func read() throws(Nfsstat4) -> FileStatus {
       do throws(Errno) {
         return removedFiles.asClientsSee(
-          try Linux.status(of: record.name, in: directory.descriptor))
+          try host.asReader(of: directory.descriptor) { () throws(Errno) in
+            try Linux.status(of: record.name, in: directory.descriptor)
+          })
       } catch {
         throw Nfsstat4(error)
       }
@@ -122,8 +124,10 @@ final class AttributeReader: Sendable {
     if mask.contains(bit: FATTR4.FILEHANDLE) {
       let filehandle: Filehandle
       do throws(Errno) {
-        filehandle = try codec.filehandle(
-          of: directory.descriptor, name: record.name, status, directory.export, mount)
+        filehandle = try host.asReader(of: directory.descriptor) { () throws(Errno) in
+          try codec.filehandle(
+            of: directory.descriptor, name: record.name, status, directory.export, mount)
+        }
       } catch {
         throw Nfsstat4(error)
       }
@@ -189,6 +193,8 @@ final class AttributeReader: Sendable {
       mount.hasACLs ? ACE4.SUPPORT_ALLOW_ACL | ACE4.SUPPORT_DENY_ACL : 0
     attributes.xattrSupport = mount.hasExtendedAttributes
     attributes.cloneBlksize = mount.cloneBlockBytes
+    // A transient change attribute is followed by a lower one.
+    if mount.remote != nil { attributes.changeAttrType = .NFS4_CHANGE_TYPE_IS_UNDEFINED }
     if !mask.intersection(Self.ofFileSystem).isEmpty {
       let fileSystem: clinux_statfs
       do throws(Errno) {

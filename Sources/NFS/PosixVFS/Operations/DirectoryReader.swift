@@ -77,7 +77,7 @@ final class DirectoryReader: Sendable {
     let isEnd = try listing.run(&stream, body)
     // Do not cache the stream of a recently changed directory, where another change could go
     // unnoticed.
-    if !isEnd, listing.cookie != 0, changes.isSettled(status) {
+    if !isEnd, listing.cookie != 0, changes.isSettled(status, file.mount) {
       let next = DirectoryStreams.Key(
         handle: directory.handle.detached(), identity: identity, cookie: listing.cookie,
         change: status.change)
@@ -91,8 +91,7 @@ final class DirectoryReader: Sendable {
   func openStream(
     _ file: PosixObject.File, at cookie: UInt64, as identity: CallerIdentity?
   ) throws(Nfsstat4) -> DirectoryStream {
-    let descriptor = try host.reopen(
-      file.descriptor, flags: O_RDONLY | O_DIRECTORY | O_CLOEXEC, as: identity)
+    let descriptor = try host.openListing(of: file.descriptor, as: identity)
     if cookie != 0 {
       do throws(Errno) {
         try Linux.seek(descriptor, to: Int64(bitPattern: cookie &- Self.cookieOffset))

@@ -1,3 +1,4 @@
+import Synchronization
 import Glibc
 import NFSv4
 import VFS
@@ -44,8 +45,16 @@ final class FileOpener: Sendable {
     let file = try object.regularFile()
     try permissions.checkAllowed(object, caller)
     if access.contains(.write), !file.export.isWritable(for: caller) { throw .NFS4ERR_ROFS }
-    let status = try host.liveStatus(of: object, file)
     let identity = try permissions.identity(of: caller, in: file.export)
+    // A filer checks the permissions itself, and its reply has the file's current attributes.
+    if file.mount.type == .nfs, case .switching = host.callers {
+      do throws(Nfsstat4) {
+        return try open(object, file, access, as: identity, for: identity, extending: other)
+      } catch {
+        guard error == .NFS4ERR_ACCESS else { throw error }
+      }
+    }
+    let status = try host.liveStatus(of: object, file)
     let isGranted = try permissions.isGranted(access, to: identity, object, file, status)
     guard isGranted || (ownerOverride && status.uid == identity.uid) else {
       throw .NFS4ERR_ACCESS
@@ -57,16 +66,51 @@ final class FileOpener: Sendable {
     {
       return try openShared(object, file, writer: identity, extending: other)
     }
-    let access = access.subtracting(.later)
-    let descriptor: Descriptor
-    do {
-      descriptor = try reopen(file.descriptor, access: access, as: identity)
+    do throws(Nfsstat4) {
+      return try open(object, file, access, as: identity, for: identity, extending: other)
     } catch {
       guard error == .NFS4ERR_ACCESS else { throw error }
-      descriptor = try reopen(file.descriptor, access: access, as: nil)
+      return try open(object, file, access, as: nil, for: identity, extending: other)
     }
-    return PosixFile(
-      descriptor, object, file, access: access, writer: identity, extending: other, opener: self)
+  }
+
+  /// Opens a file with a descriptor of its own. On a remote mount, the server also reads through
+  /// that for peers, because it may be unable to open the file itself.
+  private func open(
+    _ object: PosixObject, _ file: PosixObject.File, _ wanted: FileAccess,
+    as opener: CallerIdentity?, for user: CallerIdentity, extending other: PosixFile?
+  ) throws(Nfsstat4) -> PosixFile {
+    let access = wanted.subtracting(.later)
+    let descriptor = try reopen(file.descriptor, access: access, as: opener)
+    let opened = PosixFile(
+      descriptor, object, file, access: access, writer: user, extending: other, opener: self)
+    guard file.mount.remote != nil else { return opened }
+    dropOutdatedPages(of: opened, isOpening: true)
+    if access.contains(.read), let opener {
+      host.recordReader(opener, of: descriptor, on: file.mount)
+      cache.objects.withLock { $0.share(descriptor, of: object) }
+    }
+    return opened
+  }
+
+  /// Drops the cached pages of a remote file if they may belong to an earlier version.
+  ///
+  /// The kernel cannot notice a change that keeps the ctime on NFSv3. It also ignores all changes
+  /// while this host has the file open for writing, even if that is for another client.
+  func dropOutdatedPages(of file: PosixFile, isOpening: Bool = false) {
+    guard let remote = file.backing.mount.remote,
+      let status = try? host.lastSeenStatus(of: file.descriptor)
+    else { return }
+    let current = (
+      changed: status.changed, isSettled: remote.isSettled(status, now: HostClock.coarse)
+    )
+    // Other readers of this file must wait until the pages are gone.
+    file.backing.pagesVersion.withLock { known in
+      if (known ?? current) != current || isOpening && !current.isSettled {
+        Linux.dropPages(of: file.descriptor)
+      }
+      known = current
+    }
   }
 
   /// Whether opening a local file for writing can wait until it is written. Any writable descriptor
@@ -107,7 +151,9 @@ final class FileOpener: Sendable {
       access.insert(.write)
     }
     setFlags(of: made)
-    return PosixFile(made, object, file, access: access, writer: identity, opener: self)
+    let opened = PosixFile(made, object, file, access: access, writer: identity, opener: self)
+    dropOutdatedPages(of: opened)
+    return opened
   }
 
   /// Opens a file for reading with the server's identity, sharing the descriptor with other
@@ -118,22 +164,40 @@ final class FileOpener: Sendable {
   ) throws(Nfsstat4) -> PosixFile {
     let shared = cache.objects.withLock { $0.reader(of: object) }
     let descriptor =
-      if let shared { shared } else { try reopen(file.descriptor, access: .read, as: nil) }
+      if let shared { shared } else { try openForReading(file) }
     let opened = PosixFile(
       descriptor, object, file, access: .read, writer: writer, extending: other, opener: self)
     if shared == nil { cache.objects.withLock { $0.share(descriptor, of: object) } }
     return opened
   }
 
+  private func openForReading(_ file: PosixObject.File) throws(Nfsstat4) -> Descriptor {
+    let isPrivate =
+      file.mount.remote != nil
+      ? try host.lastSeenStatus(of: file.descriptor).mode & 0o004 == 0 : false
+    return try reopen(file.descriptor, access: .read) { open throws(Errno) in
+      try host.asReader(of: file.descriptor, serverFirst: !isPrivate, open)
+    }
+  }
+
   /// Opens a regular file for I/O from its `O_PATH` descriptor.
   private func reopen(
     _ descriptor: Descriptor, access: FileAccess, as identity: CallerIdentity?
   ) throws(Nfsstat4) -> Descriptor {
-    let mode =
-      access.contains(.write) ? access.contains(.read) ? O_RDWR : O_WRONLY : O_RDONLY
+    try reopen(descriptor, access: access) { open throws(Errno) in
+      try host.callers.attempt(as: identity, open)
+    }
+  }
+
+  /// - Parameter run: calls its argument with the right identity.
+  private func reopen(
+    _ descriptor: Descriptor, access: FileAccess,
+    run: (() throws(Errno) -> Descriptor) throws(Errno) -> Descriptor
+  ) throws(Nfsstat4) -> Descriptor {
+    let mode = access.contains(.write) ? access.contains(.read) ? O_RDWR : O_WRONLY : O_RDONLY
     let name = Array("\(descriptor.number)".utf8)
     let opened = try cache.withDescriptors { () throws(Errno) in
-      try host.callers.attempt(as: identity) { () throws(Errno) in
+      try run { [host] () throws(Errno) in
         try Linux.open(name, in: host.procFD, flags: mode | O_CLOEXEC | O_NONBLOCK | O_NOCTTY)
       }
     }

@@ -57,9 +57,14 @@ final class NameResolver: Sendable {
     if case .checking = host.callers {
       guard identity.isGranted(X_OK, by: above) else { throw .NFS4ERR_ACCESS }
     }
-    let child: Descriptor
-    do {
+    var child: Descriptor
+    do throws(Nfsstat4) {
       child = try host.open(name, file, as: identity)
+      // The kernel may still have the name of a file that was replaced at a filer.
+      if file.mount.remote != nil, (try? host.status(of: child).nlink) ?? 0 == 0 {
+        try host.revalidate(file, maxAge: .zero)
+        child = try host.open(name, file, as: identity)
+      }
     } catch {
       // If the directory itself was removed, return NFS4ERR_STALE rather than NFS4ERR_NOENT.
       if error == .NFS4ERR_NOENT { _ = try host.liveStatus(of: directory, file) }

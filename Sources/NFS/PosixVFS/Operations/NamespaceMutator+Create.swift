@@ -390,7 +390,7 @@ extension NamespaceMutator {
       }
     }
     do throws(Nfsstat4) {
-      let made = try host.open(name, parent, as: nil)
+      let made = try host.open(name, parent, as: identity)
       guard try host.status(of: made).type == node.type else { throw .NFS4ERR_DELAY }
       try complete(made, new, mode, nil, directory, as: identity)
       // mkdir(2) ignores these bits unless they are inherited from the parent directory.

@@ -77,7 +77,7 @@ struct NamespaceMutator: NamespaceMutation {
         try unlinking(entry, from: parent, [above]) { () throws(Nfsstat4) in
           try attemptNaming(as: identity, taken: .NFS4ERR_NOTEMPTY) { () throws(Errno) in
             try host.callers.checkRemoving(entry.status, in: above, for: identity)
-            try expect(name, in: parent, toBe: entry)
+            try expect(name, in: parent, toBe: entry.status)
             if entry.status.isDirectory { removedFiles.removeHiddenDirectory(in: entry.descriptor) }
             try Linux.remove(
               name, in: parent.descriptor, isDirectory: entry.status.isDirectory)
@@ -106,7 +106,7 @@ struct NamespaceMutator: NamespaceMutation {
     let source = try entry(name, from, above.from, as: identity)
     try check(source, expectedSource)
     try checkNoExport(source)
-    let target = try existingEntry(newName, to, above.to, as: identity)
+    var target = try existingEntry(newName, to, above.to, as: identity)
     if let target {
       try check(target, expectedTarget)
       try checkNoExport(target)
@@ -117,12 +117,22 @@ struct NamespaceMutator: NamespaceMutation {
     } else if case .object = expectedTarget {
       throw .NFS4ERR_DELAY
     }
+    // An NFS client moves a file that is in use to a hidden name before it replaces it, and the
+    // filer's other clients then briefly find no file. Hold no descriptor unless it is open.
+    let replaced = target?.status
+    if to.mount.type == .nfs, replaced?.isDirectory == false, target?.filehandle.indexed == nil,
+      let handle = target.map({ codec.encode($0.filehandle) }),
+      !cache.objects.withLock({ $0.isPinned(handle) })
+    {
+      cache.forget(handle)
+      target = nil
+    }
     // Index the new name before renaming, so that the filehandle resolves at every moment.
     var isMoved = false
     let indexed = source.filehandle.indexed
     if let indexed { record(newName, in: to, of: indexed) }
     defer { if !isMoved, let indexed { forgetLocation(newName, in: to, of: indexed) } }
-    let isMismatch = target.map { $0.status.isDirectory != source.status.isDirectory } ?? false
+    let isMismatch = replaced.map { $0.isDirectory != source.status.isDirectory } ?? false
     var ofTarget: ChangeInfo4?
     let ofSource = try changes.changing(from.descriptor, from.mount) { () throws(Nfsstat4) in
       ofTarget = try changes.changing(to.descriptor, to.mount) { () throws(Nfsstat4) in
@@ -137,11 +147,11 @@ struct NamespaceMutator: NamespaceMutation {
                   try host.callers.checkMoving(source.status, for: identity)
                 }
                 try host.callers.checkCreatingName(in: above.to, for: identity)
-                if let target {
-                  try host.callers.checkRemoving(target.status, in: above.to, for: identity)
+                if let replaced {
+                  try host.callers.checkRemoving(replaced, in: above.to, for: identity)
                 }
-                try expect(name, in: from, toBe: source)
-                try expect(newName, in: to, toBe: target)
+                try expect(name, in: from, toBe: source.status)
+                try expect(newName, in: to, toBe: replaced)
                 if let target, target.status.isDirectory {
                   removedFiles.removeHiddenDirectory(in: target.descriptor)
                 }
@@ -153,8 +163,16 @@ struct NamespaceMutator: NamespaceMutation {
       }.change
     }.change
     isMoved = true
-    serveRules.permissionsChanged(of: source.status)
-    if let target { forget(newName, in: to, of: target) }
+    serveRules.permissionsChanged(
+      of: source.status,
+      at: from.export.relativePath(of: from.descriptor, host.procFD).map {
+        $0.isEmpty ? name : $0 + "/".utf8 + name
+      })
+    if let target {
+      forget(newName, in: to, of: target)
+    } else if let replaced {
+      serveRules.recheck(replaced)
+    }
     if let indexed {
       record(newName, in: to, of: indexed)
       forgetLocation(name, in: from, of: indexed)
@@ -232,7 +250,7 @@ struct NamespaceMutator: NamespaceMutation {
 
   /// - Throws: EAGAIN if the name no longer refers to `entry`.
   private func expect(
-    _ name: [UInt8], in parent: PosixObject.File, toBe entry: Entry?
+    _ name: [UInt8], in parent: PosixObject.File, toBe entry: FileStatus?
   ) throws(Errno) {
     let found: FileStatus?
     do throws(Errno) {
@@ -241,7 +259,7 @@ struct NamespaceMutator: NamespaceMutation {
       guard error.code == ENOENT, entry == nil else { throw error }
       found = nil
     }
-    guard found.map(InodeKey.init) == entry.map({ InodeKey($0.status) })
+    guard found.map(InodeKey.init) == entry.map(InodeKey.init)
     else { throw Errno(EAGAIN) }
   }
 

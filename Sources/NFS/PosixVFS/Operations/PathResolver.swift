@@ -152,9 +152,11 @@ public struct PathResolver: Sendable {
     }
     if case .file(let file) = directory.backing {
       do throws(Errno) {
-        try Linux.scan(file.descriptor, descriptors: host.procFD) { record in
-          if !record.isHidden { found.insert(record.nameBytes) }
-          return true
+        try host.asReader(of: file.descriptor) { () throws(Errno) in
+          try Linux.scan(file.descriptor, descriptors: host.procFD) { record in
+            if !record.isHidden { found.insert(record.nameBytes) }
+            return true
+          }
         }
       } catch {
         throw Nfsstat4(error)

@@ -27,6 +27,8 @@ final class StableStorage: Sendable {
   ) throws(Nfsstat4) {
     guard file.export.definition.isSynchronous, type != .NF4LNK else { return }
     if let open { return try synchronize(open.descriptor) }
+    // An NFS server has done so before its reply.
+    guard file.mount.type != .nfs else { return }
     let isOpened = type == .NF4REG || type == .NF4DIR
     let kind = type == .NF4REG ? 0 : O_DIRECTORY
     do {

@@ -154,7 +154,8 @@ final class AccessControl: Sendable {
       return known.isReadable
     }
     guard let status = try? host.status(of: file.descriptor),
-      let isReadable = try? WorldRights(of: file.descriptor, status).contains(.read)
+      let isReadable = try? WorldRights(of: file.descriptor, status, in: file.export, host)
+        .contains(.read)
     else { return false }
     object.worldReadable.withLock { $0 = (change, isReadable) }
     return isReadable
@@ -168,7 +169,8 @@ final class AccessControl: Sendable {
     // Root may search a directory whatever its mode.
     let isExecutable = status.isDirectory || status.mode & 0o111 != 0
     guard
-      try WorldRights(of: file.descriptor, status) == (isExecutable ? [.read, .execute] : .read)
+      try WorldRights(of: file.descriptor, status, in: file.export, host)
+        == (isExecutable ? [.read, .execute] : .read)
     else { return 0 }
     // The mount's options and the server of a network file system can still withhold rights.
     let anonymous = try file.export.identity(of: .none, accounts: accounts)
@@ -183,9 +185,11 @@ final class AccessControl: Sendable {
   private func askKernel(
     _ mode: Int32, as identity: CallerIdentity, _ file: PosixObject.File
   ) throws(Nfsstat4) -> Bool {
-    try host.callers.run(as: identity) { () throws(Errno) in
+    let isGranted = try host.callers.run(as: identity) { () throws(Errno) in
       try Linux.isAccessible(file.descriptor, mode: mode)
     }
+    if isGranted, mode != W_OK { host.recordReader(identity, of: file.descriptor, on: file.mount) }
+    return isGranted
   }
 
   /// Whether the mode or an ACL lets the caller open a file.
@@ -229,6 +233,9 @@ final class AccessControl: Sendable {
       }
       if wanted & searchBit != 0, try isGranted(X_OK, to: identity, object, file, seen: seen) {
         granted |= searchBit
+      }
+      if readable != 0, granted == Access.lookup {
+        file.mount.remote?.needsPaths.store(true, ordering: .relaxed)
       }
       guard file.export.isWritable(for: caller) else { return granted }
       granted |= try modifyingRights(wanted, grantedTo: identity, object, file, seen)

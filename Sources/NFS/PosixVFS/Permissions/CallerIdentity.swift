@@ -121,7 +121,7 @@ enum CallerMode: Sendable {
     guard case .switching(let process) = self, let identity, identity.uid != process.uid else {
       return try body()
     }
-    if try Linux.status(of: file).mode & 0o2010 == 0o2000 {
+    if try Linux.status(of: file, asLastSeen: true).mode & 0o2010 == 0o2000 {
       return try attempt(as: identity, body)
     }
     clinux_forgo_reserves()

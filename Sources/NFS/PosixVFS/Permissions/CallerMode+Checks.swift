@@ -86,7 +86,7 @@ extension CallerMode {
   /// server writes with its own identity.
   func dropPrivilegedBits(of file: Descriptor, writer: CallerIdentity?) {
     guard case .checking = self, let writer, writer.uid != 0,
-      let status = try? Linux.status(of: file)
+      let status = try? Linux.status(of: file, asLastSeen: true)
     else { return }
     let mode = UInt32(status.mode) & 0o7777
     var kept = mode & ~0o4000

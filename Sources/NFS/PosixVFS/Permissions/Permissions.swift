@@ -12,17 +12,51 @@ public struct PermissionClass: Hashable, Sendable {
   public let isPublic: Bool
 }
 
+/// An object's extended attributes, with the values of those that can affect its permissions.
+struct SecurityAttributes {
+  /// The attributes that are the same for files with the same ACL, and those in which security
+  /// modules keep their labels.
+  static let comparable = [
+    "system.posix_acl_access", "system.posix_acl_default", "system.nfs4_acl", "security.selinux",
+    "security.SMACK64",
+  ]
+
+  /// By name. Only `comparable` ones are read, because reading others may fail or need privileges.
+  private(set) var values: [String: [UInt8]] = [:]
+  /// Whether the object certainly has no attribute that clients can see.
+  let lacksUserAttributes: Bool
+
+  init(of file: Descriptor, on mount: FileSystemMount?) throws(Errno) {
+    var names: [String] = []
+    if mount?.type == .nfs {
+      // Listing them would cost a request, and NFS has no other kinds of ACL.
+      let hasLabels = mount?.info?.superblockOptions.contains("seclabel") == true
+      names = Self.comparable.filter { hasLabels || $0.hasPrefix("system.") }
+    } else {
+      do throws(Errno) {
+        names = try Linux.extendedAttributes(of: file).map { String(decoding: $0, as: UTF8.self) }
+      } catch {
+        guard error.code == EOPNOTSUPP else { throw error }
+      }
+    }
+    lacksUserAttributes =
+      mount?.type != .nfs && !names.contains { $0.utf8.starts(with: "user.".utf8) }
+    for name in names {
+      do throws(Errno) {
+        values[name] =
+          Self.comparable.contains(name)
+          ? try Linux.extendedAttribute(Array(name.utf8), of: file) : []
+      } catch {
+        guard error.code == ENODATA || error.code == EOPNOTSUPP else { throw error }
+      }
+    }
+  }
+}
+
 /// Everything about an object from which the kernel derives a user's rights. The server compares
 /// these values, and leaves their meaning to the kernel.
 struct Permissions: Hashable, Sendable {
-  /// The extended attributes in the `system` namespace that are the same for files with the same
-  /// ACL, and those in which security modules keep their labels.
-  private static let comparable = Set(
-    [
-      "system.posix_acl_access", "system.posix_acl_default", "system.nfs4_acl", "security.selinux",
-      "security.SMACK64",
-    ].map { Array($0.utf8) })
-  private static let covered = Set(["system.nfs4_dacl", "system.nfs4_sacl"].map { Array($0.utf8) })
+  private static let covered = ["system.nfs4_dacl", "system.nfs4_sacl"]
   /// STATX_ATTR_IMMUTABLE and STATX_ATTR_APPEND.
   static let inodeFlags: UInt64 = 0x10 | 0x20
 
@@ -31,24 +65,19 @@ struct Permissions: Hashable, Sendable {
   /// Whether rules may apply that the server cannot see, so that the object is a class of its own.
   private(set) var isIndividual: Bool
 
-  /// - Parameters:
-  ///   - names: the object's extended attributes.
-  ///   - mount: nil for a directory that only needs to be searched, which no mount option affects.
+  /// - Parameter mount: nil for a directory that only needs to be searched, which no mount option
+  ///   affects.
   init(
-    of file: Descriptor, _ status: FileStatus, names: [[UInt8]], _ export: Export,
+    of file: Descriptor, _ status: FileStatus, _ found: SecurityAttributes, _ export: Export,
     _ mount: FileSystemMount?
-  ) throws(Nfsstat4) {
+  ) {
     isIndividual =
       export.definition.checksEachFile
       || mount?.isLocal != true && Self.hasUnlistedACL(file, status)
-    for name in names.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
-      if Self.comparable.contains(name) {
-        do throws(Errno) {
-          attributes += [name, try Linux.extendedAttribute(name, of: file)]
-        } catch {
-          guard error.code == ENODATA || error.code == EOPNOTSUPP else { throw Nfsstat4(error) }
-        }
-      } else if name.starts(with: "system.".utf8), !Self.covered.contains(name) {
+    for (name, value) in found.values.sorted(by: { $0.key < $1.key }) {
+      if SecurityAttributes.comparable.contains(name) {
+        attributes += [Array(name.utf8), value]
+      } else if name.hasPrefix("system."), !Self.covered.contains(name) {
         isIndividual = true
       }
     }
@@ -62,16 +91,6 @@ struct Permissions: Hashable, Sendable {
     // A guard keeps its digest when its entries change, or all classes below it would change too.
     if isIndividual {
       numbers += [status.ino, mount == nil ? 0 : UInt64(bitPattern: status.changed)]
-    }
-  }
-
-  /// Returns the names of an object's extended attributes.
-  static func attributeNames(of file: Descriptor) throws(Nfsstat4) -> [[UInt8]] {
-    do throws(Errno) {
-      return try Linux.extendedAttributes(of: file)
-    } catch {
-      guard error.code == EOPNOTSUPP else { throw Nfsstat4(error) }
-      return []
     }
   }
 

@@ -148,10 +148,16 @@ final class Visibility: Sendable {
     _ file: PosixObject.File, _ status: FileStatus, at path: [UInt8], for identity: CallerIdentity
   ) throws(Nfsstat4) -> (PermissionClass, isReachable: Bool) {
     var (guards, isReachable) = (Set<UInt64>(), true)
-    for above in Self.directories(above: path) {
+    // Start at the top, because a filer may let only this user pass a guard.
+    for above in Self.directories(above: path).reversed() {
       guard let opened = try open(above, in: file.export) else { throw .NFS4ERR_DELAY }
       guard let digest = try guardDigest(of: opened, file.export) else { continue }
-      if try !allows(identity, X_OK, opened, host.status(of: opened)) { isReachable = false }
+      let seen = try host.status(of: opened)
+      if try allows(identity, X_OK, opened, seen) {
+        host.recordReader(identity, of: opened, on: file.export.mount(kernelID: seen.mnt_id))
+      } else {
+        isReachable = false
+      }
       guard try guardDigest(of: opened, file.export) == digest else { throw .NFS4ERR_DELAY }
       guards.insert(digest)
     }
@@ -171,8 +177,9 @@ final class Visibility: Sendable {
   private func permissions(
     of object: Descriptor, _ status: FileStatus, _ export: Export, _ mount: FileSystemMount?
   ) throws(Nfsstat4) -> Permissions {
-    try Permissions(
-      of: object, status, names: Permissions.attributeNames(of: object), export, mount)
+    Permissions(
+      of: object, status, try host.securityAttributes(of: object, status, in: export), export, mount
+    )
   }
 
   private func digest(_ permissions: Permissions, below guards: [UInt64]) -> UInt64 {
@@ -226,9 +233,11 @@ final class Visibility: Sendable {
   func open(_ path: [UInt8], in export: Export) throws(Nfsstat4) -> Descriptor? {
     guard !path.isEmpty else { return export.root }
     do throws(Errno) {
-      return try Linux.openBeneath(path, in: export.root)
+      return try host.open(path: path, below: export.root)
     } catch {
-      guard [ENOENT, ENOTDIR, ELOOP, EACCES].contains(error.code) else { throw Nfsstat4(error) }
+      guard [ENOENT, ENOTDIR, ELOOP, EACCES, ESTALE].contains(error.code) else {
+        throw Nfsstat4(error)
+      }
       return nil
     }
   }
@@ -249,7 +258,8 @@ final class Visibility: Sendable {
     if rule.squash == .all {
       return try allows(CallerIdentity(.none, rule), wanted, descriptor, status)
     }
-    return try WorldRights(of: descriptor, status).isSuperset(of: WorldRights(rawValue: wanted))
+    return try WorldRights(of: descriptor, status, in: export, host).isSuperset(
+      of: WorldRights(rawValue: wanted))
   }
 
   private func allows(

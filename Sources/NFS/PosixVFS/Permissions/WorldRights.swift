@@ -30,28 +30,16 @@ extension WorldRights {
   }
 
   /// Reads an object's ACLs, without caching them.
-  init(of file: Descriptor, _ status: FileStatus) throws(Nfsstat4) {
+  init(of file: Descriptor, _ status: FileStatus, in export: Export, _ host: HostFiles)
+    throws(Nfsstat4)
+  {
     self.init(mode: UInt32(status.mode), acls: [:])
     // An ACL can only remove rights, and that of a private object may be unreadable.
     guard !isEmpty, status.type != .NF4LNK else { return }
-    var acls: [String: [UInt8]] = [:]
-    do throws(Errno) {
-      let names = try Linux.extendedAttributes(of: file)
-      for name in names where name.starts(with: "system.".utf8) {
-        acls[String(decoding: name, as: UTF8.self)] = try Self.value(of: name, file)
-      }
-    } catch {
-      guard error.code == EOPNOTSUPP else { throw Nfsstat4(error) }
+    let acls = try host.securityAttributes(of: file, status, in: export).values.filter {
+      $0.key.hasPrefix("system.")
     }
     self = WorldRights(mode: UInt32(status.mode), acls: acls)
-  }
-
-  /// Reads only the ACLs that are parsed, because reading others may fail or need privileges.
-  private static func value(of name: [UInt8], _ file: Descriptor) throws(Errno) -> [UInt8] {
-    guard name == PosixACL.accessName || name.elementsEqual("system.nfs4_acl".utf8) else {
-      return []
-    }
-    return try Linux.extendedAttribute(name, of: file)
   }
 
   /// The mode already covers the owner, the mask and others.

@@ -10,7 +10,8 @@ import VFS
 /// the kernel exposes it only to nfsd. Fine-grained timestamps are sufficient. With coarse ones, a
 /// change that would leave the attribute the same advances the mtime by a nanosecond if the mtime
 /// is in the same tick, and otherwise waits for the next tick. Changes by local processes within
-/// one coarse tick share a value; see `ContentVersion.isSettled`.
+/// one coarse tick share a value; see `ContentVersion.isSettled`. On a remote mount, an object has
+/// a `RemoteMount.transientChange` until it has settled.
 final class ChangeTracker: Sendable {
   private let host: HostFiles
   private let options: PosixTree.Options
@@ -36,7 +37,10 @@ final class ChangeTracker: Sendable {
 
   /// The change attribute without the generation.
   private func changeTime(_ status: FileStatus, _ mount: FileSystemMount) -> Changeid4 {
-    inFlight.seen(status.change(mount.timeGrain), InodeKey(status))
+    guard mount.remote == nil else {
+      return isSettled(status, mount) ? status.change : RemoteMount.transientChange()
+    }
+    return inFlight.seen(status.change(mount.timeGrain), InodeKey(status))
   }
 
   /// The maximum number of times that the status of a constantly changing object is reread.
@@ -56,7 +60,7 @@ final class ChangeTracker: Sendable {
     var status = try settled(first, mount, read)
     var reported = changeTime(status, mount)
     var readings = 0
-    while reported != status.change(mount.timeGrain) {
+    while mount.remote == nil, reported != status.change(mount.timeGrain) {
       status = try settled(try read(), mount, read)
       readings += 1
       let latest = changeTime(status, mount)
@@ -92,6 +96,12 @@ final class ChangeTracker: Sendable {
     _ descriptor: Descriptor, _ mount: FileSystemMount,
     _ body: () throws(Nfsstat4) -> R
   ) throws(Nfsstat4) -> (result: R, change: ChangeInfo4) {
+    // Each status of a file on NFS would flush what has been written to it.
+    guard mount.remote == nil else {
+      let change = ChangeInfo4(
+        atomic: false, before: RemoteMount.transientChange(), after: RemoteMount.transientChange())
+      return (try body(), change)
+    }
     let key = InodeKey(try host.status(of: descriptor))
     inFlight.begin(key)
     let before: Changeid4
@@ -178,11 +188,14 @@ final class ChangeTracker: Sendable {
   ) throws(Nfsstat4) -> ContentVersion {
     let (status, change) = try consistentStatus(first, mount, read)
     let hasSettled =
-      isSettled(status, isLocal: mount.isLocal) || mount.isLocal && isFinished(status, file)
+      mount.remote != nil
+      ? change == status.change
+      : isSettled(status, mount) || mount.isLocal && isFinished(status, file)
     return ContentVersion(
       change: mount.generation.changeAttribute(change), size: status.size,
       isSettled: hasSettled && !mount.generation.isOverwritten,
-      hasName: status.nlink > 0, changedAt: max(change, mount.servedSince))
+      hasName: status.nlink > 0,
+      changedAt: max(mount.remote == nil ? change : status.change, mount.servedSince))
   }
 
   /// Whether a large file on a local file system can change only with a new timestamp: the kernel's
@@ -204,10 +217,10 @@ final class ChangeTracker: Sendable {
       && (try? host.reopen(file, flags: flags, as: nil)).map(WriterWatch.hasNoWriter) == true
   }
 
-  /// - Parameter isLocal: whether the file system's timestamps come from this machine's clock.
-  func isSettled(_ status: FileStatus, isLocal: Bool = false) -> Bool {
-    settling.isSettled(
-      (status.ctime.seconds, status.ctime.nanoseconds), isLocal: isLocal, now: options.now(),
+  func isSettled(_ status: FileStatus, _ mount: FileSystemMount) -> Bool {
+    if let remote = mount.remote { return remote.isSettled(status, now: options.now()) }
+    return settling.isSettled(
+      (status.ctime.seconds, status.ctime.nanoseconds), isLocal: mount.isLocal, now: options.now(),
       uptime: HostClock.uptime)
   }
 }

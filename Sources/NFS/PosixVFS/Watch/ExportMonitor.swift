@@ -71,7 +71,7 @@ public final class ExportMonitor: Sendable {
   /// not follow by itself: between an unmount and the next mount it would serve an empty directory.
   /// It also updates `Export.isResponsive`, and waits two seconds when an export stalls.
   public func checkExportPaths() {
-    for export in registry.exports where export.checkResponse() {
+    for export in registry.exports where export.takeProbe() && export.checkResponse() {
       let path = export.definition.path
       let detail: String
       let result = export.timedCalls.run { Result { () throws(Errno) in try export.isAtItsPath() } }
@@ -85,6 +85,7 @@ public final class ExportMonitor: Sendable {
         guard error.code == ENOENT || error.code == ENOTDIR else { continue }
         detail = "no directory is there now"
       }
+      export.recordUse()
       problems.report(
         Problem(.exportReplaced, subject: path, detail: detail), for: Problem.recurrence)
     }

@@ -7,6 +7,11 @@ public protocol AttributeReading<Object, OpenFile>: FileSystemTypes {
   /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
   func attributes(of object: Object, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes
 
+  /// Like `attributes`, for the reply to an unstable WRITE. The times may be outdated, because a
+  /// network file system would have to flush the file to learn them.
+  /// - Throws: the errors of `attributes`.
+  func attributesAfterWrite(of object: Object, mask: Bitmap4) throws(Nfsstat4) -> FileAttributes
+
   /// Returns the attributes that the object's file system supports, including write-only ones and
   /// excluding those that the server provides.
   /// - Throws: an I/O error, if the implementation has to ask for them.
@@ -39,6 +44,12 @@ public protocol AttributeReading<Object, OpenFile>: FileSystemTypes {
 }
 
 extension AttributeReading {
+  public func attributesAfterWrite(of object: Object, mask: Bitmap4) throws(Nfsstat4)
+    -> FileAttributes
+  {
+    try attributes(of: object, mask: mask)
+  }
+
   public func nameOwners(in attributes: inout FileAttributes) {}
 
   public func resolveOwners(in attributes: inout FileAttributes, for caller: Caller) {}

@@ -1,4 +1,6 @@
-/// Detects processes on the server's host that write to exported files without going through NFS.
+import NFSv4
+
+/// Detects changes that bypass the server: by processes on its host, or by a filer's other clients.
 public protocol LocalWriterDetection<Object, OpenFile>: FileSystemTypes {
   /// Whether a local process has the file open or mapped for writing. If so, its content can change
   /// without a new change attribute.
@@ -16,6 +18,15 @@ public protocol LocalWriterDetection<Object, OpenFile>: FileSystemTypes {
   /// holds locks. If a local process is writing to the file, the file system gives the file a new
   /// change attribute once that process has finished.
   func trackLocalWriter(of file: OpenFile)
+
+  /// Returns for how long a check of an object may be trusted, if other machines can change it.
+  /// Returns nil if its file system reports all changes to this host.
+  func revalidateTime(of object: Object) -> Duration?
+
+  /// Ensures that what is known of such an object is no older than `maxAge`, or than one second.
+  /// For a directory, that includes its names. It does nothing for other objects.
+  /// - Throws: NFS4ERR_STALE if the object no longer exists, or an I/O error.
+  func revalidate(_ object: Object, maxAge: Duration) throws(Nfsstat4)
 }
 
 /// The defaults suit a file system that only the server can access.
@@ -25,4 +36,8 @@ extension LocalWriterDetection {
   public func takeReadLease(on file: OpenFile) -> OpenFile? { isBeingWritten(file) ? nil : file }
 
   public func trackLocalWriter(of file: OpenFile) {}
+
+  public func revalidateTime(of object: Object) -> Duration? { nil }
+
+  public func revalidate(_ object: Object, maxAge: Duration) {}
 }

@@ -1,0 +1,66 @@
+import CLinux
+import NFSv4
+import Support
+import Synchronization
+
+/// The state of a mount whose files change without this kernel's knowledge, such as a filer's. The
+/// server never polls it, but revalidates its files when they are used.
+final class RemoteMount: Sendable {
+  /// The greatest age of cached attributes that the server acts on.
+  static let cacheTime = Duration.seconds(1)
+
+  /// Whether the kernel itself trusts attributes for no longer than `cacheTime`.
+  let hasShortCache: Bool
+  /// Whether some user may search a directory but not list it. The kernel cannot find the
+  /// directories below it by their handles, so their paths must be stored.
+  let needsPaths = Atomic(false)
+  private let clock = Mutex(RemoteClock())
+  /// It starts at the current time, so that no earlier process has used its values.
+  private static let lastTransient = Atomic(UInt64(clamping: HostClock.realtimeNanoseconds))
+
+  init(_ info: MountInfo?, root: FileStatus) {
+    hasShortCache = info?.attributeCacheSeconds.map { .seconds($0) <= Self.cacheTime } ?? false
+    _ = isSettled(root, now: HostClock.coarse)
+  }
+
+  /// Whether every later change of an object will have another ctime.
+  func isSettled(_ status: FileStatus, now: SettlingClock.Time) -> Bool {
+    let changed = (status.ctime.seconds, status.ctime.nanoseconds)
+    let uptime = MonotonicClock.now()
+    return clock.withLock { $0.isSettled(changed, now: now, uptime: uptime) }
+  }
+
+  /// Returns a change attribute that has never been reported, and is higher than any ctime.
+  ///
+  /// statx(2) hides a filer's own change attribute, and two changes can share a ctime. Until an
+  /// object has settled, it therefore looks changed each time, and clients cache nothing of it.
+  static func transientChange() -> Changeid4 {
+    1 << 62 | lastTransient.wrappingAdd(1, ordering: .relaxed).newValue
+  }
+}
+
+/// A lower bound on the clock of another machine: it has passed each ctime that it has reported.
+struct RemoteClock: Sendable {
+  /// How far that clock may be behind this machine's, in seconds. A file that has changed within
+  /// this time can be unsettled when it is first seen.
+  private static let skewLimit = 3600.0
+  /// Its lowest speed relative to this machine's.
+  private static let rate = 0.999
+  /// The bound at uptime zero. Ctimes in the future have one of their own, because they may stem
+  /// from a wrong clock that has since been corrected.
+  private var origins = [-Double.infinity, -Double.infinity]
+
+  /// Records a ctime, and returns whether the clock has certainly left it behind.
+  mutating func isSettled(_ changed: SettlingClock.Time, now: SettlingClock.Time, uptime: Instant)
+    -> Bool
+  {
+    let time = Double(changed.seconds) + Double(changed.nanoseconds) / 1e9
+    let age = Double(now.seconds) + Double(now.nanoseconds) / 1e9 - time
+    let elapsed = uptime.sinceOrigin / .seconds(1) * Self.rate
+    let index = age < -0.5 ? 1 : 0
+    origins[index] = max(origins[index], time - elapsed)
+    // Without nanoseconds, the file system may count in steps of up to two seconds.
+    let wait = Double(SettlingClock.settlingNanoseconds) / 1e9 + (changed.nanoseconds == 0 ? 2 : 0)
+    return age > Self.skewLimit || origins[index] + elapsed - time >= wait
+  }
+}
