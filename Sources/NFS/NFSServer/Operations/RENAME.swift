@@ -1,3 +1,4 @@
+import VFS
 import NFSv4
 
 extension MetadataOperations {
@@ -12,9 +13,10 @@ extension MetadataOperations {
     try NFS4.checkName(arguments.oldname)
     try NFS4.checkName(arguments.newname)
     let moved = try fileSystem.lookup(arguments.oldname, in: source, for: context.caller)
-    let replaced = try existing(arguments.newname, in: target, context)
-    let objects = [moved] + (replaced.map { [$0] } ?? [])
-    let changed = try barrier.beginChange(of: objects, in: [source, target], &context) {
+    var replaced = try existing(arguments.newname, in: target, context)
+    let changed = try barrier.beginChange(
+      of: [moved] + (replaced.map { [$0] } ?? []), in: [source, target], &context
+    ) {
       context throws(Nfsstat4) in
       try permissions.checkDirectoryChange(in: source, losing: moved, context)
       try permissions.checkDirectoryChange(in: target, losing: replaced, context)
@@ -22,6 +24,8 @@ extension MetadataOperations {
     }
     defer { barrier.endChange(of: changed) }
     if let replaced { try permissions.checkRemovable(replaced) }
+    // Release the object, or an exported NFS mount would move the file aside as if it were open.
+    let expected: ExpectedEntry = replaced.take().map { .object($0.handle) } ?? .nothing
     let caller = context.caller
     let change = try once(
       .links(moved.handle.detached()), arguments.newname, in: target,
@@ -30,7 +34,7 @@ extension MetadataOperations {
       try capabilities.namespace().rename(
         arguments.oldname, in: source, to: arguments.newname, in: target,
         expecting: .object(moved.handle),
-        replacing: replaced.map { .object($0.handle) } ?? .nothing, for: caller)
+        replacing: expected, for: caller)
     }
     return RENAME4resok(sourceCinfo: change.source, targetCinfo: change.target)
   }
