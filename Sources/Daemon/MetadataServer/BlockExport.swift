@@ -171,11 +171,13 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     var (body, plain) = (ByteBuffer(), ByteBuffer())
     for member in members {
       do throws(Failure) {
-        let (file, version) = try open(member.handle, change: member.change, for: caller)
+        let object = try find(member.handle, for: caller)
+        let file = try open(object)
+        let version = try self.version(of: object, change: member.change, for: caller)
         guard version.size == member.size, !tree.isBeingWritten(file) else { throw .gone }
         let whole = Sized(file: file, size: member.size, blockBytes: Int(member.size))
         try read(0, of: whole, into: &plain)
-        try confirm(version, of: file)
+        try confirm(version, of: file, object)
       } catch {
         guard error != .busy else { throw error }
         directories?.suspect(file: member.handle)
@@ -192,13 +194,21 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     _ handle: NfsFh4, _ key: BlockKey, blockBytes: Int, following: Int, needsData: Bool,
     for caller: Caller
   ) throws(Failure) -> StoredBlock {
-    let (file, version) = try open(handle, change: key.version.change, for: caller)
-    let sized = Sized(file: file, size: version.size, blockBytes: blockBytes)
-    guard sized.range(of: key.index) != nil else { throw .refused }
-    if !needsData, let known = described(key), !tree.isBeingWritten(file) { return known }
+    let object = try find(handle, for: caller)
+    let version = try self.version(of: object, change: key.version.change, for: caller)
+    guard UInt64(key.index) * UInt64(blockBytes) < version.size else { throw .refused }
+    // A filer's writers cannot be seen here, and opening the file would cost it requests.
+    let isRemote = tree.revalidateTime(of: object) != nil
+    if !needsData, let known = described(key),
+      isRemote ? true : !tree.isBeingWritten(try open(object))
+    {
+      return known
+    }
     let rest = (key.index | UInt32(Manifest1.blockLimit - 1)) - key.index
     let last = key.index + min(UInt32(clamping: following), rest)
     return try prepared.block(key, through: last) { keys throws(Failure) in
+      let file = try open(object)
+      let sized = Sized(file: file, size: version.size, blockBytes: blockBytes)
       // Check for writers before reading. A writer that starts later changes the version.
       guard !tree.isBeingWritten(file) else { throw Failure.busy }
       let ranges = keys.compactMap { sized.range(of: $0.index) }
@@ -218,39 +228,46 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
         }
         contents.append(plain)
       }
-      try confirm(version, of: file)
+      try confirm(version, of: file, object)
       return try compressAndSign(
         contents, from: key, storesManifest: !ReadAhead.pageSizes.contains(blockBytes))
     }
   }
 
-  /// Opens a file if the peer may cache it and its change attribute equals `change`.
-  private func open(
-    _ handle: NfsFh4, change: Changeid4, for caller: Caller
-  ) throws(Failure) -> (file: Tree.OpenFile, version: ContentVersion) {
-    let opened: (file: Tree.OpenFile, version: ContentVersion)
-    do throws(Nfsstat4) {
-      let object = try tree.object(handle, for: caller)
-      guard object.type == .NF4REG else { throw .NFS4ERR_ACCESS }
-      let openFile = try tree.openUnchecked(object)
-      opened = (openFile, try tree.version(of: openFile))
-      guard tree.mayBeServed(object, byPeerAt: caller.address) else {
-        // The rules match names, so the refusal may only mean that the file was just unlinked.
-        throw opened.version.hasName ? .NFS4ERR_ACCESS : .NFS4ERR_STALE
-      }
-    } catch {
-      throw Failure(error)
+  private func attempt<Value>(_ body: () throws(Nfsstat4) -> Value) throws(Failure) -> Value {
+    try Result(catching: body).mapError { Failure($0) }.get()
+  }
+
+  private func find(_ handle: NfsFh4, for caller: Caller) throws(Failure) -> Tree.Object {
+    let object = try attempt { () throws(Nfsstat4) in try tree.object(handle, for: caller) }
+    guard object.type == .NF4REG else { throw .refused }
+    return object
+  }
+
+  private func open(_ object: Tree.Object) throws(Failure) -> Tree.OpenFile {
+    try attempt { () throws(Nfsstat4) in try tree.openUnchecked(object) }
+  }
+
+  /// Returns a file's version if the peer may cache it and its change attribute equals `change`.
+  private func version(of object: Tree.Object, change: Changeid4, for caller: Caller)
+    throws(Failure) -> ContentVersion
+  {
+    let version = try attempt { () throws(Nfsstat4) in try tree.version(of: object) }
+    guard tree.mayBeServed(object, byPeerAt: caller.address) else {
+      // The rules match names, so the refusal may only mean that the file was just unlinked.
+      throw version.hasName ? .refused : .gone
     }
-    guard opened.version.change == change, opened.version.isSettled else { throw .gone }
-    return opened
+    guard version.change == change, version.isSettled else { throw .gone }
+    return version
   }
 
   /// Checks that a file has not changed while it was read.
-  private func confirm(_ version: ContentVersion, of file: Tree.OpenFile) throws(Failure) {
-    do throws(Nfsstat4) {
+  private func confirm(_ version: ContentVersion, of file: Tree.OpenFile, _ object: Tree.Object)
+    throws(Failure)
+  {
+    try attempt { () throws(Nfsstat4) in
+      try tree.revalidate(object, maxAge: .zero)
       guard try tree.version(of: file) == version else { throw .NFS4ERR_STALE }
-    } catch {
-      throw Failure(error)
     }
   }
 

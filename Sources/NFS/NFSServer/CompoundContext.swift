@@ -53,6 +53,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   var readBytes = 0
   /// The bytes of file data that the COMPOUND has stored.
   var writtenBytes = 0
+  /// Whether a WRITE has just left data of the current file uncommitted.
+  var hasUncommittedWrite = false
   /// Whether the COMPOUND has tried to change something.
   var isChange = false
   /// The COMPOUND's last operation on an open, a delegation or a lock.
@@ -85,6 +87,7 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
     (hasWrongFlavor, isAtRoot) = (false, false)
     isOpenedToRead = false
     isReadHere = false
+    hasUncommittedWrite = false
   }
 
   /// Replaces the special "current stateid" with the actual one.

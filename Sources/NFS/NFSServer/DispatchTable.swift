@@ -16,6 +16,9 @@ struct OperationFlags: OptionSet {
   static let allowedIfExcluded = Self(rawValue: 1 << 1)
   /// Such a caller gets NFS4ERR_STALE, because RFC 8881 §15.2 does not allow NFS4ERR_ACCESS here.
   static let staleIfExcluded = Self(rawValue: 1 << 2)
+  /// The operation uses the attributes or the names of the current object, which a remote file
+  /// system may have cached.
+  static let revalidates = Self(rawValue: 1 << 3)
 }
 
 extension MetadataOperations {
@@ -44,26 +47,26 @@ extension MetadataOperations {
     case .OP_GETFH: try row(GETFH.self, getfh, [.inline, .allowedIfExcluded])
     case .OP_SAVEFH: try row(SAVEFH.self, savefh, [.inline, .staleIfExcluded])
     case .OP_RESTOREFH: try row(RESTOREFH.self, restorefh, [.inline, .allowedIfExcluded])
-    case .OP_LOOKUP: try row(LOOKUP.self, lookup, [.inline])
+    case .OP_LOOKUP: try row(LOOKUP.self, lookup, [.inline, .revalidates])
     case .OP_LOOKUPP: try row(LOOKUPP.self, lookupp)
-    case .OP_READDIR: try row(performReaddir, [.inline])
+    case .OP_READDIR: try row(performReaddir, [.inline, .revalidates])
     case .OP_READLINK: try row(READLINK.self, readlink)
     case .OP_SECINFO: try row(SECINFO.self, secinfo)
     case .OP_SECINFO_NO_NAME: try row(SECINFO_NO_NAME.self, secinfoNoName)
-    case .OP_CREATE: try row(CREATE.self, create)
-    case .OP_LINK: try row(LINK.self, link)
-    case .OP_REMOVE: try row(REMOVE.self, remove)
-    case .OP_RENAME: try row(RENAME.self, rename)
+    case .OP_CREATE: try row(CREATE.self, create, [.revalidates])
+    case .OP_LINK: try row(LINK.self, link, [.revalidates])
+    case .OP_REMOVE: try row(REMOVE.self, remove, [.revalidates])
+    case .OP_RENAME: try row(RENAME.self, rename, [.revalidates])
 
     // RFC 8881: attributes
-    case .OP_ACCESS: try row(ACCESS.self, access, [.inline])
-    case .OP_GETATTR: try row(performGetattr, [.inline])
+    case .OP_ACCESS: try row(ACCESS.self, access, [.inline, .revalidates])
+    case .OP_GETATTR: try row(performGetattr, [.inline, .revalidates])
     case .OP_SETATTR: try row(performSetattr, [.inline])
-    case .OP_VERIFY: try row(VERIFY.self, verify)
-    case .OP_NVERIFY: try row(NVERIFY.self, nverify)
+    case .OP_VERIFY: try row(VERIFY.self, verify, [.revalidates])
+    case .OP_NVERIFY: try row(NVERIFY.self, nverify, [.revalidates])
 
     // RFC 8881: opens, data, locks and delegations
-    case .OP_OPEN: try row(OPEN.self, open, [.inline])
+    case .OP_OPEN: try row(OPEN.self, open, [.inline, .revalidates])
     case .OP_OPEN_DOWNGRADE: try row(OPEN_DOWNGRADE.self, openDowngrade, [.allowedIfExcluded])
     case .OP_CLOSE: try row(CLOSE.self, close, [.inline, .allowedIfExcluded])
     case .OP_READ: try row(performRead, [.inline])
@@ -144,6 +147,15 @@ extension MetadataOperations {
       if opnum.isPeerExtension, context.isRelayed { try run.refuse(opnum, .NFS4ERR_PERM) }
       if context.hasWrongFlavor, !mayIgnoreFlavor(opnum, context) {
         try run.refuse(opnum, .NFS4ERR_WRONGSEC)
+      }
+      if flags.contains(.revalidates), context.mayBlock, !context.hasUncommittedWrite,
+        !context.isExcluded, let object = context.current
+      {
+        do throws(Nfsstat4) {
+          try revalidate(object, context)
+        } catch {
+          try run.refuse(opnum, error)
+        }
       }
       guard context.isExcluded, !flags.contains(.allowedIfExcluded) else { return }
       try run.refuse(opnum, flags.contains(.staleIfExcluded) ? .NFS4ERR_STALE : .NFS4ERR_ACCESS)

@@ -58,6 +58,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   let rangeLocks: RangeLockTable
   let routing: RoutingCookie
   let listings = TableLock(ListingCache())
+  let consistencyPoints = TableLock(ConsistencyPoints())
 
   /// Creates the server with its session layer. Set `serverState.events` before the first request.
   /// - Parameters:
@@ -218,6 +219,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       work.run.step { opnum, run, encoder throws(OperationFailure) in
         try self.perform(opnum, &run, &work.context, &encoder)
       }
+      // The client will look the name up again, and must not get the same file.
+      if work.run.status == .NFS4ERR_STALE { recordConsistencyPoint(work.context) }
       guard work.run.status == .NFS4ERR_DELAY, let file = work.context.awaited else { continue }
       if courtesy.yieldDelegations(on: file) {
         work.run.rewind(to: mark)
@@ -285,6 +288,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// Releases cache entries that are no longer used. Call it about once a second.
   public func expireCaches(now: Instant) {
     listings.withLock { $0.expire(now: now) }
+    consistencyPoints.withLock { $0.expire(now: now) }
     selector.expireRankings(now: now)
     kerberosReaders.expire(now: now)
   }
@@ -297,6 +301,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
       TableSize("listings", listings.withLock { $0.count }),
       TableSize("rankings", selector.rankingCount),
       TableSize("referrals", referrer.count),
+      TableSize("consistency_points", consistencyPoints.withLock { $0.count }),
       TableSize("early_readers", earlyReaders.withLock { $0.count }),
     ]
     let parts: [[TableSize]] = [

@@ -59,8 +59,11 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
   ) throws(Nfsstat4) -> FileAttributes {
     let handles = CollectionOfOne(object.handle) + fileSystem.otherHandles(of: object)
     let view = try viewOfWriter(of: handles, &context)
-    var attributes = try fileSystem.attributes(
-      of: object, mask: mask.union(Bitmap4(attributes: [FATTR4.CHANGE])))
+    let mask = mask.union(Bitmap4(attributes: [FATTR4.CHANGE]))
+    var attributes =
+      context.hasUncommittedWrite
+      ? try fileSystem.attributesAfterWrite(of: object, mask: mask)
+      : try fileSystem.attributes(of: object, mask: mask)
     guard let change = attributes.change else { return attributes }
     for file in handles {
       guard let reported = reportableChange(change, of: file, to: context.clientid) else {

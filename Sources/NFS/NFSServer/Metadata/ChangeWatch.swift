@@ -3,8 +3,7 @@ import NFSv4
 import Synchronization
 import VFS
 
-/// Polls delegated files for changes that bypassed the MDS: changes by local processes or by
-/// another server that exports the same file system.
+/// Checks delegated files for changes by local processes.
 ///
 /// A client with a delegation opens the file without contacting the MDS, so nothing else would
 /// notice. Each round checks up to `filesPerRound` files in rotation. A change is detected within
@@ -54,9 +53,10 @@ package final class ChangeWatch<FileSystem: VirtualFileSystem>: Sendable {
     let caller = Caller.server(for: address)
     let change: Changeid4
     do throws(Nfsstat4) {
-      change = try operations.fileSystem.version(
-        of: try operations.fileSystem.object(file, for: caller)
-      ).change
+      let object = try operations.fileSystem.object(file, for: caller)
+      // Only peers have a remote file, under grants that expire.
+      guard operations.fileSystem.revalidateTime(of: object) == nil else { return }
+      change = try operations.fileSystem.version(of: object).change
     } catch {
       // The file is gone or inaccessible, so report a version that matches no delegation.
       change = .max

@@ -6,7 +6,7 @@ import VFS
 /// settled. Peers can serve it from then on, whereas each earlier reader costs the MDS a copy.
 struct EarlyReaders: Sendable {
   /// The first version of each file for which a reader has waited, and when that began.
-  private var files = BoundedCache<NfsFh4, (change: Changeid4, since: Instant)>(capacity: 1024)
+  private var files = BoundedCache<NfsFh4, (changedAt: UInt64, since: Instant)>(capacity: 1024)
 
   var count: Int { files.count }
 
@@ -16,10 +16,10 @@ struct EarlyReaders: Sendable {
   /// only on a file that takes long to read. A file that keeps changing delays its readers once.
   mutating func waits(for file: NfsFh4, _ version: ContentVersion, now: Instant) -> Bool {
     files.expire(unusedFor: .seconds(10), now: now)
-    let first = files.use(file) ?? (version.change, now)
+    let first = files.use(file) ?? (version.changedAt, now)
     files[file.detached()] = first
     let limit: Duration = version.size >= 64 << 20 ? .milliseconds(2200) : .milliseconds(50)
-    return first.change == version.change && now - first.since < limit
+    return first.changedAt == version.changedAt && now - first.since < limit
   }
 
   mutating func settled(_ file: NfsFh4) { files[file] = nil }

@@ -307,6 +307,8 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
   func admitDelegation(isWriting: Bool, _ context: Context) throws(Nfsstat4) -> Bool {
     let client = try requestingClient(context.clientid)
     try admitNew(isWriting ? .exclude : .share, by: client)
+    // A filer's other clients could not recall it.
+    if context.current.flatMap(fileSystem.revalidateTime) != nil { return false }
     return hold(client, excludes: isWriting ? .opens : .nothing)
   }
 

@@ -78,7 +78,11 @@ extension MetadataOperations {
     switch outcome {
     case .locked(let stateid):
       context.currentStateid = stateid
-      if context.isRelayed { context.lockPoint = lockPoint(of: object, hasWriter: hasWriter) }
+      recordConsistencyPoint(context)
+      let isCurrent = (try? revalidate(object, context)) != nil
+      if context.isRelayed {
+        context.lockPoint = lockPoint(of: object, hasWriter: hasWriter || !isCurrent)
+      }
       return LOCK4resok(lockStateid: stateid)
     case .denied(let conflict):
       denied = conflict

@@ -191,6 +191,7 @@ extension MetadataOperations {
           replacements < Self.replacementLimit
         else { throw error }
         guard context.mayBlock else { throw .wouldBlock }
+        try fileSystem.revalidate(context.object(), maxAge: .zero)
         replacements += 1
       }
     }

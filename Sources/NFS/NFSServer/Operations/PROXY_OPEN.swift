@@ -37,7 +37,9 @@ extension MetadataOperations {
     guard exportPolicy.mayBeServed(object, byPeerAt: context.caller.address) else {
       throw .NFS4ERR_PNFS_NO_LAYOUT
     }
-    let openFile = try fileSystem.open(object, for: caller)
+    let isRemote = fileSystem.revalidateTime(of: object) != nil
+    let openFile =
+      isRemote ? try sharedOpen(of: object, for: caller) : try fileSystem.open(object, for: caller)
     // Check for writers before reading the version. A writer that starts later changes the version.
     guard !fileSystem.isBeingWritten(openFile) else { throw .NFS4ERR_PNFS_NO_LAYOUT }
     let version = try fileSystem.version(of: openFile)
@@ -77,10 +79,29 @@ extension MetadataOperations {
       serverState.observe(again.change, of: file)
       throw .NFS4ERR_PNFS_NO_LAYOUT
     }
-    // The grant lasts as long as the data server's lease, during which it can be revoked.
+    // A grant on a local file lasts as long as the data server's lease.
     return PROXY_OPEN4resok(
       fh: file, clientid: reader, proxyStateid: grant.stateid, change: version.change,
-      size: version.size, lease: .max, delegation: delegation.stateid)
+      size: version.size, lease: isRemote ? Self.remoteGrantSeconds : .max,
+      delegation: delegation.stateid)
+  }
+
+  /// How long a grant on a remote file lasts. Nothing polls such a file, so a client that keeps it
+  /// open can read an outdated version for this long, as it can from its own cache.
+  private static var remoteGrantSeconds: UInt32 { 3 }
+
+  /// Returns a client's open of a remote file. Opening it again would cost two requests, and would
+  /// fail if the file has been replaced.
+  private func sharedOpen(of object: FileSystem.Object, for caller: Caller) throws(Nfsstat4)
+    -> FileSystem.OpenFile
+  {
+    let wanted: Access4 = [.READ, .EXECUTE]
+    guard (try? fileSystem.revalidate(object, maxAge: .seconds(1))) != nil,
+      let granted = try? fileSystem.access(to: object, wanted: wanted.rawValue, for: caller),
+      granted != 0,
+      let file = try? fileSystem.openUnchecked(object)
+    else { throw .NFS4ERR_PNFS_NO_LAYOUT }
+    return file
   }
 
   /// The client on whose behalf the data server asks. The client's own source port counts: the

@@ -38,6 +38,7 @@ extension MetadataOperations {
     }
     if !isSpecial { try barrier.confirmExclusive(with: object, &context) }
     context.writtenBytes += written.count
+    context.hasUncommittedWrite = written.committed == .UNSTABLE4
     counters.wrote(written.count)
     return WRITE4resok(
       count: UInt32(truncatingIfNeeded: written.count), committed: written.committed,
