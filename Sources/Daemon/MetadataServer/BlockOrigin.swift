@@ -137,7 +137,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     case .REPORT: reported(call)
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
     case .NULL, .IDENTIFY, .HANDOFF, .BORROW: call.refuse()
-    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS, .RELAY, .ADMIT: call.refuse()
+    case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS, .RELAY, .ADMIT, .REVALIDATE: call.refuse()
     }
   }
 

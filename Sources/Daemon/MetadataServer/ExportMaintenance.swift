@@ -5,14 +5,12 @@ import NFSSessions
 import Support
 import Synchronization
 
-/// Polls the exports about once a second for files changed outside the MDS, and for local processes
-/// releasing locks that clients wait for.
+/// Closes unused descriptors, and notices when local processes release locks that clients wait for.
 ///
 /// Each export is polled on its own threads, and only after its previous round has finished.
 final class ExportMaintenance: Sendable {
   private let operations: MetadataOperations<PosixTree>
   private let sessions: SessionService
-  private let watch: ChangeWatch<PosixTree>
   private let threads: ExportThreads
   private let busy = Mutex<Set<UInt32>>([])
   private let busyWithCache = Mutex<Set<UInt32>>([])
@@ -25,7 +23,6 @@ final class ExportMaintenance: Sendable {
   ) {
     self.operations = operations
     self.sessions = sessions
-    self.watch = ChangeWatch(operations: operations, sessions: sessions)
     self.threads = threads
   }
 
@@ -80,42 +77,18 @@ final class ExportMaintenance: Sendable {
     }
   }
 
-  /// The progress of one polling round.
-  private struct Round {
-    var left: Int
-    var isAll: Bool
-  }
-
-  /// - Parameter onAll: called once every delegated file has been checked, and never if the round
-  ///   misses one.
-  func begin(onAll: @escaping @Sendable () -> Void) {
+  /// Starts a round. Call it about once a second.
+  func begin() {
     let number = count.wrappingAdd(1, ordering: .relaxed).newValue
     if number % 5 == 0 { forgetIdle(withMounts: number % 30 == 0) }
     releaseCachesIfUnused()
-    let (files, isAll) = watch.next()
-    let exports = operations.lockWaiters.exportsWithLockWaiters.union(files.keys)
-    let round = TableLock(Round(left: exports.count + 1, isAll: isAll))
-    let end = { @Sendable (isDone: Bool) in
-      let isOver = round.withLock { round in
-        round.left -= 1
-        round.isAll = round.isAll && isDone
-        return round.left == 0 && round.isAll
-      }
-      if isOver { onAll() }
-    }
-    for export in exports {
-      guard busy.withLock({ $0.insert(export).inserted }) else {
-        end(files[export] == nil)
-        continue
-      }
+    for export in operations.lockWaiters.exportsWithLockWaiters {
+      guard busy.withLock({ $0.insert(export).inserted }) else { continue }
       threads.submit(UInt64(export)) { turn in
         defer { _ = self.busy.withLock { $0.remove(export) } }
         guard case .now = turn else { return }
-        self.watch.check(at: files[export] ?? [])
         self.operations.lockWaiters.poll(in: export)
-        end(true)
       }
     }
-    end(true)
   }
 }

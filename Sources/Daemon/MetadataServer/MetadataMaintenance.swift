@@ -46,8 +46,6 @@ final class MetadataMaintenance: Sendable {
   private let isCheckingPaths = Atomic<Bool>(false)
   private let queue = DispatchQueue(label: "p2pnfs.Maintenance")
   private let isExpiring = Atomic<Bool>(false)
-  /// The exports whose distributed files are being checked.
-  private let distributionChecks = Mutex<Set<UInt32>>([])
   private let sessions: SessionService
   private let operations: MetadataOperations<PosixTree>
   private let origin: BlockOrigin<PosixTree>
@@ -148,8 +146,7 @@ final class MetadataMaintenance: Sendable {
       guard !self.isStopping.load(ordering: .relaxed) else { return }
       self.operations.fileSystem.localWriters.settle()
       self.checkFileSystems()
-      self.blocks.directories?.tick()
-      self.checkDistributedFiles(now: now)
+      self.origin.access?.expire(now: now)
       self.recovery.tick()
       self.lastMaintenanceSeconds.store(
         Int(self.clock.now.sinceOrigin / .seconds(1)), ordering: .relaxed)
@@ -294,23 +291,6 @@ final class MetadataMaintenance: Sendable {
       guard case .active = status else { return }
       self.operations.revoker.rulesChanged(in: changed, stalled: self.stalled)
       self.findExcludedFiles()
-    }
-  }
-
-  /// Withdraws files that were deleted or made private from the peers' caches.
-  private func checkDistributedFiles(now: Instant) {
-    origin.access?.expire(now: now)
-    let busy = distributionChecks.withLock { $0 }
-    for check in DistributionCheck.due(in: operations.fileSystem, except: busy, now: now) {
-      _ = distributionChecks.withLock { $0.insert(check.export) }
-      threads.submit(UInt64(check.export)) { turn in
-        if case .now = turn, let directories = self.blocks.directories,
-          check.run(hasPack: directories.hasPack)
-        {
-          self.operations.revoker.rulesChanged(in: [], stalled: self.stalled)
-        }
-        _ = self.distributionChecks.withLock { $0.remove(check.export) }
-      }
     }
   }
 

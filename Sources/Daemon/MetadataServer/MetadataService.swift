@@ -96,14 +96,15 @@ final class MetadataService: RPCService {
       intents: intents, cluster: peers,
       scheduler: ExportThreadScheduler(threads: threads, copying: copying, loop: loop),
       now: { clock.now })
-    blocks.directories = DirectoryExport(
+    let directories = DirectoryExport(
       operations: operations, metrics: metrics, problems: problems
     ) { export, work in
       threads.submit(UInt64(export)) { turn in
         if case .now = turn { work(true) } else { work(false) }
       }
     }
-    blocks.directories?.startNotifications()
+    blocks.directories = directories
+    directories.startNotifications()
     origin.access = BlockAccess(
       operations: operations, directories: blocks.directories, logger: logger)
     sessions = operations.sessions
@@ -122,6 +123,7 @@ final class MetadataService: RPCService {
     let recovery = RecoveryMaintenance(
       operations: operations,
       rounds: ExportMaintenance(operations: operations, sessions: sessions, threads: threads),
+      revalidator: Revalidator(operations: operations, directories: directories, threads: threads),
       store: store, leaseSeconds: identity.leaseSeconds, logger: logger)
     // The queue on which clients are created and destroyed. A client may have a hundred thousand
     // opens, and releasing them must not block an event loop.
@@ -235,6 +237,10 @@ final class MetadataService: RPCService {
     where call.vers == BlockProtocol.baseVersion
       && call.proc == BlockProtocol.Procedure.ADMIT.rawValue:
       admit(call, on: connection)
+    case BlockProtocol.program
+    where call.vers == BlockProtocol.baseVersion
+      && call.proc == BlockProtocol.Procedure.REVALIDATE.rawValue:
+      revalidate(call, on: connection)
     case BlockProtocol.program:
       if !authority.received(call, on: connection) { members.received(call, on: connection) }
     default: connection.reply(xid: call.xid, .progUnavail)
@@ -284,6 +290,25 @@ final class MetadataService: RPCService {
       let result =
         if case .now = turn { access.admit(arguments, for: caller) } else { ADMIT1res(.undecided) }
       connection.reply(xid: xid, .success, results: [result.xdr])
+    }
+  }
+
+  private func revalidate(_ call: RPCCall, on connection: RPCConnection) {
+    guard let member = connection.identity.member?.id else {
+      return connection.reply(xid: call.xid, .authError(.AUTH_TOOWEAK))
+    }
+    guard let arguments = try? REVALIDATE1args(xdr: call.arguments),
+      let directories = blocks.directories,
+      case let export = operations.fileSystem.exportID(of: arguments.directory),
+      operations.fileSystem.metadataExports(forPeerAt: connection.remoteHost).contains(export)
+    else { return connection.reply(xid: call.xid, .garbageArgs) }
+    threads.submit(UInt64(export), for: member.rawValue) {
+      [xid = call.xid, arrival = operations.currentTime] turn in
+      guard case .now = turn else {
+        return connection.reply(xid: xid, .success, results: [REVALIDATE1res.outdated.xdr])
+      }
+      connection.reply(
+        xid: xid, .success, results: [directories.revalidate(arguments, arrival: arrival).xdr])
     }
   }
 

@@ -9,7 +9,7 @@ import XDR
 /// "unauthenticated".
 ///
 ///     program P2P_BLOCK_PROGRAM {
-///         version P2P_BLOCK_V6 {
+///         version P2P_BLOCK_V7 {
 ///             void          NULL(void) = 0;
 ///             CLUSTER_INFO1res CLUSTER_INFO(key_codes1) = 1; /* MDS; unauthenticated */
 ///             JOIN1res      JOIN(JOIN1args) = 2;          /* MDS; unauthenticated, over TLS */
@@ -34,19 +34,20 @@ import XDR
 ///             nfsstat4      RELAY(RELAY1args) = 25;          /* MDS */
 ///             ADMIT1res     ADMIT(ADMIT1args) = 26;          /* MDS; after RELAY */
 ///             BORROW1res    BORROW(BORROW1args) = 27;
-///         } = 6;
+///             REVALIDATE1res REVALIDATE(REVALIDATE1args) = 28; /* MDS */
+///         } = 7;
 ///     } = 0x20503250;
 ///
 /// Only the MDS serves the procedures marked "MDS".
 public enum BlockProtocol {
   public static let program: UInt32 = 0x2050_3250
   /// The versions that this build speaks. They stand for all messages between members, including
-  /// gossip. The variable P2PNFS_PROTOCOL_VERSIONS, such as `6-7`, makes a process claim others,
+  /// gossip. The variable P2PNFS_PROTOCOL_VERSIONS, such as `7-8`, makes a process claim others,
   /// in order to rehearse an upgrade.
   public static let versions: ClosedRange<UInt32> = {
     let text = getenv("P2PNFS_PROTOCOL_VERSIONS").map { String(cString: $0) } ?? ""
     let bounds = text.split(separator: "-").compactMap { UInt32($0) }
-    return bounds.count == 2 && bounds[0] <= bounds[1] ? bounds[0]...bounds[1] : 6...6
+    return bounds.count == 2 && bounds[0] <= bounds[1] ? bounds[0]...bounds[1] : 7...7
   }()
   /// The version with which the base procedures are called.
   public static let baseVersion: UInt32 = 4
@@ -77,13 +78,14 @@ public enum BlockProtocol {
     case RELAY = 25
     case ADMIT = 26
     case BORROW = 27
+    case REVALIDATE = 28
 
     /// Whether the procedure never changes, so that a peer of any version can join, report and
     /// relay.
     public var isBase: Bool {
       switch self {
       case .NULL, .CLUSTER_INFO, .JOIN, .RENEW, .TRUST, .IDENTIFY, .CLIENT_STATUS, .REPORT, .RELAY,
-        .ADMIT:
+        .ADMIT, .REVALIDATE:
         true
       default: false
       }

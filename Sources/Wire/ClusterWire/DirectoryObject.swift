@@ -41,6 +41,7 @@ import XDR
 ///         direntry1 entries<512>;
 ///         uint64_t  pages<>;
 ///         uint64_t  index<>;
+///         uint32_t  *revalidate_seconds;
 ///     };
 public struct DirectoryObject: XDRCodable, Hashable, Sendable {
   /// The maximum number of entries in one part.
@@ -190,6 +191,8 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
   /// In a shard, or in a head without shards: for each name, its `fingerprint` in the upper 32 bits
   /// and the part that lists it in the lower. The values are sorted.
   public var index: [UInt64] = []
+  /// For a remote directory, how long a peer may trust the result of ``REVALIDATE1args``.
+  public var revalidateSeconds: UInt32?
 
   public init(directory: Entry, class: Class) { (self.directory, classes) = (directory, [`class`]) }
 
@@ -229,6 +232,7 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     }
     pages = try decoder.array(limit: Self.limitBytes / 8) { d throws(XDRError) in try d.uint64() }
     index = try decoder.array(limit: Self.limitBytes / 8) { d throws(XDRError) in try d.uint64() }
+    revalidateSeconds = try decoder.optional { d throws(XDRError) in try d.uint32() }
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -244,5 +248,6 @@ public struct DirectoryObject: XDRCodable, Hashable, Sendable {
     encoder.array(entries) { $0.encode(to: &$1) }
     encoder.array(pages) { $1.uint64($0) }
     encoder.array(index) { $1.uint64($0) }
+    encoder.optional(revalidateSeconds) { $1.uint32($0) }
   }
 }

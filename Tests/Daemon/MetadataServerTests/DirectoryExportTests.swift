@@ -161,7 +161,7 @@ import VFS
   /// Returns whether the export's root has been logged once this much time has passed.
   private func isLogged(after duration: Duration = .zero) throws -> Bool {
     host.clock.withLock { $0 += duration }
-    directories.tick()
+    for check in directories.dueChecks().values { check() }
     return try name().low > 0
   }
 
@@ -383,7 +383,7 @@ import VFS
     for part in parts { _ = try object("sub", part: part) }
     let changed = try page(of: "200")
     try change("sub/200") { try fixture.file("export/sub/200", "other") }
-    directories.tick()
+    for check in directories.dueChecks().values { check() }
     #expect(try parts.filter { try name("sub", part: $0).low > 0 } == [changed])
   }
 
@@ -405,7 +405,7 @@ import VFS
     let before = try name("sub")
     #expect(try object("sub").directory.flags == [])
     for number in 0..<600 { try fixture.file("export/sub/log\(number)") }
-    directories.tick()
+    for check in directories.dueChecks().values { check() }
     let parts = try 0...UInt32(object("sub").pages.count)
     #expect(try parts.flatMap { try object("sub", part: $0).entries }.count == count)
     #expect(try name("sub") == before)
@@ -426,7 +426,7 @@ import VFS
     try Process.run(URL(filePath: "/bin/sh"), arguments: ["-c", script]).waitUntilExit()
     let shown = try tree.change(of: tree.walk("env/sub"))
     if hasEnded { operations.directories.withLog { $0.log(before.key, now: .zero) } }
-    directories.tick()
+    for check in directories.dueChecks().values { check() }
     #expect(try name("sub") != before)
     let hasAdvanced = try tree.change(of: tree.walk("env/sub")) != shown
     #expect(hasAdvanced == ["mv", "rm"].contains(command.prefix(2)))
@@ -495,7 +495,7 @@ import VFS
         _ = tree.monitor.takeExportsWithChangedMounts()
         host.clock.withLock { $0 += .seconds(30) }
       }
-      directories.tick()
+      for check in directories.dueChecks().values { check() }
       return try name().low > previous.low
     }
     var mount: TestMount?

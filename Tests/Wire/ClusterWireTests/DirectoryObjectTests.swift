@@ -18,10 +18,12 @@ import Testing
     permissions.pack = .init(high: 6, low: 7)
     var object = DirectoryObject(directory: own, class: permissions)
     (object.region, object.entries, object.pages, object.index) = (11, [entry], [12], [13])
+    object.revalidateSeconds = 14
     let name: [UInt32] = [1, 0x6100_0000, 0, 3, 4, 9]
     let words: [[UInt32]] = [
       [11], [1, 0, 4, 2, 0x21, 1, 2, 4, 5, 0, 6, 7], name, [0, 0, 1, 2, 4, 5, 0, 0], [1], name,
       [5, 0, 1, 2, 4, 5, 1, 0x6200_0000], [1, 3, 0x2_0004, 17, 18], [1, 0, 12], [1, 0, 13],
+      [1, 14],
     ]
     expectWire(object, Array(words.joined()))
   }

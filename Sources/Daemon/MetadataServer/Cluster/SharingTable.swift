@@ -26,7 +26,7 @@ struct SharingTable: Sendable {
     case noLease = "no_lease"
     case largeFile = "large_file"
     case openAtMDS = "open_at_mds"
-    case changed, permissions, operation, draining, fallback
+    case changed, permissions, operation, draining, fallback, revalidation
     /// Finer kinds of `change` and `relayed`, which only `UnsharedPaths` uses.
     case write, lock, open, lookup
 
@@ -37,6 +37,8 @@ struct SharingTable: Sendable {
       case .write: "only the MDS changes files; keep logs and scratch files on the node"
       case .lock: "only the MDS grants locks; open the file read-only, or switch locking off"
       case .lookup: "names and attributes that are new or keep changing, or a new mount"
+      case .revalidation:
+        "the filer is asked after each lock, and always if revalidate_seconds is 0"
       case .noMetadata: "set serve.metadata"
       case .directMount: "mount again, on a node with a peer"
       case .private: "set serve.private"

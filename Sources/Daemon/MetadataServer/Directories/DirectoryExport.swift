@@ -50,9 +50,24 @@ final class DirectoryExport: Sendable {
     let snapshot: DirectorySnapshot
     /// Whether an event has caused a full validation since the last periodic one.
     let isBusy = Atomic(false)
+    /// Whether it has ended because no peer uses it.
+    let isUnused = Atomic(false)
+    /// When its build or its last revalidation began. It is locked during a revalidation.
+    let checkedAt: Mutex<Instant>
 
-    init(name: ObjectName, snapshot: DirectorySnapshot) {
-      (self.name, key, self.snapshot) = (name, name.key, snapshot)
+    init(name: ObjectName, snapshot: DirectorySnapshot, builtAt: Instant) {
+      self.name = name
+      self.snapshot = snapshot
+      key = name.key
+      checkedAt = Mutex(builtAt)
+    }
+
+    /// The upper halves of the IDs of its packs.
+    var packIDs: [UInt64] {
+      snapshot.packs.map {
+        let bundle = ObjectName(files: 0..<0, of: $0.id, directory: name.directory, part: name.part)
+        return FileID(hashing: bundle.handle.bytes).high
+      }
     }
 
     /// The amount that it counts toward `DirectoryScanner.entryLimit`.
@@ -80,8 +95,6 @@ final class DirectoryExport: Sendable {
     var due: [UInt64: Instant] = [:]
     var builds: [UInt64: DispatchGroup] = [:]
     var refusedUntil = BoundedCache<UInt64, Instant>(capacity: DirectoryExport.recordLimit)
-    /// The exports whose directories are being validated.
-    var validating: Set<UInt32> = []
     /// The objects with events that have not been checked yet, and the exports in which such a
     /// check is running. These checks do not wait for a sweep, which can take seconds.
     var reported: Set<UInt64> = []
@@ -224,8 +237,11 @@ final class DirectoryExport: Sendable {
     guard !name.files.isEmpty, name.files.upperBound <= pack.entries.count else { throw .refused }
     let members: [DirectoryScanner.Member]
     do throws(DirectoryScanner.Failure) {
-      members = try DirectoryScanner(name.directory, operations: operations)
-        .members(pack.entries[name.files], of: snapshot)
+      members =
+        if let known = pack.members { Array(known[name.files]) } else {
+          try DirectoryScanner(name.directory, operations: operations).members(
+            pack.entries[name.files], of: snapshot)
+        }
     } catch {
       suspect(name.directory, part: name.part)
       throw OriginFailure(error)
@@ -339,7 +355,7 @@ final class DirectoryExport: Sendable {
       }
       throw OriginFailure(error)
     }
-    let made = Distribution(name: name, snapshot: scanned.snapshot)
+    let made = Distribution(name: name, snapshot: scanned.snapshot, builtAt: now)
     let isValid = directories.withLog { [described = scanned.described] in
       $0.endBuild(
         of: key, in: made.snapshot.region, directory: made.snapshot.fileid, describing: described)
@@ -407,13 +423,14 @@ final class DirectoryExport: Sendable {
         table.withLock { $0.refusedUntil[name.key] = end }
       }
     }
-    let scanned: DirectoryScanner.Result
+    var scanned: DirectoryScanner.Result
     if name.part == 0 {
       scanned = try scanner.scanHead()
     } else {
       guard let head, head.mark == snapshot(of: name.directory)?.mark else { throw .changing }
       scanned = try scanner.scanPage(name.part, of: head)
     }
+    if let path = scanner.remotePath { scanned.snapshot.remote = (path, Array(scanned.described)) }
     let body = scanned.object.xdr
     guard body.readableBytes <= DirectoryObject.limitBytes else { throw .unsuitable }
     return (scanned, FramedObject.framing(body))
@@ -443,7 +460,7 @@ final class DirectoryExport: Sendable {
 
   // MARK: Changes on the server
 
-  /// Checks directories as soon as inotify reports a change, instead of at the next `tick`. Call it
+  /// Checks directories as soon as inotify reports a change, instead of in the next round. Call it
   /// before the first object is built.
   func startNotifications() { watch.onEvents { [weak self] in self?.readEvents() } }
 
@@ -552,7 +569,7 @@ final class DirectoryExport: Sendable {
     for (export, distributions) in exports {
       schedule(export) { [self] mayRun in
         // A file that is being written causes many events. Compare all entries at most once a
-        // second. For other events, compare only the directory and leave its entries to `tick`.
+        // second. For other events, compare only the directory and leave its entries to `dueChecks`.
         for known in distributions where mayRun {
           let mayLackName =
             known.snapshot.listed != nil && table.withLock { $0.unverified[known.key] != nil }
@@ -592,34 +609,87 @@ final class DirectoryExport: Sendable {
     }
   }
 
-  /// Releases invalidated directory objects and starts the validations that are due. Call it about
-  /// once a second, but not on an event loop.
-  func tick() {
+  /// Handles REVALIDATE. It compares a remote directory with its object once for all peers that ask.
+  /// Call it on a thread of the export.
+  /// - Parameter arrival: when the call arrived.
+  func revalidate(_ arguments: REVALIDATE1args, arrival: Instant) -> REVALIDATE1res {
+    guard let known = current(arguments.directory, part: arguments.part),
+      known.name.high == arguments.epoch, known.name.low == arguments.version,
+      let remote = known.snapshot.remote
+    else { return .outdated }
+    let checkedAt = known.checkedAt.withLock { checkedAt -> Instant? in
+      if arrival - checkedAt <= .milliseconds(arguments.maxAgeMilliseconds) { return checkedAt }
+      let now = operations.currentTime
+      guard validate(known, entries: true) else { return nil }
+      checkedAt = now
+      return now
+    }
+    guard let checkedAt else { return .outdated }
+    operations.fileSystem.serveRules.distributed.recordUse(
+      of: known.packIDs, inodes: remote.fileids)
+    let age = max(0, (arrival - checkedAt) / .milliseconds(1)).rounded(.up)
+    return REVALIDATE1res(ageMilliseconds: UInt32(min(age, Double(arguments.maxAgeMilliseconds))))
+  }
+
+  /// Invalidates the objects of the remote directories above, at and below a path as clients see it.
+  /// - Returns: the log entries that peers have yet to acknowledge.
+  func refresh(_ path: String) -> [DirectoryLog.Serial] {
+    let names = path.split(separator: "/")
+    let (all, building) = table.withLock { ($0.distributed.map(\.value), Array($0.builds.keys)) }
+    let affected = all.filter { known in
+      known.snapshot.remote.map { zip($0.path.split(separator: "/"), names).allSatisfy(==) } == true
+    }
+    let now = operations.currentTime
+    return operations.directories.logging { log in
+      for key in building { log.cancelBuild(of: key) }
+      for key in building + affected.map(\.key) { log.log(key, now: now) }
+      return log.unacknowledged
+    }
+  }
+
+  /// Releases invalidated directory objects, and returns the checks that are due, by export. Call it
+  /// about once a second, but not on an event loop.
+  /// - Parameter busy: the exports whose previous check is still running.
+  func dueChecks(except busy: Set<UInt32> = []) -> [UInt32: Revalidator.Check] {
     readEvents()
     let (now, sweep) = (operations.currentTime, operations.directories.withLog { $0.sweepInterval })
     releaseLogged(now: now)
     suspect(takeRemounted())
-    let due = table.withLock { table -> [UInt32: [Distribution]] in
+    let due = table.withLock { table in
       table.refusedUntil.expire(unusedFor: .seconds(600), now: now)
-      let due = table.due.compactMap { $1 <= now && table.builds[$0] == nil ? $0 : nil }
-        .compactMap { table.distributed[$0] }
-      let exports = Dictionary(grouping: due) { $0.name.directory.exportID }
-        .filter { !table.validating.contains($0.key) }
-      table.validating.formUnion(exports.keys)
-      for next in exports.values.joined() {
-        table.due[next.key] = now + next.interval(sweep: sweep)
+      var due: [UInt32: [(Distribution, isSuspect: Bool)]] = [:]
+      for (key, time) in table.due.filter({ $1 <= now }) where table.builds[key] == nil {
+        guard let known = table.distributed[key], case let export = known.name.directory.exportID,
+          !busy.contains(export)
+        else { continue }
+        due[export, default: []].append((known, time == .zero))
+        table.due[key] = now + known.interval(sweep: sweep)
       }
-      return exports
+      return due
     }
-    for (export, distributions) in due {
-      schedule(export) { [self] mayRun in
-        for known in distributions where mayRun {
+    return due.mapValues { distributions in
+      { @Sendable [self] in
+        for (known, isSuspect) in distributions where !endIfUnused(known) {
           known.isBusy.store(false, ordering: .relaxed)
-          validate(known, entries: true)
+          if isSuspect || known.snapshot.remote == nil { validate(known, entries: true) }
         }
-        _ = table.withLock { $0.validating.remove(export) }
       }
     }
+  }
+
+  private func endIfUnused(_ known: Distribution) -> Bool {
+    let now = operations.currentTime
+    let isUnused = operations.directories.withLog {
+      known.isCurrent(in: $0) && ($0.holderCount == 0 || $0.isIdle(known.key, now: now))
+    }
+    guard isUnused else { return false }
+    // Peers drop their copies, so that the MDS need not keep checking who may have them.
+    _ = operations.fileSystem.serveRules.distributed.withdraw([
+      FileID(hashing: known.name.handle.bytes).high
+    ])
+    known.isUnused.store(true, ordering: .relaxed)
+    log(known)
+    return true
   }
 
   private func releaseLogged(now: Instant) {
@@ -629,12 +699,7 @@ final class DirectoryExport: Sendable {
     }
     let ended = operations.directories.withLog { log in known.filter { !$0.0.isCurrent(in: log) } }
     // The packs of the other objects wait for the next pass, because there can be very many.
-    let packs = ended.filter(\.1).flatMap { distribution, _ in
-      distribution.snapshot.packs.map { [name = distribution.name] in
-        let bundle = ObjectName(files: 0..<0, of: $0.id, directory: name.directory, part: name.part)
-        return FileID(hashing: bundle.handle.bytes).high
-      }
-    }
+    let packs = ended.filter { $1 && !$0.isUnused.load(ordering: .relaxed) }.flatMap(\.0.packIDs)
     let due = table.withLock { table in
       for (distribution, _) in ended { table.remove(distribution) }
       if !packs.isEmpty { table.outdatedPacks.append((packs, now + Self.packCheckDelay)) }
@@ -658,16 +723,9 @@ final class DirectoryExport: Sendable {
   /// - Returns: whether the object is still valid.
   @discardableResult
   private func validate(_ distribution: Distribution, entries: Bool) -> Bool {
-    let (key, now) = (distribution.key, operations.currentTime)
+    let key = distribution.key
     let event = table.withLock { $0.unverified[key] }
     guard operations.directories.withLog({ distribution.isCurrent(in: $0) }) else { return false }
-    if operations.directories.withLog({ $0.holderCount == 0 || $0.isIdle(key, now: now) }) {
-      // Peers drop their copies, so that the MDS need not keep checking who may have them.
-      let id = FileID(hashing: distribution.name.handle.bytes).high
-      _ = operations.fileSystem.serveRules.distributed.withdraw([id])
-      log(distribution)
-      return false
-    }
     let changed: [UInt64]?
     do throws(DirectoryScanner.Failure) {
       var scanner = try DirectoryScanner(distribution.name.directory, operations: operations)
@@ -676,7 +734,13 @@ final class DirectoryExport: Sendable {
       changed = [distribution.snapshot.fileid]
       if distribution.snapshot.listed != nil { outdateNames(in: distribution) }
     }
-    if let changed { log(distribution, changed: changed) }
+    if let changed {
+      log(distribution, changed: changed)
+      // If the directory itself has changed, any of its files may have been removed.
+      let all =
+        changed.contains(distribution.snapshot.fileid) ? distribution.snapshot.remote?.fileids : nil
+      operations.fileSystem.serveRules.distributed.suspect(inodes: all ?? changed)
+    }
     table.withLock { if entries, $0.unverified[key] == event { $0.unverified[key] = nil } }
     return changed == nil
   }

@@ -21,6 +21,8 @@ struct DirectorySnapshot: Sendable {
     let tags: [UInt32]
     /// The ranges of `entries` that peers fetch together.
     let bundles: [Range<UInt16>]
+    /// Its files, if they are remote. Finding them again would cost requests.
+    let members: [DirectoryScanner.Member]?
   }
 
   /// The state of the directory itself.
@@ -44,6 +46,9 @@ struct DirectorySnapshot: Sendable {
   var watches: [DirectoryWatch.Watch] = []
   /// The `DirectoryObject.fingerprint` of each stable entry.
   var stableNames: [UInt32] = []
+  /// If the directory is remote, its path as clients see it and the files that the object
+  /// describes.
+  var remote: (path: String, fileids: [UInt64])?
 
   /// Whether events with these names, from `DirectoryWatch.takeChanged`, can outdate the object.
   func isAffected(by names: Set<[UInt8]>) -> Bool {
@@ -74,7 +79,11 @@ struct DirectorySnapshot: Sendable {
       }
     }
     object.index = Array(index[start(ofShard: part)..<start(ofShard: part + 1)])
-    if part != 0 { object.pages = [] }
+    if part != 0 {
+      object.pages = []
+      // A shard is current for as long as its head is.
+      object.revalidateSeconds = nil
+    }
     return object
   }
 }
@@ -120,6 +129,12 @@ struct DirectoryScanner {
   /// The number of entries of a large directory that have been listed for its index.
   private(set) var indexedCount = 0
   private var tree: PosixTree { operations.fileSystem }
+  private var revalidateTime: Duration? { tree.revalidateTime(of: inspector.directory) }
+
+  /// The directory's path as clients see it, if it is remote.
+  var remotePath: String? {
+    revalidateTime == nil ? nil : tree.paths.path(of: inspector.directory) ?? ""
+  }
 
   init(
     _ directory: NfsFh4, operations: MetadataOperations<PosixTree>,
@@ -259,6 +274,7 @@ struct DirectoryScanner {
       region: region(of: seen.fileid), builtAt: operations.currentTime)
     var object = DirectoryObject(directory: entry, class: wire(inspector.classes[0]))
     object.region = snapshot.region.label
+    object.revalidateSeconds = revalidateTime.map { UInt32(clamping: $0.components.seconds) }
     return (object, snapshot)
   }
 
@@ -468,7 +484,8 @@ struct DirectoryScanner {
       }
       let pack = DirectorySnapshot.Pack(
         id: id, permissionClass: permissionClass, entries: files.map { UInt16($0) },
-        tags: files.map { Self.tag(of: entries[$0].member.handle) }, bundles: ranges)
+        tags: files.map { Self.tag(of: entries[$0].member.handle) }, bundles: ranges,
+        members: revalidateTime == nil ? nil : files.map { entries[$0].member })
       return (index, pack, members)
     }
   }

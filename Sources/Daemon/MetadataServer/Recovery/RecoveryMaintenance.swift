@@ -19,17 +19,20 @@ final class RecoveryMaintenance: Sendable {
 
   private let operations: MetadataOperations<PosixTree>
   private let rounds: ExportMaintenance
+  private let revalidator: Revalidator
   private let store: TimedRecoveryStore
   private let leaseSeconds: UInt32
   private let logger: Logger
   private let state = Mutex(State())
 
   init(
-    operations: MetadataOperations<PosixTree>, rounds: ExportMaintenance, store: TimedRecoveryStore,
+    operations: MetadataOperations<PosixTree>, rounds: ExportMaintenance, revalidator: Revalidator,
+    store: TimedRecoveryStore,
     leaseSeconds: UInt32, logger: Logger
   ) {
     self.operations = operations
     self.rounds = rounds
+    self.revalidator = revalidator
     self.store = store
     self.leaseSeconds = leaseSeconds
     self.logger = logger
@@ -48,6 +51,7 @@ final class RecoveryMaintenance: Sendable {
     operations.recovery.advance()
     operations.admission.forgetIdleClients()
     endGrace()
+    rounds.begin()
     checkDelegatedFiles()
     operations.recovery.flush()
   }
@@ -71,7 +75,7 @@ final class RecoveryMaintenance: Sendable {
   /// Files whose delegations are yet to be reclaimed are not checked.
   private func checkDelegatedFiles() {
     let settled = operations.fileSystem.settledChange
-    rounds.begin { self.recordSeenChanges(settled) }
+    revalidator.begin { self.recordSeenChanges(settled) }
   }
 
   /// Stores the final recovery data. Removing departed clients keeps a restart from waiting for

@@ -29,6 +29,8 @@ enum Awaited: Sendable {
   case lease
   /// The MDS has to decide the caller's rights to a permission class.
   case verdict(ADMIT1args)
+  /// The MDS has to check a remote directory, unless it has done so since this time.
+  case revalidation(ObjectName, since: Instant)
   /// The MDS has to make a statement on this open.
   case reopening(MountOpen.Key)
 }
@@ -55,6 +57,8 @@ struct Call: Sendable {
   /// The state that passes from one operation to the next.
   struct Context: Sendable {
     let requester: Requester
+    /// When the call arrived.
+    let began: Instant
     /// When the call arrived or was last resumed.
     var now: Instant
     /// The current filehandle, which is checked only when an operation uses it.
@@ -71,6 +75,10 @@ struct Call: Sendable {
     var loaded: ObjectRead?
     /// Whether the current operation has had a grant, or has asked for one.
     var hasUsedGrant = false
+    /// When that grant expires.
+    var grantExpiry: Instant?
+    /// What the current operation needs from directory objects.
+    var use = Revalidation.Use.metadata
     /// The opens on which the MDS has made a statement since the call arrived.
     var asked: [MountOpen.Key] = []
     /// Whether the session's state is uncertain, so that the call must be relayed. A call on a
@@ -101,7 +109,6 @@ struct Call: Sendable {
   let connection: RPCConnection
   /// The way to the MDS, if the session is a mount's.
   let relay: Relay?
-  let began: Instant
 
   /// Ends the COMPOUND with a failure of its next operation.
   mutating func fail(_ status: Nfsstat4) {

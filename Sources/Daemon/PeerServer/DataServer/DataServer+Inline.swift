@@ -132,7 +132,7 @@ extension DataServer {
     else { return nil }
     let mount = mounts.session(frame.sequence.sessionid)
     var context = Call.Context(
-      requester: Requester(caller: caller, clientid: client, mount: mount), now: now)
+      requester: Requester(caller: caller, clientid: client, mount: mount), began: now, now: now)
     context.set(handle, hasLayout: mount == nil || isFromLayout(handle))
     guard context.hasLayout ? (try? check(handle)) != nil : mount?.mayAnswer(at: now) == true,
       context.hasLayout || (try? mounts.operations.pinnedData(&context) == nil) == true,

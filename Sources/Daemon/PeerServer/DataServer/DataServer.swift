@@ -176,8 +176,9 @@ final class DataServer: RPCService {
         mount: relay.flatMap { mounts.session(ticket.sessionid, on: $0) })
       let now = MonotonicClock.now()
       var call = Call(
-        run: run, context: Call.Context(requester: requester, now: now), request: request,
-        connection: connection, relay: relay, began: now)
+        run: run, context: Call.Context(requester: requester, began: now, now: now),
+        request: request,
+        connection: connection, relay: relay)
       if let mount = requester.mount, !isForLayout(run) {
         mounts.counters.calls.add(1, ordering: .relaxed)
         call.context.isInDoubt =
@@ -258,7 +259,8 @@ final class DataServer: RPCService {
         call.run.rewind(to: mark)
         return divert(&call, detour)
       }
-      (call.context.loaded, call.context.hasUsedGrant) = (nil, false)
+      call.context.loaded = nil
+      call.context.hasUsedGrant = false
     }
     reply(&call)
   }
@@ -364,9 +366,12 @@ final class DataServer: RPCService {
       grants.grant(for: key, now: now)
       ?? broker.signedGrant(
         for: key, from: caller.address, over: caller.transport ?? .plain, now: now)
+    // A grant that has merely expired while the READ waited for data is requested again.
+    let hasExpired = exchange(&context.grantExpiry, with: grant?.expires).map { $0 <= now } == true
     if let grant { return grant }
     guard grants.lease.isValid(now: now) else { throw .fallBack(.noLease) }
-    throw hadGrant ? .fallBack(.grantEnded) : .park(.grant(key, seqid: stateid.seqid))
+    throw hadGrant && !hasExpired
+      ? .fallBack(.grantEnded) : .park(.grant(key, seqid: stateid.seqid))
   }
 
   // MARK: Waiting
@@ -420,6 +425,10 @@ final class DataServer: RPCService {
     case .directory(let name): mounts.load(name) { resume(.success(nil)) }
     case .verdict(let question):
       mounts.ask(question, for: call) { resume($0 ? .success(nil) : .failure(.relay(.noLease))) }
+    case .revalidation(let name, let since):
+      mounts.revalidate(name, since: since, for: call) {
+        resume($0 ? .success(nil) : .failure(.relay(.changed)))
+      }
     case .lease: mounts.lease.afterNextSync { resume(.success(nil)) }
     case .reopening(let key):
       // Like a relayed call, it waits for as long as the MDS is away.
@@ -427,7 +436,7 @@ final class DataServer: RPCService {
       if let ticket = call.run.ticket { mounts.reopen(key, for: ticket) { resume(.success(nil)) } }
     }
     if mayTimeOut {
-      let deadline = call.began + limits.preparation
+      let deadline = call.context.began + limits.preparation
       waiting.resume(after: deadline - call.context.now, extendedBy: control) { [self] call in
         counters.timedOut.wrappingAdd(1, ordering: .relaxed)
         divert(&call, .fallBack(.timeout))
@@ -554,7 +563,7 @@ final class DataServer: RPCService {
       call.connection.reply(to: call.request, .success, results: results)
     }
     guard call.context.reads.total > 0 else { return }
-    counters.took(MonotonicClock.now() - call.began, reads: call.context.reads)
+    counters.took(MonotonicClock.now() - call.context.began, reads: call.context.reads)
   }
 
   var tableSizes: [TableSize] {

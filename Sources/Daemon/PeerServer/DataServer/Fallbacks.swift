@@ -22,6 +22,7 @@ enum RelayReason: String, CaseIterable, Sendable {
   case draining
   case noDirectory = "no_directory"
   case changed
+  case revalidation
   case permissions
   case `private`
   case largeFile = "large_file"

@@ -24,7 +24,7 @@ extension BlockExchange: MemberCallHandler {
       requester.loans.lend(call, isWilling: fileSettings.uploads.bytesPerSecond == nil) {
         [counters] in counters.sentBytes.wrappingAdd($0, ordering: .relaxed)
       }
-    case .PERMIT, .WITHDRAWN, .RELAY, .ADMIT: call.refuse()
+    case .PERMIT, .WITHDRAWN, .RELAY, .ADMIT, .REVALIDATE: call.refuse()
     case .CLUSTER_INFO, .JOIN, .RENEW, .TRUST: call.refuse()
     case .NULL, .IDENTIFY, .REPORT_CORRUPT, .REPORT, .KEEP: call.refuse()
     case .GOSSIP, .MEMBERS, .PROBE, .CLIENT_STATUS: call.refuse()

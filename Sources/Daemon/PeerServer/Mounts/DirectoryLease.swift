@@ -119,8 +119,14 @@ final class DirectoryLease: Sendable {
   /// - Parameter point: nil if the MDS has not stated it.
   func reach(_ point: RelayStatement1.LockPoint?) {
     let now = MonotonicClock.now()
+    recordConsistencyPoint()
     state.withLock { $0.view.follower.require(point.map { ($0.epoch, $0.position) }, now: now) }
     changes.wrappingAdd(1, ordering: .releasing)
+  }
+
+  /// Stops trusting the earlier checks of remote directories.
+  func recordConsistencyPoint() {
+    state.withLock { $0.view.consistencyPoint = MonotonicClock.now() }
   }
 
   /// Records the result of loading a directory object; nil if it was not available.

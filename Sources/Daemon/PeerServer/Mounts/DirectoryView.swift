@@ -17,6 +17,8 @@ struct DirectoryView: Sendable {
   var isSyncDue = false
   /// Calls do not wait for a lease before this time.
   var nextWait = Instant.zero
+  /// When the node was last granted a lock or told that a file is stale.
+  var consistencyPoint: Instant?
 
   // MARK: Objects
 
@@ -27,7 +29,13 @@ struct DirectoryView: Sendable {
     switch cache.directory(handle, part: part, now: context.now) {
     case .found(let directory):
       try requireLease(on: directory.region, context)
-      return directory
+      let verdict = cache[revalidationOf: directory.name]?.verdict(
+        for: context.use, arrival: context.began, after: consistencyPoint, now: context.now)
+      switch verdict {
+      case nil, .answer: return directory
+      case .ask(let since): throw .park(.revalidation(directory.name, since: since))
+      case .relay: throw .relay(.revalidation)
+      }
     case .unavailable: throw .relay(.noDirectory)
     case .missing(let name):
       // Without a lease, the peer's copy of the log may be too old to name the object.
@@ -56,10 +64,15 @@ struct DirectoryView: Sendable {
 
   /// Returns an entry if it is not being changed, and clients have not seen another version of it.
   mutating func usable(_ file: ListedFile, now: Instant) throws(Detour) -> ListedFile {
+    let currentAt = cache[revalidationOf: file.source]?.currentAt
     guard file.flags.contains(.stable),
       cache.seen.accepts(
-        file.change, of: file.id, remembers: file.flags.contains(.relisted), now: now)
-    else { throw .relay(.changed) }
+        file.change, of: file.id, remembers: file.flags.contains(.relisted), currentAt: currentAt,
+        now: now)
+    else {
+      cache[revalidationOf: file.source]?.isSuspect = true
+      throw .relay(.changed)
+    }
     return file
   }
 

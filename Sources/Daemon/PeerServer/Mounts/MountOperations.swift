@@ -153,6 +153,15 @@ final class MountOperations: Sendable {
     return file
   }
 
+  /// Like `listedFile`, for a use that needs no recent check of a remote directory.
+  private func listedFile(for use: Revalidation.Use, _ context: Call.Context) throws(Detour)
+    -> ListedFile
+  {
+    var context = context
+    context.use = use
+    return try listedFile(&context)
+  }
+
   /// Returns the attributes for the client: those of a pin if the file is read from that.
   private func file(_ context: inout Call.Context) throws(Detour) -> ListedFile {
     if !context.hasOpened, let (open, pin) = try pinned(&context),
@@ -180,7 +189,9 @@ final class MountOperations: Sendable {
     if context.asked.contains(open.key) {
       return [.overwritten, .gone, .refused].contains(open.verdict) ? (open, pin) : nil
     }
-    if open.verdict == nil, (try? listedFile(&context))?.change == pin.file.change { return nil }
+    if open.verdict == nil, (try? listedFile(for: .none, context))?.change == pin.file.change {
+      return nil
+    }
     throw .park(.reopening(open.key))
   }
 
@@ -353,7 +364,7 @@ final class MountOperations: Sendable {
     guard isLast else { throw .relay(.operation) }
     guard !context.hasClosed else { return }
     let stateid = sent == .current ? context.stateid ?? sent : sent
-    let listed = try? listedFile(&context)
+    let listed = try? listedFile(for: .none, context)
     let pending = try store.withTable { [context] table throws(Detour) in
       try table.close(stateid, listedIn: listed?.source, context)
     }
@@ -404,7 +415,7 @@ final class MountOperations: Sendable {
     guard open != nil || stateid == .anonymous || stateid.other != .zero && !stateid.other.isOfPeer
     else { throw .relay(.operation) }
     do throws(Detour) {
-      let file = try listedFile(&context)
+      let file = try listedFile(for: .data, context)
       guard file.type == .NF4REG else { throw .relay(.operation) }
       // Each READ is checked, because another user of the node reads with the opener's stateid.
       _ = try requireData(of: file, context)

@@ -273,7 +273,9 @@ final class MountServer: Sendable {
     _ reason: RelayReason,
     completion: @escaping @Sendable (Result<[ByteBuffer], RPCCallError>) -> Void
   ) -> UInt64 {
-    let isRoutine = [.session, .operation, .firstUse, .renewal, .largeFile, .openAtMDS].contains(
+    let isRoutine = [
+      .session, .operation, .firstUse, .renewal, .largeFile, .openAtMDS, .revalidation,
+    ].contains(
       reason)
     relayed.record(reason, level: isRoutine ? .debug : .info)
     let epoch = lease.withCache { $0.epoch }
@@ -333,6 +335,25 @@ final class MountServer: Sendable {
         $0.record(verdict, to: question, for: caller, epoch: epoch, sentAt: sentAt, now: now)
       }
       completion(true)
+    }
+  }
+
+  /// Asks the MDS to check a remote directory, and records the reply. Call it on the call's event
+  /// loop.
+  /// - Parameter completion: called with whether the object is current.
+  func revalidate(
+    _ name: ObjectName, since: Instant, for call: Call,
+    completion: @escaping @Sendable (Bool) -> Void
+  ) {
+    guard let relay = call.relay, relay.isConnected else { return completion(false) }
+    let sentAt = MonotonicClock.now()
+    let arguments = REVALIDATE1args(name, maxAge: sentAt - since)
+    _ = relay.send([arguments.xdr], to: .REVALIDATE, as: .none) { [lease] result in
+      let age = try? REVALIDATE1res(xdr: result.get().results).ageMilliseconds
+      if let age {
+        lease.withCache { $0[revalidationOf: name]?.recordCheck(at: sentAt - .milliseconds(age)) }
+      }
+      completion(age != nil)
     }
   }
 

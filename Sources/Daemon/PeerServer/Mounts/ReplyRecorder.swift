@@ -137,6 +137,8 @@ struct ReplyRecorder {
     if position == 0, let id = compound.operations[0].arguments(SEQUENCE.self)?.sessionid {
       mounts.session(id)?.doubt()
     }
+    // The client will look the name up again, and must not get the same file.
+    if status == .NFS4ERR_STALE { mounts.lease.recordConsistencyPoint() }
     // A client does not repeat a CLOSE after these errors.
     if [.NFS4ERR_STALE, .NFS4ERR_BAD_STATEID, .NFS4ERR_EXPIRED, .NFS4ERR_ACCESS].contains(status) {
       for close in compound.operations[position...] where close.opnum == .OP_CLOSE {

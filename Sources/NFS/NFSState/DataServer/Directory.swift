@@ -15,6 +15,7 @@ package final class Directory: Sendable {
   package let entries: [ListedFile]
   package let pages: [UInt64]
   package let index: [UInt64]
+  package let revalidateSeconds: UInt32?
   package let byName: [[UInt8]: ListedFile]
   package let byHandle: [NfsFh4: ListedFile]
   /// The object's size in the cache, in entries. The directory's own attributes count as four.
@@ -32,6 +33,7 @@ package final class Directory: Sendable {
     }
     (self.name, self.file, pages, index) = (name, file, object.pages, object.index)
     region = PROXY_SYNC.Region(export: name.directory.exportID, label: object.region)
+    revalidateSeconds = object.revalidateSeconds
     byName = Dictionary(entries.map { ($0.name, $0) }) { first, _ in first }
     byHandle = Dictionary(entries.map { ($0.handle, $0) }) { first, _ in first }
     let otherBytes = 8 * (pages.count + index.count) + classes.reduce(0) { $0 + $1.aclBytes }

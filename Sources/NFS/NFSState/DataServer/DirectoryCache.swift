@@ -44,6 +44,9 @@ package struct DirectoryCache: Sendable {
   private var versions: [UInt64: UInt64] = [:]
   /// The objects by their keys in the log.
   private var directories: BoundedCache<UInt64, Directory>
+  /// The checks of the remote ones among them.
+  private var revalidations: [UInt64: Revalidation] = [:]
+  private var longestRevalidateSeconds: UInt32 = 0
   private var entryCount = 0
   private let entryLimit: Int
   /// These are only hints, so `reset` keeps them.
@@ -74,7 +77,7 @@ package struct DirectoryCache: Sendable {
   package mutating func apply(_ reply: PROXY_SYNC4resok) -> Bool {
     if reply.epoch != epoch { reset() }
     (epoch, exports) = (reply.epoch, reply.exports)
-    seen.horizon = .seconds(Int64(reply.horizonSeconds))
+    seen.horizon = .seconds(Int64(reply.horizonSeconds) + Int64(longestRevalidateSeconds))
     for entry in reply.entries {
       versions[entry.key] = max(entry.number, versions[entry.key] ?? 0)
     }
@@ -87,6 +90,8 @@ package struct DirectoryCache: Sendable {
   package mutating func reset() {
     (epoch, versions, entryCount) = (0, [:], 0)
     directories.removeAll()
+    revalidations = [:]
+    longestRevalidateSeconds = 0
     retries.removeAll()
     verdicts.removeAll()
     admissions.removeAll()
@@ -164,6 +169,14 @@ package struct DirectoryCache: Sendable {
     return now < retries[name]?.at ?? .zero ? .unavailable : .missing(name)
   }
 
+  /// The checks of a cached object; nil unless its directory is remote.
+  package subscript(revalidationOf name: ObjectName) -> Revalidation? {
+    get {
+      revalidations.isEmpty || directories[name.key]?.name != name ? nil : revalidations[name.key]
+    }
+    set { if let newValue { revalidations[name.key] = newValue } }
+  }
+
   /// Returns the value for `PROXY_SYNC4args.used`.
   package mutating func takeUsed(now: Instant) -> [UInt64] {
     if now - used.since >= PROXY_SYNC.useInterval { used = ([], now) }
@@ -185,8 +198,11 @@ package struct DirectoryCache: Sendable {
     if let old = directories.removeValue(forKey: name.key) { entryCount -= old.weight }
     while entryCount + directory.weight > entryLimit, let oldest = directories.removeOldest() {
       entryCount -= oldest.value.weight
+      revalidations[oldest.key] = nil
     }
     directories[name.key] = directory
+    revalidations[name.key] = directory.revalidateSeconds.map(Revalidation.init)
+    longestRevalidateSeconds = max(longestRevalidateSeconds, directory.revalidateSeconds ?? 0)
     entryCount += directory.weight
     recordClass(of: directory.file)
     // A client may know these files from before a restart of the peer.

@@ -32,11 +32,18 @@ package struct SeenVersions: Sendable {
 
   /// Whether the peer may serve a change attribute from its cache. It may if clients last saw the
   /// same value, or none is known. Otherwise the peer must ask the MDS.
-  /// - Parameter remembers: whether an older value may still be in use elsewhere.
-  package mutating func accepts(_ change: Changeid4, of id: FileID, remembers: Bool, now: Instant)
-    -> Bool
-  {
-    if let latest = changes.use(id) { return latest.change == change }
+  /// - Parameters:
+  ///   - remembers: whether an older value may still be in use elsewhere.
+  ///   - currentAt: a time at which the MDS found this value, so that it replaces earlier ones.
+  package mutating func accepts(
+    _ change: Changeid4, of id: FileID, remembers: Bool, currentAt: Instant? = nil, now: Instant
+  ) -> Bool {
+    if let latest = changes.use(id) {
+      guard latest.change != change else { return true }
+      guard let currentAt, latest.since < currentAt else { return false }
+      store(change, of: id, now: now)
+      return true
+    }
     guard forgottenUntil.isEmpty || now >= .seconds(forgottenUntil[slot(of: id)]) else {
       return false
     }

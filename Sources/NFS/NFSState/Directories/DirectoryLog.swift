@@ -250,6 +250,9 @@ public struct DirectoryLog: Sendable {
     return due.sorted()
   }
 
+  /// The entries for which `isAcknowledged` may be false.
+  public var unacknowledged: [Serial] { Array(pending.keys) }
+
   /// Whether no peer can still use the objects that an entry has invalidated.
   public mutating func isAcknowledged(_ serial: Serial, now: Instant) -> Bool {
     guard var entry = pending.removeValue(forKey: serial) else { return true }

@@ -38,7 +38,7 @@ import VFS
   private static let source = ObjectName(.directory, directory: handle, high: 1, low: 0)
   private var context: Call.Context {
     let requester = Requester(caller: Self.caller, clientid: 1, mount: nil)
-    return Call.Context(requester: requester, now: .zero, handle: Self.handle)
+    return Call.Context(requester: requester, began: .zero, now: .zero, handle: Self.handle)
   }
   private var isPinned: Bool { store.withTable { $0.pinCount > 0 } }
 
