@@ -198,6 +198,12 @@ struct AdminRoutes<Source: AdminSource>: Sendable {
         return AdminResponses.json { try job.json() }
       }
     }
+    router.post("v1/refresh") { request, _ in
+      await change(request) { cluster throws(AdminRefusal) in
+        try await cluster.refresh(request.uri.queryParameters.get("path") ?? "")
+        return Response(status: .noContent)
+      }
+    }
     router.delete("v1/clients/{address}") { request, context in
       await change(request) { cluster throws(AdminRefusal) in
         let address = context.parameters.get("address") ?? ""

@@ -10,6 +10,7 @@ import Testing
 
 /// A fake MDS with one file and one job.
 private final class Cluster: ClusterSource {
+  func refresh(_ path: String) {}
   let issued = Mutex<[JobRequest]>([])
   let policies = Mutex(PolicyRollout())
 

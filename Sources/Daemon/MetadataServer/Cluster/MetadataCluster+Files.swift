@@ -77,6 +77,10 @@ extension MetadataCluster {
     return try await list()
   }
 
+  func refresh(_ path: String) async throws(AdminRefusal) {
+    try await Refresh(service: service, threads: threads).run(path)
+  }
+
   // MARK: Holders
 
   private struct Holding {

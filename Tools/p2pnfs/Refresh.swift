@@ -1,0 +1,26 @@
+import AdminAPI
+import ArgumentParser
+import Commands
+
+/// `p2pnfs refresh`
+struct Refresh: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    abstract: "Make peers see the changes that were made directly on a filer.",
+    discussion: """
+      Peers answer from what the MDS has last seen for the export's revalidate_seconds. This \
+      command ends that time for PATH and everything below it. Unchanged files stay cached. \
+      Clients still use their own cached names and attributes, as with any NFS server.
+      """)
+
+  @OptionGroup var node: NodeOption
+
+  @Argument(help: ArgumentHelp("The absolute path as clients see it.", valueName: "PATH"))
+  var path: String
+
+  func run() async throws {
+    _ = try await node.body { () throws(AdminClient.Failure) in
+      try await node.client.post("/v1/refresh?path=\(queryValue(path))", json: [])
+    }
+    print("refreshed \(path)")
+  }
+}
