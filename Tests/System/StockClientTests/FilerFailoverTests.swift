@@ -54,24 +54,6 @@ extension WaitingClients {
       }
     }
 
-    /// Exports a tmpfs with the kernel's server, without delegations. Filling the kernel's export
-    /// tables directly replaces rpc.mountd. 9216 stands for `fsid` and `no_subtree_check`.
-    private func startFiler(_ filer: Guest, for servers: [Server]) async throws {
-      let addresses = servers.map(\.guest.address).joined(separator: " ")
-      try await filer.check(
-        """
-        set -e
-        echo 0 > /proc/sys/fs/leases-enable
-        mkdir /mnt/data; cd /mnt/data; \(Self.populate); cp -a /mnt/data /mnt/copy
-        mount -t nfsd none /proc/fs/nfsd; cd /proc/fs/nfsd
-        echo 10 > nfsv4gracetime; echo -3 > versions; echo tcp 2049 > portlist; echo 4 > threads
-        cd /proc/net/rpc; end=$(($(date +%s) + 86400))
-        for host in \(addresses); do echo nfsd $host $end lab > auth.unix.ip/channel; done
-        echo lab /mnt $end 9216 65534 65534 0 > nfsd.export/channel
-        printf '%s\\n' 'lab 1 \\x00000000 '$end' /mnt' > nfsd.fh/channel
-        """)
-    }
-
     private static let populate = """
       mkdir -p a/b many; echo kept > a/b/kept; echo old > changed; echo gone > removed; \
       touch locked deleted; (cd many; seq 1000 1299 | xargs touch)
@@ -153,14 +135,15 @@ extension WaitingClients {
       let (node, service) = (try await network.node("bed"), try network.reserveAddress())
       let etcd = try await EtcdCluster.start(on: [node])
       defer { etcd.stop() }
-      async let filerBoot = Guest.boot("filer", on: node, modules: ["nfsd"])
+      async let filerBoot = Filer(on: node, delegates: false)
       async let clientBoot = Guest.boot("client", on: node, userland: .whole)
       async let aBoot = Server("a", on: node, service: service)
       let b = try await Server("b", on: node, service: service)
       let a = try await aBoot
-      let (filer, client) = try await (filerBoot, clientBoot)
+      let (filer, client) = try await (filerBoot.guest, clientBoot)
       defer { for guest in [filer, client, a.guest, b.guest] { guest.kill() } }
-      try await startFiler(filer, for: [a, b])
+      try await filer.check(
+        "set -e; mkdir /mnt/data; cd /mnt/data; \(Self.populate); cp -a /mnt/data /mnt/copy")
       // An extra mount gives the export another device number and mount ID on this machine.
       try await b.guest.check("busybox mount -t tmpfs none /mnt")
       for server in [a, b] {

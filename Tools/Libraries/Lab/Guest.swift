@@ -34,7 +34,7 @@ public final class Guest: Sendable {
   }
 
   /// The maximum number of guests that one program runs at a time.
-  public static let limit = 16
+  public static let limit = 24
 
   public let name: String
   public let node: Node
@@ -376,6 +376,14 @@ public final class Guest: Sendable {
       "mkdir -p \(directory) && "
         + "busybox mount -i -t nfs4 -o \(all) \(server):\(path) \(directory)",
       within: limit)
+  }
+
+  /// Mounts a directory of the host, writable.
+  /// - Throws: ``LabError`` if the mount fails.
+  public func mount(hostDirectory: String, at directory: String) async throws {
+    try await check(
+      "mkdir -p '\(directory)' && busybox mount -t hostfs none '\(directory)' -o '\(hostDirectory)'"
+    )
   }
 
   /// Whether a directory is mounted from the server on a node.

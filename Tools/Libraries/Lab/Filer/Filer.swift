@@ -1,0 +1,165 @@
+import Foundation
+
+/// The kernel's NFS server in a guest. It serves NFSv3 and 4.2, with locks and no grace period.
+public struct Filer: Sendable {
+  /// A version of NFS, as the mount option `vers` names it.
+  public enum Version: String, CaseIterable, Sendable {
+    case v3 = "3"
+    case v4 = "4.2"
+  }
+
+  /// The work that the server has done.
+  public struct Counts: Encodable, Sendable {
+    /// The number of NFS RPCs. A COMPOUND is one, and NFSv3's lock protocol is not counted.
+    public var requests = 0
+    /// The number of each NFSv3 procedure and NFSv4 operation that has occurred.
+    public var operations: [String: Int] = [:]
+    /// The bytes sent on the network, headers included.
+    public var bytes = 0
+    /// The cache flushes of all disks.
+    public var flushes = 0
+    /// The journal commits of all disks.
+    public var commits = 0
+  }
+
+  /// The names of the columns of two lines of /proc/net/rpc/nfsd.
+  private static let operationNames = [
+    "proc3": """
+    NULL GETATTR SETATTR LOOKUP ACCESS READLINK READ WRITE CREATE MKDIR SYMLINK MKNOD REMOVE RMDIR
+    RENAME LINK READDIR READDIRPLUS FSSTAT FSINFO PATHCONF COMMIT
+    """,
+    "proc4ops": """
+    0 1 2 ACCESS CLOSE COMMIT CREATE DELEGPURGE DELEGRETURN GETATTR GETFH LINK LOCK LOCKT LOCKU
+    LOOKUP LOOKUPP NVERIFY OPEN OPENATTR OPEN_CONFIRM OPEN_DOWNGRADE PUTFH PUTPUBFH PUTROOTFH READ
+    READDIR READLINK REMOVE RENAME RENEW RESTOREFH SAVEFH SECINFO SETATTR SETCLIENTID
+    SETCLIENTID_CONFIRM VERIFY WRITE RELEASE_LOCKOWNER BACKCHANNEL_CTL BIND_CONN_TO_SESSION
+    EXCHANGE_ID CREATE_SESSION DESTROY_SESSION FREE_STATEID GET_DIR_DELEGATION GETDEVICEINFO
+    GETDEVICELIST LAYOUTCOMMIT LAYOUTGET LAYOUTRETURN SECINFO_NO_NAME SEQUENCE SET_SSV TEST_STATEID
+    WANT_DELEGATION DESTROY_CLIENTID RECLAIM_COMPLETE ALLOCATE COPY COPY_NOTIFY DEALLOCATE IO_ADVISE
+    LAYOUTERROR LAYOUTSTATS OFFLOAD_CANCEL OFFLOAD_STATUS READ_PLUS SEEK WRITE_SAME CLONE GETXATTR
+    SETXATTR LISTXATTRS REMOVEXATTR
+    """,
+  ]
+
+  /// Starts the daemons that NFSv3 needs on both sides, unless they run. It hides the host's
+  /// nfs.conf, with which the server would ignore the groups that clients send.
+  private static let startLockDaemons = """
+    set -e
+    if [ ! -d /run/rpcbind ]; then
+      busybox mount -t tmpfs none /var/lib/nfs
+      mkdir /run/rpcbind /var/lib/nfs/sm /var/lib/nfs/sm.bak
+      touch /run/nfs.conf
+      busybox mount -o bind /run/nfs.conf /etc/nfs.conf
+      rpcbind
+      rpc.statd --no-notify
+    fi
+    """
+
+  public let guest: Guest
+
+  /// Boots a server that exports /mnt, a tmpfs, as the root of NFSv4. Root is not squashed there.
+  /// - Parameter delegates: false switches delegations off.
+  /// - Throws: ``LabError`` if the guest or a daemon does not start.
+  public init(
+    _ name: String = "filer", on node: Node, delegates: Bool = true, modules: [String] = []
+  ) async throws {
+    guard Command.locate("rpc.mountd") != nil else {
+      throw LabError("rpc.mountd is not installed: apt-get install nfs-kernel-server")
+    }
+    guest = try await Guest.boot(
+      name, on: node, userland: .whole, memoryMiB: 1024, modules: ["nfsd", "loop"] + modules)
+    try await guest.check(
+      """
+      \(Self.startLockDaemons)
+      echo \(delegates ? 1 : 0) > /proc/sys/fs/leases-enable
+      cd /var/lib/nfs
+      mkdir rpc_pipefs
+      touch etab rmtab
+      busybox mount -t rpc_pipefs none rpc_pipefs
+      busybox mount -t nfsd none /proc/fs/nfsd
+      echo 1048576 > /proc/fs/nfsd/max_block_size
+      exportfs -i -o rw,fsid=0,no_subtree_check,no_root_squash '*:/mnt'
+      nfsdcld
+      rpc.mountd
+      rpc.nfsd --grace-time 10 8
+      echo Y > /proc/fs/lockd/nlm_end_grace
+      """)
+  }
+
+  /// Mounts a new ext4 disk at /mnt/`name`. No timer commits its journal during a measurement.
+  /// - Parameter isCoarse: whether it has 128-byte inodes, whose timestamps are whole seconds.
+  /// - Throws: ``LabError`` if a command fails.
+  public func addDisk(_ name: String, isCoarse: Bool = false) async throws {
+    try await guest.check(
+      """
+      set -e
+      mkfs.ext4 -q -I \(isCoarse ? 128 : 256) -E lazy_itable_init,lazy_journal_init,nodiscard \
+        /run/lab/\(name).disk 8G
+      mkdir /mnt/\(name)
+      busybox mount -t ext4 -o loop,noinit_itable,commit=3600 /run/lab/\(name).disk /mnt/\(name)
+      """)
+  }
+
+  /// Exports the file system at /mnt/`name`, with root squashed.
+  /// - Throws: ``LabError`` if exportfs(8) fails.
+  public func export(_ name: String) async throws {
+    try await guest.check(
+      "exportfs -i -o rw,no_subtree_check,fsid=$(wc -l < /var/lib/nfs/etab) '*:/mnt/\(name)'")
+  }
+
+  /// Runs a script with the clock set back by three hours, so that the files it makes are old.
+  /// - Throws: ``LabError`` if a command of the script fails.
+  public func populate(_ script: String) async throws {
+    try await guest.check(
+      "set -e; date -s '-3 hours'\n\(script)\nsync; date -s '+3 hours'", within: .seconds(1800))
+  }
+
+  /// Mounts /mnt/`path` of this server on a guest that has the whole userland.
+  /// - Throws: ``LabError`` if the mount fails.
+  public func mount(
+    _ path: String, on client: Guest, at directory: String, version: Version,
+    options: String = "hard"
+  ) async throws {
+    try await client.check(
+      """
+      \(version == .v3 ? Self.startLockDaemons : "")
+      mkdir -p \(directory)
+      busybox mount -i -t nfs -o vers=\(version.rawValue),addr=\(guest.address),\(options) \
+        \(guest.address):\(version == .v3 ? "/mnt" : "")/\(path) \(directory)
+      """)
+  }
+
+  /// Returns what the server did while `body` ran.
+  /// - Throws: ``LabError`` if the guest is off, or the error of `body`.
+  public func counts(during body: () async throws -> Void) async throws -> Counts {
+    var counts = Counts()
+    try await addTotals(to: &counts, sign: -1)
+    try await body()
+    try await addTotals(to: &counts, sign: 1)
+    counts.operations = counts.operations.filter { $0.value != 0 }
+    return counts
+  }
+
+  private func addTotals(to counts: inout Counts, sign: Int) async throws {
+    let text = try await guest.check(
+      """
+      busybox awk 'FILENAME ~ /nfsd/; FILENAME ~ /stat/ { print "flushes", $16 }
+        / transactions / { print "commits", $1 }' \
+        /proc/net/rpc/nfsd /sys/block/loop*/stat /proc/fs/jbd2/*/info
+      """)
+    counts.bytes += sign * Int(try await guest.counters().sentBytes)
+    for line in text.split(separator: "\n") {
+      let values = line.split(separator: " ").compactMap { Int($0) }.map { sign * $0 }
+      switch String(line.prefix { $0 != " " }) {
+      case "rpc": counts.requests += values[0]
+      case "flushes": counts.flushes += values[0]
+      case "commits": counts.commits += values[0]
+      case let label:
+        let names = Self.operationNames[label, default: ""].split(whereSeparator: \.isWhitespace)
+        for (name, value) in zip(names, values.dropFirst()) {
+          counts.operations[String(name), default: 0] += value
+        }
+      }
+    }
+  }
+}
