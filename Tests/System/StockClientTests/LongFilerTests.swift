@@ -1,0 +1,96 @@
+import Lab
+import Testing
+
+/// These tests need a filer to themselves, so they run only with `Tools/test --long`.
+@Suite(.serialized, .needsGuests, .timeLimit(.minutes(20)))
+struct LongFilerTests {
+  private func withBed(
+    _ shares: [FilerTestBed.Share], nodeCount: Int = 1, files: String,
+    _ body: (FilerTestBed) async throws -> Void
+  ) async throws {
+    try await Network.temporary { network in
+      let bed = try await FilerTestBed(on: network, shares: shares, nodeCount: nodeCount)
+      bed.cluster.mds.configuration.leaseSeconds = 20
+      try await bed.start(files: files)
+      try await body(bed)
+    }
+  }
+
+  @Test("the filer gets fewer than 0.1 requests a second after all clients have unmounted")
+  func idle() async throws {
+    let (files, job) = FilerTestBed.smallFiles(500)
+    try await withBed(filerShares(), files: files) { bed in
+      for share in bed.shares { try await bed.readFromPeer(job, in: share) }
+      for share in bed.shares {
+        for guest in bed.clients + [bed.login] { try await guest.unmount(share.path) }
+      }
+      // The MDS's kernel takes up to three minutes to return its delegations.
+      var minutes: [Int] = []
+      while minutes.count < 5, minutes.last ?? .max >= 6 {
+        minutes.append(
+          try await bed.filer.counts { try await Task.sleep(for: .seconds(60)) }.requests)
+      }
+      #expect(minutes.contains { $0 < 6 }, "requests in each minute: \(minutes)")
+    }
+  }
+
+  @Test(
+    "a first node costs the filer little more than a direct mount, and a later one far less",
+    arguments: filerShares(), [false, true])
+  func reading(share: FilerTestBed.Share, isGroupOnly: Bool) async throws {
+    let (files, job) = FilerTestBed.smallFiles(200)
+    let closing = isGroupOnly ? "; chmod -R o= env" : ""
+    try await withBed([share], nodeCount: 2, files: files + closing) { bed in
+      let direct = try await bed.cost(of: job, on: [bed.login], in: share)
+      try await bed.login.unmount(share.path)
+      for (index, limit) in [1.5, share.mountsPeers ? 0.1 : 0.4].enumerated() {
+        let node = try await bed.cost(of: job, on: [bed.clients[index]], in: share)
+        let ratio = Double(node.counts.requests) / Double(direct.counts.requests)
+        #expect(ratio <= limit, "\(node.counts)")
+        #expect(node.outputs == direct.outputs)
+        #expect(try await bed.cluster.peers[index].daemon.readBytes() > 0)
+      }
+      #expect(try await bed.status().readBytes == 0)
+    }
+  }
+
+  @Test("writing costs at most 1.5 times a direct mount's requests, and twice its disk flushes")
+  func writing() async throws {
+    try await withBed(filerShares(), files: "") { bed in
+      let job = "dd if=/dev/urandom of=$(uname -n) bs=1M count=32 conv=fsync"
+      for share in bed.shares {
+        let direct = try await bed.cost(of: job, on: [bed.login], in: share).counts
+        let node = try await bed.cost(of: job, on: bed.clients, in: share).counts
+        #expect(node.requests <= direct.requests * 3 / 2, "\(share): \(node.operations)")
+        #expect(node.flushes <= direct.flushes * 2, "\(share)")
+        #expect(node.commits <= direct.commits * 2, "\(share)")
+      }
+    }
+  }
+
+  @Test("a working directory that root cannot reach survives a reboot of the MDS's host")
+  func reboot() async throws {
+    let files = """
+      mkdir -p group/work unlisted/work
+      echo old | tee public group/work/file unlisted/work/file
+      chmod -R o= group
+      chmod 711 unlisted
+      """
+    try await withBed(filerShares(), files: files) { bed in
+      var jobs: [(name: String, finish: () async throws -> String)] = []
+      for share in bed.shares {
+        try await bed.readFromPeer("cat public", in: share)
+        for parent in ["group", "unlisted"] {
+          let finish = try await bed.hold(
+            "cd \(parent)/work", then: "cat file; echo new > result; ls", in: share)
+          jobs.append(("\(share)/\(parent)", finish))
+        }
+      }
+      try await bed.rebootMDS()
+      for job in jobs {
+        let seen = try await job.finish()
+        #expect(seen == "old\nfile\nresult\n", "\(job.name)")
+      }
+    }
+  }
+}

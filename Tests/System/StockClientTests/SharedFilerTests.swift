@@ -1,0 +1,205 @@
+import Lab
+import Testing
+
+/// Boots one test bed for a suite. Each test has its own directory in the shares.
+private struct SharedFiler: SuiteTrait, TestScoping {
+  @TaskLocal static var current: FilerTestBed?
+
+  private static let files = """
+    mkdir scripts counter locks large quick held group
+    for name in scripts/edited scripts/replaced quick/file held/file group/file; do
+      echo old > $name
+    done
+    echo 10 > counter/value
+    : > locks/lock
+    chmod o= group group/file
+    case $share in *-peer | *-layouts)
+      head -c 6M /dev/urandom > large/closed
+      head -c 6M /dev/urandom > large/next
+      head -c 24M /dev/urandom > large/open
+    esac
+    """
+
+  private static let localFileSystems = """
+    set -e
+    cd /mnt
+    mkdir ramfs overlay lower upper work
+    busybox mount -t ramfs none ramfs
+    echo old | tee ramfs/old lower/old
+    busybox mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work none overlay
+    """
+
+  func provideScope(
+    for test: Test, testCase: Test.Case?, performing body: @Sendable () async throws -> Void
+  ) async throws {
+    try await Network.temporary { network in
+      let all =
+        [nil, 0, 3600].flatMap { filerShares(revalidateSeconds: $0) } + filerShares(isCoarse: true)
+      let bed = try await FilerTestBed(on: network, shares: all)
+      try await bed.mds.check(Self.localFileSystems)
+      bed.cluster.mds.configuration.exports += ["/ramfs", "/overlay"].map {
+        Export(
+          path: "/mnt" + $0, pseudo: $0, servesMetadata: true,
+          overrides: ["revalidate_seconds: 3600"])
+      }
+      try await bed.start(files: Self.files)
+      try await Self.$current.withValue(bed) { try await body() }
+    }
+  }
+}
+
+extension WaitingClients {
+  /// A login node changes files at the filer while a node uses them through p2pnfs.
+  @Suite("A filer that others write", .serialized, .timeLimit(.minutes(5)), SharedFiler())
+  struct SharedFilerTests {
+    /// A second longer than a change may stay unseen by default.
+    private static let staleTime = Duration.seconds(5)
+    private static let readScripts = "cd scripts; cat edited replaced created"
+    private let bed: FilerTestBed
+
+    init() throws { bed = try #require(SharedFiler.current) }
+
+    private func changeScripts(in share: FilerTestBed.Share) async throws {
+      try await bed.run("ls scripts", on: bed.clients[0], in: share)
+      try await bed.readFromPeer("cat scripts/edited scripts/replaced", in: share)
+      try await bed.run(
+        "cd scripts; echo new | tee edited next created; mv next replaced", on: bed.login, in: share
+      )
+    }
+
+    private func expectNewScripts(in share: FilerTestBed.Share) async throws {
+      let seen = try await bed.seen(Self.readScripts, in: share)
+      #expect(seen == "new\nnew\nnew\n", "\(share)")
+    }
+
+    @Test("edited, replaced and created files are seen after revalidate_seconds")
+    func changes() async throws {
+      for share in filerShares() { try await changeScripts(in: share) }
+      try await Task.sleep(for: Self.staleTime)
+      for share in filerShares() { try await expectNewScripts(in: share) }
+    }
+
+    @Test("with revalidate_seconds: 0, the next open sees a change")
+    func closeToOpen() async throws {
+      for share in filerShares(revalidateSeconds: 0) {
+        try await changeScripts(in: share)
+        try await expectNewScripts(in: share)
+      }
+    }
+
+    @Test("p2pnfs refresh ends a long revalidate_seconds")
+    func refresh() async throws {
+      for share in filerShares(revalidateSeconds: 3600) {
+        try await changeScripts(in: share)
+        try await bed.command("refresh /\(share)/scripts")
+        try await expectNewScripts(in: share)
+      }
+    }
+
+    @Test(
+      "rewrites of one size under another file's lock are not lost, also within one timestamp",
+      arguments: [false, true])
+    func counter(isCoarse: Bool) async throws {
+      let lock = "exec 3<> locks/lock; flock 3; "
+      let read = lock + "read n < counter/value; printf '%s ' $n"
+      let write = "; echo $((n + 1)) 1<> counter/value"
+      // A direct NFSv3 mount would itself miss a rewrite within one timestamp.
+      let readUncached = lock + "n=$(dd if=counter/value iflag=direct); printf '%s ' $n"
+      for share in filerShares(isCoarse: isCoarse) {
+        try await bed.readFromPeer("cat counter/value", in: share)
+        var seen = ""
+        // The node first only reads, because its write takes the file from the peers.
+        for script in [read, read, read + write, read] {
+          seen += try await bed.run(readUncached + write, on: bed.login, in: share)
+          seen += try await bed.seen(script, in: share)
+        }
+        #expect(seen == "10 11 11 12 12 13 14 15 ", "\(share)")
+      }
+    }
+
+    @Test("a partly read file can be opened and read after it is replaced")
+    func replacedWhileCached() async throws {
+      for share in filerShares() {
+        let versions = try await bed.filer.guest.check(
+          "cd /mnt/\(share.source)/large; md5sum < closed; md5sum < next")
+        try await bed.readFromPeer("head -c 4096 large/closed", in: share)
+        try await bed.run("mv large/next large/closed", on: bed.login, in: share)
+        let seen = try await bed.seen("md5sum < large/closed", in: share)
+        #expect(versions.split(separator: "\n").contains(seen.dropLast()), "\(share): \(seen)")
+      }
+    }
+
+    /// An NFSv3 filer does not know of opens, so a direct mount of it loses the file too.
+    @Test("an open file stays readable after it is replaced on an NFSv4 filer")
+    func replacedWhileOpen() async throws {
+      for share in filerShares() where share.version == .v4 {
+        let expected = try await bed.filer.guest.check(
+          "tail -c +4097 /mnt/\(share.source)/large/open | md5sum")
+        try await bed.readFromPeer("head -c 4096 large/open", in: share)
+        let finish = try await bed.hold(
+          "exec 3< large/open; head -c 4096 <&3 > /dev/null", then: "md5sum <&3", in: share)
+        try await bed.run("cd large; echo new > new; mv new open", on: bed.login, in: share)
+        let seen = try await finish()
+        #expect(seen == expected, "\(share)")
+      }
+    }
+
+    @Test("an open immediately after a replacement succeeds")
+    func justReplaced() async throws {
+      for share in filerShares() {
+        try await bed.readFromPeer("cat quick/file", in: share)
+        for _ in 0..<3 {
+          try await bed.run("cd quick; echo new > next; mv next file", on: bed.login, in: share)
+          let seen = try await bed.seen("cat quick/file", in: share)
+          #expect(seen == "old\n" || seen == "new\n", "\(share): \(seen)")
+        }
+      }
+    }
+
+    @Test("peers serve a group-only tree to members, and refuse others")
+    func groupOnly() async throws {
+      for share in filerShares() {
+        try await bed.readFromPeer("grep old group/file", in: share)
+        let result = try await bed.clients[0].run(
+          "cd \(share.path); ls group; cat group/file", as: Guest.User(uid: 4300, gid: 4300))
+        #expect(result.output == "", "\(share)")
+        #expect(result.error.ranges(of: "Permission denied").count == 2, "\(share)")
+      }
+    }
+
+    @Test("a rewrite is seen while another node has the file open for reading and writing")
+    func heldOpen() async throws {
+      // The filer's guest is the other node, which saves a boot.
+      let other = bed.filer.guest
+      var holders: [Guest.Job] = []
+      defer { for holder in holders { holder.kill() } }
+      for share in filerShares() {
+        try await bed.readFromPeer("cat held/file", in: share)
+        try await other.mount(bed.mds.address, path: "/\(share)", at: "/tmp/\(share)")
+        let script = "exec 3<> /tmp/\(share)/held/file; : > /tmp/\(share).open; exec sleep 300"
+        holders.append(try other.start(script, as: FilerTestBed.user))
+        try await other.wait(for: "/tmp/\(share).open")
+        #expect(try await bed.seen("cat held/file", in: share) == "old\n")
+        try await bed.run("echo new 1<> held/file", on: bed.login, in: share)
+      }
+      try await Task.sleep(for: Self.staleTime)
+      for share in filerShares() {
+        let seen = try await bed.seen("cat held/file", in: share)
+        #expect(seen == "new\n", "\(share)")
+      }
+    }
+
+    @Test("a local file system reports a new file", arguments: ["/ramfs", "/overlay"])
+    func local(path: String) async throws {
+      let client = bed.clients[0]
+      try await client.mountFromPeer(bed.mds.address, path: path, at: "/mnt" + path)
+      // The path is absolute, so any share can be the working directory.
+      try await bed.readFromPeer("cat /mnt\(path)/*", in: bed.shares[0])
+      try await bed.mds.check("echo new > /mnt\(path)/new")
+      try await eventually("the file is found", within: .seconds(10)) {
+        try await client.dropCaches()
+        return try await client.run("cat /mnt\(path)/new", as: FilerTestBed.user).output == "new\n"
+      }
+    }
+  }
+}
