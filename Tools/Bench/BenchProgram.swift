@@ -12,7 +12,7 @@ struct BenchProgram: AsyncParsableCommand {
     subcommands: [
       CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
       FaultsCommand.self, FleetCommand.self, SoakCommand.self, ImportCommand.self,
-      ModelCommand.self, DatasetCommand.self, FirstWriteCommand.self,
+      ModelCommand.self, DatasetCommand.self, FirstWriteCommand.self, FilerCommand.self,
       SparseCommand.self, MountCommand.self, ReaderCommand.self, ReplayCommand.self,
     ])
 }

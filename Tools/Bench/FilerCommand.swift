@@ -1,0 +1,276 @@
+import ArgumentParser
+import Commands
+import Foundation
+import ImportBenchmark
+import Lab
+import Terminal
+
+extension Filer.Version: ExpressibleByArgument {}
+
+/// Measures the load on a filer behind the MDS.
+struct FilerCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "filer",
+    abstract: "Count a filer's requests behind p2pnfs, beside those of one direct mount.",
+    discussion: """
+      Each measurement boots a new filer, MDS and nodes. Tools/bench also accepts --kernel 6.1, \
+      6.12 or newest. docs/reference/benchmarks.md explains the parts.
+      """)
+
+  enum Part: String, CaseIterable, ExpressibleByArgument {
+    case idle, start, group, fscache, later, writes, changes
+  }
+
+  enum Mode: String, CaseIterable, ExpressibleByArgument { case metadata, layouts }
+
+  @Option(parsing: .upToNextOption, help: "The measurements to make.")
+  var parts = Part.allCases
+
+  @Option(parsing: .upToNextOption, help: "Whether nodes mount their peers or use layouts.")
+  var modes = Mode.allCases
+
+  @Option(help: "The NFS version with which the filer is mounted.")
+  var nfs = Filer.Version.v4
+
+  @Flag(inversion: .prefixedNo, help: "Whether the filer grants delegations.")
+  var delegations = true
+
+  @Option(help: "The number of nodes that start at once.")
+  var nodes = 16
+
+  @Option(help: "A workload of 'Tools/bench import' that only reads its tree, such as python.")
+  var workload: String?
+
+  @Option(help: "The number of small files that a job reads if there is no --workload.")
+  var files = 200
+
+  @Option(help: "The number of files that are read in the part 'idle'.")
+  var idleFiles = 30_000
+
+  @Option(help: "How long the part 'idle' waits, and then how long it counts.")
+  var idleSeconds = 200
+
+  @Flag(help: "Instead of measuring, run lines 'GUEST COMMAND' from standard input as root.")
+  var shell = false
+
+  @Option(help: "Write the results as JSON to this file.")
+  var json: String?
+
+  private struct Row: Encodable {
+    var name: String
+    var value: Double
+    /// The value for one direct mount.
+    var direct: Double
+    var counts: Filer.Counts?
+    var directCounts: Filer.Counts?
+  }
+
+  private typealias Share = FilerTestBed.Share
+
+  func validate() throws {
+    try check("nodes", nodes, 1...16)
+    try check("files", files, 1...200_000)
+    try check("idle-files", idleFiles, 1...200_000)
+    try check("idle-seconds", idleSeconds, 1...3600)
+  }
+
+  func run() async throws {
+    if shell { return try await runShell() }
+    try OutputFile.check(json)
+    let rows = try await interruptible {
+      let progress = ProgressLine()
+      var rows: [Row] = []
+      for part in parts {
+        for mode in part == .fscache ? [.layouts] : modes {
+          let label = part == .fscache ? "\(part)" : "\(part), \(mode)"
+          progress.note("Measuring \(label)")
+          for var row in try await measure(part, Share(nfs, mountsPeers: mode == .metadata)) {
+            progress.note("  \(row.name): \(Self.text(row.value)); direct \(Self.text(row.direct))")
+            if let counts = row.counts, let direct = row.directCounts {
+              progress.note("    \(Self.text(counts))\n    direct: \(Self.text(direct))")
+            }
+            row.name = "\(label): \(row.name)"
+            rows.append(row)
+          }
+          try writeJSON(rows, to: json)
+        }
+      }
+      return rows
+    }
+    let cells = rows.map { [$0.name] + [$0.value, $0.direct, $0.value / $0.direct].map(Self.text) }
+    print(TextTable.lines([["", "measured", "direct", "ratio"]] + cells).joined(separator: "\n"))
+  }
+
+  private static func text(_ value: Double) -> String {
+    value.isFinite ? String(format: value == value.rounded() ? "%.0f" : "%.2f", value) : "-"
+  }
+
+  private static func text(_ counts: Filer.Counts) -> String {
+    counts.operations.sorted { $0.value > $1.value }.map { "\($0) \($1)" }.joined(separator: ", ")
+  }
+
+  private func measure(_ part: Part, _ share: Share) async throws -> [Row] {
+    switch part {
+    case .idle: return try await idle(share)
+    case .changes:
+      let strict = Share(nfs, mountsPeers: share.mountsPeers, revalidateSeconds: 0)
+      return [
+        try await delay("by default", share), try await delay("with revalidate_seconds: 0", strict),
+        try await delay("after a lock", share, prefix: "flock locks/lock"),
+      ]
+    case .writes:
+      return try await withBed([share], files: "") { bed in
+        let job = "dd if=/dev/urandom of=$(uname -n) bs=1M count=32 conv=fsync"
+        return try await compare(
+          job, bed, ["32 MiB": bed.clients],
+          ["disk flushes": \.flushes, "journal commits": \.commits])
+      }
+    case .start, .group, .fscache, .later:
+      var (script, job) = try environment()
+      if part == .group { script += "; chmod -R o= env" }
+      return try await withBed([share], nodeCount: part == .later ? 2 : nodes, files: script) {
+        let proxy = part == .fscache ? try await mountThroughKernelServer($0) : nil
+        let stages: KeyValuePairs<String, [Guest]> =
+          part == .later
+          ? ["first node": [$0.clients[0]], "later node": [$0.clients[1]]]
+          : ["\(nodes) nodes": $0.clients]
+        let rows = try await compare(job, $0, stages, ["bytes": \.bytes])
+        // Linux silently ignores `fsc` if the cache does not work.
+        try await proxy?.guest.check("grep -E '^IO .* wr=[1-9]' /proc/fs/fscache/stats")
+        return rows
+      }
+    }
+  }
+
+  /// Returns the script that makes the directory `env`, and the job that uses it.
+  private func environment() throws -> (files: String, job: String) {
+    guard let workload else { return FilerTestBed.smallFiles(files) }
+    return ("cp -a /run/workload env", "cd env\n" + (try ImportWorkload(named: workload).command))
+  }
+
+  private func withBed<Value>(
+    _ shares: [Share], nodeCount: Int = 1, files: String,
+    _ body: (FilerTestBed) async throws -> Value
+  ) async throws -> Value {
+    try await Network.temporary { network in
+      let bed = try await FilerTestBed(
+        on: network, shares: shares, nodeCount: nodeCount, delegates: delegations)
+      if let workload {
+        try await bed.filer.guest.mount(
+          hostDirectory: ImportWorkload(named: workload).root, at: "/run/workload")
+      }
+      try await bed.start(files: files)
+      return try await body(bed)
+    }
+  }
+
+  /// Runs a job on the login node and then in stages. Returns the requests and other quantities.
+  private func compare(
+    _ job: String, _ bed: FilerTestBed, _ stages: KeyValuePairs<String, [Guest]>,
+    _ quantities: KeyValuePairs<String, KeyPath<Filer.Counts, Int>>
+  ) async throws -> [Row] {
+    let (direct, expected) = try await bed.cost(of: job, on: [bed.login], in: bed.shares[0])
+    try await bed.login.unmount(bed.shares[0].path)
+    var rows: [Row] = []
+    for (stage, guests) in stages {
+      let (counts, outputs) = try await bed.cost(of: job, on: guests, in: bed.shares[0])
+      guard outputs == expected else { throw LabError("the output \(outputs) is not \(expected)") }
+      rows.append(
+        Row(
+          name: "\(stage), requests", value: Double(counts.requests),
+          direct: Double(direct.requests), counts: counts, directCounts: direct))
+      rows += quantities.map { name, path in
+        Row(
+          name: "\(stage), \(name)", value: Double(counts[keyPath: path]),
+          direct: Double(direct[keyPath: path]))
+      }
+    }
+    return rows
+  }
+
+  /// Replaces p2pnfs with a kernel server that re-exports the filer with FS-Cache. Its attribute
+  /// timeout equals the default of `revalidate_seconds`.
+  private func mountThroughKernelServer(_ bed: FilerTestBed) async throws -> Filer {
+    let share = bed.shares[0]
+    let proxy = try await Filer("proxy", on: bed.mds.node, modules: ["cachefiles"])
+    try await proxy.addDisk("cache")
+    try await proxy.guest.check(
+      "echo dir /mnt/cache > /tmp/cache.conf; cachefilesd -s -f /tmp/cache.conf")
+    try await bed.filer.mount(
+      share.source, on: proxy.guest, at: "/mnt/data", version: nfs, options: "hard,actimeo=3,fsc")
+    try await proxy.export("data")
+    for client in bed.clients {
+      try await client.unmount(share.path)
+      try await proxy.mount("data", on: client, at: share.path, version: .v4)
+    }
+    for peer in bed.cluster.peers { await peer.kill() }
+    await bed.mds.powerOff()
+    return proxy
+  }
+
+  /// Counts requests after the files have been read, while the reader keeps its mount.
+  private func idle(_ share: Share) async throws -> [Row] {
+    let (files, job) = FilerTestBed.smallFiles(idleFiles)
+    @Sendable func count(isDirect: Bool) async throws -> Filer.Counts {
+      try await withBed([share], files: files) { bed in
+        if isDirect { await bed.mds.powerOff() } else { try await bed.login.unmount(share.path) }
+        _ = try await bed.cost(of: job, on: isDirect ? [bed.login] : bed.clients, in: share)
+        try await Task.sleep(for: .seconds(idleSeconds))
+        return try await bed.filer.counts { try await Task.sleep(for: .seconds(idleSeconds)) }
+      }
+    }
+    async let control = count(isDirect: true)
+    let counts = try await count(isDirect: false)
+    let direct = try await control
+    let seconds = Double(idleSeconds)
+    return [
+      Row(
+        name: "requests a second", value: Double(counts.requests) / seconds,
+        direct: Double(direct.requests) / seconds, counts: counts, directCounts: direct)
+    ]
+  }
+
+  /// Measures how long a node reads old data after a login node's edit: 0 if it never does.
+  private func delay(_ name: String, _ share: Share, prefix: String = "") async throws -> Row {
+    try await withBed([share], files: "mkdir locks; echo old | tee locks/lock a b") { bed in
+      let node = bed.clients[0]
+      func seconds(_ file: String, at path: String) async throws -> Double {
+        let read = "cd \(path); \(prefix) cat \(file)"
+        try await bed.run(read, on: node, in: share)
+        try await bed.run("echo new | \(prefix) tee \(file)", on: bed.login, in: share)
+        let start = ContinuousClock.now
+        var end = start
+        try await eventually("the change is seen", within: .seconds(180)) {
+          if try await bed.run(read, on: node, in: share) == "new\n" { return true }
+          end = .now
+          return false
+        }
+        return (end - start) / .seconds(1)
+      }
+      try await bed.filer.mount(share.source, on: node, at: "/mnt/direct", version: nfs)
+      return Row(
+        name: "seconds " + name, value: try await seconds("a", at: share.path),
+        direct: try await seconds("b", at: "/mnt/direct"))
+    }
+  }
+
+  private func runShell() async throws {
+    let shares = modes.map { Share(nfs, mountsPeers: $0 == .metadata) }
+    try await withBed(shares, nodeCount: nodes, files: environment().files) { bed in
+      let guests = [bed.filer.guest, bed.login, bed.mds] + bed.clients
+      printError("guests \(guests.map(\.name)), mounts \(shares.map(\.path))")
+      printError("logs in \(bed.cluster.network.directory)")
+      while let line = readLine() {
+        guard let guest = guests.first(where: { line.hasPrefix($0.name + " ") }) else {
+          printError("expected the name of a guest and a command")
+          continue
+        }
+        let counts = try await bed.filer.counts {
+          let command = "exec 2>&1;" + line.dropFirst(guest.name.count)
+          printError(try await guest.run(command, within: .seconds(3600)).output)
+        }
+        printError("\(counts.requests) requests at the filer: \(Self.text(counts))")
+      }
+    }
+  }
+}
