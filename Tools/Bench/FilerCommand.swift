@@ -134,7 +134,7 @@ struct FilerCommand: AsyncParsableCommand {
           part == .later
           ? ["first node": [$0.clients[0]], "later node": [$0.clients[1]]]
           : ["\(nodes) nodes": $0.clients]
-        let rows = try await compare(job, $0, stages, ["bytes": \.bytes])
+        let rows = try await compare(job, $0, stages, ["bytes": \.bytes], usesPeers: proxy == nil)
         // Linux silently ignores `fsc` if the cache does not work.
         try await proxy?.guest.check("grep -E '^IO .* wr=[1-9]' /proc/fs/fscache/stats")
         return rows
@@ -159,7 +159,7 @@ struct FilerCommand: AsyncParsableCommand {
         try await bed.filer.guest.mount(
           hostDirectory: ImportWorkload(named: workload).root, at: "/run/workload")
       }
-      try await bed.start(files: files)
+      try await bed.populate(files: files)
       return try await body(bed)
     }
   }
@@ -167,10 +167,11 @@ struct FilerCommand: AsyncParsableCommand {
   /// Runs a job on the login node and then in stages. Returns the requests and other quantities.
   private func compare(
     _ job: String, _ bed: FilerTestBed, _ stages: KeyValuePairs<String, [Guest]>,
-    _ quantities: KeyValuePairs<String, KeyPath<Filer.Counts, Int>>
+    _ quantities: KeyValuePairs<String, KeyPath<Filer.Counts, Int>>, usesPeers: Bool = true
   ) async throws -> [Row] {
     let (direct, expected) = try await bed.cost(of: job, on: [bed.login], in: bed.shares[0])
     try await bed.login.unmount(bed.shares[0].path)
+    if usesPeers { try await bed.start() }
     var rows: [Row] = []
     for (stage, guests) in stages {
       let (counts, outputs) = try await bed.cost(of: job, on: guests, in: bed.shares[0])
@@ -188,7 +189,7 @@ struct FilerCommand: AsyncParsableCommand {
     return rows
   }
 
-  /// Replaces p2pnfs with a kernel server that re-exports the filer with FS-Cache. Its attribute
+  /// Starts a kernel server that re-exports the filer with FS-Cache. Its attribute
   /// timeout equals the default of `revalidate_seconds`.
   private func mountThroughKernelServer(_ bed: FilerTestBed) async throws -> Filer {
     let share = bed.shares[0]
@@ -200,11 +201,8 @@ struct FilerCommand: AsyncParsableCommand {
       share.source, on: proxy.guest, at: "/mnt/data", version: nfs, options: "hard,actimeo=3,fsc")
     try await proxy.export("data")
     for client in bed.clients {
-      try await client.unmount(share.path)
       try await proxy.mount("data", on: client, at: share.path, version: .v4)
     }
-    for peer in bed.cluster.peers { await peer.kill() }
-    await bed.mds.powerOff()
     return proxy
   }
 
@@ -213,7 +211,10 @@ struct FilerCommand: AsyncParsableCommand {
     let (files, job) = FilerTestBed.smallFiles(idleFiles)
     @Sendable func count(isDirect: Bool) async throws -> Filer.Counts {
       try await withBed([share], files: files) { bed in
-        if isDirect { await bed.mds.powerOff() } else { try await bed.login.unmount(share.path) }
+        if !isDirect {
+          try await bed.login.unmount(share.path)
+          try await bed.start()
+        }
         _ = try await bed.cost(of: job, on: isDirect ? [bed.login] : bed.clients, in: share)
         try await Task.sleep(for: .seconds(idleSeconds))
         return try await bed.filer.counts { try await Task.sleep(for: .seconds(idleSeconds)) }
@@ -233,6 +234,7 @@ struct FilerCommand: AsyncParsableCommand {
   /// Measures how long a node reads old data after a login node's edit: 0 if it never does.
   private func delay(_ name: String, _ share: Share, prefix: String = "") async throws -> Row {
     try await withBed([share], files: "mkdir locks; echo old | tee locks/lock a b") { bed in
+      try await bed.start()
       let node = bed.clients[0]
       func seconds(_ file: String, at path: String) async throws -> Double {
         let read = "cd \(path); \(prefix) cat \(file)"
@@ -257,6 +259,7 @@ struct FilerCommand: AsyncParsableCommand {
   private func runShell() async throws {
     let shares = modes.map { Share(nfs, mountsPeers: $0 == .metadata) }
     try await withBed(shares, nodeCount: nodes, files: environment().files) { bed in
+      try await bed.start()
       let guests = [bed.filer.guest, bed.login, bed.mds] + bed.clients
       printError("guests \(guests.map(\.name)), mounts \(shares.map(\.path))")
       printError("logs in \(bed.cluster.network.directory)")

@@ -11,7 +11,7 @@ struct LongFilerTests {
     try await Network.temporary { network in
       let bed = try await FilerTestBed(on: network, shares: shares, nodeCount: nodeCount)
       bed.cluster.mds.configuration.leaseSeconds = 20
-      try await bed.start(files: files)
+      try await bed.populate(files: files)
       try await body(bed)
     }
   }
@@ -20,6 +20,7 @@ struct LongFilerTests {
   func idle() async throws {
     let (files, job) = FilerTestBed.smallFiles(500)
     try await withBed(filerShares(), files: files) { bed in
+      try await bed.start()
       for share in bed.shares { try await bed.readFromPeer(job, in: share) }
       for share in bed.shares {
         for guest in bed.clients + [bed.login] { try await guest.unmount(share.path) }
@@ -43,6 +44,7 @@ struct LongFilerTests {
     try await withBed([share], nodeCount: 2, files: files + closing) { bed in
       let direct = try await bed.cost(of: job, on: [bed.login], in: share)
       try await bed.login.unmount(share.path)
+      try await bed.start()
       for (index, limit) in [1.5, share.mountsPeers ? 0.1 : 0.4].enumerated() {
         let node = try await bed.cost(of: job, on: [bed.clients[index]], in: share)
         let ratio = Double(node.counts.requests) / Double(direct.counts.requests)
@@ -58,8 +60,12 @@ struct LongFilerTests {
   func writing() async throws {
     try await withBed(filerShares(), files: "") { bed in
       let job = "dd if=/dev/urandom of=$(uname -n) bs=1M count=32 conv=fsync"
+      var controls: [Filer.Counts] = []
       for share in bed.shares {
-        let direct = try await bed.cost(of: job, on: [bed.login], in: share).counts
+        controls.append(try await bed.cost(of: job, on: [bed.login], in: share).counts)
+      }
+      try await bed.start()
+      for (share, direct) in zip(bed.shares, controls) {
         let node = try await bed.cost(of: job, on: bed.clients, in: share).counts
         #expect(node.requests <= direct.requests * 3 / 2, "\(share): \(node.operations)")
         #expect(node.flushes <= direct.flushes * 2, "\(share)")
@@ -77,6 +83,7 @@ struct LongFilerTests {
       chmod 711 unlisted
       """
     try await withBed(filerShares(), files: files) { bed in
+      try await bed.start()
       var jobs: [(name: String, finish: () async throws -> String)] = []
       for share in bed.shares {
         try await bed.readFromPeer("cat public", in: share)

@@ -42,7 +42,8 @@ private struct SharedFiler: SuiteTrait, TestScoping {
           path: "/mnt" + $0, pseudo: $0, servesMetadata: true,
           overrides: ["revalidate_seconds: 3600"])
       }
-      try await bed.start(files: Self.files)
+      try await bed.populate(files: Self.files)
+      try await bed.start()
       try await Self.$current.withValue(bed) { try await body() }
     }
   }

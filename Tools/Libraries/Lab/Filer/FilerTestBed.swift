@@ -59,7 +59,7 @@ public final class FilerTestBed: Sendable {
   /// The guest that runs the MDS. The programs of this package are in its /run/programs.
   public var mds: Guest { host.withLock { $0 } }
 
-  /// Boots the guests. The caller can change the configurations before ``start(files:)``.
+  /// Boots the guests. The caller can change the configurations before ``start()``.
   /// - Parameter delegates: false switches the filer's delegations off.
   /// - Throws: ``LabError`` if a guest does not come up.
   public init(on network: Network, shares: [Share], nodeCount: Int = 1, delegates: Bool = true)
@@ -100,11 +100,11 @@ public final class FilerTestBed: Sendable {
     return guest
   }
 
-  /// Fills the shares, starts the daemons, and mounts each share on the login node and the clients.
+  /// Fills the shares, and mounts them on the login node.
   /// - Parameter files: a script that the filer runs in each share, with umask 002. Its files are
   ///   three hours old, and belong to user 4202 and group 4200.
   /// - Throws: ``LabError`` if a step fails.
-  public func start(files: String) async throws {
+  public func populate(files: String) async throws {
     for disk in Set(shares.map(\.disk)) {
       try await filer.addDisk(disk, isCoarse: disk == "coarse")
       try await filer.export(disk)
@@ -119,11 +119,17 @@ public final class FilerTestBed: Sendable {
         chown -hR 4202:4200 /mnt/$share
       done
       """)
-    try await startMDS()
-    for peer in cluster.peers { try await peer.start() }
     for share in shares {
       try await filer.mount(share.source, on: login, at: share.path, version: share.version)
     }
+  }
+
+  /// Starts the daemons, and mounts each share on the clients. Measure a direct mount before this,
+  /// or its counts include the MDS's periodic requests.
+  /// - Throws: ``LabError`` if a step fails.
+  public func start() async throws {
+    try await startMDS()
+    for peer in cluster.peers { try await peer.start() }
     try await eventually("the peers have registered", within: .seconds(60)) {
       try await status().registeredAddresses.count == clients.count
     }
