@@ -32,6 +32,7 @@ final class CompoundRunner: Sendable {
   private let isDraining = Atomic<Bool>(false)
   private let sessions: SessionService
   private let operations: MetadataOperations<PosixTree>
+  private let directories: DirectoryExport?
   private let threads: ExportThreads
   private let connections: Connections
   private let clients: DispatchQueue
@@ -45,12 +46,13 @@ final class CompoundRunner: Sendable {
   init(
     operations: MetadataOperations<PosixTree>, threads: ExportThreads, connections: Connections,
     clients: DispatchQueue, callbacks: CallbackSender, prober: DataServerProber,
-    diagnostics: ClientDiagnostics,
+    diagnostics: ClientDiagnostics, directories: DirectoryExport?,
     loop: any EventLoop, clock: MonotonicClock
   ) {
     sessions = operations.sessions
     sharing = SharingMonitor(operations: operations)
     self.operations = operations
+    self.directories = directories
     self.threads = threads
     self.connections = connections
     self.clients = clients
@@ -211,6 +213,11 @@ final class CompoundRunner: Sendable {
     operations.dropIfGone(work)
     var results = operations.close(&work)
     sharing.record(work)
+    if work.run.caller.relay != nil, !work.isChange, let object = work.object,
+      object.type == .NF4DIR
+    {
+      directories?.checkRelayed(object.handle)
+    }
     if call.proc == RelayStatement1.procedure { results.insert(statement(on: work).xdr, at: 0) }
     guard let server = work.registeredServer else {
       return reply(&results, to: call, on: connection)

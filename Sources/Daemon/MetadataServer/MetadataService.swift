@@ -130,7 +130,8 @@ final class MetadataService: RPCService {
     let clients = DispatchQueue(label: "p2pnfs.Clients")
     runner = CompoundRunner(
       operations: operations, threads: threads, connections: connections, clients: clients,
-      callbacks: callbacks, prober: prober, diagnostics: diagnostics, loop: loop, clock: clock)
+      callbacks: callbacks, prober: prober, diagnostics: diagnostics,
+      directories: blocks.directories, loop: loop, clock: clock)
     maintenance = MetadataMaintenance(
       operations: operations, origin: origin, blocks: blocks, peers: peers, recovery: recovery,
       threads: threads, pool: pool, connections: connections, clients: clients, prober: prober,

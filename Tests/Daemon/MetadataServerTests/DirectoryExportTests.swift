@@ -513,6 +513,20 @@ import VFS
     #expect(try isLogged(after: .seconds(30)))
   }
 
+  @Test("a relayed call makes the MDS find a new atime, which inotify reports only as a read")
+  func relayed() throws {
+    let directory = try name().directory
+    _ = try entries()
+    directories.checkRelayed(directory)
+    #expect(try !isLogged())
+    let omit = (1 << 30) - 2
+    let times = [timespec(tv_sec: 1, tv_nsec: 0), timespec(tv_sec: 0, tv_nsec: omit)]
+    try change("") { try #require(utimensat(AT_FDCWD, fixture.export, times, 0) == 0) }
+    #expect(try !isLogged())
+    directories.checkRelayed(directory)
+    #expect(try name().low != 0)
+  }
+
   @Test("a file that is open for writing becomes stable when it is closed", .needsRoot)
   func beingWritten() throws {
     let writer = open(fixture.path("export/b"), O_RDWR | O_CLOEXEC)

@@ -569,7 +569,8 @@ final class DirectoryExport: Sendable {
     for (export, distributions) in exports {
       schedule(export) { [self] mayRun in
         // A file that is being written causes many events. Compare all entries at most once a
-        // second. For other events, compare only the directory and leave its entries to `dueChecks`.
+        // second. For other events, compare only the directory and leave its entries to
+        // `dueChecks`.
         for known in distributions where mayRun {
           let mayLackName =
             known.snapshot.listed != nil && table.withLock { $0.unverified[known.key] != nil }
@@ -596,6 +597,21 @@ final class DirectoryExport: Sendable {
     suspect(operations.directories.withLog { $0.keys(describing: fileid) })
   }
 
+  /// Checks a watched directory at once, because a peer has relayed a call on it. Never blocks.
+  ///
+  /// inotify misses some changes, such as a new atime alone. A peer that has seen such a change in
+  /// a reply cannot use the object, and would relay all calls in the directory until the sweep.
+  func checkRelayed(_ directory: NfsFh4) {
+    let key = PROXY_SYNC.key(of: directory)
+    let isDue = table.withLock { table in
+      guard let known = table.distributed[key], known.snapshot.listed == nil,
+        !known.snapshot.watches.isEmpty, !known.isBusy.load(ordering: .relaxed)
+      else { return false }
+      return table.reported.insert(key).inserted
+    }
+    if isDue { checkReported() }
+  }
+
   /// Schedules a check of a directory object.
   func suspect(_ directory: NfsFh4, part: UInt32) {
     suspect([PROXY_SYNC.key(of: directory) &+ UInt64(part)])
@@ -609,8 +625,8 @@ final class DirectoryExport: Sendable {
     }
   }
 
-  /// Handles REVALIDATE. It compares a remote directory with its object once for all peers that ask.
-  /// Call it on a thread of the export.
+  /// Handles REVALIDATE. It compares a remote directory with its object once for all peers that
+  /// ask. Call it on a thread of the export.
   /// - Parameter arrival: when the call arrived.
   func revalidate(_ arguments: REVALIDATE1args, arrival: Instant) -> REVALIDATE1res {
     guard let known = current(arguments.directory, part: arguments.part),
@@ -631,7 +647,8 @@ final class DirectoryExport: Sendable {
     return REVALIDATE1res(ageMilliseconds: UInt32(min(age, Double(arguments.maxAgeMilliseconds))))
   }
 
-  /// Invalidates the objects of the remote directories above, at and below a path as clients see it.
+  /// Invalidates the objects of the remote directories above, at and below a path as clients see
+  /// it.
   /// - Returns: the log entries that peers have yet to acknowledge.
   func refresh(_ path: String) -> [DirectoryLog.Serial] {
     let names = path.split(separator: "/")
@@ -647,8 +664,8 @@ final class DirectoryExport: Sendable {
     }
   }
 
-  /// Releases invalidated directory objects, and returns the checks that are due, by export. Call it
-  /// about once a second, but not on an event loop.
+  /// Releases invalidated directory objects, and returns the checks that are due, by export. Call
+  /// it about once a second, but not on an event loop.
   /// - Parameter busy: the exports whose previous check is still running.
   func dueChecks(except busy: Set<UInt32> = []) -> [UInt32: Revalidator.Check] {
     readEvents()
