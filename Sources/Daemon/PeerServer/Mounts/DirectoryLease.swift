@@ -45,7 +45,7 @@ final class DirectoryLease: Sendable {
     /// before the MDS's statement on an open is applied.
     func reportEndedLeases(to store: MountStore) {
       let now = MonotonicClock.now()
-      store.withTable { $0.outdateUnconfirmedPins { view.follower.hasLease(in: $0, at: now) } }
+      store.withTable { $0.outdateUnconfirmedPins { view.follower.hasLease(on: $0, at: now) } }
     }
   }
 

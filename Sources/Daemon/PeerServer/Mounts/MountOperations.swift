@@ -321,13 +321,14 @@ final class MountOperations: Sendable {
     assert(data.readableBytes == file.size)
     key.handle = file.handle
     context.now = MonotonicClock.now()
-    let pin = Pin(file: file, data: data, access: access, since: context.now)
     // Check again and record the open under the lock that applies the log, so that the peer cannot
     // acknowledge a later entry without it.
     results.stateid = try withObjects(context) { [context] view throws(Detour) in
       let source = try view.directory(file.source.directory, part: file.source.part, context)
       guard source.name == file.source else { throw .relay(.changed) }
       show(try view.usable(file, now: context.now), context)
+      let pin = Pin(
+        file: file, data: data, access: access, since: context.now, region: source.region)
       guard let stateid = store.withTable({ $0.open(key, by: context.caller, pinning: pin) }) else {
         throw .relay(.openAtMDS)
       }

@@ -68,6 +68,8 @@ struct Pin: Sendable {
   /// The opener's rights.
   let access: Access4
   let since: Instant
+  /// The region under whose lease the file was opened; nil if an earlier process has opened it.
+  var region: PROXY_SYNC.Region?
 }
 
 /// The clients of a peer's mounts and their opens. It does no I/O: ``MountStore`` saves `changes`.
@@ -316,10 +318,10 @@ struct MountTable: Sendable {
 
   /// Records that the MDS has stopped waiting for this peer, so that it may have acknowledged a
   /// write to a file whose open it has not been told of. The pin must not hide that write.
-  /// - Parameter hasLease: whether the peer still has a lease in an export.
-  mutating func outdateUnconfirmedPins(unless hasLease: (_ export: UInt32) -> Bool) {
-    for key in unsettled.keys where pin(key) != nil && !hasLease(key.handle.exportID) {
-      if opens[key]?.verdict == nil { outdate(key) }
+  /// - Parameter hasLease: whether the peer still has a lease on a region.
+  mutating func outdateUnconfirmedPins(unless hasLease: (PROXY_SYNC.Region) -> Bool) {
+    for key in unsettled.keys where opens[key]?.verdict == nil {
+      if let pin = pin(key), pin.region.map(hasLease) != true { outdate(key) }
     }
   }
 

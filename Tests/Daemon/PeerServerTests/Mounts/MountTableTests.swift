@@ -47,7 +47,8 @@ import VFS
       name: [1], cookie: 3, handle: key.handle, attributes: Fattr4())
     let pin = Pin(
       file: try #require(ListedFile(entry, .init(.init(id: 1)), in: Self.source)),
-      data: ByteBuffer(repeating: 1, count: byteCount), access: .READ, since: .zero)
+      data: ByteBuffer(repeating: 1, count: byteCount), access: .READ, since: .zero,
+      region: .init(export: 0, label: 7))
     return store.withTable { $0.open(key, by: Self.caller, pinning: pin) }
   }
 
@@ -212,11 +213,13 @@ import VFS
   }
 
   @Test(
-    "a pin does not hide a write that was acknowledged while the peer had no lease",
+    "a pin does not hide a write that was acknowledged while the peer had only other leases",
     arguments: [false, true], [PROXY_REOPEN4resok.Verdict.overwritten, .gone])
   func writtenWithoutLease(hasLease: Bool, verdict: PROXY_REOPEN4resok.Verdict) throws {
     _ = try open()
-    try reopen(verdict) { store.withTable { $0.outdateUnconfirmedPins { _ in hasLease } } }
+    try reopen(verdict) {
+      store.withTable { table in table.outdateUnconfirmedPins { hasLease || $0.label != 7 } }
+    }
     #expect(isPinned == (hasLease || verdict == .gone))
   }
 
