@@ -66,7 +66,12 @@ final class MountOperations: Sendable {
       if mask == Bitmap4(attributes: [FATTR4.ACL]) {
         return try file(&context).permissions.value.acl.encode(to: &encoder)
       }
-      guard mask.isSubset(of: ListedFile.attributeMask) else { throw .relay(.operation) }
+      guard mask.isSubset(of: ListedFile.attributeMask) else {
+        guard mask.isSubset(of: RelayedCompound.properties),
+          let properties = context.requester.mount?.properties(for: context)
+        else { throw .relay(.operation) }
+        return properties.encode(mask: mask, to: &encoder)
+      }
       do throws(Detour) {
         try file(&context).encodeAttributes(mask, to: &encoder)
       } catch {

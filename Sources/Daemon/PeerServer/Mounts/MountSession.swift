@@ -1,11 +1,24 @@
 import NFSState
 import NFSv4
 import Support
+import VFS
 
 /// What a peer knows about a mount's session at the MDS. This class is thread-safe.
 final class MountSession: Sendable {
   /// How long none of a session's waiting calls may end before they count as stalled.
   static let stallTime = Duration.seconds(1)
+
+  /// How long the MDS's reply on the properties of a file system is used. It only has to last for
+  /// one mount(2), in which Linux asks for them up to six times.
+  private static let propertiesLifetime = Duration.seconds(1)
+
+  /// The MDS's latest reply on `RelayedCompound.properties`.
+  private struct Properties: Sendable {
+    let values: FileAttributes
+    let handle: NfsFh4
+    let caller: Caller
+    let until: Instant
+  }
 
   private struct State: Sendable {
     /// The time until which the client's lease at the MDS is sure to last.
@@ -21,6 +34,7 @@ final class MountSession: Sendable {
     /// The sequence ID of the peer's slot. An earlier process may have left it at any value.
     var sequenceid = UInt32.random(in: 0...(.max))
     var isAdmitted = false
+    var properties: Properties?
   }
 
   let id: Sessionid4
@@ -90,6 +104,24 @@ final class MountSession: Sendable {
 
   var hasEnded: Bool { state.withLock { $0.hasEnded } }
   func end() { state.withLock { ($0.hasEnded, $0.relay) = (true, nil) } }
+
+  // MARK: Properties of a file system
+
+  /// Records the properties that the MDS has reported to a caller for a filehandle.
+  func record(_ values: FileAttributes, of handle: NfsFh4, for caller: Caller, sentAt: Instant) {
+    let properties = Properties(
+      values: values, handle: handle.detached(), caller: caller,
+      until: sentAt + Self.propertiesLifetime)
+    state.withLock { $0.properties = properties }
+  }
+
+  /// Returns the properties that the MDS has just reported for a call's user and filehandle.
+  func properties(for context: Call.Context) -> FileAttributes? {
+    guard let known = state.withLock({ $0.properties }), known.handle == context.handle,
+      known.caller == context.caller, context.now < known.until, !context.isInDoubt
+    else { return nil }
+    return known.values
+  }
 
   // MARK: Stalled calls
 

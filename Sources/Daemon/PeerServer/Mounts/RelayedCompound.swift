@@ -53,6 +53,15 @@ struct RelayedCompound: Sendable {
     FATTR4.SPACE_FREE, FATTR4.SPACE_TOTAL,
   ])
 
+  /// What mount(2) asks for. No operation changes these attributes of a file system.
+  static let properties = Bitmap4(attributes: [
+    FATTR4.SUPPORTED_ATTRS, FATTR4.FH_EXPIRE_TYPE, FATTR4.LINK_SUPPORT, FATTR4.SYMLINK_SUPPORT,
+    FATTR4.LEASE_TIME, FATTR4.ACLSUPPORT, FATTR4.CASE_INSENSITIVE, FATTR4.CASE_PRESERVING,
+    FATTR4.MAXFILESIZE, FATTR4.MAXLINK, FATTR4.MAXNAME, FATTR4.MAXREAD, FATTR4.MAXWRITE,
+    FATTR4.TIME_DELTA, FATTR4.FS_LAYOUT_TYPES, FATTR4.LAYOUT_BLKSIZE, FATTR4.SUPPATTR_EXCLCREAT,
+    FATTR4.CLONE_BLKSIZE, FATTR4.CHANGE_ATTR_TYPE, FATTR4.XATTR_SUPPORT, FATTR4.OPEN_ARGUMENTS,
+  ])
+
   private var message: Splice
   let minorversion: UInt32
   /// The operations up to the first one that cannot be decoded.
@@ -104,17 +113,28 @@ struct RelayedCompound: Sendable {
     operations.contains { $0.opnum == .OP_OPEN || $0.arguments(LOCK.self)?.reclaim == true }
   }
 
+  /// The attributes that the client has asked for, if the COMPOUND does nothing else.
+  private var wantedAttributes: Bitmap4? {
+    guard operations.lazy.map(\.opnum).elementsEqual([.OP_SEQUENCE, .OP_PUTFH, .OP_GETATTR]) else {
+      return nil
+    }
+    return operations[2].arguments(GETATTR.self)?.attrRequest
+  }
+
+  /// Like `wantedAttributes`, if they are all `properties`. The MDS is then asked for all of those.
+  var wantedProperties: Bitmap4? {
+    wantedAttributes.flatMap { !$0.isEmpty && $0.isSubset(of: Self.properties) ? $0 : nil }
+  }
+
   /// Makes a request for the attributes of a file's file system name a directory instead.
   mutating func askAboutFileSystem(at directory: NfsFh4) {
-    guard operations.map(\.opnum) == [.OP_SEQUENCE, .OP_PUTFH, .OP_GETATTR],
-      operations[2].arguments(GETATTR.self)?.attrRequest.isSubset(of: Self.fileSystemAttributes)
-        == true
-    else { return }
+    guard wantedAttributes?.isSubset(of: Self.fileSystemAttributes) == true else { return }
     var decoder = operations[1].rest
     message.edit(PUTFH4args.self, at: &decoder) { $0.object = directory }
   }
 
-  /// Replaces every stateid that can be that of an open, and adds the peer's slot to new sessions.
+  /// Replaces every stateid that can be that of an open, adds the peer's slot to new sessions, and
+  /// widens a request for `properties`.
   mutating func translate(_ stateid: (Stateid4, NfsOpnum4) throws(Detour) -> Stateid4)
     throws(Detour)
   {
@@ -149,6 +169,8 @@ struct RelayedCompound: Sendable {
             arguments.stateids[index] = try stateid(sent, .OP_TEST_STATEID)
           }
         }
+      case .OP_GETATTR where wantedProperties != nil:
+        message.edit(Bitmap4.self, at: &decoder) { $0 = Self.properties }
       case .OP_CREATE_SESSION:
         message.edit(CREATE_SESSION4args.self, at: &decoder) {
           if (1..<UInt32.max).contains($0.foreChanAttrs.maxrequests) {

@@ -89,6 +89,7 @@ struct ReplyRecorder {
     case .OP_PUTROOTFH, .OP_PUTPUBFH, .OP_LOOKUPP, .OP_RESTOREFH: move(to: nil)
     case .OP_GETFH: named(try GETFH4resok(from: &decoder).object.detached())
     case .OP_GETATTR:
+      if let wanted = compound.wantedProperties { return try narrowProperties(to: wanted) }
       let attributes = try GETATTR4resok(from: &decoder).objAttributes
       guard let handle else { return }
       record([(handle, try FileAttributes(decoding: attributes))])
@@ -155,6 +156,14 @@ struct ReplyRecorder {
 
   private func record(_ files: [(NfsFh4, FileAttributes)]) {
     if let session { mounts.lease.record(files, for: session.clientid, sentAt: sentAt) }
+  }
+
+  /// Records the properties of a file system, and removes those that the client has not asked for.
+  private mutating func narrowProperties(to wanted: Bitmap4) throws(XDRError) {
+    var start = decoder
+    let values = try FileAttributes(decoding: Fattr4(from: &decoder))
+    reply.edit(Fattr4.self, at: &start) { $0 = Fattr4(values, mask: wanted) }
+    if let handle { session?.record(values, of: handle, for: caller, sentAt: sentAt) }
   }
 
   /// Makes all further reads on this node at least as new as a lock on the current file.

@@ -143,6 +143,27 @@ import Testing
     }
   }
 
+  @Test("the properties of a file system are the MDS's, and one call fetches all of them")
+  func properties() async throws {
+    try await withMount { cluster, client in
+      let direct = try RawClient(connect(to: cluster.mds))
+      let handles = try ["rw", "env"].map { try client.lookup($0) }
+      try cluster.wait(for: "the peer to relay one call for each file system") {
+        let before = try cluster.peers[0].counter("mount_forwarded_calls")
+        for handle in handles {
+          for number in [FATTR4.MAXNAME, FATTR4.MAXFILESIZE, FATTR4.TIME_DELTA] {
+            let arguments = GETATTR4args(attrRequest: Bitmap4(attributes: [number]))
+            let replies = try [client, direct].map {
+              try $0.perform(GETATTR.self, arguments, on: handle).objAttributes
+            }
+            #expect(replies[0] == replies[1])
+          }
+        }
+        return try cluster.peers[0].counter("mount_forwarded_calls") == before + handles.count
+      }
+    }
+  }
+
   @Test("a client can use neither the peer's operations nor the peer's slot")
   func reserved() async throws {
     try await withMount { _, client in
