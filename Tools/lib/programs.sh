@@ -46,27 +46,37 @@ workload_gdal() {
 
 # Analytics: DuckDB scans a table of 16 MiB. It locks the database exclusively unless it is opened
 # with read_only=True, so only one node at a time can run this command.
-workload_duckdb() {
+workload_duckdb() { duckdb_scan False; }
+
+workload_duckdb_ro() { duckdb_scan True; }
+
+# duckdb_scan READ_ONLY: a slow query would print a progress bar, which differs between runs.
+duckdb_scan() {
   need_packages python3 python3-pip
   /usr/bin/python3 -m pip install --quiet --root-user-action ignore --only-binary :all: \
     --target ../local duckdb==2.0.1 >&2
-  local python="import duckdb; db = duckdb.connect('data.duckdb')"
-  PYTHONPATH=../local /usr/bin/python3 -c "$python
+  PYTHONPATH=../local /usr/bin/python3 -c "import duckdb; db = duckdb.connect('data.duckdb')
 db.sql('create table t as select hash(range) as x from range(2 << 20)'); db.close()"
-  own_data "PYTHONPATH=\$LOCAL /usr/bin/python3 -B -c \"$python
+  own_data "PYTHONPATH=\$LOCAL /usr/bin/python3 -B -c \"import duckdb
+db = duckdb.connect('data.duckdb', read_only=$1); db.sql('set enable_progress_bar = false')
 print(db.sql('select count(*), sum(x) from t').fetchall())\""
 }
 
 # Machine learning: a loader reads 1,000 samples from LMDB in random order. LMDB keeps its mutexes
 # in a mapped file, so several nodes can share a database safely only with lock=False.
-workload_lmdb() {
+workload_lmdb() { lmdb_samples ''; }
+
+workload_lmdb_ro() { lmdb_samples ', readonly=True, lock=False'; }
+
+# lmdb_samples ARGUMENTS: the loader passes these further arguments to lmdb.open.
+lmdb_samples() {
   need_packages python3 python3-lmdb
-  local python="import lmdb, os, random, zlib; db = lmdb.open('samples')"
+  local python="import lmdb, os, random, zlib"
   # The data must fit in the default map of 10 MiB.
-  /usr/bin/python3 -c "$python
+  /usr/bin/python3 -c "$python; db = lmdb.open('samples')
 with db.begin(write=True) as samples:
   for n in range(1000): samples.put(b'%d' % n, os.urandom(8000))"
-  own_data "/usr/bin/python3 -B -c \"$python
+  own_data "/usr/bin/python3 -B -c \"$python; db = lmdb.open('samples'$1)
 order = random.Random(1).sample(range(1000), 1000)
 with db.begin() as samples: print(sum(zlib.crc32(samples.get(b'%d' % n)) for n in order))\""
 }
