@@ -104,6 +104,10 @@ static inline int clinux_statx(
   return (int)clinux_result(syscall(SYS_statx, dirfd, path, flags, mask, out));
 }
 
+// fstat(2) itself, without the empty path that glibc passes to another system call. It leaves the
+// birth time and the mount ID of `out` unchanged.
+int clinux_fstat(int fd, struct clinux_statx *out);
+
 // struct file_handle (linux/fcntl.h), sized for the longest handle.
 struct clinux_handle {
   uint32_t bytes;

@@ -81,7 +81,10 @@ final class HostFiles: Sendable {
     do throws(Errno) {
       try Linux.revalidate(file.descriptor)
     } catch {
-      throw Nfsstat4(error)
+      // A removed file may still be open.
+      guard error.code == ESTALE, try status(of: file.descriptor).nlink == 0 else {
+        throw Nfsstat4(error)
+      }
     }
     file.revalidatedAt.withLock { $0 = now }
   }

@@ -127,7 +127,12 @@ enum Linux {
   ) throws(Errno) -> FileStatus {
     var status = FileStatus()
     let flags = emptyPath | (asLastSeen ? Int32(CLINUX_AT_STATX_DONT_SYNC) : syncFlag)
-    _ = try check(clinux_statx(descriptor.number, "", flags, statusMask, &status))
+    let result = clinux_statx(descriptor.number, "", flags, statusMask, &status)
+    // Linux 6.1 refuses even an empty path to an open file that another NFS client has removed.
+    if result == -ESTALE, clinux_fstat(descriptor.number, &status) == 0, status.nlink == 0 {
+      return status
+    }
+    _ = try check(result)
     return status
   }
 
