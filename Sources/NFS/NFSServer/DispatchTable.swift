@@ -60,7 +60,7 @@ extension MetadataOperations {
 
     // RFC 8881: attributes
     case .OP_ACCESS: try row(ACCESS.self, access, [.inline, .revalidates])
-    case .OP_GETATTR: try row(performGetattr, [.inline, .revalidates])
+    case .OP_GETATTR: try row(performGetattr, [.inline])
     case .OP_SETATTR: try row(performSetattr, [.inline])
     case .OP_VERIFY: try row(VERIFY.self, verify, [.revalidates])
     case .OP_NVERIFY: try row(NVERIFY.self, nverify, [.revalidates])
@@ -148,7 +148,7 @@ extension MetadataOperations {
       if context.hasWrongFlavor, !mayIgnoreFlavor(opnum, context) {
         try run.refuse(opnum, .NFS4ERR_WRONGSEC)
       }
-      if flags.contains(.revalidates), context.mayBlock, !context.hasUncommittedWrite,
+      if flags.contains(.revalidates), context.mayBlock,
         !context.isExcluded, let object = context.current
       {
         do throws(Nfsstat4) {

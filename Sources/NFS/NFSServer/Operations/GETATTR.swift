@@ -15,8 +15,18 @@ extension MetadataOperations {
     }
     let omitsChange =
       precedesReturnOfLostDelegation(run, context) || admission.holdsUnverifiedDelegation(context)
+    var rest = run.decoder
+    let isLast = run.isLastOperation
     try run.runEncoding(GETATTR.self, &encoder) { a, e throws(Nfsstat4) in
-      try getattr(a, omitsChange: omitsChange, &context, &e)
+      do throws(Nfsstat4) {
+        try getattr(a, omitsChange: omitsChange, &context, &e)
+      } catch {
+        // A file can vanish from a filer while it is open. Linux would not repeat its CLOSE.
+        guard error == .NFS4ERR_STALE, !isLast, (try? Bitmap4(from: &rest)) != nil,
+          rest.nextUInt32 == NfsOpnum4.OP_CLOSE.rawValue
+        else { throw error }
+        Fattr4().encode(to: &e)
+      }
     }
   }
 
@@ -35,6 +45,7 @@ extension MetadataOperations {
       guard mask.contains(bit: FATTR4.FS_LOCATIONS) else { throw .NFS4ERR_MOVED }
       mask = mask.intersection(Referral.attributes)
     }
+    if context.mayBlock, !context.hasUncommittedWrite { try revalidate(object, context) }
     var attributes = try attributeProvider.reportableAttributes(of: object, mask: mask, &context)
     if let referral = context.referral, mask.contains(bit: FATTR4.FS_LOCATIONS) {
       let server = cluster.localAddress(of: context.ticket.connection)
