@@ -45,7 +45,12 @@ final class DirectoryLease: Sendable {
     /// before the MDS's statement on an open is applied.
     func reportEndedLeases(to store: MountStore) {
       let now = MonotonicClock.now()
-      store.withTable { $0.outdateUnconfirmedPins { view.follower.hasLease(on: $0, at: now) } }
+      store.withTable { table in
+        table.outdateUnconfirmedPins(now: now) { source, region in
+          let end = view.follower.leaseEnd(on: region)
+          return view.cache.isCurrent(source) || end <= now ? end : nil
+        }
+      }
     }
   }
 

@@ -77,7 +77,7 @@ final class MountStore: Sendable {
       {
         for change in batch { state.table.apply(change) }
       }
-      state.table.outdateUnconfirmedPins { _ in false }
+      state.table.outdateUnconfirmedPins(now: .zero) { _, _ in .zero }
     }
     queue.sync { write() }
   }

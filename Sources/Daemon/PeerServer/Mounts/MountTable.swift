@@ -99,6 +99,8 @@ struct MountTable: Sendable {
     var dueAt = Instant.zero
     /// Whether the MDS may have the file open.
     var wasSent = true
+    /// Until when the MDS holds back a change that ends `source`.
+    var awaitedUntil = Instant.zero
   }
 
   /// How long the MDS is not told of an open. A longer time lets more files be closed before that,
@@ -318,10 +320,16 @@ struct MountTable: Sendable {
 
   /// Records that the MDS has stopped waiting for this peer, so that it may have acknowledged a
   /// write to a file whose open it has not been told of. The pin must not hide that write.
-  /// - Parameter hasLease: whether the peer still has a lease on a region.
-  mutating func outdateUnconfirmedPins(unless hasLease: (PROXY_SYNC.Region) -> Bool) {
-    for key in unsettled.keys where opens[key]?.verdict == nil {
-      if let pin = pin(key), pin.region.map(hasLease) != true { outdate(key) }
+  /// - Parameter leaseEnd: returns the end of the lease on an object's region; nil if the object
+  ///   has ended, because a later renewal does not make the MDS wait longer.
+  mutating func outdateUnconfirmedPins(
+    now: Instant, leaseEnd: (ObjectName, PROXY_SYNC.Region) -> Instant?
+  ) {
+    for (key, pending) in unsettled where opens[key]?.verdict == nil {
+      guard let pin = pin(key) else { continue }
+      let end = pin.region.flatMap { leaseEnd(pin.file.source, $0) } ?? pending.awaitedUntil
+      unsettled[key]?.awaitedUntil = end
+      if end <= now { outdate(key) }
     }
   }
 

@@ -40,8 +40,13 @@ package struct DirectoryFollower: Sendable {
 
   /// Whether the peer may use a region's directory objects at this time.
   package func hasLease(on region: Region, at time: Instant) -> Bool {
-    guard behindSince == nil else { return false }
-    return time < leases[region.covering]?.end ?? .zero || time < leases[region]?.end ?? .zero
+    time < leaseEnd(on: region)
+  }
+
+  /// When the lease on a region ends; zero if the peer has none.
+  package func leaseEnd(on region: Region) -> Instant {
+    guard behindSince == nil else { return .zero }
+    return max(leases[region.covering]?.end ?? .zero, leases[region]?.end ?? .zero)
   }
 
   /// Whether the peer has any lease in an export, so that its copy of the log is recent.

@@ -218,9 +218,23 @@ import VFS
   func writtenWithoutLease(hasLease: Bool, verdict: PROXY_REOPEN4resok.Verdict) throws {
     _ = try open()
     try reopen(verdict) {
-      store.withTable { table in table.outdateUnconfirmedPins { hasLease || $0.label != 7 } }
+      store.withTable { table in
+        table.outdateUnconfirmedPins(now: .zero) { hasLease || $1.label != 7 ? .seconds(5) : .zero }
+      }
     }
     #expect(isPinned == (hasLease || verdict == .gone))
+  }
+
+  @Test("a pin does not hide a write that has outwaited a slow reopen", arguments: [4, 6])
+  func slowReopen(seconds: Int) throws {
+    _ = try open()
+    try reopen(.overwritten) {
+      store.withTable { table in
+        table.outdateUnconfirmedPins(now: .zero) { _, _ in .seconds(5) }
+        table.outdateUnconfirmedPins(now: .seconds(seconds)) { _, _ in nil }
+      }
+    }
+    #expect(isPinned == (seconds < 5))
   }
 
   @Test("pinned bytes are bounded, and a close frees them")
