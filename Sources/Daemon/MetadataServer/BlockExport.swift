@@ -212,8 +212,9 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
       // Check for writers before reading. A writer that starts later changes the version.
       guard !tree.isBeingWritten(file) else { throw Failure.busy }
       let ranges = keys.compactMap { sized.range(of: $0.index) }
-      if ranges.count > 1 {
-        // Start all reads together, or each would pay the disk's latency.
+      if ranges.count > 1 || isRemote {
+        // Start all reads together, or each would pay the disk's latency. This also keeps the
+        // kernel from reading further ahead at a filer.
         for (offset, length) in ranges { tree.willRead(file, at: offset, byteCount: length) }
       }
       var contents: [ByteBuffer] = []

@@ -87,6 +87,7 @@ extension PosixTree: FileReading {
   /// Starts reading a range into the page cache.
   public func willRead(_ file: PosixFile, at offset: UInt64, byteCount: Int) {
     guard let reading = file.reading, let start = Int64(exactly: offset) else { return }
+    opener.dropOutdatedPages(of: file)
     Linux.adviseReading(reading, at: start, byteCount: byteCount)
   }
 
@@ -153,7 +154,15 @@ extension PosixTree: LocalWriterDetection {
   }
 
   public func revalidate(_ object: PosixObject, maxAge: Duration) throws(Nfsstat4) {
-    if case .file(let file) = object.backing { try host.revalidate(file, maxAge: maxAge) }
+    guard case .file(let file) = object.backing else { return }
+    // NFS grants a lease only under a delegation, which keeps the cached attributes current.
+    if file.mount.type == .nfs, maxAge < RemoteMount.cacheTime,
+      let reader = cache.objects.withLock({ $0.reader(of: object) }),
+      WriterWatch.hasNoWriter(reader)
+    {
+      return
+    }
+    try host.revalidate(file, maxAge: maxAge)
   }
 
   public func isBeingWritten(_ file: PosixFile) -> Bool {

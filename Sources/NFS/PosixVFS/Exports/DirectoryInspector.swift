@@ -199,7 +199,8 @@ public struct DirectoryInspector {
     guard let value = try tree.serveRules.visibility.classify(permissions, entry, status, at: name)
     else { throw .NFS4ERR_ACCESS }
     let mask = Bitmap4(attributes: [FATTR4.ACL])
-    let isUniform = value.isPublic && !permissions.isIndividual
+    // A filer would be asked in every directory, whereas a peer asks once for the class.
+    let isUniform = value.isPublic && !permissions.isIndividual && !object.isRemote
     return Class(
       value: value, commonAccess: isUniform ? try tree.permissions.commonAccess(to: object) : 0,
       acl: Fattr4(try tree.attributes(of: object, mask: mask), mask: mask))
