@@ -29,6 +29,9 @@ exports:
     # The path that clients mount, as in mds:/images. It must be unique. It may be
     # directly below another export, where it hides the entry of that name. Default: same as path.
     pseudo: /images
+    # The export's path or a directory above it. Until a file system is mounted there, the export's
+    # clients wait, and the other exports are served. Default: none.
+    # mountpoint: /srv/images
     # ro (read-only) or rw. Changes to names and attributes are synced before they are acknowledged,
     # so the disk's flush rate limits them. (The owner and times of a symbolic link are synced
     # within seconds.) With systemd, rw also needs the path in ReadWritePaths= (systemctl edit

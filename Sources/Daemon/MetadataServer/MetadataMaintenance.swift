@@ -126,6 +126,7 @@ final class MetadataMaintenance: Sendable {
     WriterWatch.remind()
     threads.tick()
     checkExports()
+    operations.fileSystem.registry.startWaitingExports { self.exportsChanged(rulesOf: []) }
     // Do this only every five seconds, because every peer then has to request its grants again.
     if Int(now.sinceOrigin / .seconds(1)) % 5 == 0 {
       let moves = operations.fileSystem.serveRules.movedDirectories.load(ordering: .acquiring)
@@ -279,6 +280,10 @@ final class MetadataMaintenance: Sendable {
     for kind in [Problem.Kind.unprivilegedPort, .transportRefused, .nestedMountRefused] {
       problems.resolve(kind)
     }
+    exportsChanged(rulesOf: changed)
+  }
+
+  private func exportsChanged(rulesOf changed: Set<UInt32>) {
     origin.ruleScanner.rulesChanged()
     operations.directories.logging { $0.renewEpoch() }
     applyRules(of: changed)

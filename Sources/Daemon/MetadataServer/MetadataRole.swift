@@ -74,11 +74,6 @@ public struct MetadataRole: Service {
     options.descriptors = descriptors
     options.cachedObjectLimit = min(options.cachedObjectLimit, descriptors.cachedObjects)
     options.cachedStreamLimit = min(options.cachedStreamLimit, descriptors.cachedStreams)
-    for export in settings.exports.map(ExportDefinition.init) where !export.responds {
-      logger.error(
-        "waiting for the file system of an export; to start without it, remove it from 'exports'",
-        metadata: ["path": "\(export.path)"])
-    }
     let tree: PosixTree
     do throws(PosixTreeError) {
       tree = try PosixTree(
@@ -335,6 +330,7 @@ extension ExportDefinition {
       isPeerAllowed = { export.admits(client: $0) && serve.admits(peer: $0) }
     }
     isWriter = { export.access(ofClient: $0) == .readWrite }
+    mountPoint = export.mountPoint
     isSecure = export.isSecure
     transports = export.transports
     flavors = export.flavors

@@ -28,8 +28,8 @@ extension PosixTree {
 
   /// Whether none, some or all of the exports are secure.
   var secureExports: SecureExports1 {
-    let exports = registry.exports
-    let count = exports.count { $0.definition.isSecure }
+    let exports = registry.definitions
+    let count = exports.count { $0.isSecure }
     return count == 0 ? .SECURE1_NONE : count == exports.count ? .SECURE1_ALL : .SECURE1_SOME
   }
 }

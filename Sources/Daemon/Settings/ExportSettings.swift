@@ -45,6 +45,9 @@ public struct ExportSettings: Hashable, Sendable {
   public var path: String
   /// The absolute path that clients mount, `path` by default. It is unique among the exports.
   public var pseudo: String
+  /// `path` or a directory above it (key `mountpoint`). If it is set, the export waits until a file
+  /// system is mounted there.
+  public var mountPoint: String?
   /// The access of clients whose range does not set its own; `readOnly` by default.
   public var access: Access
   /// The clients that may use the export. Required, so that no export is open by omission.
@@ -74,8 +77,8 @@ public struct ExportSettings: Hashable, Sendable {
   public var serve: ServeSettings
 
   static let keys = [
-    "path", "pseudo", "access", "clients", "secure", "squash", "anonuid", "anongid", "manage_gids",
-    "write_delegations", "atime", "xprtsec", "sec", "revalidate_seconds", "serve",
+    "path", "pseudo", "mountpoint", "access", "clients", "secure", "squash", "anonuid", "anongid",
+    "manage_gids", "write_delegations", "atime", "xprtsec", "sec", "revalidate_seconds", "serve",
   ]
 
   /// Whether a client with this address may use the export.
@@ -103,6 +106,11 @@ public struct ExportSettings: Hashable, Sendable {
     pseudo =
       section.optional(
         "pseudo", .absolutePath("the absolute path clients mount, such as /images")) ?? path
+    let above = "the export's path or a directory above it"
+    mountPoint = section.optional("mountpoint", .absolutePath(above))
+    if let mountPoint, !path.split(separator: "/").starts(with: mountPoint.split(separator: "/")) {
+      section.refuse("mountpoint", expected: above)
+    }
     access = section.optional("access", .word()) ?? .readOnly
     clients = Self.clientRanges(section, defaultAccess: access)
     isSecure = section.optional("secure", .boolean) ?? true

@@ -45,6 +45,7 @@ extension MetadataServerSettings {
       let key = "exports[\(index)]"
       values["\(key).path"] = export.path
       values["\(key).pseudo"] = export.pseudo
+      values["\(key).mountpoint"] = export.mountPoint
       values["\(key).access"] = export.access.rawValue
       values["\(key).squash"] = export.squash.rawValue
       values["\(key).clients"] = list(export.clients)

@@ -23,7 +23,7 @@ extension PosixTree: NamespaceReading {
     if let object = cache.objects.withLock({ $0.object(handle) }) {
       if case .file(let file) = object.backing, file.isRetired {
         // The same pseudo path may be exported again, from another directory.
-        guard registry.export(id: file.export.id) != nil else { throw .NFS4ERR_STALE }
+        _ = try registry.servedExport(id: file.export.id)
       } else {
         if let caller { try permissions.checkAllowed(object, caller) }
         return object
@@ -36,7 +36,7 @@ extension PosixTree: NamespaceReading {
       if let caller { try permissions.checkAllowed(object, caller) }
       return object
     }
-    guard let export = registry.export(id: filehandle.exportID) else { throw .NFS4ERR_STALE }
+    let export = try registry.servedExport(id: filehandle.exportID)
     if let caller { try permissions.checkAdmitted(caller, to: export) }
     return try resolver.resolve(filehandle, handle, export) { () throws(Nfsstat4) in
       guard let caller else { return nil }
@@ -209,7 +209,7 @@ extension PosixTree: ExportPolicy {
   }
 
   public func hasExports(for address: HostAddress) -> Bool {
-    registry.exports.contains { !$0.isWithdrawn && $0.isAllowed(address) }
+    registry.definitions.contains { $0.isClientAllowed(address) }
   }
 
   /// Returns a caller's ACCESS bits for an object, with its permission class.
@@ -242,7 +242,7 @@ extension PosixTree: ExportPolicy {
 
   /// Returns the exports that admit an address.
   public func exports(for address: HostAddress) -> [ExportDefinition] {
-    registry.exports.filter { !$0.isWithdrawn && $0.isAllowed(address) }.map(\.definition)
+    registry.definitions.filter { $0.isClientAllowed(address) }
   }
 
   /// Whether other exports are nested in a directory, so that its listing depends on the caller.
@@ -251,11 +251,9 @@ extension PosixTree: ExportPolicy {
   }
 
   public func metadataExports(forPeerAt address: HostAddress) -> [UInt32] {
-    registry.exports.filter { export in
-      let definition = export.definition
-      return definition.servesMetadata && !export.isWithdrawn
-        && definition.isClientAllowed(address) && definition.isPeerAllowed?(address) != false
-    }.map(\.id)
+    registry.exportIDs {
+      $0.servesMetadata && $0.isClientAllowed(address) && $0.isPeerAllowed?(address) != false
+    }
   }
 
   public func hasWriters(_ export: UInt32) -> Bool { registry.hasWriters(export) }

@@ -89,7 +89,8 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   let locker: RangeLocker
   private let index: PathIndex
 
-  /// Opens the exported directories.
+  /// Opens the exported directories. Those whose file systems are unavailable are left to
+  /// `ExportRegistry.startWaitingExports`, unless the store is shared.
   ///
   /// - Parameters:
   ///   - exports: may be empty, in which case the root is an empty directory.
@@ -126,6 +127,13 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     } catch {
       throw PosixTreeError("/proc/self/fd: \(error.text); /proc must be mounted")
     }
+    let obstacles = WaitingExport.obstacles(to: definitions)
+    // A leader needs all its exports, because it must compare them with its predecessor's.
+    for export in definitions where store.isShared && obstacles[export.exportID] != nil {
+      logger.error(
+        "the file system of an export is unavailable; to lead without it, remove it from 'exports'",
+        metadata: ["path": "\(export.path)"])
+    }
     let portability = ExportPortability(store: store, options: options)
     let published = try portability.published()
     let inherited = try portability.verify(definitions, against: published)
@@ -139,11 +147,14 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       store: store, bootID: options.bootID, isFirstRun: handleKey.isNew, inherited: inherited,
       logger: logger)
     let table = try ExportTable(definitions) { definition throws(PosixTreeError) in
+      if !store.isShared, let reason = obstacles[definition.exportID] {
+        return .waiting(WaitingExport(definition, reason: reason))
+      }
       let export = try Export(
         definition: definition, forcesIndex: options.forcesIndex,
         generations: fileSystemGenerations)
       export.generation.store(generations.generation(of: export), ordering: .relaxed)
-      return export
+      return .served(export)
     }
     try portability.publish(table.exports)
     generations.record(table.exports)
@@ -178,7 +189,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       table: table, procFD: procFD, callers: callers, cache: cache, removedFiles: removedFiles,
       codec: codec, mountTracker: mountTracker, serveRules: serveRules,
       fileSystemGenerations: fileSystemGenerations, generations: generations,
-      portability: portability, options: options, logger: logger)
+      portability: portability, options: options, problems: problems, logger: logger)
     monitor = ExportMonitor(
       mountTracker: mountTracker, registry: registry, fileSystemGenerations: fileSystemGenerations,
       problems: problems)

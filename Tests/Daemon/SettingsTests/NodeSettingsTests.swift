@@ -501,8 +501,8 @@ import Testing
     #expect(
       problems("role: mds\nstate_dir: /s\nexports: []\n") == [
         "node.yml:3: exports: found an empty list, expected a list of 1 to 1000 mappings "
-          + "with 'path', 'pseudo', 'access', 'clients', 'secure', 'squash', 'anonuid', "
-          + "'anongid', 'manage_gids', 'write_delegations', 'atime', 'xprtsec', 'sec', "
+          + "with 'path', 'pseudo', 'mountpoint', 'access', 'clients', 'secure', 'squash', "
+          + "'anonuid', 'anongid', 'manage_gids', 'write_delegations', 'atime', 'xprtsec', 'sec', "
           + "'revalidate_seconds', 'serve'"
       ])
   }

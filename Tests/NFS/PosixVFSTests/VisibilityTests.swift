@@ -1,3 +1,4 @@
+import Dispatch
 import Glibc
 import NFSv4
 import Support
@@ -125,6 +126,38 @@ import VFS
     tree.serveRules.distributed.recordUse(inodes: [0, 2].compactMap { entries[$0].source?.inode })
     #expect(kept(afterDays: 0) == ["used", "unused", "deleted-unused"])
     #expect(kept(afterDays: 6) == ["used"])
+  }
+
+  @Test("an export waits for its mount, and keeps its filehandles and cached files", .needs(.tmpfs))
+  func lateMount() throws {
+    let fixture = try TreeFixture(on: .tmpfs)
+    try fixture.shell("mkdir point other; echo x >export/f; mount --bind export point")
+    defer { try? fixture.shell("while umount --lazy point 2>/dev/null; do :; done") }
+    var late = ExportDefinition(path: fixture.path("point"), pseudo: "/late", isWritable: true)
+    late.mountPoint = late.path
+    let exports = [late, ExportDefinition(path: fixture.path("other"), pseudo: "/other")]
+    let first = try fixture.tree(exports)
+    let handle = try first.walk("late/f").handle
+    let id = try distribute("late/f", first)
+    // ReadWritePaths= of a systemd unit makes such a mount.
+    try fixture.shell("umount --lazy point; mount --bind point point")
+    #expect(throws: PosixTreeError.self) { try first.registry.reload(exports) }
+
+    let tree = try fixture.tree(exports)
+    try tree.registry.reload(exports)
+    _ = try tree.walk("other")
+    #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.walk("late") }
+    #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try tree.object(handle, for: alice) }
+    #expect(tree.problems.active.map(\.kind) == ["export_waiting"])
+    for check in DistributionCheck.due(in: tree, now: .zero) { check.run() }
+    #expect(tree.serveRules.distributed.mayKeep(id, 1))
+
+    try fixture.shell("test -z \"$(ls -A point)\" && mount --bind export point")
+    let started = DispatchSemaphore(value: 0)
+    tree.registry.startWaitingExports { started.signal() }
+    try #require(started.wait(timeout: .now() + 120) == .success)
+    #expect(try tree.walk("late/f").handle == handle)
+    #expect(tree.problems.active.isEmpty)
   }
 
   @Test("only its holders may keep a private file, and only while the export allows it")

@@ -21,8 +21,7 @@ final class AdminThreads: Sendable {
   func run<Value: Sendable>(
     for paths: [String] = [], _ body: @escaping @Sendable () throws(AdminRefusal) -> Value
   ) async -> Result<Value, AdminRefusal> {
-    for export in registry.exports where !export.isResponsive {
-      let pseudo = export.definition.pseudo
+    for pseudo in registry.unavailable.map(\.pseudo) {
       if paths.contains(where: {
         $0.split(separator: "/").starts(with: pseudo.split(separator: "/"))
       }) {

@@ -67,10 +67,13 @@ public final class StateRevoker<FileSystem: VirtualFileSystem>: StateAccess {
       })
     for server in withState({ Array($0.devices.servers.values) }) {
       let caller = Caller.server(for: addresses[server.clientid] ?? .unknown)
-      let isAllowed = (try? fileSystem.object(fileSystem.root().handle, for: caller)) != nil
-      // The peer registers again, is refused for as long as the rules exclude it, and reports the
-      // reason.
-      if !isAllowed { sessions.cutOff(server.clientid) }
+      do throws(Nfsstat4) {
+        _ = try fileSystem.object(fileSystem.root().handle, for: caller)
+      } catch {
+        // The peer registers again, is refused for as long as the rules exclude it, and reports the
+        // reason. A root export that has not started excludes no peer.
+        if error != .NFS4ERR_DELAY { sessions.cutOff(server.clientid) }
+      }
     }
   }
 

@@ -51,7 +51,7 @@ public struct DistributionCheck: Sendable {
   private func currentSource(
     of entry: Distributed, isSuspect: Bool, _ hasPack: (NfsFh4, [UInt8]) -> Bool
   ) throws(Nfsstat4) -> Distributed.Source? {
-    guard let export = tree.registry.export(id: self.export) else { throw .NFS4ERR_STALE }
+    let export = try tree.registry.servedExport(id: self.export)
     let isPrivate = entry.privateChange != nil
     if isPrivate, !export.definition.servesPrivateFiles { throw .NFS4ERR_ACCESS }
     // The export accepted AUTH_SYS when this entry was made.

@@ -50,6 +50,7 @@ public final class Export: Sendable {
         path: definition.path, flags: Linux.pathFlag | O_DIRECTORY | O_CLOEXEC)
       let status = try Linux.status(of: root)
       guard status.mask & Linux.mountMask != 0 else { throw Errno(ENOSYS) }
+      guard definition.isMounted(status) else { throw Errno(ENOMEDIUM) }
       if let type = try? Linux.fileSystemStatus(of: root).type, KernelFileSystem.contains(type) {
         throw Errno(EXDEV)
       }
@@ -64,6 +65,7 @@ public final class Export: Sendable {
         case ENOTDIR: "is not a directory: correct its path under exports"
         case EINVAL: "the path must be absolute"
         case EXDEV: "is a kernel pseudo file system, which cannot be exported"
+        case ENOMEDIUM: "its file system is not mounted"
         case ENOSYS: "Linux 5.8 or newer is needed"
         default: "cannot be opened: \(error.text)"
         }
@@ -79,18 +81,7 @@ public final class Export: Sendable {
     rules.withLock { $0 }.definition.isClientAllowed(address)
   }
 
-  /// Whether the caller's address, source port, transport and flavor may use the export.
-  func admits(_ caller: Caller) -> Bool {
-    let (rules, flavor) = (rules.withLock { $0 }, caller.flavor)
-    // As in the kernel's server, only AUTH_SYS depends on a reserved port.
-    let admitsPort =
-      caller.isPrivileged || !rules.definition.isSecure || flavor != .sys
-      || rules.definition.requiresKerberos
-    return admitsPort && rules.definition.isClientAllowed(caller.address)
-      && (caller.ignoresFlavor || rules.definition.flavors.contains(flavor))
-      && rules.definition.acceptsTransport(of: caller)
-      && caller.relay.map { rules.definition.isClientAllowed($0.address) } != false
-  }
+  func admits(_ caller: Caller) -> Bool { rules.withLock { $0 }.definition.admits(caller) }
 
   /// Whether at least some clients may write.
   var isWritable: Bool { rules.withLock { $0 }.definition.isWritable }
@@ -134,8 +125,8 @@ public final class Export: Sendable {
     return Self.newTimedCalls().run { (try? self.isAtItsPath()) == true } ?? true
   }
 
-  static func newTimedCalls(seconds: Int = 2) -> TimedBlockingCalls {
-    TimedBlockingCalls(timeLimit: .seconds(seconds)) { _ in }
+  static func newTimedCalls() -> TimedBlockingCalls {
+    TimedBlockingCalls(timeLimit: .seconds(2)) { _ in }
   }
 
   /// Whether the last of the periodic checks has returned in time.

@@ -18,6 +18,9 @@ public struct ExportDefinition: Sendable {
   public var path: String
   /// The path at which clients see it, such as "/" or "/a/b".
   public var pseudo: String
+  /// `path` or a directory above it, on which a file system must be mounted before the export is
+  /// served; nil if there is no such condition.
+  public var mountPoint: String?
   public var squash: Squash
   /// Whether at least some clients may modify the export.
   public var isWritable: Bool
@@ -87,6 +90,16 @@ public struct ExportDefinition: Sendable {
     self.isClientAllowed = isClientAllowed
     self.mayServe = mayServe ?? { _, _ in true }
     hasServeRules = mayServe != nil
+  }
+
+  /// Whether the caller's address, source port, transport and flavor may use the export.
+  func admits(_ caller: Caller) -> Bool {
+    let flavor = caller.flavor
+    // As in the kernel's server, only AUTH_SYS depends on a reserved port.
+    let admitsPort = caller.isPrivileged || !isSecure || flavor != .sys || requiresKerberos
+    return admitsPort && isClientAllowed(caller.address)
+      && (caller.ignoresFlavor || flavors.contains(flavor)) && acceptsTransport(of: caller)
+      && caller.relay.map { isClientAllowed($0.address) } != false
   }
 
   func acceptsTransport(of caller: Caller) -> Bool {

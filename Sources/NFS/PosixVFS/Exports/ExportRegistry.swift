@@ -4,6 +4,7 @@ import Glibc
 import Logging
 import NFSv4
 import Synchronization
+import Telemetry
 
 /// The exports in service, which a reload replaces.
 public final class ExportRegistry: Sendable {
@@ -18,7 +19,10 @@ public final class ExportRegistry: Sendable {
   private let generations: ExportGenerations
   private let portability: ExportPortability
   private let options: PosixTree.Options
+  private let problems: ProblemTracker
   private let logger: Logger
+  /// Held while the next table is built, which may block.
+  private let replacing = Mutex(())
   private let served: Mutex<ExportTable>
   private let aliases = Mutex(ExportAliases())
   private let hasAliases = Atomic<Bool>(false)
@@ -28,7 +32,8 @@ public final class ExportRegistry: Sendable {
     removedFiles: RemovedFiles, codec: FilehandleCodec, mountTracker: MountTracker,
     serveRules: ServeRules,
     fileSystemGenerations: FileSystemGenerations, generations: ExportGenerations,
-    portability: ExportPortability, options: PosixTree.Options, logger: Logger
+    portability: ExportPortability, options: PosixTree.Options, problems: ProblemTracker,
+    logger: Logger
   ) {
     self.procFD = procFD
     self.callers = callers
@@ -41,6 +46,7 @@ public final class ExportRegistry: Sendable {
     self.generations = generations
     self.portability = portability
     self.options = options
+    self.problems = problems
     self.logger = logger
     served = Mutex(table)
   }
@@ -51,6 +57,15 @@ public final class ExportRegistry: Sendable {
   /// The exports in service.
   public var exports: [Export] { table.exports }
 
+  /// The configured exports, including those that wait for their file systems.
+  public var definitions: [ExportDefinition] { table.definitions }
+
+  /// The exports that have not started, or whose file systems did not respond to the last check.
+  public var unavailable: [ExportDefinition] {
+    let table = table
+    return zip(table.definitions, table.entries).filter { $1.export?.isResponsive != true }.map(\.0)
+  }
+
   /// The exports whose `serve` rules can exclude files.
   public var exportsWithRules: [Export] { table.exports.filter(\.definition.hasServeRules) }
 
@@ -60,11 +75,21 @@ public final class ExportRegistry: Sendable {
   /// The export with this ID, if it is in service.
   public func export(id: UInt32) -> Export? { table.export(id: id) }
 
+  /// - Throws: NFS4ERR_DELAY if the export has not started; NFS4ERR_STALE if there is none.
+  func servedExport(id: UInt32) throws(Nfsstat4) -> Export {
+    guard let entry = table.entry(id: id) else { throw .NFS4ERR_STALE }
+    guard let export = entry.export else { throw .NFS4ERR_DELAY }
+    return export
+  }
+
   /// Returns the exports whose files the peer at an address may cache.
   public func exportIDs(forPeerAt address: HostAddress) -> [UInt32] {
-    table.exports.filter { export in
-      !export.isWithdrawn && export.definition.isPeerAllowed?(address) != false
-    }.map(\.id)
+    exportIDs { $0.isPeerAllowed?(address) != false }
+  }
+
+  func exportIDs(where isIncluded: (ExportDefinition) -> Bool) -> [UInt32] {
+    let table = table
+    return zip(table.ids, table.definitions).filter { isIncluded($1) }.map(\.0)
   }
 
   /// Returns the pseudo directory that an object is, or that it covers as an export's root.
@@ -96,8 +121,60 @@ public final class ExportRegistry: Sendable {
     findAliases(exports)
     logModes(exports)
     for export in exports { mountTracker.logLimitations(of: export.rootMount, in: export) }
-    if exports.contains(where: \.isWritable) { Self.prepareForWriting() }
+    if definitions.contains(where: \.isWritable) { Self.prepareForWriting() }
     for export in exports { removedFiles.prepare(on: export.rootMount, of: export) }
+    for waiting in table.entries.compactMap(\.waiting) {
+      problems.report(waiting.problem, for: Problem.recurrence)
+    }
+  }
+
+  /// Reports the exports that wait for their file systems, and tries to start them in the
+  /// background. Call it about once a second.
+  /// - Parameter onStart: called when one has started, on a thread that may block.
+  public func startWaitingExports(onStart: @escaping @Sendable () -> Void) {
+    for waiting in table.entries.compactMap(\.waiting) {
+      problems.report(waiting.problem, for: Problem.recurrence)
+      waiting.attempt { if try self.start(waiting) { onStart() } }
+    }
+  }
+
+  /// - Returns: false if a reload has replaced the entry meanwhile.
+  private func start(_ waiting: WaitingExport) throws -> Bool {
+    let id = waiting.definition.exportID
+    guard table.entry(id: id)?.waiting === waiting else { return false }
+    // These calls are outside the lock, because the file system may stall again.
+    let export = try open(waiting.definition)
+    removedFiles.prepare(on: export.rootMount, of: export)
+    let isStarted = try replacing.withLock { _ throws -> Bool in
+      let previous = table
+      guard previous.entry(id: id)?.waiting === waiting else { return false }
+      let next = try ExportTable(previous.definitions, after: (previous, now)) {
+        ($0.exportID == id ? nil : previous.entry(id: $0.exportID)) ?? .served(export)
+      }
+      generations.record([export])
+      findAliases(next.exports)
+      served.withLock { $0 = next }
+      return true
+    }
+    guard isStarted else { return false }
+    problems.resolve(.exportWaiting, subject: waiting.definition.pseudo)
+    logIndexed([export])
+    logUnwritable([export])
+    mountTracker.logLimitations(of: export.rootMount, in: export)
+    return true
+  }
+
+  private func open(_ definition: ExportDefinition) throws(PosixTreeError) -> Export {
+    let export = try Export(
+      definition: definition, forcesIndex: options.forcesIndex, generations: fileSystemGenerations)
+    export.generation.store(generations.generation(of: export), ordering: .relaxed)
+    _ = try? codec.rootHandle(of: export)
+    return export
+  }
+
+  private var now: Changeid4 {
+    let time = options.now()
+    return clinux_time(seconds: time.seconds, nanoseconds: time.nanoseconds, reserved: 0).change
   }
 
   /// Whether the served directories are still the ones at these exports' paths, which may have been
@@ -116,33 +193,40 @@ public final class ExportRegistry: Sendable {
   public func reload(
     _ definitions: [ExportDefinition]
   ) throws(PosixTreeError) -> (added: Int, withdrawn: Int) {
+    try replacing.withLock { _ throws(PosixTreeError) in try replace(with: definitions) }
+  }
+
+  private func replace(
+    with definitions: [ExportDefinition]
+  ) throws(PosixTreeError) -> (added: Int, withdrawn: Int) {
     let previous = table
     for export in previous.exports { export.checkResponse() }
     let kept = previous.exports.filter { definitions.contains(where: $0.serves) }
     let new = definitions.filter { definition in !kept.contains { $0.id == definition.exportID } }
-    if let stalled = new.first(where: { !$0.responds }) {
-      throw PosixTreeError("export \(stalled.path): its file system does not respond")
+    let obstacles = WaitingExport.obstacles(to: new)
+    for definition in new {
+      // An export that is served is not given up for one that would have to wait.
+      guard let reason = obstacles[definition.exportID],
+        portability.store.isShared || previous.export(id: definition.exportID) != nil
+      else { continue }
+      throw PosixTreeError("export \(definition.path): \(reason)")
     }
     try portability.verify(new, against: [:])
-    let time = options.now()
-    var now = clinux_time()
-    (now.seconds, now.nanoseconds) = (time.seconds, time.nanoseconds)
     var added: [Export] = []
-    let next = try ExportTable(definitions, after: (previous, now.change)) {
+    let next = try ExportTable(definitions, after: (previous, now)) {
       definition throws(PosixTreeError) in
-      if let same = kept.first(where: { $0.id == definition.exportID }) { return same }
-      let export = try Export(
-        definition: definition, forcesIndex: options.forcesIndex,
-        generations: fileSystemGenerations)
-      export.generation.store(generations.generation(of: export), ordering: .relaxed)
-      _ = try? codec.rootHandle(of: export)
+      if let same = kept.first(where: { $0.id == definition.exportID }) { return .served(same) }
+      if let reason = obstacles[definition.exportID] {
+        return .waiting(WaitingExport(definition, reason: reason))
+      }
+      let export = try open(definition)
       added.append(export)
-      return export
+      return .served(export)
     }
     try portability.publish(next.exports, unchanged: kept)
     generations.record(added)
     if definitions.contains(where: \.isWritable) { Self.prepareForWriting() }
-    for (export, definition) in zip(next.exports, definitions) { export.adopt(definition) }
+    for (entry, definition) in zip(next.entries, definitions) { entry.export?.adopt(definition) }
     serveRules.excludedNames.withLock { $0.forget() }
     served.withLock { $0 = next }
     serveRules.permissionsChanged(of: nil)
@@ -259,7 +343,9 @@ public final class ExportRegistry: Sendable {
     let overlapping = aliases.withLock {
       $0.others.flatMap { $0.key.exportID == id ? $0.value : [] }
     }
-    return ([id] + overlapping.map(\.exportID)).contains { export(id: $0)?.isWritable == true }
+    return ([id] + overlapping.map(\.exportID)).contains {
+      table.definition(id: $0)?.isWritable == true
+    }
   }
 
   func otherHandles(of object: PosixObject) -> [NfsFh4] {
@@ -290,14 +376,5 @@ public final class ExportRegistry: Sendable {
       return codec.encode(other)
     }
     return handles + moved.filter { !handles.contains($0) }
-  }
-}
-
-extension ExportDefinition {
-  /// Whether the file system at the path replies within five seconds, even with an error.
-  public var responds: Bool {
-    Export.newTimedCalls(seconds: 5).run { [path] in
-      (try? Linux.open(path: path, flags: Linux.pathFlag | O_CLOEXEC)).map(Linux.fileSystemID)
-    } != nil
   }
 }

@@ -5,7 +5,20 @@ import VFS
 
 /// An immutable snapshot of the exports and their namespace. Each reload replaces it.
 final class ExportTable: Sendable {
+  enum Entry: Sendable {
+    case served(Export)
+    case waiting(WaitingExport)
+
+    var export: Export? { if case .served(let export) = self { export } else { nil } }
+    var waiting: WaitingExport? { if case .waiting(let export) = self { export } else { nil } }
+  }
+
   let pseudo: PseudoFileSystem
+  /// The configured exports, with their IDs and states in the same order.
+  let definitions: [ExportDefinition]
+  let ids: [UInt32]
+  let entries: [Entry]
+  /// The exports that are served.
   let exports: [Export]
   /// For each export ID, the index of the export and of its directory in the pseudo file system.
   private let byID: [UInt32: (export: Int, node: Int)]
@@ -13,15 +26,15 @@ final class ExportTable: Sendable {
   /// - Parameters:
   ///   - previous: the table that this one replaces, and the time of the reload as a change
   ///     attribute.
-  ///   - make: returns the export for a definition.
+  ///   - make: returns the entry for a definition.
   /// - Throws: for invalid pseudo paths and for export IDs that collide.
   init(
     _ definitions: [ExportDefinition], after previous: (table: ExportTable, now: Changeid4)? = nil,
-    make: (ExportDefinition) throws(PosixTreeError) -> Export
+    make: (ExportDefinition) throws(PosixTreeError) -> Entry
   ) throws(PosixTreeError) {
     var pseudo = try PseudoFileSystem(definitions)
     if let previous { pseudo.succeed(previous.table.pseudo, at: previous.now) }
-    var exports: [Export] = []
+    var entries: [Entry] = []
     var byID: [UInt32: (export: Int, node: Int)] = [:]
     for (index, definition) in definitions.enumerated() {
       guard let node = pseudo.directories.firstIndex(where: { $0.export == index }) else {
@@ -32,10 +45,13 @@ final class ExportTable: Sendable {
           "pseudo paths \(definitions[other.export].pseudo) and \(definition.pseudo): their "
             + "export IDs collide; choose another path for one of them")
       }
-      exports.append(try make(definition))
+      entries.append(try make(definition))
     }
     self.pseudo = pseudo
-    self.exports = exports
+    self.definitions = definitions
+    self.entries = entries
+    ids = definitions.map(\.exportID)
+    exports = entries.compactMap(\.export)
     self.byID = byID
     for (_, node) in byID.values { try checkAncestors(to: PseudoNode(table: self, index: node)) }
   }
@@ -45,7 +61,7 @@ final class ExportTable: Sendable {
   /// - Throws: if one of them would hide a real directory of the enclosing export.
   private func checkAncestors(to inner: PseudoNode) throws(PosixTreeError) {
     var outer = inner.parent
-    while let node = outer, node.export == nil { outer = node.parent }
+    while let node = outer, node.entry == nil { outer = node.parent }
     guard let outer, let around = outer.export?.definition else { return }
     var ancestor = inner.parent
     while let node = ancestor, node.index != outer.index {
@@ -60,7 +76,11 @@ final class ExportTable: Sendable {
     }
   }
 
-  func export(id: UInt32) -> Export? { byID[id].map { exports[$0.export] } }
+  func entry(id: UInt32) -> Entry? { byID[id].map { entries[$0.export] } }
+
+  func export(id: UInt32) -> Export? { entry(id: id)?.export }
+
+  func definition(id: UInt32) -> ExportDefinition? { byID[id].map { definitions[$0.export] } }
 
   var root: PseudoNode { PseudoNode(table: self, index: 0) }
 
@@ -71,7 +91,7 @@ final class ExportTable: Sendable {
 
   /// Returns the pseudo directory of an export; nil if it is no longer served.
   func node(of export: Export) -> PseudoNode? {
-    guard let found = byID[export.id], exports[found.export] === export else { return nil }
+    guard let found = byID[export.id], entries[found.export].export === export else { return nil }
     return PseudoNode(table: self, index: found.node)
   }
 }
@@ -84,7 +104,9 @@ struct PseudoNode: Sendable {
   var directory: PseudoDirectory { table.pseudo.directories[index] }
   var isRoot: Bool { index == 0 }
   /// The export that is mounted here.
-  var export: Export? { directory.export.map { table.exports[$0] } }
+  var entry: ExportTable.Entry? { directory.export.map { table.entries[$0] } }
+  var export: Export? { entry?.export }
+  var definition: ExportDefinition? { directory.export.map { table.definitions[$0] } }
   var parent: PseudoNode? { directory.parent.map { PseudoNode(table: table, index: $0) } }
   /// The subdirectories, sorted by name.
   var children: [PseudoNode] { directory.children.map { PseudoNode(table: table, index: $0) } }
@@ -94,7 +116,9 @@ struct PseudoNode: Sendable {
   }
 
   /// The exports at and below this directory.
-  var exports: some Sequence<Export> { directory.exportsBelow.lazy.map { table.exports[$0] } }
+  var exports: some Sequence<ExportDefinition> {
+    directory.exportsBelow.lazy.map { table.definitions[$0] }
+  }
 
   /// Whether the caller may use any export here or below, with a suitable flavor.
   func isVisible(to caller: Caller) -> Bool { exports.contains { $0.admits(caller.withAnyFlavor) } }
@@ -106,9 +130,9 @@ struct PseudoNode: Sendable {
   /// unless an export that accepts `sys` prefers something else.
   func flavors(for caller: Caller) -> [SecurityFlavor] {
     let admitting = exports.filter { $0.admits(caller.withAnyFlavor) }
-    let own = admitting.first { $0 === export }?.definition.flavors
+    let own = admitting.first { $0.pseudo == definition?.pseudo }?.flavors
     if let own, !isRoot { return own }
-    let below = admitting.map(\.definition.flavors)
+    let below = admitting.map(\.flavors)
     let preferred = below.filter { $0.contains(.sys) }.flatMap { $0.prefix { $0 != .sys } }
     var seen = Set<SecurityFlavor>()
     return ((own ?? preferred + [.sys]) + below.joined()).filter { seen.insert($0).inserted }

@@ -27,9 +27,7 @@ final class ObjectResolver: Sendable {
   }
 
   func root() throws(Nfsstat4) -> PosixObject {
-    let node = registry.table.root
-    guard let export = node.export else { return pseudoObject(node) }
-    return try rootObject(of: export)
+    try objectAt(registry.table.root)
   }
 
   /// Opens the object that a verified handle names.
@@ -172,11 +170,21 @@ final class ObjectResolver: Sendable {
   /// may use the export, otherwise the pseudo directory itself.
   /// - Throws: NFS4ERR_WRONGSEC if the export would admit the caller with another flavor.
   func objectAt(_ node: PseudoNode, for caller: Caller) throws(Nfsstat4) -> PosixObject {
-    guard let export = node.export, node.isRoot || export.admits(caller) else {
-      if node.export?.admits(caller.withAnyFlavor) == true { throw .NFS4ERR_WRONGSEC }
+    guard let export = node.definition, node.isRoot || export.admits(caller) else {
+      if node.definition?.admits(caller.withAnyFlavor) == true { throw .NFS4ERR_WRONGSEC }
       return pseudoObject(node)
     }
-    return try rootObject(of: export)
+    return try objectAt(node)
+  }
+
+  /// Returns the root of the export at a pseudo directory, or else the directory itself.
+  /// - Throws: NFS4ERR_DELAY if the export has not started.
+  func objectAt(_ node: PseudoNode) throws(Nfsstat4) -> PosixObject {
+    switch node.entry {
+    case .served(let export): return try rootObject(of: export)
+    case .waiting: throw .NFS4ERR_DELAY
+    case nil: return pseudoObject(node)
+    }
   }
 
   /// Returns an export's root without accessing it, so that a hung file system does not block

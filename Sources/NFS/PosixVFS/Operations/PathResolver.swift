@@ -123,7 +123,7 @@ public struct PathResolver: Sendable {
 
   private func object(_ handle: NfsFh4) throws(Nfsstat4) -> PosixObject {
     let filehandle = try registry.decode(handle)
-    guard let export = registry.export(id: filehandle.exportID) else { throw .NFS4ERR_STALE }
+    let export = try registry.servedExport(id: filehandle.exportID)
     return try resolver.resolve(filehandle, handle, export)
   }
 
@@ -133,8 +133,7 @@ public struct PathResolver: Sendable {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     try NFS4.checkName(name)
     if let node = registry.node(of: directory)?.child(name) {
-      guard let export = node.export else { return resolver.pseudoObject(node) }
-      return try resolver.rootObject(of: export)
+      return try resolver.objectAt(node)
     }
     guard case .file(let file) = directory.backing else { throw .NFS4ERR_NOENT }
     let descriptor = try host.open(name, file, as: nil)

@@ -56,36 +56,36 @@ final class AccessControl: Sendable {
   func checkAdmitted(_ caller: Caller, to export: Export) throws(Nfsstat4) {
     if export.admits(caller) { return }
     if export.admits(caller.withAnyFlavor) { throw .NFS4ERR_WRONGSEC }
-    try checkPort(of: caller, for: [export])
-    try checkTransport(of: caller, for: [export], else: .NFS4ERR_ACCESS)
+    try checkPort(of: caller, for: [export.definition])
+    try checkTransport(of: caller, for: [export.definition], else: .NFS4ERR_ACCESS)
     throw .NFS4ERR_ACCESS
   }
 
   /// Reports a caller that one of these exports admits by its address but not by its transport.
   /// - Throws: `status` in that case.
   func checkTransport(
-    of caller: Caller, for exports: some Sequence<Export>, else status: Nfsstat4
+    of caller: Caller, for exports: some Sequence<ExportDefinition>, else status: Nfsstat4
   ) throws(Nfsstat4) {
     let export = exports.first {
-      $0.isAllowed(caller.address) && !$0.definition.acceptsTransport(of: caller)
+      $0.isClientAllowed(caller.address) && !$0.acceptsTransport(of: caller)
     }
     guard let export else { return }
-    problems.reportTransport(of: caller, using: "export \(export.definition.pseudo)")
+    problems.reportTransport(of: caller, using: "export \(export.pseudo)")
     throw status
   }
 
   /// Reports a caller that one of these exports rejects only because of its source port.
   /// A caller whose address none of them admits is audited.
   /// - Throws: NFS4ERR_ACCESS if the port is the reason.
-  func checkPort(of caller: Caller, for exports: some Sequence<Export>) throws(Nfsstat4) {
-    if !exports.contains(where: { $0.isAllowed(caller.address) }) {
-      let paths = exports.map { $0.definition.pseudo }.joined(separator: ", ")
+  func checkPort(of caller: Caller, for exports: some Sequence<ExportDefinition>) throws(Nfsstat4) {
+    if !exports.contains(where: { $0.isClientAllowed(caller.address) }) {
+      let paths = exports.map { $0.pseudo }.joined(separator: ", ")
       problems.logger.audit(.hostRefused, by: caller, object: "export \(paths)")
     }
     guard !caller.isPrivileged, !caller.usesKerberos,
-      let export = exports.first(where: { $0.definition.isSecure && $0.isAllowed(caller.address) })
+      let export = exports.first(where: { $0.isSecure && $0.isClientAllowed(caller.address) })
     else { return }
-    problems.reportUnprivileged(caller, using: "export \(export.definition.pseudo)")
+    problems.reportUnprivileged(caller, using: "export \(export.pseudo)")
     throw .NFS4ERR_ACCESS
   }
 

@@ -1,0 +1,98 @@
+import Dispatch
+import Glibc
+import Support
+import Synchronization
+import Telemetry
+
+/// An export whose file system has not been available yet. It has its place in the namespace, and
+/// its calls get NFS4ERR_DELAY.
+final class WaitingExport: Sendable {
+  static let noResponse = "its file system does not respond"
+
+  let definition: ExportDefinition
+  /// Why the last attempt to open it failed.
+  let reason: Mutex<String>
+  private let isOpening = Atomic<Bool>(false)
+  private let queue = DispatchQueue(label: "p2pnfs.WaitingExport")
+
+  init(_ definition: ExportDefinition, reason: String) {
+    self.definition = definition
+    self.reason = Mutex(reason)
+  }
+
+  var problem: Problem {
+    let detail = "\(definition.path): \(reason.withLock { $0 })"
+    return Problem(.exportWaiting, subject: definition.pseudo, detail: detail)
+  }
+
+  /// Calls `open` on a thread of its own if the file system is available. At most one attempt is
+  /// under way, because it can block for as long as the file system is down.
+  func attempt(_ open: @escaping @Sendable () throws -> Void) {
+    guard !isOpening.exchange(true, ordering: .acquiringAndReleasing) else {
+      return reason.withLock { $0 = Self.noResponse }
+    }
+    queue.async { [self] in
+      defer { isOpening.store(false, ordering: .releasing) }
+      do {
+        if let obstacle = definition.obstacle { throw PosixTreeError(obstacle) }
+        try open()
+      } catch {
+        reason.withLock { $0 = "\(error)" }
+      }
+    }
+  }
+
+  /// Returns, by export ID, why exports cannot be opened now. It checks them in parallel, and
+  /// blocks for at most three seconds.
+  static func obstacles(to definitions: [ExportDefinition]) -> [UInt32: String] {
+    let found = TableLock([UInt32: String]())
+    let checks = DispatchGroup()
+    for definition in definitions {
+      let id = definition.exportID
+      found.withLock { $0[id] = noResponse }
+      DispatchQueue(label: "p2pnfs.WaitingExport").async(group: checks) {
+        let obstacle = definition.obstacle
+        found.withLock { $0[id] = obstacle }
+      }
+    }
+    _ = checks.wait(timeout: .now() + .seconds(3))
+    return found.withLock { $0 }
+  }
+}
+
+extension ExportDefinition {
+  /// Why the file system is unavailable; nil if it is available or the path is simply wrong. It
+  /// makes a call that no cache can answer, and may block indefinitely.
+  fileprivate var obstacle: String? {
+    do throws(Errno) {
+      let top = try Linux.open(
+        path: mountPoint ?? path, flags: Linux.pathFlag | O_DIRECTORY | O_CLOEXEC)
+      guard isMounted(try Linux.status(of: top)) else { return "its file system is not mounted" }
+      _ = try Linux.fileSystemStatus(of: top)
+      return nil
+    } catch {
+      let isOutage = [EIO, ESTALE, ETIMEDOUT, ENOTCONN, EHOSTDOWN, ENODEV].contains(error.code)
+      return isOutage || mountPoint != nil && error.code == ENOENT ? error.text : nil
+    }
+  }
+
+  /// Whether a directory is on another file system than the parent of `mountPoint`, if that is
+  /// set. Mount IDs cannot tell, because a sandbox may bind the empty directory to itself.
+  func isMounted(_ directory: FileStatus) -> Bool {
+    guard let mountPoint, mountPoint != "/" else { return true }
+    guard let real = realpath(mountPoint, nil) else { return false }
+    defer { free(real) }
+    let path = "/" + String(cString: real).split(separator: "/").dropLast().joined(separator: "/")
+    guard let parent = try? Linux.open(path: path, flags: Linux.pathFlag | O_CLOEXEC),
+      let status = try? Linux.status(of: parent)
+    else { return false }
+    return status.device != directory.device
+  }
+}
+
+extension Problem.Kind {
+  static let exportWaiting = Problem.Kind(
+    "export_waiting", summary: "an export has not started, so its clients wait",
+    remedy: "check its filer or disk, and its mount (journalctl -u 'p2pnfs-mount@*'); the export "
+      + "starts by itself when its file system is available")
+}
