@@ -102,6 +102,8 @@ public struct StatusDocument: Codable, Hashable, Sendable {
   public var failover: Failover?
   /// What peers could not take, for each export that was used recently; nil except on the MDS.
   public var sharing: [SharingDocument]?
+  /// The traffic of each export on an NFS mount; nil except on the MDS.
+  public var filers: [FilerDocument]?
   /// The version of the protocol between members that is in use; nil on a standby.
   public var protocolVersion: UInt32?
   /// The number of peers by their version; nil except on the MDS.

@@ -1,3 +1,4 @@
+import AdminAPI
 import ClusterRPC
 import PosixVFS
 import NFSServer
@@ -14,7 +15,7 @@ extension MetadataStatus {
       service.sessions.metrics(role: "mds", paths: exportPaths), trafficMetrics, stateMetrics,
       recoveryMetrics, MetricFamily.memberCalls, registry.families(), service.gossipMetrics,
       [MetricFamily(countsOf: service.problems)], credentials.metrics,
-      service.runner.sharing.metrics,
+      service.runner.sharing.metrics, filerMetrics,
     ]
     return Array(parts.joined())
   }
@@ -55,6 +56,31 @@ extension MetadataStatus {
       .single(
         "block_requests_waiting", "Block requests from peers that are queued at the MDS.", .gauge,
         UInt64(clamping: origin.withExchange { $0.waitingCount })),
+    ]
+  }
+
+  private var filerMetrics: [MetricFamily] {
+    let filers = service.runner.sharing.filers
+    func samples(_ value: (FilerDocument) -> Int) -> [(String, Int)] {
+      filers.map { ("\($0.id)", value($0)) }
+    }
+    return [
+      .family(
+        "filer_read_bytes_total", "Bytes read from the filer through an export's mount.",
+        .counter, "export_id", samples(\.filerReadBytes)),
+      .family(
+        "filer_requests_total", "Requests sent to the filer through an export's mount.",
+        .counter, "export_id", samples(\.filerRequests)),
+      .family(
+        "filer_served_bytes_total", "Bytes of a filer's export that the MDS and peers served.",
+        .counter, "export_id", samples(\.servedReadBytes)),
+      .family(
+        "filer_served_requests_total",
+        "Calls for a filer's export that the MDS and peers answered.", .counter, "export_id",
+        samples(\.servedRequests)),
+      .family(
+        "filer_written_bytes_total", "Bytes written to the filer through an export's mount.",
+        .counter, "export_id", samples(\.filerWrittenBytes)),
     ]
   }
 

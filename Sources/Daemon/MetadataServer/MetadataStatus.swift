@@ -113,6 +113,7 @@ struct MetadataStatus: AdminSource {
     let versions = versions()
     (document.protocolVersion, document.peerVersions) = (versions.protocol, versions.peers)
     document.sharing = service.runner.sharing.documents
+    document.filers = service.runner.sharing.filers
     return document
   }
 

@@ -22,6 +22,7 @@ final class SharingMonitor: Sendable {
     guard meter.exportID != 0, caller.member == nil || caller.relay != nil,
       work.run.status != .NFS4ERR_DELAY, let object = work.object
     else { return }
+    object.filerTraffic?.recordServed(calls: 1, readBytes: meter.readBytes)
     let reading = meter.readBytes > 0 ? reason(forReading: object, by: caller) : nil
     let route: SharingTable.Route =
       if work.isChange {
@@ -106,6 +107,29 @@ final class SharingMonitor: Sendable {
   func record(_ counts: [PeerReport.ExportCounts]) {
     let known = counts.filter { operations.fileSystem.registry.export(id: $0.id) != nil }
     table.withLock { for export in known { $0.add(export) } }
+    for export in known {
+      operations.fileSystem.registry.export(id: export.id)?.filerTraffic?
+        .recordServed(calls: export.calls, readBytes: export.readBytes)
+    }
+  }
+
+  /// The traffic of the exports on NFS mounts.
+  var filers: [FilerDocument] {
+    let exports = operations.fileSystem.registry.exports.filter { $0.filerTraffic != nil }
+    let mounts = exports.isEmpty ? [:] : FilerTraffic.mountCounts()
+    return exports.compactMap { export in
+      guard let traffic = export.filerTraffic, let counts = traffic.atFiler(in: mounts) else {
+        return nil
+      }
+      var document = FilerDocument(
+        id: export.id, path: export.definition.pseudo, source: traffic.source)
+      document.servedRequests = traffic.served.calls
+      document.servedReadBytes = traffic.served.readBytes
+      document.filerRequests = counts.requests
+      document.filerReadBytes = counts.readBytes
+      document.filerWrittenBytes = counts.writtenBytes
+      return document
+    }
   }
 
   /// See `SharingTable.summary`.

@@ -31,6 +31,8 @@ public final class Export: Sendable {
   let root: Descriptor
   let rootMount: FileSystemMount
   let rootIdentity: FileIdentity
+  /// The counters of an export on an NFS mount; nil for other exports.
+  public let filerTraffic: FilerTraffic?
   /// See ``ExportGenerations``. It is set before the export is published.
   let generation = Atomic<UInt32>(0)
   /// The filehandle of the export's root, once it is known.
@@ -71,6 +73,7 @@ public final class Export: Sendable {
         }
       throw PosixTreeError("export \(definition.path): \(hint)")
     }
+    filerTraffic = FilerTraffic(rootMount)
     mounts = Mutex([0: rootMount])
   }
 

@@ -116,8 +116,25 @@ public struct StatusReport: Sendable {
           return ["  \(name)", Quantity.bytes(bytes), "\(share / 10).\(share % 10)%"]
         }, alignedRight: [1, 2])
     }
+    lines += (document.filers ?? []).flatMap(Self.lines)
     lines += (document.sharing ?? []).flatMap(Self.lines)
     return lines.map(TextTable.printable).joined(separator: "\n")
+  }
+
+  private static func lines(of export: FilerDocument) -> [String] {
+    let rows = [
+      ["", "REQUESTS", "READ", "WRITTEN"],
+      [
+        "  served to nodes", "\(export.servedRequests)", Quantity.bytes(export.servedReadBytes),
+        "-",
+      ],
+      [
+        "  at the filer", "\(export.filerRequests)", Quantity.bytes(export.filerReadBytes),
+        Quantity.bytes(export.filerWrittenBytes),
+      ],
+    ]
+    return ["", "\(export.path) from \(export.source), since the export started"]
+      + TextTable.lines(rows, alignedRight: [1, 2, 3])
   }
 
   private static func lines(of export: SharingDocument) -> [String] {
