@@ -46,6 +46,23 @@ struct MountInfo: Hashable {
     return max(seconds("acregmax"), seconds("acdirmax"))
   }
 
+  /// The options of an NFS mount that are unsafe or costly under an export, with their effects.
+  var unsuitableNFSOptions: [String] {
+    let seconds = attributeCacheSeconds ?? 0
+    let caching = "attributes are cached for \(seconds) s, so changes are seen late"
+    return (seconds > 1 ? [caching] : [])
+      + superblockOptions.compactMap { option -> String? in
+        switch option {
+        case "nocto", "softreval": "\(option) can serve outdated files"
+        case "soft", "softerr": "\(option) can lose writes"
+        case "nolock", "local_lock=all", "local_lock=posix", "local_lock=flock":
+          "\(option) hides locks from the filer"
+        case "noac", "nordirplus", "lookupcache=none": "\(option) adds requests"
+        default: nil
+        }
+      }
+  }
+
   /// Returns all mounts that this process sees, in the order in which they were mounted.
   /// - Parameter detailed: the ID of the one mount whose type and options are needed.
   static func all(detailed: UInt64? = nil) -> [MountInfo] {

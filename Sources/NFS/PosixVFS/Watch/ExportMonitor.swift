@@ -42,6 +42,10 @@ public final class ExportMonitor: Sendable {
           kinds.append(.atimeNotRecorded)
         }
         problems += kinds.map { Problem($0, subject: subject) }
+        if mount.type == .nfs, let options = mount.info?.unsuitableNFSOptions, !options.isEmpty {
+          let detail = options.joined(separator: "; ")
+          problems.append(Problem(.filerMountOptions, subject: subject, detail: detail))
+        }
         if let image = mount.generation.checkImage() {
           fileSystemGenerations.recordOverwritten(mount.generation)
           problems.append(Problem(.imageOverwritten, subject: subject, detail: image))
@@ -117,6 +121,10 @@ extension Problem.Kind {
     "export_replaced",
     summary: "an export's path no longer leads to the directory that is being served",
     remedy: "check that the intended directory or file system is at the path, then reload the MDS")
+  static let filerMountOptions = Problem.Kind(
+    "filer_mount_options", summary: "an exported NFS mount has unsafe or costly options",
+    remedy: "stop the MDS, unmount the filer, mount it with hard,actimeo=1 and without the "
+      + "options named (also in /etc/fstab), and start the MDS")
   static let imageOverwritten = Problem.Kind(
     "image_overwritten",
     summary: "an image file was written while mounted, so peers do not serve its files",
