@@ -15,13 +15,19 @@ struct InitCommand: AsyncParsableCommand {
 
         p2pnfs init /srv/data --clients 10.0.0.0/24
 
+      Given a filer's export, it mounts that below /srv/p2pnfs, adds it to /etc/fstab, and says \
+      whether the filer squashes root.
+
+        p2pnfs init filer:/data --clients 10.0.0.0/24 --metadata
+
       Running it again changes nothing. Without arguments it uses the existing mds.yml, such as \
       one from 'p2pnfs config import', and restarts the server only if it runs with other \
       settings or needs access to other directories. It never replaces a key or a token.
       """)
 
   @Argument(
-    help: ArgumentHelp("The directory to export.", valueName: "DIR"), completion: .directory)
+    help: ArgumentHelp("The directory to export, or a filer's HOST:/PATH.", valueName: "DIR"),
+    completion: .directory)
   var directory: String?
 
   @Option(
@@ -40,6 +46,11 @@ struct InitCommand: AsyncParsableCommand {
     name: .customLong("private"),
     help: "Let peers also serve and store files that not every user may read (serve.private).")
   var servesPrivate = false
+
+  @Option(
+    help: ArgumentHelp(
+      "Further options for the mount of a filer, such as vers=3,nconnect=4.", valueName: "LIST"))
+  var mountOptions: String?
 
   @Option(help: "The TCP port for NFS. (default: 2049)")
   var port: UInt16?
@@ -63,6 +74,7 @@ struct InitCommand: AsyncParsableCommand {
 
   private var describesExport: Bool {
     directory != nil || !clients.isEmpty || writable || metadata || servesPrivate
+      || mountOptions != nil
   }
 
   func validate() throws {
@@ -84,7 +96,7 @@ struct InitCommand: AsyncParsableCommand {
       }
       requested = try ServerConfiguration(
         directory: path, clients: ranges, isWritable: writable, servesMetadata: metadata,
-        servesPrivate: servesPrivate, port: Int(port ?? 2049))
+        servesPrivate: servesPrivate, mountOptions: mountOptions, port: Int(port ?? 2049))
     }
     try await ServerSetup.run(requested, address: address, force: force, starts: !noStart)
   }

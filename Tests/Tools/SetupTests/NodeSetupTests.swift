@@ -70,6 +70,23 @@ import Testing
     #expect(ServerSetup.dropIn(settings).hasSuffix("ReadWritePaths=\"/srv/50%% off\"\n"))
   }
 
+  @Test("the service neither waits for a filer nor names its mount point in the sandbox")
+  func filer() throws {
+    let configuration = try ServerConfiguration(
+      directory: "[fd00::2]:/vol/a b/", clients: ["10.0.0.0/8"], isWritable: true,
+      servesMetadata: true, mountOptions: "vers=3", port: 2049)
+    guard case .mds(let settings) = try configuration.settings() else { throw SetupError("role") }
+    #expect(settings.exports.map(\.pseudo) == ["/vol/a b"])
+    #expect(
+      ServerSetup.dropIn(settings).split(separator: "\n").dropFirst(2) == [
+        #"Wants=p2pnfs-mount@srv-p2pnfs-fd00\x2d2\x2dvol\x2da\x2db.service"#, "[Service]",
+        "ReadWritePaths=/srv/p2pnfs",
+      ])
+    let filer = try #require(configuration.filer)
+    #expect(filer.options(kernel: "6.12.9-amd64") == "hard,actimeo=1,nosuid,nodev,vers=3")
+    #expect(filer.options(kernel: "7.0.1").contains("rdirplus=force"))
+  }
+
   @Test("joining again keeps the cache size and the operator's edits")
   func rejoin() throws {
     var setup = try PeerSetup(server: Endpoint(host: "mds", port: 2049), keys: KeyFile.newKey())

@@ -99,7 +99,7 @@ enum LocalHost {
   }
 
   static func mountPoints() throws -> [String] {
-    MountEntry.parse(try PrivateFile.read("/proc/self/mounts") ?? "").map(\.directory)
+    MountEntry.parse(try PrivateFile.read(MountEntry.kernelTable) ?? "").map(\.directory)
   }
 
   /// The addresses that other machines can use, with their networks. IPv4 comes first.

@@ -8,6 +8,7 @@ struct MountEntry: Equatable {
   var source: String
   var directory: String
   var options: String
+  var type = "nfs4"
 
   static func parse(_ table: String) -> [MountEntry] {
     table.split(separator: "\n").compactMap { line in
@@ -15,13 +16,23 @@ struct MountEntry: Equatable {
       guard fields.count >= 3, !fields[0].hasPrefix("#") else { return nil }
       return MountEntry(
         source: fields[0], directory: fields[1].normalizedPath,
-        options: fields.count > 3 ? fields[3] : "defaults")
+        options: fields.count > 3 ? fields[3] : "defaults", type: fields[2])
     }
   }
 }
 
 extension MountEntry {
-  private static let table = "/etc/fstab"
+  static let table = "/etc/fstab"
+  static let kernelTable = "/proc/self/mounts"
+
+  static var hasHelper: Bool {
+    ["/sbin", "/usr/sbin"].contains { LocalHost.exists($0 + "/mount.nfs4") }
+  }
+
+  /// Returns the last entry for a mount point in a file.
+  static func find(_ directory: String, in file: String) throws -> MountEntry? {
+    parse(try PrivateFile.read(file) ?? "").last { $0.directory == directory }
+  }
 
   /// The entry that docs/guides/mounting.md recommends.
   init(server: Endpoint, export: String, directory: String) {
@@ -46,7 +57,7 @@ extension MountEntry {
   func addition(to text: String) throws -> String? {
     guard let existing = Self.parse(text).first(where: { $0.directory == directory }) else {
       let separator = text.isEmpty || text.hasSuffix("\n") ? "" : "\n"
-      return "\(separator)\(source.fstabField) \(directory.fstabField) nfs4 \(options) 0 0\n"
+      return "\(separator)\(source.fstabField) \(directory.fstabField) \(type) \(options) 0 0\n"
     }
     guard existing.source == source, existing.port == port else {
       throw SetupError(
@@ -58,7 +69,7 @@ extension MountEntry {
 
   /// Checks that the mount is possible and would hide nothing.
   func check() throws {
-    guard ["/sbin", "/usr/sbin"].contains(where: { LocalHost.exists($0 + "/mount.nfs4") }) else {
+    guard Self.hasHelper else {
       throw SetupError("--mount needs mount.nfs4; install nfs-common (Debian) or nfs-utils (RHEL)")
     }
     guard try addition(to: PrivateFile.read(Self.table) ?? "") != nil else { return }
@@ -90,7 +101,11 @@ extension MountEntry {
             + "of 'p2pnfs init' on the server, and run 'p2pnfs doctor' to check the NFS client.")
       }
     }
-    guard let text else { return }
+    try await addToTable()
+  }
+
+  func addToTable() async throws {
+    guard let text = try addition(to: PrivateFile.read(Self.table) ?? "") else { return }
     // Appending preserves the file's owner, mode and security label.
     guard let file = fopen(Self.table, "ae") else { throw SetupError.system("open", Self.table) }
     defer { fclose(file) }

@@ -12,6 +12,8 @@ public struct ServerConfiguration: Sendable {
 
   var exports: [Export]
   var port: Int
+  /// The filer to mount at the export's path.
+  var filer: FilerMount?
 
   /// The contents of the file.
   public var text: String {
@@ -62,15 +64,27 @@ public struct ServerConfiguration: Sendable {
 
 extension ServerConfiguration {
   /// Creates a configuration with one export.
+  /// - Parameter directory: a local directory, or a filer's export as `HOST:/PATH`.
+  /// - Parameter mountOptions: further options for the mount of a filer, separated by commas.
   /// - Parameter clients: addresses or ranges. Each element may be a comma-separated list.
   /// - Throws: ``SetupError`` if a relative path does not exist or a range is malformed.
   public init(
     directory: String, clients: [String], isWritable: Bool, servesMetadata: Bool,
-    servesPrivate: Bool = false, port: Int
+    servesPrivate: Bool = false, mountOptions: String? = nil, port: Int
   ) throws {
+    let filer = FilerMount(directory, options: mountOptions)
+    guard filer != nil || mountOptions == nil else {
+      throw SetupError("--mount-options needs a filer's export, such as filer:/data")
+    }
+    let directory = filer?.directory ?? directory
     let path = directory.hasPrefix("/") ? directory : LocalHost.canonical(directory)
-    guard path.hasPrefix("/") else { throw SetupError("'\(path)' does not exist; create it first") }
+    guard path.hasPrefix("/") else {
+      throw SetupError("'\(path)' does not exist; create it first, or name a filer as HOST:/PATH")
+    }
     var export = Export(path: path.normalizedPath, clients: [])
+    if let filer {
+      export.options = ["pseudo: \(filer.pseudo.yamlScalar)", "mountpoint: \(path.yamlScalar)"]
+    }
     for word in clients.joined(separator: ",").split(whereSeparator: { ", ".contains($0) }) {
       guard let range = CIDR(String(word)) else {
         let example = CIDR(masking: String(word))?.description ?? "10.0.0.0/24"
@@ -81,6 +95,6 @@ extension ServerConfiguration {
     let serve =
       (servesMetadata ? ["metadata: true"] : []) + (servesPrivate ? ["private: true"] : [])
     if !serve.isEmpty { export.options.append("serve: {\(serve.joined(separator: ", "))}") }
-    self.init(exports: [export], port: port)
+    self.init(exports: [export], port: port, filer: filer)
   }
 }

@@ -37,11 +37,19 @@ public enum ServerSetup {
         "\(unit.configurationFile) must have 'role: mds' and gossip.key_file, and no failover "
           + "section; set up other servers as described in docs/guides/deployment.md")
     }
-    for export in server.exports { try check(export) }
     let admin = AdminClient(local: server.admin)
     let body = (try? await admin.get("/v1/settings"))?.body ?? []
     let running = try? JSONDecoder().decode([String: String].self, from: Data(body))
     if starts { try await checkPort(of: server, running: running) }
+    if let filer = configuration?.filer {
+      // A configuration that will be refused must not leave a mount behind.
+      _ = try LocalHost.needsWriting(unit.configurationFile, for: settings, force: force)
+      try await filer.install()
+    }
+    // This precedes the start, or the sample would count as the server's requests at a filer.
+    let findings = try server.exports.map {
+      try examine($0, timeLimit: .seconds(3) / server.exports.count)
+    }
 
     var hasChanged = try configuration?.write(to: unit.configurationFile, force: force) ?? false
     for file in [keyFile] + server.admin.tokenFiles where !LocalHost.exists(file) {
@@ -52,11 +60,10 @@ public enum ServerSetup {
     _ = try await unit.activate(dropIn: dropIn(server), hasChanged: hasChanged, starts: starts)
 
     LocalHost.report("")
-    for export in server.exports {
+    for (export, lines) in zip(server.exports, findings) {
       let clients = export.clients.map(\.description).joined(separator: ", ")
       LocalHost.report("Export \(export.pseudo) (\(export.access.rawValue)) admits \(clients)")
-      let sample = TreeSample(of: export, timeLimit: .seconds(3) / server.exports.count)
-      for line in sample.lines { LocalHost.report("  " + line) }
+      for line in lines { LocalHost.report("  " + line) }
     }
     if hasChanged, running != nil, server.exports.contains(where: \.serve.metadata) {
       LocalHost.report("Mounts made before serve.metadata was set use it only after a new mount.")
@@ -79,8 +86,15 @@ public enum ServerSetup {
   static func dropIn(_ server: MetadataServerSettings) -> String {
     let written = server.exports.filter { $0.hasWriters || $0.accessTimes == .relatime }
     let state = server.stateDirectory.isWithin("/var/lib/p2pnfs") ? [] : [server.stateDirectory]
+    let writable = written.map { export -> String in
+      if export.path.isWithin(FilerMount.parent) { return FilerMount.parent }
+      // With the prefix, systemd accepts a mount point that does not exist yet.
+      return export.mountPoint.map { "-" + $0 } ?? export.path
+    }
     return ServiceUnit.dropIn(
-      paths: server.exports.map(\.path) + state, writable: written.map(\.path) + state)
+      paths: server.exports.filter { $0.mountPoint == nil }.map(\.path) + state,
+      writable: writable + state,
+      mounts: server.exports.compactMap(\.mountPoint).filter { $0.isWithin(FilerMount.parent) })
   }
 
   /// Prefers an address in the clients' own network, because a server often has several.
@@ -105,6 +119,23 @@ public enum ServerSetup {
       words += ["--export", path, "--mount", "/mnt/\(path.split(separator: "/").last ?? "p2pnfs")"]
     }
     return words.map(\.shellWord).joined(separator: " ")
+  }
+
+  /// Checks an export and returns what peers can serve of it, without waiting for a filer.
+  private static func examine(_ export: ExportSettings, timeLimit: Duration) throws -> [String] {
+    let calls = TimedBlockingCalls(timeLimit: .seconds(5)) { _ in }
+    let type = calls.run { () -> String? in
+      var status = statvfs()
+      statvfs(export.path, &status)
+      let point = LocalHost.canonical(export.mountPoint ?? export.path)
+      return (try? MountEntry.find(point, in: MountEntry.kernelTable))?.type
+    }
+    guard let type, type != nil || export.mountPoint == nil else {
+      return ["\(export.path) is not mounted or does not respond. Its clients wait until it does."]
+    }
+    try check(export)
+    let isFiler = type?.hasPrefix("nfs") == true
+    return TreeSample(of: export, isFiler: isFiler, timeLimit: timeLimit).lines
   }
 
   private static func check(_ export: ExportSettings) throws {

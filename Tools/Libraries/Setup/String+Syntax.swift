@@ -16,6 +16,17 @@ extension String {
   /// A path as a word in a unit file (systemd.syntax(7)).
   var unitWord: String { needsNoQuotes ? self : doubleQuoted.replacing("%", with: "%%") }
 
+  /// An absolute path as the instance of a template unit, as from `systemd-escape --path`.
+  var unitInstance: String {
+    utf8.dropFirst().map { byte -> String in
+      let character = Character(Unicode.Scalar(byte))
+      if character == "/" { return "-" }
+      let isPlain = character.isLetter || character.isNumber || "._".contains(character)
+      return byte < 128 && isPlain
+        ? String(character) : "\\x" + String(256 + Int(byte), radix: 16).dropFirst()
+    }.joined()
+  }
+
   /// The text as one word of a POSIX shell command.
   var shellWord: String {
     replacing(":", with: "").needsNoQuotes ? self : "'" + replacing("'", with: "'\\''") + "'"

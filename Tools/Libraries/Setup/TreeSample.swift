@@ -7,17 +7,29 @@ struct TreeSample {
   private typealias Counts = (files: Int, bytes: Double)
 
   private let export: ExportSettings
+  private let isFiler: Bool
+  /// Whether root may read, and write, the first sampled entry whose mode denies that to others.
+  private var mayRootRead: Bool?
+  private var mayRootWrite: Bool?
+  private var unlistedCount = 0
   private var (all, excluded, closed): (Counts, Counts, Counts) = ((0, 0), (0, 0), (0, 0))
 
   /// Visits directories in random order, so that no single subtree fills the sample.
-  init(of export: ExportSettings, entryLimit: Int = 20_000, timeLimit: Duration) {
+  init(
+    of export: ExportSettings, isFiler: Bool = false, entryLimit: Int = 20_000, timeLimit: Duration
+  ) {
     self.export = export
+    self.isFiler = isFiler
     let (deadline, mode) = (ContinuousClock.now + timeLimit, LocalHost.status(of: export.path))
     var pending = [(path: "", isOpen: (mode?.st_mode ?? 0) & 0o111 == 0o111)]
     var remaining = entryLimit
+    if let mode { testRoot(on: "", mode) }
     while remaining > 0, .now < deadline, let index = pending.indices.randomElement() {
       let (directory, isOpen) = pending.remove(at: index)
-      guard let stream = opendir(export.path + "/" + directory) else { continue }
+      guard let stream = opendir(export.path + "/" + directory) else {
+        unlistedCount += 1
+        continue
+      }
       defer { closedir(stream) }
       for _ in 0..<min(remaining, 500) {
         guard .now < deadline, let entry = readdir(stream) else { break }
@@ -28,6 +40,7 @@ struct TreeSample {
           fstatat(dirfd(stream), name, &status, AT_SYMLINK_NOFOLLOW) == 0
         else { continue }
         remaining -= 1
+        testRoot(on: directory + name, status)
         if status.st_mode & S_IFMT == S_IFDIR {
           pending.append((directory + name + "/", isOpen && status.st_mode & 0o111 == 0o111))
         } else if status.st_mode & S_IFMT == S_IFREG {
@@ -35,6 +48,29 @@ struct TreeSample {
           add(directory + name, bytes: UInt64(clamping: status.st_size), isPublic: isPublic)
         }
       }
+    }
+  }
+
+  /// Asks the filer for root's rights, which changes nothing there.
+  private mutating func testRoot(on name: String, _ status: stat) {
+    // What belongs to the usual anonymous user or group proves nothing.
+    guard isFiler, status.st_mode & S_IFMT != S_IFLNK, status.st_uid != 65534,
+      status.st_gid != 65534
+    else { return }
+    let path = export.path + "/" + name
+    if mayRootRead == nil, status.st_mode & 0o004 == 0 { mayRootRead = access(path, R_OK) == 0 }
+    if mayRootWrite == nil, status.st_mode & 0o002 == 0 { mayRootWrite = access(path, W_OK) == 0 }
+  }
+
+  private var squashing: String {
+    let effect =
+      " With --private (serve.private), peers still share the private files that users open, but "
+      + "'p2pnfs warm' cannot read them."
+    switch (mayRootRead, mayRootWrite) {
+    case (false?, _): return "The filer squashes root." + effect
+    case (true?, _), (nil, true?): return "The filer does not squash root."
+    case (nil, false?): return "The filer squashes root, or its export is read-only." + effect
+    case (nil, nil): return "The sampled files do not show whether the filer squashes root."
     }
   }
 
@@ -59,7 +95,12 @@ struct TreeSample {
         : "Peers cannot serve \(counts.files) of \(all.files) sampled files (\(files)% of the "
           + "files, \(Int(100 * bytes))% of the bytes): \(reason)"
     }
-    return [
+    let unlisted =
+      "The sample omits \(unlistedCount) \(unlistedCount == 1 ? "directory" : "directories") that "
+      + "root cannot list. Peers serve such files only with --private (serve.private)."
+    let lines: [String?] = [
+      isFiler ? squashing : nil,
+      unlistedCount > 0 ? unlisted : nil,
       refusal(
         closed,
         "not every user may read them. With --private (serve.private) they can, and store them "
@@ -70,6 +111,7 @@ struct TreeSample {
       export.serve.metadata
         ? nil
         : "Every lookup and open goes to this server. --metadata (serve.metadata) changes that.",
-    ].compactMap { $0 }
+    ]
+    return lines.compactMap { $0 }
   }
 }
