@@ -112,6 +112,12 @@ class Guest(Host):
         self.disconnect()
         self._wait(lambda: self._process.poll() is not None, "the shutdown")
 
+    def crash(self):
+        """Writes the caches to the disk, and stops the machine without a shutdown."""
+        self.run("sync")
+        self._kill()
+        self._process.wait()
+
     def reboot(self):
         self.power_off()
         self.boot()
