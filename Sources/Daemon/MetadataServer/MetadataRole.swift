@@ -212,6 +212,7 @@ public struct MetadataRole: Service {
     // Stop the worker threads first, because they send their replies on the event loops.
     await copying.stop()
     await threads.stop()
+    tree.remoteLocks.stop(mayReclaim: service.operations.admission.mayReclaimLocks)
     manifests?.close()
     try? await pool.shutdownGracefully()
     try? await group.shutdownGracefully()

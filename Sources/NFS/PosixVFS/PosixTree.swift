@@ -64,6 +64,8 @@ public final class PosixTree: VirtualFileSystem, Sendable {
   public let removedFiles: RemovedFiles
   /// The files that local processes are writing.
   public let localWriters = LocalWriters()
+  /// The files that are locked at filers.
+  public let remoteLocks: RemoteLocks
   /// The cached users and groups of this host.
   public let accounts: NameService
   /// The rules that decide which files peers may cache.
@@ -146,6 +148,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
     let fileSystemGenerations = try FileSystemGenerations(
       store: store, bootID: options.bootID, isFirstRun: handleKey.isNew, inherited: inherited,
       logger: logger)
+    remoteLocks = try RemoteLocks(store: store, problems: problems)
     let table = try ExportTable(definitions) { definition throws(PosixTreeError) in
       if !store.isShared, let reason = obstacles[definition.exportID] {
         return .waiting(WaitingExport(definition, reason: reason))
@@ -224,7 +227,8 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       writer: writer)
     xattrs = ExtendedAttributeStore(
       host: host, permissions: permissions, changes: changes, storage: storage)
-    locker = RangeLocker(host: host, opener: opener, hasFailover: store.isShared)
+    locker = RangeLocker(
+      host: host, opener: opener, hasFailover: store.isShared, remote: remoteLocks)
     registry.start()
   }
 
@@ -329,7 +333,7 @@ public final class PosixTree: VirtualFileSystem, Sendable {
       serveRules.excludedNames.withLock { $0.tableSizes }, index.tableSizes,
       changes.inFlight.tableSizes, removedFiles.tableSizes, localWriters.tableSizes,
       accounts.tableSizes, serveRules.visibility.tableSizes, serveRules.distributed.tableSizes,
-      locker.proxies.tableSizes,
+      locker.proxies.tableSizes, remoteLocks.tableSizes,
     ]
     return Array(parts.joined())
   }

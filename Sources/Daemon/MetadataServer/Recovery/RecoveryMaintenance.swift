@@ -51,6 +51,7 @@ final class RecoveryMaintenance: Sendable {
     operations.recovery.advance()
     operations.admission.forgetIdleClients()
     endGrace()
+    operations.fileSystem.remoteLocks.save(mayReclaim: operations.admission.mayReclaimLocks)
     rounds.begin()
     checkDelegatedFiles()
     operations.recovery.flush()

@@ -43,7 +43,12 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
     }
     var isSpecial = false
     switch use {
-    case .open(let openFile, let opener):
+    case .open(var openFile, let opener):
+      if let locked = try? capabilities.locking().lockedFile(for: openFile),
+        withState({ (try? $0.locks.find(stateid, clientid: context.clientid, file: file)) != nil })
+      {
+        openFile = locked
+      }
       if opener == context.caller.principal { return (openFile, false, false) }
       // The writer's identity affects set-user-ID bits and reserved space, so reopen the file as
       // the caller.
@@ -91,6 +96,12 @@ final class PermissionChecker<FileSystem: VirtualFileSystem>: StateAccess {
       try courtesy.yieldShares(on: object, access: access, mayBlock: context.mayBlock)
     }
     let found = try use(object.handle)
+    // A write by the first client to return would cost the others their locks.
+    if access != OPEN4.SHARE_ACCESS_READ,
+      (try? capabilities.locking().awaitsReclaims(object.handle)) == true, admission.mayReclaimLocks
+    {
+      throw .NFS4ERR_GRACE
+    }
     if case .special = found {
       for other in fileSystem.otherHandles(of: object) { _ = try use(other) }
     }

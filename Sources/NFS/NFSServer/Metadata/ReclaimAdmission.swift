@@ -297,6 +297,9 @@ public final class ReclaimAdmission<FileSystem: VirtualFileSystem>: StateAccess 
     guard hold(client, excludes: .caching) else { throw .NFS4ERR_DELAY }
   }
 
+  /// Whether a client may still reclaim a lock.
+  public var mayReclaimLocks: Bool { (try? recovery.admit(.share, by: nil)) == nil }
+
   /// Checks that LOCKT can give a reliable result.
   /// - Throws: NFS4ERR_GRACE while locks may be reclaimed.
   func admitLockTest() throws(Nfsstat4) { try recovery.admit(.exclude, by: nil) }

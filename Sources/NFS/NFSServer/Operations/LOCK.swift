@@ -26,7 +26,8 @@ extension MetadataOperations {
   /// A conflicting request is denied immediately. For a blocking request, the client gets
   /// CB_NOTIFY_LOCK when the conflict ends, or about a second later if a local process held the
   /// lock. A conflicting reclaim fails, and the current holder keeps its lock, whether it is
-  /// another client or a local process that took it while the server was down.
+  /// another client or a local process that took it while the server was down. A reclaim also
+  /// fails if another client of a filer has changed the file.
   /// - Parameter denied: set to the conflicting lock that NFS4ERR_DENIED reports.
   func lock(
     _ arguments: LOCK4args, _ context: inout Context, denied: inout LOCK4denied?
@@ -147,6 +148,14 @@ extension MetadataOperations {
           withState { $0.locks.lockedRuns(of: file) }
         }.map { self.denied(by: $0) }
       }
+      if isReclaim,
+        try !capabilities.locking().confirmReclaim(
+          on: state.openFile, isLocked: conflictingLock == nil)
+      {
+        guard conflictingLock == nil else { throw .NFS4ERR_RECLAIM_CONFLICT }
+        locks.release([request.span], of: file, serverState)
+        throw .NFS4ERR_RECLAIM_BAD
+      }
       guard let conflictingLock else {
         guard let stateid = withState({ $0.locks.recordLock(request, other, in: &$0.index) }) else {
           // The open was closed concurrently, so release the kernel lock again.
@@ -157,7 +166,6 @@ extension MetadataOperations {
         locks.coalesce(file, serverState)
         return .locked(stateid)
       }
-      guard !isReclaim else { throw .NFS4ERR_RECLAIM_CONFLICT }
       withState { table in
         table.locks.recordDenial(
           request, owner: state.lock.owner, clientid: clientid, file: file, now: now,

@@ -171,6 +171,14 @@ enum Linux {
     return status
   }
 
+  /// Returns the status from the server of a network file system, whatever is cached.
+  static func uncachedStatus(of descriptor: borrowing Descriptor) throws(Errno) -> FileStatus {
+    var status = FileStatus()
+    _ = try check(
+      clinux_statx(descriptor.number, "", emptyPath | forceSyncFlag, statusMask, &status))
+    return status
+  }
+
   /// The status of the file system an object is on.
   static func fileSystemStatus(
     of descriptor: borrowing Descriptor

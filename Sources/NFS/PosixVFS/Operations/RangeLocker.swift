@@ -15,6 +15,7 @@ struct RangeLocker: ByteRangeLocking {
   let opener: FileOpener
   /// Whether another MDS may take over.
   let hasFailover: Bool
+  let remote: RemoteLocks
   let proxies = LockProxies()
 
   typealias Object = PosixObject
@@ -33,7 +34,7 @@ struct RangeLocker: ByteRangeLocking {
   func makeLockHolder(on file: PosixFile) throws(Nfsstat4) -> any RangeLockHolder {
     if let proxy = try lockProxy(for: file) {
       let opened = try host.reopen(proxy.descriptor, flags: O_RDWR | O_CLOEXEC, as: nil)
-      return PosixRangeLocks(opened, writing: nil, proxy: proxy)
+      return PosixRangeLocks(opened, file: nil, proxy: proxy)
     }
     let descriptor = file.backing.descriptor
     let flags = O_NONBLOCK | O_NOCTTY | O_CLOEXEC
@@ -50,10 +51,16 @@ struct RangeLocker: ByteRangeLocking {
       for identity in [first, second] {
         do {
           let opened = try host.reopen(descriptor, flags: mode | flags, as: identity)
-          guard mode == O_RDWR else { return PosixRangeLocks(opened, writing: nil) }
+          if remote.covers(file) {
+            let holder = PosixFile(
+              opened, file.object, file.backing, access: mode == O_RDWR ? [.read, .write] : [],
+              writer: identity, opener: opener)
+            return PosixRangeLocks(opened, file: holder, remote: remote)
+          }
+          guard mode == O_RDWR else { return PosixRangeLocks(opened, file: nil) }
           let writing = PosixFile(
             opened, file.object, file.backing, access: .write, writer: identity, opener: opener)
-          return PosixRangeLocks(opened, writing: writing)
+          return PosixRangeLocks(opened, file: writing)
         } catch {
           // A delegation's lease blocks opening for writing, but a read-only open still works.
           if error == .NFS4ERR_DELAY, mode == O_RDWR { continue }
@@ -73,6 +80,22 @@ struct RangeLocker: ByteRangeLocking {
     let wanted = try PosixRangeLocks.lock(range, isExclusive ? F_WRLCK : F_RDLCK)
     let proxy = try lockProxy(for: file)
     return try PosixRangeLocks.conflict(wanted, proxy?.descriptor ?? file.descriptor)
+  }
+
+  func confirmReclaim(on file: PosixFile, isLocked: Bool) -> Bool {
+    remote.confirmReclaim(on: file, isLocked: isLocked)
+  }
+
+  func awaitsReclaims(_ file: NfsFh4) -> Bool { remote.awaitsReclaims(file) }
+
+  /// When a filer has revoked a lock, Linux fails only the I/O of the description that held it.
+  func lockedFile(for file: PosixFile) -> PosixFile? {
+    guard !file.backing.mount.isLocal, file.writing != nil, let holder = remote.holder(of: file),
+      holder.writing != nil
+    else { return nil }
+    // The filer sees the credential of the first user who locked the file. That of root would let
+    // another user exceed quotas and keep a set-user-ID bit.
+    return holder.writer?.uid ?? 0 != 0 || holder.writer == file.writer ? holder : nil
   }
 }
 
@@ -103,14 +126,22 @@ public struct LocalLockWaiters {
 final class PosixRangeLocks: RangeLockHolder {
   let descriptor: Descriptor
   /// Marks a writable descriptor as the server's own, so that it is not taken for a local writer.
-  private let writing: PosixFile?
+  private let file: PosixFile?
+  private let remote: RemoteLocks?
   private let proxy: LockProxies.Reference?
 
-  init(_ descriptor: Descriptor, writing: PosixFile?, proxy: LockProxies.Reference? = nil) {
+  init(
+    _ descriptor: Descriptor, file: PosixFile?, proxy: LockProxies.Reference? = nil,
+    remote: RemoteLocks? = nil
+  ) {
     self.proxy = proxy
     self.descriptor = descriptor
-    self.writing = writing
+    self.file = file
+    self.remote = remote
+    if let file { remote?.add(file) }
   }
+
+  deinit { if let file { remote?.remove(file) } }
 
   func lock(
     _ range: LockRange, isExclusive: Bool

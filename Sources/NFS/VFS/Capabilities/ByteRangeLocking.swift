@@ -13,6 +13,18 @@ public protocol ByteRangeLocking<Object, OpenFile>: FileSystemTypes {
   func conflict(
     with range: LockRange, isExclusive: Bool, on file: OpenFile
   ) throws(Nfsstat4) -> RangeConflict?
+
+  /// Decides whether a lock has survived a restart of the server, and reports it as lost if not.
+  /// - Parameter isLocked: whether the server has just taken the lock again.
+  /// - Returns: false without the lock, or if another host may have changed the file meanwhile.
+  func confirmReclaim(on file: OpenFile, isLocked: Bool) -> Bool
+
+  /// Whether a change to a file would make `confirmReclaim` fail. Never blocks.
+  func awaitsReclaims(_ file: NfsFh4) -> Bool
+
+  /// Returns the file to use instead of `file` for I/O under a lock, so that the I/O fails if the
+  /// file system has revoked the lock; nil if there is none. Never blocks.
+  func lockedFile(for file: OpenFile) -> OpenFile?
 }
 
 /// One owner's byte-range locks on one file, comparable to an open file description with OFD locks.

@@ -77,6 +77,10 @@ extension MemoryTree {
   /// The lock owner that represents a local process.
   static var processOwner: UInt64 { 0 }
 
+  func confirmReclaim(on file: OpenFile, isLocked: Bool) -> Bool { isLocked }
+  func awaitsReclaims(_ file: NfsFh4) -> Bool { false }
+  func lockedFile(for file: OpenFile) -> OpenFile? { nil }
+
   func makeLockHolder(on file: OpenFile) throws(Nfsstat4) -> any RangeLockHolder {
     let owner = nextLocks.withLock { next in
       defer { next += 1 }
