@@ -152,6 +152,19 @@ public final class FilerTestBed: Sendable {
         share.source, on: mds, at: share.path, version: share.version,
         options: "hard,actimeo=1" + listing)
     }
+    try await startDaemon()
+  }
+
+  /// Ends the MDS with a signal, and starts it again after `meanwhile`. Its host keeps running.
+  /// - Throws: ``LabError`` if the MDS does not end or start, or the error of `meanwhile`.
+  public func restartMDS(signal: Int32, meanwhile: () async throws -> Void) async throws {
+    try await mds.check(
+      "kill -\(signal) $(busybox pidof p2pnfsd); while busybox pidof p2pnfsd; do sleep 0.1; done")
+    try await meanwhile()
+    try await startDaemon()
+  }
+
+  private func startDaemon() async throws {
     let log = cluster.network.directory + "/mds.log"
     func starts() -> Int { Log.lines(of: log, from: 0).count { $0.hasPrefix("ready ") } }
     let before = starts()

@@ -1,0 +1,95 @@
+import Foundation
+import Lab
+import TestHistory
+import Testing
+
+extension WaitingClients {
+  /// The locks that the MDS holds at a filer, through a peer's mount and a mount of the MDS.
+  @Suite(.enabled(if: TestLength.isLong)) struct FilerLockTests {
+    /// Locks one byte of each file and writes it. Writes it again once /tmp/go exists.
+    private static let holder = """
+      import errno, fcntl, os, sys, time
+      byte, names = int(sys.argv[1]), sys.argv[2:]
+      files = [os.open(name, os.O_RDWR | os.O_SYNC) for name in names]
+      for file in files:
+        fcntl.lockf(file, fcntl.LOCK_EX, 1, byte)
+        os.pwrite(file, b'1', byte)
+      os.mkdir('/tmp/locked')
+      while not os.path.exists('/tmp/go'): time.sleep(0.1)
+      for file in files:
+        try: print(os.pwrite(file, b'2', byte) and 'kept', end=' ')
+        except OSError as error: print(errno.errorcode[error.errno], end=' ')
+      os.rmdir('/tmp/locked')
+      os.rmdir('/tmp/go')
+      """
+
+    /// Lets each node hold a range of the files during `event`, and returns what their writes give.
+    /// The second node is paused until the first has had time to reclaim its locks and write.
+    private func writes(
+      to paths: [String], _ bed: FilerTestBed, after event: () async throws -> Void
+    ) async throws -> Set<String> {
+      var jobs: [Guest.Job] = []
+      for (byte, client) in bed.clients.enumerated() {
+        let script = try client.put(Array(Self.holder.utf8), as: "holder")
+        let command = "python3 \(script) \(byte) \(paths.joined(separator: " ")) 2>&1"
+        jobs.append(try client.start(command, as: FilerTestBed.user))
+        try await client.wait(for: "/tmp/locked")
+      }
+      bed.clients[1].pause()
+      try await event()
+      try await bed.clients[0].check("mkdir /tmp/go", as: FilerTestBed.user)
+      try await Task.sleep(for: .seconds(5))
+      bed.clients[1].resume()
+      try await bed.clients[1].check(
+        "mkdir /tmp/go; stat -f \(paths.joined(separator: " "))", as: FilerTestBed.user)
+      var outputs: Set<String> = []
+      for job in jobs { outputs.insert(try await job.output(within: .seconds(180)).output) }
+      return outputs
+    }
+
+    @Test(
+      "a holder gets EIO if a login node has taken its lock and written, and otherwise keeps it",
+      arguments: Filer.Version.allCases)
+    func lostLocks(version: Filer.Version) async throws {
+      try await Network.temporary { network in
+        let shares = [true, false].map { FilerTestBed.Share(version, mountsPeers: $0) }
+        let bed = try await FilerTestBed(on: network, shares: shares, nodeCount: 2)
+        try await bed.populate(files: "printf 00 | tee unchanged > changed")
+        try await bed.start()
+        let unchanged = shares.map { $0.path + "/unchanged" }
+        let changed = shares.map { $0.path + "/changed" }
+        func intrude() async throws {
+          for share in shares {
+            try await bed.run("(flock 1; printf LL) 1<> changed", on: bed.login, in: share)
+          }
+        }
+        func contents() async throws -> String {
+          try await bed.filer.guest.check("cat /mnt/*/*/unchanged /mnt/*/*/changed")
+        }
+
+        for signal in [SIGTERM, SIGKILL] {
+          let results = try await writes(to: unchanged + changed, bed) {
+            if signal == SIGKILL { try await Task.sleep(for: .seconds(5)) }
+            try await bed.restartMDS(signal: signal, meanwhile: intrude)
+          }
+          #expect(results == ["kept kept EIO EIO "], "signal \(signal)")
+          #expect(try await contents() == "2222LLLL", "signal \(signal)")
+        }
+        let log = try String(contentsOfFile: network.directory + "/mds.log", encoding: .utf8)
+        #expect(log.contains("lock_lost"))
+
+        guard version == .v4 else { return }
+        let results = try await writes(to: changed, bed) {
+          // The filer drops the state of the MDS's host, as it does after the end of its lease.
+          try await bed.filer.guest.check(
+            "cd /proc/fs/nfsd/clients; "
+              + "echo expire > $(dirname $(grep -lF '\"\(bed.mds.address):' */info))/ctl")
+          try await intrude()
+        }
+        #expect(results == ["EIO EIO "])
+        #expect(try await contents() == "2222LLLL")
+        #expect(try await writes(to: changed, bed) {} == ["kept kept "])
+      }
+    }
+  }
+}
