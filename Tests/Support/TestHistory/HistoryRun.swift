@@ -11,6 +11,19 @@ public protocol HistoryClient {
     -> String
 }
 
+/// A filer that has the tree. Its login node makes the changes on the server.
+public protocol HistoryFiler {
+  /// The export's `revalidate_seconds`. A change must be seen one second after that time, and with
+  /// 0 by the next open.
+  var revalidateSeconds: Int { get }
+  /// Copies the initial tree from a local directory.
+  /// - Throws: if the copy fails.
+  func populate(from path: String) async throws
+  /// Makes a change on the login node.
+  /// - Throws: if the change fails although its file exists.
+  func apply(_ change: MountHistory.Change, in directory: Int) async throws
+}
+
 /// A cluster that serves a tree through two peers, and a mirror of the tree without peers.
 ///
 /// Files that stay open are compared with the mirror. A reference client that kept the same file
@@ -22,6 +35,8 @@ public protocol HistoryTestBed {
   var clients: [(tested: any HistoryClient, twin: any HistoryClient)] { get }
   /// The configuration of the cluster.
   var variant: MountHistory.Variant { get }
+  /// Nil if the MDS exports the local tree itself.
+  var filer: (any HistoryFiler)? { get }
   /// Returns the descriptors of the running MDS, as paths in /proc.
   /// - Throws: if they cannot be listed.
   func descriptors() throws -> [String]
@@ -50,12 +65,15 @@ public final class HistoryRun {
     let change: MountHistory.Change
     let directory: Int
     let before: View
+    /// Calls that start after this time must see the change.
+    let deadline: ContinuousClock.Instant?
     var isMirrored = false
     /// The clients whose reads need not wait: they have opened or locked the file after the change.
     var readers: Set<Int> = []
   }
 
   private struct OpenFile {
+    let name: String
     var isLocked = false
     /// The results from the previous version of a small file that was overwritten on the server
     /// around its open. A peer may give them until the file is locked or shows the new version.
@@ -97,10 +115,11 @@ public final class HistoryRun {
   /// - Returns: a description of the failure, or nil.
   /// - Throws: the error of setting up a test bed.
   public static func failure(
-    seed: UInt64, episodeCount: Int, isPrivate: Bool,
+    seed: UInt64, episodeCount: Int, isPrivate: Bool, hasACLs: Bool = true,
     withTestBed: ((any HistoryTestBed) async -> Void) async throws -> Void
   ) async throws -> String? {
-    let history = MountHistory(seed: seed, episodeCount: episodeCount, isPrivate: isPrivate)
+    let history = MountHistory(
+      seed: seed, episodeCount: episodeCount, isPrivate: isPrivate, hasACLs: hasACLs)
     var (steps, text) = (history.steps, "")
     func fails(_ candidate: [MountHistory.Step]) async throws -> Bool {
       var found: (index: Int, text: String)?
@@ -147,6 +166,7 @@ public final class HistoryRun {
     }
     for (index, step) in steps.enumerated() {
       do {
+        if index == 0 { try await bed.filer?.populate(from: bed.paths.tree) }
         if !races(step) { try await settle() }
         try await run(step)
         if index == steps.count - 1 { try await settle() }
@@ -187,6 +207,10 @@ public final class HistoryRun {
     case .request(let request, let directory, let client, let user):
       let before = files(in: directory)
       try await compare(request, in: directory, client: client, user: user)
+      // The local tree follows the filer's, to tell which names are links to one file.
+      if bed.filer != nil, case .change(let change) = request {
+        change.apply(in: "\(bed.paths.tree)/\(directory)")
+      }
       switch request {
       case .change(.remove), .change(.replace), .change(.rename):
         removed[directory, default: []].formUnion(before.subtracting(files(in: directory)))
@@ -205,7 +229,10 @@ public final class HistoryRun {
       allowOrphans(of: [0, 1]) { $0 == directory }
       if pausesMDS { try await bed.inject(.pauseMDS(.milliseconds(300))) }
       change.apply(in: "\(bed.paths.tree)/\(directory)")
-      unnoticed = Unnoticed(change: change, directory: directory, before: before)
+      try await bed.filer?.apply(change, in: directory)
+      let deadline = bed.filer.map { ContinuousClock.now + .seconds($0.revalidateSeconds + 1) }
+      unnoticed = Unnoticed(
+        change: change, directory: directory, before: before, deadline: deadline)
     case .fault(let fault):
       try await bed.inject(fault)
       switch fault {
@@ -236,11 +263,23 @@ public final class HistoryRun {
       guard openFiles[client][directory] != nil else { return }
     default: break
     }
+    switch request {
+    case .open, .execute: if bed.filer?.revalidateSeconds == 0 { mirrorChange() }
+    default: break
+    }
     let seen = try await tested.perform(request, in: directory, as: user)
     if openFiles[client][directory]?.mayBeOrphan == true {
       let isRefused = seen.contains("ACCES")
       if request == .readAsAnother, isRefused || seen.contains("STALE") { return }
       if request == .toggleLock, isRefused { return }
+    }
+    // The kernel's server checks the current permissions for each call, also of an open file.
+    if bed.filer != nil, seen == "EACCES" || seen.hasPrefix("SIGBUS"),
+      [.read, .toggleLock].contains(request), let name = openFiles[client][directory]?.name,
+      try await bed.reference.perform(.head(name, byteCount: 1), in: directory, as: user)
+        == "EACCES"
+    {
+      return
     }
     var expected = [try await twin.perform(request, in: directory, as: user)]
     let pinned = openFiles[client][directory]?.pinned[request == .readAsAnother ? .read : request]
@@ -260,7 +299,7 @@ public final class HistoryRun {
     switch request {
     case .open(let name) where seen.hasPrefix("size"):
       let byteCount = seen.firstMatch(of: #/\d+/#).flatMap { Int($0.output) } ?? .max
-      openFiles[client][directory] = OpenFile(mayBeUnknown: byteCount <= 1 << 20)
+      openFiles[client][directory] = OpenFile(name: name, mayBeUnknown: byteCount <= 1 << 20)
       allowOrphans(of: [0, 1]) { $0 == unnoticed?.directory }
       guard isOverwritten(name, in: directory) else { break }
       unnoticed?.readers.insert(client)
@@ -381,12 +420,14 @@ public final class HistoryRun {
   /// Waits until a change on the server has taken effect. Nothing else may be seen until then.
   private func settle() async throws {
     guard let (directory, before) = unnoticed.map({ ($0.directory, $0.before) }) else { return }
+    let deadline = unnoticed?.deadline
     mirrorChange()
     unnoticed = nil
     let after = try await view(Self.lookups, in: directory, by: bed.reference)
     for node in [0, 1] {
       try await wait(for: "node \(node) to see the change in \(directory)") {
-        try await check(node, in: directory, isAmong: [before, after])
+        let isDue = deadline.map { $0 < .now } ?? false
+        return try await check(node, in: directory, isAmong: isDue ? [after] : [before, after])
       }
     }
     try await compare(directory)
@@ -402,8 +443,9 @@ public final class HistoryRun {
       try await wait(for: "peer \(node) to list \(directory) by itself") {
         let before = try await bed.forwardedCalls(of: node)
         _ = try await bed.clients[node].tested.perform(.list, in: directory, as: 0)
-        // A directory need not fit into tiny tables.
+        // A directory need not fit into tiny tables, and a peer may relay what it must check.
         return try await bed.forwardedCalls(of: node) == before || bed.variant == .tinyTables
+          || bed.filer?.revalidateSeconds == 0
       }
     }
   }

@@ -118,11 +118,13 @@ public struct MountHistory {
   var steps: [Step] = []
   private var random: SplitMix64
   private var writeCount = 0
+  private let hasACLs: Bool
 
   /// Each episode opens a file close to a change. It uses the file again three episodes later,
   /// or twelve, which includes restarts of a peer and of the MDS.
   /// - Parameter isPrivate: whether most directories start closed to others, and one is large.
-  init(seed: UInt64, episodeCount: Int, isPrivate: Bool) {
+  init(seed: UInt64, episodeCount: Int, isPrivate: Bool, hasACLs: Bool) {
+    self.hasACLs = hasACLs
     random = SplitMix64(seed: seed)
     for directory in 0..<Self.directoryCount {
       if let script = Script(rawValue: directory), script != .cutOff {
@@ -135,7 +137,7 @@ public struct MountHistory {
       ])
       guard isPrivate else { continue }
       tree[directory] += ["", "a", "b"].map {
-        pick([.chmod($0, mode: 0o750), .chmod($0, mode: 0o755), .setfacl($0)])
+        pick([.chmod($0, mode: 0o750), .chmod($0, mode: 0o755), restrict($0)])
       }
       if directory % 8 == 3 { tree[directory] += (0..<400).map { .write("\($0)", byteCount: 1) } }
     }
@@ -167,6 +169,10 @@ public struct MountHistory {
     return pick([10, 5000, 100_000, 300_000, pick([1_040_000, 1_050_000])]) + writeCount
   }
 
+  private func restrict(_ name: String) -> Change {
+    hasACLs ? .setfacl(name) : .chmod(name, mode: 0o700)
+  }
+
   private mutating func change(of name: String) -> Change {
     let other = pick(Self.names.filter { $0 != name })
     return pick([
@@ -175,7 +181,7 @@ public struct MountHistory {
       .rename(other, to: name), .link(name, as: other), .touch(name),
       .chmod(name, mode: pick([0o600, 0o604, 0o644, 0o744, 0o750])),
       .chmod("", mode: pick([0o700, 0o711, 0o750, 0o775])), .chgrp(pick([name, ""])),
-      .setfacl(pick([name, ""])),
+      restrict(pick([name, ""])),
     ])
   }
 

@@ -20,6 +20,21 @@ extension StockClients {
         if let failure { Issue.record("\(failure)") }
       }
     }
+
+    @Test(
+      "a peer's mount sees a login node's changes at a filer within the stated time",
+      .enabled(if: TestLength.isLong), arguments: [nil, 0] as [Int?])
+    func filer(revalidateSeconds: Int?) async throws {
+      let share = FilerTestBed.Share(.v4, mountsPeers: true, revalidateSeconds: revalidateSeconds)
+      for seed in TestLength.seeds {
+        let failure = try await HistoryRun.failure(
+          seed: seed, episodeCount: 24, isPrivate: true, hasACLs: false
+        ) { run in
+          try await Network.temporary { await run(try await TestBed(on: $0, share: share)) }
+        }
+        if let failure { Issue.record("\(failure)") }
+      }
+    }
   }
 }
 
@@ -33,6 +48,9 @@ private struct TestBed: HistoryTestBed {
   private let cluster: Cluster
   private let guests: [Guest]
   private let local: Daemon
+  private var site: Site?
+  var filer: (any HistoryFiler)? { site }
+  private var mdsAddress: String { site?.bed.mds.address ?? cluster.mds.node.address }
 
   init(on network: Network, variant: MountHistory.Variant) async throws {
     self.variant = variant
@@ -40,7 +58,6 @@ private struct TestBed: HistoryTestBed {
     let cluster = try await Cluster(on: network, nodeCount: 2)
     let (tree, mirror) = (cluster.exportPath, network.directory + "/mirror")
     (self.cluster, paths) = (cluster, (tree, mirror))
-    mkdir(mirror, 0o755)
     async let booted = cluster.bootGuests(userland: .whole, sharesNodeAddress: true)
     try await cluster.mds.start {
       $0.leaseSeconds = 30
@@ -56,50 +73,52 @@ private struct TestBed: HistoryTestBed {
     }
     try await cluster.startPeers()
     guests = try await booted
-    let (mds, options) = (cluster.mds.node, "vers=4.2,actimeo=0")
+    let mds = cluster.mds.node
     local = try await Daemon.start("agent", on: mds, command: ["python3", "-c", Agent.program])
     reference = try await Agent(tree, at: mds.address, from: mds)
+    try await addClients(reading: "/env", writing: "/rw")
+  }
+
+  /// Exports a mount of a filer. The filer grants no delegations, which would announce its changes.
+  init(on network: Network, share: FilerTestBed.Share) async throws {
+    let bed = try await FilerTestBed(on: network, shares: [share], nodeCount: 2, delegates: false)
+    let site = Site(bed: bed)
+    self.site = site
+    variant = .writable
+    cluster = bed.cluster
+    guests = bed.clients
+    paths = (bed.cluster.exportPath, network.directory + "/mirror")
+    bed.cluster.mds.configuration.leaseSeconds = 30
+    try await bed.populate(files: "ln -s $PWD /tmp/tree")
+    try await bed.start()
+    for guest in bed.clients + [bed.login] { try await guest.unmount(share.path) }
+    try await bed.filer.mount(
+      share.source, on: bed.login, at: share.path, version: share.version, options: "actimeo=0")
+    local = try await Daemon.start(
+      "agent", on: bed.cluster.mds.node, command: ["python3", "-c", Agent.program, "filer"])
+    reference = try await Agent.start("/tmp/tree", in: bed.filer.guest, site: site)
+    try await addClients(reading: "/\(share)", writing: "/.direct/\(share)")
+  }
+
+  private mutating func addClients(reading: String, writing: String) async throws {
+    let (mds, mirror, options) = (cluster.mds.node, paths.mirror, "vers=4.2,actimeo=0")
+    mkdir(mirror, 0o755)
     for guest in guests {
-      try await guest.mountFromPeer(mds.address, path: "/env", at: "/mnt/env", options: options)
-      _ = try guest.start("python3 \(guest.put(Array(Agent.program.utf8), as: "agent"))")
-      let tested = try await Agent("/mnt/env", at: guest.address, from: guest.node)
+      try await guest.mountFromPeer(mdsAddress, path: reading, at: "/mnt/env", options: options)
+      let tested = try await Agent.start("/mnt/env", in: guest, site: site)
       clients.append((tested, try await Agent(mirror, at: mds.address, from: mds)))
     }
     // Changes have a mount of their own, or the client would rename the files that it has open
     // instead of removing them.
     let guest = guests[1]
     for path in ["/mnt/locks", "/mnt/changes"] {
-      try await guest.mount(mds.address, path: "/rw", at: path, options: options + ",nosharecache")
+      try await guest.mount(mdsAddress, path: writing, at: path, options: options + ",nosharecache")
     }
     var writer = try await Agent("/mnt/locks", at: guest.address, from: guest.node, writes: true)
     var twin = try await Agent(mirror, at: mds.address, from: mds, writes: true)
     twin.change = { $0.apply(in: "\(mirror)/\($1)") }
-    writer.change = { change, directory in
-      let data = try guest.put(change.contents, as: "data\(UInt64.random(in: 0...(.max)))")
-      func write(_ path: String) -> String {
-        "{ [ -e \(path) ] || install /dev/null \(path); } && cat \(data) 1<> \(path)"
-      }
-      let aces = MountHistory.Change.aces.map {
-        "struct.pack('>4I\(($1.count + 3) / 4 * 4)s', 0, 0, \($0), \($1.count), b'\($1)')"
-      }
-      let acl = "struct.pack('>I', \(aces.count)) + " + aces.joined(separator: " + ")
-      let command =
-        switch change {
-        case .write(let name, _): write(name)
-        case .replace(let name, _): write("../new") + " && mv ../new \(name)"
-        case .remove(let name): "rm -f \(name)"
-        case .rename(let name, let new):
-          "[ ! -e \(name) -o \(name) -ef \(new) ] || mv \(name) \(new)"
-        case .link(let name, let new): "[ ! -e \(name) -o -e \(new) ] || ln \(name) \(new)"
-        case .chmod(let name, let mode):
-          "[ ! -e ./\(name) ] || chmod \(String(mode, radix: 8)) ./\(name)"
-        case .touch(let name): "touch -c \(name)"
-        case .chgrp(let name): "[ ! -e ./\(name) ] || chgrp \(MountHistory.users[2].gid) ./\(name)"
-        case .setfacl(let name):
-          "[ ! -e ./\(name) ] || python3 -c \"import os, struct; "
-            + "os.setxattr('./\(name)', 'system.nfs4_acl', \(acl))\""
-        }
-      try await guest.check("cd /mnt/changes/\(directory) && { \(command); }")
+    writer.change = { [user = site?.owner] in
+      try await guest.apply($0, in: "/mnt/changes/\($1)", as: user)
     }
     clients.append((writer, twin))
   }
@@ -109,6 +128,8 @@ private struct TestBed: HistoryTestBed {
   }
 
   func descriptors() throws -> [String] {
+    // The descriptors of an MDS in a guest are not checked.
+    guard site == nil else { return [] }
     let folder = "/proc/\(try cluster.mds.daemon.pid)/fd/"
     return try FileManager.default.contentsOfDirectory(atPath: folder).map { folder + $0 }
   }
@@ -129,18 +150,81 @@ private struct TestBed: HistoryTestBed {
       kill(try cluster.peers[node].daemon.pid, SIGKILL)
       try await guests[node].check("stat -f /mnt/env")
     case .restartMDS:
-      await cluster.mds.kill()
-      try await cluster.mds.start()
+      if let site {
+        // A crash would end the most recent locks.
+        try await site.bed.restartMDS(signal: SIGTERM) {}
+      } else {
+        await cluster.mds.kill()
+        try await cluster.mds.start()
+      }
       kill(local.pid, SIGUSR1)
       // An idle client would notice the restart only with its next renewal.
       for guest in guests { try await guest.check("stat -f /mnt/*") }
-    case .pauseMDS(let time): pause(try cluster.mds.daemon, for: time)
+    case .pauseMDS(let time):
+      // A filer sends no notification that a request could overtake.
+      if site == nil { pause(try cluster.mds.daemon, for: time) }
     case .pausePeer(let node, let time): pause(try cluster.peers[node].daemon, for: time)
     case .partition(let index, let time):
-      let (node, mds) = (cluster.nodes[index], cluster.mds.node.address)
+      let (node, mds) = (cluster.nodes[index], mdsAddress)
       try await node.setFirewall(input: ["ip saddr \(mds) drop"], output: ["ip daddr \(mds) drop"])
       after(time) { try await node.setFirewall() }
     }
+  }
+}
+
+/// A filer and its login node. The filer squashes root, so another user takes root's place.
+private struct Site: HistoryFiler {
+  let owner = Guest.User(uid: 4202, gid: 4200, groups: [MountHistory.users[2].gid])
+  let bed: FilerTestBed
+  var share: FilerTestBed.Share { bed.shares[0] }
+  var revalidateSeconds: Int { share.revalidateSeconds ?? 3 }
+
+  func populate(from path: String) async throws {
+    try await bed.filer.guest.mount(hostDirectory: path, at: "/tmp/initial")
+    try await bed.filer.guest.check(
+      """
+      set -e; cd /mnt/\(share.source); cp -a /tmp/initial/* .
+      chown -R \(owner.uid) .; chown -R --from :0 :\(owner.gid) .
+      """)
+    for client in bed.clients {
+      try await client.check("until [ -d /mnt/env/0 ]; do sleep 1; done", within: .seconds(120))
+    }
+  }
+
+  func apply(_ change: MountHistory.Change, in directory: Int) async throws {
+    try await bed.login.apply(change, in: "\(share.path)/\(directory)", as: owner)
+  }
+}
+
+extension Guest {
+  fileprivate func apply(_ change: MountHistory.Change, in directory: String, as user: User?)
+    async throws
+  {
+    let data = try put(change.contents, as: "data\(UInt64.random(in: 0...(.max)))")
+    func write(_ path: String) -> String {
+      "{ [ -e \(path) ] || install /dev/null \(path); } && cat \(data) 1<> \(path)"
+    }
+    let aces = MountHistory.Change.aces.map {
+      "struct.pack('>4I\(($1.count + 3) / 4 * 4)s', 0, 0, \($0), \($1.count), b'\($1)')"
+    }
+    let acl = "struct.pack('>I', \(aces.count)) + " + aces.joined(separator: " + ")
+    let command =
+      switch change {
+      case .write(let name, _): write(name)
+      case .replace(let name, _): write("../new") + " && mv ../new \(name)"
+      case .remove(let name): "rm -f \(name)"
+      case .rename(let name, let new):
+        "[ ! -e \(name) -o \(name) -ef \(new) ] || mv \(name) \(new)"
+      case .link(let name, let new): "[ ! -e \(name) -o -e \(new) ] || ln \(name) \(new)"
+      case .chmod(let name, let mode):
+        "[ ! -e ./\(name) ] || chmod \(String(mode, radix: 8)) ./\(name)"
+      case .touch(let name): "touch -c \(name)"
+      case .chgrp(let name): "[ ! -e ./\(name) ] || chgrp \(MountHistory.users[2].gid) ./\(name)"
+      case .setfacl(let name):
+        "[ ! -e ./\(name) ] || python3 -c \"import os, struct; "
+          + "os.setxattr('./\(name)', 'system.nfs4_acl', \(acl))\""
+      }
+    try await check("cd \(directory) && { \(command); }", as: user)
   }
 }
 
@@ -162,6 +246,12 @@ private struct Agent: HistoryClient {
     }
     socket = FileHandle(fileDescriptor: descriptor ?? -1, closeOnDealloc: true)
     (self.node, settings) = (node, "\(root) \(writes ? 1 : 0)")
+  }
+
+  static func start(_ root: String, in guest: Guest, site: Site?) async throws -> Agent {
+    let arguments = site.map { "filer \($0.owner.uid) \($0.owner.gid)" } ?? ""
+    _ = try guest.start("python3 \(guest.put(Array(program.utf8), as: "agent")) \(arguments)")
+    return try await Agent(root, at: guest.address, from: guest.node)
   }
 
   func perform(_ request: MountHistory.Request, in directory: Int, as user: Int) async throws
@@ -187,14 +277,19 @@ private struct Agent: HistoryClient {
 
   /// SIGUSR1 says that the MDS has restarted. With plain NFS, that ends the opens of files that
   /// have lost their name or changed their permissions.
+  ///
+  /// With the argument `filer`, it ignores the hidden names that the MDS's mount gives to removed
+  /// files. A user and a group may follow, which replace root's.
   static let program = """
-    import errno, fcntl, mmap, os, select, signal, socket, subprocess, zlib
+    import errno, fcntl, mmap, os, select, signal, socket, subprocess, sys, zlib
+    has_filer, owner = len(sys.argv) > 1, sys.argv[2:] or (0, 0)
     files, locked, lost = {}, set(), set()
     def rights(fd): return os.fstat(fd).st_mode, os.fstat(fd).st_gid, os.listxattr(fd)
     def restarted(*_):
       for key, (fd, opened) in files.items():
         if os.fstat(fd).st_nlink == 0 or rights(fd) != opened: lost.add(key)
     signal.signal(signal.SIGUSR1, restarted)
+    def is_listed(name): return not (has_filer and name.startswith('.nfs'))
     def describe(s): return f'size {s.st_size}, mode {s.st_mode:o}'
     def digest(data): return f'{len(data)} bytes with hash {zlib.crc32(data)}'
     def mapped(fd, size):
@@ -208,7 +303,7 @@ private struct Agent: HistoryClient {
       with open(r) as pipe: return 'SIGBUS or ESTALE' if os.waitpid(child, 0)[1] else pipe.read()
     def perform(key, is_local, writes, directory, verb, name='', _='', count=0):
       path, fd = f'{directory}/{name}', files.get(key, [-1])[0]
-      if verb == 'list': return digest(' '.join(os.listdir(path)).encode())
+      if verb == 'list': return digest(' '.join(filter(is_listed, os.listdir(path))).encode())
       if verb == 'stat':
         s = os.stat(path)
         return f'{describe(s)}, links {s.st_nlink}, inode {s.st_ino}, ctime {s.st_ctime_ns}'
@@ -229,6 +324,7 @@ private struct Agent: HistoryClient {
         return mapped(fd, size) if size else digest(os.pread(fd, 1 << 22, 0))
       if verb == 'fstat':
         if key in lost: return 'lost'
+        if has_filer: return 'not compared'
         # On any mount, Linux fails fstat with ESTALE once it has seen that the file has no links.
         s = os.fstat(fd)
         return f'{describe(s)}, links {s.st_nlink}' if s.st_nlink else 'ESTALE'
@@ -250,6 +346,7 @@ private struct Agent: HistoryClient {
           continue
         root, writes, uid, gid, *words = ready.recv(1024).decode().split()
         os.chdir(root)
+        uid, gid = int(uid) or owner[0], int(gid) or owner[1]
         os.setresgid(int(gid), int(gid), 0); os.setresuid(int(uid), int(uid), 0)
         is_local = not root.startswith('/mnt/')
         try: result = perform((ready, words[0]), is_local, writes == '1', *words)

@@ -42,6 +42,7 @@ import Testing
     let paths: (tree: String, mirror: String)
     let clients: [(tested: any HistoryClient, twin: any HistoryClient)]
     let variant: MountHistory.Variant
+    let filer: (any HistoryFiler)? = nil
     let reference: any HistoryClient
     private let mounts: [RawMount]
     /// The files that a stopped MDS has left open in this process: inode numbers by descriptor.
