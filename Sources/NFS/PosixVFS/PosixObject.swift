@@ -21,6 +21,8 @@ public final class PosixObject: FileObject {
     let identity: FileIdentity
     /// When the last uncached read of its attributes began, if the mount is remote.
     let revalidatedAt = Mutex<Instant?>(nil)
+    /// Held while one of its descriptors is switched to `O_DIRECT`.
+    let directWrites = Mutex(())
     /// The version to which its cached pages belong. See `FileOpener.dropOutdatedPages`.
     let pagesVersion = Mutex<(changed: Int64, isSettled: Bool)?>(nil)
 

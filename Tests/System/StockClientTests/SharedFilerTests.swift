@@ -190,6 +190,19 @@ extension WaitingClients {
       }
     }
 
+    @Test("a write to part of a page keeps what the login node has written to the rest")
+    func partialPage() async throws {
+      for share in filerShares() where share.mountsPeers {
+        let finish = try await bed.hold(
+          "printf ....... > page; exec 3<> page; dd iflag=direct status=none <&3",
+          then: "python3 -Sc 'import os; os.pwrite(3, b\"node\", 0)'", in: share)
+        try await bed.run(
+          "printf log | dd of=page bs=4 seek=1 conv=notrunc", on: bed.login, in: share)
+        _ = try await finish()
+        #expect(try await bed.filer.guest.check("cat /mnt/\(share.source)/page") == "nodelog")
+      }
+    }
+
     @Test("a local file system reports a new file", arguments: ["/ramfs", "/overlay"])
     func local(path: String) async throws {
       let client = bed.clients[0]

@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 import NFSv4
 import Synchronization
@@ -65,7 +66,7 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
       data.isEmpty
       ? 0
       : try changingContent(of: file) { () throws(Errno) in
-        try Linux.write(writing, at: start, data)
+        try write(data, at: start, to: writing, of: file.backing)
       }
     if stability == .UNSTABLE4 {
       file.isUncommitted.store(true, ordering: .releasing)
@@ -76,6 +77,29 @@ struct FileWriter: FileWriting, SpaceManagement, ServerSideCopy {
     // up the change attribute.
     try storage.synchronize(writing)
     return (count, .FILE_SYNC4)
+  }
+
+  /// Writes exactly these bytes. NFS would send a whole cached page for a part of it, and so undo
+  /// what another of the filer's clients has written to the rest.
+  private func write(
+    _ data: UnsafeRawBufferPointer, at start: Int64, to descriptor: Descriptor,
+    of file: PosixObject.File
+  ) throws(Errno) -> Int {
+    let pageBytes = Int64(getpagesize())
+    let end = start + Int64(data.count)
+    var isPartial = file.mount.type == .nfs && (start | end) % pageBytes != 0
+    if isPartial, start % pageBytes == 0 {
+      isPartial = end < (try Linux.status(of: descriptor, asLastSeen: true).size)
+    }
+    guard isPartial else { return try Linux.write(descriptor, at: start, data) }
+    return try file.directWrites.withLock { _ throws(Errno) in
+      let flags = fcntl(descriptor.number, F_GETFL)
+      guard fcntl(descriptor.number, F_SETFL, flags | Int32(CLINUX_O_DIRECT)) == 0 else {
+        throw Errno(errno)
+      }
+      defer { _ = fcntl(descriptor.number, F_SETFL, flags) }
+      return try Linux.write(descriptor, at: start, data)
+    }
   }
 
   /// Modifies a file's content with the identity of the user who opened it.
