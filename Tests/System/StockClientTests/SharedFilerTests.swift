@@ -203,6 +203,14 @@ extension WaitingClients {
       }
     }
 
+    @Test("the creator of a read-only file can lock it")
+    func readOnlyLock() async throws {
+      for share in filerShares() where share.mountsPeers {
+        try await bed.run(
+          "umask 222; exec 3> unwritable; flock -n 3", on: bed.clients[0], in: share)
+      }
+    }
+
     @Test("a local file system reports a new file", arguments: ["/ramfs", "/overlay"])
     func local(path: String) async throws {
       let client = bed.clients[0]

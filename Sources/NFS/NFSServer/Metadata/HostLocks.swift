@@ -66,7 +66,12 @@ struct HostLocks: Sendable {
     locks = writable
     // The old description is still open, and its read locks would conflict with the write lock.
     try previous.unlock(FileLocks.Span.all.range)
-    return try writable.lock(request.range, isExclusive: true)
+    do throws(Nfsstat4) {
+      return try writable.lock(request.range, isExclusive: true)
+    } catch {
+      // Linux would repeat the request without end after NFS4ERR_OPENMODE.
+      throw error == .NFS4ERR_OPENMODE ? .NFS4ERR_ACCESS : error
+    }
   }
 
   /// Records that a lock state has taken its first lock.

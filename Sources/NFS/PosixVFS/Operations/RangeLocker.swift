@@ -64,8 +64,12 @@ struct RangeLocker: ByteRangeLocking {
         } catch {
           // A delegation's lease blocks opening for writing, but a read-only open still works.
           if error == .NFS4ERR_DELAY, mode == O_RDWR { continue }
+          // The file has been replaced, or its mode refuses what the client's open already has.
+          if remote.covers(file), fcntl(file.descriptor.number, F_GETFL) & O_ACCMODE == mode {
+            return PosixRangeLocks(file.descriptor, file: file, remote: remote, isShared: true)
+          }
           let passing: [Nfsstat4] = [
-            .NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_ROFS, .NFS4ERR_SHARE_DENIED,
+            .NFS4ERR_ACCESS, .NFS4ERR_PERM, .NFS4ERR_ROFS, .NFS4ERR_SHARE_DENIED, .NFS4ERR_STALE,
           ]
           guard passing.contains(error) else { throw error }
         }
@@ -91,7 +95,7 @@ struct RangeLocker: ByteRangeLocking {
   /// When a filer has revoked a lock, Linux fails only the I/O of the description that held it.
   func lockedFile(for file: PosixFile) -> PosixFile? {
     guard !file.backing.mount.isLocal, file.writing != nil, let holder = remote.holder(of: file),
-      holder.writing != nil
+      holder.access.contains([.read, .write])
     else { return nil }
     // The filer sees the credential of the first user who locked the file. That of root would let
     // another user exceed quotas and keep a set-user-ID bit.
@@ -128,20 +132,26 @@ final class PosixRangeLocks: RangeLockHolder {
   /// Marks a writable descriptor as the server's own, so that it is not taken for a local writer.
   private let file: PosixFile?
   private let remote: RemoteLocks?
+  /// Whether a client's open has the same description, so that it outlasts the locks.
+  private let isShared: Bool
   private let proxy: LockProxies.Reference?
 
   init(
     _ descriptor: Descriptor, file: PosixFile?, proxy: LockProxies.Reference? = nil,
-    remote: RemoteLocks? = nil
+    remote: RemoteLocks? = nil, isShared: Bool = false
   ) {
     self.proxy = proxy
     self.descriptor = descriptor
     self.file = file
     self.remote = remote
+    self.isShared = isShared
     if let file { remote?.add(file) }
   }
 
-  deinit { if let file { remote?.remove(file) } }
+  deinit {
+    if isShared { try? unlock(LockRange(offset: 0, count: .max)) }
+    if let file { remote?.remove(file) }
+  }
 
   func lock(
     _ range: LockRange, isExclusive: Bool
