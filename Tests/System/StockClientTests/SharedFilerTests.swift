@@ -51,7 +51,7 @@ private struct SharedFiler: SuiteTrait, TestScoping {
 
 extension WaitingClients {
   /// A login node changes files at the filer while a node uses them through p2pnfs.
-  @Suite("A filer that others write", .serialized, .timeLimit(.minutes(5)), SharedFiler())
+  @Suite("A filer that others write", .serialized, .timeLimit(.minutes(10)), SharedFiler())
   struct SharedFilerTests {
     /// A second longer than a change may stay unseen by default.
     private static let staleTime = Duration.seconds(5)
@@ -208,6 +208,16 @@ extension WaitingClients {
       for share in filerShares() where share.mountsPeers {
         try await bed.run(
           "umask 222; exec 3> unwritable; flock -n 3", on: bed.clients[0], in: share)
+      }
+    }
+
+    @Test("a name that the client has not cached can be created as soon as it is removed")
+    func nameAsLock() async throws {
+      for share in filerShares() where share.mountsPeers {
+        try await bed.run("mkdir taken; ! mkdir taken", on: bed.clients[0], in: share)
+        try await bed.clients[0].dropCaches()
+        try await bed.run("rmdir taken", on: bed.login, in: share)
+        #expect(try await bed.seen("mkdir taken", in: share) == "")
       }
     }
 

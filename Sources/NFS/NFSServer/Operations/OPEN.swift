@@ -284,7 +284,10 @@ extension MetadataOperations {
   private func beginCreating(
     _ name: Component4, in directory: FileSystem.Object, _ context: inout Context
   ) throws(Nfsstat4) -> ChangeBarrier<FileSystem>.Change? {
-    if directories.isTracking, try existing(name, in: directory, context) != nil { return nil }
+    let isRemote = fileSystem.revalidateTime(of: directory) != nil
+    if directories.isTracking || isRemote, try existing(name, in: directory, context) != nil {
+      return nil
+    }
     return try barrier.beginChange(in: [directory], isAdmitted: true, &context) {
       context throws(Nfsstat4) in
       try permissions.checkDirectoryChange(in: directory, context)

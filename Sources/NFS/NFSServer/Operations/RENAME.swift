@@ -1,3 +1,4 @@
+import Support
 import VFS
 import NFSv4
 
@@ -44,6 +45,10 @@ extension MetadataOperations {
     _ name: Component4, in directory: FileSystem.Object, _ context: Context
   ) throws(Nfsstat4) -> FileSystem.Object? {
     do throws(Nfsstat4) {
+      let found = try fileSystem.lookup(name, in: directory, for: context.caller)
+      guard fileSystem.revalidateTime(of: directory) != nil else { return found }
+      // Programs use names as locks, so one that was just removed elsewhere must not count.
+      try fileSystem.revalidate(directory, maxAge: now() - context.began)
       return try fileSystem.lookup(name, in: directory, for: context.caller)
     } catch {
       guard error == .NFS4ERR_NOENT else { throw error }
