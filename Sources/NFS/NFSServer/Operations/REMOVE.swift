@@ -10,13 +10,15 @@ extension MetadataOperations {
     guard directory.type == .NF4DIR else { throw .NFS4ERR_NOTDIR }
     let victim = try fileSystem.lookup(arguments.target, in: directory, for: context.caller)
     let changed = try barrier.beginChange(of: [victim], in: [directory], &context) {
-      context throws(Nfsstat4) in
+      [victim] context throws(Nfsstat4) in
       try permissions.checkDirectoryChange(in: directory, losing: victim, context)
       try permissions.checkRemovable(victim)
     }
     defer { barrier.endChange(of: changed) }
     try permissions.checkRemovable(victim)
     let (name, handle, caller) = (arguments.target, victim.handle.detached(), context.caller)
+    // An exported NFS mount would otherwise move the file aside as if it were open.
+    _ = consume victim
     let change = try once(.removes(handle), name, in: directory, &context) { () throws(Nfsstat4) in
       try capabilities.namespace().remove(
         name, in: directory, expecting: .object(handle), for: caller)

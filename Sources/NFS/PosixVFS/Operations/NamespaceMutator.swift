@@ -69,23 +69,31 @@ struct NamespaceMutator: NamespaceMutation {
     let (parent, identity) = try permissions.checkModifiableDirectory(directory, [name], caller)
     guard !registry.isCovered(name, in: directory) else { throw .NFS4ERR_FILE_OPEN }
     let above = try host.status(of: parent.descriptor)
-    let entry = try self.entry(name, parent, above, as: identity)
-    try check(entry, expected)
-    try checkNoExport(entry)
+    var entry: Entry?
+    let removed: FileStatus
+    do {
+      let found = try self.entry(name, parent, above, as: identity)
+      try check(found, expected)
+      try checkNoExport(found)
+      removed = found.status
+      entry = found
+    }
+    releaseIfClosed(&entry, in: parent)
     let change = try changes.changing(parent.descriptor, parent.mount) { () throws(Nfsstat4) in
-      try changes.changing(entry.descriptor, parent.mount) { () throws(Nfsstat4) in
+      try changingIfAny(entry?.descriptor, parent.mount) { () throws(Nfsstat4) in
         try unlinking(entry, from: parent, [above]) { () throws(Nfsstat4) in
           try attemptNaming(as: identity, taken: .NFS4ERR_NOTEMPTY) { () throws(Errno) in
-            try host.callers.checkRemoving(entry.status, in: above, for: identity)
-            try expect(name, in: parent, toBe: entry.status)
-            if entry.status.isDirectory { removedFiles.removeHiddenDirectory(in: entry.descriptor) }
-            try Linux.remove(
-              name, in: parent.descriptor, isDirectory: entry.status.isDirectory)
+            try host.callers.checkRemoving(removed, in: above, for: identity)
+            try expect(name, in: parent, toBe: removed)
+            if let entry, removed.isDirectory {
+              removedFiles.removeHiddenDirectory(in: entry.descriptor)
+            }
+            try Linux.remove(name, in: parent.descriptor, isDirectory: removed.isDirectory)
           }
         }
       }
     }.change
-    forget(name, in: parent, of: entry)
+    if let entry { forget(name, in: parent, of: entry) } else { serveRules.recheck(removed) }
     try storage.synchronize(parent, .NF4DIR)
     return change
   }
@@ -117,16 +125,8 @@ struct NamespaceMutator: NamespaceMutation {
     } else if case .object = expectedTarget {
       throw .NFS4ERR_DELAY
     }
-    // An NFS client moves a file that is in use to a hidden name before it replaces it, and the
-    // filer's other clients then briefly find no file. Hold no descriptor unless it is open.
     let replaced = target?.status
-    if to.mount.type == .nfs, replaced?.isDirectory == false, target?.filehandle.indexed == nil,
-      let handle = target.map({ codec.encode($0.filehandle) }),
-      !cache.objects.withLock({ $0.isPinned(handle) })
-    {
-      cache.forget(handle)
-      target = nil
-    }
+    releaseIfClosed(&target, in: to)
     // Index the new name before renaming, so that the filehandle resolves at every moment.
     var isMoved = false
     let indexed = source.filehandle.indexed
@@ -185,6 +185,18 @@ struct NamespaceMutator: NamespaceMutation {
       serveRules.movedDirectories.wrappingAdd(1, ordering: .releasing)
     }
     return RenameResult(source: ofSource, target: ofTarget ?? ofSource)
+  }
+
+  /// Closes the descriptors of a file on NFS that is about to lose its name, unless it is open. The
+  /// kernel would first move it to a hidden name, and a replacement would not be atomic.
+  private func releaseIfClosed(_ entry: inout Entry?, in parent: PosixObject.File) {
+    guard parent.mount.type == .nfs, let known = entry, !known.status.isDirectory,
+      known.filehandle.indexed == nil
+    else { return }
+    let handle = codec.encode(known.filehandle)
+    guard !cache.objects.withLock({ $0.isPinned(handle) }) else { return }
+    cache.forget(handle)
+    entry = nil
   }
 
   /// Refuses to replace a nested export: as busy if the caller can see it, and otherwise as an
