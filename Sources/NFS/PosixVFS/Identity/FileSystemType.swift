@@ -3,7 +3,7 @@
 enum FileSystemType: String, Sendable {
   case ext4, xfs, btrfs, f2fs, zfs, tmpfs, ramfs
   case squashfs, erofs, iso9660, cramfs, romfs
-  case overlay, nfs, fuse
+  case overlay, nfs, ceph, fuse
   /// A FUSE daemon that serves one immutable image for the life of its mount.
   case fuseImage
   case other
@@ -29,6 +29,7 @@ enum FileSystemType: String, Sendable {
       case 0x7275: .romfs
       case 0x794c_7630: .overlay
       case 0x6969: .nfs
+      case 0x00c3_6400: .ceph
       case 0x6573_5546: imageDaemons.contains(name ?? "") ? .fuseImage : .fuse
       default: .other
       }

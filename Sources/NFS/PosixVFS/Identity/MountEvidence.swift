@@ -161,7 +161,7 @@ struct MountProbe {
         let status = try? Linux.status(of: work), status.btime.nanoseconds != 0
       else { return nil }
       return "\(status.device) \(status.ino) \(status.btime.change)"
-    case .squashfs, .iso9660, .cramfs, .romfs, .other:
+    case .squashfs, .iso9660, .cramfs, .romfs, .ceph, .other:
       // With autoclear, which mount(8) sets, unmounting detaches the loop device.
       return deviceAttribute("loop/autoclear") == "1" ? attachment : nil
     }
