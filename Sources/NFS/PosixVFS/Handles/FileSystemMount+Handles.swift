@@ -65,6 +65,10 @@ extension FileSystemMount {
     return generation.handleEpoch
   }
 
+  /// Whether objects with this type of kernel handle are found by their stored paths alone. On
+  /// CephFS the server uses only the two generic types, because Linux 6.1.176 has crashed under it.
+  func needsPath(forHandleType handleType: Int32) -> Bool { type == .ceph && handleType > 2 }
+
   /// Whether an object is the root of an export whose other handles may end with the generation.
   /// Its handle must not, or clients would have to mount again.
   func isReplaceableRoot(_ identity: FileIdentity, _ status: FileStatus) -> Bool {

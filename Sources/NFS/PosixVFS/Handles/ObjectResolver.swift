@@ -62,10 +62,12 @@ final class ObjectResolver: Sendable {
           return nil
         }
       }
-      var found = try open(as: nil)
+      let isByPath = mount.needsPath(forHandleType: type)
+      var found =
+        isByPath ? openStoredPath(of: filehandle, export, mount, as: nil) : try open(as: nil)
       // The kernel finds an uncached directory by listing those above it, which squashed root may
       // not do.
-      if found == nil, mount.remote != nil, let user = try user() {
+      if found == nil, !isByPath, mount.remote != nil, let user = try user() {
         found = try open(as: user) ?? openStoredPath(of: filehandle, export, mount, as: user)
       }
       guard let found else { throw .NFS4ERR_STALE }
@@ -95,25 +97,28 @@ final class ObjectResolver: Sendable {
             identity: mount.identity(of: descriptor, status)))))
   }
 
-  /// Stores the path of a remote directory if the kernel might not find it by its handle.
+  /// Stores the path of a remote object if the kernel might not find it by its handle.
   private func storePath(
     of descriptor: Descriptor, _ status: FileStatus, _ filehandle: Filehandle, _ export: Export,
     _ mount: FileSystemMount
   ) {
-    guard let remote = mount.remote, status.isDirectory else { return }
-    if (status.mode & 0o111) << 2 & ~status.mode != 0 {
+    guard let remote = mount.remote, case .kernel(let type, let bytes) = filehandle.body else {
+      return
+    }
+    if status.isDirectory, (status.mode & 0o111) << 2 & ~status.mode != 0 {
       remote.needsPaths.store(true, ordering: .relaxed)
     }
-    guard remote.needsPaths.load(ordering: .relaxed) || index.exists,
-      case .kernel(_, let bytes) = filehandle.body,
+    let mayBeHidden =
+      status.isDirectory && (remote.needsPaths.load(ordering: .relaxed) || index.exists)
+    guard mayBeHidden || mount.needsPath(forHandleType: type),
       let path = export.relativePath(of: descriptor, host.procFD)
     else { return }
     index.record(path: path, ofHandle: bytes, exportID: export.id)
   }
 
-  /// Opens a directory by a stored path, if that still leads to the same handle.
+  /// Opens an object by a stored path, if that still leads to the same handle.
   private func openStoredPath(
-    of filehandle: Filehandle, _ export: Export, _ mount: FileSystemMount, as user: CallerIdentity
+    of filehandle: Filehandle, _ export: Export, _ mount: FileSystemMount, as user: CallerIdentity?
   ) -> Descriptor? {
     guard index.exists, case .kernel(_, let bytes) = filehandle.body else { return nil }
     for path in index.paths(ofHandle: bytes, exportID: export.id) {
