@@ -120,6 +120,7 @@ public struct DirectoryInspector {
     bytes.writeMultipleIntegers(first.mnt_id, first.device, first.ino)
     let version =
       first.mnt_id == status.mnt_id && first.device == status.device
+        && !file.mount.isAutomount(first)
       ? try tree.changes.version(first, file.mount, nil, read) : nil
     return Observation(
       fileid: file.mount.fileid(first), identity: xxh3Hash64(bytes, seed: 0) & ~1,

@@ -111,6 +111,14 @@ final class FileSystemMount: Sendable {
     return isBtrfs && status.ino == subvolumeRoot && status.device != device
   }
 
+  /// Whether a directory may stand in for a file system that the kernel mounts on first use: a
+  /// volume of a filer, or anything in the directory `.zfs`, which has the highest inode numbers.
+  func isAutomount(_ status: FileStatus) -> Bool {
+    let automountFlag: UInt64 = 0x1000  // STATX_ATTR_AUTOMOUNT
+    return status.isDirectory
+      && (status.attributes & automountFlag != 0 || type == .zfs && status.ino >= 1 << 47)
+  }
+
   private static func blockBytes(_ root: Descriptor) -> UInt32? {
     (try? Linux.fileSystemStatus(of: root)).map { UInt32(clamping: $0.block_bytes) }
   }

@@ -121,10 +121,10 @@ final class HostFiles: Sendable {
 
   /// Opens a directory entry of any type with a caller's identity, or with `asReader` if it is nil.
   func open(
-    _ name: [UInt8], _ file: PosixObject.File, as identity: CallerIdentity?
+    _ name: [UInt8], _ file: PosixObject.File, as identity: CallerIdentity?, flags: Int32 = 0
   ) throws(Nfsstat4) -> Descriptor {
     let opened = try open(for: file.descriptor, as: identity) { () throws(Errno) in
-      try Linux.open(name, in: file.descriptor, flags: Linux.pathFlags)
+      try Linux.open(name, in: file.descriptor, flags: Linux.pathFlags | flags)
     }
     if let identity { recordReader(identity, of: file.descriptor, on: file.mount) }
     return opened

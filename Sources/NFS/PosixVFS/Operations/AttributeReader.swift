@@ -121,7 +121,8 @@ final class AttributeReader: Sendable {
     if mask.contains(bit: FATTR4.ACL), mount.hasACLs {
       attributes.acl = try acl(of: try host.open(name, directory, as: nil), status)
     }
-    if mask.contains(bit: FATTR4.FILEHANDLE) {
+    // Without a filehandle the client sends LOOKUP, which mounts the file system.
+    if mask.contains(bit: FATTR4.FILEHANDLE), !mount.isAutomount(status) {
       let filehandle: Filehandle
       do throws(Errno) {
         filehandle = try host.asReader(of: directory.descriptor) { () throws(Errno) in

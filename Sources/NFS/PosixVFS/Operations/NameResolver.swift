@@ -70,7 +70,12 @@ final class NameResolver: Sendable {
       if error == .NFS4ERR_NOENT { _ = try host.liveStatus(of: directory, file) }
       throw error
     }
-    let status = try host.status(of: child)
+    var status = try host.status(of: child)
+    // With O_PATH, only O_DIRECTORY makes the kernel mount it.
+    if file.mount.isAutomount(status) {
+      child = try host.open(name, file, as: identity, flags: O_DIRECTORY)
+      status = try host.status(of: child)
+    }
     let mount = try mountTracker.mount(of: status, file.export, near: file.mount)
     let found = try resolver.object(
       child, status, file.export, mount,
