@@ -30,11 +30,6 @@ extension MetadataCluster {
     try FileSelection.object(at: path, in: service.operations.fileSystem).object
   }
 
-  private func find(_ path: String) throws(AdminRefusal) -> Found {
-    let (object, real) = try FileSelection.object(at: path, in: service.operations.fileSystem)
-    return try find(object, at: real)
-  }
-
   private func find(_ object: PosixObject, at path: String) throws(AdminRefusal) -> Found {
     guard object.type == .NF4REG else { throw .invalid("\(path): not a regular file") }
     do throws(Nfsstat4) {
@@ -194,14 +189,14 @@ extension MetadataCluster {
     let restriction = restriction(ofClientsAt: client.host)
     let location = service.operations.selector.location(
       of: client.host, isRestricted: restriction != nil)
-    let target = try object(path)
+    let (target, real) = try FileSelection.object(at: path, in: service.operations.fileSystem)
     let usesKerberos = KerberosExplainer(service, client: client).isUsed(for: target)
     let explainer = MountExplainer(service: service, usesKerberos: usesKerberos)
     if target.type == .NF4DIR {
       return explainer.choice(
         ofDirectory: target, at: path, client: client, place: Self.words(location.locality))
     }
-    let found = try find(path)
+    let found = try find(target, at: real)
     let limit = distanceLimit(of: client, restriction)
     let (servers, candidates, hysteresis) = service.operations.withState { state in
       (
@@ -263,7 +258,7 @@ extension MetadataCluster {
 
   /// - Parameter ids: a uid, a gid and further gids.
   func rights(of ids: [UInt32], to path: String, client: IPAddress) throws(AdminRefusal) -> String {
-    let target = try object(path)
+    let (target, real) = try FileSelection.object(at: path, in: service.operations.fileSystem)
     let isDirectory = target.type == .NF4DIR
     let parent = "/" + path.split(separator: "/").dropLast().joined(separator: "/")
     let usesKerberos = KerberosExplainer(service, client: client).isUsed(for: target)
@@ -276,7 +271,7 @@ extension MetadataCluster {
       .withAnyFlavor
     let verdict = MountExplainer(service: service, usesKerberos: usesKerberos).rights(
       of: caller, to: target, in: isDirectory ? target : try object(parent), client: client,
-      refusal: isDirectory ? nil : try find(path).refusal)
+      refusal: isDirectory ? nil : try find(target, at: real).refusal)
     let names = Set(gids).sorted().map(String.init)
     let groups = names.prefix(17).joined(separator: ", ") + (names.count > 17 ? " and more" : "")
     return "uid \(uid) (\(gids.isEmpty ? "anonymous" : "groups " + groups)) \(verdict)"
