@@ -14,7 +14,9 @@ struct Refresh: AsyncParsableCommand {
 
   @OptionGroup var node: NodeOption
 
-  @Argument(help: ArgumentHelp("The absolute path as clients see it.", valueName: "PATH"))
+  @Argument(
+    help: ArgumentHelp("The path in an export, such as /data/env for mds:/data.", valueName: "PATH")
+  )
   var path: String
 
   func run() async throws {

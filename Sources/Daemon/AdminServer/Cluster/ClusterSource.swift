@@ -40,9 +40,8 @@ public protocol ClusterSource: TuningSource {
   /// - Throws: `invalid` for a malformed argument, or `absent` if the path cannot be resolved.
   func why(_ path: String, client: String, user: String?) async throws(AdminRefusal)
     -> ChoiceDocument
-  /// Handles `POST /v1/refresh`: returns when no peer answers from an earlier check of a remote
-  /// path.
-  /// - Throws: `invalid` unless the path is absolute, `absent` if it is in no export, or `conflict`
+  /// Handles `POST /v1/refresh`. It returns once all peers must have the path checked again.
+  /// - Throws: `invalid` unless the path is absolute, `absent` if it does not exist, or `conflict`
   ///   if a peer does not respond.
   func refresh(_ path: String) async throws(AdminRefusal)
   /// Handles `GET /v1/clients`.

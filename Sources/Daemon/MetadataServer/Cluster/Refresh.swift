@@ -19,11 +19,14 @@ struct Refresh {
       do throws(Nfsstat4) {
         return try operations.fileSystem.paths.follow(path).path
       } catch {
-        // The path may have been removed, or the filer may hide it from this server.
+        // The filer may hide the path from this server.
         let names = path.split(separator: "/")
         let exports = operations.fileSystem.registry.exports.map(\.definition.pseudo)
         guard exports.contains(where: { names.starts(with: $0.split(separator: "/")) }) else {
           throw .absent("\(path) is in none of the exports: \(exports.joined(separator: ", "))")
+        }
+        guard error != .NFS4ERR_NOENT else {
+          throw .absent("\(path): no such file; if it was removed, refresh its directory")
         }
         return path
       }
