@@ -43,7 +43,7 @@ struct SharingTable: Sendable {
       case .directMount: "mount again, on a node with a peer"
       case .private: "set serve.private"
       case .noPeer: "start a peer, or check serve.peers and localities"
-      case .notCacheable: "see serve.include, serve.exclude and serve.max_size"
+      case .notCacheable: "just changed, or see serve.include, serve.exclude and serve.max_size"
       case .smallFile: "lower placement.min_file_bytes"
       case .changed: "files that are being written cannot be shared"
       case .permissions: "run p2pnfs why with --user"
