@@ -25,9 +25,23 @@ final class HostFiles: Sendable {
   /// The status as clients see it: the hidden link of a removed file is not counted.
   func status(of descriptor: Descriptor) throws(Nfsstat4) -> FileStatus {
     do throws(Errno) {
-      return removedFiles.asClientsSee(try Linux.status(of: descriptor))
+      return removedFiles.asClientsSee(
+        try retryingRefusal(descriptor) { () throws(Errno) in try Linux.status(of: descriptor) })
     } catch {
       throw Nfsstat4(error)
+    }
+  }
+
+  /// Reads attributes. With directory delegations, Linux 7.2 sometimes fails that with EACCES for a
+  /// directory that squashed root may not read.
+  private func retryingRefusal<R>(_ descriptor: Descriptor, _ read: () throws(Errno) -> R)
+    throws(Errno) -> R
+  {
+    do throws(Errno) {
+      return try read()
+    } catch {
+      guard error.code == EACCES else { throw error }
+      return try asReader(of: descriptor, read)
     }
   }
 
@@ -79,7 +93,9 @@ final class HostFiles: Sendable {
       return
     }
     do throws(Errno) {
-      try Linux.revalidate(file.descriptor)
+      try retryingRefusal(file.descriptor) { () throws(Errno) in
+        try Linux.revalidate(file.descriptor)
+      }
     } catch {
       // A removed file may still be open.
       guard error.code == ESTALE, try status(of: file.descriptor).nlink == 0 else {
