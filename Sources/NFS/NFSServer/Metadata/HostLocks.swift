@@ -52,7 +52,8 @@ struct HostLocks: Sendable {
       return try previous.lock(
         request.range, isExclusive: request.isExclusive || whole == .writing)
     } catch {
-      guard error == .NFS4ERR_OPENMODE, request.isExclusive else { throw error }
+      guard error == .NFS4ERR_OPENMODE else { throw error }
+      guard request.isExclusive else { throw .NFS4ERR_ACCESS }
     }
     // The description came from a read-only open, so it holds only read locks. Move them to a
     // writable one.

@@ -65,7 +65,8 @@ struct RangeLocker: ByteRangeLocking {
           // A delegation's lease blocks opening for writing, but a read-only open still works.
           if error == .NFS4ERR_DELAY, mode == O_RDWR { continue }
           // The file has been replaced, or its mode refuses what the client's open already has.
-          if remote.covers(file), fcntl(file.descriptor.number, F_GETFL) & O_ACCMODE == mode {
+          let isWritable = fcntl(file.descriptor.number, F_GETFL) & O_ACCMODE != O_RDONLY
+          if remote.covers(file), isWritable == (mode == O_RDWR) {
             return PosixRangeLocks(file.descriptor, file: file, remote: remote, isShared: true)
           }
           let passing: [Nfsstat4] = [
