@@ -115,6 +115,10 @@ struct DirectoryScanner {
   static let headEntryLimit = 256
   /// The maximum number of entries in a directory, and in all distributed ones together.
   static let entryLimit = 16 << 20
+  /// The same for a remote directory that is checked more often than `rareCheckInterval`. Each use
+  /// of a page would cost the filer far more than the call that it saves.
+  private static let remoteEntryLimit = 1024
+  private static let rareCheckInterval = Duration.seconds(300)
   /// The longest pause between the ctimes of files in one pack, in seconds. A shorter one splits
   /// the packs of a slow installation, and a longer one lets more new files rename an old pack.
   private static let packGapSeconds: Int64 = 3
@@ -208,6 +212,8 @@ struct DirectoryScanner {
 
   /// Divides a large directory into pages, without reading the attributes of its entries.
   private mutating func addPages(to object: inout DirectoryObject) throws(Failure) {
+    let isCostly = revalidateTime.map { $0 < Self.rareCheckInterval } == true
+    let limit = isCostly ? Self.remoteEntryLimit : Self.entryLimit
     var (pages, index, count, previous) = ([UInt64](), [UInt64](), 0, UInt64(0))
     try Self.attempt { () throws(Nfsstat4) in
       try inspector.list(after: 0) { name, cookie in
@@ -215,12 +221,12 @@ struct DirectoryScanner {
         let fingerprint = DirectoryObject.fingerprint(of: name)
         index.append(UInt64(fingerprint) << 32 | UInt64(pages.count))
         (count, previous) = (Self.endsPage(fingerprint, count: count + 1) ? 0 : count + 1, cookie)
-        return index.count <= Self.entryLimit
+        return index.count <= limit
       }
     }
     indexedCount = index.count
     guard !pages.isEmpty else { throw .changing }
-    guard index.count <= Self.entryLimit else { throw .unsuitable }
+    guard index.count <= limit else { throw .unsuitable }
     (object.pages, object.index) = (pages, index.sorted())
   }
 
