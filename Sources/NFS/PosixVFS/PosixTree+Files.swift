@@ -138,6 +138,7 @@ extension PosixTree: FileReading {
     // An NFS server behind the export may refuse this server's own identity.
     let identity = backing.mount.isLocal ? nil : file.writer
     let flags = O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC
+    host.revalidateName(of: backing, as: identity)
     // A failure here must not fail the client's read.
     guard let reader = try? host.reopen(backing.descriptor, flags: flags, as: identity) else {
       return

@@ -196,6 +196,21 @@ final class HostFiles: Sendable {
     }
   }
 
+  /// Makes the kernel drop the name of a file that was renamed at a filer. Call this before
+  /// reopening the file: on NFSv4, Linux 6.12 and 7.2 take that as proof that its name is current.
+  func revalidateName(of file: PosixObject.File, as identity: CallerIdentity?) {
+    guard file.mount.type == .nfs, let path = file.export.relativePath(of: file.descriptor, procFD)
+    else { return }
+    let root = file.export.root
+    if let identity {
+      _ = try? callers.attempt(as: identity) { () throws(Errno) in
+        try Linux.openBeneath(path, in: root)
+      }
+    } else {
+      _ = try? open(path: path, below: root)
+    }
+  }
+
   /// Reopens an `O_PATH` descriptor with a caller's identity, or with the server's if it is nil.
   func reopen(
     _ descriptor: Descriptor, flags: Int32, as identity: CallerIdentity?

@@ -81,6 +81,7 @@ final class FileOpener: Sendable {
     as opener: CallerIdentity?, for user: CallerIdentity, extending other: PosixFile?
   ) throws(Nfsstat4) -> PosixFile {
     let access = wanted.subtracting(.later)
+    host.revalidateName(of: file, as: opener)
     let descriptor = try reopen(file.descriptor, access: access, as: opener)
     let opened = PosixFile(
       descriptor, object, file, access: access, writer: user, extending: other, opener: self)
@@ -175,6 +176,7 @@ final class FileOpener: Sendable {
     let isPrivate =
       file.mount.remote != nil
       ? try host.lastSeenStatus(of: file.descriptor).mode & 0o004 == 0 : false
+    host.revalidateName(of: file, as: nil)
     return try reopen(file.descriptor, access: .read) { open throws(Errno) in
       try host.asReader(of: file.descriptor, serverFirst: !isPrivate, open)
     }

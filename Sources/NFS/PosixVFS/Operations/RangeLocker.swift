@@ -47,6 +47,7 @@ struct RangeLocker: ByteRangeLocking {
     let isWatched = WriterWatch.isWatched(file.object.handle)
     let modes =
       mayWrite && file.backing.export.isWritable && !isWatched ? [O_RDWR, O_RDONLY] : [O_RDONLY]
+    host.revalidateName(of: file.backing, as: file.writer)
     for mode in modes {
       for identity in [first, second] {
         do {
