@@ -93,7 +93,7 @@ final class HostFiles: Sendable {
       return
     }
     do throws(Errno) {
-      try retryingRefusal(file.descriptor) { () throws(Errno) in
+      _ = try retryingRefusal(file.descriptor) { () throws(Errno) in
         try Linux.revalidate(file.descriptor)
       }
     } catch {

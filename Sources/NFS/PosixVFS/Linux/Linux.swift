@@ -138,12 +138,15 @@ enum Linux {
 
   /// Makes a network file system fetch the attributes of an object, or of its entry with a name. If
   /// they have changed, the kernel also drops the object's cached names.
+  @discardableResult
   static func revalidate(_ descriptor: borrowing Descriptor, entry name: [UInt8] = []) throws(Errno)
+    -> FileStatus
   {
     var status = FileStatus()
     let flags = statusFlags | emptyPath | forceSyncFlag
     _ = try check(
       withCString(name) { clinux_statx(descriptor.number, $0, flags, statusMask, &status) })
+    return status
   }
 
   /// Drops the clean pages of a file, or the cached listing of a directory on NFS.
@@ -168,14 +171,6 @@ enum Linux {
       withCString(name) {
         clinux_statx(directory.number, $0, statusFlags, statusMask, &status)
       })
-    return status
-  }
-
-  /// Returns the status from the server of a network file system, whatever is cached.
-  static func uncachedStatus(of descriptor: borrowing Descriptor) throws(Errno) -> FileStatus {
-    var status = FileStatus()
-    _ = try check(
-      clinux_statx(descriptor.number, "", emptyPath | forceSyncFlag, statusMask, &status))
     return status
   }
 

@@ -85,7 +85,7 @@ public final class RemoteLocks: Sendable {
     } else if !covers(file) {
       return true
     } else if let recorded = record(of: file.object.handle) {
-      if recorded == (try? Version(Linux.uncachedStatus(of: file.descriptor))) { return true }
+      if recorded == (try? Version(Linux.revalidate(file.descriptor))) { return true }
       reason = "the file has changed"
     } else {
       reason = "the file's version was not recorded"
@@ -122,7 +122,7 @@ public final class RemoteLocks: Sendable {
       defer { done.signal() }
       let current = versions(of: files.withLock { $0.compactMapValues { $0.last?.descriptor } }) {
         try Linux.synchronize($0)
-        return try Linux.uncachedStatus(of: $0)
+        return try Linux.revalidate($0)
       }
       // Keep the locks until the filer's clock has ticked. It may count in whole seconds.
       usleep(current.values.contains { $0.nanoseconds == 0 } ? 1_000_000 : 10_000)
