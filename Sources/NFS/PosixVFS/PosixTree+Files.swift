@@ -137,12 +137,9 @@ extension PosixTree: FileReading {
     file.accessRecordedAt.store(HostClock.uptime, ordering: .relaxed)
     // An NFS server behind the export may refuse this server's own identity.
     let identity = backing.mount.isLocal ? nil : file.writer
-    let flags = O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC
-    host.revalidateName(of: backing, as: identity)
+    let flags = O_RDONLY | FileOpener.openFlags
     // A failure here must not fail the client's read.
-    guard let reader = try? host.reopen(backing.descriptor, flags: flags, as: identity) else {
-      return
-    }
+    guard let reader = try? host.reopen(backing, flags: flags, as: identity) else { return }
     var byte: UInt8 = 0
     withExtendedLifetime(reader) { _ = clinux_pread(reader.number, &byte, 1, 0) }
   }

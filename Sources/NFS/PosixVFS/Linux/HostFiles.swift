@@ -196,10 +196,31 @@ final class HostFiles: Sendable {
     }
   }
 
-  /// Makes the kernel drop the name of a file that was renamed at a filer. Call this before
-  /// reopening the file: on NFSv4, Linux 6.12 and 7.2 take that as proof that its name is current.
-  func revalidateName(of file: PosixObject.File, as identity: CallerIdentity?) {
-    guard file.mount.type == .nfs, let path = file.export.relativePath(of: file.descriptor, procFD)
+  /// Reopens a regular file with a caller's identity, or with the server's if it is nil.
+  func reopen(_ file: PosixObject.File, flags: Int32, as identity: CallerIdentity?)
+    throws(Nfsstat4) -> Descriptor
+  {
+    revalidateName(of: file, as: identity)
+    return try reopen(file.descriptor, flags: flags, as: identity)
+  }
+
+  /// Reopens a regular file with `asReader`.
+  func reopenAsReader(_ file: PosixObject.File, flags: Int32) throws(Nfsstat4) -> Descriptor {
+    let isPrivate =
+      file.mount.remote != nil ? try lastSeenStatus(of: file.descriptor).mode & 0o004 == 0 : false
+    revalidateName(of: file, as: nil)
+    return try cache.withDescriptors { () throws(Errno) in
+      try asReader(of: file.descriptor, serverFirst: !isPrivate) { () throws(Errno) in
+        try Linux.open(Array("\(file.descriptor.number)".utf8), in: procFD, flags: flags)
+      }
+    }
+  }
+
+  /// Makes the kernel drop the name of a file that was renamed at a filer. On NFSv4, Linux 6.12 and
+  /// 7.2 would take the reopening of the file as proof that its name is current.
+  private func revalidateName(of file: PosixObject.File, as identity: CallerIdentity?) {
+    guard file.mount.type == .nfs, file.mount.info?.superblockOption("vers") != "3",
+      let path = file.export.relativePath(of: file.descriptor, procFD)
     else { return }
     let root = file.export.root
     if let identity {

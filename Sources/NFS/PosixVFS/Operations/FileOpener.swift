@@ -5,6 +5,8 @@ import VFS
 
 /// Opens regular files, and pins their objects in the cache while they are open.
 final class FileOpener: Sendable {
+  static let openFlags = O_CLOEXEC | O_NONBLOCK | O_NOCTTY
+
   private let host: HostFiles
   private let cache: DescriptorCache
   private let removedFiles: RemovedFiles
@@ -46,12 +48,14 @@ final class FileOpener: Sendable {
     try permissions.checkAllowed(object, caller)
     if access.contains(.write), !file.export.isWritable(for: caller) { throw .NFS4ERR_ROFS }
     let identity = try permissions.identity(of: caller, in: file.export)
+    var opener: CallerIdentity? = identity
     // A filer checks the permissions itself, and its reply has the file's current attributes.
     if file.mount.type == .nfs, case .switching = host.callers {
       do throws(Nfsstat4) {
         return try open(object, file, access, as: identity, for: identity, extending: other)
       } catch {
         guard error == .NFS4ERR_ACCESS else { throw error }
+        opener = nil
       }
     }
     let status = try host.liveStatus(of: object, file)
@@ -67,9 +71,9 @@ final class FileOpener: Sendable {
       return try openShared(object, file, writer: identity, extending: other)
     }
     do throws(Nfsstat4) {
-      return try open(object, file, access, as: identity, for: identity, extending: other)
+      return try open(object, file, access, as: opener, for: identity, extending: other)
     } catch {
-      guard error == .NFS4ERR_ACCESS else { throw error }
+      guard error == .NFS4ERR_ACCESS, opener != nil else { throw error }
       return try open(object, file, access, as: nil, for: identity, extending: other)
     }
   }
@@ -81,8 +85,7 @@ final class FileOpener: Sendable {
     as opener: CallerIdentity?, for user: CallerIdentity, extending other: PosixFile?
   ) throws(Nfsstat4) -> PosixFile {
     let access = wanted.subtracting(.later)
-    host.revalidateName(of: file, as: opener)
-    let descriptor = try reopen(file.descriptor, access: access, as: opener)
+    let descriptor = try reopen(file, access: access, as: opener)
     let opened = PosixFile(
       descriptor, object, file, access: access, writer: user, extending: other, opener: self)
     guard file.mount.remote != nil else { return opened }
@@ -128,7 +131,7 @@ final class FileOpener: Sendable {
     guard file.writing == nil else { return file }
     do throws(Nfsstat4) {
       return PosixFile(
-        try reopen(file.backing.descriptor, access: .write, as: nil), file.object, file.backing,
+        try reopen(file.backing, access: .write, as: nil), file.object, file.backing,
         access: .write, writer: file.writer, extending: file, opener: self)
     } catch {
       // I/O operations may not return these errors (RFC 8881 §15.2).
@@ -173,36 +176,17 @@ final class FileOpener: Sendable {
   }
 
   private func openForReading(_ file: PosixObject.File) throws(Nfsstat4) -> Descriptor {
-    let isPrivate =
-      file.mount.remote != nil
-      ? try host.lastSeenStatus(of: file.descriptor).mode & 0o004 == 0 : false
-    host.revalidateName(of: file, as: nil)
-    return try reopen(file.descriptor, access: .read) { open throws(Errno) in
-      try host.asReader(of: file.descriptor, serverFirst: !isPrivate, open)
-    }
+    let opened = try host.reopenAsReader(file, flags: O_RDONLY | Self.openFlags)
+    setFlags(of: opened)
+    return opened
   }
 
-  /// Opens a regular file for I/O from its `O_PATH` descriptor.
-  private func reopen(
-    _ descriptor: Descriptor, access: FileAccess, as identity: CallerIdentity?
-  ) throws(Nfsstat4) -> Descriptor {
-    try reopen(descriptor, access: access) { open throws(Errno) in
-      try host.callers.attempt(as: identity, open)
-    }
-  }
-
-  /// - Parameter run: calls its argument with the right identity.
-  private func reopen(
-    _ descriptor: Descriptor, access: FileAccess,
-    run: (() throws(Errno) -> Descriptor) throws(Errno) -> Descriptor
-  ) throws(Nfsstat4) -> Descriptor {
+  /// Opens a regular file for I/O.
+  private func reopen(_ file: PosixObject.File, access: FileAccess, as identity: CallerIdentity?)
+    throws(Nfsstat4) -> Descriptor
+  {
     let mode = access.contains(.write) ? access.contains(.read) ? O_RDWR : O_WRONLY : O_RDONLY
-    let name = Array("\(descriptor.number)".utf8)
-    let opened = try cache.withDescriptors { () throws(Errno) in
-      try run { [host] () throws(Errno) in
-        try Linux.open(name, in: host.procFD, flags: mode | O_CLOEXEC | O_NONBLOCK | O_NOCTTY)
-      }
-    }
+    let opened = try host.reopen(file, flags: mode | Self.openFlags, as: identity)
     setFlags(of: opened)
     return opened
   }

@@ -36,8 +36,6 @@ struct RangeLocker: ByteRangeLocking {
       let opened = try host.reopen(proxy.descriptor, flags: O_RDWR | O_CLOEXEC, as: nil)
       return PosixRangeLocks(opened, file: nil, proxy: proxy)
     }
-    let descriptor = file.backing.descriptor
-    let flags = O_NONBLOCK | O_NOCTTY | O_CLOEXEC
     // The server usually has more permissions than the opener, except on an NFS mount with
     // `root_squash`.
     let (first, second) = file.backing.mount.isLocal ? (nil, file.writer) : (file.writer, nil)
@@ -47,11 +45,11 @@ struct RangeLocker: ByteRangeLocking {
     let isWatched = WriterWatch.isWatched(file.object.handle)
     let modes =
       mayWrite && file.backing.export.isWritable && !isWatched ? [O_RDWR, O_RDONLY] : [O_RDONLY]
-    host.revalidateName(of: file.backing, as: file.writer)
     for mode in modes {
       for identity in [first, second] {
         do {
-          let opened = try host.reopen(descriptor, flags: mode | flags, as: identity)
+          let opened = try host.reopen(
+            file.backing, flags: mode | FileOpener.openFlags, as: identity)
           if remote.covers(file) {
             let holder = PosixFile(
               opened, file.object, file.backing, access: mode == O_RDWR ? [.read, .write] : [],
