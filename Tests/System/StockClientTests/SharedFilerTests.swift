@@ -90,9 +90,6 @@ extension WaitingClients {
 
     @Test("opening a renamed file does not bring back its old name")
     func renamed() async throws {
-      // With directory delegations, even a direct mount keeps the old name.
-      let setting = "/sys/module/nfsv4/parameters/directory_delegations"
-      try await bed.mds.check("[ ! -e \(setting) ] || echo N > \(setting)")
       for share in filerShares(revalidateSeconds: 0) {
         try await bed.run("mkdir moved; echo old > moved/a", on: bed.login, in: share)
       }
@@ -105,7 +102,6 @@ extension WaitingClients {
         let seen = try await bed.seen("cd moved; ls; cat b; [ ! -e a ] || echo a", in: share)
         #expect(seen == "b\nold\n", "\(share)")
       }
-      try await bed.mds.check("[ ! -e \(setting) ] || echo Y > \(setting)")
     }
 
     @Test("p2pnfs refresh ends a long revalidate_seconds")

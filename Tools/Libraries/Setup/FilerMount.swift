@@ -1,3 +1,4 @@
+import FoundationEssentials
 import Glibc
 import NodeIdentity
 
@@ -61,6 +62,11 @@ struct FilerMount: Sendable {
       throw SetupError(
         "cannot mount \(source). Check that the filer is reachable and exports that path to this "
           + "machine. --mount-options passes options such as vers=3. Nothing was changed.")
+    }
+    // p2pnfs-mount@.service does the same, but only after `init` has read the tree.
+    let setting = "/sys/module/nfsv4/parameters/directory_delegations"
+    if (try? "N".write(toFile: setting, atomically: false, encoding: .utf8)) != nil {
+      LocalHost.report("Switched off NFS directory delegations, which can keep outdated names")
     }
     // A later mount must not negotiate another version, whose filehandles may differ.
     if !options.contains("vers="),

@@ -50,7 +50,10 @@ struct MountInfo: Hashable {
   var unsuitableNFSOptions: [String] {
     let seconds = attributeCacheSeconds ?? 0
     let caching = "attributes are cached for \(seconds) s, so changes are seen late"
-    return (seconds > 1 ? [caching] : [])
+    let setting = "/sys/module/nfsv4/parameters/directory_delegations"
+    let delegates = type == "nfs4" && (try? WholeFile.read(setting))?.first == UInt8(ascii: "Y")
+    let delegating = "directory delegations can keep old names, so write N to \(setting)"
+    return (seconds > 1 ? [caching] : []) + (delegates ? [delegating] : [])
       + superblockOptions.compactMap { option -> String? in
         switch option {
         case "nocto", "softreval": "\(option) can serve outdated files"

@@ -145,6 +145,8 @@ public final class FilerTestBed: Sendable {
   }
 
   private func startMDS() async throws {
+    let setting = "/sys/module/nfsv4/parameters/directory_delegations"
+    try await mds.check("[ ! -e \(setting) ] || echo N > \(setting)")
     let release = try await mds.check("uname -r").split(separator: ".").compactMap { Int($0) }
     let listing = release.lexicographicallyPrecedes([6, 15]) ? "" : ",rdirplus=force"
     for share in shares {
