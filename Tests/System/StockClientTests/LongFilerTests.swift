@@ -48,11 +48,17 @@ struct LongFilerTests {
       for (index, limit) in [1.5, share.mountsPeers ? 0.1 : 0.4].enumerated() {
         let node = try await bed.cost(of: job, on: [bed.clients[index]], in: share)
         let ratio = Double(node.counts.requests) / Double(direct.counts.requests)
-        #expect(ratio <= limit, "\(node.counts)")
+        withKnownIssue("on NFSv3, each open and each check of a version costs a GETATTR") {
+          #expect(ratio <= limit, "\(node.counts)")
+        } when: {
+          share.version == .v3 && index == (share.mountsPeers ? 0 : 1)
+        }
         #expect(node.outputs == direct.outputs)
-        #expect(try await bed.cluster.peers[index].daemon.readBytes() > 0)
+        // With layouts, the MDS itself serves the first reader of a small file.
+        let fromPeer = try await bed.cluster.peers[index].daemon.readBytes()
+        #expect(fromPeer == (share.mountsPeers || index > 0 ? 200 * 8192 : 0))
       }
-      #expect(try await bed.status().readBytes == 0)
+      #expect(try await bed.status().readBytes == (share.mountsPeers ? 0 : 200 * 8192))
     }
   }
 
@@ -77,8 +83,8 @@ struct LongFilerTests {
   @Test("a working directory that root cannot reach survives a reboot of the MDS's host")
   func reboot() async throws {
     let files = """
-      mkdir -p group/work unlisted/work
-      echo old | tee public group/work/file unlisted/work/file
+      mkdir -p group/job unlisted/job
+      echo old | tee public group/job/file unlisted/job/file
       chmod -R o= group
       chmod 711 unlisted
       """
@@ -89,7 +95,7 @@ struct LongFilerTests {
         try await bed.readFromPeer("cat public", in: share)
         for parent in ["group", "unlisted"] {
           let finish = try await bed.hold(
-            "cd \(parent)/work", then: "cat file; echo new > result; ls", in: share)
+            "cd \(parent)/job", then: "cat file; echo new > result; ls", in: share)
           jobs.append(("\(share)/\(parent)", finish))
         }
       }
