@@ -215,7 +215,8 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
       if ranges.count > 1 || isRemote {
         // Start all reads together, or each would pay the disk's latency. This also keeps the
         // kernel from reading further ahead at a filer.
-        for (offset, length) in ranges { tree.willRead(file, at: offset, byteCount: length) }
+        let start = UInt64(key.index) * UInt64(blockBytes)
+        tree.willRead(file, at: start, byteCount: ranges.reduce(0) { $0 + $1.length })
       }
       var contents: [ByteBuffer] = []
       for (next, range) in zip(keys, ranges) {

@@ -88,7 +88,11 @@ extension PosixTree: FileReading {
   public func willRead(_ file: PosixFile, at offset: UInt64, byteCount: Int) {
     guard let reading = file.reading, let start = Int64(exactly: offset) else { return }
     opener.dropOutdatedPages(of: file)
-    Linux.adviseReading(reading, at: start, byteCount: byteCount)
+    // Linux shortens a longer range to the size of the device's largest request.
+    let step = 256 << 10
+    for done in stride(from: 0, to: byteCount, by: step) {
+      Linux.adviseReading(reading, at: start &+ Int64(done), byteCount: min(step, byteCount - done))
+    }
   }
 
   public func seek(

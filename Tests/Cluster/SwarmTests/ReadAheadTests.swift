@@ -9,6 +9,7 @@ private struct ReadingClient {
   var id: UInt64 = 1
   var size = 1 << 30
   var limit: UInt32 = 64
+  var isRemote = false
   private(set) var held: [Int: Set<Int>] = [:]
   private(set) var prefetches: [[UInt32]] = []
   /// The number of times that a READ needed a block that was not loaded.
@@ -26,7 +27,7 @@ private struct ReadingClient {
     let end = offset + count
     let advice = readAhead.access(
       UInt64(offset)..<UInt64(end), of: UInt64(file), size: UInt64(size), by: id,
-      windowLimit: limit)
+      windowLimit: limit, isRemote: isRemote)
     askedBytes += count
     let (first, last) = (offset / Self.block, (end - 1) / Self.block)
     for index in first...last where held[file]?.contains(index) != true {
@@ -61,6 +62,15 @@ private struct ReadingClient {
       client.scan(mib / 4), client.scan(from: mib / 4, 768 << 10), client.scan(from: mib, 9 * mib),
     ]
     #expect(windows == [15, 64, 64])
+  }
+
+  @Test("a remote file gets nothing beyond its READs, until a run is long")
+  func remote() {
+    var client = ReadingClient()
+    client.isRemote = true
+    for start in [0, 9 * mib, 20 * mib] { client.scan(from: start, mib + (128 << 10)) }
+    #expect(client.fetchedOverAsked == 1)
+    #expect(client.scan(4 * mib, file: 1) == 64)
   }
 
   @Test("each block is prefetched once, in whole chunks and not beyond the end of the file")

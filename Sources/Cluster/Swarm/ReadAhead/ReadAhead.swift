@@ -43,6 +43,9 @@ public struct ReadAhead: Sendable {
   static let unusedAllowanceBytes = 2 << 20
   /// The maximum number of sparsely read blocks that are remembered per reader.
   static let skippedLimit = 32
+  /// A remote file gets whole blocks and a window only for runs of this length. A lower value
+  /// needs fewer requests for a mapped library, but makes a filer send more unused bytes.
+  static let remoteRunBytes = 2 << 20
 
   private struct Key: FastHashable, Sendable {
     var owner: UInt64
@@ -133,8 +136,10 @@ public struct ReadAhead: Sendable {
   ///   - size: the file's size in bytes.
   ///   - client: a number that identifies the client.
   ///   - windowLimit: the maximum window in blocks, or 0 to disable prefetching.
+  ///   - isRemote: whether the MDS reads the file from a filer.
   public mutating func access(
-    _ bytes: Range<UInt64>, of file: UInt64, size: UInt64, by client: UInt64, windowLimit: UInt32
+    _ bytes: Range<UInt64>, of file: UInt64, size: UInt64, by client: UInt64, windowLimit: UInt32,
+    isRemote: Bool = false
   ) -> Advice {
     let size = Int(min(size, UInt64(UInt32.max) * UInt64(blockBytes)))
     guard size > blockBytes, !bytes.isEmpty, bytes.upperBound <= UInt64(size) else {
@@ -142,7 +147,7 @@ public struct ReadAhead: Sendable {
     }
     let access = Access(
       bytes: Int(bytes.lowerBound)..<Int(bytes.upperBound), size: size, blockBytes: blockBytes,
-      windowLimit: Int(windowLimit))
+      windowLimit: Int(windowLimit), isRemote: isRemote)
     let key = Key(owner: client, item: file)
     if readers.use(key) == nil {
       nextReader += 1
@@ -155,7 +160,7 @@ public struct ReadAhead: Sendable {
       // The cache has no keys for more pages than this.
       if access.record(in: run, &reader, &ledger), size / Self.pageSizes[0] < 1 << 31 {
         advice.pageBytes = Self.pageSizes.last { $0 <= access.bytes.count } ?? Self.pageSizes[0]
-        advice.hasFewSparseReads = reader.skipped.count <= 4
+        advice.hasFewSparseReads = reader.skipped.count < (isRemote ? Self.skippedLimit : 5)
       }
       advice.prefetch = access.prefetch(after: &run, &reader, &ledger)
       reader.runs.add(run)
@@ -170,8 +175,15 @@ public struct ReadAhead: Sendable {
     let size: Int
     let blockBytes: Int
     let windowLimit: Int
+    let isRemote: Bool
 
     var isSmallFile: Bool { size <= smallFileBytes }
+
+    /// Whether nothing is to be loaded for a run beyond what its READs ask for.
+    func isExact(_ run: SequentialRuns.Run, _ reader: Reader) -> Bool {
+      isRemote && !isSmallFile && run.end - run.start < remoteRunBytes
+        && (run.start > 0 || reader.unfinishedFiles != 0)
+    }
 
     func extent(of index: Int) -> Range<Int> {
       index * blockBytes..<min(size, (index + 1) * blockBytes)
@@ -194,7 +206,7 @@ public struct ReadAhead: Sendable {
       for index in bytes.lowerBound / blockBytes..<blocks(covering: bytes.upperBound) {
         let count = bytes.clamped(to: extent(of: index)).count
         if ledger.read(index, bytes: count, by: &reader) { continue }
-        if needsBlocks {
+        if isExact(run, reader) ? count == extent(of: index).count : needsBlocks {
           ledger.load(
             index, bytes: extent(of: index).count - count, isPrefetch: false, for: &reader)
         } else {
@@ -211,7 +223,7 @@ public struct ReadAhead: Sendable {
     func prefetch(
       after run: inout SequentialRuns.Run, _ reader: inout Reader, _ ledger: inout Ledger
     ) -> [UInt32] {
-      guard windowLimit > 0 else { return [] }
+      guard windowLimit > 0, !isExact(run, reader) else { return [] }
       var chosen: [UInt32] = []
       func load(_ index: Int) -> Bool {
         ledger.load(index, bytes: extent(of: index).count, isPrefetch: true, for: &reader)

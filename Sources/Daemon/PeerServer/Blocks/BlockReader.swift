@@ -91,7 +91,8 @@ final class BlockReader: Sendable {
     var advice = readAhead.withLock {
       $0.access(
         bytes, of: file.id.high ^ file.version.change, size: file.size, by: client,
-        windowLimit: UInt32(exchange.windowBytes.load(ordering: .relaxed) / blockBytes))
+        windowLimit: UInt32(exchange.windowBytes.load(ordering: .relaxed) / blockBytes),
+        isRemote: file.isRemote)
     }
     advice.prefetch.removeAll { memory.contains(BlockKey(version: file.version, index: $0)) }
     return advice

@@ -97,10 +97,11 @@ final class ObjectReader: Sendable {
   /// Returns where to read a file of a directory object.
   /// - Parameter loaded: the object that the caller has just waited for, if any.
   func contents(of listed: ListedFile, loaded: ObjectID?) -> FileContents {
-    var contents = FileContents(
-      BlockFile(
-        handle: listed.handle, change: listed.change, size: listed.size,
-        blockBytes: blocks.blockBytes))
+    var file = BlockFile(
+      handle: listed.handle, change: listed.change, size: listed.size, blockBytes: blocks.blockBytes
+    )
+    file.isRemote = listed.permissions.isRemote
+    var contents = FileContents(file)
     // A small file is cached under its own name after `warm` or `pin`, or a read with a layout.
     if let (alone, shared) = listed.bundles, let member = listed.member, !isCached(contents.object)
     {
@@ -129,6 +130,8 @@ final class ObjectReader: Sendable {
     }
     if isHeld[0] != isHeld[1] { return choices[isHeld[0] ? 0 : 1] }
     if !isHeld[0], isHeld[2] { return choices[2] }
+    // Each file of a bundle costs a filer three requests, even if no client reads it.
+    if file.permissions.isRemote { return choices[1] }
     let wantsBundle = demand.withLock {
       $0.wantsBundle(of: member, byteCount: Int(file.size), in: file.permissions.value.pack)
     }

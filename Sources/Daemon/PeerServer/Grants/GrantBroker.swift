@@ -104,9 +104,9 @@ final class GrantBroker: Sendable {
   ) -> Outcome {
     switch result {
     case .success(let resok):
-      let file = BlockFile(
-        handle: resok.fh, change: resok.change, size: resok.size,
-        blockBytes: blockBytes)
+      var file = BlockFile(
+        handle: resok.fh, change: resok.change, size: resok.size, blockBytes: blockBytes)
+      file.isRemote = resok.lease != .max
       let grant = store.insert(
         key, file: file, clientid: resok.clientid, proxyStateid: resok.proxyStateid.other,
         expires: sentAt + .seconds(Int64(resok.lease)), since: mark)

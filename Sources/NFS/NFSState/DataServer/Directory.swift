@@ -23,7 +23,9 @@ package final class Directory: Sendable {
 
   /// - Returns: nil if it is malformed.
   package init?(_ object: DirectoryObject, named name: ObjectName) {
-    let classes = object.classes.map(ListedFile.Class.init)
+    let classes = object.classes.map {
+      ListedFile.Class($0, isRemote: object.revalidateSeconds != nil)
+    }
     func listed(_ entry: DirectoryObject.Entry) -> ListedFile? {
       classes.dropFirst(Int(entry.classIndex)).first.flatMap { ListedFile(entry, $0, in: name) }
     }
@@ -71,9 +73,12 @@ package final class ListedFile: Sendable {
   /// A permission class that the files of one directory object share.
   package final class Class: Sendable {
     package let value: DirectoryObject.Class
+    /// See ``BlockFile/isRemote``.
+    package let isRemote: Bool
     fileprivate var aclBytes: Int { value.acl.attrVals.readableBytes }
 
-    package init(_ decoded: DirectoryObject.Class) {
+    package init(_ decoded: DirectoryObject.Class, isRemote: Bool = false) {
+      self.isRemote = isRemote
       var copy = decoded
       copy.acl.attrVals = ByteBuffer(bytes: decoded.acl.attrVals.readableBytesView)
       value = copy

@@ -42,6 +42,8 @@ package struct BlockFile: Hashable, Sendable {
   /// The file size in bytes.
   package var size: UInt64
   package let blockBytes: Int
+  /// Whether the MDS reads the file from a filer, which should be spared unused bytes.
+  package var isRemote = false
 
   package init(handle: NfsFh4, change: Changeid4, size: UInt64, blockBytes: Int) {
     self.handle = handle.detached()
