@@ -10,7 +10,7 @@ struct BenchProgram: AsyncParsableCommand {
     abstract: "Benchmark peer-to-peer NFS on this machine.",
     version: programVersion,
     subcommands: [
-      CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
+      JobsCommand.self, CompareCommand.self, ReadCommand.self, MetaCommand.self, StormCommand.self,
       FaultsCommand.self, FleetCommand.self, SoakCommand.self, ImportCommand.self,
       ModelCommand.self, DatasetCommand.self, FirstWriteCommand.self, FilerCommand.self,
       SparseCommand.self, MountCommand.self, ReaderCommand.self, ReplayCommand.self,

@@ -364,6 +364,37 @@ for file in *.c; do ccache gcc -c -o $out $file; cksum <$out; done | cksum'
   echo "$command"
 }
 
+# The files of `Tools/bench jobs`. No two jobs read the same file or the same blocks.
+workload_everyday() {
+  need_packages git
+  need_workloads python
+  mkdir ../local headers heads source
+  cp -a ../../python/tree python
+  cp ../../python/command ../local/import
+  head -c 64M <(find /usr/lib -type f -name '*.so*' -readable | sort | xargs cat 2>/dev/null) >large
+  head -c 64M /dev/urandom >>large
+  cp large ../local
+  head -c 4K /dev/urandom >small
+  head -c 128M /dev/urandom >faults
+  head -c 128M /dev/urandom >preads
+  head -c 128M /dev/urandom | split -b 4M -d - heads/
+  (cd headers; copy_headers)
+  cp -a headers/include/{net*,linux/netfilter*} source
+  tar -C source -cf ../local/source.tar .
+  printf '[safe]\ndirectory = *\n' >../local/gitconfig
+  env -i PATH=/usr/bin:/bin GIT_DIR=source.git sh -ec 'git init -q --bare -b main
+    export GIT_WORK_TREE=source; git add .
+    git -c user.name=User -c user.email=user@example.org commit -qm Import; git gc -q' >&2
+  options user private writable fresh
+  echo 'exec bash $LOCAL/run-job.sh "$@"'
+}
+
+# need_jobs: prepares `Tools/bench jobs`.
+need_jobs() {
+  need_workloads everyday
+  install -m 644 "$repository/Tools/lib/run-job.sh" "$P2PNFS_WORKLOADS/everyday/local/"
+}
+
 # need_models NAME...: prepares `Tools/bench model`. It installs the loader and its packages, and
 # downloads the models that are missing into a Hugging Face cache.
 need_models() {

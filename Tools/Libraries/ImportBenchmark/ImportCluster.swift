@@ -75,6 +75,12 @@ public struct ImportCluster: Sendable {
     }
   }
 
+  /// Selects the `p2pnfsd` for later starts: that of another build, or nil for this build's.
+  func use(program: String?) {
+    cluster.mds.program = program
+    for peer in cluster.peers { peer.program = program }
+  }
+
   /// Calls `body` while an MDS exports a directory to peers that were empty at first.
   /// - Throws: `LabError` if a daemon does not start or become ready, or the error of `body`.
   public func serving(

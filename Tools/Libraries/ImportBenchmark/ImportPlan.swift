@@ -17,10 +17,10 @@ public struct ImportPlan: Sendable {
   public var roundTrip = Duration.milliseconds(2)
 
   /// A guest, and where it has the workload's local directory.
-  private typealias Client = (guest: Guest, local: String?)
+  typealias Client = (guest: Guest, local: String?)
 
-  private static let limit = Duration.seconds(3600)
-  private static let user = Guest.User(uid: 4201, gid: 4201, groups: [4200])
+  static let limit = Duration.seconds(3600)
+  static let user = Guest.User(uid: 4201, gid: 4201, groups: [4200])
 
   public init(workloads: [ImportWorkload], modes: [ImportMode]) {
     self.workloads = workloads
@@ -37,10 +37,7 @@ public struct ImportPlan: Sendable {
     try await Network.temporary { network in
       let cluster = try await ImportCluster(on: network, nodeCount: nodeCount)
       let images = modes.filter(\.isImage).map(\.rawValue)
-      let boots = cluster.nodes.map { node in Task { try await Self.boot(on: node, images: images) }
-      }
-      var guests: [Guest] = []
-      for boot in boots { guests.append(try await boot.value) }
+      let guests = try await Self.boot(on: cluster.nodes, images: images)
       let release = try await guests[0].check("uname -r").trimmingCharacters(in: .newlines)
       var report = ImportReport(client: "Linux \(release)", roundTrip: roundTrip)
       for (number, workload) in workloads.enumerated() {
@@ -149,10 +146,18 @@ public struct ImportPlan: Sendable {
     return cost
   }
 
-  private static func boot(on node: Node, images: [String]) async throws -> Guest {
-    try await Guest.boot(
-      "client" + node.name, on: node, userland: .whole, sharesNodeAddress: true, memoryMiB: 768,
-      modules: images.isEmpty ? [] : ["loop"] + images)
+  /// Boots a guest on each node, in parallel.
+  static func boot(on nodes: [Node], images: [String] = []) async throws -> [Guest] {
+    let boots = nodes.map { node in
+      Task {
+        try await Guest.boot(
+          "client" + node.name, on: node, userland: .whole, sharesNodeAddress: true, memoryMiB: 768,
+          modules: images.isEmpty ? [] : ["loop"] + images)
+      }
+    }
+    var guests: [Guest] = []
+    for boot in boots { guests.append(try await boot.value) }
+    return guests
   }
 
   /// Mounts, runs the command, unmounts and checks the output.

@@ -1,0 +1,97 @@
+import ArgumentParser
+import Commands
+import Foundation
+import ImportBenchmark
+import Lab
+import Terminal
+
+/// Times everyday jobs in stock Linux clients, beside plain NFS.
+struct JobsCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "jobs",
+    abstract: "Time everyday jobs in Linux clients, beside plain NFS and another build.",
+    discussion: """
+      Each job runs on a new mount as an ordinary user, and its result is verified. Tools/bench \
+      also accepts --kernel 6.1, 6.12 or newest. docs/reference/benchmarks.md explains the results.
+      """)
+
+  @Option(parsing: .upToNextOption, help: "The jobs. There are also faults, preads and heads.")
+  var jobs = ["import", "read", "write", "unpack", "clone", "du", "reopen"]
+
+  @Option(parsing: .upToNextOption, help: "The modes to compare with this build's plain NFS.")
+  var modes: [ImportMode] = [.layouts, .metadata]
+
+  @Option(parsing: .upToNextOption, help: "The runs to make. Each finds what earlier ones cached.")
+  var stages: [ImportRun.Stage] = [.first, .cold, .warm, .together]
+
+  @Option(parsing: .upToNextOption, help: "The milliseconds to add to a round trip to the MDS.")
+  var roundTrips = [0, 0.5]
+
+  @Option(help: "The number of nodes in the stage 'together'.")
+  var nodes = 3
+
+  @Option(help: "The clients' read_ahead_kb in every mode. By default it is the kernel's.")
+  var readAhead: Int?
+
+  @Option(help: "The p2pnfsd of another build, which is measured in turn with this one.")
+  var otherDaemon: String?
+
+  @Option(help: "The number of rounds. Medians are reported.")
+  var rounds = 3
+
+  @Option(help: "Write every run as JSON to this file.")
+  var json: String?
+
+  func validate() throws {
+    try check("nodes", nodes, 2...16)
+    try check("rounds", rounds, 1...100)
+    try check("read-ahead", readAhead ?? 0, 0...65_536)
+    guard roundTrips.allSatisfy((0...1000).contains) else {
+      throw ValidationError("--round-trips must be between 0 and 1000")
+    }
+    guard !modes.contains(where: \.isImage), !stages.contains(.distant) else {
+      throw ValidationError("only 'import' has images and the stage distant")
+    }
+    guard stages.contains(.first) || !stages.contains(.again) && !stages.contains(.cold),
+      stages.contains(.cold) || !stages.contains(.warm)
+    else { throw ValidationError("--stages: again and cold need first, and warm needs cold") }
+  }
+
+  func run() async throws {
+    try OutputFile.check(json)
+    let report = try await interruptible {
+      var report = JobsReport(readAheadKiB: readAhead)
+      for roundTrip in roundTrips {
+        try await Network.temporary { try await measure(on: $0, roundTrip, into: &report) }
+      }
+      return report
+    }
+    print(report.lines.joined(separator: "\n"))
+    try writeJSON(report, to: json)
+  }
+
+  private func measure(on network: Network, _ roundTrip: Double, into report: inout JobsReport)
+    async throws
+  {
+    let progress = ProgressLine()
+    progress.note("Starting clients with \(roundTrip) ms added to a round trip")
+    let testBed = try await JobsTestBed(
+      on: network, jobs: jobs, nodeCount: stages.contains(.together) ? nodes : 2,
+      roundTripMilliseconds: roundTrip, readAheadKiB: readAhead)
+    report.client = testBed.client
+    var servers = ([.plain] + modes.filter { $0 != .plain }).map { ($0, String?.none) }
+    if let otherDaemon { servers += modes.map { ($0, otherDaemon) } }
+    let inTurn = [.first, .again, .cold, .warm].filter(stages.contains)
+    for round in 1...rounds {
+      for series in [inTurn, [.together].filter(stages.contains)] where !series.isEmpty {
+        for (mode, program) in servers {
+          try await testBed.measure(series, mode, program: program) { run in
+            progress.show("Round \(round) of \(rounds): \(run.job), \(run.server), \(run.stage)")
+            report.runs.append(run)
+          }
+        }
+      }
+    }
+    progress.clear()
+  }
+}

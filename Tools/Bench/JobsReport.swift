@@ -1,0 +1,57 @@
+import Benchmarks
+import Foundation
+import ImportBenchmark
+import Terminal
+
+/// The results of `Tools/bench jobs`.
+struct JobsReport: Encodable {
+  var client = ""
+  var readAheadKiB: Int?
+  let hasSHAInstructions = (try? String(contentsOfFile: "/proc/cpuinfo", encoding: .utf8))?
+    .split(whereSeparator: \.isWhitespace).contains { $0 == "sha_ni" || $0 == "sha2" }
+  var runs: [JobsTestBed.Run] = []
+
+  /// A table of medians for each round-trip time.
+  var lines: [String] {
+    let header = [
+      "", "seconds", "range", "over plain", "MDS CPU s", "peers' CPU s", "MDS MiB", "clients' MiB",
+    ]
+    var lines = [
+      "\(client); read-ahead: \(readAheadKiB.map { "\($0) KiB" } ?? "the kernel's"); "
+        + "SHA instructions: \(hasSHAInstructions.map { $0 ? "yes" : "no" } ?? "unknown")"
+    ]
+    for table in Self.groups(of: runs, by: \.roundTripMilliseconds) {
+      lines += ["", "\(table[0].roundTripMilliseconds) ms added to a round trip to the MDS"]
+      lines += TextTable.lines([header] + Self.groups(of: table, by: \.job).flatMap(Self.rows))
+    }
+    return lines
+  }
+
+  private static func rows(ofJob runs: [JobsTestBed.Run]) -> [[String]] {
+    groups(of: runs) { "\($0.server) \($0.stage)" }.map { rounds in
+      func median(_ value: (JobsTestBed.Run) -> Double, over divisor: Double? = 1) -> String {
+        guard let spread = Spread(rounds.map(value)), let divisor else { return "unknown" }
+        return Text.fixed(spread.median / divisor, digits: 2)
+      }
+      let run = rounds[0]
+      let plain = runs.filter { $0.server == "plain" && $0.stage == run.stage.withoutPeers }
+      let times = rounds.map(\.seconds).sorted().map { Text.fixed($0, digits: 2) }
+      return [
+        "\(run.job), \(run.server), \(run.stage)", median(\.seconds),
+        "\(times[0])-\(times[times.count - 1])",
+        median(\.seconds, over: Spread(plain.map(\.seconds))?.median), median(\.mdsCPUSeconds),
+        median(\.peerCPUSeconds), median(\.mdsSentBytes, over: 1_048_576),
+        median(\.clientReceivedBytes, over: 1_048_576),
+      ]
+    }
+  }
+
+  /// Groups runs in the order in which their keys first appear.
+  private static func groups<Key: Hashable>(
+    of runs: [JobsTestBed.Run], by key: (JobsTestBed.Run) -> Key
+  ) -> [[JobsTestBed.Run]] {
+    var seen: Set<Key> = []
+    let groups = Dictionary(grouping: runs, by: key)
+    return runs.map(key).compactMap { seen.insert($0).inserted ? groups[$0] : nil }
+  }
+}

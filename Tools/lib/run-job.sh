@@ -1,0 +1,47 @@
+#!/bin/bash
+# run-job.sh JOB: runs a job of `Tools/bench jobs` in the tree of the workload "everyday".
+#
+# A job prints the same on every file system, and its time in microseconds to standard error.
+set -euo pipefail
+shopt -s nullglob
+
+timed() {
+  local start=${EPOCHREALTIME/./}
+  "$@"
+  echo $((${EPOCHREALTIME/./} - start)) >&2
+}
+
+# python_loop COUNT BYTES [SETUP]: times a loop that evaluates BYTES, without the start of Python.
+python_loop() {
+  /usr/bin/python3 -SB -c "import mmap, os, random, sys, time, zlib
+random.seed(1)
+total, start = 0, time.monotonic()
+${3:-}
+for n in range($1): total = zlib.crc32($2, total)
+print(total)
+print((time.monotonic() - start) * 1e6, file=sys.stderr)"
+}
+
+target=../home/$1.$SRANDOM
+case $1 in
+  import) cd python; timed source "$LOCAL/import" ;;
+  # The checksum is of the pages that dd has left in the client's cache.
+  read) timed dd if=large of=/dev/null bs=1M status=none; cksum large ;;
+  write) timed dd if="$LOCAL/large" of="$target" bs=1M conv=fsync status=none ;;
+  unpack) mkdir "$target"; timed tar -C "$target" -xf "$LOCAL/source.tar" ;;
+  clone) GIT_CONFIG_GLOBAL=$LOCAL/gitconfig timed git clone -q --no-local source.git "$target" ;;
+  du) timed du -s --inodes headers ;;
+  reopen) python_loop 3000 'open("small", "rb", 0).read()' ;;
+  faults) python_loop 100 'data[(at := random.randrange(len(data))):at + 1]' \
+    'data = mmap.mmap(os.open("faults", os.O_RDONLY), 0, prot=mmap.PROT_READ)' ;;
+  preads) python_loop 500 'os.pread(file, 16384, random.randrange(128 << 20))' \
+    'file = os.open("preads", os.O_RDONLY)' ;;
+  heads) python_loop 32 'b"".join(map(open(f"heads/{n:02}", "rb", 0).read, [4096] * 16))' ;;
+  # The server checks and removes what the jobs have written.
+  verify)
+    for copy in ../home/write.*; do cmp large "$copy" >&2; done
+    for copy in ../home/{unpack,clone}.*; do diff -rq -x .git source "$copy" >&2; done
+    rm -rf ../home/*
+    sync -f . ;;
+  *) echo "There is no job '$1'." >&2; exit 2 ;;
+esac
