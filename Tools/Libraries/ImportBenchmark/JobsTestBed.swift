@@ -43,6 +43,8 @@ public struct JobsTestBed: Sendable {
     link = roundTripMilliseconds > 0 ? try await Wiretap(on: cluster.origin) { _ in } : nil
     workload = try await original.prepared(on: cluster.origin)
     let guests = try await ImportPlan.boot(on: cluster.nodes)
+    for (index, guest) in guests.enumerated() { try await guest.pin(to: index) }
+    cluster.useRuntimeDirectories()
     client = try await guests[0].check("uname -sr").trimmingCharacters(in: .newlines)
     clients = try guests.map { guest in
       (guest, try original.local.map { try guest.put(copyOf: $0, as: "local") })

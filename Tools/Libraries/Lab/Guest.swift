@@ -484,6 +484,22 @@ public final class Guest: Sendable {
   /// Resumes the guest, whose clocks jump forward.
   public func resume() { process.send(SIGCONT) }
 
+  /// Keeps the guest on one of the allowed processors, chosen by `index`. Each of its system calls
+  /// switches between two host processes, which takes much longer when the host separates them.
+  /// - Throws: ``LabError`` if that fails.
+  public func pin(to index: Int) async throws {
+    let script = """
+      import os
+      allowed = sorted(os.sched_getaffinity(0))
+      for name in filter(str.isdigit, os.listdir('/proc')):
+        try:
+          if os.getpgid(int(name)) == \(process.pid):
+            os.sched_setaffinity(int(name), [allowed[\(index) % len(allowed)]])
+        except ProcessLookupError: pass
+      """
+    try await node.run(["python3", "-c", script])
+  }
+
   /// Kills the guest, simulating a power failure.
   public func kill() { process.send(SIGKILL, toGroup: true) }
 
