@@ -120,7 +120,7 @@ extension BlockExchange {
         if borrowedBytes > byteCount { sender = .peer(lender) }
         byteCount += borrowedBytes
       }
-      requester.arrived(block, of: file, isBorrowed: fetched.borrowed != nil)
+      requester.arrived(wire, of: file, isBorrowed: fetched.borrowed != nil)
       if source == .origin { findHome(for: key, of: file) }
       keep(block, plain, key, of: file, from: sender, byteCount: byteCount)
       handOff(afterStoring: block.recordBytes)

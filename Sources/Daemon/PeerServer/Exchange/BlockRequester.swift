@@ -43,6 +43,9 @@ final class BlockRequester: Sendable {
   /// peer stops requesting manifests first, until it receives a duplicate. A lower value saves
   /// round trips; a higher one avoids downloading more duplicates.
   private static let newBlockLimit = 32
+  /// Beyond that limit, one small file in this many is still described, because only the MDS knows
+  /// whether another peer has its bytes.
+  private static let sampleInterval = 16
   /// Up to this size, data costs less than a round trip.
   private static let smallBytes = 1024
   /// The download rate for which a source gets one more connection, in bytes per second. It is
@@ -57,6 +60,8 @@ final class BlockRequester: Sendable {
   private let stripeLimit: Int
   /// For each file, the blocks that have arrived since the last one that was cached already.
   private let newBlocks = TableLock(BoundedCache<FileVersion, Int>(capacity: 1024))
+  /// The same for all files of an export that are too small to reach `newBlockLimit` by themselves.
+  private let newSmallBlocks = TableLock(BoundedCache<UInt32, Int>(capacity: 1024))
 
   init(links: BlockLinks, store: BlockStore, threads: NIOThreadPool) {
     (self.links, self.store, self.threads) = (links, store, threads)
@@ -120,27 +125,39 @@ final class BlockRequester: Sendable {
   }
 
   /// Records a verified block before it is stored.
-  func arrived(_ block: StoredBlock, of file: ExchangedFile, isBorrowed: Bool) {
-    guard file.size > Self.newBlockLimit * file.blockBytes else { return }
-    let isNew = !isBorrowed && !store.contains(digest: block.digest)
+  func arrived(_ block: Block1, of file: ExchangedFile, isBorrowed: Bool) {
+    guard file.size > Self.smallBytes, !file.isDirectoryObject else { return }
+    let isNew =
+      !isBorrowed
+      && !block.manifest.pieces(of: block.index).contains(where: store.contains(digest:))
+    guard file.blockCount > Self.newBlockLimit else {
+      let export = file.version.file.export
+      return newSmallBlocks.withLock { $0[export] = isNew ? ($0[export] ?? 0) + 1 : 0 }
+    }
     newBlocks.withLock { $0[file.version] = isNew ? ($0[file.version] ?? 0) + 1 : 0 }
   }
 
   func expire(now: Instant) {
     newBlocks.withLock { $0.expire(now: now) }
+    newSmallBlocks.withLock { $0.expire(now: now) }
     loans.expire(now: now)
   }
 
   var tableSizes: [TableSize] {
     [
-      TableSize("fetched_files", newBlocks.withLock { $0.count }),
+      TableSize(
+        "fetched_files", newBlocks.withLock { $0.count } + newSmallBlocks.withLock { $0.count }),
       TableSize("failed_lenders", loans.failedCount),
     ]
   }
 
   private func isWorthDescribing(_ file: ExchangedFile) -> Bool {
-    file.size > Self.smallBytes && !file.isDirectoryObject
-      && newBlocks.withLock { $0[file.version] ?? 0 } < Self.newBlockLimit
+    guard file.size > Self.smallBytes, !file.isDirectoryObject else { return false }
+    guard file.blockCount <= Self.newBlockLimit else {
+      return newBlocks.withLock { $0[file.version] ?? 0 } < Self.newBlockLimit
+    }
+    let count = newSmallBlocks.withLock { $0[file.version.file.export] ?? 0 }
+    return count < Self.newBlockLimit || count.isMultiple(of: Self.sampleInterval)
   }
 
   /// Assembles a block from the cached parts in `held`, fetching the nil ones from `member`.
