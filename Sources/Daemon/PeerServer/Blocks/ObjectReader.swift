@@ -1,3 +1,4 @@
+import Availability
 import ClusterNode
 import ClusterWire
 import NFSState
@@ -85,6 +86,7 @@ final class ObjectReader: Sendable {
   let blocks: BlockReader
   private let exchange: BlockExchange
   private let demand = TableLock(BundleDemand())
+  private let workingSet = TableLock(WorkingSet())
   private var counters: PeerCounters { exchange.counters }
 
   init(blocks: BlockReader, exchange: BlockExchange) {
@@ -92,7 +94,18 @@ final class ObjectReader: Sendable {
   }
 
   var control: ControlLoop { exchange.control }
-  var accountCount: Int { demand.withLock { $0.count } }
+  var tableSizes: [TableSize] {
+    [
+      TableSize("bundle_accounts", demand.withLock { $0.count }),
+      TableSize("working_set_blocks", workingSet.withLock { $0.count }),
+    ]
+  }
+
+  /// Forgets the readers that have stopped. Call it about once a second.
+  func expire(now: Instant) {
+    blocks.expire(now: now)
+    workingSet.withLock { $0.expire(now: now) }
+  }
 
   /// Returns where to read a file of a directory object.
   /// - Parameter loaded: the object that the caller has just waited for, if any.
@@ -123,7 +136,7 @@ final class ObjectReader: Sendable {
   )
     -> ObjectID
   {
-    if let cached = choices.first(where: isCached) { return cached }
+    if let cached = choices.first(where: { !isMissing($0) }) { return cached }
     let keys = choices.map(firstBlock)
     let isHeld = exchange.state.withLock { state in
       keys.map { !state.exchange.availability.holders(of: $0).isEmpty }
@@ -157,9 +170,89 @@ final class ObjectReader: Sendable {
     return blocks.memory.contains(key) || blocks.isHeld(key)
   }
 
+  /// Whether the start of an object is neither cached nor being loaded.
+  func isMissing(_ object: ObjectID) -> Bool {
+    let key = firstBlock(of: object)
+    return !blocks.memory.contains(key) && !blocks.isHeldOrComing(key)
+  }
+
   private func firstBlock(of object: ObjectID) -> BlockKey {
     BlockKey(version: blockFile(of: object).file.version, index: 0)
   }
+
+  // MARK: Following other peers
+
+  /// Prefetches the small files beside a missing one that other peers hold. The caller has been
+  /// admitted to that file's permission class, so only files of that class qualify.
+  func prefetch(neighboursOf file: ListedFile, in directory: Directory) {
+    follow { [self] in
+      for entry in directory.entries
+      where entry !== file && entry.flags.contains(.cacheable)
+        && entry.permissions.value.id == file.permissions.value.id
+        && (1...PROXY_REOPEN.fileLimitBytes).contains(entry.size)
+      {
+        let own = ObjectID.file(
+          BlockFile(
+            handle: entry.handle, change: entry.change, size: entry.size,
+            blockBytes: blocks.blockBytes))
+        let choices = entry.bundles.map { [.bundle($0.shared), .bundle($0.alone), own] } ?? [own]
+        guard let held = choices.first(where: isHeldElsewhere), choices.allSatisfy(isMissing) else {
+          continue
+        }
+        let source = blockFile(of: held).file
+        recordClass(entry.permissions, of: held)
+        prefetch(0..<source.blockCount, of: source)
+      }
+    }
+  }
+
+  /// Prefetches the directory objects that other peers hold.
+  func prefetch(_ directories: [ObjectName]) {
+    follow { [self] in
+      for object in directories.map(ObjectID.directory) where isHeldElsewhere(object) {
+        prefetch([0], of: blockFile(of: object).file, byteCount: 0)
+      }
+    }
+  }
+
+  /// Prefetches the blocks that one other holder of a missing block has, nearest first. A peer that
+  /// has the whole file reveals nothing about its use.
+  private func prefetch(around index: UInt32, of file: BlockFile) {
+    follow { [self] in
+      let run = BlockRun(
+        first: index - min(index, 128), last: index + min(file.blockCount - 1 - index, 128))
+      let holders = exchange.withAvailability { $0.holders(of: file.version, run) }
+      guard let held = holders.first(where: { $0.blocks.contains(index) })?.blocks,
+        held.count < run.count
+      else { return }
+      let indices = held.runs.flatMap { $0.first...$0.last }
+      prefetch(
+        indices.sorted { abs($0.distance(to: index)) < abs($1.distance(to: index)) }.prefix(16),
+        of: file)
+    }
+  }
+
+  /// Runs a search for blocks in the background, unless too many prefetched ones are unused.
+  private func follow(_ search: @escaping @Sendable () -> Void) {
+    if workingSet.withLock({ $0.hasCapacity }) { exchange.threads.submit { _ in search() } }
+  }
+
+  private func isHeldElsewhere(_ object: ObjectID) -> Bool {
+    let key = firstBlock(of: object)
+    return exchange.withAvailability { !$0.holders(of: key).isEmpty }
+  }
+
+  private func prefetch(_ indices: some Sequence<UInt32>, of file: BlockFile, byteCount: Int? = nil)
+  {
+    let admitted = indices.filter { index in
+      let key = BlockKey(version: file.version, index: index)
+      let size = byteCount ?? file.uncompressedBytes(ofBlock: index)
+      return !blocks.isHeldOrComing(key) && workingSet.withLock { $0.admit(key, byteCount: size) }
+    }
+    blocks.prefetch(admitted.sorted(), of: file)
+  }
+
+  // MARK: Reading
 
   /// Starts a read with the blocks that are in RAM.
   /// - Parameter client: identifies the reader for read-ahead; nil for none.
@@ -178,12 +271,19 @@ final class ObjectReader: Sendable {
       return read
     }
     guard let read = start(in: file) else { return nil }
+    workingSet.withLock {
+      for position in read.blocks.indices {
+        $0.recordUse(of: BlockKey(version: file.version, index: read.part(at: position).index))
+      }
+    }
     guard let client, case .file = object else { return read }
     let advice = recordAccess(bytes, of: file, by: client)
-    guard let pageBytes = advice.pageBytes else { return read }
+    guard !read.isComplete else { return read }
     let missing = read.blocks.indices.filter { read.blocks[$0] == nil }
       .map { BlockKey(version: file.version, index: read.part(at: $0).index) }
       .filter { !blocks.isHeldOrComing($0) }
+    if let first = missing.first { prefetch(around: first.index, of: file) }
+    guard let pageBytes = advice.pageBytes else { return read }
     let needsPages = missing.contains { key in
       !advice.hasFewSparseReads || exchange.withAvailability { $0.holders(of: key).isEmpty }
     }

@@ -372,8 +372,21 @@ final class MountServer: Sendable {
           reader.recordClass(directory.file.permissions, of: .directory(name))
         }
         lease.insert(directory, named: name)
+        if let directory { prefetchSubdirectories(of: directory) }
       }
     }
+  }
+
+  /// A user has been admitted to the directory's permission class, and to no other.
+  private func prefetchSubdirectories(of directory: Directory) {
+    let id = directory.file.permissions.value.id
+    let names = directory.entries.compactMap { entry -> ObjectName? in
+      guard entry.type == .NF4DIR, entry.permissions.value.id == id,
+        case .missing(let name) = lookup(entry.handle, part: 0)
+      else { return nil }
+      return name
+    }
+    if !names.isEmpty { reader.prefetch(names) }
   }
 
   private func lookup(_ directory: NfsFh4, part: UInt32) -> DirectoryCache.Lookup {
@@ -446,7 +459,6 @@ final class MountServer: Sendable {
       TableSize("mount_addresses", gate.count),
       TableSize("mount_unavailable_files", operations.unavailableCount),
       TableSize("mount_relayed_exports", counters.relayed.withLock { $0.count }),
-      TableSize("bundle_accounts", reader.accountCount),
-    ]
+    ] + reader.tableSizes
   }
 }

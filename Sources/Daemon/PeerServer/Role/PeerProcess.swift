@@ -282,7 +282,7 @@ struct PeerProcess {
         server.mounts.expire(now: MonotonicClock.now())
         exchange.maintainLinks()
         exchange.expire(now: MonotonicClock.now())
-        server.reader.blocks.expire(now: MonotonicClock.now())
+        server.reader.expire(now: MonotonicClock.now())
         cacheDirectory.tick()
         mountPort.tick()
         credentials.tick()
