@@ -107,6 +107,10 @@ placement:
   origin_slots: 6
   # How many of these slots one peer may use. Default 3.
   origin_slots_per_member: 3
+  # The metadata server itself serves the first, fast reader of an uncached file of 64 MiB or more,
+  # unless it sends more than this many MB/s to other hosts (0 to 10000). That reader does not wait
+  # for hashing and compression, but a second one costs another copy. 0 disables it. Default 10.
+  direct_load: 10
 
 # The location of this node. Clients and peers prefer the nearest source, so a rack does not fetch a
 # block that it already has. The metadata server's "localities" overrides these values, and also

@@ -18,8 +18,8 @@ struct SweepCommand: AsyncParsableCommand {
       confidence, and is recommended if it is also better on seeds that the search did not use. \
       The output is a configuration section with a reason and the expected gain for each line.
 
-      The search varies the 'placement' keys (except min_file_bytes, first_read_bytes and \
-      client_hysteresis, because each simulated reader has its own peer), cache.block_bytes, \
+      The search varies the 'placement' keys (except min_file_bytes, first_read_bytes, \
+      client_hysteresis and direct_load, whose gains are not simulated), cache.block_bytes, \
       cache.bytes if you pass --cache-bytes, and cache.eviction if the working set exceeds the \
       caches. The protocol fixes a chunk at four blocks; --chunk-blocks estimates the effect of \
       other sizes. The search does not vary memory_bytes, disk speed, read-ahead or gossip, which \

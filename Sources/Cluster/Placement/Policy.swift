@@ -8,7 +8,7 @@ public struct Policy: Hashable, Sendable {
     case fanoutCost, tierCost, turnLength
     case uploadSlots, uploadSlotsPerMember, uploadSlotsFar
     case hedgeAfter, hysteresis, clientHysteresis
-    case originSlots, originSlotsPerMember
+    case originSlots, originSlotsPerMember, directLoad
   }
 
   /// The penalty per existing downloader when a parent is chosen by cost, in block transfer times.
@@ -40,6 +40,9 @@ public struct Policy: Hashable, Sendable {
   /// The maximum number of concurrent uploads from the MDS to one peer. Values above `originSlots`
   /// have no effect.
   public var originSlotsPerMember: Int?
+  /// The MDS's traffic to other hosts, in MB/s, up to which it serves the only reader of a large
+  /// file itself. 0 switches that off. See ``LoneReaders``.
+  public var directLoad: Double?
 
   /// Creates a policy with no fields set.
   public init() {}
@@ -56,6 +59,7 @@ public struct Policy: Hashable, Sendable {
     public static let hysteresis = 4.0
     public static let originSlots = 6
     public static let originSlotsPerMember = 3
+    public static let directLoad = 10.0
   }
 
   /// A policy with every field set to its default.
@@ -71,6 +75,7 @@ public struct Policy: Hashable, Sendable {
     policy.hysteresis = Default.hysteresis
     policy.originSlots = Default.originSlots
     policy.originSlotsPerMember = Default.originSlotsPerMember
+    policy.directLoad = Default.directLoad
     policy.clientHysteresis = Ranking.defaultHysteresis
     return policy
   }
@@ -106,6 +111,7 @@ public struct Policy: Hashable, Sendable {
       case .clientHysteresis: clientHysteresis.map { $0 / .seconds(1) }
       case .originSlots: originSlots.map(Double.init)
       case .originSlotsPerMember: originSlotsPerMember.map(Double.init)
+      case .directLoad: directLoad
       }
     }
     set {
@@ -123,6 +129,7 @@ public struct Policy: Hashable, Sendable {
       case .clientHysteresis: clientHysteresis = duration
       case .originSlots: originSlots = count
       case .originSlotsPerMember: originSlotsPerMember = count
+      case .directLoad: directLoad = newValue
       }
     }
   }
@@ -137,7 +144,7 @@ extension Policy.Knob {
   /// The values that are allowed.
   public var bounds: ClosedRange<Double> {
     switch self {
-    case .fanoutCost, .tierCost: 0...10_000
+    case .fanoutCost, .tierCost, .directLoad: 0...10_000
     case .uploadSlots, .uploadSlotsPerMember, .uploadSlotsFar: 1...64
     case .turnLength, .originSlots, .originSlotsPerMember: 1...256
     case .hedgeAfter: 0.01...60
@@ -149,7 +156,7 @@ extension Policy.Knob {
   /// Whether the value must be an integer, or for a duration a whole number of milliseconds.
   public var isWhole: Bool {
     switch self {
-    case .fanoutCost, .tierCost, .hysteresis: false
+    case .fanoutCost, .tierCost, .hysteresis, .directLoad: false
     default: true
     }
   }

@@ -13,6 +13,7 @@ extension Policy {
     hedgeAfter = peer.hedgeAfter
     hysteresis = peer.hysteresis
     clientHysteresis = origin.clientHysteresis
+    directLoad = origin.directLoad
     originSlots = origin.uploads.slots
     originSlotsPerMember = origin.uploads.slotsPerMember
   }
@@ -34,6 +35,7 @@ extension Policy {
   public func apply(to settings: inout OriginExchange.Settings) {
     apply(to: &settings.tracker)
     if let clientHysteresis { settings.clientHysteresis = clientHysteresis }
+    if let directLoad { settings.directLoad = directLoad }
     if let originSlots { settings.uploads.slots = originSlots }
     if let originSlotsPerMember { settings.uploads.slotsPerMember = originSlotsPerMember }
   }

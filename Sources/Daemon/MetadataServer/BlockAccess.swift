@@ -7,6 +7,7 @@ import NFSv4
 import NIOCore
 import PosixVFS
 import Support
+import Placement
 import Swarm
 import Synchronization
 import Telemetry
@@ -251,6 +252,19 @@ final class BlockAccess: Sendable {
     }
     let announced = reply.privateExports
     state.withLock { $0.announced[member] = announced.isEmpty ? nil : announced }
+  }
+
+  /// Adds a FETCH to the load by which the MDS decides on direct reads.
+  func recordFetch(_ request: FetchRequest, hasData: Bool, from host: HostAddress) {
+    let file = LoneReaders.File(
+      FileID(hashing: ByteBuffer(bytes: request.file.handle)), change: request.file.version.change,
+      size: request.file.size)
+    // The size of a directory object is not known to the peer that asks for it.
+    let byteCount =
+      hasData && !request.file.isDirectoryObject
+      ? request.indices.reduce(0) { $0 + request.file.uncompressedBytes(of: $1) } : 0
+    let now = operations.currentTime
+    operations.loneReaders.withLock { $0.recordFetch(byteCount, of: file, host: host, now: now) }
   }
 
   /// Writes the audit record of a refused FETCH.

@@ -112,14 +112,14 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
     state.withLock { body(&$0.exchange) }
   }
 
-  /// Whether any peer holds the first block of a file version, at any block size.
+  /// Whether any peer holds a block of a file version, at any block size.
   func isHeld(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool {
-    let keys = MetadataCluster.blockSizes.map { blockBytes in
-      let file = BlockFile(handle: file, change: change, size: size, blockBytes: blockBytes)
-      return BlockKey(version: file.version, index: 0)
+    let versions = MetadataCluster.blockSizes.map {
+      FileVersion(handle: file.bytes, change: change, blockBytes: $0)
     }
+    let all = BlockRun(first: 0, last: .max - 1)
     return withExchange { exchange in
-      keys.contains { !exchange.availability.holders(of: $0).isEmpty }
+      versions.contains { !exchange.availability.holders(of: $0, all).isEmpty }
     }
   }
 
@@ -285,6 +285,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
       for call in calls { call.reply(FETCH1res.refused) }
       return
     }
+    access?.recordFetch(request, hasData: !call.isDescribeOnly, from: call.address)
     let now = clock()
     apply(
       state.withLock { state in

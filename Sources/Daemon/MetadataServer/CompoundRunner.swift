@@ -232,6 +232,7 @@ final class CompoundRunner: Sendable {
     var statement = RelayStatement1()
     statement.hasRun = true
     statement.lock = work.lockPoint
+    statement.isDirect = work.isDirect
     if let export = work.object?.exportID,
       operations.fileSystem.pseudoPath(ofExport: export, admitting: work.run.caller) != nil
     {

@@ -35,6 +35,8 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
   /// Whether `mdsthreshold` told the client to read the file from the MDS until it closes it. See
   /// `FirstReads`.
   var isReadHere = false
+  /// See `Work.isDirect`.
+  var isDirect = false
   /// The index of the running operation in the COMPOUND.
   var position = 0
   /// Whether the running operation may be suspended, and whether it was without an event that ends
@@ -87,6 +89,7 @@ struct CompoundContext<FileSystem: VirtualFileSystem>: Sendable {
     (hasWrongFlavor, isAtRoot) = (false, false)
     isOpenedToRead = false
     isReadHere = false
+    isDirect = false
     hasUncommittedWrite = false
   }
 

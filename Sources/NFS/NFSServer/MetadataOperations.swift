@@ -4,6 +4,7 @@ import NFSState
 import NFSv4
 import NIOCore
 import Support
+import Placement
 import VFS
 import XDR
 
@@ -42,6 +43,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
   /// The buffer pool for large READs. Return each buffer once its reply is sent.
   public let buffers: ReplyBuffers
   let earlyReaders = TableLock(EarlyReaders())
+  /// Decides which large files the MDS serves itself.
+  public let loneReaders = TableLock(LoneReaders())
   public let kerberosReaders = KerberosReaders()
   /// The optional parts of the file system.
   let capabilities: FileSystemCapabilities<FileSystem.Object, FileSystem.OpenFile>
@@ -151,6 +154,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     public var stateOperation: NfsOpnum4? { context.stateOperation }
     /// Set if the COMPOUND of a relayed client has been granted a lock.
     public var lockPoint: RelayStatement1.LockPoint? { context.lockPoint }
+    /// Whether the client is to go on reading the current file from the MDS. See `LoneReaders`.
+    public var isDirect: Bool { context.isDirect }
     /// Whether `advance` is waiting for a new file to settle, or for another change of the same
     /// name. No event signals the end of that wait, so the caller must poll.
     public var isSettling: Bool { context.isSettling }
@@ -307,7 +312,7 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     let parts: [[TableSize]] = [
       withState { $0.tableSizes }, recovery.tableSizes, rangeLocks.tableSizes,
       attributeProvider.tableSizes, directories.withLog { $0.tableSizes },
-      kerberosReaders.tableSizes,
+      kerberosReaders.tableSizes, loneReaders.withLock { $0.tableSizes },
     ]
     return local + parts.joined()
   }

@@ -67,7 +67,7 @@ public struct RELAY1args: XDRCodable, Hashable, Sendable {
 ///
 ///     struct lockpoint1 { uint64_t epoch; uint64_t position; changeid4 change; bool writer; };
 ///     struct RelayStatement1 {
-///         bool ran; uint32_t admitted; sessionid4 *ended; lockpoint1 *lock;
+///         bool ran; uint32_t admitted; sessionid4 *ended; lockpoint1 *lock; bool direct;
 ///     };
 public struct RelayStatement1: XDRCodable, Hashable, Sendable {
   /// The procedure of the NFS program that is COMPOUND with a statement. Only relays may call it.
@@ -100,6 +100,8 @@ public struct RelayStatement1: XDRCodable, Hashable, Sendable {
   public var ended: Sessionid4?
   /// Set if the COMPOUND has been granted a lock.
   public var lock: LockPoint?
+  /// Whether the peer should relay further READs of the file that was opened or read.
+  public var isDirect = false
 
   public init() {}
 
@@ -112,6 +114,7 @@ public struct RelayStatement1: XDRCodable, Hashable, Sendable {
         epoch: try d.uint64(), position: try d.uint64(),
         change: try d.uint64(), hasWriter: try d.bool())
     }
+    isDirect = try decoder.bool()
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -124,5 +127,6 @@ public struct RelayStatement1: XDRCodable, Hashable, Sendable {
       encoder.uint64(lock.change)
       encoder.bool(lock.hasWriter)
     }
+    encoder.bool(isDirect)
   }
 }

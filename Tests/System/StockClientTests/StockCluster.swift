@@ -6,8 +6,8 @@ import Testing
 /// The path at which every client mounts the export.
 let mountPoint = "/mnt/nfs"
 
-/// A trait that gives a suite's tests one ``StockCluster``, and stops it when the suite ends.
-struct SharedCluster: SuiteTrait, TestScoping {
+/// A trait that gives a suite or a single test one ``StockCluster``, and stops it afterwards.
+struct SharedCluster: SuiteTrait, TestTrait, TestScoping {
   /// The minimum size of the tree.
   var fileCount: Int
   var byteCount: Int

@@ -9,6 +9,8 @@ public struct OriginExchange: Sendable {
   public struct Settings: Hashable, Sendable {
     /// See `Policy.clientHysteresis`.
     public var clientHysteresis = Ranking.defaultHysteresis
+    /// See `Policy.directLoad`.
+    public var directLoad = Policy.Default.directLoad
     public var tracker = Tracker.Settings()
     public var uploads = UploadScheduler.Settings()
 

@@ -130,6 +130,7 @@ extension MetadataCluster {
       state.policies.local?.apply(to: &settings)
       service.origin.withExchange { $0.settings = settings }
       service.operations.withState { $0.devices.clientHysteresis = settings.clientHysteresis }
+      service.operations.loneReaders.withLock { $0.loadLimit = settings.directLoad }
     }
   }
 }

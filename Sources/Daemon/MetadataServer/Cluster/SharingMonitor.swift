@@ -23,7 +23,8 @@ final class SharingMonitor: Sendable {
       work.run.status != .NFS4ERR_DELAY, let object = work.object
     else { return }
     object.filerTraffic?.recordServed(calls: 1, readBytes: meter.readBytes)
-    let reading = meter.readBytes > 0 ? reason(forReading: object, by: caller) : nil
+    var reading = meter.readBytes > 0 ? reason(forReading: object, by: caller) : nil
+    if reading == .fallback, work.isDirect { reading = .loneReader }
     let route: SharingTable.Route =
       if work.isChange {
         .change

@@ -25,6 +25,7 @@ struct SharingTable: Sendable {
     case noDirectory = "no_directory"
     case noLease = "no_lease"
     case largeFile = "large_file"
+    case loneReader = "lone_reader"
     case openAtMDS = "open_at_mds"
     case changed, permissions, operation, draining, fallback, revalidation
     /// Finer kinds of `change` and `relayed`, which only `UnsharedPaths` uses.
@@ -45,6 +46,7 @@ struct SharingTable: Sendable {
       case .noPeer: "start a peer, or check serve.peers and localities"
       case .notCacheable: "just changed, or see serve.include, serve.exclude and serve.max_size"
       case .smallFile: "lower placement.min_file_bytes"
+      case .loneReader: "peers take over at the second reader; see placement.direct_load"
       case .changed: "files that are being written cannot be shared"
       case .permissions: "run p2pnfs why with --user"
       case .noDirectory, .fallback, .relayed: "run p2pnfs why with --client"

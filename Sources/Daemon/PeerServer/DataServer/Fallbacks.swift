@@ -26,6 +26,7 @@ enum RelayReason: String, CaseIterable, Sendable {
   case permissions
   case `private`
   case largeFile = "large_file"
+  case loneReader = "lone_reader"
   case openAtMDS = "open_at_mds"
   case notCacheable = "not_cacheable"
   case blockUnavailable = "block_unavailable"

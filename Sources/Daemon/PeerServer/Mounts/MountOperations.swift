@@ -31,16 +31,24 @@ final class MountOperations: Sendable {
   /// The files that have been locked recently. Their OPENs are relayed, so that the client gets a
   /// delegation. Without one, each lock is a call to the MDS and empties the page cache.
   private let locked = TableLock(BoundedCache<FileID, Bool>(capacity: 4096))
+  /// The files whose READs the MDS wants to serve itself, according to its last statement on them.
+  private let direct = TableLock(BoundedCache<NfsFh4, Bool>(capacity: 256))
+  private let repeated = TableLock(RepeatedOpens())
 
   init(lease: DirectoryLease, reader: ObjectReader) {
     (self.lease, store, self.reader) = (lease, lease.store, reader)
   }
 
-  var unavailableCount: Int { unavailable.withLock { $0.count } + locked.withLock { $0.count } }
+  var unavailableCount: Int {
+    unavailable.withLock { $0.count } + locked.withLock { $0.count } + direct.withLock { $0.count }
+      + repeated.withLock { $0.count }
+  }
 
   func expire(now: Instant) {
     unavailable.withLock { $0.expire(now: now) }
     locked.withLock { $0.expire(now: now) }
+    direct.withLock { $0.expire(now: now) }
+    repeated.withLock { $0.expire(now: now) }
   }
 
   /// Records that the MDS has granted a lock on a file.
@@ -316,9 +324,24 @@ final class MountOperations: Sendable {
     guard file.type == .NF4REG else { throw .relay(.operation) }
     guard file.size <= PROXY_REOPEN.fileLimitBytes else { throw .relay(.largeFile) }
     guard locked.withLock({ $0[file.id] == nil }) else { throw .relay(.openAtMDS) }
+    // The MDS does not delegate a filer's files.
+    if !file.permissions.isRemote,
+      repeated.withLock({ [now = context.now] in $0.wantsDelegation(file.id, now: now) })
+    {
+      throw .relay(.openAtMDS)
+    }
     let access = try requireData(of: file, includesWriting: true, context)
     let contents = reader.contents(of: file, loaded: context.loaded?.object)
     let range = contents.range(offset: 0, count: Int(file.size)).range
+    if context.loaded == nil, reader.isMissing(contents.object),
+      let directory = try? withObjects(
+        context,
+        { [context] view throws(Detour) in
+          try view.directory(file.source.directory, part: file.source.part, context)
+        })
+    {
+      reader.prefetch(neighboursOf: file, in: directory)
+    }
     guard let data = try reader.read(contents.object, range, by: nil, context).slices?.joined()
     else {
       throw .relay(.blockUnavailable)
@@ -396,6 +419,11 @@ final class MountOperations: Sendable {
     unavailable.withLock { $0[handle.detached()] = max(end, $0[handle] ?? end) }
   }
 
+  /// Records `RelayStatement1.isDirect`.
+  func setDirect(_ isDirect: Bool, for handle: NfsFh4) {
+    direct.withLock { $0[isDirect ? handle.detached() : handle] = isDirect ? true : nil }
+  }
+
   /// Returns the pinned contents of the current file, if the caller must read that version and
   /// has permission to.
   func pinnedData(_ context: inout Call.Context) throws(Detour) -> ByteBuffer? {
@@ -417,6 +445,7 @@ final class MountOperations: Sendable {
     guard unavailable.withLock({ $0[handle] ?? now <= now }) else {
       throw .relay(.blockUnavailable)
     }
+    guard direct.withLock({ $0[handle] == nil }) else { throw .relay(.loneReader) }
     // A lock or a delegation is valid while the MDS has no status flags for the client.
     guard open != nil || stateid == .anonymous || stateid.other != .zero && !stateid.other.isOfPeer
     else { throw .relay(.operation) }

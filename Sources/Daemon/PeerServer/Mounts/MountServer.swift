@@ -274,7 +274,7 @@ final class MountServer: Sendable {
     completion: @escaping @Sendable (Result<[ByteBuffer], RPCCallError>) -> Void
   ) -> UInt64 {
     let isRoutine = [
-      .session, .operation, .firstUse, .renewal, .largeFile, .openAtMDS, .revalidation,
+      .session, .operation, .firstUse, .renewal, .largeFile, .openAtMDS, .revalidation, .loneReader,
     ].contains(
       reason)
     relayed.record(reason, level: isRoutine ? .debug : .info)

@@ -65,6 +65,9 @@ struct ReplyRecorder {
     } catch {
       // The client finds the same fault.
     }
+    if let handle, compound.operations.contains(where: \.opensOrReads) {
+      mounts.operations.setDirect(statement.isDirect, for: handle)
+    }
     return reply.pieces
   }
 
@@ -247,6 +250,10 @@ struct ReplyRecorder {
 }
 
 extension RelayedCompound.Operation {
+  fileprivate var opensOrReads: Bool {
+    opnum == .OP_OPEN || opnum == .OP_READ || opnum == .OP_READ_PLUS
+  }
+
   /// Whether it can add a name to the current directory without removing one.
   fileprivate var addsName: Bool {
     guard let open = arguments(OPEN.self) else { return [.OP_CREATE, .OP_LINK].contains(opnum) }

@@ -49,6 +49,7 @@ extension MetadataOperations {
     let version = try currentVersion(of: object)
     guard version.size >= policy.minFileBytes else { throw .NFS4ERR_LAYOUTUNAVAILABLE }
     try awaitSettling(of: object, version, &context)
+    if readsDirectly(object.handle, version, context) { throw .NFS4ERR_BADLAYOUT }
     let isServable = version.size > 0 && version.isSettled
     let file = object.handle.detached()
     let layoutBytes = policy.layoutDriver.layoutByteCount(

@@ -94,6 +94,9 @@ extension MetadataOperations {
     context.currentStateid = grant.stateid
     if request.access & OPEN4.SHARE_ACCESS_READ != 0 { kerberosReaders.record(context, now: now()) }
     context.isOpenedToRead = request.access == OPEN4.SHARE_ACCESS_READ
+    if context.isRelayed, request.access & OPEN4.SHARE_ACCESS_READ != 0 {
+      context.isDirect = readsDirectly(file, version, context)
+    }
     return OPEN4resok(
       stateid: grant.isOpen ? grant.stateid : .anonymous, cinfo: found.directoryChange,
       rflags: OPEN4.RESULT_LOCKTYPE_POSIX

@@ -33,7 +33,8 @@ extension MetadataOperations {
     let (file, isSpecial, _) = try permissions.fileForIO(object, stateid, .read, context)
     if isSpecial { try barrier.recallWriter(of: object, &context) }
     try updateAccessTime(of: file, context)
-    let size = try fileSystem.version(of: file).size
+    let version = try fileSystem.version(of: file)
+    let size = version.size
     let availableBytes = max(0, context.ticket.maxResponseBytes - encoder.byteCount - 128)
     let count = min(Int(min(arguments.count, policy.maxReadBytes)), availableBytes)
     if availableBytes == 0, arguments.count > 0, arguments.offset < size {
@@ -67,8 +68,7 @@ extension MetadataOperations {
     let end = read < wanted ? try fileSystem.version(of: file).size : size
     let isAtEnd = arguments.offset + UInt64(read) >= end
     encoder.setUInt32(isAtEnd ? 1 : 0, at: eofIndex)
-    context.readBytes += read
-    layoutMonitor.recordRead(UInt64(read), of: object.handle, size: size, context)
+    recordRead(read, of: object.handle, version, &context)
   }
 
   /// Updates the atime of a file that a client reads, if the file system asks for that.

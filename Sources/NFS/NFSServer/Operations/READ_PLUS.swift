@@ -25,7 +25,8 @@ extension MetadataOperations {
     let (file, isSpecial, _) = try permissions.fileForIO(object, stateid, .read, context)
     if isSpecial { try barrier.recallWriter(of: object, &context) }
     try updateAccessTime(of: file, context)
-    let size = try fileSystem.version(of: file).size
+    let version = try fileSystem.version(of: file)
+    let size = version.size
     let availableBytes = context.ticket.maxResponseBytes - encoder.byteCount - 128
     let left = arguments.offset < size ? size - arguments.offset : 0
     let count = min(UInt64(min(arguments.count, policy.maxReadBytes)), left)
@@ -36,8 +37,7 @@ extension MetadataOperations {
     while try appendSegment(of: file, size: size, &segments, &encoder) {}
     encoder.setUInt32(segments.position >= size ? 1 : 0, at: eofIndex)
     encoder.setUInt32(segments.count, at: countIndex)
-    context.readBytes += Int(segments.dataBytes)
-    layoutMonitor.recordRead(segments.dataBytes, of: object.handle, size: size, context)
+    recordRead(Int(segments.dataBytes), of: object.handle, version, &context)
   }
 
   /// The progress of a reply.

@@ -104,6 +104,21 @@ import Support
     #expect(report.finishedCount == 16)
   }
 
+  @Test(
+    "a lone reader on a fast link costs one more copy, but a storm or a slow link does not",
+    arguments: [
+      ("10Gbit", "5s", 2.0...2.02), ("10Gbit", "1s", 1...1.02), ("100Mbit", "30s", 1...1.06),
+    ])
+  func loneReader(link: String, delay: String, copies: ClosedRange<Double>) throws {
+    let report = try storm(
+      text: """
+        topology: {peers: 2, link: {up: \(link), down: \(link)}}
+        files: {list: [{name: a, size: 256MiB}]}
+        arrival: {late: [{whom: peer-2, at: \(delay)}]}
+        """)
+    #expect(copies.contains(report.mdsEgressOverUnique))
+  }
+
   @Test("a late joiner fetches nothing from the origin")
   func lateJoiner() throws {
     let report = try storm("late-joiner").report

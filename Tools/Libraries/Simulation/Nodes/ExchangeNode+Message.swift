@@ -20,6 +20,10 @@ extension ExchangeNode {
     case queued(Bool)
     /// An NFS call that only the MDS can answer, and its reply.
     case nfsCall, nfsReply
+    /// A client's READ of a large file at the MDS, and its reply. That has no bytes if peers serve
+    /// it.
+    case read(BlockKey)
+    case data(BlockKey, byteCount: Int)
     /// The sender's load. It is used only when gossip is not simulated.
     case load(MemberLoad)
     /// An unencrypted `Swim` datagram.
@@ -30,8 +34,8 @@ extension ExchangeNode {
     /// Whether the message is an RPC call, as opposed to a reply or a datagram.
     var isRequest: Bool {
       switch self {
-      case .locate, .fetch, .cancel, .handoff, .status, .nfsCall, .sync: true
-      case .located, .block, .refused, .queued, .nfsReply, .load, .gossip, .synced: false
+      case .locate, .fetch, .cancel, .handoff, .status, .nfsCall, .read, .sync: true
+      case .located, .block, .refused, .queued, .nfsReply, .data, .load, .gossip, .synced: false
       }
     }
 
@@ -51,7 +55,8 @@ extension ExchangeNode {
       case .refused, .status: 56
       case .cancel, .handoff: 120
       case .queued: 56
-      case .nfsCall, .nfsReply: 260
+      case .nfsCall, .nfsReply, .read: 260
+      case .data(_, let byteCount): byteCount + 260
       case .load: 60
       case .gossip(let bytes): bytes.count
       case .sync(let request): request.encoded.count + 56
@@ -64,7 +69,7 @@ extension ExchangeNode {
       case .locate(let call, _), .located(let call, _), .fetch(let call, _),
         .block(let call, _, _), .refused(let call, _, _):
         UInt32(truncatingIfNeeded: call.number)
-      case .cancel(let key): key.index
+      case .cancel(let key), .read(let key), .data(let key, _): key.index
       case .handoff(_, let indices): indices.first ?? 0
       case .load(let load): UInt32(clamping: load.capacityBytesPerSecond)
       case .gossip(let bytes): MembershipNode.Message(bytes: bytes).traceCode

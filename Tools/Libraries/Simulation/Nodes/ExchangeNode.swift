@@ -1,6 +1,7 @@
 import Availability
 import Membership
 import Support
+import Placement
 import Swarm
 
 /// A peer or the MDS in a storm. It runs the daemons' `Exchange` or `OriginExchange` over simulated
@@ -43,6 +44,10 @@ public struct ExchangeNode: SimulatedNode {
   private let startNanoseconds: Int64
   var exchange: Exchange?
   var origin: OriginExchange?
+  private var loneReaders = LoneReaders()
+  /// The large files that the MDS has left to this peer, and the blocks that it is asked for.
+  private var declinedFiles: Set<Int> = []
+  private var directReads: Set<Int> = []
   private var asked: [ExchangeToken: Asked] = [:]
   private var nextToken: ExchangeToken = 1
   /// The destination and size of each block upload in progress.
@@ -90,6 +95,7 @@ public struct ExchangeNode: SimulatedNode {
     startNanoseconds = workload.readerStarts[node].wholeNanoseconds
     held = Array(repeating: false, count: files.blockCount)
     let topology = topology
+    loneReaders.loadLimit = originSettings.directLoad
     let neighbor = { Self.neighbor($0, in: topology) }
     gossip = workload.scenario.gossip.map { Gossip(settings: $0.settings, pool: pool) }
     let known = gossip == nil ? workload.scenario.peers : 0..<0
@@ -182,8 +188,24 @@ public struct ExchangeNode: SimulatedNode {
       apply(origin?.cancelRequested(by: Self.id(of: sender), key) ?? [], &context)
     case .load(let load): setLoad(load, of: Self.id(of: sender))
     case .nfsCall: context.send(.nfsReply, to: sender, channel: 1)
+    case .read(let key):
+      let (file, host) = request(for: key, by: sender)
+      let verdict = loneReaders.decide(file, client: UInt64(sender), host: host, now: context.now) {
+        false
+      }
+      let byteCount = verdict == .direct ? exchanged(key).uncompressedBytes(of: key.index) : 0
+      loneReaders.recordRead(byteCount, of: file, host: host, now: context.now)
+      egressBytes += byteCount
+      context.send(.data(key, byteCount: byteCount), to: sender)
     default: return
     }
+  }
+
+  private func request(for key: BlockKey, by node: Int) -> (LoneReaders.File, HostAddress) {
+    (
+      LoneReaders.File(key.version.file, change: 1, size: exchanged(key).size),
+      HostAddress(withUnsafeBytes(of: UInt32(node)) { Array($0) })
+    )
   }
 
   mutating func apply(_ directives: [UploadDirective], _ context: inout Context) {
@@ -256,8 +278,23 @@ public struct ExchangeNode: SimulatedNode {
     case .nfsReply:
       peer?.reader.forwardedCallEnded(hasReply: true)
       advance(&context)
-    case .nfsCall, .gossip, .sync, .synced: return
+    case .data(let key, let byteCount):
+      endDirectRead(of: block(key), byteCount: byteCount, &context)
+      advance(&context)
+    case .nfsCall, .read, .gossip, .sync, .synced: return
     }
+  }
+
+  private mutating func endDirectRead(of block: Int, byteCount: Int, _ context: inout Context) {
+    directReads.remove(block)
+    guard byteCount > 0 else {
+      declinedFiles.insert(files.file(of: block))
+      return want([block], isDemand: false, &context)
+    }
+    bytesBySender[mds, default: 0] += byteCount
+    peer?.receivedBytes += byteCount
+    peer?.receivedFromMDSBytes += byteCount
+    peer?.reader.arrived(block, isCached: false)
   }
 
   private mutating func fetched(
@@ -374,7 +411,12 @@ public struct ExchangeNode: SimulatedNode {
       return left(token, bytes: 0, &context)
     }
     let bytes = files.storedBytes(of: block(asked.key))
-    if node == mds { egressBytes += bytes } else { peer?.uploadedBytes += bytes }
+    peer?.uploadedBytes += bytes
+    if node == mds {
+      let (file, host) = request(for: asked.key, by: asked.peer)
+      loneReaders.recordFetch(bytes, of: file, host: host, now: context.now)
+      egressBytes += bytes
+    }
     leaving[token] = (asked.peer, bytes)
     origin?.sending(token, bytes: bytes, now: context.now)
     exchange?.sending(token, bytes: bytes, now: context.now)
@@ -460,6 +502,7 @@ public struct ExchangeNode: SimulatedNode {
       left(token, bytes: 0, &context)
     }
     guard sender != mds else {
+      for block in directReads.sorted() { endDirectRead(of: block, byteCount: 0, &context) }
       for (block, call) in originCalls.sorted(by: { $0.key < $1.key }) {
         fetched(call, key(block), from: mds, .failed, &context)
       }
@@ -496,7 +539,14 @@ public struct ExchangeNode: SimulatedNode {
     for block in blocks {
       let key = key(block)
       guard held[block] else {
-        missing.append(key)
+        let file = files.file(of: block)
+        if loneReaders.loadLimit == 0 || files.files[file].bytes < LoneReaders.fileBytes
+          || declinedFiles.contains(file)
+        {
+          missing.append(key)
+        } else if directReads.insert(block).inserted {
+          context.send(.read(key), to: mds, channel: 1)
+        }
         continue
       }
       cache?.read(key, now: context.now)
@@ -517,7 +567,7 @@ public struct ExchangeNode: SimulatedNode {
     if needs.forwardsCall { context.send(.nfsCall, to: mds, channel: 1) }
     want(needs.demanded, isDemand: true, &context)
     want(needs.blocks, isDemand: false, &context)
-    if let block = peer?.reader.neededBlock {
+    if let block = peer?.reader.neededBlock, !directReads.contains(block) {
       let key = key(block)
       let file = exchanged(key)
       apply(

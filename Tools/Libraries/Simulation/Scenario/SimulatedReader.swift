@@ -36,6 +36,8 @@ public struct SimulatedReader: Sendable {
     case asked
     /// The block has arrived and has not been consumed yet.
     case new(ReadSource)
+    /// The MDS has sent the block to the client, so that it is gone once it is consumed.
+    case uncached
     case used
   }
 
@@ -134,7 +136,7 @@ public struct SimulatedReader: Sendable {
   public func has(_ block: Int) -> Bool {
     switch states[block] {
     case .absent, .asked: false
-    case .new, .used: true
+    case .new, .uncached, .used: true
     }
   }
 
@@ -152,13 +154,15 @@ public struct SimulatedReader: Sendable {
   /// Records the arrival of a block.
   /// - Returns: false if it is a duplicate.
   @discardableResult
-  public mutating func arrived(_ block: Int, from source: ReadSource = .mds) -> Bool {
+  public mutating func arrived(_ block: Int, from source: ReadSource = .mds, isCached: Bool = true)
+    -> Bool
+  {
     switch states[block] {
-    case .new, .used: return false
+    case .new, .uncached, .used: return false
     case .asked: inFlightCount -= 1
     case .absent: break
     }
-    states[block] = .new(source)
+    states[block] = isCached ? .new(source) : .uncached
     return true
   }
 
@@ -209,10 +213,11 @@ public struct SimulatedReader: Sendable {
 
   /// Reads from an available block, which ends a stall.
   private mutating func consume(_ step: ReadPlan.Step, _ now: Int64) {
-    var source = ReadSource.cache
+    let isCached = states[Int(step.block)] != .uncached
+    var source = isCached ? ReadSource.cache : .mds
     if case .new(let sender) = states[Int(step.block)] { source = sender }
     usedBytes[Int(source.rawValue)] += Int(step.bytes)
-    states[Int(step.block)] = .used
+    states[Int(step.block)] = isCached ? .used : .absent
     guard let since = waitingSince else { return }
     waitingSince = nil
     longestStallNanoseconds = max(longestStallNanoseconds, now - since)

@@ -162,6 +162,8 @@ extension Policy.Knob {
     case .hysteresis: [2, 4, 8, 16]
     // Each simulated reader has a peer on its own node, which is always preferred.
     case .clientHysteresis: []
+    // The simulator shows the copies that direct reads cost, but not the CPU time that they save.
+    case .directLoad: []
     case .originSlots: [2, 4, 6, 12, 24]
     case .originSlotsPerMember: [1, 2, 3, 6]
     }

@@ -1,0 +1,147 @@
+import Support
+
+/// Decides whether the MDS serves a large file itself, as a plain NFS server would.
+///
+/// Compressing, hashing and caching a file take longer than sending it over a fast link, and pay
+/// off only if it is read again. One fast reader of an uncached file therefore reads *directly*
+/// while the MDS has little else to send. That costs at most one more copy of the file, because a
+/// version that has gone to the peers once stays with them.
+public struct LoneReaders: Sendable {
+  /// Whether a file is read directly, or why not.
+  public enum Verdict: Hashable, Sendable {
+    case direct
+    /// The file is too small, or direct reads are switched off.
+    case ineligible
+    /// Another client has asked for the file, or peers have blocks of it.
+    case shared
+    /// The client has read as many bytes as the file has.
+    case repeated
+    /// The client or its link is so slow that a peer can keep up.
+    case slow
+    /// The MDS is sending more than `loadLimit` to other hosts.
+    case busy
+    /// The client's peer is fetching another large file, so this one is likely to be shared too.
+    case fetching
+  }
+
+  /// A version of a file, with its size in bytes.
+  public struct File: Hashable, Sendable {
+    let version: FileVersion
+    let size: UInt64
+
+    public init(_ id: FileID, change: UInt64, size: UInt64) {
+      version = FileVersion(file: id, change: change)
+      self.size = size
+    }
+  }
+
+  private struct Stream: Sendable {
+    var verdict: Verdict
+    var client: UInt64 = 0
+    var byteCount = 0
+    var since = Instant.zero
+  }
+
+  /// The bytes that were sent in one `period`.
+  private struct Traffic: Sendable {
+    var total = 0
+    var byHost: [HostAddress: Int] = [:]
+  }
+
+  /// The size of the smallest file that is read directly. A peer delays a smaller one by less than
+  /// a quarter of a second.
+  public static let fileBytes: UInt64 = 64 << 20
+  /// The rate in bytes per second below which a reader gains nothing. It is half of what a cold
+  /// peer delivers on a slow processor.
+  private static let leastRate = 50e6
+  /// How far a reader may fall behind that rate. A longer time tolerates longer pauses, and leaves
+  /// more of a slow reader's file uncached.
+  private static let tolerance = Duration.milliseconds(250)
+  /// The rate is measured after this many bytes, because programs pause after a file's header.
+  private static let headerBytes = 1 << 20
+  /// The load is measured over one to two such periods.
+  private static let period = Duration.milliseconds(500)
+  /// How long `Verdict.fetching` lasts. It has to cover a reader's use of its read-ahead window.
+  private static let fetchMemory = Duration.seconds(5)
+
+  /// See `Policy.directLoad`.
+  public var loadLimit = Policy.Default.directLoad
+  private var streams = BoundedCache<File, Stream>(capacity: 65_536)
+  private var lastFetches = BoundedCache<HostAddress, Instant>(capacity: 8192)
+  private var traffic = (previous: Traffic(), current: Traffic(), since: Instant.zero)
+
+  /// Creates the state of an idle MDS.
+  public init() {}
+
+  /// Decides where a client reads a file from now on.
+  /// - Parameter isCached: whether any peer has a block of it. It is asked only for a new version.
+  public mutating func decide(
+    _ file: File, client: UInt64, host: HostAddress, now: Instant, isCached: () -> Bool
+  ) -> Verdict {
+    let verdict = predict(file, client: client, host: host, now: now, isCached: isCached)
+    if verdict != .ineligible {
+      streams[file, default: Stream(verdict: verdict, client: client)].verdict = verdict
+    }
+    return verdict
+  }
+
+  /// Returns what `decide` would, without any effect.
+  public func predict(
+    _ file: File, client: UInt64, host: HostAddress, now: Instant, isCached: () -> Bool
+  ) -> Verdict {
+    guard file.size >= Self.fileBytes, loadLimit > 0 else { return .ineligible }
+    if let stream = streams[file] {
+      guard stream.verdict == .direct else { return stream.verdict }
+      guard stream.client == client else { return .shared }
+      guard stream.byteCount < file.size else { return .repeated }
+      let allowed = Self.tolerance + .seconds(Double(stream.byteCount) / Self.leastRate)
+      if stream.byteCount > Self.headerBytes, now - stream.since > allowed { return .slow }
+    } else if isCached() {
+      return .shared
+    } else if let last = lastFetches[host], now - last < Self.fetchMemory {
+      return .fetching
+    }
+    return load(besides: host, now: now) > loadLimit ? .busy : .direct
+  }
+
+  /// Records a READ that the MDS has served.
+  public mutating func recordRead(_ byteCount: Int, of file: File, host: HostAddress, now: Instant)
+  {
+    count(byteCount, to: host, now: now)
+    streams.update(file) { stream in
+      if stream.byteCount <= Self.headerBytes { stream.since = now }
+      stream.byteCount += byteCount
+    }
+  }
+
+  /// Records that a peer has requested blocks from the MDS.
+  public mutating func recordFetch(_ byteCount: Int, of file: File, host: HostAddress, now: Instant)
+  {
+    count(byteCount, to: host, now: now)
+    guard file.size >= Self.fileBytes else { return }
+    lastFetches[host] = now
+    if streams[file]?.verdict ?? .direct == .direct { streams[file] = Stream(verdict: .shared) }
+  }
+
+  /// Returns the recent rate of file data to all other hosts, in MB/s.
+  public func load(besides host: HostAddress, now: Instant) -> Double {
+    let age = max(.zero, now - traffic.since)
+    guard age < Self.period * 2 else { return 0 }
+    func others(_ sent: Traffic) -> Double { Double(sent.total - sent.byHost[host, default: 0]) }
+    return (others(traffic.previous) + others(traffic.current)) / (Self.period + age).inSeconds
+      / 1e6
+  }
+
+  private mutating func count(_ byteCount: Int, to host: HostAddress, now: Instant) {
+    if case let age = now - traffic.since, age >= Self.period {
+      traffic = (age < Self.period * 2 ? traffic.current : Traffic(), Traffic(), now)
+    }
+    traffic.current.total += byteCount
+    traffic.current.byHost[host, default: 0] += byteCount
+  }
+
+  /// The table sizes (docs/design/state.md).
+  public var tableSizes: [TableSize] {
+    [TableSize("lone_readers", streams.count + lastFetches.count)]
+  }
+}
