@@ -16,7 +16,7 @@ struct JobsCommand: AsyncParsableCommand {
       """)
 
   @Option(parsing: .upToNextOption, help: "The jobs. There are also faults, preads and heads.")
-  var jobs = ["import", "read", "write", "unpack", "clone", "du", "reopen"]
+  var jobs = ["import", "read", "write", "extract", "clone", "du", "reopen"]
 
   @Option(parsing: .upToNextOption, help: "The modes to compare with this build's plain NFS.")
   var modes: [ImportMode] = [.layouts, .metadata]

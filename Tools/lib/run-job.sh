@@ -28,7 +28,7 @@ case $1 in
   # The checksum is of the pages that dd has left in the client's cache.
   read) timed dd if=large of=/dev/null bs=1M status=none; cksum large ;;
   write) timed dd if="$LOCAL/large" of="$target" bs=1M conv=fsync status=none ;;
-  unpack) mkdir "$target"; timed tar -C "$target" -xf "$LOCAL/source.tar" ;;
+  extract) mkdir "$target"; timed tar -C "$target" -xf "$LOCAL/source.tar" ;;
   clone) GIT_CONFIG_GLOBAL=$LOCAL/gitconfig timed git clone -q --no-local source.git "$target" ;;
   du) timed du -s --inodes headers ;;
   reopen) python_loop 3000 'open("small", "rb", 0).read()' ;;
@@ -40,7 +40,7 @@ case $1 in
   # The server checks and removes what the jobs have written.
   verify)
     for copy in ../home/write.*; do cmp large "$copy" >&2; done
-    for copy in ../home/{unpack,clone}.*; do diff -rq -x .git source "$copy" >&2; done
+    for copy in ../home/{extract,clone}.*; do diff -rq -x .git source "$copy" >&2; done
     rm -rf ../home/*
     sync -f . ;;
   *) echo "There is no job '$1'." >&2; exit 2 ;;
