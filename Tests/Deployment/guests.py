@@ -122,6 +122,11 @@ class Guest(Host):
         self.power_off()
         self.boot()
 
+    def read_ahead(self, directory):
+        """Uses a mount, and returns its read-ahead in KiB."""
+        setting = f"/sys/class/bdi/$(mountpoint -d {directory})/read_ahead_kb"
+        return int(self.output(f"cd {directory}; udevadm settle; cat {setting}"))
+
     def command(self, command):
         return [*self.ssh(), shlex.join(argv(command))]
 

@@ -221,6 +221,7 @@ def test_a_mount_is_made_once_and_stays_on_its_peer_during_a_restart(network, pr
     site.mounts.append({**site.mounts[0], "path": "/mnt/old images"})
     site.play()
     assert node.output("cat '/mnt/old images/a'") == "contents"
+    assert node.read_ahead("/mnt/images") == 512
 
     site.mounts[1]["state"] = "absent"
     site.peer["log_level"] = "info"

@@ -88,6 +88,11 @@ def test_nodes_have_the_rules_that_protect_the_mount_port(cluster):
         assert "990" in run(node.command("nft -n list set inet p2pnfs owners".split())).stdout
 
 
+def test_nodes_get_the_read_ahead_rule(cluster):
+    log = cluster.kubectl("logs daemonset/p2pnfs-peer --container read-ahead")
+    assert log.strip() == "Wrote /run/rules/99-p2pnfs-read-ahead.rules"
+
+
 def test_peers_have_the_locality_of_their_nodes(cluster):
     peers = cluster.follow("Operate the cluster")
     assert re.search("node1 .* a/01 ", peers) and re.search("node2 .* a/02 ", peers)

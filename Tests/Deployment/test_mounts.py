@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 from guests import Guest
-from support import metric, run, wait_until
+from support import REPOSITORY, metric, run, wait_until
 
 EXAMPLES = "/usr/share/p2pnfs/mounts"
 FILE_BYTES = 2 << 20
@@ -78,7 +78,7 @@ def node(network, server, deb):
         cp opt-env.mount opt-env.automount /etc/systemd/system/
         cp p2pnfs.autofs /etc/auto.master.d/
         cp auto.p2pnfs /etc/
-        cp 99-p2pnfs-read-ahead.rules /etc/udev/rules.d/
+        ./read-ahead.sh 4096 mds.example
         for name in data env; do
           sed "s/opt/srv/g; s/env/$name/g" opt-env.mount >/etc/systemd/system/srv-$name.mount
         done
@@ -114,10 +114,26 @@ def test_a_mount_reads_through_the_peer(network, server, node, directory):
     assert bytes_from_peer(node) - before >= FILE_BYTES
 
 
-def test_the_read_ahead_rule_applies_to_every_nfs_mount(node):
-    for directory in PLAIN + REFERRED:
-        setting = f"/sys/class/bdi/$(mountpoint -d {directory})/read_ahead_kb"
-        assert node.output(f"cd {directory}; udevadm settle; cat {setting}") == "4096"
+def test_the_read_ahead_applies_to_every_mount_of_the_cluster_and_to_no_other(node):
+    assert {node.read_ahead(directory) for directory in PLAIN + REFERRED} == {4096}
+    # To a rule for another port, the MDS is another server.
+    node.run(f"""{EXAMPLES}/read-ahead.sh 2048 mds.example:2051
+        mount -t nfs4 -o X-mount.mkdir,nosharecache mds.example:/data /mnt/other""")
+    assert [node.read_ahead(f"/mnt/{name}") for name in ("env", "data", "other")] == [2048, 4096, 128]
+    node.run("umount /mnt/other")
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("endpoint, entry", [
+    ("192.0.2.1", "c0000201 +801"),
+    ("192.0.2.1:2050", "c0000201 +802"),
+    ("2001:db8::a", "20010db800000000000000000000000a +801"),
+    ("[2001:DB8:1::]:2050", "20010db8000100000000000000000000 +802"),
+])
+def test_the_read_ahead_rule_names_a_server_as_the_kernel_does(tmp_path, endpoint, entry):
+    script = REPOSITORY / "Configs/mounts/read-ahead.sh"
+    run([script, "0", endpoint], env=os.environ | {"RULES_DIRECTORY": str(tmp_path)})
+    assert f"|{entry})" in next(tmp_path.iterdir()).read_text()
 
 
 def test_a_plain_autofs_entry_works_once_mount_wait_disables_the_probe(network, node):

@@ -82,6 +82,15 @@ def test_the_peer_and_the_mount_return_after_a_reboot(hosts):
     node.reboot()
     assert node.output(commands("4.")).startswith(server.output("cksum </srv/data/sample"))
     wait_until(lambda: node.succeeds("p2pnfs status --ready"), "the peer")
+    assert node.read_ahead("/mnt/data") == 512
+
+
+def test_a_read_ahead_that_is_switched_off_stays_off(hosts):
+    server, node, _ = hosts
+    assert node.read_ahead("/mnt/data") == 512
+    node.run(f"p2pnfs join {server.address} --read-ahead 0; umount /mnt/data")
+    node.run(join_command(server.output("p2pnfs init")))
+    assert node.read_ahead("/mnt/data") == 128
 
 
 def test_removal_leaves_only_the_exported_files(hosts):
@@ -90,7 +99,7 @@ def test_removal_leaves_only_the_exported_files(hosts):
         node.run(commands("Remove it"))
     server.run("apt purge -y p2pnfs; test -s /srv/data/sample")
     for host in hosts:
-        assert host.output("find /etc /var/cache /var/lib -maxdepth 4 -name 'p2pnfs*'") == ""
+        assert host.output("find /etc /var/cache /var/lib -maxdepth 4 -name '*p2pnfs*'") == ""
         assert not host.succeeds("grep /mnt/data /etc/fstab || pgrep p2pnfsd")
 
 

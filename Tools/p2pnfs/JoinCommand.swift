@@ -69,6 +69,12 @@ struct JoinCommand: AsyncParsableCommand {
         + "the server)", valueName: "ADDRESS"))
   var advertise: String?
 
+  @Option(
+    help: ArgumentHelp(
+      "The read-ahead of this cluster's mounts, or 0 for the kernel's. (default: the last value, "
+        + "or else 512)", valueName: "KIB"))
+  var readAhead: Int?
+
   @Flag(help: "Replace a configuration or key that differs, and save it with the suffix .bak.")
   var force = false
 
@@ -84,6 +90,9 @@ struct JoinCommand: AsyncParsableCommand {
     if let advertise, AdvertisedAddress(advertise) == nil {
       throw ValidationError("--advertise must be an IP address, with or without a port")
     }
+    if let readAhead, !(0...65_536).contains(readAhead) {
+      throw ValidationError("--read-ahead must be between 0 and 65536")
+    }
     if let cacheSize, (ByteSize(cacheSize)?.bytes ?? 0) < 1 {
       throw ValidationError("--cache-size must be a positive integer with a unit, such as 500GiB")
     }
@@ -95,6 +104,7 @@ struct JoinCommand: AsyncParsableCommand {
     setup.cacheDirectory = cacheDir
     setup.cacheBytes = cacheSize.flatMap { ByteSize($0) }?.bytes
     setup.advertise = advertise.flatMap { AdvertisedAddress($0) }
+    setup.readAheadKiB = readAhead
     setup.mount = mount.map { (export: export ?? "/", directory: $0) }
     try await setup.run(force: force, starts: !noStart)
     print("\nRunning p2pnfs doctor:")

@@ -25,6 +25,9 @@ public struct PeerSetup: Sendable {
   public var advertise: AdvertisedAddress?
   /// An export to mount and to add to `/etc/fstab`, and the absolute path of its mount point.
   public var mount: (export: String, directory: String)?
+  /// The NFS client's read-ahead for this cluster's mounts, or 0 to leave it alone; nil for the
+  /// current setting, or else the default.
+  public var readAheadKiB: Int?
 
   private let server: Endpoint
   private let keys: [[UInt8]]
@@ -90,7 +93,18 @@ public struct PeerSetup: Sendable {
       dropIn: ServiceUnit.dropIn(paths: [peer.cache.path], writable: [peer.cache.path]),
       hasChanged: text != nil || !hasKeys, starts: starts)
     if isRunning { try await waitUntilRegistered(peer) }
+    try await setReadAhead(for: peer.mds)
     try await entry?.install(mountsNow: isRunning)
+  }
+
+  /// Installs the udev rule. Mounts work without it, so a failure is only reported.
+  private func setReadAhead(for servers: [Endpoint]) async throws {
+    let prefix = LocalHost.canonical("/proc/self/exe").parentPath.parentPath
+    let script = prefix + "/share/p2pnfs/mounts/read-ahead.sh"
+    let words = [script, readAheadKiB?.description ?? "keep"] + servers.map(\.description)
+    if try await !LocalHost.run("sh", words) {
+      LocalHost.report("The read-ahead was not set; see docs/guides/mounting.md.")
+    }
   }
 
   /// Returns the peer's settings and the file's new text, which is nil if no change is needed.

@@ -1,5 +1,6 @@
 {{- $name := include "p2pnfs.name" . }}
 {{- $peer := .Values.peer }}
+{{- $mdsAddress := printf "$(%s_MDS_SERVICE_HOST)" (upper $name | replace "-" "_") }}
 {{- $krb5Conf := get .Values.kerberos.files "krb5.conf" }}
 {{- $labels := include "p2pnfs.podLabels" (list . "peer") }}
 {{- /* A peer that relays writes needs the capability for PR_SET_IO_FLUSHER. */}}
@@ -74,7 +75,7 @@ spec:
           env:
             {{- include "p2pnfs.scriptEnvironment" $peer.ports.metrics | nindent 12 }}
             # Peers do not use the cluster's DNS, whose pods may be waiting for the start-up taint.
-            - {name: MDS_IP, value: "$({{ upper $name | replace "-" "_" }}_MDS_SERVICE_HOST)"}
+            - {name: MDS_IP, value: {{ quote $mdsAddress }}}
             - {name: NFS_PORT, value: {{ quote $peer.ports.nfs }}}
             - {name: ZONE_LABEL, value: {{ quote $peer.zoneLabel }}}
             - {name: RACK_LABEL, value: {{ quote $peer.rackLabel }}}
@@ -93,6 +94,21 @@ spec:
           resources: {{ toJson .Values.scriptResources }}
           volumeMounts:
             - {name: scripts, mountPath: /run/scripts, readOnly: true}
+        {{- end }}
+        {{- if $peer.readAheadKiB }}
+        - name: read-ahead
+          {{- include "p2pnfs.container" (list . 0) | nindent 10 }}
+          # If the node forbids this, as SELinux may, the error is logged and the peer runs anyway.
+          command: [sh, -c, 'sh /run/scripts/read-ahead.sh {{ $peer.readAheadKiB }} "$MDS_IP" || true']
+          env:
+            - {name: MDS_IP, value: {{ quote $mdsAddress }}}
+            - {name: RULES_DIRECTORY, value: /run/rules}
+            - {name: BDI_DIRECTORY, value: /run/bdi}
+          resources: {{ toJson .Values.scriptResources }}
+          volumeMounts:
+            - {name: scripts, mountPath: /run/scripts, readOnly: true}
+            - {name: udev-rules, mountPath: /run/rules}
+            - {name: bdi, mountPath: /run/bdi}
         {{- end }}
       containers:
         - name: peer
@@ -152,6 +168,10 @@ spec:
             items: [{key: key, path: key}]
         - name: cache
           hostPath: {path: {{ quote $peer.cacheHostPath }}, type: DirectoryOrCreate}
+        {{- if $peer.readAheadKiB }}
+        - {name: udev-rules, hostPath: {path: /run/udev/rules.d, type: DirectoryOrCreate}}
+        - {name: bdi, hostPath: {path: /sys/devices/virtual/bdi}}
+        {{- end }}
         {{- with .Values.kerberos.peerKeytabHostPath }}
         # With a directory, the peer starts without a keytab, and sees one that is replaced.
         - name: keytab

@@ -29,5 +29,8 @@ p2pnfs_keytab: ""
 # Each gets nosuid and nodev, and ro if the inventory shows that its export is read-only.
 p2pnfs_mounts: []
 
+# On a peer, the NFS client's read-ahead for this cluster's mounts, or 0 for the kernel's.
+p2pnfs_read_ahead_kib: 512
+
 # The longest wait for a peer to drain, and for a daemon to serve, in seconds.
 p2pnfs_timeout_seconds: 120

@@ -30,6 +30,17 @@
   ansible.builtin.include_tasks: apply.yml
   when: not ansible_check_mode
 
+# With failover, the mounts name an address that is not among the peer's servers.
+- name: Set the read-ahead of the cluster's mounts
+  ansible.builtin.shell: >-
+    sh "$(dirname "$(realpath "$(command -v p2pnfs)")")/../share/p2pnfs/mounts/read-ahead.sh"
+    {{ [p2pnfs_read_ahead_kib, p2pnfs_settings.mds] | flatten | map('quote') | join(' ') }}
+    {{ p2pnfs_mounts | map(attribute='src') | map('regex_replace', ':/.*', '') | unique
+    | map('quote') | join(' ') }}
+  when: p2pnfs_role == 'peer'
+  register: p2pnfs_read_ahead
+  changed_when: "'Wrote' in p2pnfs_read_ahead.stdout"
+
 - name: Mount the exports
   ansible.builtin.include_tasks: mounts.yml
   when: p2pnfs_mounts | length > 0

@@ -1,0 +1,1 @@
+../../../mounts/read-ahead.sh

@@ -1,0 +1,62 @@
+#!/bin/sh
+# read-ahead.sh KIB MDS[:PORT]...
+#
+# Sets the NFS client's read-ahead for present and future mounts of these servers and of this node's
+# peer. KIB is a number, 0 to leave new mounts alone, or "keep" for the last value or the default.
+# The mounts are found in the kernel's table, so a server that is down blocks nothing.
+set -euf
+umask 022
+# The name must sort after 99-nfs.rules of nfs-utils, which sets the same attribute.
+file=${RULES_DIRECTORY:-/etc/udev/rules.d}/99-p2pnfs-read-ahead.rules
+volumes=/proc/fs/nfsfs/volumes
+previous=$(cat "$file" 2>/dev/null || true)
+
+kib=${1:-}
+if [ "$kib" = keep ]; then
+  kib=$(echo "$previous" | sed -n 's/.*{read_ahead_kb}="\([0-9]*\)"$/\1/p')
+  kib=${kib:-512}
+fi
+case $kib in '' | *[!0-9]*) echo "Usage: read-ahead.sh KIB MDS[:PORT]..." >&2; exit 2 ;; esac
+shift
+
+# addresses HOST: prints the addresses of a host in hexadecimal, as the kernel's table has them.
+addresses() {
+  { getent ahosts "$1" 2>/dev/null || echo "$1"; } | awk '
+    $1 ~ /^[0-9.]+$/ { split($1, p, "."); printf "%02x%02x%02x%02x\n", p[1], p[2], p[3], p[4] }
+    $1 ~ /:/ {
+      while (split(tolower($1), p, ":") < 8 && sub(/::/, ":::", $1)) continue
+      for (i = 1; i <= 8; i++) printf "%s", substr("0000" p[i], length(p[i]) + 1)
+      print ""
+    }' | sort -u
+}
+
+# A node mounts its own peer at an address in 127.80.0.0/16.
+servers='7f50.... +[0-9a-f]+'
+for server in "$@"; do
+  case $server in
+    *]:*) ;;
+    *:*:*) server=$server:2049 ;;
+    *:*) ;;
+    *) server=$server:2049 ;;
+  esac
+  found=$(addresses "$(echo "${server%:*}" | tr -d '[]')")
+  [ -n "$found" ] || echo "Cannot resolve $server, so its mounts keep the kernel's read-ahead." >&2
+  for address in $found; do servers="$servers|$address +$(printf %x "${server##*:}")"; done
+done
+
+rule="SUBSYSTEM==\"bdi\", ACTION==\"add\", PROGRAM=\"/bin/grep -qsE '^v4 ($servers) %k ' $volumes\""
+rule="$rule, ATTR{read_ahead_kb}=\"$kib\""
+[ "$kib" -ne 0 ] || rule="# $rule"
+[ "$rule" != "$previous" ] || exit 0
+mkdir -p "${file%/*}"
+echo "$rule" >"$file.new"
+mv "$file.new" "$file"
+echo "Wrote $file"
+# Without this command, as in a container, udev notices the file within 3 seconds.
+udevadm control --reload 2>/dev/null || true
+
+[ "$kib" -ne 0 ] || exit 0
+grep -sE "^v4 ($servers) " $volumes | while read -r _ _ _ device _; do
+  # The mount may have ended meanwhile.
+  echo "$kib" >"${BDI_DIRECTORY:-/sys/class/bdi}/$device/read_ahead_kb" || true
+done
