@@ -81,6 +81,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
   private var wakingBytes = WakingBytes()
   /// The socket's current SO_RCVLOWAT.
   private var setWakingBytes = 1
+  private var isChoosingWakingBytes = false
   /// Small replies batched for the next flush; nil if there are none.
   private var gathered: ByteBuffer?
   private(set) var writtenBytes = 0
@@ -221,7 +222,7 @@ final class RPCChannelHandler: ChannelDuplexHandler {
         "closing connection: received data is not valid RPC", metadata: ["error": "\(error)"])
       return context.close(promise: nil)
     }
-    chooseWakingBytes(context)
+    if isEncrypted { chooseWakingBytesSoon(context) } else { chooseWakingBytes(context) }
     countRequest(context)
   }
 
@@ -284,6 +285,16 @@ final class RPCChannelHandler: ChannelDuplexHandler {
         return sendReply(xid: call.xid, .authError(.AUTH_REJECTEDCRED), results: [])
       }
       account.setCalls(callsInFlight)
+    }
+  }
+
+  /// Chooses the watermark once for all that has arrived, which TLS delivers in many steps.
+  private func chooseWakingBytesSoon(_ context: ChannelHandlerContext) {
+    guard !isChoosingWakingBytes, isIncomplete || setWakingBytes > 1 else { return }
+    isChoosingWakingBytes = true
+    context.eventLoop.assumeIsolated().execute {
+      self.isChoosingWakingBytes = false
+      self.context.map(self.chooseWakingBytes)
     }
   }
 
