@@ -161,7 +161,8 @@ final class SystemBlockFileIO: BlockFileIO {
     let (page, head) = (DirectTail.pageBytes, offset % DirectTail.pageBytes)
     let wanted = (head + byteCount + page - 1) / page * page
     // A buffer of this size is normally aligned. If not, this falls back to a buffered read.
-    var buffer = BufferPool.buffer(capacity: wanted)
+    // Long reads of several records get buffers of one size, which the pool can reuse.
+    var buffer = BufferPool.buffer(capacity: wanted > 9 << 17 ? max(wanted, 2 << 20) : wanted)
     if let direct = file.direct {
       buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: wanted) {
         max(0, pread(direct, $0.baseAddress, wanted, offset - head))

@@ -77,6 +77,8 @@ public final class BlockStore: Sendable {
   private let recentReads = Mutex(GhostTable(expectedCount: 1 << 17))
   /// The minimum size of a record that is read with O_DIRECT.
   private static let directBytes = 64 << 10
+  /// The maximum size of one read of several records. With its padding, it fits a pooled buffer.
+  private static let spanBytes = (2 << 20) - 2 * DirectTail.pageBytes
   private let hits = Atomic<UInt64>(0)
   private let misses = Atomic<UInt64>(0)
   /// The number of blocks that were not admitted to the write queue.
@@ -207,6 +209,42 @@ public final class BlockStore: Sendable {
     }
     (block.encoding, block.bytes) = (.plain, plain)
     return counted(block)
+  }
+
+  /// Reads for another peer those of `keys` whose records follow each other on disk, with one
+  /// system call for each 2 MiB. Blocks like `read`, which must be called for the other keys and
+  /// which handles all errors.
+  public func readAdjacent(_ keys: [BlockKey]) -> [BlockKey: StoredBlock] {
+    var spans: [(file: SegmentFile, bytes: Range<Int>, records: [(BlockKey, BlockLocation)])] = []
+    for key in keys {
+      guard case .onDisk(let location, let file) = state.withLock({ $0.find(key) }) else {
+        continue
+      }
+      let end = location.offset + location.recordBytes
+      if let last = spans.last, last.records[0].1.segment == location.segment,
+        last.bytes.upperBound == location.offset, end - last.bytes.lowerBound <= Self.spanBytes
+      {
+        spans[spans.count - 1].bytes = last.bytes.lowerBound..<end
+        spans[spans.count - 1].records.append((key, location))
+      } else {
+        spans.append((file, location.offset..<end, [(key, location)]))
+      }
+    }
+    var blocks: [BlockKey: StoredBlock] = [:]
+    for (file, bytes, records) in spans where records.count > 1 {
+      guard case .success(let span) = read(bytes, of: file, for: records.map { $0.0 }) else {
+        break
+      }
+      for (key, location) in records {
+        let offset = span.readerIndex + location.offset - bytes.lowerBound
+        guard let record = span.getSlice(at: offset, length: location.recordBytes),
+          let block = try? StoredBlock(record: record, key: key, in: file.header), !block.isLink,
+          use(key, isLocal: false)
+        else { continue }
+        blocks[key] = counted(block)
+      }
+    }
+    return blocks
   }
 
   /// Returns the block with its manifest but without its bytes, or nil. Blocks like `read`.
@@ -385,6 +423,30 @@ public final class BlockStore: Sendable {
     }
   }
 
+  /// Reads the part of a segment that holds `keys`. Returns nil if that times out.
+  private func read(_ bytes: Range<Int>, of file: SegmentFile, for keys: [BlockKey])
+    -> Result<ByteBuffer, BlockFileError>?
+  {
+    let io = options.io
+    // Filling the page cache costs more than the read itself, and most blocks are read only once.
+    let isDirect =
+      bytes.count >= Self.directBytes && !file.file.hasBufferedRecords.load(ordering: .relaxed)
+      && keys.count(where: isFirstRead) > 0
+    // Try the page cache first, to avoid a round trip to the thread that performs blocking reads.
+    let cached =
+      reads.areOff || isDirect
+      ? nil
+      : io.readCached(bytes.count, from: file.file.descriptor, at: bytes.lowerBound)
+    return cached.map { .success($0) }
+      ?? reads.run {
+        Result { () throws(BlockFileError) in
+          isDirect
+            ? try io.readDirect(bytes.count, from: file.file, at: bytes.lowerBound)
+            : try io.read(bytes.count, from: file.file.descriptor, at: bytes.lowerBound)
+        }
+      }
+  }
+
   /// Reads one record, and drops it from the index if that fails.
   /// - Parameters:
   ///   - key: the key that the record must have; nil if only its data is wanted.
@@ -401,25 +463,9 @@ public final class BlockStore: Sendable {
     }
     let manifestEnd = RecordHeader.encodedBytes + BlockLimits.manifestBytes
     let byteCount = withData ? location.recordBytes : min(location.recordBytes, manifestEnd)
-    let io = options.io
-    // Filling the page cache costs more than the read itself, and most blocks are read only once.
-    let isDirect =
-      byteCount >= Self.directBytes && !file.file.hasBufferedRecords.load(ordering: .relaxed)
-      && (key ?? link).map(isFirstRead) == true
-    // Try the page cache first, to avoid a round trip to the thread that performs blocking reads.
-    let cached =
-      reads.areOff || isDirect
-      ? nil
-      : io.readCached(byteCount, from: file.file.descriptor, at: location.offset)
-    let outcome: Result<ByteBuffer, BlockFileError>? =
-      cached.map { .success($0) }
-      ?? reads.run {
-        Result { () throws(BlockFileError) in
-          isDirect
-            ? try io.readDirect(byteCount, from: file.file, at: location.offset)
-            : try io.read(byteCount, from: file.file.descriptor, at: location.offset)
-        }
-      }
+    let outcome = read(
+      location.offset..<location.offset + byteCount, of: file, for: (key ?? link).map { [$0] } ?? []
+    )
     func forget() -> Bool {
       defer { scheduleWriter() }
       return (key ?? link).map { key in state.withLock { $0.index.table.drop(key, at: location) } }

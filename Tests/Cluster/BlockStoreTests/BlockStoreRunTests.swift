@@ -55,6 +55,18 @@ private final class RunNotingIO: BlockFileIO {
     }
   }
 
+  @Test("records are read together only if they follow each other and have not been removed")
+  func adjacent() throws {
+    let store = try open()
+    offer(keys, to: store)
+    store.flush()
+    store.remove(keys[1])
+    let blocks = store.readAdjacent(keys + [key(2)])
+    #expect(Set(blocks.keys) == Set(keys[2...]))
+    #expect(blocks.allSatisfy { $0.value == block($0.key) })
+    store.close()
+  }
+
   @Test("queued blocks are readable immediately and are written in one batch")
   func together() throws {
     let store = try open()

@@ -63,6 +63,23 @@ import Testing
     #expect(drain() == [1, 2, 6, 5, 4, 3])
   }
 
+  @Test("only on a fast link does a run of blocks share one slot", arguments: [false, true])
+  func runs(isFast: Bool) {
+    for _ in 0..<8 {
+      now += .milliseconds(isFast ? 1 : 100)
+      scheduler.speeds.outgoing.count(1 << 20, now: now)
+    }
+    let uploads = (UInt32(4)..<64).map { index in
+      UploadScheduler.Upload(
+        token: UInt64(index), key: BlockKey(version: version(0), index: index), member: member(1),
+        isDemand: false, bytes: 100)
+    }
+    let lengths = Run.all(in: scheduler.add(uploads, now: now)).map { $0.count }
+    #expect(lengths == (isFast ? [12, 16] : [2]))
+    add(100...101, to: 2)
+    #expect(active == [100, 101])
+  }
+
   @Test("demand reads starve neither a prefetch nor another member")
   func starvation() {
     scheduler.settings.slots = 1

@@ -19,6 +19,8 @@ public struct OriginExchange: Sendable {
       uploads.slots = Policy.Default.originSlots
       uploads.slotsPerMember = Policy.Default.originSlotsPerMember
       uploads.limit = 32_768
+      // The MDS already prepares the blocks of a manifest together.
+      uploads.formsRuns = false
       // The MDS is not part of a chain, so it treats all racks alike.
       uploads.slotsFar = uploads.limit
       uploads.disabled = [.ownRackFirst]

@@ -24,6 +24,8 @@ public struct UploadScheduler: Sendable {
     public var limit = 16_384
     /// The upload rate limit; nil for none.
     public var bytesPerSecond: Double?
+    /// Whether a ``Run`` of blocks shares one slot on a fast link.
+    public var formsRuns = true
     public var disabled: Set<Heuristic> = []
 
     public init() {}
@@ -60,9 +62,13 @@ public struct UploadScheduler: Sendable {
     var since: Instant
     /// When the upload counts as stalled; nil while the block is being read.
     var deadline: Instant?
+    /// The length of the run that this block ends, or 0. Only that block occupies a slot.
+    var runLength = 0
 
     /// Whether it competes with the uploads of an export.
-    func competes(with export: UInt32) -> Bool { deadline != nil || upload.export == export }
+    func competes(with export: UInt32) -> Bool {
+      runLength > 0 && (deadline != nil || upload.export == export)
+    }
   }
 
   /// Identifies one member's requests for the files of one export.
@@ -93,6 +99,8 @@ public struct UploadScheduler: Sendable {
   /// The maximum number of extra upload slots for blocks that are still being read. It limits the
   /// memory that those blocks use.
   private static let extraLimit = 16.0
+  /// The maximum number of uploads in progress to which a run may add. It limits their memory.
+  private static let runningLimit = 64
   /// How often a request can be overtaken. Without a limit, demand reads could starve a prefetch
   /// that another reader has caught up with.
   private static let overtakeLimit = 64
@@ -184,11 +192,13 @@ public struct UploadScheduler: Sendable {
       // The estimate came from the file size that the requester claimed.
       allowedAt += .seconds(Double(max(0, bytes - read.upload.bytes)) / limit)
     }
-    reading.seconds += ((now - read.since).inSeconds - reading.seconds) / 8
-    reading.bytes += (Double(max(1, bytes)) - reading.bytes) / 8
+    if read.runLength > 0 {
+      reading.seconds += ((now - read.since).inSeconds - reading.seconds) / 8
+      reading.bytes += (Double(max(1, bytes) * read.runLength) - reading.bytes) / 8
+    }
     let usual = read.upload.isFar ? sendTime.far : sendTime.near
-    active[token] = Active(
-      upload: read.upload, since: now, deadline: now + max(Policy.Default.hedgeAfter, usual * 2))
+    active[token]?.since = now
+    active[token]?.deadline = now + max(Policy.Default.hedgeAfter, usual * 2)
     if !read.upload.isFar { speeds.began(bytes, to: read.upload.member, now: now) }
   }
 
@@ -258,21 +268,37 @@ public struct UploadScheduler: Sendable {
 
   private mutating func start(now: Instant) -> [UploadDirective] {
     var directives: [UploadDirective] = []
-    while allowedAt <= now, let flow = nextFlow(now),
-      let upload = queues[flow]?.uploads.popFirst()
-    {
+    while allowedAt <= now, let flow = nextFlow(now) {
+      let run = takeRun(of: flow)
       startedCount += 1
       queues[flow]?.turn = startedCount
       if queues[flow]?.uploads.isEmpty == true { queues[flow] = nil }
-      active[upload.token] = Active(upload: upload, since: now)
-      rackFirst.begin(upload)
+      for upload in run {
+        active[upload.token] = Active(
+          upload: upload, since: now, runLength: upload == run.last ? run.count : 0)
+        rackFirst.begin(upload)
+      }
       if let limit = settings.bytesPerSecond {
         // Idle time earns a burst of at most one period.
-        allowedAt = max(allowedAt, now - Timing.ratePeriod) + .seconds(Double(upload.bytes) / limit)
+        allowedAt = max(allowedAt, now - Timing.ratePeriod) + .seconds(Double(run[0].bytes) / limit)
       }
-      directives.append(.send(upload.token, upload.key))
+      directives += run.map { .send($0.token, $0.key) }
     }
     return directives
+  }
+
+  /// Removes a flow's next upload and, on a fast link, those of the blocks that follow it.
+  private mutating func takeRun(of flow: Flow) -> [Upload] {
+    let isFast = settings.formsRuns && speeds.outgoing.bytesPerSecond >= Run.leastBytesPerSecond
+    let formsRuns = isFast && settings.bytesPerSecond == nil && speeds.slow[flow.member] == nil
+    var run: [Upload] = []
+    while let upload = queues[flow]?.uploads.popFirst() {
+      run.append(upload)
+      guard formsRuns, !upload.isFar, active.count + run.count < Self.runningLimit,
+        let next = queues[flow]?.uploads.first, Run.continues(upload.key, with: next.key)
+      else { break }
+    }
+    return run
   }
 
   private func nextFlow(_ now: Instant) -> Flow? {

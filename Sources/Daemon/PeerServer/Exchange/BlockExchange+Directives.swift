@@ -13,6 +13,7 @@ import XDR
 /// Executes the directives of the `Exchange` state machine.
 extension BlockExchange {
   func apply(_ directives: [ExchangeDirective]) {
+    var sends: [UploadDirective] = []
     for directive in directives {
       switch directive {
       case .locate(let call, let trackerID, let request): locate(call, at: trackerID, request)
@@ -25,13 +26,14 @@ extension BlockExchange {
         }
       case .askStatus(let member): askStatus(of: member)
       case .replyToLocate(let token, let reply): replyToLocate(token, reply)
-      case .upload(.send(let token, let key)): send(token, key)
+      case .upload(.send(let token, let key)): sends.append(.send(token, key))
       case .upload(.refuse(let token, let refusal)):
         takeCall(token)?.reply(refusal.wire)
       case .fail(let key, let failure): fail(key, failure)
       case .reportCorrupt(let member): reportCorrupt(member)
       }
     }
+    Run.all(in: sends).forEach(send)
     // Tick even without directives, because a request or reply may have been deferred.
     keepTicking()
   }

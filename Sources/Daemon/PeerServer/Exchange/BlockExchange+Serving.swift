@@ -124,49 +124,79 @@ extension BlockExchange: MemberCallHandler {
 
   // MARK: Blocks
 
-  /// Sends a cached block. A block in RAM is sent from the connection's event loop, because
+  /// A block that is ready to be sent.
+  private typealias Outgoing = (call: MemberCall, token: ExchangeToken, block: Block1)
+
+  /// Sends cached blocks. A block in RAM is sent from the connection's event loop, because
   /// that is cheaper than waking another thread. The send is never synchronous,
   /// because its completion starts the next one.
-  func send(_ token: ExchangeToken, _ key: BlockKey) {
-    guard let call = takeCall(token) else {
-      return threads.submit { _ in self.sent(token, bytes: 0) }
-    }
-    guard let block = recentBlock(key) else {
-      return threads.submit { [self] _ in
-        let block =
-          recentBlock(key)
-          ?? (call.isDescribeOnly ? store.describe(key) : store.read(key, isLocal: false))
-        sendBlock(call, token, with: block, as: key)
+  func send(_ run: [(token: ExchangeToken, key: BlockKey)]) {
+    var stored: [(call: MemberCall, token: ExchangeToken, key: BlockKey)] = []
+    for (token, key) in run {
+      guard let call = takeCall(token) else {
+        threads.submit { _ in self.sent(token, bytes: 0) }
+        continue
+      }
+      guard let block = recentBlock(key) else {
+        stored.append((call, token, key))
+        continue
+      }
+      if !call.isDescribeOnly, store.use(key, isLocal: false) {
+        recent.withLock { $0.recordSent(key) }
+      }
+      call.connection.eventLoop.execute {
+        if let ready = self.prepare(call, token, with: block, as: key) { self.write([ready]) }
       }
     }
-    if !call.isDescribeOnly, store.use(key, isLocal: false) {
-      recent.withLock { $0.recordSent(key) }
+    guard !stored.isEmpty else { return }
+    threads.submit { [self, stored] _ in
+      let adjacent = store.readAdjacent(stored.filter { !$0.call.isDescribeOnly }.map { $0.key })
+      let ready = stored.compactMap { call, token, key -> Outgoing? in
+        let block =
+          adjacent[key] ?? recentBlock(key)
+          ?? (call.isDescribeOnly ? store.describe(key) : store.read(key, isLocal: false))
+        return prepare(call, token, with: block, as: key)
+      }
+      for blocks in Dictionary(grouping: ready, by: { $0.call.connection.id }).values {
+        blocks[0].call.connection.eventLoop.execute { self.write(blocks[...]) }
+      }
     }
-    call.connection.eventLoop.execute { self.sendBlock(call, token, with: block, as: key) }
   }
 
-  private func sendBlock(
+  /// Returns what the call needs of a block. Without a block, it refuses the call.
+  private func prepare(
     _ call: MemberCall, _ token: ExchangeToken, with block: StoredBlock?, as key: BlockKey
-  ) {
+  ) -> Outgoing? {
     guard let whole = block?.wire(index: key.index) else {
       if store.isSilent {
         call.reply(FETCH1res.busy)
-        return sent(token, bytes: 0)
+      } else {
+        // The block was evicted after it was advertised.
+        state.withLock { _ = $0.holdings.remove(key) }
+        call.reply(FETCH1res.missing)
       }
-      // The block was evicted after it was advertised.
-      state.withLock { _ = $0.holdings.remove(key) }
-      call.reply(FETCH1res.missing)
-      return sent(token, bytes: 0)
+      sent(token, bytes: 0)
+      return nil
     }
-    let promise = call.connection.eventLoop.makePromise(of: Void.self)
     let wire = call.needed(of: whole)
     let byteCount = wire.bytes.readableBytes
     state.withLock { $0.exchange.sending(token, bytes: byteCount, now: MonotonicClock.now()) }
+    return (call, token, wire)
+  }
+
+  /// Writes blocks to one connection. Each is encrypted only when the socket has taken the one
+  /// before it, so that TLS reuses a buffer that is still in the CPU cache.
+  private func write(_ blocks: ArraySlice<Outgoing>) {
+    guard let (call, token, block) = blocks.first else { return }
+    let loop = call.connection.eventLoop
+    let promise = loop.makePromise(of: Void.self)
+    let byteCount = block.bytes.readableBytes
     promise.futureResult.whenComplete {
+      if blocks.count > 1 { loop.execute { self.write(blocks.dropFirst()) } }
       self.sent(token, bytes: (try? $0.get()) == nil ? 0 : byteCount)
     }
     counters.sentBytes.wrappingAdd(byteCount, ordering: .relaxed)
-    call.reply(FETCH1res.block(wire), promise: promise)
+    call.reply(FETCH1res.block(block), promise: promise)
   }
 
   /// Returns a recently received block in its stored form.
