@@ -31,6 +31,17 @@ import Testing
     #expect(peer.want([3], of: file).sources == [member(3)])
   }
 
+  @Test("a version counts as expected from peers only while a peer is asked for it")
+  func awaitsPeers() throws {
+    let fetch = try peer.fetch([0], of: file, from: 3)
+    #expect(peer.exchange.awaitsPeers(for: file.version))
+    _ = peer.fetched(fetch)
+    #expect(!peer.exchange.awaitsPeers(for: file.version))
+    let lone = Peer(among: [])
+    _ = lone.want([0], of: file)
+    #expect(!lone.exchange.awaitsPeers(for: file.version))
+  }
+
   @Test("turn numbers continue in proportion to the blocks wanted")
   func turns() {
     let locates = peer.want([0, 1, 2, 3, 4, 5, 8, 9, 12], of: file).locates

@@ -304,6 +304,12 @@ public struct Exchange: Sendable {
     Set(fetches.values.lazy.compactMap(\.awaited)).subtracting([neighborhood.local])
   }
 
+  /// Returns whether blocks of a version are expected from peers. Those peers are responsive,
+  /// because others are abandoned.
+  public func awaitsPeers(for version: FileVersion) -> Bool {
+    fetches.values.contains { $0.chunk.version == version && $0.awaited != nil }
+  }
+
   /// Records when data of any kind last arrived from a member, and the total bytes so far.
   public mutating func heard(from member: MemberID, at time: Instant, byteCount: UInt64) {
     health[member, default: .init()].heard(at: time, byteCount: byteCount)

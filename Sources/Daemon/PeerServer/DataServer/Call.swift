@@ -143,15 +143,15 @@ final class WaitingCall: @unchecked Sendable {
   }
 
   /// Continues with the call after a delay, unless it has ended by then.
-  /// - Parameter control: its slack, at the end of the delay, extends the delay once.
+  /// - Parameter more: called at the end of the delay. Its result extends the delay once.
   func resume(
-    after delay: Duration, extendedBy control: ControlLoop? = nil,
+    after delay: Duration, extendedBy more: (@Sendable () -> Duration)? = nil,
     _ body: @escaping @Sendable (inout Call) -> Void
   ) {
     // `limitStalls` expects its own timer to be the last.
     timers.insert(
       loop.scheduleTask(in: TimeAmount(delay)) {
-        if let more = control?.slack, more > .zero { return self.resume(after: more, body) }
+        if let more = more?(), more > .zero { return self.resume(after: more, body) }
         guard var call = self.take() else { return }
         body(&call)
       }, at: 0)

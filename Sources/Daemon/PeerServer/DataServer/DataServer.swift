@@ -33,6 +33,9 @@ final class DataServer: RPCService {
     /// How long a call may wait for grants and data before it falls back to the MDS. A client never
     /// times out on a data server that keeps the connection open.
     var preparation = Duration.seconds(6)
+    /// The further time for blocks that responsive peers are passing along. If the end of a long
+    /// chain fell back instead, the MDS would send a copy to each of those readers.
+    var chainWait = Duration.seconds(10)
     /// The maximum number of bytes that one READ returns.
     var readBytes = 1 << 20
     /// How long a client may accept no reply data before the kernel resets its connection. This
@@ -437,7 +440,13 @@ final class DataServer: RPCService {
     }
     if mayTimeOut {
       let deadline = call.context.began + limits.preparation
-      waiting.resume(after: deadline - call.context.now, extendedBy: control) { [self] call in
+      let more: @Sendable () -> Duration = { [self] in
+        guard case .data(let read) = awaited, reader.blocks.awaitsPeers(for: read.file) else {
+          return control.slack
+        }
+        return control.slack + limits.chainWait
+      }
+      waiting.resume(after: deadline - call.context.now, extendedBy: more) { [self] call in
         counters.timedOut.wrappingAdd(1, ordering: .relaxed)
         divert(&call, .fallBack(.timeout))
       }
