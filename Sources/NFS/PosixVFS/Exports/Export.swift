@@ -199,12 +199,13 @@ public final class Export: Sendable {
 
   /// Whether a directory lies in the export. False if it was moved out after its handle was issued.
   func contains(_ directory: Descriptor, _ procFD: Descriptor) -> Bool {
+    if relativePath(of: directory, procFD) != nil { return true }
     do throws(Errno) {
       _ = try Linux.linkText("\(directory.number)", in: procFD.number)
     } catch {
       return error.code == ENAMETOOLONG && isAncestor(of: directory)
     }
-    return relativePath(of: directory, procFD) != nil
+    return false
   }
 
   /// Checks containment by walking up "..", for directories whose path exceeds the kernel's limit.

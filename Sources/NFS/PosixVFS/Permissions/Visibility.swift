@@ -69,17 +69,16 @@ final class Visibility: Sendable {
     let status = try host.status(of: file.descriptor)
     let memo = object.visibility.withLock { $0 }
     if memo.stamp == stamp, memo.changed == status.changed { return memo.publicPath }
-    var found: [UInt8]?
-    if status.nlink > 0 {
-      let local = export.relativePath(of: file.descriptor, host.procFD)
-      for case let path? in [memo.publicPath, local, memo.otherPath, hint()] {
-        guard try isPublic(file.descriptor, status, at: path, in: export),
-          try leads(path, to: status, in: export)
-        else { continue }
-        found = path
-        break
-      }
+    func verified(_ path: [UInt8]?) throws(Nfsstat4) -> [UInt8]? {
+      guard status.nlink > 0, let path, try isPublic(file.descriptor, status, at: path, in: export)
+      else { return nil }
+      return try leads(path, to: status, in: export) ? path : nil
     }
+    // The remembered paths come first, because asking the kernel for one costs two system calls.
+    var found = try verified(memo.publicPath)
+    if found == nil { found = try verified(hint()) }
+    if found == nil { found = try verified(export.relativePath(of: file.descriptor, host.procFD)) }
+    if found == nil { found = try verified(memo.otherPath) }
     object.visibility.withLock { [found] in
       ($0.stamp, $0.changed, $0.publicPath) = (stamp, status.changed, found)
     }
