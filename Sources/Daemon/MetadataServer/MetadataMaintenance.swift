@@ -234,6 +234,7 @@ final class MetadataMaintenance: Sendable {
     operations.fileSystem.expireCaches(now: now)
     origin.withExchange { $0.expire(now: now) }
     blocks.expire(now: now)
+    peers.grantKeys.withLock { $0.expire(now: now) }
     peers.gossip?.closeIdleLinks()
   }
 

@@ -464,6 +464,7 @@ extension MetadataService {
       TableSize("waiting_requests", runner.waitingCount),
       TableSize("probed_addresses", prober.addressCount),
       TableSize("replaced_clients", diagnostics.replacedCount),
+      TableSize("grant_keys", peers.grantKeys.withLock { $0.count }),
     ]
     let parts: [[TableSize]] = [
       sessions.withTable { $0.tableSizes }, operations.tableSizes, operations.fileSystem.tableSizes,

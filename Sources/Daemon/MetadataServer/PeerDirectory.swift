@@ -15,6 +15,8 @@ final class PeerDirectory: ClusterQueries {
   private let connections: Connections
   private let authority: NodeAuthority
   private let lateGossip = Mutex<MetadataGossip?>(nil)
+  /// The members' derived keys. Deriving one takes longer than signing a grant with it.
+  let grantKeys = TableLock(BoundedCache<MemberID, GrantSecret>(capacity: 8192))
 
   init(
     member: MemberID, signingKey: [UInt8],
@@ -34,7 +36,10 @@ final class PeerDirectory: ClusterQueries {
   }
 
   func grantCode(for message: [UInt8], to member: MemberID) -> [UInt8]? {
-    origin.grantSecret.derived(for: member).code(for: message)
+    if let key = grantKeys.withLock({ $0.use(member) }) { return key.code(for: message) }
+    let key = origin.grantSecret.derived(for: member)
+    grantKeys.withLock { $0[member] = key }
+    return key.code(for: message)
   }
 
   func grantKey(of member: MemberID) -> [UInt8] { origin.grantSecret.derived(for: member).bytes }
