@@ -72,7 +72,7 @@ extension PnfsClient {
   /// Opens a file for reading: SEQUENCE PUTFH OPEN GETFH ACCESS GETATTR LAYOUTGET.
   /// - Parameters:
   ///   - name: the file's name in `directory`.
-  ///   - wantsLayout: whether to include LAYOUTGET.
+  ///   - wantsLayout: whether to include LAYOUTGET, and to ask for `mdsthreshold`.
   ///   - wantsDelegation: false declines a delegation, as Linux does for O_DIRECT.
   /// - Throws: `ClientError` if the open fails or the session is lost. A refused layout is no
   ///   error.
@@ -91,7 +91,8 @@ extension PnfsClient {
           owner: owner, openhow: .nocreate, claim: .null(name)))
       builder.append(GETFH.self, Void4())
       builder.append(ACCESS.self, ACCESS4args(access: [.READ, .MODIFY, .EXTEND, .EXECUTE]))
-      builder.append(GETATTR.self, GETATTR4args(attrRequest: Self.asked))
+      builder.append(
+        GETATTR.self, GETATTR4args(attrRequest: wantsLayout ? Self.asked : Self.revalidated))
       if wantsLayout { builder.append(LAYOUTGET.self, Self.layoutget(.current)) }
     } read: { [self] results throws(CompoundError) in
       _ = try results.next(PUTFH.self)
