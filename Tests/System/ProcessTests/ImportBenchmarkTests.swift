@@ -7,9 +7,10 @@ extension ProcessTests {
   /// A short form of `Tools/bench import`.
   @Suite("Import benchmark", .timeLimit(.minutes(5)), .needsGuests)
   struct ImportBenchmarkTests {
-    private struct Report: Decodable {
+    struct Report: Decodable {
       struct Run: Decodable {
         var mode: String
+        var stage: String
         var operations: [String: Double]
         var filesRead: Int
         var sentBytes: Int
@@ -22,7 +23,7 @@ extension ProcessTests {
       var runs: [Run]
     }
 
-    private func runs(_ arguments: [String], in folder: String) throws -> [Report.Run] {
+    static func runs(_ arguments: [String], in folder: String) throws -> [Report.Run] {
       let process = Process()
       process.executableURL = URL(filePath: try Daemon.program("p2pnfs-bench"))
       process.arguments = ["import", "--stages", "cold", "--json", folder + "/json"] + arguments
@@ -43,7 +44,7 @@ extension ProcessTests {
         try Data(repeating: UInt8(number), count: 100_000)
           .write(to: URL(filePath: folder + "/tree/\(number)"))
       }
-      let live = try runs(
+      let live = try Self.runs(
         ["--command", "cksum *", "--directory", folder + "/tree", "--modes", "plain", "layouts"] + [
           "--record", folder + "/trace",
         ],
@@ -59,7 +60,7 @@ extension ProcessTests {
       #expect(live[1].peer?["askedBytes"] == 500_000)
       #expect(live[1].peer?["fetchedBytes"] == 500_000)
 
-      let replayed = try runs(
+      let replayed = try Self.runs(
         ["--replay", folder + "/trace", "--clients", "2", "--modes", "plain"], in: folder)
       for name in ["OPEN", "READ", "READDIR", "CLOSE"] {
         #expect(replayed.first?.operations[name] == live[0].operations[name], "\(name)")

@@ -8,6 +8,13 @@ public struct PeerTraffic: Codable, Sendable {
   public var askedBytes = 0.0
   /// The uncompressed bytes that the peer received, or nil if the daemon does not count them.
   public var fetchedBytes: Double?
+  /// The calls to other members that clients caused. Their number does not grow with time.
+  public var requestCount = 0.0
+
+  /// The procedures that timers send. Relayed COMPOUNDs and PROXY_OPEN have counters of their own.
+  private static let timed = [
+    "COMPOUND", "REPORT", "KEEP", "GOSSIP", "MEMBERS", "SYNC", "STATUS", "PROBE", "IDENTIFY",
+  ]
 
   /// The fetched bytes divided by the bytes asked for, or nil if the peer served nothing.
   public var amplification: Double? { askedBytes > 0 ? fetchedBytes.map { $0 / askedBytes } : nil }
@@ -17,13 +24,18 @@ public struct PeerTraffic: Codable, Sendable {
     guard let peer else { return nil }
     let lines = String(decoding: try await peer.get("/metrics"), as: UTF8.self)
       .split(separator: "\n")
-    func growth(_ name: String, from start: Double?) -> Double? {
-      let values: [Double] = lines.filter { $0.hasPrefix(name) }
+      .filter { line in !Self.timed.contains { line.contains("procedure=\"\($0)\"") } }
+    func growth(_ names: String..., from start: Double?) -> Double? {
+      let values: [Double] = lines.filter { line in names.contains { line.hasPrefix($0) } }
         .compactMap { Double($0.split(separator: " ").last ?? "") }
       return values.isEmpty ? nil : values.reduce(-(start ?? 0), +)
     }
     readCount = growth("p2pnfs_reads_total", from: earlier?.readCount) ?? 0
     askedBytes = growth("p2pnfs_read_bytes_total", from: earlier?.askedBytes) ?? 0
     fetchedBytes = growth("p2pnfs_fetched_data_bytes_total", from: earlier?.fetchedBytes)
+    requestCount =
+      growth(
+        "p2pnfs_member_calls_sent_total", "p2pnfs_mount_relayed_calls_total",
+        "p2pnfs_proxy_opens_total", from: earlier?.requestCount) ?? 0
   }
 }
