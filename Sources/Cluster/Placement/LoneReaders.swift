@@ -59,6 +59,8 @@ public struct LoneReaders: Sendable {
   private static let tolerance = Duration.milliseconds(250)
   /// The rate is measured after this many bytes, because programs pause after a file's header.
   private static let headerBytes = 1 << 20
+  /// After this time, a client that has read only a header no longer counts as a reader.
+  private static let headerMemory = Duration.seconds(60)
   /// The load is measured over one to two such periods.
   private static let period = Duration.milliseconds(500)
   /// How long `Verdict.fetching` lasts. It has to cover a reader's use of its read-ahead window.
@@ -79,9 +81,12 @@ public struct LoneReaders: Sendable {
     _ file: File, client: UInt64, host: HostAddress, now: Instant, isCached: () -> Bool
   ) -> Verdict {
     let verdict = predict(file, client: client, host: host, now: now, isCached: isCached)
-    if verdict != .ineligible {
-      streams[file, default: Stream(verdict: verdict, client: client)].verdict = verdict
-    }
+    guard verdict != .ineligible else { return verdict }
+    var stream = streams[file] ?? Stream(verdict: verdict)
+    if stream.client != client { stream.since = now }
+    stream.client = client
+    stream.verdict = verdict
+    streams[file] = stream
     return verdict
   }
 
@@ -92,7 +97,8 @@ public struct LoneReaders: Sendable {
     guard file.size >= Self.fileBytes, loadLimit > 0 else { return .ineligible }
     if let stream = streams[file] {
       guard stream.verdict == .direct else { return stream.verdict }
-      guard stream.client == client else { return .shared }
+      let hasLeft = stream.byteCount <= Self.headerBytes && now - stream.since > Self.headerMemory
+      guard stream.client == client || hasLeft else { return .shared }
       guard stream.byteCount < file.size else { return .repeated }
       let allowed = Self.tolerance + .seconds(Double(stream.byteCount) / Self.leastRate)
       if stream.byteCount > Self.headerBytes, now - stream.since > allowed { return .slow }

@@ -36,7 +36,7 @@ private struct Origin {
 @Suite struct LoneReadersTests {
   private var origin = Origin()
 
-  @Test("a fast reader gets one pass over each file directly, also after a pause at its header")
+  @Test("a fast reader reads each file directly once, also after a pause at its header")
   mutating func onePass() {
     origin.read(1, each: .seconds(10))
     #expect([origin.read(100), origin.read(100, of: 1)] == [63, 64])
@@ -47,6 +47,12 @@ private struct Origin {
   mutating func secondReader() {
     origin.read(2)
     #expect([origin.ask(by: 2), origin.ask()] == [.shared, .shared])
+  }
+
+  @Test("a client that looked at the header long ago is no second reader")
+  mutating func header() {
+    origin.read(1, each: .seconds(100))
+    #expect([origin.ask(by: 2), origin.ask(by: 3)] == [.direct, .shared])
   }
 
   @Test("a file that peers hold or have fetched is left to them")
