@@ -236,7 +236,9 @@ public struct UploadScheduler: Sendable {
 
   /// Refuses the uploads that wait for slots whose reads do not end.
   private mutating func refuseStuck(now: Instant) -> [UploadDirective] {
-    let stuck = active.values.filter { $0.deadline == nil && now - $0.since > Self.readLimit }
+    let stuck = active.values.filter {
+      $0.runLength > 0 && $0.deadline == nil && now - $0.since > Self.readLimit
+    }
     guard !stuck.isEmpty else { return [] }
     let flows = queues.keys.filter { flow in
       let reads = stuck.filter { $0.upload.export == flow.export }
