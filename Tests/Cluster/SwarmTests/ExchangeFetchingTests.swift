@@ -34,12 +34,12 @@ import Testing
   @Test("a version counts as expected from peers only while a peer is asked for it")
   func awaitsPeers() throws {
     let fetch = try peer.fetch([0], of: file, from: 3)
-    #expect(peer.exchange.awaitsPeers(for: file.version))
+    #expect(peer.exchange.awaitsPeer(for: BlockKey(version: file.version, index: 0)))
     _ = peer.fetched(fetch)
-    #expect(!peer.exchange.awaitsPeers(for: file.version))
+    #expect(!peer.exchange.awaitsPeer(for: BlockKey(version: file.version, index: 0)))
     let lone = Peer(among: [])
     _ = lone.want([0], of: file)
-    #expect(!lone.exchange.awaitsPeers(for: file.version))
+    #expect(!lone.exchange.awaitsPeer(for: BlockKey(version: file.version, index: 0)))
   }
 
   @Test("turn numbers continue in proportion to the blocks wanted")

@@ -304,10 +304,10 @@ public struct Exchange: Sendable {
     Set(fetches.values.lazy.compactMap(\.awaited)).subtracting([neighborhood.local])
   }
 
-  /// Returns whether blocks of a version are expected from peers. Those peers are responsive,
-  /// because others are abandoned.
-  public func awaitsPeers(for version: FileVersion) -> Bool {
-    fetches.values.contains { $0.chunk.version == version && $0.awaited != nil }
+  /// Returns whether a block is expected from a peer. That peer is responsive, because others are
+  /// abandoned.
+  public func awaitsPeer(for key: BlockKey) -> Bool {
+    fetches[tracker.chunk(of: key)]?.awaited != nil
   }
 
   /// Records when data of any kind last arrived from a member, and the total bytes so far.

@@ -209,11 +209,6 @@ final class BlockReader: Sendable {
     exchange.recentBlock(key) != nil || store.contains(key)
   }
 
-  /// Whether blocks of a file are expected from other peers.
-  func awaitsPeers(for file: BlockFile) -> Bool {
-    exchange.state.withLock { $0.exchange.awaitsPeers(for: file.version) }
-  }
-
   /// Whether a block is cached or being loaded.
   func isHeldOrComing(_ key: BlockKey) -> Bool {
     isHeld(key) || state.withLock { $0.flights[key] != nil }

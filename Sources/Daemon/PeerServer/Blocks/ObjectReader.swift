@@ -185,6 +185,8 @@ final class ObjectReader: Sendable {
   /// Prefetches the small files beside a missing one that other peers hold. The caller has been
   /// admitted to that file's permission class, so only files of that class qualify.
   func prefetch(neighboursOf file: ListedFile, in directory: Directory) {
+    let now = MonotonicClock.now()
+    guard workingSet.withLock({ $0.beginSearch(in: directory.name.key, now: now) }) else { return }
     follow { [self] in
       for entry in directory.entries
       where entry !== file && entry.flags.contains(.cacheable)
@@ -264,7 +266,9 @@ final class ObjectReader: Sendable {
       var read = ObjectRead(object: object, range: range, file: file, bytes: bytes)
       guard !range.isEmpty else { return read }
       let size = UInt64(file.blockBytes)
-      guard let last = UInt32(exactly: (bytes.upperBound - 1) / size) else { return nil }
+      guard let last = UInt32(exactly: (bytes.upperBound - 1) / size), last < .max else {
+        return nil
+      }
       read.blocks = (UInt32(bytes.lowerBound / size)...last).map { index in
         blocks.inMemory(index, of: file).map { LoadedBlock(bytes: $0, source: .memory) }
       }
@@ -282,7 +286,9 @@ final class ObjectReader: Sendable {
     let missing = read.blocks.indices.filter { read.blocks[$0] == nil }
       .map { BlockKey(version: file.version, index: read.part(at: $0).index) }
       .filter { !blocks.isHeldOrComing($0) }
-    if let first = missing.first { prefetch(around: first.index, of: file) }
+    if let first = missing.first, advice.pageBytes == nil || advice.hasFewSparseReads {
+      prefetch(around: first.index, of: file)
+    }
     guard let pageBytes = advice.pageBytes else { return read }
     let needsPages = missing.contains { key in
       !advice.hasFewSparseReads || exchange.withAvailability { $0.holders(of: key).isEmpty }
@@ -311,6 +317,14 @@ final class ObjectReader: Sendable {
       read.blocks[$0] != nil
         || blocks.isHeld(BlockKey(version: read.file.version, index: read.part(at: $0).index))
     }
+  }
+
+  /// Whether a block of a read is expected from another peer.
+  func awaitsPeers(_ read: ObjectRead) -> Bool {
+    let keys = read.blocks.indices.map {
+      BlockKey(version: read.file.version, index: read.part(at: $0).index)
+    }
+    return exchange.state.withLock { state in keys.contains { state.exchange.awaitsPeer(for: $0) } }
   }
 
   /// Loads the blocks that a read lacks.

@@ -441,7 +441,7 @@ final class DataServer: RPCService {
     if mayTimeOut {
       let deadline = call.context.began + limits.preparation
       let more: @Sendable () -> Duration = { [self] in
-        guard case .data(let read) = awaited, reader.blocks.awaitsPeers(for: read.file) else {
+        guard case .data(let read) = awaited, reader.awaitsPeers(read) else {
           return control.slack
         }
         return control.slack + limits.chainWait
