@@ -46,7 +46,7 @@ struct ManifestStore: Sendable {
   /// Stores the manifest of blocks that have just been read.
   /// - Returns: false if it contradicts the version's stored digests, which are then discarded.
   func insert(_ new: Manifest1, of version: FileVersion) -> Bool {
-    let isConsistent = zip(new.first..., new.digests).allSatisfy { index, digest in
+    let isConsistent = zip(new.first...UInt32.max, new.digests).allSatisfy { index, digest in
       manifest(of: BlockKey(version: version, index: index))?.digest(of: index) ?? digest == digest
     }
     if !isConsistent { store.remove(version: key(version, 0).version) }
