@@ -40,20 +40,23 @@ for server in "$@"; do
     *) server=$server:2049 ;;
   esac
   found=$(addresses "$(echo "${server%:*}" | tr -d '[]')")
-  [ -n "$found" ] || echo "Cannot resolve $server, so its mounts keep the kernel's read-ahead." >&2
+  [ -n "$found" ] || echo "Cannot resolve $server; run this again when its name works." >&2
+  # A passing failure of the name service must not replace a good rule.
+  [ -n "$found" ] || [ -z "$previous" ] || exit 0
   for address in $found; do servers="$servers|$address +$(printf %x "${server##*:}")"; done
 done
 
 rule="SUBSYSTEM==\"bdi\", ACTION==\"add\", PROGRAM=\"/bin/grep -qsE '^v4 ($servers) %k ' $volumes\""
 rule="$rule, ATTR{read_ahead_kb}=\"$kib\""
 [ "$kib" -ne 0 ] || rule="# $rule"
-[ "$rule" != "$previous" ] || exit 0
-mkdir -p "${file%/*}"
-echo "$rule" >"$file.new"
-mv "$file.new" "$file"
-echo "Wrote $file"
-# Without this command, as in a container, udev notices the file within 3 seconds.
-udevadm control --reload 2>/dev/null || true
+if [ "$rule" != "$previous" ]; then
+  mkdir -p "${file%/*}"
+  echo "$rule" >"$file.new"
+  mv "$file.new" "$file"
+  echo "Wrote $file"
+  # Without this command, as in a container, udev notices the file within 3 seconds.
+  udevadm control --reload 2>/dev/null || true
+fi
 
 [ "$kib" -ne 0 ] || exit 0
 grep -sE "^v4 ($servers) " $volumes | while read -r _ _ _ device _; do
