@@ -39,6 +39,7 @@ public struct LoneReaders: Sendable {
     var verdict: Verdict
     var client: UInt64 = 0
     var byteCount = 0
+    var readCount = 0
     var since = Instant.zero
   }
 
@@ -61,6 +62,10 @@ public struct LoneReaders: Sendable {
   private static let headerBytes = 1 << 20
   /// After this time, a client that has read only a header no longer counts as a reader.
   private static let headerMemory = Duration.seconds(60)
+  /// Beyond `smallReadLimit` READs, their mean size must reach this, because a client with layouts
+  /// asks for one before each.
+  private static let leastReadBytes = 64 << 10
+  private static let smallReadLimit = 16
   /// The load is measured over one to two such periods.
   private static let period = Duration.milliseconds(500)
   /// How long `Verdict.fetching` lasts. It has to cover a reader's use of its read-ahead window.
@@ -102,6 +107,9 @@ public struct LoneReaders: Sendable {
       guard stream.byteCount < file.size else { return .repeated }
       let allowed = Self.tolerance + .seconds(Double(stream.byteCount) / Self.leastRate)
       if stream.byteCount > Self.headerBytes, now - stream.since > allowed { return .slow }
+      if stream.readCount > Self.smallReadLimit + stream.byteCount / Self.leastReadBytes {
+        return .slow
+      }
     } else if isCached() {
       return .shared
     } else if let last = lastFetches[host], now - last < Self.fetchMemory {
@@ -117,6 +125,7 @@ public struct LoneReaders: Sendable {
     streams.update(file) { stream in
       if stream.byteCount <= Self.headerBytes { stream.since = now }
       stream.byteCount += byteCount
+      stream.readCount += 1
     }
   }
 

@@ -55,6 +55,15 @@ private struct Origin {
     #expect([origin.ask(by: 2), origin.ask(by: 3)] == [.direct, .shared])
   }
 
+  @Test("a reader of small pieces goes to its peer")
+  mutating func smallReads() {
+    #expect(origin.ask() == .direct)
+    for _ in 0..<20 {
+      origin.readers.recordRead(4096, of: origin.file(0), host: [10, 0, 0, 1], now: .zero)
+    }
+    #expect(origin.ask() == .slow)
+  }
+
   @Test("a file that peers hold or have fetched is left to them")
   mutating func cached() {
     origin.readers.recordFetch(1, of: origin.file(1), host: [10, 0, 0, 2], now: .zero)

@@ -99,7 +99,7 @@ public struct UploadScheduler: Sendable {
   /// The maximum number of extra upload slots for blocks that are still being read. It limits the
   /// memory that those blocks use.
   private static let extraLimit = 16.0
-  /// The maximum number of uploads in progress to which a run may add. It limits their memory.
+  /// Runs end early when this many blocks are being uploaded, which limits their memory.
   private static let runningLimit = 64
   /// How often a request can be overtaken. Without a limit, demand reads could starve a prefetch
   /// that another reader has caught up with.

@@ -275,7 +275,8 @@ extension MetadataCluster {
       + "placement.direct_load is \(Policy.Knob.directLoad.text(readers.loadLimit))"
     let cause: String
     switch verdicts.first(where: { $0 != .shared }) ?? .shared {
-    case .ineligible: return
+    case .ineligible where version.size < LoneReaders.fileBytes: return
+    case .ineligible: cause = "placement.direct_load is 0"
     case .direct:
       document.choice = "mds"
       document.reason =
@@ -284,7 +285,7 @@ extension MetadataCluster {
       return
     case .shared: cause = "another client or a peer has asked for it"
     case .repeated: cause = "it has been read once already"
-    case .slow: cause = "its first reader was slow enough for a peer"
+    case .slow: cause = "its first reader read slowly or in small pieces"
     case .busy: cause = "the MDS was busy (\(load))"
     case .fetching: cause = "its first reader's peer was fetching other large files"
     }

@@ -3,7 +3,7 @@ import Support
 /// The blocks that a cold peer prefetches because another peer has them.
 ///
 /// A program asks for its files and pages in turn, and each miss costs some round trips. Another
-/// node that has run it holds exactly what it needs. After a miss, the peer therefore fetches what
+/// node that has run it holds just those blocks. After a miss, the peer therefore fetches what
 /// others hold of the same directory or file. A wrong guess costs at most `unusedLimit` in 30
 /// seconds.
 struct WorkingSet: Sendable {

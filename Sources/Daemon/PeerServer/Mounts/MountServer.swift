@@ -377,7 +377,8 @@ final class MountServer: Sendable {
     }
   }
 
-  /// A user has been admitted to the directory's permission class, and to no other.
+  /// Prefetches the subdirectories that other peers hold. A user has been admitted to the
+  /// directory's permission class, so only those of that class qualify.
   private func prefetchSubdirectories(of directory: Directory) {
     let id = directory.file.permissions.value.id
     let names = directory.entries.compactMap { entry -> ObjectName? in

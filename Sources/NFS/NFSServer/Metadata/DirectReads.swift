@@ -25,11 +25,11 @@ extension MetadataOperations {
     context.readBytes += byteCount
     layoutMonitor.recordRead(UInt64(byteCount), of: handle, size: version.size, context)
     guard policy.grantsLayouts else { return }
+    context.isDirect = readsDirectly(handle, version, context)
     let now = now()
     loneReaders.withLock { [node = context.node] in
       $0.recordRead(byteCount, of: .init(handle, version), host: node, now: now)
     }
-    context.isDirect = readsDirectly(handle, version, context)
   }
 }
 
