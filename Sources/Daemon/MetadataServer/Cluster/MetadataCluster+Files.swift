@@ -245,7 +245,8 @@ extension MetadataCluster {
     } else if let best = ranked.first, let server = servers.first(where: { $0.id == best.id }) {
       document.choice = MetadataStatus.text(server)
       document.reason = Self.reason(document.candidates)
-      explainLoneReader(of: found, client: client.host, in: &document)
+      LoneReaderExplainer(service: service)
+        .explain(found.object.handle, found.version, client: client.host, in: &document)
     } else if permitted.contains(where: { Ranking.distance(from: location, to: $0) != nil }) {
       document.reason = "no peer is near enough: \(limit)"
     } else if !servers.isEmpty {
@@ -255,41 +256,6 @@ extension MetadataCluster {
         : "the export's 'serve.peers' includes no registered peer"
     }
     return document
-  }
-
-  private func explainLoneReader(
-    of found: Found, client: HostAddress, in document: inout ChoiceDocument
-  ) {
-    let (handle, version) = (found.object.handle, found.version)
-    let clients = service.sessions.withTable { $0.confirmedClients }.filter { $0.address == client }
-    let readers = service.operations.loneReaders.withLock { $0 }
-    let now = service.operations.currentTime
-    // A host can have several clients, or none yet.
-    let verdicts = (clients.map(\.clientid) + [0]).map {
-      readers.predict(.init(handle, version), client: $0, host: client, now: now) {
-        service.origin.isHeld(handle, change: version.change, size: version.size)
-      }
-    }
-    let load =
-      "\(Int(readers.load(besides: client, now: now))) MB/s to other hosts now; "
-      + "placement.direct_load is \(Policy.Knob.directLoad.text(readers.loadLimit))"
-    let cause: String
-    switch verdicts.first(where: { $0 != .shared }) ?? .shared {
-    case .ineligible where version.size < LoneReaders.fileBytes: return
-    case .ineligible: cause = "placement.direct_load is 0"
-    case .direct:
-      document.choice = "mds"
-      document.reason =
-        "the MDS has spare capacity (\(load)), so it serves the first reader of this large "
-        + "file itself; after that, \(document.reason)"
-      return
-    case .shared: cause = "another client or a peer has asked for it"
-    case .repeated: cause = "it has been read once already"
-    case .slow: cause = "its first reader read slowly or in small pieces"
-    case .busy: cause = "the MDS was busy (\(load))"
-    case .fetching: cause = "its first reader's peer was fetching other large files"
-    }
-    document.reason += "; the file is not read directly, because " + cause
   }
 
   /// - Parameter ids: a uid, a gid and further gids.
