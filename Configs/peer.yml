@@ -85,6 +85,7 @@ placement:
   # rack of 40 feeds three racks. Use 256 if uplinks are no faster than a node's link. Default 16.
   turn_length: 16
   # The number of blocks on a peer's link at one time, not counting stalled uploads: 1 to 64.
+  # On a fast link, a run of up to 16 blocks counts as one.
   # Too few leave the link idle; too many delay blocks that readers are waiting for. Default 4.
   upload_slots: 4
   # How many of these slots one peer may use, so that a slow one cannot block the rest. Default 2.
