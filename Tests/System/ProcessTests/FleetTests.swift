@@ -158,8 +158,9 @@ extension ServiceTests {
       }
       try await cluster.stranger.inside { try PeerReader(cluster).readWhole() }
       try await start(cluster.strangerPeer, speaking: "8-9")
+      // While the old peer stops, a late report from it can lower the version once more.
+      try await eventually("the MDS uses version 9") { try await mds.status().protocolVersion == 9 }
       try await waitForVersion(9)
-      #expect(try await mds.status().protocolVersion == 9)
 
       cluster.mds.prefix = ["env", "P2PNFS_PROTOCOL_VERSIONS=10-10"]
       try await cluster.mds.start().waitFor("version_incompatible")
