@@ -68,6 +68,13 @@ struct ObjectRead: Sendable {
     return slices
   }
 
+  /// The keys of the blocks that are still missing.
+  fileprivate var missingKeys: [BlockKey] { blocks.indices.filter { blocks[$0] == nil }.map(key) }
+
+  fileprivate func key(at position: Int) -> BlockKey {
+    BlockKey(version: file.version, index: part(at: position).index)
+  }
+
   /// Returns the index of the block at a position in `blocks`, and the offsets read from it.
   fileprivate func part(at position: Int) -> (index: UInt32, offsets: Range<Int>) {
     let index = bytes.lowerBound / UInt64(blockBytes) + UInt64(position)
@@ -276,16 +283,12 @@ final class ObjectReader: Sendable {
     }
     guard let read = start(in: file) else { return nil }
     workingSet.withLock {
-      for position in read.blocks.indices {
-        $0.recordUse(of: BlockKey(version: file.version, index: read.part(at: position).index))
-      }
+      for position in read.blocks.indices { $0.recordUse(of: read.key(at: position)) }
     }
     guard let client, case .file = object else { return read }
     let advice = recordAccess(bytes, of: file, by: client)
     guard !read.isComplete else { return read }
-    let missing = read.blocks.indices.filter { read.blocks[$0] == nil }
-      .map { BlockKey(version: file.version, index: read.part(at: $0).index) }
-      .filter { !blocks.isHeldOrComing($0) }
+    let missing = read.missingKeys.filter { !blocks.isHeldOrComing($0) }
     if let first = missing.first, advice.pageBytes == nil || advice.hasFewSparseReads {
       prefetch(around: first.index, of: file)
     }
@@ -312,18 +315,11 @@ final class ObjectReader: Sendable {
   }
 
   /// Whether a read can be completed without the network.
-  func isLocal(_ read: ObjectRead) -> Bool {
-    read.blocks.indices.allSatisfy {
-      read.blocks[$0] != nil
-        || blocks.isHeld(BlockKey(version: read.file.version, index: read.part(at: $0).index))
-    }
-  }
+  func isLocal(_ read: ObjectRead) -> Bool { read.missingKeys.allSatisfy(blocks.isHeld) }
 
   /// Whether a block of a read is expected from another peer.
   func awaitsPeers(_ read: ObjectRead) -> Bool {
-    let keys = read.blocks.indices.map {
-      BlockKey(version: read.file.version, index: read.part(at: $0).index)
-    }
+    let keys = read.missingKeys
     return exchange.state.withLock { state in keys.contains { state.exchange.awaitsPeer(for: $0) } }
   }
 
