@@ -2,7 +2,7 @@
 
 To try something by hand, run `python3 -B Tests/Deployment/guests.py DIRECTORY NAME...` as root. It
 boots one guest per name and keeps them until it is interrupted. `DIRECTORY/NAME [COMMAND]` then
-runs a command or a shell in that guest.
+runs a command or a shell in that guest. A name that starts with "pc" gets a `PC`.
 """
 
 import fcntl
@@ -19,13 +19,19 @@ from pathlib import Path
 
 from support import Host, Network, argv, debian_root, need_packages, run, wait_until
 
-# Adds the kernel's modules and a control channel to the Debian root, and writes a disk image.
+# Adds what the kernel needs and a control channel to the Debian root, and writes a disk image.
 # The channel is a second sshd without a password, which only the private network can reach.
 _MAKE_IMAGE = """
 mkdir upper work root
 mount -t overlay overlay -o "lowerdir=$1,upperdir=upper,workdir=work" root
-mkdir -p root/usr/lib/modules
-cp -a "/usr/lib/uml/modules/$2" root/usr/lib/modules/
+if [ -e "root/boot/vmlinuz-$2" ]; then
+  modules=virtio_blk,virtio_net,crc32c_generic,ext4
+  chroot root mktirfs -m no -M no --include-modules=$modules -o /initrd "$2"
+  mv root/initrd "$3.initrd"
+else
+  mkdir -p root/usr/lib/modules
+  cp -a "/usr/lib/uml/modules/$2" root/usr/lib/modules/
+fi
 sed -i 's/^root:[^:]*:/root::/' root/etc/shadow
 : >root/etc/machine-id
 cat >root/usr/local/sbin/guest-init <<'END'
@@ -33,6 +39,7 @@ cat >root/usr/local/sbin/guest-init <<'END'
 export PATH=/usr/sbin:/usr/bin
 echo "$GUEST_NAME" >/etc/hostname
 [ -s /etc/machine-id ] || echo "127.0.0.1 localhost\\n$GUEST_ADDRESS $GUEST_NAME" >/etc/hosts
+ip link set eth0 name vec0 2>/dev/null
 ip link set vec0 address "$GUEST_MAC" up
 ip address add "$GUEST_ADDRESS/24" dev vec0
 ip route add default via "$GUEST_GATEWAY"
@@ -54,11 +61,9 @@ mv image "$3"
 """
 
 
-def _image():
-    """Returns the path of the disk image that all guests share, and builds it if necessary."""
-    need_packages("user-mode-linux", "e2fsprogs", "openssh-client")
-    version = run(["linux.uml", "--version"]).stdout.strip()
-    root = debian_root()
+def _image(root, version):
+    """Returns the path of the disk image for a root and a kernel, and builds it if necessary."""
+    need_packages("e2fsprogs", "openssh-client")
     image = Path(f"{root}-{version}-{hashlib.sha256(_MAKE_IMAGE.encode()).hexdigest()[:8]}.ext4")
     with open(f"{image}.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -78,17 +83,25 @@ class Guest(Host):
         self.console = self._directory / "console"
         number = int(self.address.split(".")[-1])
         network.run(f"ip tuntap add tap{number} mode tap; ip link set tap{number} master br0 up")
-        # A system call in the guest switches between two processes, which is cheapest on one CPU.
-        cpus = sorted(os.sched_getaffinity(0))
-        self._kernel = f"""
-            taskset --cpu-list {cpus[(os.getpid() + number) % len(cpus)]}
-            linux.uml mem={memory_mib}M ubd0=disk,{_image()} root=/dev/ubda rw rootflags=nobarrier
-            init=/usr/local/sbin/guest-init uml_dir=. con=null ssl=null con0=null,fd:1
+        parameters = f"""
+            rw rootflags=nobarrier init=/usr/local/sbin/guest-init
             systemd.mask=systemd-logind.service systemd.default_timeout_start_sec=600
-            vec0:transport=tap,ifname=tap{number},depth=128,gro=1
             GUEST_NAME={name} GUEST_ADDRESS={self.address} GUEST_GATEWAY={network.address}
             GUEST_MAC=02:00:00:00:01:{number:02x}""".split()
+        self._kernel = self._machine(number, memory_mib, parameters)
         self.boot()
+
+    def _machine(self, number, memory_mib, parameters):
+        """Returns the command that starts the kernel with `parameters`."""
+        need_packages("user-mode-linux")
+        image = _image(debian_root(), run(["linux.uml", "--version"]).stdout.strip())
+        # A system call in the guest switches between two processes, which is cheapest on one CPU.
+        cpus = sorted(os.sched_getaffinity(0))
+        return f"""
+            taskset --cpu-list {cpus[(os.getpid() + number) % len(cpus)]}
+            linux.uml mem={memory_mib}M ubd0=disk,{image} root=/dev/ubda
+            uml_dir=. con=null ssl=null con0=null,fd:1
+            vec0:transport=tap,ifname=tap{number},depth=128,gro=1""".split() + parameters
 
     def boot(self):
         """Starts the machine, and waits until systemd has finished all jobs of the boot."""
@@ -101,8 +114,9 @@ class Guest(Host):
         self._network.callback(self._kill)
         self._wait(lambda: self._process.poll() is not None or self.succeeds("true"), "the boot")
         assert self._process.poll() is None, self.console.read_text()
-        kernel = os.pidfd_open(self._process.pid)
-        threading.Thread(target=_keep_timer_going, args=[kernel], daemon=True).start()
+        if "linux.uml" in self._kernel:
+            kernel = os.pidfd_open(self._process.pid)
+            threading.Thread(target=_keep_timer_going, args=[kernel], daemon=True).start()
         self.run("systemctl is-system-running --wait", check=False)
 
     def power_off(self):
@@ -154,6 +168,30 @@ class Guest(Host):
             raise AssertionError(f"{error}:\n{self.console.read_text()[-4000:]}") from None
 
 
+class PC(Guest):
+    """A machine with Debian's kernel for PCs, which QEMU emulates at about a tenth of the speed.
+
+    Unlike User-Mode Linux, that kernel reads with READ_PLUS and has all of nftables.
+    """
+
+    def __init__(self, network, name, memory_mib=1024, packages=(), suite="trixie"):
+        self._root = debian_root(suite, ("linux-image-amd64", "tiny-initramfs", *packages))
+        super().__init__(network, name, memory_mib)
+
+    def _machine(self, number, memory_mib, parameters):
+        need_packages("qemu-system-x86", "qemu-utils")
+        kernel = next(self._root.glob("boot/vmlinuz-*"))
+        image = _image(self._root, kernel.name.removeprefix("vmlinuz-"))
+        run(f"qemu-img create -f qcow2 -F raw -b {image} disk", cwd=self._directory)
+        parameters += "root=/dev/vda console=ttyS0 panic=-1 mitigations=off no_timer_check".split()
+        return f"""
+            qemu-system-x86_64 -nodefaults -no-reboot -display none -serial stdio -m {memory_mib}
+            -cpu Westmere,+rdrand -kernel {kernel} -initrd {image}.initrd
+            -drive file=disk,if=virtio,cache=unsafe
+            -nic tap,model=virtio-net-pci,ifname=tap{number},script=no,downscript=no
+            -append""".split() + [" ".join(parameters)]
+
+
 def _keep_timer_going(kernel):
     """Sends extra timer interrupts, because Linux 6.1 stops its timer if a busy host loses one."""
     try:
@@ -170,7 +208,8 @@ def main(directory, *names):
     Path(directory).mkdir(parents=True, exist_ok=True)
     with Network() as network:
         for name in names:
-            guest, script = Guest(network, name), Path(directory, name)
+            guest = (PC if name.startswith("pc") else Guest)(network, name)
+            script = Path(directory, name)
             script.write_text(f'#!/bin/sh\nexec {shlex.join(guest.ssh())} "$@"\n')
             script.chmod(0o700)
             network.callback(script.unlink)

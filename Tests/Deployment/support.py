@@ -55,9 +55,10 @@ def conda(package):
 
 
 @functools.cache
-def debian_root():
-    """The directory of the Debian root that all hosts share. Never write to it."""
-    return Path(run([REPOSITORY / "Tools/lib/debian-root"], timeout=1800).stdout.strip())
+def debian_root(suite=None, packages=()):
+    """The directory of a Debian root that hosts share. Never write to it."""
+    command = [REPOSITORY / "Tools/lib/debian-root", *([suite, *packages] if suite else [])]
+    return Path(run(command, timeout=1800).stdout.strip())
 
 
 def metric(host, name):
