@@ -51,9 +51,10 @@ struct FullCache {
   /// Fills the cache of a stopped peer directly through `BlockStore`. Filling it with READs would
   /// take many minutes.
   private static func fill(_ directory: String, quotaBytes: Int, blockCount: Int) throws {
-    let store = try BlockStore.open(
+    let store = try BlockStore(
       directory: directory, quotaBytes: quotaBytes, freeSpaceFloorBytes: 0,
-      logger: Logger(label: "fill") { _ in SwiftLogNoOpLogHandler() })
+      logger: Logger(label: "fill") { _ in SwiftLogNoOpLogHandler() }
+    ).opened()
     defer { store.close() }
     var random = SplitMix64(seed: 1)
     var plain = ByteBuffer()

@@ -20,7 +20,7 @@ extension BlockStore {
     case restored
   }
 
-  /// Checks the directory, or sets it up again if the previous check found it lost. Blocks the
+  /// Checks the directory, or sets it up if the store is new or has found it lost. Blocks the
   /// caller. Costs two system calls for each segment, of which there are about 256 at most.
   public func checkDirectory() -> DirectoryStatus {
     writer.dispatchQueue.sync { () -> DirectoryStatus in

@@ -4,10 +4,10 @@ import Synchronization
 
 /// Opening a cache at startup, and again after its directory was lost.
 extension BlockStore {
-  static func open(
+  convenience init(
     directory path: String, quotaBytes: Int, freeSpaceFloorBytes: Int, logger: Logger,
     options: Options
-  ) throws(BlockStoreError) -> BlockStore {
+  ) throws(BlockStoreError) {
     let least = BlockIndexLimits.minimumQuotaBytes
     guard quotaBytes >= least else { throw .quotaTooSmall(bytes: quotaBytes, least: least) }
     var limits = BlockIndexLimits(
@@ -17,17 +17,15 @@ extension BlockStore {
         quotaBytes: quotaBytes, freeSpaceFloorBytes: freeSpaceFloorBytes,
         segmentBytes: segmentBytes)
     }
-    let recovery = try CacheRecovery(path: path, limits: limits, options: options, logger: logger)
     let state = State(
-      index: recovery.index, queue: WriteQueue(limitBytes: options.queueBytes),
-      files: recovery.files)
-    let store = BlockStore(
-      directory: recovery.directory, state: state, options: options, logger: logger)
-    store.writer.dispatchQueue.sync { store.finishOpening(corruptCount: recovery.corruptCount) }
-    return store
+      index: BlockIndex(limits: limits, eviction: options.eviction),
+      queue: WriteQueue(limitBytes: options.queueBytes))
+    self.init(
+      directory: BlockStoreDirectory(unopened: path), state: state, options: options, logger: logger
+    )
   }
 
-  /// Repeats the whole set-up after the directory was lost. Runs on the writer's queue.
+  /// Sets the directory up and reads what it contains. Runs on the writer's queue.
   func reopen() throws(BlockStoreError) {
     let previous = directory
     // The lock file may still be the same one.
@@ -41,16 +39,12 @@ extension BlockStore {
       state.replace(index: recovery.index, files: recovery.files)
       state.isDetached = false
     }
-    finishOpening(corruptCount: recovery.corruptCount)
-    savePins()
-    reopenCount.wrappingAdd(1, ordering: .releasing)
-  }
-
-  private func finishOpening(corruptCount: Int) {
-    corruption.add(corruptCount)
+    corruption.add(recovery.corruptCount)
     restorePins()
     writer.settle()
-    warnOfSmallDisk(state.withLock { $0.index.limits })
+    warnOfSmallDisk(limits)
+    savePins()
+    reopenCount.wrappingAdd(1, ordering: .releasing)
   }
 
   /// Warns if the free-space floor will keep the cache from reaching its quota.

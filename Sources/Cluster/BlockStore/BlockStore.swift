@@ -50,9 +50,8 @@ public final class BlockStore: Sendable {
     var isWriterScheduled = false
     var isWriterLingering = false
     var isClosed = false
-    /// Whether the cache directory was lost and has not been set up again yet. See
-    /// `checkDirectory`.
-    var isDetached = false
+    /// Whether the cache directory has yet to be set up, or was lost. See `checkDirectory`.
+    var isDetached = true
     /// When to retry the disk. Set only in pass-through mode.
     var retryAt: ContinuousClock.Instant?
     /// When the disk was last found to be full.
@@ -65,7 +64,7 @@ public final class BlockStore: Sendable {
     var isDiskFull = false
   }
 
-  /// How often the directory was set up again after it was lost.
+  /// How often the directory has been set up.
   public let reopenCount = Atomic<Int>(0)
   let state: TableLock<State>
   let options: Options
@@ -108,25 +107,32 @@ public final class BlockStore: Sendable {
     }
   }
 
-  /// Opens the cache in `directory` and locks it until ``close()``. The directory is created with
-  /// mode 0700 if its parent exists.
+  /// Creates an empty store without touching the disk. ``checkDirectory()`` opens the cache in
+  /// `directory` and locks it until ``close()``.
   ///
-  /// Blocks while it reads the checkpoints and the record headers written after them. Corrupt data
-  /// is discarded and logged. The cache's files total at most `quotaBytes` (minimum 1 MiB), and
-  /// nothing is written while the file system has less than `freeSpaceFloorBytes` free. At most
-  /// `queueBytes` of blocks wait in memory for the disk.
-  /// - Throws: `quotaTooSmall`, `inUse` if another process has the lock, or `refused` if a system
-  ///   call fails.
-  public static func open(
+  /// The cache's files total at most `quotaBytes` (minimum 1 MiB), and nothing is written while the
+  /// file system has less than `freeSpaceFloorBytes` free. At most `queueBytes` of blocks wait in
+  /// memory for the disk.
+  /// - Throws: `quotaTooSmall`.
+  public convenience init(
     directory: String, quotaBytes: Int, freeSpaceFloorBytes: Int,
     eviction: Eviction = .s3FIFO, queueBytes: Int = 64 << 20, logger: Logger
-  ) throws(BlockStoreError) -> BlockStore {
+  ) throws(BlockStoreError) {
     var options = Options()
     options.eviction = eviction
     options.queueBytes = queueBytes
-    return try open(
+    try self.init(
       directory: directory, quotaBytes: quotaBytes, freeSpaceFloorBytes: freeSpaceFloorBytes,
       logger: logger, options: options)
+  }
+
+  /// Opens the cache, and returns the store. The directory is created with mode 0700 if its parent
+  /// exists. It blocks while it reads the checkpoints and the record headers written after them.
+  /// Corrupt data is discarded and logged.
+  /// - Throws: `inUse` if another process has the lock, `tooNew` or `refused`.
+  public func opened() throws(BlockStoreError) -> BlockStore {
+    if case .unusable(let error) = checkDirectory() { throw error }
+    return self
   }
 
   /// Whether the disk is unresponsive. Its blocks remain in the index but cannot be read now.

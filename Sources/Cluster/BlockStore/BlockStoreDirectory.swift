@@ -10,9 +10,16 @@ import Glibc
 final class BlockStoreDirectory: Sendable {
   let path: String
   /// Holds the lock until it is closed.
-  private let lock: OpenFile
+  private let lock: OpenFile?
   /// The device and inode number of the lock file.
   private let lockIdentity: (device: dev_t, inode: ino_t)
+
+  /// Names a directory without touching it.
+  init(unopened path: String) {
+    self.path = path
+    lock = nil
+    lockIdentity = (0, 0)
+  }
 
   /// Creates the directory with mode 0700, but not its parents, and locks it.
   init(path: String) throws(BlockStoreError) {
@@ -21,12 +28,14 @@ final class BlockStoreDirectory: Sendable {
       throw .refused(operation: "mkdir", path: path, errno: errno)
     }
     let lockPath = path + "/lock"
+    let lock: OpenFile
     do throws(BlockFileError) {
       _ = try OpenFile(path: path, flags: O_RDONLY | O_DIRECTORY)
       lock = try OpenFile(path: lockPath, flags: O_RDWR | O_CREAT | O_NOFOLLOW)
     } catch {
       throw .refused(operation: error.operation, path: path, errno: error.errno)
     }
+    self.lock = lock
     var status = stat()
     _ = fstat(lock.descriptor, &status)
     lockIdentity = (status.st_dev, status.st_ino)
@@ -45,11 +54,11 @@ final class BlockStoreDirectory: Sendable {
   }
 
   /// A descriptor for querying the file system.
-  var descriptor: CInt { lock.descriptor }
+  var descriptor: CInt { lock?.descriptor ?? -1 }
 
   /// Releases the lock so that another process can open the cache.
   func unlock() {
-    _ = flock(lock.descriptor, LOCK_UN)
+    _ = flock(descriptor, LOCK_UN)
   }
 
   /// Whether `path` no longer leads to the lock file that this process holds: the directory was

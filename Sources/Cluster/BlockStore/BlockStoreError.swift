@@ -37,8 +37,7 @@ public enum BlockStoreError: Error, Hashable, Sendable, CustomStringConvertible 
     case ENOENT: return "create the directory above it, or set cache.path to another directory"
     case ENOTDIR, EEXIST: return "set cache.path to a directory that holds nothing else"
     case EROFS:
-      return "mount the file system writable (a systemd unit needs ReadWritePaths= with the path), "
-        + "or set cache.path to another directory"
+      return "mount the file system writable, or set cache.path to another directory"
     case ENOSPC, EDQUOT: return "free some space, or set cache.path to another file system"
     case EMFILE, ENFILE: return "raise the limit of open files (LimitNOFILE= in the unit)"
     default: return "check the disk, or set cache.path to another file system"

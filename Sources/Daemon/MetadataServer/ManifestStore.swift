@@ -22,9 +22,10 @@ struct ManifestStore: Sendable {
   init?(stateDirectory: String, signingKey: [UInt8], logger: Logger) {
     fchmodat(AT_FDCWD, stateDirectory + "/manifests", 0o700, AT_SYMLINK_NOFOLLOW)
     do {
-      store = try BlockStore.open(
+      store = try BlockStore(
         directory: stateDirectory + "/manifests", quotaBytes: Self.quotaBytes,
-        freeSpaceFloorBytes: 16 << 20, queueBytes: 4 << 20, logger: logger)
+        freeSpaceFloorBytes: 16 << 20, queueBytes: 4 << 20, logger: logger
+      ).opened()
     } catch {
       logger.warning(
         "cannot store the digests of files, so they are computed again; check state_directory",

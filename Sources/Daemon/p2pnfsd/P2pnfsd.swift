@@ -39,8 +39,8 @@ struct P2pnfsd: AsyncParsableCommand {
       has unmounted it, for at most 100 seconds. SIGINT does the same without that wait; use it \
       for a restart. SIGHUP reloads the configuration and the \
       cluster keys, and logs any changes that require a restart. If the configuration is invalid, \
-      the daemon prints one line per problem and exits with status 78. Any other failure exits \
-      with status 1.
+      the daemon prints one line per problem and exits with status 78, unless it is a peer whose \
+      mounts need its previous configuration. Any other failure exits with status 1.
       """,
     version: versionText(glibcMinor: p2pnfs_required_glibc_minor()))
 
@@ -70,15 +70,12 @@ struct P2pnfsd: AsyncParsableCommand {
     let watch = autoReload ? ConfigurationWatch(file: config) : nil
     let settings: NodeSettings
     let keys: [[UInt8]]
-    let adminAccess = AdminAccess()
+    let adminAccess: AdminAccess
     do {
-      settings = try NodeSettings.load(file: config)
-      try NodeCredentials().load(settings.tls.files, role: settings.role)
-      keys =
-        try settings.keyFile.map { file throws(ConfigurationError) in
-          try KeyFile.load(file: file).keys
-        } ?? []
-      try adminAccess.load(settings.admin)
+      (settings, keys, adminAccess) =
+        try check
+        ? Self.loadFiles(of: NodeSettings.load(file: config))
+        : LastConfiguration.load(file: config, prepare: Self.loadFiles)
       if let failover = settings.failover, !isSupervised { try FailoverRole.validate(failover) }
     } catch {
       Self.say("\(error)")
@@ -115,8 +112,20 @@ struct P2pnfsd: AsyncParsableCommand {
       throw status
     } catch {
       Self.say("p2pnfsd: \(error)")
+      LastConfiguration.recordFailure(error)
       throw ExitCode.failure
     }
+  }
+
+  /// Reads the keys, tokens and certificates that a configuration names.
+  private static func loadFiles(of settings: NodeSettings) throws
+    -> (NodeSettings, keys: [[UInt8]], AdminAccess)
+  {
+    try NodeCredentials().load(settings.tls.files, role: settings.role)
+    let keys = try settings.keyFile.map { try KeyFile.load(file: $0).keys } ?? []
+    let adminAccess = AdminAccess()
+    try adminAccess.load(settings.admin)
+    return (settings, keys, adminAccess)
   }
 
   private func serve(
@@ -158,6 +167,7 @@ struct P2pnfsd: AsyncParsableCommand {
     }
     let onReady: @Sendable (String) -> Void = { line in
       started.yield(true)
+      LastConfiguration.save()
       print(line)
       fflush(nil)
       let state = line.hasPrefix("ready role=standby") ? "Standby" : "Serving"
@@ -232,8 +242,15 @@ struct P2pnfsd: AsyncParsableCommand {
   /// - Returns: the exit status.
   private func supervise(_ settings: NodeSettings) throws -> Int32 {
     IOFlusher.enable()
+    var arguments = CommandLine.arguments
+    if !config.hasPrefix("/"), let directory = getcwd(nil, 0) {
+      arguments += ["--config", String(cString: directory) + "/" + config]
+      free(directory)
+    }
+    // A working directory in one of the peer's own mounts would keep that mount busy.
+    chdir("/")
     return try Supervisor(
-      arguments: CommandLine.arguments, logger: Self.logger(settings),
+      arguments: arguments, logger: Self.logger(settings),
       keptSockets: ServiceManager.storedSockets(), onKeep: { ServiceManager.store($0) },
       onCheck: { ServiceManager.beat() }
     ).run()

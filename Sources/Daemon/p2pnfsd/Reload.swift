@@ -2,6 +2,7 @@ import AdminServer
 import Dispatch
 import Glibc
 import Logging
+import PeerServer
 import Settings
 
 /// Reloads the configuration on SIGHUP. The cluster keys and the settings that can change at run
@@ -56,6 +57,7 @@ struct Reload: Sendable {
         }
       }
       let (adopted, waiting) = try settings.replace(with: current)
+      LastConfiguration.saveFiles()
       logger.notice(
         "configuration reloaded",
         metadata: adopted.isEmpty ? [:] : ["changed": "\(adopted.joined(separator: " "))"])

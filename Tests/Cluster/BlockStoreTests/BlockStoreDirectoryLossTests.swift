@@ -15,8 +15,9 @@ import Testing
   private var path: String { parent + "/cache" }
 
   private func open(_ path: String) throws -> BlockStore {
-    try BlockStore.open(
-      directory: path, quotaBytes: 64 << 20, freeSpaceFloorBytes: 0, logger: quiet)
+    try BlockStore(
+      directory: path, quotaBytes: 64 << 20, freeSpaceFloorBytes: 0, logger: quiet
+    ).opened()
   }
 
   /// Opens a store that has one block on disk.

@@ -20,10 +20,11 @@ import Testing
     options.timeLimit = timeLimit
     options.retryAfter = retryAfter
     options.segmentBytes = 64 << 10
-    return try BlockStore.open(
+    return try BlockStore(
       directory: scratch.cache, quotaBytes: 4 << 20, freeSpaceFloorBytes: floorBytes,
       logger: logged.logger,
-      options: options)
+      options: options
+    ).opened()
   }
 
   private var warnings: Int { logged.count }
@@ -148,8 +149,9 @@ import Testing
     let killed = scratch.snapshot("killed")
     store.close()
     for path in [killed, scratch.cache] {
-      let again = try BlockStore.open(
-        directory: path, quotaBytes: 4 << 20, freeSpaceFloorBytes: 0, logger: quiet)
+      let again = try BlockStore(
+        directory: path, quotaBytes: 4 << 20, freeSpaceFloorBytes: 0, logger: quiet
+      ).opened()
       #expect(again.read(key(1)) == block(key(1)) && again.read(key(5)) == block(key(5)))
       #expect(again.read(key(3)) == nil)
       again.close()
@@ -214,10 +216,11 @@ import Testing
     var options = BlockStore.Options()
     options.retryAfter = .zero
     options.segmentBytes = 64 << 10
-    let store = try BlockStore.open(
+    let store = try BlockStore(
       directory: small.path + "/cache", quotaBytes: 64 << 20, freeSpaceFloorBytes: 0,
       logger: logged.logger,
-      options: options)
+      options: options
+    ).opened()
     // Write more than fits, so that the oldest blocks are evicted.
     for index in 0..<300 as Range<UInt32> {
       store.put(key(1, index))

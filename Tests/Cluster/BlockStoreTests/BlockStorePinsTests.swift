@@ -8,8 +8,9 @@ import Testing
   private let scratch = TemporaryDirectory()
 
   private func open() throws -> BlockStore {
-    try BlockStore.open(
-      directory: scratch.cache, quotaBytes: 64 << 20, freeSpaceFloorBytes: 0, logger: quiet)
+    try BlockStore(
+      directory: scratch.cache, quotaBytes: 64 << 20, freeSpaceFloorBytes: 0, logger: quiet
+    ).opened()
   }
 
   @Test("pins persist across restarts until they are removed")

@@ -20,9 +20,10 @@ import Testing
     var options = BlockStore.Options()
     options.segmentBytes = segmentBytes
     options.verifiedBytes = verifiedBytes
-    return try BlockStore.open(
+    return try BlockStore(
       directory: path ?? scratch.cache, quotaBytes: quotaBytes, freeSpaceFloorBytes: 0,
-      logger: quiet, options: options)
+      logger: quiet, options: options
+    ).opened()
   }
 
   /// Returns the keys that can be read, and checks that their data is correct.

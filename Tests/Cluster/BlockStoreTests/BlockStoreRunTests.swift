@@ -44,9 +44,10 @@ private final class RunNotingIO: BlockFileIO {
   private func open(_ path: String? = nil, linger: Duration = .seconds(3600)) throws -> BlockStore {
     var options = BlockStore.Options()
     (options.io, options.linger, options.retryAfter) = (io, linger, .zero)
-    return try BlockStore.open(
+    return try BlockStore(
       directory: path ?? scratch.cache, quotaBytes: 256 << 20, freeSpaceFloorBytes: 0,
-      logger: quiet, options: options)
+      logger: quiet, options: options
+    ).opened()
   }
 
   private func offer(_ keys: [BlockKey], byteCount: Int = 20_000, to store: BlockStore) {

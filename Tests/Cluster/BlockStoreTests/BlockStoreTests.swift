@@ -13,9 +13,10 @@ import Testing
   private func open(
     quotaBytes: Int = 64 << 20, _ options: BlockStore.Options = BlockStore.Options()
   ) throws -> BlockStore {
-    try BlockStore.open(
+    try BlockStore(
       directory: scratch.cache, quotaBytes: quotaBytes, freeSpaceFloorBytes: 0, logger: quiet,
-      options: options)
+      options: options
+    ).opened()
   }
 
   @Test("a block reads back correctly before and after it is written to disk")
@@ -61,9 +62,10 @@ import Testing
       #expect(scratch.holds(block(key).bytes) == !gone.contains(key))
     }
 
-    let again = try BlockStore.open(
+    let again = try BlockStore(
       directory: scratch.snapshot("killed"), quotaBytes: 64 << 20, freeSpaceFloorBytes: 0,
-      logger: quiet)
+      logger: quiet
+    ).opened()
     for key in gone { #expect(again.read(key) == nil) }
     #expect(again.read(key(1, 1, change: 2)) == block(key(1, 1, change: 2)))
     #expect(again.statistics.blocks == 3 && again.statistics.corrupt == 0)
@@ -103,9 +105,10 @@ import Testing
     ]
     for (path, code, advice) in cases {
       do throws(BlockStoreError) {
-        _ = try BlockStore.open(
+        _ = try BlockStore(
           directory: scratch.path + path, quotaBytes: 1 << 20, freeSpaceFloorBytes: 0,
-          logger: quiet)
+          logger: quiet
+        ).opened()
         Issue.record("\(path) was opened")
       } catch {
         guard case .refused(_, _, code) = error else {

@@ -13,9 +13,10 @@ import Testing
   private let scratch = TemporaryDirectory()
 
   private func open(_ path: String? = nil, quotaBytes: Int = 64 << 20) throws -> BlockStore {
-    try BlockStore.open(
+    try BlockStore(
       directory: path ?? scratch.cache, quotaBytes: quotaBytes, freeSpaceFloorBytes: 0,
-      logger: quiet)
+      logger: quiet
+    ).opened()
   }
 
   /// Returns incompressible data that depends only on a number, with a digest to match.

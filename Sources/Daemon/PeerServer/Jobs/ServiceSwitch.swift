@@ -24,17 +24,21 @@ final class ServiceSwitch: Sendable {
   /// - Parameters:
   ///   - mayServe: the `serve` setting.
   ///   - cacheDirectory: the directory in which the off state is persisted.
+  ///   - savedIn: the directory of a copy to read instead.
   init(
-    mayServe: Bool, cacheDirectory: String, client: MetadataClient, exchange: BlockExchange,
+    mayServe: Bool, cacheDirectory: String, savedIn: String? = nil, client: MetadataClient,
+    exchange: BlockExchange,
     gossip: ClusterGossip
   ) {
     self.mayServe = mayServe
     path = cacheDirectory + "/serve-off"
-    fchmodat(AT_FDCWD, path, 0o600, AT_SYMLINK_NOFOLLOW)
+    let saved = (savedIn ?? cacheDirectory) + "/serve-off"
+    fchmodat(AT_FDCWD, saved, 0o600, AT_SYMLINK_NOFOLLOW)
     self.client = client
     self.exchange = exchange
     self.gossip = gossip
-    state = Mutex(State(isOff: access(path, F_OK) == 0))
+    state = Mutex(State(isOff: access(saved, F_OK) == 0))
+    saveCopy()
     if isOff { apply() }
   }
 
@@ -70,12 +74,15 @@ final class ServiceSwitch: Sendable {
       return nil
     }
     if let refusal { return .refused(refusal) }
+    saveCopy()
     apply()
     return .done(["state": .string(reported.rawValue), "draining": .bool(client.isDraining)])
   }
 
   /// Writes the current state to a cache directory that was set up again.
-  func save() { state.withLock { _ = keep($0.isOff) } }
+  func save() { state.withLock { if $0.isOff { _ = keep(true) } } }
+
+  private func saveCopy() { RuntimeDirectory.write(isOff ? [] : nil, to: "serve-off") }
 
   private func apply() {
     let isAway = state.withLock { $0.isDraining || $0.isOff }

@@ -38,11 +38,12 @@ extension MetadataClient {
     let (previous, verdict) = (address, state.withLock { $0.epoch.admit(leader.trust.epoch) })
     guard verdict != .outdated else { throw reject(leader) }
     state.withLock { $0.leader = leader }
-    guard verdict == .newer || leader.address != previous else { return leader }
+    let isNew = verdict == .newer || leader.address != previous
+    configuration.onConnected(numericAddress(of: leader.connection), isNew)
+    guard isNew else { return leader }
     logger.notice(
       "found the leading MDS",
       metadata: ["mds": "\(leader.address)", "epoch": "\(leader.trust.epoch)"])
-    configuration.onLeaderChanged(leader.address)
     if verdict == .newer { sessionLost(nil, isFailover: true) }
     return leader
   }
@@ -92,12 +93,17 @@ extension MetadataClient {
     -> RPCConnection
   {
     guard let main = session.connection else { throw ClientError.closed }
-    let connection = try await connect(to: address, service: service, on: loop)
+    let connection = try await connect(to: numericAddress(of: main), service: service, on: loop)
     let id = connection.id
     state.withLock { $0.relays[id] = connection }
     connection.channel.closeFuture.whenComplete { _ in self.state.withLock { $0.relays[id] = nil } }
     if session.connection !== main { connection.close() }
     return connection
+  }
+
+  /// The address for further connections to the leader, which must not wait for the name service.
+  private func numericAddress(of main: RPCConnection) -> Endpoint {
+    Endpoint(host: main.remoteAddress?.ipAddress ?? address.host, port: address.port)
   }
 
   /// Whether the reply to a lease renewal is overdue.
@@ -113,14 +119,16 @@ extension MetadataClient {
   }
 
   private func contact(_ address: Endpoint) async throws -> LeaderContact {
-    try await configuration.enrollment?.joinIfNeeded(at: address)
-    let connection = try await connect(to: address, service: CallbackService(client: self))
+    let target = await LastAddresses.usable(address)
+    try await configuration.enrollment?.joinIfNeeded(at: target)
+    let connection = try await connect(to: target, service: CallbackService(client: self))
     do {
-      let trust = try await configuration.enrollment?.fetchTrust(from: address, on: connection)
+      let trust = try await configuration.enrollment?.fetchTrust(from: target, on: connection)
       let found = LeaderContact(
         address: address, connection: connection, trust: trust ?? TRUST1res(version: 0))
       guard found.trust.epoch >= epoch else { throw reject(found) }
       configuration.problems?.resolve(.mdsEpochOutdated, subject: "\(address)")
+      LastAddresses.record(connection.remoteAddress, of: address)
       return found
     } catch {
       connection.close()

@@ -38,8 +38,8 @@ final class MetadataClient: Sendable {
     /// Obtains a certificate before connecting, and receives revocations over the connection.
     var enrollment: Enrollment?
     var problems: ProblemTracker?
-    /// Called with the address of a new leader, before the peer registers there.
-    var onLeaderChanged: @Sendable (Endpoint) -> Void = { _ in }
+    /// Called with the IP address of the MDS, before the peer registers there.
+    var onConnected: @Sendable (Endpoint, _ isNewLeader: Bool) -> Void = { _, _ in }
   }
 
   static let waitingLimit = 4096
@@ -469,7 +469,7 @@ final class MetadataClient: Sendable {
   /// Disconnects gracefully: unregisters, runs `drain`, and then destroys the session. It takes at
   /// most a few seconds, even if the MDS does not reply.
   /// - Parameter drain: waits for clients to leave.
-  func stop(drain: @Sendable () async -> Void) async {
+  func stop(drain: @Sendable (_ wasRegistered: Bool) async -> Void) async {
     let registration = state.withLock { state in
       state.isLeaving = true
       return state.registration
@@ -483,8 +483,8 @@ final class MetadataClient: Sendable {
           timeout: .seconds(2))
         expiry.cancel()
       }
-      await drain()
     }
+    await drain(registration != nil)
     await directories.release(in: session)
     state.withLock { state in
       state.isStopping = true

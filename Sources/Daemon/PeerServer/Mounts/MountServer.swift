@@ -86,7 +86,7 @@ final class MountServer: Sendable {
     relayed = Fallbacks(
       "relayed a mount's call to the MDS; the troubleshooting guide has the reasons", logger: logger
     )
-    let folder = getenv("RUNTIME_DIRECTORY").map { String(cString: $0) } ?? directory
+    let folder = RuntimeDirectory.path ?? directory
     store.restore("mounts-\(String(member.rawValue, radix: 16))", in: folder, problems: problems)
     for client in store.withTable({ $0.clients.values }) { accept(client) }
   }

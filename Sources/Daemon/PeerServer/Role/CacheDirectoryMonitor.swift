@@ -9,7 +9,7 @@ extension Problem.Kind {
     remedy: "exclude cache.path from cleanup jobs; the peer sets it up again by itself")
   static let cacheDirectoryUnusable = Self(
     "cache_directory_unusable",
-    summary: "the cache directory cannot be set up again, so nothing is cached on disk",
+    summary: "the cache directory cannot be set up, so nothing is cached on disk",
     remedy: "mount or create cache.path; the peer retries every second")
 }
 
@@ -23,6 +23,8 @@ final class CacheDirectoryMonitor: Sendable {
   /// A queue of its own, because a check blocks for as long as the disk does.
   private let queue = DispatchQueue(label: "p2pnfs.CacheDirectoryMonitor")
   private let isChecking = Atomic<Bool>(false)
+  /// The store's `reopenCount` at the last check. A slow first opening ends between two checks.
+  private let knownReopenCount: Atomic<Int>
 
   init(
     path: String, exchange: BlockExchange, identity: PeerIdentity, service: ServiceSwitch,
@@ -33,6 +35,7 @@ final class CacheDirectoryMonitor: Sendable {
     self.identity = identity
     self.service = service
     self.problems = problems
+    knownReopenCount = Atomic(exchange.store.reopenCount.load(ordering: .acquiring))
   }
 
   /// Starts a check unless one is running. Call it once a second; it never blocks.
@@ -51,17 +54,17 @@ final class CacheDirectoryMonitor: Sendable {
 
   private func check() {
     switch exchange.store.checkDirectory() {
-    case .intact:
-      if identity.isUnsaved { saveFiles() }
     case .lost:
       problems.report(Problem(.cacheDirectoryLost, subject: path), for: Problem.recurrence)
       forgetBlocksInMemory()
     case .unusable(let error):
       problems.report(Problem(.cacheDirectoryUnusable, subject: path, detail: "\(error)"))
-    case .restored:
+    case .intact, .restored:
       problems.resolve(.cacheDirectoryUnusable, subject: path)
-      saveFiles()
-      exchange.loadHoldings()
+      let count = exchange.store.reopenCount.load(ordering: .acquiring)
+      let isNew = knownReopenCount.exchange(count, ordering: .relaxed) != count
+      if isNew || identity.isUnsaved { saveFiles() }
+      if isNew { exchange.loadHoldings() }
     }
   }
 

@@ -3,6 +3,7 @@ import ClusterNode
 import ClusterRPC
 import Glibc
 import GossipCipher
+import Dispatch
 import Membership
 import NFSv4
 import NIOCore
@@ -90,7 +91,12 @@ struct ClusterRegistration: Sendable {
       }
       return endpoint
     }
-    gossip.join(seeds + settings.gossip.seeds.compactMap(Self.endpoint))
+    gossip.join(seeds)
+    guard !settings.gossip.seeds.isEmpty else { return }
+    // The name service may depend on a mount that waits for this registration.
+    DispatchQueue.global().async { [gossip, settings] in
+      gossip.join(seeds + settings.gossip.seeds.compactMap(Self.endpoint))
+    }
   }
 
   /// Updates the member record when the MDS has reloaded its `localities`, or has verified an

@@ -24,14 +24,17 @@ final class PeerIdentity: Sendable {
   /// Reads the identity from the cache directory and installs its certificate, unless `credentials`
   /// has a site certificate. Creates a new identity if there is none or it belongs to another
   /// machine. One that cannot be saved is used until the process exits.
+  /// - Parameter savedIn: the directory of a copy to read instead.
   init(
-    node: String?, cacheDirectory: String, credentials: NodeCredentials, logger: Logger,
+    node: String?, cacheDirectory: String, savedIn: String? = nil, credentials: NodeCredentials,
+    logger: Logger,
     machine: String = PeerIdentity.machine()
   ) {
+    let source = savedIn ?? cacheDirectory
     let site = credentials.local
     var kept: IdentityFile?
     do {
-      if let file = try IdentityFile(cacheDirectory: cacheDirectory) {
+      if let file = try IdentityFile(cacheDirectory: source) {
         guard file.machine == machine else {
           throw CertificateError("the host name or /etc/machine-id has changed")
         }
@@ -50,15 +53,27 @@ final class PeerIdentity: Sendable {
     directory = cacheDirectory
     self.logger = logger
     contents = Mutex(file)
-    if kept == nil { save() }
+    Self.saveCopy(of: file)
+    if source != cacheDirectory {
+      hasWriteFailed.withLock { $0 = true }
+    } else if kept == nil {
+      within(.seconds(5)) { self.save() }
+    }
   }
 
   var file: IdentityFile { contents.withLock { $0 } }
 
   /// Changes the identity and saves it in the background, because the disk may hang.
   func update(_ change: (inout IdentityFile) -> Void) {
-    contents.withLock { change(&$0) }
+    contents.withLock {
+      change(&$0)
+      Self.saveCopy(of: $0)
+    }
     DispatchQueue.global().async { self.save() }
+  }
+
+  private static func saveCopy(of file: IdentityFile) {
+    if let directory = RuntimeDirectory.path { try? file.write(cacheDirectory: directory) }
   }
 
   /// Writes the identity to the cache directory. It blocks.

@@ -46,6 +46,8 @@ struct PeerProcess {
   private let counters = PeerCounters()
   private let grants: GrantStore
   private let store: BlockStore
+  /// The directory that has the identity and the serving state of the previous process.
+  private let savedIn: String
   private let threads: NIOThreadPool
   private let ready: ReadyLine
   private let keeper = SocketKeeper()
@@ -53,7 +55,7 @@ struct PeerProcess {
 
   init(
     settings: PeerSettings, keys: KeyRing, adminAccess: AdminAccess, events: EventLog,
-    store: BlockStore, threads: NIOThreadPool, group: MultiThreadedEventLoopGroup,
+    store: BlockStore, savedIn: String, threads: NIOThreadPool, group: MultiThreadedEventLoopGroup,
     downloads: MultiThreadedEventLoopGroup, control: ControlLoop, problems: ProblemTracker,
     credentials: NodeCredentials, live: LiveSettings, logger: Logger,
     onListening: @escaping @Sendable () -> Void, onReady: @escaping @Sendable (String) -> Void
@@ -63,6 +65,7 @@ struct PeerProcess {
     self.adminAccess = adminAccess
     ring = keys
     self.store = store
+    self.savedIn = savedIn
     self.threads = threads
     (self.group, self.downloads, self.control) = (group, downloads, control)
     self.credentials = credentials
@@ -74,7 +77,8 @@ struct PeerProcess {
     kerberos.keys.tick()
     self.logger = logger
     identity = PeerIdentity(
-      node: settings.locality.node, cacheDirectory: settings.cache.path, credentials: credentials,
+      node: settings.locality.node, cacheDirectory: settings.cache.path, savedIn: savedIn,
+      credentials: credentials,
       logger: logger)
     // Clients treat servers with the same server_owner4 as one server, and a mount expects it to
     // stay the same across restarts.
@@ -123,7 +127,8 @@ struct PeerProcess {
       port: listener.localAddress?.port ?? settings.listen.port)
     ready.set(nfs: "\(nfs)")
     let service = ServiceSwitch(
-      mayServe: settings.serve, cacheDirectory: settings.cache.path, client: client,
+      mayServe: settings.serve, cacheDirectory: settings.cache.path, savedIn: savedIn,
+      client: client,
       exchange: exchange, gossip: gossip)
     if !settings.serve || service.isOff {
       ready.isRegistered()
@@ -219,7 +224,8 @@ struct PeerProcess {
   private func listen(
     _ server: DataServer, host: String? = nil, port: Int
   ) async throws -> MountPort.Listening {
-    let host = host ?? settings.listen.host
+    let endpoint = Endpoint(host: host ?? settings.listen.host, port: port)
+    let host = await LastAddresses.usable(endpoint).host
     do {
       var (socket, isWildcard) = (Int32?.none, false)
       if port == MountPort.number {
@@ -234,6 +240,7 @@ struct PeerProcess {
         limits: RPCConnectionLimits(), connectionLimit: settings.limits.connections,
         problems: problems, security: credentials, kerberos: kerberos, logger: logger,
         servesAddress: { [isWildcard] in !isWildcard || $0?.isMountAddress != true })
+      LastAddresses.record(listener.localAddress, of: endpoint)
       return (listener, socket)
     } catch {
       throw PeerListenError(Endpoint(host: host, port: port), error)
@@ -300,17 +307,23 @@ struct PeerProcess {
       tasks.addTask { [grants] in
         try await gracefulShutdown()
         exchange.setDraining(true)
-        await client.stop {
+        // Mounts stall once the session has ended, so all slow steps come before that.
+        if server.mounts.hasMounts {
+          _ = try? await threads.runIfActive { [store] in
+            within(PeerRole.closeLimit) { store.checkpoint() }
+          }
+        }
+        await client.stop { wasRegistered in
           // The MDS now recalls layouts and makes clients disconnect. Keep serving them until then.
           // Mounts stay, and wait for the next process.
           let end = MonotonicClock.now() + PeerRole.drainLimit
-          while grants.count > 0 || server.mounts.hasLayoutClients,
+          while wasRegistered, grants.count > 0 || server.mounts.hasLayoutClients,
             MonotonicClock.now() < end
           {
             try? await Task.sleep(for: .milliseconds(50))
           }
+          await gossip.leave()
         }
-        await gossip.leave()
         await main.listener.close()
         throw CancellationError()
       }
@@ -333,9 +346,9 @@ struct PeerProcess {
       addresses: settings.mds, owner: identity.owner(verifier: verifier),
       credential: AuthsysParms(machinename: machine, uid: 0, gid: 0).credential,
       security: credentials, problems: problems)
-    configuration.onLeaderChanged = { [links = cluster.exchange.links] leader in
+    configuration.onConnected = { [links = cluster.exchange.links] leader, isNew in
       links.setAddress(BlockExchange.originLink, (leader.host, leader.port))
-      links.drop(BlockExchange.originLink)
+      if isNew { links.drop(BlockExchange.originLink) }
     }
     configuration.enrollment = Enrollment(
       settings: settings, identity: identity, credentials: credentials, keys: ring,

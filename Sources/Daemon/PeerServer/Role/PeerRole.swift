@@ -55,6 +55,8 @@ public struct PeerRole: Service {
 
   /// How long a shutdown waits for clients to leave.
   static let drainLimit = Duration.seconds(2)
+  /// How long a shutdown waits for the cache disk. The next start scans what has no checkpoint.
+  static let closeLimit = Duration.seconds(10)
 
   /// Creates a peer. Call `run()` to start it.
   /// - Parameters:
@@ -113,6 +115,9 @@ public struct PeerRole: Service {
       let settings = settings
       let logger = logger
       let problems = ProblemTracker(logger: logger)
+      if let problem = LastConfiguration.problem {
+        problems.report(problem, for: .seconds(Int32.max))
+      }
       let credentials = NodeCredentials(problems: problems, logger: logger)
       try credentials.load(settings.tls.files, role: .peer)
       live.onReload(of: ["tls"]) { next, _ in try credentials.load(next.tls.files, role: .peer) }
@@ -123,18 +128,17 @@ public struct PeerRole: Service {
           Problem(.memoryLimited, subject: "cache.memory_bytes", detail: detail),
           for: .seconds(Int32.max))
       }
-      let store = try await threads.runIfActive {
-        try BlockStore.open(
-          directory: settings.cache.path, quotaBytes: settings.cache.bytes,
-          freeSpaceFloorBytes: settings.cache.freeSpaceFloorBytes,
-          eviction: settings.cache.eviction,
-          queueBytes: budget.writeQueueBytes,
-          logger: logger)
+      let store = try BlockStore(
+        directory: settings.cache.path, quotaBytes: settings.cache.bytes,
+        freeSpaceFloorBytes: settings.cache.freeSpaceFloorBytes, eviction: settings.cache.eviction,
+        queueBytes: budget.writeQueueBytes, logger: logger)
+      let savedIn = try await threads.runIfActive {
+        try CacheOpening.open(store, at: settings.cache.path, problems: problems)
       }
       do {
         try await PeerProcess(
           settings: settings, keys: keys, adminAccess: adminAccess, events: events, store: store,
-          threads: threads, group: group, downloads: downloads, control: control,
+          savedIn: savedIn, threads: threads, group: group, downloads: downloads, control: control,
           problems: problems, credentials: credentials,
           live: live, logger: logger,
           onListening: onListening, onReady: onReady
@@ -143,7 +147,7 @@ public struct PeerRole: Service {
       } catch {
         result = .failure(error)
       }
-      try? await threads.runIfActive { store.close() }
+      _ = try? await threads.runIfActive { within(Self.closeLimit) { store.close() } }
     } catch {
       result = .failure(error)
     }

@@ -37,8 +37,9 @@ struct RunningExchange {
     let server = ScriptedMetadataServer(script: script)
     let origin = try await server.listen(on: group)
     let directory = TemporaryDirectory()
-    let store = try BlockStore.open(
-      directory: directory.path, quotaBytes: 64 << 20, freeSpaceFloorBytes: 0, logger: quiet)
+    let store = try BlockStore(
+      directory: directory.path, quotaBytes: 64 << 20, freeSpaceFloorBytes: 0, logger: quiet
+    ).opened()
     let links = BlockLinks(
       local: 1, security: TestPKI.shared.credentials(id: 1), group: group, logger: quiet)
     links.setAddress(BlockExchange.originLink, ("127.0.0.1", server.port))

@@ -97,9 +97,10 @@ import Testing
     var options = BlockStore.Options()
     options.segmentBytes = 64 << 10
     options.io = SmallDiskIO(path: scratch.path, byteCount: 2 << 20)
-    let store = try BlockStore.open(
+    let store = try BlockStore(
       directory: scratch.path, quotaBytes: 64 << 20, freeSpaceFloorBytes: 256 << 10,
-      logger: quiet, options: options)
+      logger: quiet, options: options
+    ).opened()
     for index in 0..<300 as Range<UInt32> {
       store.put(key(1, index))
       if index % 10 == 0 { store.flush() }
