@@ -90,7 +90,7 @@ public struct PeerSetup: Sendable {
     for path in [Self.keyFile, peer.cache.path] { try Self.assignToDaemon(path) }
     if let text { try LocalHost.write(text, to: unit.configurationFile) }
     let isRunning = try await unit.activate(
-      dropIn: ServiceUnit.dropIn(paths: [peer.cache.path], writable: [peer.cache.path]),
+      dropIn: ServiceUnit.dropIn(after: peer.cache.path),
       hasChanged: text != nil || !hasKeys, starts: starts)
     if isRunning { try await waitUntilRegistered(peer) }
     try await setReadAhead(for: peer.mds)

@@ -42,6 +42,13 @@ enum ServiceUnit: String {
     return lines.joined(separator: "\n") + "\n"
   }
 
+  /// A drop-in that waits for the file system of `path`, but starts the daemon even if that fails.
+  static func dropIn(after path: String) -> String {
+    let directories = sequence(first: path, next: \.parentPath).prefix { $0.count > 1 }
+    let units = directories.map { $0.unitInstance + ".mount" }
+    return dropIn(paths: [], writable: []) + "After=\(units.joined(separator: " "))\n"
+  }
+
   /// Writes the drop-in, and enables and starts the service or prints how to start it.
   /// - Parameter hasChanged: whether a running daemon has outdated files and must restart.
   /// - Returns: whether the service is running.
