@@ -4,6 +4,9 @@ import Support
 public struct PeerSettings: Hashable, Sendable {
   /// The settings of the disk and memory caches.
   public struct Cache: Hashable, Sendable {
+    /// The default of `memoryBytes`. A small machine uses less, and reports no problem.
+    public static let defaultMemoryBytes = 256 << 20
+
     /// A directory that is used only by the cache.
     public var path: String
     /// The hard disk quota in bytes, at least 16 MiB.
@@ -133,7 +136,8 @@ extension PeerSettings.Cache {
     bytes = section.required("bytes", Self.quota) ?? 0
     blockBytes = section.optional("block_bytes", Self.blockSize) ?? 256 << 10
     memoryBytes =
-      section.optional("memory_bytes", .bytes(0...Int.max, such: "512MiB")) ?? 256 << 20
+      section.optional("memory_bytes", .bytes(0...Int.max, such: "512MiB"))
+      ?? Self.defaultMemoryBytes
     freeSpaceFloorBytes =
       section.optional("free_space_floor", .bytes(0...Int.max, such: "1GiB")) ?? 1 << 30
     eviction = section.optional("eviction", .word()) ?? .s3FIFO

@@ -122,7 +122,8 @@ public struct PeerRole: Service {
       try credentials.load(settings.tls.files, role: .peer)
       live.onReload(of: ["tls"]) { next, _ in try credentials.load(next.tls.files, role: .peer) }
       let budget = BlockMemory.Budget(configuredBytes: settings.cache.memoryBytes)
-      if budget.cacheBytes < settings.cache.memoryBytes {
+      let isDefault = settings.cache.memoryBytes == PeerSettings.Cache.defaultMemoryBytes
+      if budget.cacheBytes < settings.cache.memoryBytes, !isDefault {
         let detail = "using \(ByteSize(bytes: budget.cacheBytes))"
         problems.report(
           Problem(.memoryLimited, subject: "cache.memory_bytes", detail: detail),
