@@ -94,6 +94,20 @@ public struct JoinClient: Sendable {
     return try certificate(in: await call(.RENEW, arguments.xdr, on: connection))
   }
 
+  /// Asks the MDS to forget a node whose peer has stopped. It needs no cluster key.
+  /// - Throws: the `JoinRefusal1` of the MDS, or the error of connecting or of the call.
+  public func leave(as identity: IdentityFile) async throws {
+    let credentials = NodeCredentials()
+    try identity.install(in: credentials)
+    let connection = try await RPCConnector.connect(
+      to: .mds, host: host, port: port, security: credentials, group: group,
+      timeout: .seconds(5), logger: logger)
+    defer { connection.close() }
+    let arguments = JOIN1args(request: [], keyDigest: identity.key.digest)
+    let reply = try JOIN1res(xdr: await Self.call(.RENEW, arguments.xdr, on: connection))
+    if case .refused(let refusal) = reply { throw refusal }
+  }
+
   /// Calls TRUST on a member's connection to the MDS. By default, the reply does not wait.
   /// - Throws: `RPCCallError` if the call fails or times out, or `XDRError` for a malformed reply.
   public static func trust(

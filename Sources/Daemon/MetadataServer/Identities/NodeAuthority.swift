@@ -229,7 +229,12 @@ final class NodeAuthority: IdentitySource {
         certify(try JOIN1args(xdr: call.arguments), renewing: nil, waiter)
       case (.RENEW?, let member?):
         let waiter = Waiter(connection: connection, xid: call.xid)
-        certify(try JOIN1args(xdr: call.arguments), renewing: member, waiter)
+        let arguments = try JOIN1args(xdr: call.arguments)
+        if ca != nil, arguments.request.isEmpty, arguments.keyDigest == member.keyDigest {
+          release(member, waiter)
+        } else {
+          certify(arguments, renewing: member, waiter)
+        }
       case (.TRUST?, let member?):
         let waiter = Waiter(connection: connection, xid: call.xid)
         trust(try TRUST1args(xdr: call.arguments), from: member.id, waiter)
@@ -331,6 +336,25 @@ final class NodeAuthority: IdentitySource {
     return try ca.issue(
       request, role: .peer, name: name, id: id, addresses: addresses(of: id, on: connection),
       lifetime: lifetime)
+  }
+
+  /// Forgets a node at its own request, which must not lift a revocation.
+  private func release(_ member: MemberIdentity, _ waiter: Waiter) {
+    let isForgotten = state.withLock { state in
+      guard state.saved.table.records[member.id]?.holdsName == true else { return false }
+      state.saved.table.forget(member.id)
+      return true
+    }
+    guard isForgotten else { return waiter.reply(JOIN1res.refused(.revoked).xdr) }
+    // The reply comes first, because the commit closes the node's connections.
+    waiter.reply(JOIN1res.issued([]).xdr)
+    logger.audit(
+      .revocation, caller: Self.address(of: waiter.connection), object: member.name,
+      details: ["id": "\(member.id)", "action": "left"])
+    enqueue { [self] in
+      delegate?.identityEnded(member.id)
+      commit()
+    }
   }
 
   private func trust(_ arguments: TRUST1args, from id: MemberID, _ waiter: Waiter) {
