@@ -170,6 +170,21 @@ def test_a_node_moves_to_a_new_cluster_only_with_force(server, node):
     assert "The peer is serving" in node.output(f"{join} --force", check=False)
 
 
+def test_init_adds_the_options_that_it_recommends_to_imported_exports(server):
+    def options():
+        exports = yaml.safe_load(server.output("cat /etc/p2pnfs/mds.yml"))["exports"]
+        return [{key for key, is_on in e["serve"].items() if is_on} for e in exports]
+
+    server.write("/root/exports", "/srv/data 10.42.0.0/24(rw)\n/opt 10.42.0.0/24(insecure)\n")
+    server.run("p2pnfs config import /root/exports --force --output /etc/p2pnfs/mds.yml")
+    assert "--metadata" in server.output("p2pnfs init")
+    assert "--metadata" not in server.output("p2pnfs init --metadata")
+    assert "Restarted" in server.output("p2pnfs init /opt --private")
+    assert sorted(options(), key=len) == [{"metadata"}, {"metadata", "private"}]
+    server.run("sed -i 's/private: false/max_size: 1GiB/' /etc/p2pnfs/mds.yml")
+    assert "edited by hand" in refusal(server, "p2pnfs init --private")
+
+
 def test_without_systemd_init_says_how_to_start_the_daemon(server):
     output = server.output("unshare -m sh -ec 'mount -t tmpfs tmpfs /run; p2pnfs init'")
     assert "p2pnfsd --config /etc/p2pnfs/mds.yml" in output

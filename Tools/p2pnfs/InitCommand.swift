@@ -22,7 +22,8 @@ struct InitCommand: AsyncParsableCommand {
 
       Running it again changes nothing. Without arguments it uses the existing mds.yml, such as \
       one from 'p2pnfs config import', and restarts the server only if it runs with other \
-      settings or needs access to other directories. It never replaces a key or a token.
+      settings or needs access to other directories. It never replaces a key or a token. Without \
+      --clients, --metadata and --private are added to the export DIR in that file, or to all.
       """)
 
   @Argument(
@@ -72,8 +73,15 @@ struct InitCommand: AsyncParsableCommand {
       "give a directory and its clients, as in: p2pnfs init /srv/data --clients 10.0.0.0/24")
   }
 
+  /// Whether the arguments only add --metadata or --private to the existing exports.
+  private var amendsExports: Bool {
+    (metadata || servesPrivate) && clients.isEmpty && !writable && mountOptions == nil
+      && port == nil && ServerSetup.isConfigured
+  }
+
   private var describesExport: Bool {
-    directory != nil || !clients.isEmpty || writable || metadata || servesPrivate
+    guard !amendsExports else { return false }
+    return directory != nil || !clients.isEmpty || writable || metadata || servesPrivate
       || mountOptions != nil
   }
 
@@ -86,6 +94,9 @@ struct InitCommand: AsyncParsableCommand {
 
   func run() async throws {
     try ServerSetup.checkMachine()
+    if amendsExports {
+      try ServerSetup.serve(metadata: metadata, privateFiles: servesPrivate, of: directory)
+    }
     var requested: ServerConfiguration?
     if describesExport || port != nil || !ServerSetup.isConfigured {
       let path = try directory ?? ask("Directory to export", suggesting: nil)

@@ -83,6 +83,43 @@ public enum ServerSetup {
       """)
   }
 
+  /// Switches options of `serve` on in the existing file, and keeps the rest of its text.
+  /// - Parameter directory: the path of the exports to change; nil for all.
+  /// - Throws: ``SetupError`` if the file is not laid out as `init` and `config import` write it.
+  public static func serve(metadata: Bool, privateFiles: Bool, of directory: String?) throws {
+    let file = ServiceUnit.mds.configurationFile
+    guard case .mds(var server) = try NodeSettings.load(file: file) else { return }
+    let path = directory.map { FilerMount($0, options: nil)?.directory ?? $0.normalizedPath }
+    if let path, !server.exports.contains(where: { $0.path == path }) {
+      throw SetupError("\(file) does not export \(path); to replace that file, add --clients")
+    }
+    var lines = (try PrivateFile.read(file) ?? "")
+      .split(separator: "\n", omittingEmptySubsequences: false)
+    let starts = lines.indices.filter { lines[$0].hasPrefix("  - path:") }
+    for index in server.exports.indices.reversed()
+    where path == nil || server.exports[index].path == path {
+      var serve = server.exports[index].serve
+      serve.metadata = serve.metadata || metadata
+      serve.privateFiles = serve.privateFiles || privateFiles
+      guard serve != server.exports[index].serve else { continue }
+      server.exports[index].serve = serve
+      guard index < starts.count else { continue }
+      let keys = lines[(starts[index] + 1)...].prefix { $0.hasPrefix("    ") }
+      let line = "    serve: {metadata: \(serve.metadata), private: \(serve.privateFiles)}"
+      lines.replaceSubrange(
+        keys.indices, with: keys.filter { !$0.hasPrefix("    serve:") } + [line[...]])
+    }
+    let text = lines.joined(separator: "\n")
+    let result = try? NodeSettings.read(Array(text.utf8), file: file)
+    guard result == .mds(server) else {
+      throw SetupError(
+        "\(file) was edited by hand, so nothing was changed. Set serve.metadata or serve.private "
+          + "in it, and run 'p2pnfs init'.")
+    }
+    try LocalHost.write(
+      text, to: file, mode: (LocalHost.status(of: file)?.st_mode ?? 0o644) & 0o777)
+  }
+
   static func dropIn(_ server: MetadataServerSettings) -> String {
     let written = server.exports.filter { $0.hasWriters || $0.accessTimes == .relatime }
     let state = server.stateDirectory.isWithin("/var/lib/p2pnfs") ? [] : [server.stateDirectory]
