@@ -15,7 +15,7 @@ extension Problem.Kind {
   static let mountPortUnprotected = Problem.Kind(
     "mount_port_unprotected",
     summary: "while this peer is stopped, any local user could answer its mounts on port 2049",
-    remedy: "install nftables and run 'systemctl reload p2pnfs-peer', or load mount-port.nft")
+    remedy: "install nftables and run 'systemctl start p2pnfs-port', or load mount-port.nft")
 }
 
 /// Makes the peer reachable on port 2049 while an export has `serve.metadata`, also across

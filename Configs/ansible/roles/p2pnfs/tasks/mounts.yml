@@ -22,10 +22,10 @@
         name: nftables
       when: p2pnfs_lacks_nft
 
-    - name: Make the peer's service load the rules that protect its port
+    - name: Load the rules that protect the peer's port
       ansible.builtin.systemd:
-        name: "{{ p2pnfs_unit }}"
-        state: reloaded
+        name: p2pnfs-port.service
+        state: started
       when: p2pnfs_lacks_nft and not ansible_check_mode
 
 # It starts at boot only if the host already has /etc/krb5.keytab.

@@ -1,0 +1,17 @@
+#!/bin/bash
+# Loads mount-port.nft again whenever a firewall has removed its rules. It touches no other table.
+set -u
+rules=${0%/*}/../mounts/mount-port.nft
+
+exec < <(nft monitor rules | grep --line-buffered -E '^delete rule inet p2pnfs |^# ERROR')
+# The timeouts cover a flush while the monitor starts, and events that it misses.
+seconds=1
+while read -r -t $seconds || [ $? -gt 128 ]; do
+  # One flush is reported once for each rule.
+  while read -t 0 && read -r; do :; done
+  if [[ $(nft list chain inet p2pnfs output 2>/dev/null) != *handshake* ]]; then
+    nft -f "$rules" && echo "Restored the rules that protect port 2049."
+  fi
+  seconds=$((seconds < 60 ? 2 * seconds : seconds))
+done
+exit 1
