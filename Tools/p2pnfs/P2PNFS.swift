@@ -31,11 +31,13 @@ struct P2PNFS: AsyncParsableCommand {
       """,
     version: versionText(glibcMinor: p2pnfs_required_glibc_minor()),
     groupedSubcommands: [
-      CommandGroup(name: "Setup", subcommands: [InitCommand.self, JoinCommand.self]),
+      CommandGroup(
+        name: "Setup", subcommands: [InitCommand.self, JoinCommand.self, LeaveCommand.self]),
       CommandGroup(
         name: "Monitoring",
         subcommands: [
-          Status.self, Peers.self, Clients.self, Top.self, Map.self, Why.self, DoctorCommand.self,
+          Status.self, Peers.self, Clients.self, Mounts.self, Top.self, Map.self, Why.self,
+          DoctorCommand.self,
           SupportBundleCommand.self, BenchCommand.self,
         ]),
       CommandGroup(

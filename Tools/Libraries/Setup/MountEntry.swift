@@ -24,6 +24,7 @@ struct MountEntry: Equatable {
 extension MountEntry {
   static let table = "/etc/fstab"
   static let kernelTable = "/proc/self/mounts"
+  static let ordering = "x-systemd.after=p2pnfs-peer.service"
 
   static var hasHelper: Bool {
     ["/sbin", "/usr/sbin"].contains { LocalHost.exists($0 + "/mount.nfs4") }
@@ -39,7 +40,7 @@ extension MountEntry {
     let host = server.host.contains(":") ? "[\(server.host)]" : server.host
     self.init(
       source: "\(host):\(export.normalizedPath)", directory: directory.normalizedPath,
-      options: "nosuid,nodev,noatime,x-systemd.after=p2pnfs-peer.service"
+      options: "nosuid,nodev,noatime," + Self.ordering
         + (server.port == 2049 ? "" : ",port=\(server.port)"))
   }
 
@@ -48,8 +49,31 @@ extension MountEntry {
     if !exports.isEmpty, !exports.contains(where: \.isWritable) { options = "ro," + options }
   }
 
-  private var port: Substring {
-    options.split(separator: ",").last { $0.hasPrefix("port=") } ?? "port=2049"
+  private func option(_ name: String) -> String? {
+    options.split(separator: ",").last { $0.hasPrefix(name + "=") }
+      .map { String($0.dropFirst(name.count + 1)) }
+  }
+
+  private var port: Int { option("port").flatMap { $0 == "0" ? nil : Int($0) } ?? 2049 }
+
+  /// The server of an NFS mount; nil for other types.
+  var server: Endpoint? {
+    guard type == "nfs" || type == "nfs4" else { return nil }
+    let host = source.prefix { $0 != "/" }.dropLast().filter { !"[]".contains($0) }
+    return Endpoint(host: option("addr") ?? String(host), port: port)
+  }
+
+  /// The path at the server.
+  var export: String { String(source.drop { $0 != "/" }) }
+
+  /// The entry that makes a mount of the kernel's table again, from another server.
+  func moved(to server: Endpoint) -> MountEntry {
+    var entry = MountEntry(server: server, export: export, directory: directory)
+    let kept = options.split(separator: ",").filter { option in
+      !["addr=", "clientaddr=", "port=", "proto="].contains { option.hasPrefix($0) }
+    }
+    entry.options = kept.joined(separator: ",") + ",port=\(server.port)"
+    return entry
   }
 
   /// The text to append to a table; nil if it has this mount, possibly with other options.

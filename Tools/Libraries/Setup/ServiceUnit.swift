@@ -6,6 +6,7 @@ enum ServiceUnit: String {
 
   var name: String { "p2pnfs-\(rawValue)" }
   var configurationFile: String { "/etc/p2pnfs/\(rawValue).yml" }
+  var dropInFile: String { "/etc/systemd/system/\(name).service.d/50-setup.conf" }
   var logHint: String { "Its log is shown by: journalctl -u \(name) -n 20" }
 
   /// Whether systemd is running (sd_booted(3)) and has this unit.
@@ -53,9 +54,10 @@ enum ServiceUnit: String {
   /// - Parameter hasChanged: whether a running daemon has outdated files and must restart.
   /// - Returns: whether the service is running.
   func activate(dropIn: String, hasChanged: Bool, starts: Bool) async throws -> Bool {
-    let path = "/etc/systemd/system/\(name).service.d/50-setup.conf"
     var restarts = hasChanged
-    if LocalHost.exists("/etc/systemd"), try LocalHost.write(dropIn, to: path, keepsBackup: false) {
+    if LocalHost.exists("/etc/systemd"),
+      try LocalHost.write(dropIn, to: dropInFile, keepsBackup: false)
+    {
       restarts = true
       if isAvailable { try await Self.systemctl("daemon-reload") }
     }

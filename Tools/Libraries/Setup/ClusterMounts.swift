@@ -1,0 +1,174 @@
+import ClusterRPC
+import FoundationEssentials
+import NodeIdentity
+import Settings
+import Support
+
+/// The mounts of this node's cluster in all mount namespaces, and what uses them.
+///
+/// Everything comes from the kernel's tables. No mounted path is looked up, because that would
+/// block while the mount's server is down.
+public struct ClusterMounts: Sendable {
+  /// A line of proc_pid_mountinfo(5).
+  struct Mount: Sendable {
+    let id: String
+    let parent: String
+    let device: String
+    /// Whether mounts and unmounts below this one are propagated to it.
+    let isPropagated: Bool
+    let entry: MountEntry
+
+    static func all(of process: String) -> [Mount] {
+      rows("/proc/\(process)/mountinfo").compactMap { fields in
+        guard let end = fields.firstIndex(of: "-"), end >= 6, fields.count > end + 3 else {
+          return nil
+        }
+        // The file system's options begin with "ro" or "rw", which the mount's own override.
+        let entry = MountEntry(
+          source: fields[end + 2], directory: fields[4],
+          options: fields[5] + fields[end + 3].dropFirst(2), type: fields[end + 1])
+        return Mount(
+          id: fields[0], parent: fields[1], device: fields[2],
+          isPropagated: fields[6..<end].contains { $0.contains(":") }, entry: entry)
+      }
+    }
+  }
+
+  private static let listedUserLimit = 20
+
+  private let servers: [Endpoint]
+  private let mountAddress: String?
+
+  /// - Parameter includesMDS: whether mounts of the MDS count, which only read through the peer.
+  public init(includesMDS: Bool) {
+    var peer: PeerSettings?
+    if case .peer(let settings)? = try? NodeSettings.load(file: PeerSetup.configurationFile) {
+      peer = settings
+    }
+    servers = (includesMDS ? peer?.mds ?? [] : []).flatMap { [$0] + Self.addresses(of: $0) }
+    // The certificate tells this peer's mount address from that of another cluster.
+    let identity = peer.flatMap { try? IdentityFile(cacheDirectory: $0.cache.path) }
+    mountAddress = identity?.issued?.certificate.member?.addresses
+      .compactMap { IPAddress(bytes: $0)?.description }.first { $0.hasPrefix("127.80.") }
+  }
+
+  private static func addresses(of server: Endpoint) -> [Endpoint] {
+    LocalHost.resolve(server.host).map { Endpoint(host: "\($0)", port: server.port) }
+  }
+
+  private func contains(_ server: Endpoint) -> Bool {
+    servers.contains(server)
+      || mountAddress.map { $0 == server.host } ?? server.host.hasPrefix("127.80.")
+  }
+
+  func contains(_ entry: MountEntry) -> Bool {
+    guard let server = entry.server else { return false }
+    return contains(server) || Self.addresses(of: server).contains(where: contains)
+  }
+
+  /// The mounts in this process's namespace. Each precedes those that are mounted below it.
+  var local: [Mount] {
+    Mount.all(of: "self").filter { contains($0.entry) }
+      .sorted { $0.entry.directory < $1.entry.directory }
+  }
+
+  /// The devices of the file systems, including those that no mount table shows any more.
+  var devices: [String] {
+    Self.rows("/proc/fs/nfsfs/volumes").compactMap { fields in
+      guard fields.count > 3, fields[0] == "v4", let port = Int(fields[2], radix: 16) else {
+        return nil
+      }
+      let digits = fields[1].compactMap(\.hexDigitValue)
+      let bytes = stride(from: 1, to: digits.count, by: 2).map {
+        UInt8(digits[$0 - 1] * 16 + digits[$0])
+      }
+      let server = IPAddress(bytes: bytes).map { Endpoint(host: "\($0)", port: port) }
+      return server.map(contains) == true ? fields[3] : nil
+    }
+  }
+
+  /// Returns one line for each mount, with its users.
+  /// - Parameter onlyBusy: whether the mounts that could be unmounted now are omitted.
+  public func describe(onlyBusy: Bool = false) -> [String] {
+    users().sorted { $0.key < $1.key }.compactMap { name, users in
+      if users.isEmpty, onlyBusy { return nil }
+      let rest = users.count - Self.listedUserLimit
+      let listed = users.prefix(Self.listedUserLimit) + (rest > 0 ? ["and \(rest) more"] : [])
+      let line =
+        "\(name): " + (users.isEmpty ? "idle" : "used by " + listed.joined(separator: ", "))
+      // Any user can choose the name of a process, and the line goes to root's terminal.
+      return String(
+        line.unicodeScalars.map { $0.properties.generalCategory == .control ? "?" : Character($0) })
+    }
+  }
+
+  private func users() -> [String: [String]] {
+    let (table, local) = (Mount.all(of: "self"), local)
+    var users: [String: [String]] = [:]
+    for mount in local {
+      let below = table.filter { $0.parent == mount.id && !contains($0.entry) }
+      users[mount.entry.directory, default: []] += below.map { "the mount \($0.entry.directory)" }
+    }
+    for device in (try? LocalHost.names(in: "/sys/block")) ?? [] {
+      guard let file = try? PrivateFile.read("/sys/block/\(device)/loop/backing_file"),
+        let mount = local.last(where: { file.isWithin($0.entry.directory) })
+      else { continue }
+      users[mount.entry.directory, default: []].append("/dev/\(device)")
+    }
+
+    var namespaces = [Self.link("/proc/self/ns/mnt"): local]
+    for pid in ((try? LocalHost.names(in: "/proc")) ?? []).compactMap({ Int($0) }).sorted() {
+      // A process that waits for a mount may hold a lock that its files in /proc need.
+      let calls = TimedBlockingCalls(timeLimit: .seconds(2)) { _ in }
+      guard case let namespace?? = calls.run({ Self.link("/proc/\(pid)/ns/mnt") }) else { continue }
+      let name = Self.rows("/proc/\(pid)/comm").joined().joined(separator: " ") + " (\(pid))"
+      if namespaces[namespace] == nil {
+        let other = Mount.all(of: "\(pid)")
+        let mounts = other.filter { contains($0.entry) }
+        namespaces[namespace] = mounts
+        for mount in mounts where !Self.isUnmounted(mount, in: other, with: table) {
+          users[mount.entry.directory, default: []].append("the mount namespace of \(name)")
+        }
+      }
+      guard let mounts = namespaces[namespace], !mounts.isEmpty else { continue }
+      for directory in calls.run({ Self.directories(of: mounts, usedBy: pid) }) ?? [] {
+        users[directory, default: []].append(name)
+      }
+    }
+    for device in Set(devices).subtracting(namespaces.values.joined().map(\.device)) {
+      users["detached file system \(device)"] = ["an overlay, or a program from before 'umount -l'"]
+    }
+    return users
+  }
+
+  /// Whether a mount in another namespace ends with its original, as in a service's sandbox.
+  private static func isUnmounted(_ copy: Mount, in other: [Mount], with table: [Mount]) -> Bool {
+    guard let parent = other.first(where: { $0.id == copy.parent }), parent.isPropagated else {
+      return false
+    }
+    return table.contains { original in
+      original.device == copy.device && copy.entry.directory.hasSuffix(original.entry.directory)
+        && table.contains { $0.id == original.parent && $0.device == parent.device }
+    }
+  }
+
+  private static func directories(of mounts: [Mount], usedBy pid: Int) -> Set<String> {
+    func directories(_ folder: String, _ others: [String]) -> Set<String> {
+      let names = ((try? LocalHost.names(in: "/proc/\(pid)/\(folder)")) ?? []).map { folder + $0 }
+      let paths = Set((names + others).compactMap { link("/proc/\(pid)/\($0)") })
+      return Set(paths.compactMap { mounts.map(\.entry.directory).filter($0.isWithin).max() })
+    }
+    let open = directories("fd/", ["cwd", "root", "exe"])
+    return open.isEmpty ? directories("map_files/", []) : open
+  }
+
+  private static func link(_ path: String) -> String? {
+    try? FileManager.default.destinationOfSymbolicLink(atPath: path)
+  }
+
+  private static func rows(_ file: String) -> [[String]] {
+    ((try? PrivateFile.read(file)) ?? "").split(separator: "\n").map { line in
+      line.split(separator: " ").map { String($0).octalUnescaped }
+    }
+  }
+}

@@ -1,0 +1,209 @@
+import AdminAPI
+import ClusterRPC
+import Glibc
+import NIOPosix
+import NodeIdentity
+import Settings
+import Support
+
+/// Undoes ``PeerSetup``, and prints each step on standard output.
+///
+/// The configuration is removed last, so that a run that was interrupted can be repeated.
+public struct PeerRemoval: Sendable {
+  private let unit = ServiceUnit.peer
+  private let mounts = ClusterMounts(includesMDS: true)
+  private let peer: PeerSettings
+  private let keepsMounts: Bool
+
+  /// Returns nil if this machine has no peer's configuration.
+  /// - Parameter keepsMounts: whether the mounts are made again, from the MDS.
+  /// - Throws: ``SetupError`` or `ConfigurationError`.
+  public init?(keepsMounts: Bool) throws {
+    guard LocalHost.exists(PeerSetup.configurationFile) else { return nil }
+    try PeerSetup.checkMachine()
+    guard case .peer(let peer) = try NodeSettings.load(file: PeerSetup.configurationFile) else {
+      throw SetupError("\(PeerSetup.configurationFile) must have 'role: peer'")
+    }
+    self.peer = peer
+    self.keepsMounts = keepsMounts
+  }
+
+  /// - Throws: ``SetupError``, or the reason why writing a file failed.
+  public func run() async throws {
+    let busy = mounts.describe(onlyBusy: true).map { "  \($0)\n" }.joined()
+    guard busy.isEmpty else {
+      throw SetupError(
+        "these mounts are busy:\n\(busy)Nothing was changed. End their use, and try again.")
+    }
+    if !unit.isAvailable, (try? await AdminClient(local: peer.admin).get("/readyz")) != nil {
+      throw SetupError("systemd does not run this peer. Unmount, stop p2pnfsd, and try again.")
+    }
+    let server = await runningServer()
+    guard server != nil || !keepsMounts else {
+      throw SetupError(
+        "the metadata server does not reply, so nothing can be mounted from it. Nothing was "
+          + "changed. Start it, or omit --keep-mounts.")
+    }
+
+    let entries = try mountsToRestore(from: server ?? peer.mds[0])
+    do {
+      try await unmount(isServerUp: server != nil)
+    } catch {
+      _ = try await mount(entries)
+      throw error
+    }
+    try await updateTable()
+    if unit.isAvailable {
+      try await ServiceUnit.systemctl("disable", "--quiet", "--now", unit.name)
+      try await ServiceUnit.systemctl("stop", "p2pnfs-port")
+      if try await unit.query("is-failed") {
+        try await ServiceUnit.systemctl("reset-failed", unit.name)
+      }
+      LocalHost.report("Stopped and disabled \(unit.name)")
+    }
+    await endIdentity(at: server)
+    try await removeRules()
+    let failed = keepsMounts ? try await mount(entries) : []
+    try await removeFiles()
+    LocalHost.report("This node has left the cluster.")
+    guard failed.isEmpty else {
+      throw SetupError("cannot mount \(failed.joined(separator: ", ")); see the messages above")
+    }
+  }
+
+  private func runningServer() async -> Endpoint? {
+    let prober = Prober(group: MultiThreadedEventLoopGroup.singleton)
+    for server in peer.mds {
+      let address = HostPort(host: server.host, port: server.port)
+      if (try? await prober.clientStatus(at: address)) != nil { return server }
+    }
+    return nil
+  }
+
+  /// The present mounts, except those that the kernel or an automounter makes again by itself.
+  private func mountsToRestore(from server: Endpoint) throws -> [MountEntry] {
+    let table = ClusterMounts.Mount.all(of: "self")
+    return try mounts.local.compactMap { mount in
+      let parent = table.first { $0.id == mount.parent }?.entry
+      if parent?.type == "autofs" { return nil }
+      let listed = try MountEntry.find(mount.entry.directory, in: MountEntry.table)
+      if let listed, mounts.contains(listed) { return listed }
+      if let parent, mounts.contains(parent) {
+        let below = mount.entry.directory.dropFirst(parent.directory.count)
+        if (parent.export + below).normalizedPath == mount.entry.export { return nil }
+      }
+      return mount.entry.moved(to: server)
+    }
+  }
+
+  private func unmount(isServerUp: Bool) async throws {
+    // Only a running peer lets the kernel end its session, and return its state to the MDS.
+    if isServerUp, unit.isAvailable, !mounts.local.isEmpty {
+      _ = try await LocalHost.run("systemctl", ["start", unit.name])
+    }
+    var isClean = isServerUp
+    for mount in mounts.local.reversed() {
+      let directory = mount.entry.directory
+      // The kernel detaches the mount first, and then waits for a server that may never reply.
+      let command = ["-s", "KILL", "10", "umount", "--no-canonicalize", "-i", directory]
+      if try await !LocalHost.run("timeout", command) { isClean = false }
+      guard !mounts.local.contains(where: { $0.id == mount.id }) else {
+        throw SetupError("\(directory) is busy, so this node stays in the cluster")
+      }
+      LocalHost.report("Unmounted \(directory)")
+    }
+    let deadline = ContinuousClock.now + .seconds(10)
+    while isClean, !mounts.devices.isEmpty {
+      guard .now < deadline else {
+        let users = mounts.describe().joined(separator: "\n  ")
+        throw SetupError("this node stays in the cluster, because of:\n  \(users)")
+      }
+      try await Task.sleep(for: .milliseconds(100))
+    }
+  }
+
+  /// Makes the mounts that do not exist, and returns the directories of those that failed.
+  private func mount(_ entries: [MountEntry]) async throws -> [String] {
+    var failed: [String] = []
+    for entry in entries
+    where !mounts.local.contains(where: { $0.entry.directory == entry.directory }) {
+      let words = ["-t", entry.type, "-o", entry.options, entry.source, entry.directory]
+      if try await LocalHost.run("mount", words) {
+        LocalHost.report("Mounted \(entry.source) on \(entry.directory)")
+      } else {
+        failed.append(entry.directory)
+      }
+    }
+    return failed
+  }
+
+  private func updateTable() async throws {
+    let file = LocalHost.canonical(MountEntry.table)
+    guard let text = try PrivateFile.read(file), let mode = LocalHost.status(of: file)?.st_mode
+    else { return }
+    var lines: [String] = []
+    for line in text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init) {
+      guard let entry = MountEntry.parse(line).first, mounts.contains(entry) else {
+        lines.append(line)
+        continue
+      }
+      if keepsMounts {
+        lines.append(line.replacing("," + MountEntry.ordering, with: ""))
+        continue
+      }
+      LocalHost.report("Removing from \(MountEntry.table): \(line)")
+      if unit.isAvailable, entry.options.contains("x-systemd.automount") {
+        let automount = entry.directory.unitInstance + ".automount"
+        _ = try await LocalHost.run("systemctl", ["stop", automount])
+      }
+    }
+    try LocalHost.write(
+      lines.joined(separator: "\n"), to: file, mode: mode & 0o777, keepsBackup: false)
+    if unit.isAvailable { try await ServiceUnit.systemctl("daemon-reload") }
+  }
+
+  /// A node must be able to leave a cluster that is gone, so a failure is only reported.
+  private func endIdentity(at server: Endpoint?) async {
+    guard let identity = try? IdentityFile(cacheDirectory: peer.cache.path),
+      let member = identity.issued?.certificate.member
+    else { return }
+    do {
+      guard let server else { throw SetupError("it does not reply") }
+      try await JoinClient(
+        host: server.host, port: server.port, keys: [], group: MultiThreadedEventLoopGroup.singleton
+      ).leave(as: identity)
+      LocalHost.report("The metadata server has forgotten \(member.name).")
+    } catch {
+      LocalHost.report(
+        "The metadata server could not be told: \(error). Run this on it later:\n"
+          + "  p2pnfs peers forget \(member.id)")
+    }
+  }
+
+  private func removeRules() async throws {
+    _ = try await LocalHost.run("sh", ["-c", "/usr/sbin/nft delete table inet p2pnfs 2>/dev/null"])
+    try Self.remove("/etc/udev/rules.d/99-p2pnfs-read-ahead.rules")
+    _ = try await LocalHost.run("sh", ["-c", "udevadm control --reload 2>/dev/null"])
+  }
+
+  private func removeFiles() async throws {
+    // A directory of another owner may hold other files too.
+    for path in [peer.cache.path, "/run/p2pnfs"] {
+      guard let owner = getpwnam("p2pnfs")?.pointee.pw_uid,
+        LocalHost.status(of: path)?.st_uid == owner
+      else { continue }
+      let words = [path + "/", "-xdev", "-mindepth", "1", "-user", "p2pnfs", "-delete"]
+      if try await LocalHost.run("find", words) { LocalHost.report("Emptied \(path)") }
+    }
+    var files = [peer.cache.path + "/identity", unit.dropInFile, unit.configurationFile + ".bak"]
+    if !ServerSetup.isConfigured { files += [LocalHost.keyFile, LocalHost.keyFile + ".bak"] }
+    for file in files + [unit.configurationFile] { try Self.remove(file) }
+    rmdir(unit.dropInFile.parentPath)
+    if unit.isAvailable { try await ServiceUnit.systemctl("daemon-reload") }
+  }
+
+  private static func remove(_ path: String) throws {
+    if unlink(path) == 0 { return LocalHost.report("Removed \(path)") }
+    guard errno == ENOENT || errno == ENOTDIR else { throw SetupError.system("remove", path) }
+  }
+}

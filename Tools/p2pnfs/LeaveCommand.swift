@@ -1,0 +1,26 @@
+import ArgumentParser
+import Setup
+
+/// `p2pnfs leave`
+struct LeaveCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "leave",
+    abstract: "Take this machine out of its cluster. This undoes 'join'.",
+    discussion: """
+      Unmounts the cluster's exports, removes them from /etc/fstab, stops and disables the peer, \
+      and tells the metadata server to forget the node. It then deletes the rules for nftables and \
+      udev, the cache, the node's identity, the cluster key and peer.yml.
+
+      If a mount is busy, the command names its users and changes nothing.
+      """)
+
+  @Flag(help: "Mount the exports again from the metadata server, and keep them in /etc/fstab.")
+  var keepMounts = false
+
+  func run() async throws {
+    guard let removal = try PeerRemoval(keepsMounts: keepMounts) else {
+      return print("This machine is not a peer, so nothing was changed.")
+    }
+    try await removal.run()
+  }
+}
