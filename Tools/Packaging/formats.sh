@@ -41,7 +41,7 @@ Section: net
 Priority: optional
 Installed-Size: $(find usr -type f -printf '%s\n' | awk '{n += int($1 / 1024) + 1} END {print n}')
 Depends: ${depends#shlibs:Depends=}
-Recommends: nfs-common, nftables, systemd
+Recommends: nfs-common, nftables, procps, systemd
 Suggests: python3
 Description: $summary
  ${P2PNFS_DESCRIPTION//$'\n'/$'\n' }
