@@ -7,7 +7,6 @@ manifest=share/p2pnfs/MANIFEST
 
 die() { echo "$*" >&2; exit 1; }
 systemd_runs() { [ -d /run/systemd/system ]; }
-for_units() { systemctl "$1" p2pnfs-mds.service p2pnfs-peer.service; }
 
 # Removes the files named on standard input, and the directories of p2pnfs that become empty.
 remove() {
@@ -31,7 +30,7 @@ install_files() {
   mkdir -p /etc/p2pnfs
   if systemd_runs; then
     systemctl daemon-reload
-    for_units try-restart
+    systemctl try-restart p2pnfs-mds.service p2pnfs-peer.service
   fi
   echo "p2pnfs is installed in $prefix. Continue with $prefix/share/doc/p2pnfs/docs/guides/quick-start.md"
   echo "To remove it, run: $prefix/share/p2pnfs/install.sh --uninstall"
@@ -39,8 +38,7 @@ install_files() {
 
 uninstall_files() {
   [ -f $prefix/$manifest ] || die "p2pnfs is not installed in $prefix."
-  if systemd_runs; then for_units stop; fi
-  if command -v systemctl >/dev/null; then for_units disable; fi
+  $prefix/share/p2pnfs/systemd/before-removal.sh
   remove <$prefix/$manifest
   if systemd_runs; then systemctl daemon-reload; fi
   echo "p2pnfs is removed. /etc/p2pnfs, /var/lib/p2pnfs and /var/cache/p2pnfs were kept."

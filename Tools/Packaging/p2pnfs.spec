@@ -20,6 +20,7 @@ Requires: tar
 Requires(pre): shadow-utils
 Recommends: nfs-utils
 Recommends: nftables
+Recommends: procps-ng
 
 %description
 %{getenv:P2PNFS_DESCRIPTION}
@@ -42,10 +43,7 @@ getent passwd p2pnfs >/dev/null ||
 if [ -d /run/systemd/system ]; then systemctl daemon-reload || :; fi
 
 %preun
-if [ "$1" -eq 0 ] && command -v systemctl >/dev/null; then
-  if [ -d /run/systemd/system ]; then systemctl stop %{units} || :; fi
-  systemctl disable %{units} || :
-fi
+if [ "$1" -eq 0 ]; then /usr/share/p2pnfs/systemd/before-removal.sh || exit 1; fi
 
 %postun
 if [ -d /run/systemd/system ]; then

@@ -1,0 +1,18 @@
+#!/bin/sh
+# Stops and disables the services before the programs are removed, unless a mount needs them.
+mounts=$("${0%/*}/../../../bin/p2pnfs" mounts)
+if [ -n "$mounts" ]; then
+  cat >&2 <<END
+p2pnfs was not removed, because these mounts depend on it:
+$mounts
+On a node, first run 'p2pnfs leave', or 'p2pnfs leave --keep-mounts' to go on using the server.
+On the server, first unmount its clients, or abandon them with 'systemctl stop p2pnfs-mds'.
+END
+  exit 1
+fi
+if [ -d /run/systemd/system ]; then
+  systemctl stop p2pnfs-mds.service p2pnfs-peer.service p2pnfs-port.service
+  /usr/sbin/nft delete table inet p2pnfs 2>/dev/null
+fi
+if command -v systemctl >/dev/null; then systemctl disable p2pnfs-mds.service p2pnfs-peer.service; fi
+exit 0
