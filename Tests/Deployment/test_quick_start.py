@@ -1,6 +1,6 @@
 """Follows docs/guides/quick-start.md on three machines that have only the package.
 
-The tests share the cluster and run in order.
+The tests that share the cluster run in order.
 """
 
 import re
@@ -150,3 +150,27 @@ def test_a_kernel_server_is_replaced_as_the_migration_page_says(network, deb):
     assert written.split() == ["7:8:644", "9:8:4755", "text"]
     server.run(commands("Switch back", "migrating.md"))
     assert access() == expected
+
+
+@pytest.mark.quick
+def test_a_node_mounts_home_restarts_its_peer_and_leaves(network, deb):
+    # The node is too small for the default of cache.memory_bytes.
+    server, node = hosts = [Guest(network, name, memory_mib=448) for name in ("homes", "small")]
+    for host in hosts:
+        host.install(deb)
+    server.run(commands("2."))
+    node.run(join_command(server.output("p2pnfs init --metadata")).replace("/mnt/data", "/home"))
+    expected = server.output("cksum </srv/data/sample")
+    source = "findmnt -no SOURCE /home"
+    assert node.output(source).startswith("127.80.")
+    restart = "exec </home/sample; systemctl restart p2pnfs-peer; cksum"
+    assert node.output(restart, timeout=120) == expected
+
+    assert "/home: used by" in node.run("cd /home; p2pnfs leave", check=False).stderr
+    assert "p2pnfs leave" in node.run("dpkg --remove p2pnfs", check=False).stderr
+    node.run("p2pnfs leave --keep-mounts; dpkg --purge p2pnfs")
+    assert node.output(source) == f"{server.address}:/srv/data"
+    assert node.output("cksum </home/sample") == expected
+    assert "forgotten" in server.output("p2pnfs peers identities")
+    for host in node, server:
+        host.crash()
