@@ -12,6 +12,9 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
     public let version: UInt32
     /// When the key was written, in seconds since 1970.
     let time: Int32
+
+    /// Whether the principal is a computer's account in Active Directory.
+    public var isComputer: Bool { principal.contains("$@") }
   }
 
   /// The KDC's response to a key.
@@ -79,10 +82,36 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
       detail: "it has no key for nfs/\(host ?? "HOST")")
   }
 
+  /// Returns the principal that logs in with a key. In Active Directory only the computer account
+  /// can log in, and its services share its key.
+  func account(of key: Entry) -> String {
+    ((try? entries().last { $0.isComputer && $0.version == key.version }) ?? key).principal
+  }
+
+  /// Whether a KDC replies to the first message of a login. No key is used, so a KDC that requires
+  /// pre-authentication, as Active Directory does, issues no ticket and audits no login.
+  func reachesKDC(as principal: String) -> Bool {
+    var hasReplied = false
+    withUnsafeMutablePointer(to: &hasReplied) { flag in
+      _ = try? open { context, _ in
+        let hook: krb5_post_recv_fn = { _, flag, code, _, _, _, _ in
+          if code == 0 { flag?.storeBytes(of: true, as: Bool.self) }
+          // After any other error, the library would try again at the primary KDC.
+          return krb5_error_code(KRB5_KDC_UNREACH)
+        }
+        krb5_set_kdc_recv_hook(context, hook, flag)
+        var (client, ticket) = (krb5_principal?.none, krb5_creds())
+        let code = krb5_parse_name(context, principal, &client)
+        guard code == 0 else { return code }
+        defer { krb5_free_principal(context, client) }
+        return krb5_get_init_creds_password(context, &ticket, client, nil, nil, nil, 0, nil, nil)
+      }
+    }
+    return hasReplied
+  }
+
   /// Tests a key and this host's clock by asking the KDC for a ticket, as `kinit -k` does.
   public func verify(_ key: Entry) -> Verdict {
-    // In Active Directory only the computer account can log in. Its services share its key.
-    let account = try? entries().last { $0.principal.contains("$@") && $0.version == key.version }
     func fault(_ kind: Problem.Kind, _ text: String) -> Verdict {
       let detail = "\(key.principal), version \(key.version): \(text)"
       return .faulty(Problem(kind, subject: description, detail: detail))
@@ -91,7 +120,7 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
     do throws(Failure) {
       try open { context, keytab in
         var (client, ticket) = (krb5_principal?.none, krb5_creds())
-        var code = krb5_parse_name(context, (account ?? key).principal, &client)
+        var code = krb5_parse_name(context, account(of: key), &client)
         guard code == 0 else { return code }
         defer { krb5_free_principal(context, client) }
         code = krb5_get_init_creds_keytab(context, &ticket, client, keytab, 0, nil, nil)
@@ -104,7 +133,8 @@ public struct Keytab: Hashable, Sendable, CustomStringConvertible {
       case KRB5KDC_ERR_PREAUTH_FAILED, KRB5KRB_AP_ERR_BAD_INTEGRITY:
         fault(.kerberosKeyStale, "it does not match the KDC's current key")
       case KRB5KRB_AP_ERR_SKEW, KRB5_KDCREP_SKEW: fault(.kerberosClockSkew, error.text)
-      case KRB5_KDC_UNREACH: .unreachable(error.text)
+      // The KDC may also be the name server through which the library finds it.
+      case KRB5_KDC_UNREACH, KRB5_REALM_UNKNOWN, KRB5_REALM_CANT_RESOLVE: .unreachable(error.text)
       default: .unknown(error.text)
       }
     }

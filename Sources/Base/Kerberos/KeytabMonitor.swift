@@ -5,17 +5,51 @@ import Telemetry
 
 /// Keeps track of whether a server's keytab is usable, and reports why it is not. Thread-safe.
 ///
-/// The file is read every few seconds. The KDC is asked only about a new or faulty key, for
-/// ``watchKDC()``, and after a ticket was refused. A refused ticket alone proves nothing, because
-/// any host can send one.
+/// The file is read every few seconds. A key is tested at the KDC when it is new or faulty, after a
+/// ticket was refused, and once an hour. A refused ticket alone does not make the keytab unusable,
+/// because any host can send one.
 public final class KeytabMonitor: Sendable {
   private static let interval = Duration.seconds(3)
   /// The minimum time between two queries to DNS, or to the KDC about the same key.
   private static let queryInterval = Duration.seconds(60)
-  /// How often ``watchKDC()`` asks the KDC. Each query is a login in its log.
+  /// How often a key is tested without a reason. Each test is a login in the KDC's audit log.
+  private static let testInterval = Duration.seconds(3600)
+  /// How often ``watchKDC()`` checks that the KDC replies.
   private static let watchInterval = Duration.seconds(15)
   /// How long the KDC may take. The library tries a further KDC of the realm every second.
   private static let replyTimeout = Duration.seconds(5)
+
+  /// What is known about the newest key.
+  private struct Test {
+    let key: Keytab.Entry
+    /// The fault that the KDC has revealed.
+    var fault: Problem?
+    /// Whether the KDC accepted the key in the last test.
+    var isAccepted = false
+    /// Why a ticket suggests that the key is stale. Only the KDC can refute that.
+    var suspicion: String?
+    var due = Instant.zero
+    /// The earliest time at which a refused ticket causes a test.
+    var nextRetest = Instant.zero
+    var retestInterval = KeytabMonitor.queryInterval
+
+    mutating func record(_ verdict: Keytab.Verdict, now: Instant) {
+      isAccepted = false
+      due = now + KeytabMonitor.testInterval
+      switch verdict {
+      case .current: self = Test(key: key, isAccepted: true, due: due, nextRetest: nextRetest)
+      case .unreachable: due = now + KeytabMonitor.queryInterval
+      case .unknown: break
+      case .faulty(let problem):
+        // A fault can end by itself: the clock is corrected, or the key reaches a replica of the
+        // KDC. But frequent logins with a stale key could make the KDC lock the principal.
+        fault = problem
+        due = now + retestInterval
+        nextRetest = due
+        retestInterval = min(retestInterval * 2, .seconds(1800))
+      }
+    }
+  }
 
   private struct State {
     var isRequired = false
@@ -24,13 +58,10 @@ public final class KeytabMonitor: Sendable {
     var isChecking = false
     var checked: Instant?
     var host: (address: String, name: String?, at: Instant)?
-    /// The key that the KDC was last asked about, and the fault that it revealed.
-    var tested: (key: Keytab.Entry, fault: Problem?)?
+    var test: Test?
     var needsRetest = false
-    var nextRetest = Instant.zero
-    var retestInterval = KeytabMonitor.queryInterval
-    /// When the KDC last replied, if it accepted the key then.
-    var accepted: Instant?
+    /// The principal that the KDC last accepted, and when the KDC last replied.
+    var kdc: (account: String, replied: Instant)?
     /// When the first query after its last reply was sent.
     var unanswered: Instant?
     var isWatching = false
@@ -60,19 +91,28 @@ public final class KeytabMonitor: Sendable {
   }
 
   /// Schedules a test of the key at the KDC, because a ticket was refused.
-  public func scheduleRetest() { state.withLock { $0.needsRetest = true } }
+  public func scheduleRetest(after error: GSSError) {
+    // Only the library's message tells which of the two has the older key version.
+    let isSuspect =
+      error.cause?.name == Problem.Kind.kerberosKeyStale.name
+      && !error.description.contains("ticket is likely out of date")
+    state.withLock { state in
+      state.needsRetest = true
+      if isSuspect { state.test?.suspicion = error.description }
+    }
+  }
 
-  /// Keeps testing the key, and reports a KDC that stops replying. Call it about once a second.
+  /// Reports a KDC that stops replying. Call it about once a second.
   /// - Returns: whether the KDC is down. It is false if the KDC has never accepted the key, because
   ///   a server does not need to reach it.
   public func watchKDC() -> Bool {
     let now = MonotonicClock.now()
     let principal = state.withLock { state -> String? in
       state.isWatching = true
-      guard state.isRequired, state.accepted != nil, let since = state.unanswered,
+      guard state.isRequired, let since = state.unanswered,
         now - since >= Self.replyTimeout
       else { return nil }
-      return state.tested?.key.principal
+      return state.kdc?.account
     }
     guard let realm = principal?.split(separator: "@").last else { return false }
     problems.report(Problem(.kerberosKDCUnreachable, subject: String(realm)), for: Self.interval)
@@ -91,15 +131,43 @@ public final class KeytabMonitor: Sendable {
       (state.isChecking, state.checked) = (true, now)
       return true
     }
-    guard isDue else { return }
+    guard isDue else {
+      // A check can wait for the KDC for longer than a problem stays listed.
+      if state.withLock({ $0.isChecking }) { report() }
+      return
+    }
     queue.async { [self, address = address()] in
+      probeKDC(now: now)
       do throws(Problem) {
         try check(address: address, now: now)
       } catch {
-        state.withLock { ($0.outcome, $0.unanswered) = (.failure(error), nil) }
-        if isRequired { problems.report(error, for: Problem.recurrence) }
+        state.withLock { $0.outcome = .failure(error) }
       }
+      report()
       state.withLock { $0.isChecking = false }
+    }
+  }
+
+  private func report() {
+    let suspicion = state.withLock { $0.test?.isAccepted == false ? $0.test?.suspicion : nil }
+    let subject = keytab.path ?? "the default keytab"
+    let problem =
+      fault ?? suspicion.map { Problem(.kerberosKeyStale, subject: subject, detail: $0) }
+    if let problem, isRequired { problems.report(problem, for: Problem.recurrence) }
+  }
+
+  private func probeKDC(now: Instant) {
+    let account = state.withLock { state -> String? in
+      guard state.isWatching, let kdc = state.kdc,
+        state.unanswered != nil || now - kdc.replied >= Self.watchInterval
+      else { return nil }
+      state.unanswered = state.unanswered ?? now
+      return kdc.account
+    }
+    guard let account, keytab.reachesKDC(as: account) else { return }
+    state.withLock { state in
+      state.kdc?.replied = now
+      state.unanswered = nil
     }
   }
 
@@ -108,35 +176,28 @@ public final class KeytabMonitor: Sendable {
     let key = try keytab.serviceKey(host: address.flatMap { isRequired ? name(of: $0, now) : nil })
     let needsTest = state.withLock { state in
       // A new key is usable until it is tested, because the test is slow while the KDC is down.
-      if state.tested?.key != key { (state.tested, state.outcome) = (nil, .success(())) }
-      guard let tested = state.tested else { return state.isRequired }
-      if state.isWatching, let last = state.accepted, now - last >= Self.watchInterval {
-        return true
+      if state.test?.key != key {
+        state.test = Test(key: key)
+        state.outcome = .success(())
       }
-      // A fault can end by itself: the clock is corrected, or the key reaches a replica of the KDC.
-      guard state.needsRetest || tested.fault != nil, now >= state.nextRetest else { return false }
-      (state.needsRetest, state.nextRetest) = (false, now + Self.queryInterval)
+      guard state.isRequired, let test = state.test else { return false }
+      guard state.needsRetest, now >= test.nextRetest else { return now >= test.due }
+      state.needsRetest = false
+      state.test?.nextRetest = now + Self.queryInterval
       return true
     }
     if needsTest {
       state.withLock { $0.unanswered = $0.unanswered ?? now }
       let verdict = keytab.verify(key)
+      let account = keytab.account(of: key)
       state.withLock { state in
-        switch verdict {
-        case .current:
-          (state.tested, state.retestInterval) = ((key, nil), Self.queryInterval)
-          (state.accepted, state.unanswered) = (now, nil)
-        case .unreachable: state.tested = (key, state.tested?.fault)
-        case .unknown: (state.tested, state.accepted) = ((key, state.tested?.fault), nil)
-        case .faulty(let fault):
-          state.accepted = nil
-          // Frequent logins with a stale key could make the KDC lock the principal.
-          (state.tested, state.nextRetest) = ((key, fault), now + state.retestInterval)
-          state.retestInterval = min(state.retestInterval * 2, .seconds(1800))
-        }
+        state.test?.record(verdict, now: now)
+        if case .unreachable = verdict { return }
+        state.unanswered = nil
+        if case .current = verdict { state.kdc = (account, now) }
       }
     }
-    if let fault = state.withLock({ $0.tested?.fault }) { throw fault }
+    if let fault = state.withLock({ $0.test?.fault }) { throw fault }
     state.withLock { $0.outcome = .success(()) }
   }
 

@@ -131,7 +131,7 @@ public final class GSSServer: Sendable {
       } else if isReturning(connection) {
         report(.kerberosClientLockedOut, connection, error.description)
       }
-      if error.cause != nil { keys.scheduleRetest() }
+      if error.cause != nil { keys.scheduleRetest(after: error) }
       let results = RpcGssInitRes(major: error.major, minor: error.minor)
       connection.reply(xid: call.xid, .success, results: [results.xdr])
     }
