@@ -4,6 +4,7 @@
 #include <sys/types.h>
 
 #include <nfsidmap.h>
+#include <nfsidmap_plugin.h>
 
 // Swift imports neither function-like macros nor, in concurrent code, mutable globals.
 static inline int ckerberos_is_error(OM_uint32 major) { return GSS_ERROR(major) != 0; }

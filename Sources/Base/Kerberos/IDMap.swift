@@ -1,5 +1,8 @@
 import CKerberos
 import Dispatch
+import Glibc
+import NIOCore
+import Support
 import Synchronization
 
 /// Translates between numeric IDs and the names in NFSv4 (RFC 8881 §5.9), as idmapd.conf(5) says.
@@ -31,15 +34,63 @@ public enum IDMap {
     DispatchQueue(label: "p2pnfs.IDMap").async { _ = domain }
   }
 
-  /// Returns the user and the primary group of a principal; nil if it is unknown or of a foreign
-  /// realm, and has no static mapping.
+  /// Returns the user and the primary group of a principal; nil if it has no account.
+  ///
+  /// libnfsidmap removes the realm and looks up the rest. That finds no account where names are
+  /// qualified, and can find an unrelated one of the same name. `gss_localname` would do the latter
+  /// too, and ignores Local-Realms.
   public static func user(ofPrincipal principal: [UInt8]) -> (uid: UInt32, gid: UInt32)? {
+    guard domain != nil, !principal.contains(0),
+      let full = String(validating: principal, as: UTF8.self),
+      let separator = principal.lastIndex(of: UInt8(ascii: "@"))
+    else { return nil }
+    let short = String(decoding: principal[..<separator], as: UTF8.self)
     var (mechanism, name) = (terminated("krb5".utf8), terminated(principal))
     var (uid, gid): (UInt32, UInt32) = (.max, .max)
-    guard domain != nil, !principal.contains(0),
-      nfs4_gss_princ_to_ids(&mechanism, &name, &uid, &gid) == 0, uid != .max
+    let isMapped = nfs4_gss_princ_to_ids(&mechanism, &name, &uid, &gid) == 0 && uid != .max
+    if isMapped, isExplicit(full, short: short, uid: uid) { return (uid, gid) }
+
+    // SSSD also finds accounts by their mail addresses, so the account's own name must match.
+    let qualified = try? account(named: full)
+    if let qualified, qualified.uid != 0, strcasecmp(qualified.name, full) == 0 {
+      return (qualified.uid, qualified.gid)
+    }
+    // A backslash escapes an @, with which the rest could name a user of another domain.
+    guard isMapped, uid != 0, qualified?.uid ?? uid == uid, !principal.contains(UInt8(ascii: "\\"))
     else { return nil }
-    return (uid, gid)
+    // Those who may create accounts in a domain need not be administrators of this host.
+    let isInDomain = (try? Keytab(path: nil).entries())?.contains(where: \.isComputer) == true
+    return isInDomain && mayBeLocal(short) ? nil : (uid, gid)
+  }
+
+  /// Whether idmapd.conf has chosen `uid` for a principal in another way than by its short name.
+  private static func isExplicit(_ principal: String, short: String, uid: UInt32) -> Bool {
+    do {
+      guard let name = nfsidmap_config_get("Static", principal) else {
+        return try account(named: short)?.uid != uid
+      }
+      return try account(named: String(cString: name))?.uid == uid
+    } catch {
+      return false
+    }
+  }
+
+  /// Whether /etc/passwd has an account of this name, or cannot be read.
+  private static func mayBeLocal(_ name: String) -> Bool {
+    guard let file = try? WholeFile.read("/etc/passwd") else { return true }
+    return file.split(separator: UInt8(ascii: "\n")).contains { $0.starts(with: "\(name):".utf8) }
+  }
+
+  private static func account(named name: String) throws -> (
+    name: String, uid: UInt32, gid: UInt32
+  )? {
+    let size = 65_536
+    let strings = UnsafeMutablePointer<CChar>.allocate(capacity: size)
+    defer { strings.deallocate() }
+    var (user, found) = (passwd(), UnsafeMutablePointer<passwd>?.none)
+    let status = getpwnam_r(name, &user, strings, size, &found)
+    guard status == 0 || status == ENOENT else { throw IOError(errnoCode: status, reason: name) }
+    return found == nil ? nil : (String(cString: user.pw_name), user.pw_uid, user.pw_gid)
   }
 
   /// Returns the ID of `name@domain`; nil if the name is unknown or of another domain.

@@ -32,8 +32,9 @@ extension Problem.Kind {
     "kerberos_user_unknown",
     summary: "a Kerberos principal maps to no user, so it is treated as the anonymous user",
     remedy: """
-      on the MDS, check 'id NAME' and that Local-Realms in /etc/idmapd.conf lists the realm; \
-      restart the MDS after changing that file
+      on the MDS, 'id PRINCIPAL' must show an account of that name, or 'id NAME' one whose realm \
+      is in Local-Realms; root, and local accounts of a domain member, need an entry under \
+      [Static]; restart the MDS after changing /etc/idmapd.conf
       """)
   public static let kerberosNotUsed = Self(
     "kerberos_not_used", summary: "an export requires Kerberos, but a client does not use it",

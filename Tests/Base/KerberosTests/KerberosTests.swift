@@ -13,6 +13,12 @@ import Testing
     #expect(throws: GSSError.self) { try SecurityContext.accept(ByteBuffer(), keytab: keytab) }
   }
 
+  @Test("a principal that is named root does not become root")
+  func root() throws {
+    let realm = try #require(IDMap.domain).uppercased()
+    #expect(IDMap.user(ofPrincipal: Array("root@\(realm)".utf8)) == nil)
+  }
+
   @Test("an owner's name maps back to its ID only in this host's domain", arguments: [false, true])
   func owners(isGroup: Bool) throws {
     let root = Array("root@\(try #require(IDMap.domain))".utf8)
