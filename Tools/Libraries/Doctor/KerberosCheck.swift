@@ -16,7 +16,22 @@ public enum KerberosCheck {
       ?? Finding(
         .bad, "libnfsidmap cannot be initialized, so no Kerberos user has access",
         remedy: "check the methods under [Translation] in /etc/idmapd.conf")
-    return [serviceKey(in: Keytab(path: server.kerberos.keytab), host: nil), domain]
+    let keytab = Keytab(path: server.kerberos.keytab)
+    return [serviceKey(in: keytab, host: nil), domain, mapping(keytab)].compactMap { $0 }
+  }
+
+  /// Tests the mapping of users with the computer's account, the only one whose name is known.
+  /// A failure is only advice, because a domain may give IDs to users but not to computers.
+  private static func mapping(_ keytab: Keytab) -> Finding? {
+    guard let name = (try? keytab.entries())?.last(where: \.isComputer)?.principal else {
+      return nil
+    }
+    guard let user = IDMap.user(ofPrincipal: Array(name.utf8)) else {
+      return Finding(
+        .advice, "\(name) maps to no account, so the domain's users may be anonymous too",
+        remedy: Problem.Kind.kerberosUserUnknown.remedy)
+    }
+    return Finding(.good, "the domain's accounts are known: \(name) is user \(user.uid)")
   }
 
   /// Checks this host as a client, and the keytab of its peer.

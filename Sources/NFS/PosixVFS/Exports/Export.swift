@@ -99,14 +99,12 @@ public final class Export: Sendable {
       && caller.relay.map { rules.definition.isWriter($0.address) } != false
   }
 
-  /// The identity under which a principal's requests are carried out.
+  /// The identity under which a caller's requests are carried out.
   /// - Throws: see `NameService.user`.
-  func identity(of principal: RPCPrincipal, accounts: NameService) throws(Nfsstat4)
-    -> CallerIdentity
-  {
+  func identity(of caller: Caller, accounts: NameService) throws(Nfsstat4) -> CallerIdentity {
     let rule = rules.withLock { $0 }.identityRule
     guard rule.squash != .all else { return CallerIdentity(.none, rule) }
-    return CallerIdentity(try accounts.user(principal, managesGroups: rule.managesGroups), rule)
+    return CallerIdentity(try accounts.user(caller, managesGroups: rule.managesGroups), rule)
   }
 
   /// Applies new rules.

@@ -25,7 +25,7 @@ final class AccessControl: Sendable {
 
   /// The credentials under which the caller's requests run in an export.
   func identity(of caller: Caller, in export: Export) throws(Nfsstat4) -> CallerIdentity {
-    try export.identity(of: caller.principal, accounts: accounts)
+    try export.identity(of: caller, accounts: accounts)
   }
 
   // MARK: Export rules
@@ -173,7 +173,7 @@ final class AccessControl: Sendable {
         == (isExecutable ? [.read, .execute] : .read)
     else { return 0 }
     // The mount's options and the server of a network file system can still withhold rights.
-    let anonymous = try file.export.identity(of: .none, accounts: accounts)
+    let anonymous = try identity(of: .server(for: .unknown), in: file.export)
     guard try isGranted(R_OK, to: anonymous, object, file, seen: status) else { return 0 }
     let read = Access.read | Access.readXattr | Access.listXattr
     guard try isGranted(X_OK, to: anonymous, object, file, seen: status) else {

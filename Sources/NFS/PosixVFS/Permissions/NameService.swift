@@ -53,17 +53,32 @@ public final class NameService: Sendable {
     owners.invalidate()
   }
 
-  /// Returns a principal's IDs before squashing, or `none` for the anonymous user.
+  /// Returns a caller's IDs before squashing, or `none` for the anonymous user.
   /// - Throws: NFS4ERR_DELAY during the lookup, or NFS4ERR_ACCESS if that of a Kerberos user fails.
-  func user(_ principal: RPCPrincipal, managesGroups: Bool) throws(Nfsstat4) -> RPCPrincipal {
-    switch principal {
+  func user(_ caller: Caller, managesGroups: Bool) throws(Nfsstat4) -> RPCPrincipal {
+    switch caller.principal {
     case .sys(let uid, let gid, _) where managesGroups:
       return .sys(uid: uid, gid: gid, gids: try groups.value(for: uid) ?? [])
     case .kerberos(let principal):
       guard let user = try users.value(for: principal.name) else { throw .NFS4ERR_ACCESS }
+      if case .none = user { reportUnknown(principal.name, of: caller) }
       return user
-    case .sys, .none: return principal
+    case .sys, .none: return caller.principal
     }
+  }
+
+  /// The problem names the client, so that `p2pnfs doctor` shows it there too.
+  private func reportUnknown(_ principal: [UInt8], of caller: Caller) {
+    guard !Self.isMachine(principal) else { return }
+    let name = String(decoding: principal, as: UTF8.self)
+    let detail = "on client \(caller.addressText); the ID domain is \(IDMap.loadedDomain ?? "?")"
+    problems.report(Problem(.kerberosUserUnknown, subject: name, detail: detail))
+  }
+
+  /// Root on a client uses its machine's principal, which need not have an account.
+  private static func isMachine(_ principal: [UInt8]) -> Bool {
+    let name = principal.prefix { $0 != UInt8(ascii: "@") }
+    return name.contains(UInt8(ascii: "/")) || name.last == UInt8(ascii: "$")
   }
 
   /// See `AttributeReading.nameOwners`.
@@ -150,17 +165,14 @@ public final class NameService: Sendable {
 
   private static func lookUpUser(_ principal: [UInt8], _ problems: ProblemTracker) -> RPCPrincipal?
   {
-    guard let domain = IDMap.domain else { return nil }
+    guard IDMap.domain != nil else { return nil }
     let name = String(decoding: principal, as: UTF8.self)
     if let (uid, gid) = IDMap.user(ofPrincipal: principal) {
       problems.resolve(.kerberosUserUnknown, subject: name)
       return systemGroups(of: uid).map { .sys(uid: uid, gid: gid, gids: $0) }
     }
-    // Root on a client uses its machine's principal, which is expected to have no account.
-    if !name.contains("/"), !name.contains("$@") {
-      if isFailing(for: Owner(name: .name(principal), isGroup: false)) { return nil }
-      let detail = "the ID domain is \(domain)"
-      problems.report(Problem(.kerberosUserUnknown, subject: name, detail: detail))
+    if !isMachine(principal), isFailing(for: Owner(name: .name(principal), isGroup: false)) {
+      return nil
     }
     return RPCPrincipal.none
   }
