@@ -1,4 +1,5 @@
 import ArgumentParser
+import Doctor
 import Glibc
 import NodeIdentity
 import Settings
@@ -105,6 +106,7 @@ struct JoinCommand: AsyncParsableCommand {
     setup.cacheBytes = cacheSize.flatMap { ByteSize($0) }?.bytes
     setup.advertise = advertise.flatMap { AdvertisedAddress($0) }
     setup.readAheadKiB = readAhead
+    setup.sharesMachineKey = KerberosCheck.isServiceOfComputer
     setup.mount = mount.map { (export: export ?? "/", directory: $0) }
     try await setup.run(force: force, starts: !noStart)
     print("\nRunning p2pnfs doctor:")

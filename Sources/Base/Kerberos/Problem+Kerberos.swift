@@ -9,7 +9,11 @@ extension Problem.Kind {
   public static let kerberosPrincipalMissing = Self(
     "kerberos_principal_missing",
     summary: "the principal that Kerberos clients ask for is missing from the keytab or the KDC",
-    remedy: "in kadmin, run 'addprinc -randkey nfs/HOST' and 'ktadd -k KEYTAB nfs/HOST'")
+    remedy: """
+      in kadmin, run 'addprinc -randkey nfs/HOST' and 'ktadd -k KEYTAB nfs/HOST'; in Active \
+      Directory, run 'adcli update -D DOMAIN --add-service-principal nfs/HOST', and on a node \
+      then 'p2pnfs join' again
+      """)
   public static let kerberosKeyStale = Self(
     "kerberos_key_stale", summary: "the keytab and the tickets have different key versions",
     remedy: """

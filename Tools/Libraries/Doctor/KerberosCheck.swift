@@ -8,6 +8,13 @@ import Telemetry
 
 /// Checks a host's Kerberos set-up. It has no findings at a site that does not use Kerberos.
 public enum KerberosCheck {
+  /// Whether this host is in Active Directory, and its account there has an `nfs/` principal.
+  public static var isServiceOfComputer: Bool {
+    let entries = (try? Keytab(path: nil).entries()) ?? []
+    return entries.contains(where: \.isComputer)
+      && entries.contains { $0.principal.hasPrefix("nfs/") }
+  }
+
   /// Checks the keytab of an MDS. The daemon may be stopped.
   public static func findings(_ server: MetadataServerSettings) -> [Finding] {
     guard server.usesKerberos else { return [] }

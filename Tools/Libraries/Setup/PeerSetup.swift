@@ -28,6 +28,8 @@ public struct PeerSetup: Sendable {
   /// The NFS client's read-ahead for this cluster's mounts, or 0 to leave it alone; nil for the
   /// current setting, or else the default.
   public var readAheadKiB: Int?
+  /// Whether the peer gets the system's keytab if the server uses Kerberos.
+  public var sharesMachineKey = false
 
   private let server: Endpoint
   private let keys: [[UInt8]]
@@ -89,8 +91,11 @@ public struct PeerSetup: Sendable {
     try LocalHost.makeDirectory(peer.cache.path, mode: 0o700)
     for path in [Self.keyFile, peer.cache.path] { try Self.assignToDaemon(path) }
     if let text { try LocalHost.write(text, to: unit.configurationFile) }
+    if sharesMachineKey, status.kerberos != nil, peer.kerberos.keytab == nil {
+      try await MachineKeytab.install()
+    }
     let isRunning = try await unit.activate(
-      dropIn: ServiceUnit.dropIn(after: peer.cache.path),
+dropIn: ServiceUnit.dropIn(after: peer.cache.path) + MachineKeytab.dropIn,
       hasChanged: text != nil || !hasKeys, starts: starts)
     if isRunning { try await waitUntilRegistered(peer) }
     try await setReadAhead(for: peer.mds)
