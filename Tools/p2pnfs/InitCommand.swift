@@ -50,6 +50,12 @@ struct InitCommand: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
+      "The export's security flavors, such as krb5p or krb5p,krb5i. (default: sys)",
+      valueName: "LIST"))
+  var sec: String?
+
+  @Option(
+    help: ArgumentHelp(
       "Further options for the mount of a filer, such as vers=3,nconnect=4.", valueName: "LIST"))
   var mountOptions: String?
 
@@ -76,13 +82,13 @@ struct InitCommand: AsyncParsableCommand {
   /// Whether the arguments only add --metadata or --private to the existing exports.
   private var amendsExports: Bool {
     (metadata || servesPrivate) && clients.isEmpty && !writable && mountOptions == nil
-      && port == nil && ServerSetup.isConfigured
+      && port == nil && sec == nil && ServerSetup.isConfigured
   }
 
   private var describesExport: Bool {
-    guard !amendsExports else { return false }
+guard !amendsExports else { return false }
     return directory != nil || !clients.isEmpty || writable || metadata || servesPrivate
-      || mountOptions != nil
+      || mountOptions != nil || sec != nil
   }
 
   func validate() throws {
@@ -107,7 +113,8 @@ struct InitCommand: AsyncParsableCommand {
       }
       requested = try ServerConfiguration(
         directory: path, clients: ranges, isWritable: writable, servesMetadata: metadata,
-        servesPrivate: servesPrivate, mountOptions: mountOptions, port: Int(port ?? 2049))
+        servesPrivate: servesPrivate, flavors: sec, mountOptions: mountOptions,
+        port: Int(port ?? 2049))
     }
     try await ServerSetup.run(requested, address: address, force: force, starts: !noStart)
   }

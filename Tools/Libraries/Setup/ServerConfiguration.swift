@@ -65,12 +65,13 @@ public struct ServerConfiguration: Sendable {
 extension ServerConfiguration {
   /// Creates a configuration with one export.
   /// - Parameter directory: a local directory, or a filer's export as `HOST:/PATH`.
+  /// - Parameter flavors: the values of `sec`, separated by commas or colons.
   /// - Parameter mountOptions: further options for the mount of a filer, separated by commas.
   /// - Parameter clients: addresses or ranges. Each element may be a comma-separated list.
   /// - Throws: ``SetupError`` if a relative path does not exist or a range is malformed.
   public init(
     directory: String, clients: [String], isWritable: Bool, servesMetadata: Bool,
-    servesPrivate: Bool = false, mountOptions: String? = nil, port: Int
+    servesPrivate: Bool = false, flavors: String? = nil, mountOptions: String? = nil, port: Int
   ) throws {
     let filer = FilerMount(directory, options: mountOptions)
     guard filer != nil || mountOptions == nil else {
@@ -91,6 +92,10 @@ extension ServerConfiguration {
         throw SetupError("'\(word)' is not an address or a range such as \(example)")
       }
       export.clients.append((range, isWritable))
+    }
+    if let names = flavors?.split(whereSeparator: { ",:".contains($0) }) {
+      let list = names.map { String($0).yamlScalar }.joined(separator: ", ")
+      export.options.append("sec: [\(list)]")
     }
     let serve =
       (servesMetadata ? ["metadata: true"] : []) + (servesPrivate ? ["private: true"] : [])
