@@ -179,7 +179,7 @@ class Container(Host):
         find "$group" -depth -type d -delete
     """
 
-    def __init__(self, network, name, *nspawn_options):
+    def __init__(self, network, name, *nspawn_options, root=None):
         need_packages("systemd-container")
         self.name, self.address = name, network.new_address()
         self._directory = Path(tempfile.mkdtemp(prefix=name, dir=network.directory))
@@ -189,7 +189,7 @@ class Container(Host):
             ip link set v{namespace} master br0 up
             nsenter -t {namespace} -n sh -ec 'ip address add {self.address}/24 dev eth0
               ip link set eth0 up; ip route add default via {network.address}'""")
-        arguments = [debian_root(), name, self.address, f"/proc/{namespace}/ns/net"]
+        arguments = [root or debian_root(), name, self.address, f"/proc/{namespace}/ns/net"]
         arguments += nspawn_options
         console = self._directory / "console"
         with console.open("w") as log:
