@@ -21,6 +21,7 @@ exports:
     volume: {nfs: {server: filer.example.org, path: /home}}
     options: {access: rw, squash: none, serve: {max_size: 10000000000}}
     storageClass: home
+mds: {clusterIP: 10.96.0.9}
 peer: {startupTaint: {enabled: true}}
 networkPolicy: {enabled: true}
 monitoring:
@@ -87,6 +88,7 @@ def test_the_chart_passes_lint_and_has_the_version_of_the_programs(programs):
     ("peer.config.cache.bytes=10Gi", "bytes"),
     ("exports.models.storageClass=a", "set options.access to rw"),
     ("mds.failover.enabled=true", "failover needs etcd"),
+    ("mds.clusterIP=", "set mds.clusterIP"),
     ("mds.hostNetwork=true", "mds.nodeSelector"),
     ("exports.home.options.sec={sys,krb5p}", "set kerberos.mdsKeytabSecret"),
 ])
@@ -166,6 +168,9 @@ def test_the_claim_is_bound_to_a_volume_that_names_the_service(cluster):
     claim = "-n default pvc/p2pnfs-models"
     cluster.kubectl(f"wait {claim} --for jsonpath={{.status.phase}}=Bound --timeout 3m")
     volume = cluster.get("pv " + cluster.get(claim)["spec"]["volumeName"])
+    assert volume["spec"]["nfs"] == {"server": "10.96.0.9", "path": "/models"}
+    objects = render("--namespace=p2pnfs", "--set=csi.forClaims=true")
+    volume = objects["PersistentVolume", volume["metadata"]["name"]]
     server = "p2pnfs-mds.p2pnfs.svc.cluster.local"
     assert volume["spec"]["csi"]["volumeAttributes"] == {"server": server, "share": "/models"}
     assert cluster.get("storageclass home")["parameters"] == {"server": server, "share": "/home"}

@@ -62,7 +62,7 @@ mds:
     size: 10Gi
     # Default: the cluster's default class.
     storageClass: ""
-  # A fixed address for the Service. Default: Kubernetes chooses one.
+  # A fixed address for the Service, which claimNamespaces need. Default: Kubernetes chooses one.
   clusterIP: ""
   # Whether the MDS uses its node's network, where it sees the nodes' own addresses. This requires
   # nodeSelector. The selected nodes get no peer, because both roles use the same ports.
@@ -137,8 +137,11 @@ scriptResources:
   requests: {cpu: 10m, memory: 16Mi}
   limits: {memory: 64Mi}
 
-# Settings for the volumes and classes that "exports" asks for. They need csi-driver-nfs.
+# Settings for the volumes and classes that "exports" asks for. Classes need csi-driver-nfs.
 csi:
+  # Whether claimNamespaces use the driver too, instead of the nodes' mount.nfs and mds.clusterIP.
+  # Kubernetes cannot change this for a volume that exists.
+  forClaims: false
   driver: nfs.csi.k8s.io
   clusterDomain: cluster.local
   # The volumes of a read-only export also get "ro".

@@ -113,7 +113,7 @@ exports:
   {{- end }}
 placement: {{ toJson .Values.placement }}
 gossip: {key_file: /run/p2pnfs/key}
-tls: {names: [{{ include "p2pnfs.server" . }}]}
+tls: {names: {{ list (include "p2pnfs.server" .) .Values.mds.clusterIP | compact | toJson }}}
 admin:
   metrics_listen: "{{ $any }}:9700"
   token_file: /run/p2pnfs/admin-token

@@ -10,6 +10,9 @@
 {{- if and $export.storageClass (not (include "p2pnfs.isWritable" $export)) }}
 {{- fail (printf "exports.%s.storageClass creates directories: set options.access to rw" $name) }}
 {{- end }}
+{{- if and $export.claimNamespaces (not (or $mds.clusterIP $.Values.csi.forClaims)) }}
+{{- fail (printf "exports.%s.claimNamespaces needs an address for the kubelets to mount: set mds.clusterIP to a free one in the Services' range, or set csi.forClaims" $name) }}
+{{- end }}
 {{- if without (dig "options" "sec" list $export) "sys" }}
 {{- if not (and $.Values.kerberos.mdsKeytabSecret (get $.Values.kerberos.files "krb5.conf") (get $.Values.kerberos.files "idmapd.conf")) }}
 {{- fail (printf "exports.%s uses Kerberos: set kerberos.mdsKeytabSecret, and krb5.conf and idmapd.conf in kerberos.files" $name) }}

@@ -18,10 +18,14 @@ spec:
   storageClassName: ""
   claimRef: {namespace: {{ quote $namespace }}, name: {{ $claim }}}
   mountOptions: {{ include "p2pnfs.isWritable" $export | empty | ternary (append $csi.mountOptions "ro") $csi.mountOptions | toJson }}
+  {{- if $csi.forClaims }}
   csi:
     driver: {{ $csi.driver }}
     volumeHandle: "{{ $server }}#{{ $name }}##{{ $namespace }}"
     volumeAttributes: {server: {{ $server }}, share: /{{ $name }}}
+  {{- else }}
+  nfs: {server: {{ quote $.Values.mds.clusterIP }}, path: /{{ $name }}}
+  {{- end }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
