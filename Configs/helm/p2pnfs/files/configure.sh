@@ -1,5 +1,5 @@
 # shellcheck shell=sh source-path=SCRIPTDIR
-# Adds the node's address and labels to the peer's configuration, and prepares the cache directory.
+# Adds the node's address and labels to the peer's configuration, and prepares its directories.
 set -eu
 . "${0%/*}/api.sh"
 
@@ -20,5 +20,5 @@ printf '%s' "$node" | jq --argjson config "$CONFIG" --arg mds "$(endpoint "$MDS_
       | with_entries(select(.value | length > 0))
   } * $config' >/etc/p2pnfs/peer.yml
 # fsGroup does not apply to a hostPath volume.
-chown 990:990 /var/cache/p2pnfs
-chmod 700 /var/cache/p2pnfs
+chown 990:990 /var/cache/p2pnfs /run/peer
+chmod 700 /var/cache/p2pnfs /run/peer

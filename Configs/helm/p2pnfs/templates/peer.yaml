@@ -86,6 +86,7 @@ spec:
             {{- include "p2pnfs.scriptMounts" . | nindent 12 }}
             - {name: config, mountPath: /etc/p2pnfs}
             - {name: cache, mountPath: /var/cache/p2pnfs}
+            - {name: runtime, mountPath: /run/peer}
         {{- if $peer.protectMountPort }}
         - name: protect-mount-port
           {{- include "p2pnfs.container" (list . 0 "NET_ADMIN") | nindent 10 }}
@@ -114,6 +115,7 @@ spec:
         - name: peer
           {{- include "p2pnfs.container" $privileges | nindent 10 }}
           args: [--config, /etc/p2pnfs/peer.yml, --auto-reload]
+          env: [{name: RUNTIME_DIRECTORY, value: /run/peer}]
           # A replaced pod must not wait for the node's mounts, which its successor serves. If
           # systemd stops the container at shutdown, this hook does not run and the peer waits.
           lifecycle:
@@ -139,6 +141,7 @@ spec:
             - {name: config, mountPath: /etc/p2pnfs, readOnly: true}
             - {name: secret, mountPath: /run/p2pnfs, readOnly: true}
             - {name: cache, mountPath: /var/cache/p2pnfs}
+            - {name: runtime, mountPath: /run/peer}
             - {name: tmp, mountPath: /tmp}
             {{- if .Values.kerberos.peerKeytabHostPath }}
             - {name: keytab, mountPath: /run/kerberos, readOnly: true}
@@ -168,6 +171,9 @@ spec:
             items: [{key: key, path: key}]
         - name: cache
           hostPath: {path: {{ quote $peer.cacheHostPath }}, type: DirectoryOrCreate}
+        # The record of the node's mounts outlives the pod, and ends with them at a reboot.
+        - name: runtime
+          hostPath: {path: /run/{{ include "p2pnfs.globalName" . }}, type: DirectoryOrCreate}
         {{- if $peer.readAheadKiB }}
         - {name: udev-rules, hostPath: {path: /run/udev/rules.d, type: DirectoryOrCreate}}
         - {name: bdi, hostPath: {path: /sys/devices/virtual/bdi}}
