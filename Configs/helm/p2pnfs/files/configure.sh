@@ -19,6 +19,11 @@ printf '%s' "$node" | jq --argjson config "$CONFIG" --arg mds "$(endpoint "$MDS_
     locality: {zone: .labels[env.ZONE_LABEL], rack: .labels[env.RACK_LABEL], node: .name}
       | with_entries(select(.value | length > 0))
   } * $config' >/etc/p2pnfs/peer.yml
+if [ "$(stat -c %u /var/cache/p2pnfs)" != 990 ] &&
+  [ -n "$(find /var/cache/p2pnfs -mindepth 1 -maxdepth 1 ! -name lost+found 2>&1)" ]; then
+  echo "peer.cacheHostPath may hold the files of another user; name a new directory" >&2
+  exit 1
+fi
 # fsGroup does not apply to a hostPath volume.
 chown 990:990 /var/cache/p2pnfs /run/peer
 chmod 700 /var/cache/p2pnfs /run/peer
