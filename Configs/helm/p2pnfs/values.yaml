@@ -20,7 +20,10 @@ exports: {}
 #    volume: {persistentVolumeClaim: {claimName: models}}
 #    # The directory to export. Default: the whole volume.
 #    subPath: published
-#    # Keys of an export in mds.yml, except path and pseudo. Default: read-only for "clients".
+#    # For a hostPath volume: subPath, or a directory above it, on which the node mounts a file
+#    # system. The export waits for that mount. The kubelet itself waits for other volumes.
+#    mountpoint: published
+#    # Other keys of an export in mds.yml, except its paths. Default: read-only for "clients".
 #    options: {access: rw, squash: none}
 #    # Existing namespaces that get a claim for the whole export, named like p2pnfs-models.
 #    claimNamespaces: [default]

@@ -109,6 +109,10 @@ state_dir: /var/lib/p2pnfs/state
 exports:
   {{- range $name, $export := .Values.exports }}
   {{- $entry := dict "path" (print "/exports/" $name) "pseudo" (print "/" $name) "clients" $.Values.clients }}
+  {{- with $export.mountpoint }}
+  {{- $_ := set $entry "mountpoint" (print $entry.path "/" . | clean) }}
+  {{- $_ := set $entry "path" (print $entry.path "/" ($export.subPath | default .) | clean) }}
+  {{- end }}
   - {{ mergeOverwrite $entry ($export.options | default dict) | toJson }}
   {{- end }}
 placement: {{ toJson .Values.placement }}

@@ -154,8 +154,11 @@ spec:
             {{- range $export, $value := .Values.exports }}
             - name: export-{{ $export }}
               mountPath: /exports/{{ $export }}
-              {{- with $value.subPath }}
-              subPath: {{ quote . }}
+              {{- if $value.mountpoint }}
+              # A subPath would look like a mounted file system even while the node has none.
+              mountPropagation: HostToContainer
+              {{- else if $value.subPath }}
+              subPath: {{ quote $value.subPath }}
               {{- end }}
               readOnly: {{ not (or (include "p2pnfs.isWritable" $value) (eq (dig "options" "atime" "" $value) "relatime")) }}
             {{- end }}
