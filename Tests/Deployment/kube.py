@@ -2,12 +2,16 @@
 
 import base64
 import json
+import os
+import re
 import subprocess
 from pathlib import Path
 
+from guests import Guest
 from support import REPOSITORY, conda, need_packages, run, wait_until
 
 CHART = REPOSITORY / "Configs/helm/p2pnfs"
+SCRIPTS = REPOSITORY / "Tests/Deployment"
 HELM_3, HELM_4 = "kubernetes-helm=3.19.0", "kubernetes-helm=4.2.0"
 SERVER, CLIENT = "kubernetes-server=1.34.3", "kubernetes-client=1.34.3"
 POD_RANGE = "10.244.0.0/16"
@@ -89,6 +93,38 @@ class Cluster:
         return self.shell(command, input=json.dumps(values), **options)
 
 
+class ClusterWithPods(Cluster):
+    """A cluster with a scheduler, and with the image and the chart of a release."""
+
+    def __init__(self, network, programs):
+        options = ["--binaries", programs, "--fast", "--format", "oci"]
+        package = [REPOSITORY / "Tools/package", *options, "--output", network.directory]
+        self.image = os.path.abspath(os.environ.get("P2PNFS_OCI") or run(package).stdout.strip())
+        self.programs = programs
+        super().__init__(network, HELM_4)
+        self.start(tool(SERVER, "kube-scheduler"), "--kubeconfig=kubeconfig --leader-elect=false")
+        self.shell(f"helm package {CHART}")
+
+    def wait_for_nodes(self, count):
+        wait_until(lambda: self.kubectl("get nodes").count(" Ready") == count, "the nodes", 600)
+
+    def volume(self, name):
+        return {"hostPath": {"path": f"{self.directory}/{name}"}}
+
+    def containers(self):
+        return set(self.kubectl("get pods -o jsonpath='{..containerID}'").split())
+
+    def follow(self, heading, setup=""):
+        """Runs the first block of commands under a heading of the guide."""
+        return self.shell(f"PATH={self.programs}:$PATH\n{setup}\n{example(heading)}").stdout
+
+
+def example(heading, language="sh"):
+    """Returns the first block in a language under a heading of docs/guides/kubernetes.md."""
+    page = (REPOSITORY / "docs/guides/kubernetes.md").read_text()
+    return re.search(f"# {heading}\n.*?```{language}\n(.*?)```", page, re.S)[1]
+
+
 def manifest(kind, name, version="v1", labels=None, **fields):
     metadata = {"name": name, "labels": labels}
     return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
@@ -97,7 +133,7 @@ def manifest(kind, name, version="v1", labels=None, **fields):
 class Node:
     """The kubelet, kube-proxy and containerd in namespaces; see the script kube-node."""
 
-    def __init__(self, cluster, number, image):
+    def __init__(self, cluster, number):
         need_packages("busybox-static", "iptables", "nftables")
         network = cluster.network
         self.name, self.address = f"node{number}", network.new_address()
@@ -106,13 +142,38 @@ class Node:
             network.run(f"""
                 ip link add name {link}-{number} type veth peer name {link} netns {self.pid}
                 ip link set {link}-{number} master br0 up""")
-        programs = Path(tool(SERVER, "kubelet")).parent
-        script = [Path(__file__).with_name("kube-node"), number, self.address, image, programs]
+        programs = Path(tool(SERVER, "kubelet")).resolve().parent
+        script = [SCRIPTS / "kube-node", number, self.address, cluster.image, programs]
         with open(cluster.directory / f"{self.name}.log", "w") as log:
             streams = {"stdin": subprocess.PIPE, "stdout": log, "stderr": log}
             process = subprocess.Popen(self.command(script), cwd=cluster.directory, **streams)
-            network.enter_context(process)
+            self._process = network.enter_context(process)
+
+    def mount(self, arguments):
+        run(f"nsenter -m -t $(pgrep -x -P {self._process.pid} unshare) mount {arguments}")
 
     def command(self, command):
         """Returns the arguments that run `command` in the node's network."""
         return ["nsenter", f"--net=/proc/{self.pid}/ns/net", *map(str, command)]
+
+
+class GuestNode(Guest):
+    """A node with an NFS client. It uses the runtime that an earlier `Node` has extracted."""
+
+    def __init__(self, cluster, number):
+        super().__init__(cluster.network, f"node{number}", memory_mib=2048)
+        programs = Path(tool(SERVER, "kubelet")).resolve().parent
+        self.run("""
+            mkdir /host; mount -t hostfs -o ro none /host
+            ip link add overlay link vec0 type macvlan
+            # User-Mode Linux has no nftables for IP, and no clock rate, which the kubelet needs.
+            for name in iptables ip6tables; do
+              update-alternatives --set $name /usr/sbin/$name-legacy
+            done
+            modprobe -a overlay bridge veth
+            (cat /proc/cpuinfo; echo 'cpu MHz : 1000.0') >/run/cpuinfo
+            mount --bind /run/cpuinfo /proc/cpuinfo""")
+        cluster.wait_for_nodes(number - 1)
+        self.run(f"""cd /host{cluster.directory}
+            (sleep infinity | /host{SCRIPTS}/kube-services {number} {self.address} \\
+              /host{cluster.image} /host{programs}) &>/var/log/kube.log &""")

@@ -61,8 +61,8 @@ def debian_root(suite=None, packages=()):
     return Path(run(command, timeout=1800).stdout.strip())
 
 
-def metric(host, name):
-    metrics = host.run("curl -fsS --noproxy '*' http://127.0.0.1:9700/metrics").stdout
+def metric(host, name, address="127.0.0.1"):
+    metrics = host.run(f"curl -fsS --noproxy '*' http://{address}:9700/metrics").stdout
     return sum(map(float, re.findall(rf"^p2pnfs_{name}\S* (\S+)", metrics, re.M)))
 
 

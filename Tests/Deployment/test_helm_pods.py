@@ -6,21 +6,17 @@ import re
 
 import pytest
 from guests import Guest
-from kube import CHART, HELM_4, POD_RANGE, SERVER, Cluster, Node, manifest, tool
+from kube import POD_RANGE, ClusterWithPods, Node, example, manifest
 from realm import Realm
-from support import REPOSITORY, run, wait_until
+from support import run, wait_until
 
 SERVICE = "p2pnfs-mds.p2pnfs.svc.cluster.local"
 
 
-class Installation(Cluster):
+class Installation(ClusterWithPods):
     def __init__(self, network, programs):
-        options = ["--binaries", programs, "--fast", "--format", "oci"]
-        package = [REPOSITORY / "Tools/package", *options, "--output", network.directory]
-        image = os.path.abspath(os.environ.get("P2PNFS_OCI") or run(package).stdout.strip())
-        super().__init__(network, HELM_4)
-        self.start(tool(SERVER, "kube-scheduler"), "--kubeconfig=kubeconfig --leader-elect=false")
-        self.programs, self.nodes = programs, [Node(self, number, image) for number in (1, 2)]
+        super().__init__(network, programs)
+        self.nodes = [Node(self, number) for number in (1, 2)]
         self.shell("umask 022; mkdir export state0 state1; head -c 1M /dev/urandom >export/file")
         for name in "state0", "state1":
             spec = {"capacity": {"storage": "10Gi"}, "accessModes": ["ReadWriteOnce"]}
@@ -31,10 +27,7 @@ class Installation(Cluster):
             "peer": {"startupTaint": {"enabled": True}},
             "mds": {"config": {"lease_seconds": 10}},
         }
-        wait_until(lambda: self.kubectl("get nodes").count(" Ready") == 2, "the nodes", 600)
-
-    def volume(self, name):
-        return {"hostPath": {"path": f"{self.directory}/{name}"}}
+        self.wait_for_nodes(2)
 
     def upgrade(self):
         self.install(self.values, "--wait --timeout 9m")
@@ -42,9 +35,6 @@ class Installation(Cluster):
 
     def leader(self):
         return self.kubectl("get service p2pnfs-mds -o jsonpath='{.spec.selector.*}'")
-
-    def containers(self):
-        return set(self.kubectl("get pods -o jsonpath='{..containerID}'").split())
 
     def read_through_peers(self):
         """Reads the file with a layout on each node, from the Service's address."""
@@ -59,17 +49,10 @@ class Installation(Cluster):
 
             wait_until(reads, f"a read through the peer on {node.name}")
 
-    def follow(self, heading, setup=""):
-        """Runs the first block of commands under a heading of docs/guides/kubernetes.md."""
-        page = (REPOSITORY / "docs/guides/kubernetes.md").read_text()
-        commands = re.search(f"# {heading}\n.*?```sh\n(.*?)```", page, re.S)[1]
-        return self.shell(f"PATH={self.programs}:$PATH\n{setup}\n{commands}").stdout
-
 
 @pytest.fixture(scope="module")
 def cluster(network, programs):
     cluster = Installation(network, programs)
-    cluster.shell(f"helm package {CHART}")
     (cluster.directory / "values.yaml").write_text(json.dumps(cluster.values))
     cluster.follow("Install the chart")
     return cluster
@@ -86,6 +69,12 @@ def test_nodes_read_through_their_own_peers_despite_masquerading(cluster):
 def test_nodes_have_the_rules_that_protect_the_mount_port(cluster):
     for node in cluster.nodes:
         assert "990" in run(node.command("nft -n list set inet p2pnfs owners".split())).stdout
+
+
+def test_the_guide_removes_those_rules(cluster):
+    node = cluster.nodes[0]
+    run(node.command(re.search("^nft .*", example("Clean a node"), re.M)[0].split()))
+    assert "p2pnfs" not in run(node.command(["nft", "list", "tables"])).stdout
 
 
 def test_nodes_get_the_read_ahead_rule(cluster):
@@ -134,6 +123,28 @@ def test_changed_clients_are_applied_without_a_restart(cluster):
     assert cluster.containers() == containers
 
 
+def test_a_directory_with_other_files_does_not_become_a_cache(cluster):
+    directory = cluster.directory / "export"
+    cluster.install(cluster.values, f"--set peer.cacheHostPath={directory}")
+    wait_until(lambda: "name a new directory" in cluster.kubectl("get pods -o json"), "the refusal")
+    assert (directory.stat().st_uid, directory.stat().st_mode & 0o777) == (0, 0o755)
+    cluster.upgrade()
+
+
+def test_an_export_waits_for_the_mount_of_its_node(cluster):
+    def is_waiting():
+        return "export_waiting" in cluster.kubectl("exec p2pnfs-mds-0 -- p2pnfs status --json")
+
+    cluster.shell("mkdir -p disks/late")
+    cluster.values["exports"]["late"] = {"volume": cluster.volume("disks"), "mountpoint": "late"}
+    cluster.upgrade()
+    del cluster.values["exports"]["late"]
+    wait_until(is_waiting, "the problem")
+    for node in cluster.nodes:
+        node.mount(f"-t tmpfs tmpfs {cluster.directory}/disks/late")
+    wait_until(lambda: not is_waiting(), "the export")
+
+
 @pytest.fixture(scope="module")
 def realm(cluster):
     """Adds the Kerberos export /home. The nodes have no keytabs yet."""
@@ -157,7 +168,7 @@ def test_the_mds_maps_a_kerberos_user(cluster, realm):
     address = cluster.get("service p2pnfs-mds")["spec"]["clusterIP"]
     realm.join(client, {address: SERVICE})
     client.run(f"""ip route add {address} via {cluster.nodes[0].address}
-        systemctl start rpc-gssd; mount -t nfs4 {SERVICE}:/home /mnt""")
+        systemctl start rpc-gssd; mount -t nfs4 {address}:/home /mnt""")
     realm.as_alice(client, "touch /mnt/alice/new")
     assert (cluster.directory / "home/alice/new").stat().st_uid == realm.uid
     client.run("umount /mnt")

@@ -1,0 +1,126 @@
+"""The first example of docs/guides/kubernetes.md. Each test continues the one before."""
+
+import hashlib
+import os
+
+import pytest
+from kube import ClusterWithPods, GuestNode, Node, example, manifest
+from support import metric, wait_until
+
+# Reads past the page cache until it is told to stop, and then reads two files that were open all
+# the time. The peer opens a small file itself, and a large one at the MDS.
+JOB = """
+exec 3</models/held-small 4</models/held-large
+until [ -e /stop ]; do
+  for name in small large; do dd if=/models/$name iflag=direct bs=1M status=none; done | md5sum
+  sleep 1
+done
+(cat <&3; cat <&4) | md5sum >/held
+"""
+SIZES = {"small": 2**12, "large": 2**21}
+
+
+class Site(ClusterWithPods):
+    """node1 has the volumes, and therefore the MDS. node2 has an NFS client."""
+
+    def __init__(self, network, programs):
+        super().__init__(network, programs)
+        Node(self, 1)
+        self.node = GuestNode(self, 2)
+        self.wait_for_nodes(2)
+        self.shell("mkdir models state; kubectl taint nodes --all p2pnfs/peer-not-ready-")
+        contents = {name: os.urandom(size) for name, size in SIZES.items()}
+        self.checksum = hashlib.md5(b"".join(contents.values())).hexdigest() + "  -"
+        for name, data in contents.items():
+            for prefix in "", "held-":
+                (self.directory / f"models/{prefix}{name}").write_bytes(data)
+        self.shell("chmod -R a+rX models")
+        node1 = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node1"]}
+        affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [node1]}]}}
+        modes, size = {"accessModes": ["ReadWriteOnce"]}, {"storage": "10Gi"}
+        for name, claim in ("models", "models"), ("state", "state-p2pnfs-mds-0"):
+            self.create(manifest("PersistentVolume", name, spec={
+                **modes, **self.volume(name), "capacity": size, "nodeAffinity": affinity,
+                "claimRef": {"namespace": "p2pnfs", "name": claim}}))
+        (self.directory / "values.yaml").write_text(example("Install the chart", "yaml"))
+        (self.directory / "reader.yaml").write_text(example("Use the files in a pod", "yaml"))
+        namespace, helm, arguments = example("Install the chart").partition("helm ")
+        self.shell(namespace)
+        claim = {**modes, "resources": {"requests": size}}
+        self.create(manifest("PersistentVolumeClaim", "models", spec=claim))
+        self.shell(helm + arguments)
+
+    def rounds(self):
+        """Checks all that the job has printed, and returns how often it has read the files."""
+        lines = (self.directory / "job.log").read_text().splitlines()
+        assert set(lines) <= {self.checksum}
+        return len(lines)
+
+    def wait_for_reads_through_the_peer(self):
+        """Waits for two rounds whose bytes the peer returns, while the MDS serves no READ."""
+        mds = self.get("pod p2pnfs-mds-0")["status"]["podIP"]
+
+        def counters():
+            peer = metric(self.node, "read_bytes_total", self.node.address)
+            return peer, metric(self.node, "reads_total", mds)
+
+        def peer_serves():
+            before, rounds = counters(), self.rounds()
+            wait_until(lambda: self.rounds() >= rounds + 3, "the job")
+            after = counters()
+            print("rounds:", rounds, "bytes at the peer and READs at the MDS:", before, after)
+            return after[0] - before[0] >= 2 * sum(SIZES.values()) and after[1] == before[1]
+
+        wait_until(peer_serves, "reads through the peer")
+
+
+@pytest.fixture(scope="module")
+def site(network, programs):
+    return Site(network, programs)
+
+
+def test_a_pod_reads_a_claim_through_the_peer_of_its_node(site):
+    site.kubectl("cordon node1")
+    assert "127.80." in site.follow("Use the files in a pod")
+    site.kubectl("uncordon node1")
+    site.shell(f""": >job.log; kubectl -n default exec reader -- sh -ec '{JOB}' &>>job.log &""")
+    site.wait_for_reads_through_the_peer()
+    assert site.node.output("stat -f -c %T /run/p2pnfs.p2pnfs/mounts-*") == "tmpfs"
+
+
+def test_the_mount_has_the_read_ahead_of_the_chart(site):
+    assert site.node.read_ahead("/var/lib/kubelet/pods/*/volumes/*~nfs/*") == 512
+
+
+@pytest.mark.parametrize("heading", ["Upgrade", "Roll back"])
+def test_the_pod_reads_on_while_all_daemons_are_replaced(site, heading):
+    containers = site.containers()
+    values = example("Install the chart", "yaml") + "placement: {upload_slots: 5}\n"
+    (site.directory / "values.yaml").write_text(values)
+    site.follow(heading)
+    assert containers.isdisjoint(site.containers())
+    site.wait_for_reads_through_the_peer()
+
+
+def test_a_rollback_repairs_an_upgrade_to_a_missing_image(site):
+    # Both peers must stop, whichever Kubernetes takes first.
+    site.install({"image": {"tag": "missing"}, "peer": {"maxUnavailable": 2}}, "--reuse-values")
+    wait_until(lambda: site.kubectl("get pods").count("ImagePull") == 3, "the failure")
+    site.follow("Roll back")
+    site.wait_for_reads_through_the_peer()
+
+
+def test_files_that_were_open_all_the_time_can_be_read(site):
+    site.kubectl("-n default exec reader -- touch /stop")
+    held = wait_until(lambda: site.kubectl("-n default exec reader -- cat /held", check=False))
+    assert held.strip() == site.checksum
+    assert site.rounds()
+
+
+def test_uninstalling_leaves_nothing_on_the_node(site):
+    site.follow("Uninstall")
+    assert not site.containers()
+    assert "v4" not in site.node.output("cat /proc/fs/nfsfs/servers")
+    # This kernel cannot load the rules. test_helm_pods.py removes them.
+    site.node.run("nft() { :; }\n" + example("Clean a node"))
+    assert site.node.output("find /etc /run /var/cache -xdev -name '*p2pnfs*'") == ""
