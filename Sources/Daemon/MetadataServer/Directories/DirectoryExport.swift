@@ -335,6 +335,8 @@ final class DirectoryExport: Sendable {
   {
     let (directories, now, key) = (operations.directories, operations.currentTime, name.key)
     if let until = table.withLock({ $0.refusedUntil[key] }), until > now { throw .gone }
+    // The object would describe a file as stable although its writer may still reclaim it.
+    guard !operations.admission.mayReclaimLocks else { throw .gone }
     guard makeRoom(now: now) else {
       declined.add(1)
       throw .gone

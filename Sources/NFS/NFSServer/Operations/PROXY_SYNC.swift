@@ -19,12 +19,15 @@ extension MetadataOperations {
       reply.mountAddress = referrer.mountAddress
       return reply
     }
-    let peer = arguments.state == .released ? nil : try leaseHolder(context)
+    // A peer without leases still follows the log and accepts mounts, whose calls it relays.
+    let peer = sessions.withTable { $0.client(clientid)?.owner.ownerid }
+      .map { DirectoryLog.Peer(owner: $0, address: address) }
+    let mayLease = arguments.state == .released ? false : try admitLeases(context)
     let long = sessions.identity.leaseSeconds
     let short = min(long, PROXY_SYNC.shortLeaseSeconds)
     let wanted = Dictionary(grouping: arguments.leases, by: \.export)
     let leases = exports.flatMap { export -> [PROXY_SYNC4resok.Lease] in
-      guard let regions = wanted[export] else { return [] }
+      guard mayLease, let regions = wanted[export] else { return [] }
       if exportPolicy.hasWriters(export) { return regions.map { .init($0, seconds: short) } }
       // With no writer to delay, one lease may as well cover the whole export.
       return Set(regions.map(\.covering)).map { .init($0, seconds: long) }
@@ -40,17 +43,16 @@ extension MetadataOperations {
   }
 
   /// Writes the peer's recovery record, so that a restarted MDS delays changes for this peer.
-  /// - Returns: nil if the peer may not have a lease now.
-  private func leaseHolder(_ context: Context) throws(Nfsstat4) -> DirectoryLog.Peer? {
+  /// - Returns: whether the peer may have leases now.
+  private func admitLeases(_ context: Context) throws(Nfsstat4) -> Bool {
     do throws(Nfsstat4) {
       // The lease waits until all writers have reclaimed. An object built earlier would describe
       // their files as stable, and after another restart their writes would not wait for this peer.
       try admission.admitDataServer(context.clientid, context)
     } catch {
       if error == .wouldBlock { throw error }
-      return nil
+      return false
     }
-    return sessions.withTable { $0.client(context.clientid)?.owner.ownerid }
-      .map { DirectoryLog.Peer(owner: $0, address: context.caller.address) }
+    return true
   }
 }

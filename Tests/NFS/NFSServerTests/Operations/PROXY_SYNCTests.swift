@@ -143,6 +143,20 @@ import Testing
     let bench = try Bench()
     bench.disk.setFull(true)
     #expect(try bench.sync().leases.isEmpty)
+    #expect(bench.directories.acceptsMounts(bench.peer.clientid))
+  }
+
+  @Test("while a writer may reclaim, a peer accepts mounts but gets no lease")
+  func absentWriter() throws {
+    let bench = try Bench()
+    try TestClient(bench.server, "absent").open(bench.file, access: 2, deny: 2)
+    let restarted = try Bench(history: ReclaimHistory(records: bench.disk.records))
+    for _ in 0..<2 {
+      #expect(try restarted.sync().leases.isEmpty)
+      #expect(restarted.directories.acceptsMounts(restarted.peer.clientid))
+      restarted.server.pass(.seconds(Int64(TestServer.leaseSeconds / 2)))
+    }
+    #expect(try !restarted.sync().leases.isEmpty)
   }
 
   @Test("a change waits for the peer's acknowledgement", arguments: Change.allCases)
