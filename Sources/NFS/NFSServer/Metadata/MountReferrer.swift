@@ -10,7 +10,8 @@ public struct UnreferredMount: Hashable, Sendable {
   /// Why the mount is not at a peer.
   public enum Reason: String, Sendable {
     case noPeer = "its node has no peer"
-    case peerAbsent = "the peer on its node was not running"
+    case peerAbsent = "the peer on its node was not running, or had not reached the MDS"
+    case peerNotAllowed = "the export's 'clients' or 'serve.peers' excludes the peer on its node"
     case peerNotAccepting = "the peer on its node did not accept mounts"
     case peerNotReached = "it was referred, but could not mount the peer"
   }
@@ -32,18 +33,19 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
   }
 
   private enum Mount {
-    case waiting(since: Instant, until: Instant)
+    case waiting(until: Instant, hasSeenPeer: Bool)
     case referred(at: Instant, path: [String])
     case unreferred(UnreferredMount)
   }
 
-  /// How long a mount waits for a known peer that is not running, or that is waiting for the grace
-  /// period to end. It covers a restart. On a node whose peer is gone, each mount takes this long.
+  /// How long a mount waits for a known peer that is not connected, and again once it connects. It
+  /// covers a restart. On a node whose peer is gone, each mount takes this long.
   static var absentLimit: Duration { .seconds(10) }
   /// How long a mount waits for a running peer, which opens its port right after its first call.
   static var runningLimit: Duration { .seconds(2) }
-  /// The longest wait, including the grace period. systemd gives up on a mount after 90 seconds.
-  static var totalLimit: Duration { .seconds(60) }
+  /// How long a mount waits in the grace period, when all peers connect at once and their nodes may
+  /// be booting. systemd gives up on a mount after 90 seconds.
+  static var graceLimit: Duration { .seconds(25) }
 
   public let serverState: ServerState<FileSystem>
   /// The loopback address at which clients mount the peer on their own host. It differs between
@@ -114,20 +116,20 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
       set(key, .referred(at: now, path: paths.path))
       return Referral(paths, peers: peers)
     }
-    var (since, until) = (now, now + Self.absentLimit)
+    let reason = reason(for: address, export: root.exportID)
+    var hasSeenPeer = reason == .peerNotAccepting
+    let until: Instant
     switch previous {
     case .unreferred: return Referral(paths, peers: [])
-    case .waiting(let start, let end): (since, until) = (start, end)
-    case .referred, nil: break
+    case .waiting(let end, let hadSeenPeer):
+      until = hasSeenPeer && !hadSeenPeer ? max(end, now + Self.absentLimit) : end
+      hasSeenPeer = hasSeenPeer || hadSeenPeer
+    case .referred, nil:
+      let limit = hasSeenPeer ? Self.runningLimit : Self.absentLimit
+      until = now + (recovery.isGraceOver ? limit : Self.graceLimit)
     }
-    let reason = reason(for: address)
-    if reason == .peerNotAccepting {
-      until = min(until, now + Self.runningLimit)
-    } else if (try? recovery.admit(.share, by: nil)) == nil {
-      until = min(now + Self.absentLimit, since + Self.totalLimit)
-    }
-    guard reason == .noPeer || now >= until else {
-      set(key, .waiting(since: since, until: until))
+    if now < until, reason == .peerAbsent || reason == .peerNotAccepting {
+      set(key, .waiting(until: until, hasSeenPeer: hasSeenPeer))
       throw .NFS4ERR_DELAY
     }
     set(key, .unreferred(UnreferredMount(client: address, path: paths.path, reason: reason)))
@@ -139,7 +141,7 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
     for (key, mount) in mounts.withLock({ Array($0) }) {
       let isOver =
         switch mount {
-        case .waiting(_, let time), .referred(let time, _): now - time > Self.totalLimit
+        case .waiting(let time, _), .referred(let time, _): now - time > Self.graceLimit
         case .unreferred: !sessions.withTable { $0.hasLease(key.clientid) }
         }
       if isOver { set(key, nil) }
@@ -162,12 +164,16 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
     return relay.mounted
   }
 
+  /// Returns the host names of the connected peers at an address. A peer's entry in the log
+  /// outlasts a crash of its node, and says nothing about its successor.
   private func hosts(at address: HostAddress) -> [[UInt8]] {
     let now = now()
-    return directories.withLog { $0.hosts(at: address, now: now) }
+    let hosts = directories.withLog { $0.hosts(at: address, now: now) }
+    return sessions.withTable { table in hosts.filter { table.hasBackchannel($0.key) }.map(\.value)
+    }
   }
 
-  private func reason(for address: HostAddress) -> UnreferredMount.Reason {
+  private func reason(for address: HostAddress, export: UInt32) -> UnreferredMount.Reason {
     let (peers, node) = (cluster.peerAddresses, selector.location(of: address).locality)
     var local = peers.filter { $0 == address }
     if local.isEmpty, node.node != nil {
@@ -176,6 +182,8 @@ public final class MountReferrer<FileSystem: VirtualFileSystem>: StateAccess {
       }
     }
     if local.isEmpty { return .noPeer }
+    local.removeAll { !serverState.exportPolicy.metadataExports(forPeerAt: $0).contains(export) }
+    if local.isEmpty { return .peerNotAllowed }
     return local.allSatisfy { hosts(at: $0).isEmpty } ? .peerAbsent : .peerNotAccepting
   }
 

@@ -235,8 +235,8 @@ public struct DirectoryLog: Sendable {
   }
 
   /// Returns the `PROXY_SYNC4args.host` of each peer that reads the log from an address.
-  public func hosts(at address: HostAddress, now: Instant) -> [[UInt8]] {
-    holders.values.filter { $0.peer.address == address && $0.expiry > now }.map(\.host)
+  public func hosts(at address: HostAddress, now: Instant) -> [Clientid4: [UInt8]] {
+    holders.filter { $1.peer.address == address && $1.expiry > now }.mapValues(\.host)
   }
 
   /// The number of peers that read the log.

@@ -135,6 +135,30 @@ import Testing
     #expect(getfh(client) == .NFS4ERR_MOVED && server.unreferredReasons == [])
   }
 
+  @Test("a mount waits for the successor of a peer that has lost its connection")
+  func crashedPeer() throws {
+    server.host.joined.withLock { $0 = [[10, 0, 0, 2]] }
+    let crashed = try peer(2, state: .serving, name: "true").client
+    let client = try client(2)
+    #expect(getfh(client) == .NFS4ERR_MOVED)
+    server.sessions.withTable { _ = $0.connectionClosed(crashed.connection) }
+    #expect(getfh(client) == .NFS4ERR_DELAY)
+  }
+
+  @Test("a peer that connects late gets the whole time again to open its port")
+  func slowPeer() throws {
+    server.host.joined.withLock { $0 = [[10, 0, 0, 2]] }
+    let client = try client(2)
+    #expect(getfh(client) == .NFS4ERR_DELAY)
+    server.pass(.seconds(9))
+    try peer(2, state: .serving)
+    for _ in 0..<2 {
+      #expect(getfh(client) == .NFS4ERR_DELAY)
+      server.pass(.seconds(5))
+    }
+    #expect(getfh(client) == .NFS4_OK && server.unreferredReasons == [.peerNotAccepting])
+  }
+
   @Test("a mount waits once for a peer that stays away", arguments: [false, true])
   func missingPeer(isRunning: Bool) throws {
     server.host.joined.withLock { $0 = [[10, 0, 0, 2]] }
