@@ -71,7 +71,9 @@ final class MountPort: Sendable {
     var retryAt = Instant.zero
     func open(node wantsNode: Bool, loopback address: HostAddress?) async throws {
       defer {
-        ports.withLock { $0 = ((main ?? node?.socket) != nil, loopback != nil) }
+        // A waiting mount takes the first address that is announced, and keeps it.
+        let hasTriedLoopback = loopback != nil || retryAt != .zero
+        ports.withLock { $0 = (hasTriedLoopback && (main ?? node?.socket) != nil, loopback != nil) }
         announce()
       }
       // There is no second attempt, which would take the port from a peer that is being replaced.
