@@ -148,6 +148,8 @@ public final class MetadataOperations<FileSystem: VirtualFileSystem>: StateAcces
     public var began: Instant { context.began }
     /// The object of the current filehandle.
     public var object: FileSystem.Object? { context.current }
+    /// Whether the client has been referred to its peer for that object.
+    public var isReferred: Bool { context.isAbsent }
     /// Whether the COMPOUND has tried to change something.
     public var isChange: Bool { context.isChange }
     /// The COMPOUND's last operation on an open, a delegation or a lock.

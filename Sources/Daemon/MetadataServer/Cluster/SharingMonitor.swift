@@ -20,7 +20,7 @@ final class SharingMonitor: Sendable {
   func record(_ work: MetadataOperations<PosixTree>.Work) {
     let (caller, meter) = (work.run.caller, work.run.meter)
     guard meter.exportID != 0, caller.member == nil || caller.relay != nil,
-      work.run.status != .NFS4ERR_DELAY, let object = work.object
+      work.run.status != .NFS4ERR_DELAY, !work.isReferred, let object = work.object
     else { return }
     object.filerTraffic?.recordServed(calls: 1, readBytes: meter.readBytes)
     var reading = meter.readBytes > 0 ? reason(forReading: object, by: caller) : nil
@@ -38,6 +38,9 @@ final class SharingMonitor: Sendable {
       }
     table.withLock { table in
       table.add(route, export: meter.exportID, calls: 1)
+      if route == .directMount {
+        table.directClients[meter.exportID, default: []].insert(work.clientid)
+      }
       if let reading { table.add(reading, export: meter.exportID, bytes: meter.readBytes) }
     }
     // The other reasons apply to a whole export or client, so a path would add nothing.
@@ -60,7 +63,14 @@ final class SharingMonitor: Sendable {
 
   /// Forgets the oldest counts. Call it about once a second.
   func tick(now: Instant) {
-    table.withLock { $0.tick(now: now) }
+    let direct = table.withLock { $0.directClients }.values.joined()
+    let gone = operations.sessions.withTable { clients in direct.filter { !clients.hasLease($0) } }
+    table.withLock { table in
+      table.tick(now: now)
+      table.directClients = table.directClients.mapValues { $0.subtracting(gone) }.filter {
+        !$1.isEmpty
+      }
+    }
     paths.withLock { $0.tick(now: now) }
   }
 
@@ -141,6 +151,7 @@ final class SharingMonitor: Sendable {
       var entry = SharingTable.Export(id: export.id, path: path)
       if definition.servesMetadata { entry.cured.insert(.noMetadata) }
       if definition.servesPrivateFiles { entry.cured.insert(.private) }
+      if table.withLock({ $0.directClients[export.id] == nil }) { entry.cured.insert(.directMount) }
       // Such an export cannot have `serve.metadata`.
       if path == "/" || all.contains(where: { $0.definition.pseudo.hasPrefix(path + "/") }) {
         entry.avoidable.remove(.noMetadata)

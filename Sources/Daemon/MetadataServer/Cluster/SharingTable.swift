@@ -1,3 +1,4 @@
+import NFSv4
 import AdminAPI
 import Support
 import Telemetry
@@ -59,7 +60,8 @@ struct SharingTable: Sendable {
   struct Export {
     var id: UInt32
     var path: String
-    /// The reasons that its present settings rule out, so that their counts are outdated.
+    /// The reasons that its present settings and mounts rule out, so that their counts are
+    /// outdated.
     var cured: Set<Route> = []
     /// The reasons that make a problem, unlike those that an operator has chosen or cannot change.
     var avoidable: Set<Route> = [.noMetadata, .directMount, .private, .noPeer]
@@ -79,11 +81,15 @@ struct SharingTable: Sendable {
   private static let period = Duration.seconds(30)
   private static let periodCount = 10
 
+  /// The clients that have caused `directMount` and still have a lease, by export.
+  var directClients: [UInt32: Set<Clientid4>] = [:]
   private var current: [Key: Counts] = [:]
   private var earlier: [[Key: Counts]] = []
   private var periodEnd = Instant.zero
 
-  var count: Int { earlier.reduce(current.count) { $0 + $1.count } }
+  var count: Int {
+    (earlier.map(\.count) + directClients.values.map(\.count)).reduce(current.count, +)
+  }
 
   /// - Parameter export: a configured export, which bounds the table.
   mutating func add(_ route: Route, export: UInt32, calls: Int = 0, bytes: Int = 0) {
