@@ -81,6 +81,7 @@ extension ProcessTests {
         #expect(try await daemon.metric("gossip_members_gone_total") == 1)
       }
       try await waitUntil("the node knows why") { bad.log.contains("has been revoked") }
+      try await waitUntil("it is not registered") { try await bad.metric("registered") == 0 }
       #expect(mds.log.contains("audit=revocation"))
       await bad.kill()
 
@@ -199,6 +200,7 @@ extension ProcessTests {
       }
       try await peers("revoke", cluster.peerNode.address, in: cluster)
       #expect(try await registered(at: mds) == 0)
+      try await waitUntil("the peer knows") { try await peer.metric("registered") == 0 }
       try await peers("forget", "peer", in: cluster)
       try await waitUntil("the revocation is lifted") { try await registered(at: mds) == 1 }
     }

@@ -69,6 +69,8 @@ final class MetadataClient: Sendable {
     /// Whether RECLAIM_COMPLETE has yet to be sent in this session.
     var isReclaiming = false
     var disconnectedAt = MonotonicClock.now()
+    /// Whether an MDS has refused the peer's identity since then, as it does after a revocation.
+    var isRefused = false
     var epoch = LeaderEpoch()
     /// The latest MDS that the peer has reached. Its connection may be closed.
     var leader: LeaderContact?
@@ -117,9 +119,11 @@ final class MetadataClient: Sendable {
     session.setDelegate(self)
   }
 
-  /// Whether the peer is registered and its lease is valid.
+  /// Whether the peer is registered, its lease is valid, and the MDS has not refused it since.
   var isRegistered: Bool {
-    state.withLock { $0.registration != nil } && grants.lease.isValid(now: MonotonicClock.now())
+    let isConnected = session.connection != nil
+    return state.withLock { $0.registration != nil && (isConnected || !$0.isRefused) }
+      && grants.lease.isValid(now: MonotonicClock.now())
   }
   var isDraining: Bool { state.withLock { $0.isDraining } }
   /// Whether the peer has had no connection to the MDS for longer than a short lease, and its
@@ -167,9 +171,10 @@ final class MetadataClient: Sendable {
     }
   }
 
-  /// Logs why a connection attempt failed. Attempts repeat every few seconds, so only the first
+  /// Records why a connection attempt failed. Attempts repeat every few seconds, so only the first
   /// failure of an outage is a warning.
   func complain(of error: any Error, at address: Endpoint, isNews: Bool) {
+    if error is JoinRefusal1 || error is HandshakeFailure { state.withLock { $0.isRefused = true } }
     let text: Logger.Message =
       switch error {
       case is JoinRefusal1: "cannot join the cluster, trying again"
@@ -260,7 +265,10 @@ final class MetadataClient: Sendable {
     guard session.id != nil else { throw ConnectionFailure.sessionLost }
     session.attach(connection)
     defer {
-      state.withLock { $0.disconnectedAt = MonotonicClock.now() }
+      state.withLock { state in
+        state.disconnectedAt = MonotonicClock.now()
+        state.isRefused = false
+      }
       session.detach(connection)
       // The host of a replaced leader may never close its connections.
       for relay in state.withLock({ $0.relays.values }) { relay.close() }
