@@ -87,11 +87,19 @@ final class CompoundRunner: Sendable {
       return open(call, caller, on: connection)
     }
     clients.async {
+      self.checkVersion(of: call, from: caller.address)
       self.open(call, caller, on: connection)
       // The connection may have closed before it was bound to a session.
       if self.connections[connection.id] == nil {
         _ = self.sessions.connectionClosed(connection.id)
       }
+    }
+  }
+
+  /// See `ClientDiagnostics.checkVersion`.
+  func checkVersion(of call: RPCCall, from address: HostAddress) {
+    diagnostics.checkVersion(of: call, from: address) {
+      operations.fileSystem.hasExports(for: address)
     }
   }
 

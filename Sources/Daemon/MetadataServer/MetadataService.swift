@@ -244,7 +244,9 @@ final class MetadataService: RPCService {
       revalidate(call, on: connection)
     case BlockProtocol.program:
       if !authority.received(call, on: connection) { members.received(call, on: connection) }
-    default: connection.reply(xid: call.xid, .progUnavail)
+    default:
+      runner.checkVersion(of: call, from: connection.remoteHost)
+      connection.reply(xid: call.xid, .progUnavail)
     }
   }
 
@@ -315,6 +317,7 @@ final class MetadataService: RPCService {
 
   private func receivedNFS(_ call: RPCCall, on connection: RPCConnection) {
     guard call.vers == NFS4.version else {
+      runner.checkVersion(of: call, from: connection.remoteHost)
       return connection.reply(to: call, .progMismatch(low: NFS4.version, high: NFS4.version))
     }
     switch call.proc {

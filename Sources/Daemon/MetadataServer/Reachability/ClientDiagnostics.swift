@@ -1,3 +1,4 @@
+import XDR
 import NFSServer
 import NFSSessions
 import NFSState
@@ -16,6 +17,10 @@ extension Problem.Kind {
     "client_without_layouts",
     summary: "a client never asks for pNFS layouts, so it reads everything from the MDS",
     remedy: "run 'modprobe nfs_layout_nfsv41_files' on the client and mount again")
+  static let clientVersionRefused = Self(
+    "client_version_refused",
+    summary: "a client has tried a version of NFS that the MDS does not serve",
+    remedy: "mount with vers=4.2 or vers=4.1; a client that has neither needs a gateway")
   static let clientOutsideLocalities = Self(
     "client_outside_localities",
     summary: "no entry of 'localities' covers a client, so it reads from the MDS",
@@ -35,7 +40,7 @@ extension Problem.Kind {
   static let mountNotReferred = Self(
     "mount_not_referred",
     summary: "a mount of an export with serve.metadata sends all lookups and opens to the MDS",
-    remedy: "start the node's peer and mount again, or mount below /.direct if this is intended")
+    remedy: "remove that cause and mount again, or mount below /.direct if this is intended")
   static let duplicateClientName = Self(
     "duplicate_client_name",
     summary: "two running clients use one name and cancel each other's opens and locks",
@@ -50,6 +55,8 @@ extension Problem.Kind {
 final class ClientDiagnostics: Sendable {
   /// The rate of calls from one address above which it may delay other clients.
   private static let floodRate = 10_000.0
+  /// The RPC program of the MOUNT protocol (RFC 1813 §5.1.2).
+  private static let mountProgram: UInt32 = 100_005
   /// How long a replaced client may take to show that it is still running.
   private static let livenessTimeout = TimeAmount.seconds(5)
 
@@ -158,9 +165,27 @@ final class ClientDiagnostics: Sendable {
   // MARK: Mounts
 
   func mounted(by address: HostAddress) {
-    for kind in [Problem.Kind.unprivilegedPort, .transportRefused] {
+    for kind in [Problem.Kind.unprivilegedPort, .transportRefused, .clientVersionRefused] {
       problems.resolve(kind, subject: "client \(Self.text(address))")
     }
+  }
+
+  /// Reports a call of a version before NFSv4.1, and ignores any other call.
+  /// - Parameter isAdmitted: whether an export admits the caller. A stranger causes no problem.
+  func checkVersion(of call: RPCCall, from address: HostAddress, isAdmitted: () -> Bool) {
+    var decoder = XDRDecoder(call.arguments)
+    let version: String
+    switch (call.prog, call.vers) {
+    case (Self.mountProgram, _): version = "the MOUNT protocol of NFSv3"
+    case (NFS4.program, 2...3): version = "NFSv\(call.vers)"
+    case (NFS4.program, NFS4.version)
+    where (try? CompoundArguments(from: &decoder))?.minorversion == 0:
+      version = "NFSv4.0"
+    default: return
+    }
+    guard isAdmitted() else { return }
+    problems.report(
+      Problem(.clientVersionRefused, subject: "client \(Self.text(address))", detail: version))
   }
 
   func began(_ mount: UnreferredMount) {
