@@ -86,7 +86,7 @@ struct InitCommand: AsyncParsableCommand {
   }
 
   private var describesExport: Bool {
-guard !amendsExports else { return false }
+    guard !amendsExports else { return false }
     return directory != nil || !clients.isEmpty || writable || metadata || servesPrivate
       || mountOptions != nil || sec != nil
   }

@@ -95,7 +95,7 @@ public struct PeerSetup: Sendable {
       try await MachineKeytab.install()
     }
     let isRunning = try await unit.activate(
-dropIn: ServiceUnit.dropIn(after: peer.cache.path) + MachineKeytab.dropIn,
+      dropIn: ServiceUnit.dropIn(after: peer.cache.path) + MachineKeytab.dropIn,
       hasChanged: text != nil || !hasKeys, starts: starts)
     if isRunning { try await waitUntilRegistered(peer) }
     try await setReadAhead(for: peer.mds)
