@@ -42,12 +42,12 @@ public struct ClusterMounts: Sendable {
   /// - Parameter includesMDS: whether mounts of the MDS count, which only read through the peer.
   public init(includesMDS: Bool) {
     var peer: PeerSettings?
-    if case .peer(let settings)? = try? NodeSettings.load(file: PeerSetup.configurationFile) {
+    if case .peer(let settings)? = try? PeerSetup.settingsInUse() {
       peer = settings
     }
     servers = (includesMDS ? peer?.mds ?? [] : []).flatMap { [$0] + Self.addresses(of: $0) }
     // The certificate tells this peer's mount address from that of another cluster.
-    let identity = peer.flatMap { try? IdentityFile(cacheDirectory: $0.cache.path) }
+    let identity = peer.flatMap(PeerSetup.identity)
     mountAddress = identity?.issued?.certificate.member?.addresses
       .compactMap { IPAddress(bytes: $0)?.description }.first { $0.hasPrefix("127.80.") }
   }

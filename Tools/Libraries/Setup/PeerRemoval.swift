@@ -21,7 +21,7 @@ public struct PeerRemoval: Sendable {
   public init?(keepsMounts: Bool) throws {
     guard LocalHost.exists(PeerSetup.configurationFile) else { return nil }
     try PeerSetup.checkMachine()
-    guard case .peer(let peer) = try NodeSettings.load(file: PeerSetup.configurationFile) else {
+    guard case .peer(let peer) = try PeerSetup.settingsInUse() else {
       throw SetupError("\(PeerSetup.configurationFile) must have 'role: peer'")
     }
     self.peer = peer
@@ -164,7 +164,7 @@ public struct PeerRemoval: Sendable {
 
   /// A node must be able to leave a cluster that is gone, so a failure is only reported.
   private func endIdentity(at server: Endpoint?) async {
-    guard let identity = try? IdentityFile(cacheDirectory: peer.cache.path),
+    guard let identity = PeerSetup.identity(of: peer),
       let member = identity.issued?.certificate.member
     else { return }
     do {
@@ -188,7 +188,7 @@ public struct PeerRemoval: Sendable {
 
   private func removeFiles() async throws {
     // A directory of another owner may hold other files too.
-    for path in [peer.cache.path, "/run/p2pnfs"] {
+    for path in [peer.cache.path, PeerSetup.runtimeDirectory] {
       guard let owner = getpwnam("p2pnfs")?.pointee.pw_uid,
         LocalHost.status(of: path)?.st_uid == owner
       else { continue }
@@ -196,6 +196,7 @@ public struct PeerRemoval: Sendable {
       if try await LocalHost.run("find", words) { LocalHost.report("Emptied \(path)") }
     }
     var files = [peer.cache.path + "/identity", unit.dropInFile, unit.configurationFile + ".bak"]
+    files.append(MachineKeytab.path)
     if !ServerSetup.isConfigured { files += [LocalHost.keyFile, LocalHost.keyFile + ".bak"] }
     for file in files + [unit.configurationFile] { try Self.remove(file) }
     rmdir(unit.dropInFile.parentPath)

@@ -78,6 +78,7 @@ public struct PeerSetup: Sendable {
       if unit.isAvailable { try await ServiceUnit.systemctl("stop", unit.name) }
       let identity = peer.cache.path + "/identity"
       guard unlink(identity) == 0 else { throw SetupError.system("remove", identity) }
+      unlink(Self.runtimeDirectory + "/identity")
       LocalHost.report("Removed \(identity), which belonged to another cluster")
     }
     if !hasKeys {
@@ -100,6 +101,30 @@ public struct PeerSetup: Sendable {
     if isRunning { try await waitUntilRegistered(peer) }
     try await setReadAhead(for: peer.mds)
     try await entry?.install(mountsNow: isRunning)
+  }
+
+  /// Where the peer keeps copies of its configuration and its identity.
+  static let runtimeDirectory = "/run/p2pnfs"
+
+  /// Returns the installed configuration or, if that is invalid, the last one that worked.
+  static func settingsInUse() throws -> NodeSettings {
+    do {
+      return try NodeSettings.load(file: configurationFile)
+    } catch {
+      guard case .peer(var peer) = try? NodeSettings.load(file: runtimeDirectory + "/peer.yml")
+      else {
+        throw error
+      }
+      // The peer's user can write that copy, and must not choose what root removes.
+      peer.cache.path = defaultCache
+      return .peer(peer)
+    }
+  }
+
+  /// Returns the peer's identity. It prefers the copy, because the cache disk may have failed.
+  static func identity(of peer: PeerSettings) -> IdentityFile? {
+    (try? IdentityFile(cacheDirectory: runtimeDirectory))
+      ?? (try? IdentityFile(cacheDirectory: peer.cache.path))
   }
 
   /// Installs the udev rule. Mounts work without it, so a failure is only reported.
