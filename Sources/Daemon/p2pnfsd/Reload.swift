@@ -34,20 +34,22 @@ struct Reload: Sendable {
     }
   }
 
-  private func reloadAdminAccess() {
+  private func reloadAdminAccess() -> Bool {
     do {
       try admin.access.load(admin.settings)
+      return true
     } catch {
       logger.warning(
         "keeping the current admin tokens and certificate; fix their files and send SIGHUP again",
         metadata: ["problems": "\(error)"])
+      return false
     }
   }
 
   private func run() {
     do {
       let current = try NodeSettings.load(file: file)
-      reloadAdminAccess()
+      let isAdminValid = reloadAdminAccess()
       if let keyFile = current.keyFile {
         let read = try KeyFile.load(file: keyFile).keys
         if keys.keys.isEmpty {
@@ -57,7 +59,7 @@ struct Reload: Sendable {
         }
       }
       let (adopted, waiting) = try settings.replace(with: current)
-      LastConfiguration.saveFiles()
+      if isAdminValid { LastConfiguration.saveFiles(of: current) }
       logger.notice(
         "configuration reloaded",
         metadata: adopted.isEmpty ? [:] : ["changed": "\(adopted.joined(separator: " "))"])

@@ -181,7 +181,7 @@ final class MetadataClient: Sendable {
       case let failure as HandshakeFailure where failure.cause == .foreign:
         """
         the MDS's certificate is not from this peer's CA; if the MDS has a new state_dir, stop the \
-        peer, remove the file 'identity' from cache.path and start it
+        peer, remove the file 'identity' from cache.path and /run/p2pnfs, and start it
         """
       case is HandshakeFailure:
         "the TLS handshake with the MDS failed, trying again; check the certificates of both nodes"

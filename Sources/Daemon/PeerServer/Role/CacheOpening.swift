@@ -11,16 +11,16 @@ enum CacheOpening {
 
   /// It blocks.
   /// - Returns: the directory from which to read the peer's identity.
-  /// - Throws: if the cache belongs to another process or a newer version, and no mounts wait.
+  /// - Throws: unless mounts wait, if the cache belongs to another process or a newer version, or
+  ///   if there is no runtime directory to keep the identity in.
   static func open(_ store: BlockStore, at path: String, problems: ProblemTracker)
     throws(BlockStoreError) -> String
   {
-    let wasUsed = within(timeLimit) { access(path + "/lock", F_OK) == 0 }
     let status = within(timeLimit) { store.checkDirectory() }
     var detail = "it is still being opened"
     if case .unusable(let error) = status {
       switch error {
-      case .refused: break
+      case .refused where RuntimeDirectory.path != nil: break
       default: if !RuntimeDirectory.hasWaitingMounts { throw error }
       }
       detail = "\(error)"
@@ -31,7 +31,8 @@ enum CacheOpening {
     }
     guard let copies = RuntimeDirectory.path else { return path }
     // To the waiting mounts, a peer with another identity would be another server.
-    let needsCopy = status != .restored || wasUsed == false && RuntimeDirectory.hasWaitingMounts
-    return wasUsed == nil || needsCopy && RuntimeDirectory.read("identity") != nil ? copies : path
+    let needsCopy = RuntimeDirectory.hasWaitingMounts || status != .restored
+    if needsCopy, RuntimeDirectory.read("identity") != nil { return copies }
+    return within(timeLimit) { access(path + "/identity", F_OK) } == nil ? copies : path
   }
 }

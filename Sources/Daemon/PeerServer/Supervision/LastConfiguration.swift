@@ -14,7 +14,7 @@ extension Problem.Kind {
 /// A peer whose mounts are waiting starts with it if it cannot start with the current one.
 public enum LastConfiguration {
   /// How long the current files may take to load while mounts wait.
-  private static let timeLimit = Duration.seconds(2)
+  private static let timeLimit = Duration.seconds(5)
 
   private struct State {
     /// The text of the configuration file, if this process has started with it.
@@ -57,17 +57,17 @@ public enum LastConfiguration {
   /// Records that the peer is ready.
   public static func save() {
     RuntimeDirectory.write(nil, to: "failure")
-    guard problem == nil else { return }
-    RuntimeDirectory.write(state.withLock { $0.text }, to: "peer.yml")
+    guard problem == nil, let text = state.withLock({ $0.text }),
+      let settings = try? NodeSettings.read(text, file: "peer.yml")
+    else { return }
+    RuntimeDirectory.write(text, to: "peer.yml")
     // The files may be on a mount that only this process can serve.
-    within(timeLimit) { saveFiles() }
+    within(timeLimit) { saveFiles(of: settings) }
   }
 
   /// Copies the keys, tokens and certificates. Call it after a reload, which has verified them.
-  public static func saveFiles() {
-    guard let text = RuntimeDirectory.read("peer.yml"),
-      case .peer(var settings) = try? NodeSettings.read(text, file: "peer.yml")
-    else { return }
+  public static func saveFiles(of current: NodeSettings) {
+    guard problem == nil, case .peer(var settings) = current else { return }
     settings.forEachFile { name, path in
       if let bytes = try? WholeFile.read(path) { RuntimeDirectory.write(bytes, to: name) }
     }
