@@ -21,7 +21,7 @@ struct Mounts: AsyncParsableCommand {
   func run() async throws {
     guard geteuid() == 0 else { throw ValidationError("this command must run as root; use sudo") }
     // A container or a chroot may see the mounts of a peer that is not its own.
-    if access(PeerSetup.configurationFile, F_OK) == 0 {
+    if PeerSetup.hasJoined {
       for line in ClusterMounts(includesMDS: !peer).describe() { print(line) }
     }
     guard !peer, ServerSetup.isConfigured,

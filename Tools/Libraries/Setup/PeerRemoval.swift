@@ -19,7 +19,7 @@ public struct PeerRemoval: Sendable {
   /// - Parameter keepsMounts: whether the mounts are made again, from the MDS.
   /// - Throws: ``SetupError`` or `ConfigurationError`.
   public init?(keepsMounts: Bool) throws {
-    guard LocalHost.exists(PeerSetup.configurationFile) else { return nil }
+    guard PeerSetup.hasJoined else { return nil }
     try PeerSetup.checkMachine()
     guard case .peer(let peer) = try PeerSetup.settingsInUse() else {
       throw SetupError("\(PeerSetup.configurationFile) must have 'role: peer'")
@@ -34,6 +34,13 @@ public struct PeerRemoval: Sendable {
     guard busy.isEmpty else {
       throw SetupError(
         "these mounts are busy:\n\(busy)Nothing was changed. End their use, and try again.")
+    }
+    let table = MountEntry.parse(try PrivateFile.read(MountEntry.table) ?? "")
+    let directories = keepsMounts ? [] : table.filter { mounts.contains($0) }.map(\.directory)
+    if let dependent = table.first(where: { directories.contains(where: $0.source.isWithin) }) {
+      throw SetupError(
+        "\(MountEntry.table) mounts \(dependent.directory) from \(dependent.source), so the next "
+          + "boot would fail. Nothing was changed. Remove that line, or add --keep-mounts.")
     }
     if !unit.isAvailable, (try? await AdminClient(local: peer.admin).get("/readyz")) != nil {
       throw SetupError("systemd does not run this peer. Unmount, stop p2pnfsd, and try again.")
@@ -98,15 +105,18 @@ public struct PeerRemoval: Sendable {
 
   private func unmount(isServerUp: Bool) async throws {
     // Only a running peer lets the kernel end its session, and return its state to the MDS.
-    if isServerUp, unit.isAvailable, !mounts.local.isEmpty {
-      _ = try await LocalHost.run("systemctl", ["start", unit.name])
-    }
     var isClean = isServerUp
+    if isServerUp, unit.isAvailable, !mounts.local.isEmpty {
+      let hasStarted = try await LocalHost.run("systemctl", ["start", unit.name])
+      // A peer that the MDS refuses, as after a revocation, cannot end the mounts either.
+      let readiness = try? await AdminClient(local: peer.admin).get("/readyz")
+      isClean = hasStarted && readiness?.status == 200
+    }
     for mount in mounts.local.reversed() {
       let directory = mount.entry.directory
       // The kernel detaches the mount first, and then waits for a server that may never reply.
       let command = ["-s", "KILL", "10", "umount", "--no-canonicalize", "-i", directory]
-      if try await !LocalHost.run("timeout", command) { isClean = false }
+      _ = try await LocalHost.run("timeout", command)
       guard !mounts.local.contains(where: { $0.id == mount.id }) else {
         throw SetupError("\(directory) is busy, so this node stays in the cluster")
       }
@@ -181,7 +191,14 @@ public struct PeerRemoval: Sendable {
   }
 
   private func removeRules() async throws {
-    _ = try await LocalHost.run("sh", ["-c", "/usr/sbin/nft delete table inet p2pnfs 2>/dev/null"])
+    if mounts.devices.isEmpty {
+      _ = try await LocalHost.run(
+        "sh", ["-c", "/usr/sbin/nft delete table inet p2pnfs 2>/dev/null"])
+    } else {
+      LocalHost.report(
+        "Warning: the kernel could not finish unmounting, and any data that it has not written "
+          + "is lost. Port 2049 stays protected until the next reboot.")
+    }
     try Self.remove("/etc/udev/rules.d/99-p2pnfs-read-ahead.rules")
     _ = try await LocalHost.run("sh", ["-c", "udevadm control --reload 2>/dev/null"])
   }

@@ -106,6 +106,11 @@ public struct PeerSetup: Sendable {
   /// Where the peer keeps copies of its configuration and its identity.
   static let runtimeDirectory = "/run/p2pnfs"
 
+  /// Whether this machine has a peer's configuration, or has had one since it booted.
+  public static var hasJoined: Bool {
+    [configurationFile, runtimeDirectory + "/peer.yml"].contains { LocalHost.exists($0) }
+  }
+
   /// Returns the installed configuration or, if that is invalid, the last one that worked.
   static func settingsInUse() throws -> NodeSettings {
     do {
@@ -180,7 +185,7 @@ public struct PeerSetup: Sendable {
   private func checkCache(_ path: String) throws {
     let hidden = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"].first { path.isWithin($0) }
     if let hidden, ServiceUnit.peer.isAvailable {
-      throw SetupError("the service has no access to \(hidden); choose another --cache-dir")
+      throw SetupError("\(hidden) may be cleaned or mounted over; choose another --cache-dir")
     }
     let names = try LocalHost.names(in: path).filter { $0 != "lost+found" }
     guard path == Self.defaultCache || names.isEmpty || names.contains("identity") else {
