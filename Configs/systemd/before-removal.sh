@@ -1,6 +1,6 @@
 #!/bin/sh
 # Stops and disables the services before the programs are removed, unless a mount needs them.
-mounts=$("${0%/*}/../../../bin/p2pnfs" mounts)
+mounts=$("${0%/*}/../../../bin/p2pnfs" mounts) || [ $? -eq 127 ] || exit 1
 if [ -n "$mounts" ]; then
   cat >&2 <<END
 p2pnfs was not removed, because these mounts depend on it:

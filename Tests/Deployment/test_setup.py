@@ -152,6 +152,7 @@ def test_no_other_user_can_answer_on_port_2049_while_the_peer_is_stopped(node):
         return result.returncode == 0
 
     node.run("nft list table inet p2pnfs; nft flush ruleset; systemctl stop p2pnfs-peer")
+    wait_until(lambda: node.succeeds("nft list table inet p2pnfs"), "the rules")
     assert can_serve("p2pnfs") and can_serve("root") and not can_serve("nobody")
     # A SYN cookie does not show whose socket listens.
     cookies = "echo {} >/proc/sys/net/ipv4/tcp_syncookies"

@@ -6,7 +6,7 @@
 %global _build_id_links none
 # The interpreters of example scripts are not requirements.
 %global __requires_exclude_from ^/usr/share/
-%global units p2pnfs-mds.service p2pnfs-peer.service
+%global units p2pnfs-mds.service p2pnfs-peer.service p2pnfs-port.service
 
 Name: p2pnfs
 Version: %{p2pnfs_version}
