@@ -129,6 +129,15 @@ def test_keep_mounts_moves_every_mount_to_the_server(server, node):
     node.run("umount /home '/mnt/by hand'")
 
 
+def test_keep_mounts_rescues_the_mount_of_a_peer_that_cannot_start(server, node):
+    node.run(f"chmod -x /usr/bin/p2pnfsd; {KILL}; systemctl stop p2pnfs-peer")
+    try:
+        print(node.output("p2pnfs leave --keep-mounts; cat /home/file >/dev/null", timeout=240))
+    finally:
+        node.run("chmod +x /usr/bin/p2pnfsd")
+    assert node.output("findmnt -no SOURCE /home; umount /home") == f"{server.address}:/srv"
+
+
 def test_a_node_can_leave_while_the_server_is_down(server, node):
     server.run("systemctl stop p2pnfs-mds")
     assert "does not reply" in refusal(node, "p2pnfs leave --keep-mounts")

@@ -7,7 +7,7 @@ import re
 
 import pytest
 from guests import Guest
-from support import REPOSITORY, wait_until
+from support import REPOSITORY, Container, wait_until
 
 STATE = """find /etc/p2pnfs /etc/fstab /etc/systemd/system -printf '%p %i %C@\\n' | sort
     systemctl show -p InvocationID p2pnfs-mds p2pnfs-peer; grep nfs4 /proc/mounts || true"""
@@ -155,11 +155,15 @@ def test_a_kernel_server_is_replaced_as_the_migration_page_says(network, deb):
 @pytest.mark.quick
 def test_a_node_mounts_home_restarts_its_peer_and_leaves(network, deb):
     # The node is too small for the default of cache.memory_bytes.
-    server, node = hosts = [Guest(network, name, memory_mib=448) for name in ("homes", "small")]
-    for host in hosts:
+    server, node = Container(network, "homes"), Guest(network, "small", memory_mib=448)
+    for host in server, node:
         host.install(deb)
-    server.run(commands("2."))
-    node.run(join_command(server.output("p2pnfs init --metadata")).replace("/mnt/data", "/home"))
+    server.run("mount -t tmpfs tmpfs /srv\n" + commands("2."))
+    join = join_command(server.output("p2pnfs init --metadata")).replace("/mnt/data", "/home")
+    output = node.output(join + " 2>&1", check=False)
+    # This kernel lacks nftables, which doctor may already have noticed.
+    assert "Running p2pnfs doctor" in output
+    assert not re.search("^BAD(?!.*any local user could answer)", output, re.M), output
     expected = server.output("cksum </srv/data/sample")
     source = "findmnt -no SOURCE /home"
     assert node.output(source).startswith("127.80.")
@@ -172,5 +176,4 @@ def test_a_node_mounts_home_restarts_its_peer_and_leaves(network, deb):
     assert node.output(source) == f"{server.address}:/srv/data"
     assert node.output("cksum </home/sample") == expected
     assert "forgotten" in server.output("p2pnfs peers identities")
-    for host in node, server:
-        host.crash()
+    node.crash()
