@@ -51,7 +51,8 @@ def node(network, domain, server, deb):
 
 
 def status(host):
-    return json.loads(host.output("p2pnfs status --json", check=False))
+    # On an emulated machine, the command can exceed its own time limit.
+    return json.loads(wait_until(lambda: host.output("p2pnfs status --json", check=False)))
 
 
 def problems(host):
@@ -123,7 +124,7 @@ def test_the_daemons_follow_changes_of_the_password(server, node):
 
 def test_a_stale_key_that_the_controller_cannot_test_stays_reported(server, node):
     # Without the entries of the computer's account, the peer cannot log in.
-    node.run("""systemctl stop p2pnfs-keytab.path; cd /etc/p2pnfs
+    node.run("""systemctl stop p2pnfs-keytab.{path,service}; cd /etc/p2pnfs
         { echo rkt machine.keytab
           klist -k machine.keytab | awk 'NR > 3 && !/nfs/ {print "delent", NR - 3}' | tac
           echo wkt service.keytab; } | ktutil
