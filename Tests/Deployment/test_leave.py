@@ -141,7 +141,10 @@ def test_keep_mounts_rescues_the_mount_of_a_peer_that_cannot_start(server, node)
 def test_a_node_can_leave_while_the_server_is_down(server, node):
     server.run("systemctl stop p2pnfs-mds")
     assert "does not reply" in refusal(node, "p2pnfs leave --keep-mounts")
-    output = node.output("p2pnfs leave")
+    assert "would be lost" in refusal(node, "p2pnfs leave")
+    output = node.output("p2pnfs leave --force")
+    if "stays protected" in output:
+        node.run("nft delete table inet p2pnfs")
     assert node.output(STATE) == node.original_state
     server.run("systemctl start p2pnfs-mds")
     server.run(re.search("p2pnfs peers forget .*", output)[0])

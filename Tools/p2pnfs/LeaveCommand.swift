@@ -17,10 +17,13 @@ struct LeaveCommand: AsyncParsableCommand {
   @Flag(help: "Mount the exports again from the metadata server, and keep them in /etc/fstab.")
   var keepMounts = false
 
+  @Flag(help: "Unmount even if the metadata server is down. Unwritten data is then lost.")
+  var force = false
+
   func run() async throws {
     guard let removal = try PeerRemoval(keepsMounts: keepMounts) else {
       return print("This machine is not a peer, so nothing was changed.")
     }
-    try await removal.run()
+    try await removal.run(force: force)
   }
 }

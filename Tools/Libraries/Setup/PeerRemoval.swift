@@ -28,8 +28,9 @@ public struct PeerRemoval: Sendable {
     self.keepsMounts = keepsMounts
   }
 
+  /// - Parameter force: whether to unmount even if the MDS is down, which loses unwritten data.
   /// - Throws: ``SetupError``, or the reason why writing a file failed.
-  public func run() async throws {
+  public func run(force: Bool) async throws {
     let busy = mounts.describe(onlyBusy: true).map { "  \($0)\n" }.joined()
     guard busy.isEmpty else {
       throw SetupError(
@@ -39,8 +40,8 @@ public struct PeerRemoval: Sendable {
     let directories = keepsMounts ? [] : table.filter { mounts.contains($0) }.map(\.directory)
     if let dependent = table.first(where: { directories.contains(where: $0.source.isWithin) }) {
       throw SetupError(
-        "\(MountEntry.table) mounts \(dependent.directory) from \(dependent.source), so the next "
-          + "boot would fail. Nothing was changed. Remove that line, or add --keep-mounts.")
+        "\(MountEntry.table) mounts \(dependent.directory) from \(dependent.source), which would "
+          + "no longer exist. Nothing was changed. Remove that line, or add --keep-mounts.")
     }
     if !unit.isAvailable, (try? await AdminClient(local: peer.admin).get("/readyz")) != nil {
       throw SetupError("systemd does not run this peer. Unmount, stop p2pnfsd, and try again.")
@@ -50,6 +51,12 @@ public struct PeerRemoval: Sendable {
       throw SetupError(
         "the metadata server does not reply, so nothing can be mounted from it. Nothing was "
           + "changed. Start it, or omit --keep-mounts.")
+    }
+
+    guard server != nil || force || mounts.devices.isEmpty else {
+      throw SetupError(
+        "the metadata server does not reply, so any data that the mounts have not written would "
+          + "be lost. Nothing was changed. Start it, or add --force.")
     }
 
     let entries = try mountsToRestore(from: server ?? peer.mds[0])
