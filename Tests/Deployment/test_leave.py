@@ -89,7 +89,7 @@ def test_removal_is_refused_while_there_is_a_mount(server, node):
 
 
 def test_a_stop_names_the_job_and_a_restart_does_not(network, node):
-    log = "journalctl --sync; journalctl -p warning -t before-stop.sh"
+    log = "journalctl --sync; journalctl -p warning -t p2pnfsd"
     node.run(job("-p StandardInput=file:/home/file"))
     node.run("systemctl restart p2pnfs-peer")
     assert "used by" not in node.output(log)

@@ -22,8 +22,8 @@ struct InitCommand: AsyncParsableCommand {
 
       Running it again changes nothing. Without arguments it uses the existing mds.yml, such as \
       one from 'p2pnfs config import', and restarts the server only if it runs with other \
-      settings or needs access to other directories. It never replaces a key or a token. Without \
-      --clients, --metadata and --private are added to the export DIR in that file, or to all.
+      settings or needs access to other directories. It never replaces a key or a token. If you \
+      omit --clients, it applies --metadata and --private to the export DIR, or to all exports.
       """)
 
   @Argument(

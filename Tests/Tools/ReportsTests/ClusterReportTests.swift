@@ -66,7 +66,7 @@ import Testing
 
   @Test("the report for a cluster without peers explains how to start one")
   func empty() {
-    #expect(ClusterReport(ClusterDocument()).peers().contains("p2pnfsd --config peer.yml"))
+    #expect(ClusterReport(ClusterDocument()).peers().contains("p2pnfs init"))
     #expect(ClusterReport(ClusterDocument()).top().contains("No reads yet"))
   }
 }

@@ -34,7 +34,7 @@ public struct PeerRemoval: Sendable {
     let busy = mounts.describe(onlyBusy: true).map { "  \($0)\n" }.joined()
     guard busy.isEmpty else {
       throw SetupError(
-        "these mounts are busy:\n\(busy)Nothing was changed. End their use, and try again.")
+        "these mounts are busy:\n\(busy)Nothing was changed. Stop their users, and try again.")
     }
     let table = MountEntry.parse(try PrivateFile.read(MountEntry.table) ?? "")
     let directories = keepsMounts ? [] : table.filter { mounts.contains($0) }.map(\.directory)

@@ -6,7 +6,7 @@ import Support
 /// Replaces a host name by its last address while the name service fails or hangs. The service's
 /// files may be on a mount that waits for this peer.
 enum LastAddresses {
-  /// A longer time delays the mounts. After a shorter one, a slow name server would never be heard.
+  /// Mounts wait for a lookup, but a shorter limit would exclude slow name servers.
   private static let lookups = TimedBlockingCalls(timeLimit: .seconds(2)) { _ in }
 
   /// Returns the endpoint itself, unless its name cannot be resolved and has a recorded address.

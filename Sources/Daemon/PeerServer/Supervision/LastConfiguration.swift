@@ -50,7 +50,10 @@ public enum LastConfiguration {
     case nil: reason = "it or a file that it names does not respond; keep them on a local disk"
     }
     guard let loaded = try? prepare(saved) else { return try current() }
-    state.withLock { $0.problem = Problem(.configurationRejected, subject: file, detail: reason) }
+    state.withLock {
+      $0.problem = Problem(
+        .configurationRejected, subject: file, detail: reason.replacing("\n", with: "; "))
+    }
     return loaded
   }
 

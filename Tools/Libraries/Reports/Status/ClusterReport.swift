@@ -27,7 +27,7 @@ public struct ClusterReport: Sendable {
   /// - Parameter limit: the maximum number of peers to show.
   private func table(limit: Int) -> String {
     guard !document.peers.isEmpty else {
-      return "No peer has reported. Start one with: p2pnfsd --config peer.yml"
+      return "No peer has reported. 'p2pnfs init' prints the command that joins a node."
     }
     let sorted = document.peers.sorted { one, other in
       (Self.urgency(other), other.rates.read + other.rates.sent, one.name)

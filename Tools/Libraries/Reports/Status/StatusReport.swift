@@ -173,7 +173,7 @@ public struct StatusReport: Sendable {
     }
     guard !document.peers.isEmpty else {
       return document.role == "mds"
-        ? "No peer is registered. Start one with: p2pnfsd --config peer.yml"
+        ? "No peer is registered. 'p2pnfs init' prints the command that joins a node."
         : "This node has no peer list. Query the metadata server: p2pnfs peers --admin HOST:PORT"
     }
     let rows = document.peers.map { peer in
