@@ -132,7 +132,8 @@ def test_keep_mounts_moves_every_mount_to_the_server(server, node):
 def test_keep_mounts_rescues_the_mount_of_a_peer_that_cannot_start(server, node):
     node.run(f"chmod -x /usr/bin/p2pnfsd; {KILL}; systemctl stop p2pnfs-peer")
     try:
-        print(node.output("p2pnfs leave --keep-mounts; cat /home/file >/dev/null", timeout=240))
+        assert "the peer is down" in node.run("p2pnfs leave --keep-mounts", check=False).stderr
+        node.run("p2pnfs leave --keep-mounts --force; cat /home/file", timeout=240)
     finally:
         node.run("chmod +x /usr/bin/p2pnfsd")
     assert node.output("findmnt -no SOURCE /home; umount /home") == f"{server.address}:/srv"

@@ -17,7 +17,7 @@ struct LeaveCommand: AsyncParsableCommand {
   @Flag(help: "Mount the exports again from the metadata server, and keep them in /etc/fstab.")
   var keepMounts = false
 
-  @Flag(help: "Unmount even if the metadata server is down. Unwritten data is then lost.")
+  @Flag(help: "Unmount even if the server or the peer is down. Unwritten data is then lost.")
   var force = false
 
   func run() async throws {

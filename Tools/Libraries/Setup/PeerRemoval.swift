@@ -28,9 +28,11 @@ public struct PeerRemoval: Sendable {
     self.keepsMounts = keepsMounts
   }
 
-  /// - Parameter force: whether to unmount even if the MDS is down, which loses unwritten data.
+  /// - Parameter force: whether to unmount even if a daemon is down, which loses unwritten data.
   /// - Throws: ``SetupError``, or the reason why writing a file failed.
   public func run(force: Bool) async throws {
+    // The caller's PATH may have a directory on a mount that does not respond.
+    setenv("PATH", "/usr/sbin:/usr/bin:/sbin:/bin", 1)
     let busy = mounts.describe(onlyBusy: true).map { "  \($0)\n" }.joined()
     guard busy.isEmpty else {
       throw SetupError(
@@ -53,15 +55,22 @@ public struct PeerRemoval: Sendable {
           + "changed. Start it, or omit --keep-mounts.")
     }
 
-    guard server != nil || force || mounts.devices.isEmpty else {
-      throw SetupError(
-        "the metadata server does not reply, so any data that the mounts have not written would "
-          + "be lost. Nothing was changed. Start it, or add --force.")
+    if !force, !mounts.devices.isEmpty {
+      // Only a running peer lets the kernel write its data, and return its state to the MDS.
+      var canWrite = server != nil
+      if canWrite, unit.isAvailable, !ClusterMounts(includesMDS: false).devices.isEmpty {
+        canWrite = try await LocalHost.run("systemctl", ["start", unit.name])
+      }
+      guard canWrite else {
+        throw SetupError(
+          "the \(server == nil ? "metadata server" : "peer") is down, so any data that the mounts "
+            + "have not written would be lost. Nothing was changed. Start it, or add --force.")
+      }
     }
 
     let entries = try mountsToRestore(from: server ?? peer.mds[0])
     do {
-      try await unmount(isServerUp: server != nil)
+      try await unmount(force: force)
     } catch {
       _ = try await mount(entries)
       throw error
@@ -101,7 +110,10 @@ public struct PeerRemoval: Sendable {
       let parent = table.first { $0.id == mount.parent }?.entry
       if parent?.type == "autofs" { return nil }
       let listed = try MountEntry.find(mount.entry.directory, in: MountEntry.table)
-      if let listed, mounts.contains(listed) { return listed }
+      if var listed, mounts.contains(listed) {
+        if mount.entry.options.hasPrefix("ro,") { listed.options += ",ro" }
+        return listed
+      }
       if let parent, mounts.contains(parent) {
         let below = mount.entry.directory.dropFirst(parent.directory.count)
         if (parent.export + below).normalizedPath == mount.entry.export { return nil }
@@ -110,15 +122,7 @@ public struct PeerRemoval: Sendable {
     }
   }
 
-  private func unmount(isServerUp: Bool) async throws {
-    // Only a running peer lets the kernel end its session, and return its state to the MDS.
-    var isClean = isServerUp
-    if isServerUp, unit.isAvailable, !mounts.local.isEmpty {
-      let hasStarted = try await LocalHost.run("systemctl", ["start", unit.name])
-      // A peer that the MDS refuses, as after a revocation, cannot end the mounts either.
-      let readiness = try? await AdminClient(local: peer.admin).get("/readyz")
-      isClean = hasStarted && readiness?.status == 200
-    }
+  private func unmount(force: Bool) async throws {
     for mount in mounts.local.reversed() {
       let directory = mount.entry.directory
       // The kernel detaches the mount first, and then waits for a server that may never reply.
@@ -130,10 +134,11 @@ public struct PeerRemoval: Sendable {
       LocalHost.report("Unmounted \(directory)")
     }
     let deadline = ContinuousClock.now + .seconds(10)
-    while isClean, !mounts.devices.isEmpty {
+    while !force, !mounts.devices.isEmpty {
       guard .now < deadline else {
         let users = mounts.describe().joined(separator: "\n  ")
-        throw SetupError("this node stays in the cluster, because of:\n  \(users)")
+        throw SetupError(
+          "this node stays in the cluster unless you add --force, because of:\n  \(users)")
       }
       try await Task.sleep(for: .milliseconds(100))
     }
