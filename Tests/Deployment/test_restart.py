@@ -27,8 +27,9 @@ for number in itertools.count():
 """
 
 
-def set_up(network, deb, directory="/home"):
-    """Returns a node on which the job runs in a mount of its peer."""
+@pytest.fixture(scope="module")
+def node(network, deb):
+    """A node on which the job runs in a mount of its peer."""
     server = Container(network, "server")
     node = PC(network, "node", 1536, packages=("e2fsprogs", "libnss-extrausers"))
     for host in server, node:
@@ -40,18 +41,13 @@ def set_up(network, deb, directory="/home"):
         echo 'staff2:x:2000:' >names/group
         p2pnfs init /srv/home --clients {network.cidr} --writable --metadata --private""")
     key = re.search(r"--key \S+", output)[0]
-    node.write("/etc/job.py", JOB.replace("/home", directory))
+    node.write("/etc/job.py", JOB)
     node.run(f"""
         echo {server.address} server >>/etc/hosts
-        p2pnfs join server {key} --export /srv/home --mount {directory}
-        grep ' {directory} .*addr=127.80' /proc/mounts
+        p2pnfs join server {key} --export /srv/home --mount /home
+        grep ' /home .*addr=127.80' /proc/mounts
         systemd-run -u job --uid daemon -p StandardOutput=append:/run/rounds python3 /etc/job.py""")
     return node
-
-
-@pytest.fixture(scope="module")
-def node(network, deb):
-    return set_up(network, deb)
 
 
 def longest_pause(node, command):
@@ -107,8 +103,16 @@ def test_a_peer_without_its_cache_relays_until_the_cache_returns(node, fault, re
     node.run("mkfs.ext4 -qF /run/disk 16M")
     cache = "cache=/var/cache/p2pnfs"
     assert "cache_directory_unusable" in restart(node, f"{cache}; {fault}")
+    assert "cache_directory_unusable" in restart(node)
     node.run(f"{cache}; {repair}")
     wait_until(lambda: "unusable" not in node.output("p2pnfs status --json", check=False))
+
+
+def test_the_mounts_do_not_need_the_admin_api(node):
+    fault = "echo 'admin: {listen: \"127.0.0.1:2222\"}' >>/etc/p2pnfs/peer.yml"
+    longest_pause(node, f"{fault}; systemctl restart p2pnfs-peer")
+    node.run("journalctl -u p2pnfs-peer | grep 'configuration_rejected subject=admin'")
+    restart(node, "sed -i /^admin/d /etc/p2pnfs/peer.yml")
 
 
 def test_the_mounts_outlast_the_removal_of_the_cache(node):

@@ -79,8 +79,11 @@ final class ServiceSwitch: Sendable {
     return .done(["state": .string(reported.rawValue), "draining": .bool(client.isDraining)])
   }
 
-  /// Writes the current state to a cache directory that was set up again.
-  func save() { state.withLock { if $0.isOff { _ = keep(true) } } }
+  /// Call it when the cache directory has been set up late or again. The peer is then switched off
+  /// if it was, or if that directory says so.
+  func save() {
+    if isOff || access(path, F_OK) == 0 { _ = perform(.serveOff) }
+  }
 
   private func saveCopy() { RuntimeDirectory.write(isOff ? [] : nil, to: "serve-off") }
 

@@ -271,7 +271,15 @@ struct PeerProcess {
       }
       if settings.serve { tasks.addTask(executorPreference: control) { try await reporter.run() } }
       tasks.addTask(executorPreference: control) { try await reporter.mdsCheck.run() }
-      tasks.addTask { try await admin.run() }
+      tasks.addTask { [problems, ready] in
+        do {
+          try await admin.run()
+        } catch  where RuntimeDirectory.hasWaitingMounts && !Task.isCancelled {
+          let problem = Problem(.configurationRejected, subject: "admin", detail: "\(error)")
+          problems.report(problem, for: .seconds(Int32.max))
+          ready.set(admin: "none")
+        }
+      }
       tasks.addTask { [threads] in
         // Delay the scan of a large cache, which would take CPU from clients waiting for this
         // start.

@@ -6,7 +6,7 @@ import Telemetry
 extension Problem.Kind {
   static let configurationRejected = Self(
     "configuration_rejected",
-    summary: "the peer uses its previous configuration, because mounts depend on it",
+    summary: "the peer cannot use its configuration, and runs only because mounts depend on it",
     remedy: "correct the configuration and restart the peer; after a reboot it would not start")
 }
 

@@ -57,7 +57,7 @@ struct Supervision {
   private var beats = 0
   private var missedChecks = 0
   private var isShuttingDown = false
-  private var isStopping = false
+  private(set) var isStopping = false
   private var nextDelay = 0
   private var keepsSocket = false
   private let restartStatus: Int32?

@@ -74,6 +74,10 @@ public struct Supervisor {
     while true {
       onCheck()
       for event in wait(for: child, signals, sockets) {
+        // The mounts of a peer cannot wait for its disk. An MDS must end before another one serves.
+        if event == .check, restartStatus == nil, supervision.isStopping, child.isStuckInExit {
+          return 0
+        }
         if case .ended = event { onReaped() }
         for directive in supervision.handle(event) {
           switch directive {
@@ -114,6 +118,14 @@ public struct Supervisor {
   private struct Child {
     let pid: pid_t
     let heartbeat: PipeEnd
+
+    /// Whether it has shut down and exited, but cannot be reaped because a thread waits for a disk.
+    var isStuckInExit: Bool {
+      guard heartbeat.descriptor < 0 else { return false }
+      let status = (try? String(contentsOfFile: "/proc/\(pid)/status", encoding: .utf8)) ?? ""
+      let lines = status.split(separator: "\n")
+      return lines.contains("State:\tZ (zombie)") && !lines.contains("Threads:\t1")
+    }
   }
 
   /// The channel to the child's `SocketKeeper`, and the sockets that it has handed over.
