@@ -25,7 +25,7 @@
     - name: Load the rules that protect the peer's port
       ansible.builtin.systemd:
         name: p2pnfs-port.service
-        state: started
+        state: restarted
       when: p2pnfs_lacks_nft and not ansible_check_mode
 
 # It starts at boot only if the host already has /etc/krb5.keytab.
