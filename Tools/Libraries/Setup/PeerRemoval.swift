@@ -59,6 +59,10 @@ public struct PeerRemoval: Sendable {
       // Only a running peer lets the kernel write its data, and return its state to the MDS.
       var canWrite = server != nil
       if canWrite, unit.isAvailable, !ClusterMounts(includesMDS: false).devices.isEmpty {
+        // A start would wait behind a stop, which waits for these mounts.
+        let interrupt = "systemctl kill --kill-who main --signal INT \(unit.name) 2>/dev/null"
+        let script = "[ $(systemctl is-active \(unit.name)) != deactivating ] || " + interrupt
+        _ = try await LocalHost.run("sh", ["-c", script])
         canWrite = try await LocalHost.run("systemctl", ["start", unit.name])
       }
       guard canWrite else {
@@ -68,7 +72,12 @@ public struct PeerRemoval: Sendable {
       }
     }
 
-    let entries = try mountsToRestore(from: server ?? peer.mds[0])
+    var entries = try mountsToRestore(from: server ?? peer.mds[0])
+    // Until the lease of an abandoned mount ends, the MDS would refer the new one to the peer.
+    let referred = force ? ClusterMounts(includesMDS: false).local.map(\.entry.directory) : []
+    for index in entries.indices where referred.contains(entries[index].directory) {
+      entries[index].source.replace(":/", with: ":/.direct/", maxReplacements: 1)
+    }
     do {
       try await unmount(force: force)
     } catch {
@@ -111,7 +120,10 @@ public struct PeerRemoval: Sendable {
       if parent?.type == "autofs" { return nil }
       let listed = try MountEntry.find(mount.entry.directory, in: MountEntry.table)
       if var listed, mounts.contains(listed) {
-        if mount.entry.options.hasPrefix("ro,") { listed.options += ",ro" }
+        for option in mount.entry.options.split(separator: ",")
+        where ["ro", "noexec", "nosuid", "nodev"].contains(option) {
+          listed.options += ",\(option)"
+        }
         return listed
       }
       if let parent, mounts.contains(parent) {
