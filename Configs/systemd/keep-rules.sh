@@ -9,7 +9,7 @@ seconds=1
 while read -r -t $seconds || [ $? -gt 128 ]; do
   # One flush is reported once for each rule.
   while read -t 0 && read -r; do :; done
-  if [[ $(nft list chain inet p2pnfs output 2>/dev/null) != *handshake* ]]; then
+  if [[ $(nft list table inet p2pnfs 2>/dev/null) != *'jump handshake'*@owners* ]]; then
     nft -f "$rules" && echo "Restored the rules that protect port 2049."
   fi
   seconds=$((seconds < 60 ? 2 * seconds : seconds))

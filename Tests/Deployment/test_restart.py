@@ -109,10 +109,13 @@ def test_a_peer_without_its_cache_relays_until_the_cache_returns(node, fault, re
 
 
 def test_the_mounts_do_not_need_the_admin_api(node):
-    fault = "echo 'admin: {listen: \"127.0.0.1:2222\"}' >>/etc/p2pnfs/peer.yml"
+    # Another program takes the port while the peer restarts.
+    server = "until python3 -m http.server -b 127.0.0.1 -d /mnt 9701; do sleep 1; done"
+    fault = f"""systemctl kill --kill-whom main --signal INT p2pnfs-peer
+        systemd-run -u other sh -c '{server}'; until ss -ltp | grep python; do sleep 1; done"""
     longest_pause(node, f"{fault}; systemctl restart p2pnfs-peer")
     node.run("journalctl -u p2pnfs-peer | grep 'configuration_rejected subject=admin'")
-    restart(node, "sed -i /^admin/d /etc/p2pnfs/peer.yml")
+    restart(node, "systemctl stop other")
 
 
 def test_the_mounts_outlast_the_removal_of_the_cache(node):

@@ -11,6 +11,8 @@ final class ServiceSwitch: Sendable {
   private struct State {
     var isDraining = false
     var isOff: Bool
+    /// Whether an operator has switched the peer on since it started.
+    var wasSwitchedOn = false
   }
 
   private let mayServe: Bool
@@ -69,6 +71,7 @@ final class ServiceSwitch: Sendable {
       case .serveOn:
         guard keep(false) else { return "cannot remove \(path); check the cache disk" }
         state.isOff = false
+        state.wasSwitchedOn = true
         state.isDraining = false
       }
       return nil
@@ -82,6 +85,7 @@ final class ServiceSwitch: Sendable {
   /// Call it when the cache directory has been set up late or again. The peer is then switched off
   /// if it was, or if that directory says so.
   func save() {
+    if state.withLock({ $0.wasSwitchedOn && !$0.isOff }) { _ = keep(false) }
     if isOff || access(path, F_OK) == 0 { _ = perform(.serveOff) }
   }
 

@@ -121,7 +121,12 @@ struct PeerProcess {
     listening.withLock { $0 = listener.localAddress }
     let watchdog = LoopWatchdog.start(
       loops: [group, downloads].flatMap { $0.makeIterator() }, control: control, logger: logger)
-    defer { watchdog.stop() }
+    defer {
+      watchdog.stop()
+      // The supervisor must learn of the shutdown even if a hung disk keeps the process from
+      // ending.
+      Heartbeat.inherited?.end()
+    }
     let nfs = Endpoint(
       host: listener.localAddress?.ipAddress ?? settings.listen.host,
       port: listener.localAddress?.port ?? settings.listen.port)
@@ -275,6 +280,7 @@ struct PeerProcess {
         do {
           try await admin.run()
         } catch  where RuntimeDirectory.hasWaitingMounts && !Task.isCancelled {
+          if LastConfiguration.hasAlternative { throw error }
           let problem = Problem(.configurationRejected, subject: "admin", detail: "\(error)")
           problems.report(problem, for: .seconds(Int32.max))
           ready.set(admin: "none")

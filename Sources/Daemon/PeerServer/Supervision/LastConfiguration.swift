@@ -27,6 +27,12 @@ public enum LastConfiguration {
   /// Why this process has not started with the current configuration.
   static var problem: Problem? { state.withLock { $0.problem } }
 
+  /// Whether a restart after a failure would use another configuration than this process.
+  static var hasAlternative: Bool {
+    guard problem == nil, let last = RuntimeDirectory.read("peer.yml") else { return false }
+    return state.withLock { $0.text } != last
+  }
+
   /// Loads the configuration with which to start. It blocks.
   /// - Parameter prepare: reads the files that a configuration names.
   /// - Throws: the error of the current configuration, unless the last one is used instead.
@@ -79,9 +85,8 @@ public enum LastConfiguration {
   /// Records that the peer has ended with an error. The next start tries the other configuration.
   public static func recordFailure(_ error: any Error) {
     let text = state.withLock { $0.text }
-    let isSuspect = problem == nil && text != RuntimeDirectory.read("peer.yml")
     RuntimeDirectory.write(text, to: "failed.yml")
-    RuntimeDirectory.write(isSuspect ? Array("\(error)".utf8) : nil, to: "failure")
+    RuntimeDirectory.write(hasAlternative ? Array("\(error)".utf8) : nil, to: "failure")
   }
 
   private static var saved: NodeSettings? {
