@@ -495,7 +495,8 @@ public struct DirectoryLog: Sendable {
   public var tableSizes: [TableSize] {
     [
       TableSize("directory_log", entries.count + pending.count),
-      TableSize("directory_leases", holders.count),
+      TableSize("directory_followers", holders.count),
+      TableSize("directory_leases", holders.values.count { !$0.leases.isEmpty }),
       TableSize("described_files", describers.count + changing.count),
       TableSize("changing_files", activity.files.count + activity.objects.count),
     ]
