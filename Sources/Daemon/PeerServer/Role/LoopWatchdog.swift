@@ -58,11 +58,14 @@ final class LoopWatchdog: Sendable {
     return watchdog
   }
 
-  func stop() { isStopped.withLock { $0 = true } }
+  /// Also tells the supervisor of the shutdown, because a hung disk can keep the process from
+  /// ending.
+  func stop() {
+    isStopped.withLock { $0 = true }
+    heartbeat?.end()
+  }
 
   private func watch() {
-    // The process is shutting down, so the supervisor must stop expecting heartbeats.
-    defer { heartbeat?.end() }
     var number = 0
     // The lock keeps the loops from shutting down during a check.
     while isStopped.withLock({ !$0 && check(number) }) {

@@ -121,12 +121,7 @@ struct PeerProcess {
     listening.withLock { $0 = listener.localAddress }
     let watchdog = LoopWatchdog.start(
       loops: [group, downloads].flatMap { $0.makeIterator() }, control: control, logger: logger)
-    defer {
-      watchdog.stop()
-      // The supervisor must learn of the shutdown even if a hung disk keeps the process from
-      // ending.
-      Heartbeat.inherited?.end()
-    }
+    defer { watchdog.stop() }
     let nfs = Endpoint(
       host: listener.localAddress?.ipAddress ?? settings.listen.host,
       port: listener.localAddress?.port ?? settings.listen.port)
