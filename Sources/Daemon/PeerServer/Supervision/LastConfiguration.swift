@@ -40,7 +40,7 @@ public enum LastConfiguration {
     file: String, prepare: @escaping @Sendable (NodeSettings) throws -> Loaded
   ) throws -> Loaded {
     let current: @Sendable () throws -> Loaded = {
-      let text = try Settings.FileContents.configuration(file, limit: 1 << 20)
+      let text = try Settings.FileContents.configuration(file, limit: YAMLDocument.byteLimit)
       state.withLock { $0.text = text }
       return try prepare(NodeSettings.read(text, file: file))
     }
