@@ -218,10 +218,15 @@ extension ProcessTests {
     /// A second peer gets a private file for its client without a block from the MDS.
     private func expectSharing(_ bed: PrivateTestBed) async throws {
       let cluster = bed.cluster
-      let second = try await cluster.peers[1].start()
+      // On a busy host, the peer would otherwise give up on its source after 300 ms.
+      let second = try await cluster.peers[1].start { $0.merge("placement.hedge_after: 60s") }
       let node = second.node
       try await eventually("the second peer knows what the first one holds") {
         try await second.entries("availability_versions") >= 3
+      }
+      // Until then, the MDS permits no upload of a private file to it.
+      try await eventually("the second peer has been told which exports are private") {
+        try await bed.mds.entries("private_export_notices") == 2
       }
       let served = try await bed.mds.metric("blocks_served_total")
       let bytes = try await node.inside {
