@@ -136,7 +136,7 @@ def test_keep_mounts_rescues_the_mount_of_a_peer_that_cannot_start(server, node)
         node.run("p2pnfs leave --keep-mounts --force; cat /home/file", timeout=240)
     finally:
         node.run("chmod +x /usr/bin/p2pnfsd")
-    assert node.output("findmnt -no SOURCE /home; umount /home").startswith(server.address)
+    assert node.output("findmnt -no SOURCE /home; umount /home") == f"{server.address}:/.direct/srv"
 
 
 def test_a_node_can_leave_while_the_server_is_down(server, node):
