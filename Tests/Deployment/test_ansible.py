@@ -78,7 +78,7 @@ class Site:
         return output
 
     def processes(self):
-        return [h.output("systemctl show -P MainPID p2pnfs-mds p2pnfs-peer") for h in self.hosts]
+        return [h.output("pgrep -x p2pnfsd || true") for h in self.hosts]
 
 
 def changed(output, task=""):

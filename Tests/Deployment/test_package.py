@@ -276,12 +276,11 @@ def test_an_upgrade_restarts_the_daemons_and_removal_keeps_their_data(
         "cache": {"path": "/var/cache/p2pnfs", "bytes": "1GiB"},
         "gossip": {"listen": "0.0.0.0:7947", "key_file": "/etc/p2pnfs/peer.key"}}))
     host.run("systemctl enable --now p2pnfs-mds; systemctl enable --now p2pnfs-peer")
-    processes = "systemctl show --value -p MainPID p2pnfs-mds p2pnfs-peer"
-    before = set(host.output(processes).split())
 
     host.copy(artefact(next_release, kind), "/root/artefact")
     host.run(install)
-    assert not set(host.output(processes).split()) & (before | {"0"})
+    programs = host.output("for p in $(pgrep -x p2pnfsd); do readlink /proc/$p/exe; done")
+    assert len(programs.splitlines()) == 3 and "deleted" not in programs
     host.run("systemctl is-enabled p2pnfs-mds; systemctl is-enabled p2pnfs-peer")
     query = {"deb": "dpkg-query --show p2pnfs", "rpm": "rpm --query p2pnfs"}.get(kind)
     assert not query or "99.0.0~rc.1" in host.output(query)

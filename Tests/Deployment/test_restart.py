@@ -72,7 +72,16 @@ def restart(node, change="true"):
 
 def test_a_job_in_home_continues_through_an_upgrade(node, deb):
     node.copy(deb, "/run/p2pnfs.deb")
-    print("longest pause:", longest_pause(node, "apt-get install -y --reinstall /run/p2pnfs.deb"))
+    run = "systemctl show -P InvocationID p2pnfs-peer"
+    before = node.output(run)
+    # The second upgrade finds that the peer was started by another version of its unit.
+    for change, is_in_place in ("true", True), ("echo >>/run/p2pnfs/unit", False):
+        upgrade = f"{change}; apt-get install -y --reinstall /run/p2pnfs.deb"
+        print("longest pause:", longest_pause(node, upgrade))
+        assert (node.output(run) == before) == is_in_place
+        programs = node.output("for p in $(pgrep -x p2pnfsd); do readlink /proc/$p/exe; done")
+        assert programs.split() == ["/usr/bin/p2pnfsd"] * 2
+        assert "mount_writes_may_hang" not in node.output("p2pnfs status --json", check=False)
 
 
 def test_the_peer_has_no_privileges(node):

@@ -6,7 +6,6 @@
 %global _build_id_links none
 # The interpreters of example scripts are not requirements.
 %global __requires_exclude_from ^/usr/share/
-%global units p2pnfs-mds.service p2pnfs-peer.service p2pnfs-port.service
 
 Name: p2pnfs
 Version: %{p2pnfs_version}
@@ -49,7 +48,10 @@ if [ "$1" -eq 0 ]; then /usr/share/p2pnfs/systemd/before-removal.sh || exit 1; f
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || :
   # An upgrade restarts running daemons. Peers unregister first.
-  if [ "$1" -ge 1 ]; then systemctl try-restart %{units} || :; fi
+  if [ "$1" -ge 1 ]; then
+    systemctl try-restart p2pnfs-mds p2pnfs-port || :
+    /usr/share/p2pnfs/systemd/upgrade-peer.sh || systemctl try-restart p2pnfs-peer || :
+  fi
 fi
 
 %files

@@ -37,7 +37,8 @@ struct P2pnfsd: AsyncParsableCommand {
 
       SIGTERM drains the node and exits with status 0. A peer first keeps serving until its node \
       has unmounted it, for at most 100 seconds. SIGINT does the same without that wait; use it \
-      for a restart. SIGHUP reloads the configuration and the \
+      for a restart. SIGUSR2 replaces a peer by the installed version, with a shorter pause than a \
+      restart. SIGHUP reloads the configuration and the \
       cluster keys, and logs any changes that require a restart. If the configuration is invalid, \
       the daemon prints one line per problem and exits with status 78, unless it is a peer whose \
       mounts need its previous configuration. Any other failure exits with status 1.
@@ -167,7 +168,7 @@ struct P2pnfsd: AsyncParsableCommand {
     }
     let onReady: @Sendable (String) -> Void = { line in
       started.yield(true)
-      LastConfiguration.save()
+      if case .peer = settings { LastConfiguration.save() }
       print(line)
       fflush(nil)
       let state = line.hasPrefix("ready role=standby") ? "Standby" : "Serving"
@@ -242,6 +243,7 @@ struct P2pnfsd: AsyncParsableCommand {
   /// - Returns: the exit status.
   private func supervise(_ settings: NodeSettings) throws -> Int32 {
     IOFlusher.enable()
+    ServiceManager.notify("STATUS=Starting")
     var arguments = CommandLine.arguments
     if !config.hasPrefix("/"), let directory = getcwd(nil, 0) {
       arguments += ["--config", String(cString: directory) + "/" + config]

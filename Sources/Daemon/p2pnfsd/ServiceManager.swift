@@ -28,6 +28,8 @@ enum ServiceManager {
     guard value("LISTEN_PID") == "\(getpid())", let names = value("LISTEN_FDNAMES") else {
       return []
     }
+    // An upgrade in place keeps the PID, but not the numbers of the descriptors.
+    unsetenv("LISTEN_PID")
     return zip(Int32(3)..., names.split(separator: ":"))
       .filter { $1 == "nfs" && fcntl($0, F_SETFD, FD_CLOEXEC) == 0 }.map(\.0)
   }

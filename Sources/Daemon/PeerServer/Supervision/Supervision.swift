@@ -25,12 +25,16 @@ struct Supervision {
     /// The supervisor has started or stopped holding the child's listening socket for NFS mounts.
     case keepsSocket(Bool)
     case ended(Ending)
+    /// The child runs the program from before an upgrade.
+    case adopted
     /// The supervisor received a signal.
     case signal(Int32)
   }
 
   enum Directive: Equatable {
     case start
+    /// Load the installed program into this process.
+    case execute
     case forward(Int32)
     /// Kill the child, which has stopped responding.
     case kill
@@ -47,6 +51,8 @@ struct Supervision {
   static let stableBeats = 60
   /// The maximum restart delay, in checks. It is at most one while mounts may be waiting.
   static let longestDelay = 32
+  /// The number of checks that an adopted child has to end. It exceeds the limits of a shutdown.
+  static let replacementLimit = 30
 
   private enum Phase {
     case running
@@ -58,6 +64,7 @@ struct Supervision {
   private var missedChecks = 0
   private var isShuttingDown = false
   private(set) var isStopping = false
+  private(set) var isReplacing = false
   private var nextDelay = 0
   private var keepsSocket = false
   private let restartStatus: Int32?
@@ -83,6 +90,11 @@ struct Supervision {
       keepsSocket = keeps
       return []
     case .ended(let ending): return ended(ending)
+    case .adopted:
+      isReplacing = true
+      return [.forward(SIGINT)]
+    // The supervisor of an MDS holds its place in the election, which a new program would lose.
+    case .signal(SIGUSR2): return isStopping || restartStatus != nil ? [] : [.execute]
     case .signal(let signal):
       isStopping = isStopping || signal != SIGHUP
       guard case .waiting = phase else { return [.forward(signal)] }
@@ -98,6 +110,9 @@ struct Supervision {
     case .waiting:
       begin()
       return [.start]
+    case .running where isReplacing:
+      missedChecks += 1
+      return missedChecks == Self.replacementLimit ? [.kill] : []
     case .running:
       // There is no timeout before the first heartbeat, because opening a large cache is slow.
       guard beats > 0, !isShuttingDown else { return [] }
@@ -107,6 +122,7 @@ struct Supervision {
   }
 
   private mutating func ended(_ ending: Ending) -> [Directive] {
+    if isReplacing, !isStopping { return restart(after: ending, delay: 0) }
     switch ending {
     case .code(let code) where code == restartStatus:
       return isStopping ? [.finish(0)] : restart(after: ending, delay: 0)
@@ -138,5 +154,6 @@ struct Supervision {
     beats = 0
     missedChecks = 0
     isShuttingDown = false
+    isReplacing = false
   }
 }

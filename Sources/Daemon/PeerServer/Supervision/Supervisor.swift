@@ -13,7 +13,16 @@ import Synchronization
 /// The child inherits the supervisor's descriptors, working directory, environment and process
 /// group. Termination and reload signals are forwarded to it, and it dies with the supervisor. The
 /// listening sockets that it hands over (see `SocketKeeper`) are passed to the next child.
+///
+/// SIGUSR2 upgrades a peer in place. The supervisor executes the installed program while the old
+/// child still serves, and then replaces that child, so mounts wait for only one process to start.
 public struct Supervisor {
+  /// The environment variable that carries the child's PID and the sockets through an upgrade.
+  private static let upgradeVariable = "P2PNFSD_UPGRADE"
+
+  /// It is resolved at the start, because /proc/self/exe keeps naming a file that was replaced.
+  private let installedProgram = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath()
+    .path
   private let program: String
   private let arguments: [String]
   private let checkMilliseconds: Int32
@@ -67,21 +76,30 @@ public struct Supervisor {
     let signals = try SignalPipe()
     defer { signals.end() }
     var supervision = Supervision(restartStatus: restartStatus)
-    let sockets = try Sockets(kept: keptSockets)
-    _ = supervision.handle(.keepsSocket(!keptSockets.isEmpty))
-    var child = try start(sockets)
+    let inherited = (ProcessInfo.processInfo.environment[Self.upgradeVariable] ?? "")
+      .split(separator: " ").compactMap { Int32($0) }
+    unsetenv(Self.upgradeVariable)
+    let sockets = try Sockets(
+      kept: keptSockets + inherited.dropFirst().filter { fcntl($0, F_SETFD, FD_CLOEXEC) == 0 })
+    _ = supervision.handle(.keepsSocket(!sockets.kept.isEmpty))
+    let previous = inherited.first.flatMap { $0 > 0 && waitpid($0, nil, WNOHANG) == 0 ? $0 : nil }
+    var child = try previous.map { Child(pid: $0, heartbeat: PipeEnd(-1)) } ?? start(sockets)
     defer { child.heartbeat.close() }
+    var firstEvents: [Supervision.Event]? = previous == nil ? nil : [.adopted]
     while true {
       onCheck()
-      for event in wait(for: child, signals, sockets) {
+      for var event in firstEvents.take() ?? wait(for: child, signals, sockets) {
         // The mounts of a peer cannot wait for its disk. An MDS must end before another one serves.
-        if event == .check, restartStatus == nil, supervision.isStopping, child.isStuckInExit {
-          return 0
+        if event == .check, restartStatus == nil, supervision.isStopping || supervision.isReplacing,
+          child.isStuckInExit
+        {
+          event = .ended(.code(0))
         }
         if case .ended = event { onReaped() }
         for directive in supervision.handle(event) {
           switch directive {
           case .start: child = try start(sockets)
+          case .execute: execute(keeping: child, sockets)
           case .forward(let signal): kill(child.pid, signal)
           case .kill:
             logger.error(
@@ -101,6 +119,27 @@ public struct Supervisor {
         }
       }
     }
+  }
+
+  /// Replaces this process's program. It returns only if that fails.
+  private func execute(keeping child: Child, _ sockets: Sockets) {
+    logger.notice("upgrading in place", metadata: ["program": "\(installedProgram)"])
+    let numbers = ([child.pid] + sockets.kept).map(String.init)
+    setenv(Self.upgradeVariable, numbers.joined(separator: " "), 1)
+    for socket in sockets.kept { _ = fcntl(socket, F_SETFD, 0) }
+    // The new program inherits this thread's signal mask, and has no handlers at first.
+    var none = sigset_t()
+    pthread_sigmask(SIG_SETMASK, &none, nil)
+    let handlers = [SIGHUP, SIGUSR2].map { ($0, signal($0, SIG_IGN)) }
+    let argv = arguments.map { strdup($0) } + [nil]
+    execv(installedProgram, argv)
+    let reason = String(cString: strerror(errno))
+    logger.error(
+      "cannot start the installed program, so the previous one continues; reinstall it",
+      metadata: ["error": "\(reason)"])
+    for pointer in argv { free(pointer) }
+    for (number, handler) in handlers { signal(number, handler) }
+    unsetenv(Self.upgradeVariable)
   }
 
   // MARK: The child
@@ -164,7 +203,7 @@ public struct Supervisor {
     sigemptyset(&signals)
     posix_spawnattr_setsigmask(&attributes, &signals)
     // Also reset the signals that this process may have inherited as ignored.
-    for signal in SignalPipe.signals + [SIGPIPE, SIGQUIT, SIGALRM, SIGUSR1, SIGUSR2] {
+    for signal in SignalPipe.signals + [SIGPIPE, SIGQUIT, SIGALRM, SIGUSR1] {
       sigaddset(&signals, signal)
     }
     posix_spawnattr_setsigdefault(&attributes, &signals)
@@ -259,7 +298,7 @@ private let signalDescriptor = Atomic<Int32>(-1)
 /// Delivers signals as bytes on a pipe, so that poll(2) can wait for them. Only one instance may
 /// exist at a time.
 private struct SignalPipe {
-  static let signals = [SIGTERM, SIGINT, SIGHUP, SIGCHLD]
+  static let signals = [SIGTERM, SIGINT, SIGHUP, SIGUSR2, SIGCHLD]
 
   let reading: Int32
   private let writing: Int32

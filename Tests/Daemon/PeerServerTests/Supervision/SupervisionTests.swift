@@ -37,6 +37,18 @@ import Testing
     #expect(supervision.handle(.ended(.code(75))) == [.finish(0)])
   }
 
+  @Test("a child from before an upgrade is replaced even if it hangs, unless the service stops")
+  func upgraded() {
+    var supervision = Supervision()
+    #expect(supervision.handle(.adopted) == [.forward(SIGINT)])
+    #expect(checks(Supervision.replacementLimit, &supervision) == [.kill])
+    #expect(supervision.handle(.ended(.signal(SIGKILL))).last == .start)
+    #expect(supervision.handle(.ended(.code(0))) == [.finish(0)])
+    supervision = after(.adopted, .signal(SIGTERM))
+    #expect(supervision.handle(.signal(SIGUSR2)).isEmpty)
+    #expect(supervision.handle(.ended(.code(0))) == [.finish(0)])
+  }
+
   @Test("each heartbeat resets the timeout")
   func beating() {
     var supervision = Supervision()
