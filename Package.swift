@@ -45,6 +45,7 @@ enum Layer: String {
   case cluster = "Cluster"
   case daemon = "Daemon"
   case tools = "Tools"
+  case developerTools = "Developer"
   /// Libraries that only tests use.
   case testSupport = "Support"
   /// Libraries that only the tools' tests use.
@@ -54,7 +55,8 @@ enum Layer: String {
 
   var libraries: String {
     switch self {
-    case .tools: "Tools/Libraries"
+    case .tools: "Tools/Operator"
+    case .developerTools: "Tools/Developer"
     case .testSupport, .toolTestSupport: tests
     default: "Sources/" + rawValue
     }
@@ -315,10 +317,10 @@ let package = Package(
         "Terminal", histogram, logging, nioCore, nioPosix,
       ]),
     library(
-      .tools, "Lab",
+      .developerTools, "Lab",
       ["AdminAPI", "HTTPClient", "RPC", "Support", nioCore, nioPosix, subprocess, yams]),
     library(
-      .tools, "ImportBenchmark",
+      .developerTools, "ImportBenchmark",
       ["ClusterWire", "Lab", "NFSv4", "ONCRPC", "Terminal", "XDR", nioCore]),
     program(
       "p2pnfs",
@@ -326,34 +328,34 @@ let package = Package(
         "AdminAPI", "CStaticRuntime", "Commands", "Doctor", "NodeIdentity", "Reports", "Settings",
         "Setup", "Support", "Telemetry", arguments,
       ],
-      path: "Tools/p2pnfs", linked: staticRuntime),
+      path: "Tools/Operator/p2pnfs", linked: staticRuntime),
     program(
       "p2pnfs-tune",
       [
         "AdminAPI", "Benchmarks", "CStaticRuntime", "Commands", "LoadGenerator", "Membership",
         "Placement", "Reports", "Settings", "Simulation", "Support", "Swarm", "Terminal", arguments,
-      ], path: "Tools/Tune", linked: staticRuntime),
+      ], path: "Tools/Operator/p2pnfs-tune", linked: staticRuntime),
     program(
       "p2pnfs-bench",
       [
         "AdminAPI", "Benchmarks", "BlockStore", "ClusterRPC", "ClusterWire", "Commands",
         "ImportBenchmark", "Lab", "LoadGenerator", "NFSClient", "NFSv4", "NodeIdentity", "ONCRPC",
         "RPC", "Support", "Terminal", arguments, logging, nioCore, nioPosix,
-      ], path: "Tools/Bench"),
+      ], path: "Tools/Developer/p2pnfs-bench"),
     program(
       "p2pnfs-demo",
       [
         "AdminAPI", "Commands", "Lab", "LoadGenerator", "Terminal", arguments, logging, nioCore,
         nioPosix,
-      ], path: "Tools/Demo"),
-    program("p2pnfs-exercise", ["CLinux", arguments], path: "Tools/Exercise"),
+      ], path: "Tools/Developer/p2pnfs-demo"),
+    program("p2pnfs-exercise", ["CLinux", arguments], path: "Tools/Developer/p2pnfs-exercise"),
     program(
       "p2pnfs-fuzz",
       [
         "Availability", "BlockCache", "ClusterRPC", "ClusterWire", "GossipCipher", "Membership",
         "MetadataServer", "NFSClient", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "PeerServer",
         "RPC", "RawNFS", "Settings", "Support", "XDR", logging, nioCore, nioPosix,
-      ], path: "Tools/Fuzz", exclude: ["Corpus"]),
+      ], path: "Tools/Developer/p2pnfs-fuzz", exclude: ["Corpus"]),
 
     library(
       .testSupport, "RawNFS",

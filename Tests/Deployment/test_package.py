@@ -189,7 +189,7 @@ def test_lintian_accepts_the_deb(dist):
 
 def test_rpmlint_accepts_the_rpm(dist):
     need_packages("rpmlint")
-    policy = REPOSITORY / "Tools/Packaging/rpmlint.toml"
+    policy = REPOSITORY / "Tools/Developer/Packaging/rpmlint.toml"
     run(["rpmlint", "--strict", "--config", policy, artefact(dist, "rpm")])
 
 

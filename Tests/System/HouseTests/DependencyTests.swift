@@ -133,7 +133,7 @@ import Testing
 
   @Test("the operator's command line contains no server, block exchange or simulator")
   func commandLine() throws {
-    let heavy = try closure(of: "Tools/p2pnfs")
+    let heavy = try closure(of: "Tools/Operator/p2pnfs")
       .intersection(["AdminServer", "BlockCache", "Membership", "NFSServer", "Simulation", "Swarm"])
     #expect(heavy.isEmpty, "\(heavy.sorted())")
   }

@@ -37,7 +37,9 @@ enum Repository {
       try FileManager.default.contentsOfDirectory(atPath: root.path + "/" + folder)
     }
     var libraries: [String: String] = [:]
-    for layer in try entries("Sources").map({ "Sources/" + $0 }) + ["Tools/Libraries"] {
+    for layer in try entries("Sources").map({ "Sources/" + $0 }) + [
+      "Tools/Operator", "Tools/Developer",
+    ] {
       for name in try entries(layer) { libraries[name] = layer + "/" + name }
     }
     return libraries

@@ -56,7 +56,7 @@ import Testing
 
   @Test("every public declaration that throws has a Throws line")
   func documented() throws {
-    let places = try Repository.files("Sources", "Tools/Libraries")
+    let places = try Repository.files("Sources", "Tools")
       .filter { $0.contains("throws") }
       .flatMap { file in undocumented(file.lines).map { "\(file.path):\($0)" } }
     #expect(places.isEmpty, "\(places.joined(separator: "\n"))")
