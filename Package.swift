@@ -1,128 +1,8 @@
 // swift-tools-version: 6.2
-// p2pnfs: peer-to-peer NFS. docs/design/source-map.md describes the targets, and
-// Tests/System/HouseTests/DependencyTests.swift lists the dependencies that are allowed between
-// them.
+// p2pnfs: peer-to-peer NFS. docs/design/source-map.md describes the targets. Each is named after
+// its folder, and lists only the dependencies that its others do not bring along.
+// Tests/System/HouseTests/DependencyTests.swift lists the imports that are allowed.
 import PackageDescription
-
-let strict: [SwiftSetting] = [.treatAllWarnings(as: .error)]
-
-/// For the targets that every request passes through. Cross-module optimization specializes their
-/// generics for the daemons' types, which halves the time of a LOOKUP. Their state is held in
-/// values, whose exclusivity the compiler checks statically; the remaining run-time checks are
-/// inlined from NIO and cost 5% of an OPEN. `Tools/bench compare` measures both.
-let hotPath: [SwiftSetting] = [
-  .unsafeFlags(
-    ["-cross-module-optimization", "-enforce-exclusivity=unchecked"],
-    .when(configuration: .release))
-]
-
-/// Lets tests of an optimized build use `@testable import`, so that the released programs are the
-/// ones that were tested.
-let testable: [SwiftSetting] = [.unsafeFlags(["-enable-testing"], .when(configuration: .release))]
-
-/// Links the Swift runtime statically, so that nodes need no Swift installation. Direct calls into
-/// the runtime also save a sixth of a LOOKUP. A program with these settings must depend on
-/// CStaticRuntime, which defines the wrapped functions.
-let staticRuntime: [LinkerSetting] = {
-  let libraries = [
-    "Foundation", "FoundationInternationalization", "FoundationEssentials", "_FoundationICU",
-    "_FoundationCShims", "_FoundationCollections", "CoreFoundation", "swift_Concurrency",
-    "swiftSynchronization", "swift_StringProcessing", "swift_RegexParser", "swiftDispatch",
-  ]
-  let wrapped = ["hypot", "hypotf", "_ZNSt18condition_variable4waitERSt11unique_lockISt5mutexE"]
-  var options = ["--no-export-dynamic", "--build-id", "-znow"]
-  options += libraries.map { "-l\($0)" }
-  options += wrapped.map { "--wrap=\($0)" }
-  let flags = ["-static-stdlib", "-use-ld=lld"] + options.flatMap { ["-Xlinker", $0] }
-  return [.unsafeFlags(flags, .when(configuration: .release))]
-}()
-
-/// A group of targets. Its libraries and their tests are in folders of the same name.
-enum Layer: String {
-  case base = "Base"
-  case wire = "Wire"
-  case nfs = "NFS"
-  case cluster = "Cluster"
-  case daemon = "Daemon"
-  case tools = "Tools"
-  case developerTools = "Developer"
-  /// Libraries that only tests use.
-  case testSupport = "Support"
-  /// Libraries that only the tools' tests use.
-  case toolTestSupport = "Tools/Support"
-  /// Tests of the programs and of the repository as a whole.
-  case system = "System"
-
-  var libraries: String {
-    switch self {
-    case .tools: "Tools/Operator"
-    case .developerTools: "Tools/Developer"
-    case .testSupport, .toolTestSupport: tests
-    default: "Sources/" + rawValue
-    }
-  }
-
-  var tests: String { "Tests/" + rawValue }
-}
-
-func library(
-  _ layer: Layer, _ name: String, _ dependencies: [Target.Dependency],
-  exclude: [String] = [], settings: [SwiftSetting] = testable
-) -> Target {
-  .target(
-    name: name, dependencies: dependencies, path: "\(layer.libraries)/\(name)",
-    exclude: exclude, swiftSettings: strict + settings)
-}
-
-func program(
-  _ name: String, _ dependencies: [Target.Dependency], path: String, exclude: [String] = [],
-  linked: [LinkerSetting] = []
-) -> Target {
-  .executableTarget(
-    name: name, dependencies: dependencies, path: path, exclude: exclude, swiftSettings: strict,
-    linkerSettings: linked)
-}
-
-/// Optimizing the tests would take longer than running them, and no target imports them, so they
-/// need no separate pass to emit a module.
-let unoptimized: [SwiftSetting] = [.unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"])]
-
-func tests(
-  _ layer: Layer, _ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []
-) -> Target {
-  .testTarget(
-    name: name, dependencies: dependencies, path: "\(layer.tests)/\(name)",
-    exclude: exclude, swiftSettings: strict + unoptimized)
-}
-
-/// A library that test targets share. Like them, it may use `@testable import`.
-func support(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-  library(.testSupport, name, dependencies, settings: testable + unoptimized)
-}
-
-let nioCore = Target.Dependency.product(name: "NIOCore", package: "swift-nio")
-let nioEmbedded = Target.Dependency.product(name: "NIOEmbedded", package: "swift-nio")
-let nioHTTP1 = Target.Dependency.product(name: "NIOHTTP1", package: "swift-nio")
-let nioHTTPTypes = Target.Dependency.product(name: "NIOHTTPTypes", package: "swift-nio-extras")
-let nioPosix = Target.Dependency.product(name: "NIOPosix", package: "swift-nio")
-let nioSSL = Target.Dependency.product(name: "NIOSSL", package: "swift-nio-ssl")
-let nioTLS = Target.Dependency.product(name: "NIOTLS", package: "swift-nio")
-let x509 = Target.Dependency.product(name: "X509", package: "swift-certificates")
-let asn1 = Target.Dependency.product(name: "SwiftASN1", package: "swift-asn1")
-let crypto = Target.Dependency.product(name: "Crypto", package: "swift-crypto")
-let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
-let arguments = Target.Dependency.product(
-  name: "ArgumentParser", package: "swift-argument-parser")
-let lifecycle = Target.Dependency.product(
-  name: "ServiceLifecycle", package: "swift-service-lifecycle")
-let hummingbird = Target.Dependency.product(name: "Hummingbird", package: "hummingbird")
-let hummingbirdCore = Target.Dependency.product(name: "HummingbirdCore", package: "hummingbird")
-let grdb = Target.Dependency.product(name: "GRDB", package: "GRDB.swift")
-let sqlite = Target.Dependency.product(name: "GRDBSQLite", package: "GRDB.swift")
-let yams = Target.Dependency.product(name: "Yams", package: "Yams")
-let histogram = Target.Dependency.product(name: "Histogram", package: "hdrhistogram-swift")
-let subprocess = Target.Dependency.product(name: "Subprocess", package: "swift-subprocess")
-let deque = Target.Dependency.product(name: "DequeModule", package: "swift-collections")
 
 let package = Package(
   name: "p2pnfs",
@@ -155,379 +35,173 @@ let package = Package(
     .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", exact: "0.2.0"),
   ],
   targets: [
-    .systemLibrary(
-      name: "CLZ4", path: "Sources/Base/CLZ4", pkgConfig: "liblz4",
-      providers: [.apt(["liblz4-dev"])]),
-    .systemLibrary(
-      name: "CXXHash", path: "Sources/Base/CXXHash", pkgConfig: "libxxhash",
-      providers: [.apt(["libxxhash-dev"])]),
-    .systemLibrary(
-      name: "CKerberos", path: "Sources/Base/CKerberos",
-      providers: [.apt(["libkrb5-dev", "libnfsidmap-dev"])]),
+    .systemLibrary(name: "CKerberos", path: "Sources/Base/CKerberos"),
+    .systemLibrary(name: "CLZ4", path: "Sources/Base/CLZ4", pkgConfig: "liblz4"),
     .target(name: "CLinux", path: "Sources/Base/CLinux"),
     .target(
       name: "CStaticRuntime", path: "Sources/Base/CStaticRuntime",
       linkerSettings: [.linkedLibrary("m"), .linkedLibrary("stdc++")]),
-    library(.base, "Support", ["CLinux", "CXXHash", nioCore], settings: hotPath),
-    library(.base, "Telemetry", ["Support", logging]),
-    library(.base, "Kerberos", ["CKerberos", "Support", "Telemetry", nioCore]),
+    .systemLibrary(name: "CXXHash", path: "Sources/Base/CXXHash", pkgConfig: "libxxhash"),
+    .library("Sources/Base/Support", ["CLinux", "CXXHash", .nioCore], .hotPath),
+    .library("Sources/Base/Telemetry", ["Support", .logging]),
+    .library("Sources/Base/Kerberos", ["CKerberos", "Telemetry"]),
 
-    library(.wire, "XDR", [nioCore], settings: hotPath),
-    library(.wire, "ONCRPC", ["XDR", nioCore], settings: hotPath + testable),
-    library(.wire, "NFSv4", ["ONCRPC", "Support", "XDR", nioCore], settings: hotPath),
-    library(.wire, "ClusterWire", ["NFSv4", "Support", "XDR", nioCore], settings: hotPath),
+    .library("Sources/Wire/XDR", [.nioCore], .hotPath),
+    .library("Sources/Wire/ONCRPC", ["XDR"], .hotPath + .testable),
+    .library("Sources/Wire/NFSv4", ["ONCRPC", "Support"], .hotPath),
+    .library("Sources/Wire/ClusterWire", ["NFSv4"], .hotPath),
 
-    library(
-      .nfs, "RPC",
-      [
-        "CLinux", "Kerberos", "ONCRPC", "Support", "Telemetry", "XDR", deque, logging, nioCore,
-        nioPosix, nioSSL, nioTLS,
-      ]),
-    library(.nfs, "NFSClient", ["NFSv4", "ONCRPC", "RPC", "XDR", deque, nioCore]),
-    library(
-      .nfs, "VFS", ["NFSv4", "ONCRPC", "Support", "Telemetry", logging, nioCore],
-      settings: hotPath + testable),
-    library(
-      .nfs, "PosixVFS",
-      [
-        "CLinux", "Kerberos", "NFSv4", "ONCRPC", "Support", "Telemetry", "VFS", "XDR", crypto,
-        deque, grdb, logging, nioCore, nioPosix,
-      ]),
-    library(
-      .nfs, "NFSSessions",
-      ["ClusterWire", "NFSv4", "ONCRPC", "Support", "Telemetry", "VFS", "XDR", deque, nioCore],
-      settings: hotPath + testable),
-    library(
-      .nfs, "NFSState",
-      [
-        "ClusterWire", "NFSSessions", "NFSv4", "ONCRPC", "Placement", "Support", "VFS", "XDR",
-        deque, nioCore,
-      ],
-      settings: hotPath + testable),
-    library(
-      .nfs, "NFSServer",
-      [
-        "ClusterWire", "NFSSessions", "NFSState", "NFSv4", "ONCRPC", "Placement", "Support", "VFS",
-        "XDR", nioCore,
-      ],
-      settings: hotPath + testable),
+    .library("Sources/NFS/VFS", ["NFSv4", "Telemetry"], .hotPath + .testable),
+    .library("Sources/NFS/NFSSessions", ["ClusterWire", "VFS", .deque], .hotPath + .testable),
+    .library("Sources/NFS/NFSState", ["NFSSessions", "Placement"], .hotPath + .testable),
+    .library("Sources/NFS/RPC", ["Kerberos", "ONCRPC", .deque, .nioPosix, .nioSSL, .nioTLS]),
+    .library("Sources/NFS/NFSServer", ["NFSState"], .hotPath + .testable),
+    .library("Sources/NFS/NFSClient", ["NFSv4", "RPC"]),
+    .library("Sources/NFS/PosixVFS", ["Kerberos", "VFS", .crypto, .deque, .grdb, .nioPosix]),
 
-    library(
-      .cluster, "NodeIdentity",
-      ["RPC", "Support", "Telemetry", asn1, crypto, logging, nioCore, nioSSL, x509]),
-    library(.cluster, "GossipCipher", ["Support", crypto]),
-    library(.cluster, "Membership", ["GossipCipher", "Support", deque]),
     .target(name: "CByteGrouping", path: "Sources/Cluster/CByteGrouping"),
-    library(
-      .cluster, "BlockCache", ["CByteGrouping", "CLZ4", "ONCRPC", "Support", deque, nioCore]),
-    library(
-      .cluster, "BlockStore",
-      ["BlockCache", "CLinux", "ONCRPC", "Support", logging, nioCore]),
-    library(.cluster, "Availability", ["CXXHash", "Support"]),
-    library(.cluster, "Placement", ["Support"]),
-    library(
-      .cluster, "Swarm", ["Availability", "Membership", "Placement", "Support", deque]),
-    library(
-      .cluster, "ClusterRPC",
-      [
-        "ClusterWire", "GossipCipher", "NFSv4", "NodeIdentity", "ONCRPC", "RPC", "Support",
-        "Telemetry", "XDR", crypto, logging, nioCore, nioPosix,
-      ]),
-    library(
-      .cluster, "ClusterNode",
-      [
-        "Availability", "BlockCache", "ClusterRPC", "ClusterWire", "GossipCipher",
-        "Membership",
-        "NFSv4", "RPC", "Support", "Swarm", "Telemetry", crypto, logging, nioCore, nioPosix,
-      ]),
+    .library("Sources/Cluster/Availability", ["Support"]),
+    .library("Sources/Cluster/Placement", ["Support"]),
+    .library("Sources/Cluster/GossipCipher", ["Support", .crypto]),
+    .library("Sources/Cluster/Membership", ["GossipCipher", .deque]),
+    .library("Sources/Cluster/BlockCache", ["CByteGrouping", "CLZ4", "ONCRPC", "Support", .deque]),
+    .library("Sources/Cluster/Swarm", ["Availability", "Membership", "Placement"]),
+    .library("Sources/Cluster/BlockStore", ["BlockCache", .logging]),
+    .library("Sources/Cluster/NodeIdentity", ["RPC", .asn1, .crypto, .x509]),
+    .library("Sources/Cluster/ClusterRPC", ["ClusterWire", "GossipCipher", "NodeIdentity"]),
+    .library("Sources/Cluster/ClusterNode", ["BlockCache", "ClusterRPC", "Swarm"]),
 
     .target(name: "CResources", path: "Sources/Daemon/CResources"),
-    library(.daemon, "Settings", ["CResources", "Placement", "Support", yams]),
-    library(.daemon, "HTTPClient", [nioCore, nioHTTP1, nioPosix, nioSSL]),
-    library(.daemon, "Etcd", ["HTTPClient", nioCore, nioPosix, nioSSL]),
-    library(
-      .daemon, "AdminAPI",
-      ["HTTPClient", "Placement", "Support", "Telemetry", nioCore, nioHTTP1, nioPosix, nioSSL]),
-    library(
-      .daemon, "AdminServer",
+    .library("Sources/Daemon/HTTPClient", [.nioCore, .nioHTTP1, .nioPosix, .nioSSL]),
+    .library("Sources/Daemon/Etcd", ["HTTPClient"]),
+    .library("Sources/Daemon/Settings", ["CResources", "Placement", .yams]),
+    .library("Sources/Daemon/AdminAPI", ["HTTPClient", "Placement", "Telemetry"]),
+    .library(
+      "Sources/Daemon/AdminServer",
       [
-        "AdminAPI", "CResources", "Placement", "Settings", "Swarm", "Telemetry", hummingbird,
-        hummingbirdCore, lifecycle, logging, nioCore, nioHTTPTypes, nioPosix, nioSSL, nioTLS,
+        "AdminAPI", "Settings", "Swarm", .hummingbird, .hummingbirdCore, .lifecycle, .nioHTTPTypes,
+        .nioTLS,
       ], exclude: ["Dashboard/dashboard.html", "Dashboard/openapi.json"]),
-    library(
-      .daemon, "MetadataServer",
-      [
-        "AdminAPI", "AdminServer", "Availability", "BlockCache", "BlockStore", "CLinux",
-        "ClusterNode", "ClusterRPC", "ClusterWire", "Etcd", "GossipCipher", "Kerberos",
-        "Membership", "NFSServer", "NFSSessions",
-        "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "Placement", "PosixVFS", "RPC", "Settings",
-        "Support", "Swarm", "Telemetry", "VFS", "XDR", crypto, deque, grdb, lifecycle, logging,
-        nioCore, nioPosix,
-      ]),
-    library(
-      .daemon, "PeerServer",
-      [
-        "AdminAPI", "AdminServer", "Availability", "BlockCache", "BlockStore", "CLinux",
-        "ClusterNode", "ClusterRPC", "ClusterWire", "GossipCipher", "Membership", "NFSClient",
-        "NFSSessions", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "Placement",
-        "RPC", "Settings", "Support", "Swarm", "Telemetry", "VFS", "XDR", crypto, lifecycle,
-        logging, nioCore, nioPosix,
-      ]),
-    program(
-      "p2pnfsd",
-      [
-        "AdminServer", "CLinux", "CStaticRuntime", "MetadataServer", "NodeIdentity", "ONCRPC",
-        "PeerServer", "Settings", "Support", "Telemetry", arguments, lifecycle, logging,
-      ], path: "Sources/Daemon/p2pnfsd", linked: staticRuntime),
+    .library(
+      "Sources/Daemon/PeerServer",
+      ["AdminServer", "BlockStore", "ClusterNode", "NFSClient", "NFSState"]),
+    .library(
+      "Sources/Daemon/MetadataServer",
+      ["AdminServer", "BlockStore", "ClusterNode", "Etcd", "NFSServer", "PosixVFS", .sqlite]),
+    .shippedProgram("Sources/Daemon/p2pnfsd", ["MetadataServer", "PeerServer", .arguments]),
 
-    library(.tools, "Terminal", ["Support"]),
-    library(.tools, "Reports", ["AdminAPI", "Telemetry", "Terminal"]),
-    library(
-      .tools, "LoadGenerator",
-      [
-        "CLinux", "NFSClient", "NFSv4", "ONCRPC", "RPC", "Support", "Terminal", "XDR", histogram,
-        logging, nioCore,
-      ]),
-    library(
-      .tools, "Commands",
-      ["AdminAPI", "LoadGenerator", "NFSClient", "Settings", "Terminal", arguments]),
-    library(
-      .tools, "Doctor",
-      [
-        "CLinux", "ClusterRPC", "ClusterWire", "Etcd", "Kerberos", "NodeIdentity", "RPC",
-        "Settings", "Support", "Telemetry", logging, nioCore, nioPosix, subprocess,
-      ]),
-    library(
-      .tools, "Setup",
-      [
-        "AdminAPI", "ClusterRPC", "ClusterWire", "NodeIdentity", "Settings", "Support", nioCore,
-        nioPosix, subprocess,
-      ]),
-    library(
-      .tools, "Simulation",
-      [
-        "Availability", "BlockCache", "ClusterWire", "GossipCipher", "LoadGenerator", "Membership",
-        "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "ONCRPC", "Placement",
-        "Settings", "Support", "Swarm", "Terminal", "VFS", nioCore,
-      ]),
-    library(
-      .tools, "Benchmarks",
-      [
-        "BlockCache", "CLinux", "LoadGenerator", "NFSClient", "ONCRPC", "Simulation", "Support",
-        "Terminal", histogram, logging, nioCore, nioPosix,
-      ]),
-    library(
-      .developerTools, "Lab",
-      ["AdminAPI", "HTTPClient", "RPC", "Support", nioCore, nioPosix, subprocess, yams]),
-    library(
-      .developerTools, "ImportBenchmark",
-      ["ClusterWire", "Lab", "NFSv4", "ONCRPC", "Terminal", "XDR", nioCore]),
-    program(
-      "p2pnfs",
-      [
-        "AdminAPI", "CStaticRuntime", "Commands", "Doctor", "NodeIdentity", "Reports", "Settings",
-        "Setup", "Support", "Telemetry", arguments,
-      ],
-      path: "Tools/Operator/p2pnfs", linked: staticRuntime),
-    program(
-      "p2pnfs-tune",
-      [
-        "AdminAPI", "Benchmarks", "CStaticRuntime", "Commands", "LoadGenerator", "Membership",
-        "Placement", "Reports", "Settings", "Simulation", "Support", "Swarm", "Terminal", arguments,
-      ], path: "Tools/Operator/p2pnfs-tune", linked: staticRuntime),
-    program(
-      "p2pnfs-bench",
-      [
-        "AdminAPI", "Benchmarks", "BlockStore", "ClusterRPC", "ClusterWire", "Commands",
-        "ImportBenchmark", "Lab", "LoadGenerator", "NFSClient", "NFSv4", "NodeIdentity", "ONCRPC",
-        "RPC", "Support", "Terminal", arguments, logging, nioCore, nioPosix,
-      ], path: "Tools/Developer/p2pnfs-bench"),
-    program(
-      "p2pnfs-demo",
-      [
-        "AdminAPI", "Commands", "Lab", "LoadGenerator", "Terminal", arguments, logging, nioCore,
-        nioPosix,
-      ], path: "Tools/Developer/p2pnfs-demo"),
-    program("p2pnfs-exercise", ["CLinux", arguments], path: "Tools/Developer/p2pnfs-exercise"),
-    program(
-      "p2pnfs-fuzz",
-      [
-        "Availability", "BlockCache", "ClusterRPC", "ClusterWire", "GossipCipher", "Membership",
-        "MetadataServer", "NFSClient", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC", "PeerServer",
-        "RPC", "RawNFS", "Settings", "Support", "XDR", logging, nioCore, nioPosix,
-      ], path: "Tools/Developer/p2pnfs-fuzz", exclude: ["Corpus"]),
+    .library("Tools/Operator/Terminal", ["Support"]),
+    .library("Tools/Operator/Reports", ["AdminAPI", "Terminal"]),
+    .library("Tools/Operator/LoadGenerator", ["NFSClient", "Terminal", .histogram]),
+    .library("Tools/Operator/Commands", ["AdminAPI", "LoadGenerator", "Settings", .arguments]),
+    .library("Tools/Operator/Doctor", ["ClusterRPC", "Etcd", "Settings", .subprocess]),
+    .library("Tools/Operator/Setup", ["AdminAPI", "ClusterRPC", "Settings", .subprocess]),
+    .library(
+      "Tools/Operator/Simulation",
+      ["BlockCache", "LoadGenerator", "NFSServer", "Settings", "Swarm"]),
+    .library("Tools/Operator/Benchmarks", ["Simulation"]),
+    .shippedProgram("Tools/Operator/p2pnfs", ["Commands", "Doctor", "Reports", "Setup"]),
+    .shippedProgram("Tools/Operator/p2pnfs-tune", ["Benchmarks", "Commands", "Reports"]),
 
-    library(
-      .testSupport, "RawNFS",
-      ["ClusterWire", "NFSClient", "NFSv4", "ONCRPC", "RPC", "XDR", nioCore, nioPosix, nioSSL]),
-    library(
-      .toolTestSupport, "ScriptedPNFS",
-      [
-        "LoadGenerator", "NFSServer", "NFSSessions", "NFSv4", "ONCRPC", "RPC", "Support", "VFS",
-        "XDR", logging, nioCore, nioPosix,
-      ]),
-    library(.toolTestSupport, "LabTraits", ["Lab"]),
-    library(.testSupport, "TestPKI", ["NodeIdentity", "Support"]),
-    support(
-      "InProcessCluster",
-      [
-        "AdminAPI", "MetadataServer", "PeerServer", "Settings", "TestSupport", lifecycle, logging,
-        nioCore, nioPosix,
-      ]),
-    support("TestBlocks", ["BlockCache", "BlockStore", "Support", nioCore]),
-    support("TestHistory", ["CLinux", "Support"]),
-    support(
-      "TestMember",
-      [
-        "ClusterRPC", "ClusterWire", "NodeIdentity", "ONCRPC", "RPC", "Support", "TestPKI",
-        "TestSupport", logging, nioCore, nioPosix,
-      ]),
-    support("TestReports", ["AdminAPI", "Telemetry"]),
-    support("TestSessions", ["NFSClient", "NFSSessions", "NFSv4", "ONCRPC", "Support", "VFS"]),
-    support("TestSupport", [logging]),
-    support(
-      "TestTree",
-      ["NFSv4", "ONCRPC", "PosixVFS", "Support", "TestSupport", "VFS", logging, nioCore]),
-    support("TestWire", ["NFSv4", "XDR", nioCore]),
-    tests(.daemon, "AdminAPITests", ["AdminAPI", "Telemetry", "TestReports"]),
-    tests(
-      .daemon, "AdminServerTests",
-      [
-        "AdminAPI", "AdminServer", "MetadataServer", "Settings", "Telemetry", lifecycle, logging,
-        nioCore, nioEmbedded, nioHTTPTypes, nioPosix,
-      ]),
-    tests(
-      .tools, "BenchmarksTests",
-      [
-        "Benchmarks", "LoadGenerator", "NFSv4", "ScriptedPNFS", "Simulation", "Support",
-        "Terminal", nioCore,
-      ]),
-    tests(
-      .tools, "LoadGeneratorTests",
-      ["LoadGenerator", "NFSClient", "NFSv4", "ScriptedPNFS", nioCore]),
-    tests(.cluster, "BlockCacheTests", ["BlockCache", "Support", "TestSupport", nioCore]),
-    tests(
-      .cluster, "BlockStoreTests",
-      ["BlockCache", "BlockStore", "Support", "TestBlocks", "TestSupport", logging, nioCore]),
-    tests(
-      .cluster, "ClusterNodeTests",
-      [
-        "BlockCache", "ClusterNode", "ClusterWire", "GossipCipher", "Membership", "Support",
-        "TestSupport", logging, nioCore, nioPosix,
-      ]),
-    tests(
-      .cluster, "ClusterRPCTests",
-      [
-        "ClusterRPC", "ClusterWire", "GossipCipher", "NFSv4", "NodeIdentity", "ONCRPC", "RPC",
-        "Support", "TestMember", "TestPKI", "TestSupport", nioCore, nioPosix,
-      ]),
-    tests(.cluster, "AvailabilityTests", ["Availability", "Support"]),
-    tests(
-      .wire, "ClusterWireTests", ["ClusterWire", "NFSv4", "Support", "TestWire", "XDR", nioCore],
-      exclude: ["Samples.txt"]),
-    tests(.tools, "DoctorTests", ["ClusterRPC", "Doctor", "TestSupport"]),
-    tests(.daemon, "EtcdTests", ["Etcd"]),
-    tests(.cluster, "GossipCipherTests", ["GossipCipher", "Support"]),
-    tests(.system, "HouseTests", ["Support", "TestSupport", yams]),
-    tests(.daemon, "HTTPClientTests", ["HTTPClient", nioCore]),
-    tests(.base, "KerberosTests", ["Kerberos", "Telemetry", nioCore]),
-    tests(.tools, "LabTests", ["Lab", "LabTraits"]),
-    tests(.cluster, "MembershipTests", ["GossipCipher", "Membership", "Support", "TestSupport"]),
-    tests(
-      .daemon, "MetadataServerTests",
-      [
-        "AdminAPI", "Availability", "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire",
-        "MetadataServer", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "NodeIdentity", "ONCRPC",
-        "Placement", "PosixVFS", "RPC", "Settings", "Support", "Swarm", "Telemetry", "TestMember",
-        "TestPKI", "TestReports", "TestSupport", "TestTree", "VFS", "XDR", crypto, grdb, logging,
-        nioCore, nioPosix,
-      ]),
-    tests(.nfs, "NFSClientTests", ["NFSClient", "NFSv4", nioCore]),
-    tests(
-      .nfs, "NFSServerTests",
-      [
-        "ClusterWire", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4", "ONCRPC",
-        "Placement", "RawNFS", "Support", "Telemetry", "TestSessions", "TestSupport", "VFS", "XDR",
-        nioCore,
-      ],
+    .library("Tools/Developer/Lab", ["AdminAPI", "RPC", .subprocess, .yams]),
+    .library("Tools/Developer/ImportBenchmark", ["ClusterWire", "Lab", "Terminal"]),
+    .program("Tools/Developer/p2pnfs-exercise", ["CLinux", .arguments]),
+    .program("Tools/Developer/p2pnfs-demo", ["Commands", "Lab"]),
+    .program(
+      "Tools/Developer/p2pnfs-bench",
+      ["Benchmarks", "BlockStore", "ClusterRPC", "Commands", "ImportBenchmark"]),
+    .program(
+      "Tools/Developer/p2pnfs-fuzz", ["MetadataServer", "PeerServer", "RawNFS"], exclude: ["Corpus"]
+    ),
+
+    .library("Tests/Support/TestSupport", [.logging], .testable + .unoptimized),
+    .library("Tests/Support/TestHistory", ["Support"], .testable + .unoptimized),
+    .library("Tests/Support/TestWire", ["NFSv4"], .testable + .unoptimized),
+    .library("Tests/Support/TestBlocks", ["BlockStore"], .testable + .unoptimized),
+    .library("Tests/Support/TestReports", ["AdminAPI"], .testable + .unoptimized),
+    .library("Tests/Support/RawNFS", ["ClusterWire", "NFSClient"]),
+    .library("Tests/Support/TestTree", ["PosixVFS", "TestSupport"], .testable + .unoptimized),
+    .library("Tests/Support/TestPKI", ["NodeIdentity"]),
+    .library("Tests/Support/TestSessions", ["NFSClient", "NFSSessions"], .testable + .unoptimized),
+    .library(
+      "Tests/Support/TestMember", ["ClusterRPC", "TestPKI", "TestSupport"], .testable + .unoptimized
+    ),
+    .library(
+      "Tests/Support/InProcessCluster", ["MetadataServer", "PeerServer", "TestSupport"],
+      .testable + .unoptimized),
+    .library("Tests/Tools/Support/LabTraits", ["Lab"]),
+    .library("Tests/Tools/Support/ScriptedPNFS", ["LoadGenerator", "NFSServer"]),
+
+    .tests("Tests/Base/KerberosTests", ["Kerberos"]),
+    .tests("Tests/Base/SupportTests", ["Support", .nioEmbedded]),
+    .tests("Tests/Base/TelemetryTests", ["Telemetry"]),
+    .tests("Tests/Wire/ClusterWireTests", ["ClusterWire", "TestWire"], exclude: ["Samples.txt"]),
+    .tests("Tests/Wire/NFSv4Tests", ["NFSv4", "TestWire"]),
+    .tests("Tests/Wire/ONCRPCTests", ["ONCRPC"]),
+    .tests("Tests/Wire/XDRTests", ["XDR"]),
+    .tests("Tests/NFS/NFSClientTests", ["NFSClient"]),
+    .tests(
+      "Tests/NFS/NFSServerTests", ["NFSServer", "RawNFS", "TestSessions", "TestSupport"],
       exclude: ["Errors/README.md"]),
-    tests(.nfs, "NFSSessionsTests", ["NFSSessions", "NFSv4", "ONCRPC", "TestSessions"]),
-    tests(
-      .nfs, "NFSStateTests",
-      [
-        "ClusterWire", "NFSSessions", "NFSState", "NFSv4", "Support", "TestSessions", "TestSupport",
-        nioCore, nioPosix,
-      ]),
-    tests(.wire, "NFSv4Tests", ["NFSv4", "ONCRPC", "Support", "TestWire", "XDR", nioCore]),
-    tests(
-      .cluster, "NodeIdentityTests",
-      ["NodeIdentity", "RPC", "Support", "TestPKI", "TestSupport", nioSSL]),
-    tests(.wire, "ONCRPCTests", ["ONCRPC", "XDR", nioCore]),
-    tests(
-      .daemon, "PeerServerTests",
-      [
-        "AdminAPI", "Availability", "BlockCache", "BlockStore", "ClusterNode", "ClusterRPC",
-        "ClusterWire", "InProcessCluster", "NFSClient", "NFSServer", "NFSSessions", "NFSState",
-        "NFSv4", "NodeIdentity", "ONCRPC", "PeerServer", "Placement", "RPC", "RawNFS", "Settings",
-        "Support", "Swarm", "TestBlocks", "TestHistory", "TestMember", "TestPKI", "TestSupport",
-        "VFS", "XDR", crypto, lifecycle, logging, nioCore, nioPosix,
-      ]),
-    tests(.cluster, "PlacementTests", ["Placement", "Support"]),
-    tests(
-      .nfs, "PosixVFSTests",
-      [
-        "Kerberos", "NFSv4", "PosixVFS", "Support", "Telemetry", "TestSupport", "TestTree", "VFS",
-        logging, nioCore, nioPosix,
-      ]),
-    tests(
-      .system, "ProcessTests",
-      [
-        "AdminAPI", "BlockCache", "ClusterNode", "ClusterRPC", "ClusterWire", "Etcd",
-        "GossipCipher", "Lab", "LabTraits",
-        "MetadataServer", "NFSClient", "NFSServer", "NFSSessions", "NFSState", "NFSv4",
-        "NodeIdentity", "ONCRPC",
-        "Placement", "PosixVFS", "RPC", "RawNFS", "Simulation", "Support", "Telemetry", "TestPKI",
-        "XDR", logging, nioCore, nioPosix, nioSSL,
-      ], exclude: ["Samples"]),
-    tests(
-      .nfs, "RPCTests",
-      [
-        "CLinux", "NodeIdentity", "ONCRPC", "RPC", "Support", "TestPKI", "TestSupport", logging,
-        nioCore, nioEmbedded, nioPosix,
-      ]),
-    tests(
-      .tools, "ReportsTests", ["AdminAPI", "MetadataServer", "Reports", "Telemetry", "TestReports"]),
-    tests(.daemon, "SettingsTests", ["Placement", "Settings", "Support", "TestSupport"]),
-    tests(.tools, "SetupTests", ["ClusterRPC", "Settings", "Setup", "Support"]),
-    tests(
-      .tools, "SimulationTests",
-      ["LoadGenerator", "Placement", "Settings", "Simulation", "Support"],
-      exclude: ["Scenarios"]),
-    tests(
-      .system, "SmokeTests", ["Lab", "LabTraits", "LoadGenerator", logging, nioCore, nioPosix]),
-    tests(
-      .system, "StockClientTests",
-      [
-        "AdminAPI", "Lab", "LabTraits", "NFSClient", "NFSv4", "ONCRPC", "RawNFS", "TestHistory",
-        "XDR", nioCore,
-      ]),
-    tests(.base, "SupportTests", ["Support", nioCore, nioEmbedded]),
-    tests(
-      .cluster, "SwarmTests", ["Availability", "Placement", "Support", "Swarm", "TestSupport"]),
-    tests(.base, "TelemetryTests", ["Telemetry", logging]),
-    tests(.tools, "TerminalTests", ["Terminal"]),
-    tests(
-      .nfs, "VFSTests", ["NFSv4", "ONCRPC", "Support", "Telemetry", "TestSupport", "VFS", nioCore]),
-    tests(.wire, "XDRTests", ["XDR", nioCore]),
+    .tests("Tests/NFS/NFSSessionsTests", ["NFSSessions", "TestSessions"]),
+    .tests("Tests/NFS/NFSStateTests", ["NFSState", "TestSessions", "TestSupport"]),
+    .tests("Tests/NFS/PosixVFSTests", ["PosixVFS", "TestTree"]),
+    .tests("Tests/NFS/RPCTests", ["RPC", "TestPKI", "TestSupport", .nioEmbedded]),
+    .tests("Tests/NFS/VFSTests", ["TestSupport", "VFS"]),
+    .tests("Tests/Cluster/AvailabilityTests", ["Availability"]),
+    .tests("Tests/Cluster/BlockCacheTests", ["BlockCache", "TestSupport"]),
+    .tests("Tests/Cluster/BlockStoreTests", ["BlockStore", "TestBlocks", "TestSupport"]),
+    .tests("Tests/Cluster/ClusterNodeTests", ["ClusterNode", "TestSupport"]),
+    .tests("Tests/Cluster/ClusterRPCTests", ["ClusterRPC", "TestMember"]),
+    .tests("Tests/Cluster/GossipCipherTests", ["GossipCipher"]),
+    .tests("Tests/Cluster/MembershipTests", ["Membership", "TestSupport"]),
+    .tests("Tests/Cluster/NodeIdentityTests", ["NodeIdentity", "TestPKI", "TestSupport"]),
+    .tests("Tests/Cluster/PlacementTests", ["Placement"]),
+    .tests("Tests/Cluster/SwarmTests", ["Swarm", "TestSupport"]),
+    .tests("Tests/Daemon/AdminAPITests", ["AdminAPI", "TestReports"]),
+    .tests("Tests/Daemon/AdminServerTests", ["AdminServer", "MetadataServer", .nioEmbedded]),
+    .tests("Tests/Daemon/EtcdTests", ["Etcd"]),
+    .tests("Tests/Daemon/HTTPClientTests", ["HTTPClient"]),
+    .tests(
+      "Tests/Daemon/MetadataServerTests",
+      ["MetadataServer", "TestMember", "TestReports", "TestTree"]),
+    .tests(
+      "Tests/Daemon/PeerServerTests",
+      ["InProcessCluster", "PeerServer", "RawNFS", "TestBlocks", "TestHistory", "TestMember"]),
+    .tests("Tests/Daemon/SettingsTests", ["Settings", "TestSupport"]),
+    .tests("Tests/Tools/BenchmarksTests", ["Benchmarks", "ScriptedPNFS"]),
+    .tests("Tests/Tools/DoctorTests", ["Doctor", "TestSupport"]),
+    .tests("Tests/Tools/LabTests", ["Lab", "LabTraits"]),
+    .tests("Tests/Tools/LoadGeneratorTests", ["LoadGenerator", "ScriptedPNFS"]),
+    .tests("Tests/Tools/ReportsTests", ["MetadataServer", "Reports", "TestReports"]),
+    .tests("Tests/Tools/SetupTests", ["Setup"]),
+    .tests("Tests/Tools/SimulationTests", ["Simulation"], exclude: ["Scenarios"]),
+    .tests("Tests/Tools/TerminalTests", ["Terminal"]),
+    .tests("Tests/System/HouseTests", ["Support", "TestSupport", .yams]),
+    .tests(
+      "Tests/System/ProcessTests",
+      ["LabTraits", "MetadataServer", "RawNFS", "Simulation", "TestPKI"], exclude: ["Samples"]),
+    .tests("Tests/System/SmokeTests", ["LabTraits", "LoadGenerator"]),
+    .tests("Tests/System/StockClientTests", ["LabTraits", "RawNFS", "TestHistory"]),
   ],
   swiftLanguageModes: [.v6]
 )
+
+// SwiftPM compiles a target again only if one of its direct dependencies has changed.
+for target in package.targets {
+  let direct = target.dependencyNames
+  target.dependencies += package.closure(of: direct).subtracting(direct).sorted().map {
+    .byName(name: $0)
+  }
+}
+
+// MARK: Kinds of build
 
 // Tools/lib/build.sh describes the kinds of build. All of them use the release configuration.
 switch Context.environment["P2PNFS_BUILD"] {
 case "debug":
   for target in package.targets where target.swiftSettings != nil {
-    target.swiftSettings = strict + testable
+    target.swiftSettings = .strict + .testable
     if target.type == .executable { target.linkerSettings = [] }
   }
 case "checked":
@@ -545,7 +219,7 @@ if Context.environment["P2PNFS_BUILD"] == "fuzz" {
     target.cSettings = [.unsafeFlags(["-fsanitize=fuzzer-no-link,address"])]
   }
   for target in package.targets where target.swiftSettings != nil {
-    target.swiftSettings = unoptimized + [.unsafeFlags([sanitize]), .define("FUZZING")]
+    target.swiftSettings = .unoptimized + [.unsafeFlags([sanitize]), .define("FUZZING")]
     // The gold linker of binutils 2.40 cannot link the instrumented program.
     target.linkerSettings = [.unsafeFlags([sanitize, "-use-ld=lld"])]
   }
@@ -555,14 +229,126 @@ if Context.environment["P2PNFS_BUILD"] == "fuzz" {
 // `Tools/test --target` sets P2PNFS_TARGETS to a comma-separated list of target names, which
 // reduces the package to those targets and their dependencies.
 if let selection = Context.environment["P2PNFS_TARGETS"] {
-  var selected = Set<String>()
-  var pending = selection.split(separator: ",").map(String.init)
-  while let name = pending.popLast() {
-    guard let target = package.targets.first(where: { $0.name == name }),
-      selected.insert(name).inserted
-    else { continue }
-    for case .byNameItem(let dependency, _) in target.dependencies { pending.append(dependency) }
-  }
+  let selected = package.closure(of: selection.split(separator: ",").map(String.init))
   package.targets.removeAll { !selected.contains($0.name) }
   package.products.removeAll { !selected.contains($0.name) }
+}
+
+extension Package {
+  /// Returns the names of these targets and of all that they depend on.
+  func closure(of names: [String]) -> Set<String> {
+    var found = Set<String>()
+    var pending = names
+    while let name = pending.popLast() {
+      guard found.insert(name).inserted else { continue }
+      pending += targets.first { $0.name == name }?.dependencyNames ?? []
+    }
+    return found
+  }
+}
+
+// MARK: Kinds of target
+
+extension Target {
+  var dependencyNames: [String] {
+    dependencies.compactMap { if case .byNameItem(let name, _) = $0 { name } else { nil } }
+  }
+
+  static func library(
+    _ path: String, _ dependencies: [Dependency], _ settings: [SwiftSetting] = .testable,
+    exclude: [String] = []
+  ) -> Target {
+    target(
+      name: name(path), dependencies: dependencies, path: path, exclude: exclude,
+      swiftSettings: .strict + settings)
+  }
+
+  static func program(_ path: String, _ dependencies: [Dependency], exclude: [String] = [])
+    -> Target
+  {
+    executableTarget(
+      name: name(path), dependencies: dependencies, path: path, exclude: exclude,
+      swiftSettings: .strict)
+  }
+
+  static func shippedProgram(_ path: String, _ dependencies: [Dependency]) -> Target {
+    let target = program(path, dependencies + ["CStaticRuntime"])
+    target.linkerSettings = .staticRuntime
+    return target
+  }
+
+  static func tests(_ path: String, _ dependencies: [Dependency], exclude: [String] = []) -> Target
+  {
+    testTarget(
+      name: name(path), dependencies: dependencies, path: path, exclude: exclude,
+      swiftSettings: .strict + .unoptimized)
+  }
+
+  private static func name(_ path: String) -> String {
+    String(path.split(separator: "/").last ?? "")
+  }
+}
+
+extension [SwiftSetting] {
+  static let strict: Self = [.treatAllWarnings(as: .error)]
+
+  /// For the targets that every request passes through. Cross-module optimization specializes their
+  /// generics for the daemons' types, which halves the time of a LOOKUP. Their state is held in
+  /// values, whose exclusivity the compiler checks statically; the remaining run-time checks are
+  /// inlined from NIO and cost 5% of an OPEN. `Tools/bench compare` measures both.
+  static let hotPath: Self = [
+    .unsafeFlags(
+      ["-cross-module-optimization", "-enforce-exclusivity=unchecked"],
+      .when(configuration: .release))
+  ]
+
+  /// Lets tests of an optimized build use `@testable import`, so that the released programs are the
+  /// ones that were tested.
+  static let testable: Self = [.unsafeFlags(["-enable-testing"], .when(configuration: .release))]
+
+  /// Optimizing the tests would take longer than running them, and no target imports them, so they
+  /// need no separate pass to emit a module.
+  static let unoptimized: Self = [.unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"])]
+}
+
+extension [LinkerSetting] {
+  /// Links the Swift runtime statically, so that nodes need no Swift installation. Direct calls
+  /// into the runtime also save a sixth of a LOOKUP. CStaticRuntime defines the wrapped functions.
+  static let staticRuntime: Self = {
+    let libraries = [
+      "Foundation", "FoundationInternationalization", "FoundationEssentials", "_FoundationICU",
+      "_FoundationCShims", "_FoundationCollections", "CoreFoundation", "swift_Concurrency",
+      "swiftSynchronization", "swift_StringProcessing", "swift_RegexParser", "swiftDispatch",
+    ]
+    let wrapped = ["hypot", "hypotf", "_ZNSt18condition_variable4waitERSt11unique_lockISt5mutexE"]
+    var options = ["--no-export-dynamic", "--build-id", "-znow"]
+    options += libraries.map { "-l\($0)" }
+    options += wrapped.map { "--wrap=\($0)" }
+    let flags = ["-static-stdlib", "-use-ld=lld"] + options.flatMap { ["-Xlinker", $0] }
+    return [.unsafeFlags(flags, .when(configuration: .release))]
+  }()
+}
+
+extension Target.Dependency {
+  static let nioCore = product(name: "NIOCore", package: "swift-nio")
+  static let nioEmbedded = product(name: "NIOEmbedded", package: "swift-nio")
+  static let nioHTTP1 = product(name: "NIOHTTP1", package: "swift-nio")
+  static let nioHTTPTypes = product(name: "NIOHTTPTypes", package: "swift-nio-extras")
+  static let nioPosix = product(name: "NIOPosix", package: "swift-nio")
+  static let nioSSL = product(name: "NIOSSL", package: "swift-nio-ssl")
+  static let nioTLS = product(name: "NIOTLS", package: "swift-nio")
+  static let x509 = product(name: "X509", package: "swift-certificates")
+  static let asn1 = product(name: "SwiftASN1", package: "swift-asn1")
+  static let crypto = product(name: "Crypto", package: "swift-crypto")
+  static let logging = product(name: "Logging", package: "swift-log")
+  static let arguments = product(name: "ArgumentParser", package: "swift-argument-parser")
+  static let lifecycle = product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
+  static let hummingbird = product(name: "Hummingbird", package: "hummingbird")
+  static let hummingbirdCore = product(name: "HummingbirdCore", package: "hummingbird")
+  static let grdb = product(name: "GRDB", package: "GRDB.swift")
+  static let sqlite = product(name: "GRDBSQLite", package: "GRDB.swift")
+  static let yams = product(name: "Yams", package: "Yams")
+  static let histogram = product(name: "Histogram", package: "hdrhistogram-swift")
+  static let subprocess = product(name: "Subprocess", package: "swift-subprocess")
+  static let deque = product(name: "DequeModule", package: "swift-collections")
 }

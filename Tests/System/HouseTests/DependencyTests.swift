@@ -107,11 +107,11 @@ import Testing
 
   @Test("each Swift library in Sources has a test target in the same layer")
   func testTargets() throws {
-    let manifest = try Repository.text("Package.swift").filter { !$0.isWhitespace }
+    let manifest = try Repository.text("Package.swift")
     for (name, folder) in libraries where folder.hasPrefix("Sources/") && name != "p2pnfsd" {
       guard try !Repository.files(folder).isEmpty else { continue }
       let layer = folder.split(separator: "/")[1]
-      let isDeclared = manifest.contains("tests(.\(layer.lowercased()),\"\(name)Tests\"")
+      let isDeclared = manifest.contains("\"Tests/\(layer)/\(name)Tests\"")
       #expect(isDeclared, "Package.swift has no target Tests/\(layer)/\(name)Tests")
     }
   }
