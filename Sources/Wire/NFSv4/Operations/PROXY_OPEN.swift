@@ -16,8 +16,7 @@ import XDR
 /// The grant lasts until CB_PROXY_REVOKE, the end of its lease, or the loss of the data server's
 /// delegation or its own state.
 ///
-/// The data server replies to the client's READ as follows. `docs/reference/peer-protocol.md` lists
-/// the causes of each status.
+/// The data server replies to the client's READ as follows.
 /// - `NFS4_OK`: returns the data.
 /// - `NFS4ERR_ACCESS`, `NFS4ERR_STALE`, `NFS4ERR_BADHANDLE`: returns the same error.
 /// - `NFS4ERR_PERM` (the MDS does not know this data server, or not on this connection): returns

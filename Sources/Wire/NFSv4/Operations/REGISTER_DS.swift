@@ -7,7 +7,7 @@ import XDR
 /// UNREGISTER_DS, or when the same client registers again. While it lasts, the MDS may include the
 /// peer in layouts. The MDS refuses callers without the certificate of the member they name.
 ///
-/// The peer handles the reply as follows; `docs/reference/peer-protocol.md` has the full table.
+/// The peer handles the reply as follows.
 /// - `NFS4_OK`: the peer is registered, and serves filehandles that carry the returned cookie.
 /// - `NFS4ERR_OP_ILLEGAL`: the server lacks these operations. The peer logs an error and exits.
 /// - `NFS4ERR_NOTSUPP`: the MDS does not offer layouts. The peer logs an error and exits.
