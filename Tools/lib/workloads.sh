@@ -27,7 +27,7 @@ need_workloads() {
     IFS='=' read -r builder count <<<"$name"
     builder=workload_${builder//-/_}
     declare -F "$builder" >/dev/null && [[ $count =~ ^([1-9][0-9]*)?$ ]] ||
-      die "There is no workload '$name'. docs/reference/benchmarks.md lists them."
+      die "There is no workload '$name'. See workloads.sh and programs.sh in Tools/lib."
     say "Preparing the workload $name"
     rm -rf "$folder"
     (umask 022; mkdir -p "$folder/tree"; cd "$folder/tree"; "$builder" "$count" >../command.new)

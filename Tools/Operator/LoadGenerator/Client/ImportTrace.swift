@@ -1,5 +1,4 @@
-/// The operations of one client, by path, in the JSON format that docs/reference/benchmarks.md
-/// describes.
+/// The operations of one client, by path, which `Tools/bench import --record` saves as JSON.
 ///
 /// Paths are relative to the export, whose root is the empty path.
 public struct ImportTrace: Codable, Sendable {
