@@ -43,8 +43,7 @@ import Testing
     let regex = try NSRegularExpression(
       pattern: #"\b(?:"# + patterns.joined(separator: "|") + #")\b"#, options: .caseInsensitive)
     for path in try paths() {
-      // The changelog lists the previous names.
-      guard path != "docs/CHANGELOG.md", let text = try? Repository.text(path) else { continue }
+      guard let text = try? Repository.text(path) else { continue }
       let source = NSString(string: text)
       for match in regex.matches(in: text, range: NSRange(location: 0, length: source.length)) {
         let word = source.substring(with: match.range).lowercased()
