@@ -113,7 +113,7 @@ final class BlockOrigin<Tree: VirtualFileSystem & ExportPolicy>: MemberCallHandl
   }
 
   /// Whether any peer holds a block of a file version, at any block size.
-  func isHeld(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool {
+  func isHeld(_ file: NfsFh4, change: Changeid4) -> Bool {
     let versions = MetadataCluster.blockSizes.map {
       FileVersion(handle: file.bytes, change: change, blockBytes: $0)
     }

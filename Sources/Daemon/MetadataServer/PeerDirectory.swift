@@ -58,7 +58,7 @@ final class PeerDirectory: ClusterQueries {
     connections[connection]?.localAddress?.hostAddress ?? .unknown
   }
 
-  func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool {
-    origin.isHeld(file, change: change, size: size)
+  func isHeldByPeers(_ file: NfsFh4, change: Changeid4) -> Bool {
+    origin.isHeld(file, change: change)
   }
 }

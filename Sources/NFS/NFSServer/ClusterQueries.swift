@@ -10,7 +10,7 @@ public protocol ClusterQueries: Sendable {
   func member(on connection: ConnectionID) -> MemberIdentity?
 
   /// Whether any peer caches a block of this version of a file.
-  func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool
+  func isHeldByPeers(_ file: NfsFh4, change: Changeid4) -> Bool
 
   /// The addresses from which the cluster's peers last connected, whether or not they are running.
   var peerAddresses: [HostAddress] { get }

@@ -29,7 +29,7 @@ import VFS
     func member(on connection: ConnectionID) -> MemberIdentity? {
       MemberIdentity(role: .peer, name: "peer", id: 7)
     }
-    func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool { false }
+    func isHeldByPeers(_ file: NfsFh4, change: Changeid4) -> Bool { false }
     func runOnExportThread(_ export: UInt32, _ work: @escaping @Sendable () -> Void) { work() }
     func runInBackground(_ queue: UInt64, _ work: @escaping @Sendable () -> Void) { work() }
     func commit(_ changes: [ReclaimChange]) -> Bool { true }

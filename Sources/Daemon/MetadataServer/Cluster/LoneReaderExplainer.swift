@@ -21,7 +21,7 @@ struct LoneReaderExplainer {
     // A host can have several clients, or none yet.
     let verdicts = (clients.map(\.clientid) + [0]).map {
       readers.predict(.init(handle, version), client: $0, host: client, now: now) {
-        service.origin.isHeld(handle, change: version.change, size: version.size)
+        service.origin.isHeld(handle, change: version.change)
       }
     }
     let load =

@@ -199,7 +199,7 @@ final class AttributeProvider<FileSystem: VirtualFileSystem>: StateAccess {
       let size = attributes.size, size > 0, size >= readBytes, size <= policy.firstReadBytes,
       let change = attributes.change, exportPolicy.mayBeServedByPeers(object),
       firstReads.withLock({ $0.isLikelyOnly(object.handle, change: change) }),
-      !cluster.isHeldByPeers(object.handle, change: change, size: size)
+      !cluster.isHeldByPeers(object.handle, change: change)
     {
       context.isReadHere = true
       readBytes = size + 1

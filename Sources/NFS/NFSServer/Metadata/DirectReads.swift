@@ -12,7 +12,7 @@ extension MetadataOperations {
     let now = now()
     let verdict = loneReaders.withLock {
       $0.decide(.init(handle, version), client: context.clientid, host: context.node, now: now) {
-        cluster.isHeldByPeers(handle, change: version.change, size: version.size)
+        cluster.isHeldByPeers(handle, change: version.change)
       }
     }
     return verdict == .direct

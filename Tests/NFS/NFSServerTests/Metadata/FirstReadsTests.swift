@@ -63,8 +63,8 @@ import Testing
     #expect(try open("large", client) == (0, .NFS4_OK))
     #expect(try open("empty", client).bytes == 0)
     let (warm, reader) = try self.server()
-    warm.host.heldSizes.withLock { $0 = [7] }
-    warm.tree.add("file")
+    let file = warm.tree.add("file")
+    warm.host.heldFiles.withLock { $0 = [file.handle] }
     #expect(try open("file", reader) == (0, .NFS4_OK))
   }
 

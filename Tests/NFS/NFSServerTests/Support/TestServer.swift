@@ -49,8 +49,8 @@ final class TestServer: MetadataEvents {
     let identity = ClusterIdentity()
     /// The number of times that work was deferred to another thread.
     let deferrals = Atomic<Int>(0)
-    /// Peers cache the files of these sizes.
-    let heldSizes = Mutex<Set<UInt64>>([])
+    /// The files that peers cache.
+    let heldFiles = Mutex<Set<NfsFh4>>([])
     /// The addresses of the peers that have joined.
     let joined = Mutex<[HostAddress]>([])
     fileprivate let clock = Mutex(Instant.seconds(1000))
@@ -65,8 +65,8 @@ final class TestServer: MetadataEvents {
 
     func localAddress(of connection: ConnectionID) -> HostAddress { [10, 0, 0, 100] }
 
-    func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool {
-      heldSizes.withLock { $0.contains(size) }
+    func isHeldByPeers(_ file: NfsFh4, change: Changeid4) -> Bool {
+      heldFiles.withLock { $0.contains(file) }
     }
 
     func runOnExportThread(_ export: UInt32, _ work: @escaping @Sendable () -> Void) {

@@ -334,7 +334,7 @@ private final class CoherenceEnvironment: ClusterQueries, ExportScheduler {
   func member(on connection: ConnectionID) -> MemberIdentity? {
     MemberIdentity(role: .peer, name: "", id: caller.withLock { $0 })
   }
-  func isHeldByPeers(_ file: NfsFh4, change: Changeid4, size: UInt64) -> Bool { false }
+  func isHeldByPeers(_ file: NfsFh4, change: Changeid4) -> Bool { false }
   func grantCode(for message: [UInt8], to member: MemberID) -> [UInt8]? {
     coherenceCode(for: message)
   }
