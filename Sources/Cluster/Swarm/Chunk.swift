@@ -68,11 +68,13 @@ extension Chunk: FastHashable {
 /// MDS without opening it.
 public struct ExchangedFile: Hashable, Sendable {
   public var version: FileVersion
-  /// The metadata server's filehandle.
+  /// The encoded `ObjectID`, which is opaque here. For a file, it is the MDS's filehandle.
   public var handle: [UInt8]
   /// The file size in bytes.
   public var size: UInt64
   public var blockBytes: Int
+  /// Whether this is a directory object, and not the data of a file or a bundle.
+  public var isDirectoryObject = false
 
   public init(version: FileVersion, handle: [UInt8], size: UInt64, blockBytes: Int) {
     self.version = version

@@ -97,14 +97,14 @@ final class BlockAccess: Sendable {
     throws(OriginFailure)
     -> Audience
   {
-    let handle = NfsFh4(ByteBuffer(bytes: file.handle))
-    if let name = ObjectName(handle: handle.bytes, change: file.version.change) {
+    let object = file.objectID
+    if let name = object.name {
       return try admit(name, as: file.version.file, member, caller, isPatient: isPatient)
     }
     do throws(Nfsstat4) {
-      return try admit(handle, as: file.version, member, caller)
+      return try admit(object.handle, as: file.version, member, caller)
     } catch {
-      directories?.suspect(file: handle)
+      directories?.suspect(file: object.handle)
       throw OriginFailure(error)
     }
   }
@@ -270,9 +270,8 @@ final class BlockAccess: Sendable {
   /// Writes the audit record of a refused FETCH.
   /// - Parameter mayBlock: whether the file's path may be looked up.
   func auditRefusal(of file: ExchangedFile, to caller: MemberIdentity, mayBlock: Bool) {
-    let (bytes, id) = (ByteBuffer(bytes: file.handle), file.version.file.export)
-    let handle = ObjectName(handle: bytes, change: 0)?.directory ?? NfsFh4(bytes)
-    let path: String? = mayBlock ? tree.paths.path(of: handle) : nil
+    let id = file.version.file.export
+    let path: String? = mayBlock ? tree.paths.path(of: file.objectID.handle) : nil
     let export: String = tree.registry.export(id: id)?.definition.pseudo ?? "export \(id)"
     logger.audit(.fetchRefused, caller: caller.name, object: path ?? export)
   }

@@ -106,19 +106,19 @@ final class BlockExport<Tree: VirtualFileSystem & ExportPolicy>: Sendable {
     _ file: ExchangedFile, _ index: UInt32, following: Int = 0, needsData: Bool = true,
     for caller: Caller
   ) throws(Failure) -> Block1 {
-    let handle = NfsFh4(ByteBuffer(bytes: file.handle))
+    let object = file.objectID
     let key = BlockKey(version: file.version, index: index)
     let block: StoredBlock
-    if let name = ObjectName(handle: handle.bytes, change: file.version.change) {
+    if let name = object.name {
       block = try read(name, key, blockBytes: file.blockBytes, needsData: needsData, for: caller)
       if needsData { objectBlocks.add(1) }
     } else {
       do throws(Failure) {
         block = try read(
-          handle, key, blockBytes: file.blockBytes, following: following, needsData: needsData,
-          for: caller)
+          object.handle, key, blockBytes: file.blockBytes, following: following,
+          needsData: needsData, for: caller)
       } catch {
-        if error == .gone { directories?.suspect(file: handle) }
+        if error == .gone { directories?.suspect(file: object.handle) }
         throw error
       }
     }

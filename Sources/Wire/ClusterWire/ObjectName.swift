@@ -2,10 +2,36 @@ import NFSv4
 import NIOCore
 import Support
 
-/// The name under which the block exchange moves a directory object or a bundle.
+/// Something whose blocks are exchanged and cached. Only this file knows how it is encoded.
+public enum ObjectID: Hashable, Sendable {
+  case file(NfsFh4)
+  /// A directory object or a bundle.
+  case named(ObjectName)
+
+  /// Decodes the fields of a request. Anything but a valid name is taken for a filehandle.
+  public init(wire: ByteBuffer, change: Changeid4) {
+    self = ObjectName(wire: wire, change: change).map(Self.named) ?? .file(NfsFh4(wire))
+  }
+
+  /// The bytes that are sent in a request's filehandle field and hashed into the cache key.
+  public var wire: ByteBuffer { name?.wire ?? handle.bytes }
+
+  /// The name of a directory object or a bundle; nil for a file.
+  public var name: ObjectName? { if case .named(let name) = self { name } else { nil } }
+
+  /// The MDS's filehandle of the file, or of the directory that the object belongs to.
+  public var handle: NfsFh4 {
+    switch self {
+    case .file(let handle): handle
+    case .named(let name): name.directory
+    }
+  }
+}
+
+/// The name of a directory object or a bundle.
 ///
-/// The exchange treats an object as a file. Its `handle` is the directory's filehandle with the
-/// first byte replaced by the kind and twelve bytes appended, so the export's ID stays in place.
+/// It is encoded as the directory's filehandle with the first byte replaced by the kind and twelve
+/// bytes appended, so the export's ID stays in place.
 public struct ObjectName: Hashable, Sendable {
   /// The kinds of object. No filehandle starts with one of these bytes.
   public enum Kind: UInt8, Sendable {
@@ -35,7 +61,7 @@ public struct ObjectName: Hashable, Sendable {
     (self.high, self.low) = (high, low)
   }
 
-  /// Names the bundle of some files of a pack. All bundles of a pack have the same `handle`.
+  /// Names the bundle of some files of a pack. All bundles of a pack differ only in `low`.
   public init(
     files: Range<UInt16>, of pack: DirectoryObject.Pack, directory: NfsFh4, part: UInt32
   ) {
@@ -43,9 +69,8 @@ public struct ObjectName: Hashable, Sendable {
     self.init(.bundle, directory: directory, part: part, high: pack.high, low: low)
   }
 
-  /// Decodes the handle and change attribute of a FETCH; nil if they name a file.
-  public init?(handle: ByteBuffer, change: Changeid4) {
-    var rest = handle
+  fileprivate init?(wire: ByteBuffer, change: Changeid4) {
+    var rest = wire
     guard let kind = rest.readInteger(as: UInt8.self).flatMap(Kind.init), rest.readableBytes > 12,
       let body = rest.readSlice(length: rest.readableBytes - 12),
       let (part, high) = rest.readMultipleIntegers(as: (UInt32, UInt64).self)
@@ -55,12 +80,11 @@ public struct ObjectName: Hashable, Sendable {
     self.init(kind, directory: NfsFh4(directory), part: part, high: high, low: change)
   }
 
-  /// The value that the block exchange uses as the object's filehandle.
-  public var handle: NfsFh4 {
+  fileprivate var wire: ByteBuffer {
     var bytes = ByteBuffer(integer: kind.rawValue)
     bytes.writeBytes(directory.bytes.readableBytesView.dropFirst())
     bytes.writeMultipleIntegers(part, high)
-    return NfsFh4(bytes)
+    return bytes
   }
 
   /// The key of the directory's part in the directory log.
@@ -83,7 +107,7 @@ public struct ObjectName: Hashable, Sendable {
 }
 
 extension FileVersion {
-  /// Creates the cache key of a file version, a directory object or a bundle.
+  /// Creates the cache key of an object from its encoded `ObjectID`.
   ///
   /// The upper half of its ID, by which the MDS withdraws it, depends only on the handle. The lower
   /// half includes the block size, because the same index means other bytes with another one. It

@@ -106,7 +106,7 @@ import VFS
 
   private func fetch(_ name: ObjectName) throws -> ByteBuffer {
     let file = ExchangedFile(
-      handle: name.handle.bytes, change: name.low, size: 1, blockBytes: 65536)
+      handle: ObjectID.named(name).wire, change: name.low, size: 1, blockBytes: 65536)
     let verifier = try #require(BlockVerifier(publicKey: blocks.signingKey))
     var (object, index) = (ByteBuffer(), UInt32(0))
     // Only the last block is short.
@@ -135,7 +135,7 @@ import VFS
   /// Returns whether the MDS lets member 7 fetch an object.
   private func mayFetch(_ name: ObjectName) -> Bool {
     let file = ExchangedFile(
-      handle: name.handle.bytes, change: name.low, size: 1, blockBytes: 65536)
+      handle: ObjectID.named(name).wire, change: name.low, size: 1, blockBytes: 65536)
     return (try? access.admit(file, member: 7, caller: peer)) != nil
   }
 
@@ -266,7 +266,8 @@ import VFS
     for check in DistributionCheck.due(in: tree, now: .zero) {
       check.run(hasPack: directories.hasPack)
     }
-    let isKept = tree.serveRules.distributed.mayKeep(FileID(hashing: bundle.handle.bytes).high, 7)
+    let id = FileID(hashing: ObjectID.named(bundle).wire)
+    let isKept = tree.serveRules.distributed.mayKeep(id.high, 7)
     #expect(isKept == command.hasPrefix("touch"))
   }
 

@@ -84,12 +84,12 @@ private struct PrivateTestBed: Sendable {
   }
 
   /// Returns the name of the first object of a directory.
-  func name(of directory: NfsFh4) async throws -> ObjectName {
+  func name(of directory: NfsFh4) async throws -> NfsFh4 {
     let epoch = try await cluster.stranger.inside { () throws -> UInt64 in
       try rogue.client(of: cluster.mdsNode.address)
         .perform(PROXY_SYNC.self, PROXY_SYNC4args(epoch: 0, position: 0, state: .released)).epoch
     }
-    return ObjectName(.directory, directory: directory, high: epoch, low: 0)
+    return NfsFh4(ObjectID.named(.init(.directory, directory: directory, high: epoch, low: 0)).wire)
   }
 
   /// Returns the reply that the compromised member gets to a FETCH.
@@ -181,7 +181,7 @@ extension ProcessTests {
     private func expectNoPrivateListing(_ bed: PrivateTestBed) async throws {
       for path in ["env", "env/home", "env/home/open"] {
         var object = try await bed.file(path)
-        object.fh = try await bed.name(of: object.fh).handle
+        object.fh = try await bed.name(of: object.fh)
         object.change = 0
         let expected: [String] = path == "env" ? ["mds", "peer"] : []
         #expect(try await bed.sources(of: object) == expected, "\(path)")
@@ -253,7 +253,7 @@ extension ProcessTests {
       }
       var object = try await bed.file("env/home/open")
       let directory = object.fh
-      (object.fh, object.change) = (try await bed.name(of: directory).handle, 0)
+      (object.fh, object.change) = (try await bed.name(of: directory), 0)
       for (uid, expected) in [(4321, []), (0, ["mds", "peer"])] as [(UInt32, [String])] {
         try await cluster.stranger.inside {
           _ = try bed.rogue.connect(to: mds).call(.KEEP, KEEP1args(rules: 0, files: []).xdr)

@@ -33,7 +33,7 @@ import Testing
     let ids = [0..<1, 1..<2, 0..<2].map { (files: Range<UInt16>) in
       let name = ObjectName(
         files: files, of: .init(high: 1, low: 2), directory: NfsFh4(bytes([2, 3])), part: 0)
-      return FileVersion(handle: name.handle.bytes, change: name.low, blockBytes: 4096).file
+      return FileVersion(handle: ObjectID.named(name).wire, change: name.low, blockBytes: 4096).file
     }
     #expect(Set(ids).count == 3 && Set(ids.map { [$0.high, UInt64($0.export)] }).count == 1)
   }
@@ -51,8 +51,8 @@ import Testing
     let directory = NfsFh4(bytes([0x0201_0000, 0x0007_0102, 3]))
     for kind in [ObjectName.Kind.directory, .bundle] {
       let name = ObjectName(kind, directory: directory, part: 5, high: .max, low: 4)
-      #expect(ObjectName(handle: name.handle.bytes, change: 4) == name)
+      #expect(ObjectID(wire: ObjectID.named(name).wire, change: 4) == .named(name))
     }
-    #expect(ObjectName(handle: directory.bytes, change: 4) == nil)
+    #expect(ObjectID(wire: directory.bytes, change: 4) == .file(directory))
   }
 }

@@ -5,8 +5,8 @@ import Support
 import Swarm
 
 extension ExchangedFile {
-  /// Whether this is a directory object, and not the data of a file or a bundle.
-  public var isDirectoryObject: Bool { handle.first == ObjectName.Kind.directory.rawValue }
+  /// The object that `handle` encodes. Each use allocates.
+  public var objectID: ObjectID { .init(wire: ByteBuffer(bytes: handle), change: version.change) }
 
   /// The range of valid block sizes, including those of pages.
   public static let blockSizes: ClosedRange<UInt32> = 4 * 1024...1024 * 1024
@@ -22,11 +22,12 @@ extension ExchangedFile {
       blockBytes: Int(wire.blockBytes))
   }
 
-  /// Creates a file version from the MDS's filehandle.
+  /// Creates a file version from an encoded `ObjectID`.
   public init(handle: ByteBuffer, change: Changeid4, size: UInt64, blockBytes: Int) {
     self.init(
       version: FileVersion(handle: handle, change: change, blockBytes: blockBytes),
       handle: Array(handle.readableBytesView), size: size, blockBytes: blockBytes)
+    isDirectoryObject = ObjectID(wire: handle, change: change).name?.kind == .directory
   }
 
   /// The wire form.

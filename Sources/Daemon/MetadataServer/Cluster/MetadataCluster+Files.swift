@@ -107,7 +107,7 @@ extension MetadataCluster {
 
   private func holdersOfBundle(of found: Found, blockBytes: Int) -> Set<MemberID> {
     let holders = found.bundles.flatMap { name in
-      let file = BlockFile(handle: name.handle, change: name.low, size: 1, blockBytes: blockBytes)
+      let file = BlockFile(.named(name), change: name.low, size: 1, blockBytes: blockBytes)
       let key = BlockKey(version: file.version, index: 0)
       return service.origin.withExchange { $0.availability.holders(of: key) }
     }

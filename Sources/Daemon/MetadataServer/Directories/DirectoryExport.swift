@@ -66,7 +66,7 @@ final class DirectoryExport: Sendable {
     var packIDs: [UInt64] {
       snapshot.packs.map {
         let bundle = ObjectName(files: 0..<0, of: $0.id, directory: name.directory, part: name.part)
-        return FileID(hashing: bundle.handle.bytes).high
+        return FileID(hashing: ObjectID.named(bundle).wire).high
       }
     }
 
@@ -704,7 +704,7 @@ final class DirectoryExport: Sendable {
     guard isUnused else { return false }
     // Peers drop their copies, so that the MDS need not keep checking who may have them.
     _ = operations.fileSystem.serveRules.distributed.withdraw([
-      FileID(hashing: known.name.handle.bytes).high
+      FileID(hashing: ObjectID.named(known.name).wire).high
     ])
     known.isUnused.store(true, ordering: .relaxed)
     log(known)

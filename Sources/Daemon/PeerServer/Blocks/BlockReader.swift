@@ -215,10 +215,7 @@ final class BlockReader: Sendable {
   }
 
   private func isWhole(_ plain: ByteBuffer, _ index: UInt32, of file: BlockFile) -> Bool {
-    // The size of a directory object is unknown until its first block arrives.
-    plain.readableBytes == file.uncompressedBytes(ofBlock: index)
-      || index == 0
-        && file.handle.bytes.readableBytesView.first == ObjectName.Kind.directory.rawValue
+    file.expectedBytes(ofBlock: index).map { $0 == plain.readableBytes } ?? true
   }
 
   private func start(_ indices: [UInt32], of file: BlockFile) {
@@ -247,7 +244,7 @@ final class BlockReader: Sendable {
     let isDemand = state.withLock { $0.flights[key]?.isDemand == true }
     exchange.reads.add(
       ReadLog.Arrival(
-        key: key, handle: Array(file.handle.bytes.readableBytesView), size: file.size,
+        key: key, handle: Array(file.objectID.wire.readableBytesView), size: file.size,
         source: .here, use: isDemand ? .waited : .ahead, wantedAt: since),
       now: MonotonicClock.now())
   }

@@ -9,20 +9,13 @@ import Support
 import Swarm
 import Synchronization
 
-/// Something whose bytes a peer caches.
-enum ObjectID: Hashable, Sendable {
-  case file(BlockFile)
-  case directory(ObjectName)
-  case bundle(ListedFile.Bundle)
-}
-
 /// Where the bytes of one version of a file are.
 struct FileContents: Sendable {
   /// The MDS's filehandle.
   let handle: NfsFh4
   let size: UInt64
   /// The file itself, or the bundle that contains it.
-  let object: ObjectID
+  let object: BlockFile
   /// The position of the file's first byte in `object`.
   var start: UInt64 = 0
 
@@ -35,17 +28,16 @@ struct FileContents: Sendable {
 }
 
 extension FileContents {
-  init(_ file: BlockFile) { self.init(handle: file.handle, size: file.size, object: .file(file)) }
+  init(_ file: BlockFile) { self.init(handle: file.handle, size: file.size, object: file) }
 }
 
 /// A read of part of an object, with the blocks that it has so far.
 struct ObjectRead: Sendable {
-  let object: ObjectID
+  let object: BlockFile
   let range: Range<UInt64>
-  /// The object as the block exchange names it, and `range` as offsets in those blocks.
+  /// `object` with the block size of this read, which is smaller if it loads only pages.
   let file: BlockFile
-  let bytes: Range<UInt64>
-  /// The blocks that cover `bytes`. A missing block is nil.
+  /// The blocks that cover `range`. A missing block is nil.
   var blocks: [LoadedBlock?] = []
 
   var blockBytes: Int { file.blockBytes }
@@ -77,9 +69,9 @@ struct ObjectRead: Sendable {
 
   /// Returns the index of the block at a position in `blocks`, and the offsets read from it.
   fileprivate func part(at position: Int) -> (index: UInt32, offsets: Range<Int>) {
-    let index = bytes.lowerBound / UInt64(blockBytes) + UInt64(position)
+    let index = range.lowerBound / UInt64(blockBytes) + UInt64(position)
     let start = index * UInt64(blockBytes)
-    let part = bytes.clamped(to: start..<start + UInt64(blockBytes))
+    let part = range.clamped(to: start..<start + UInt64(blockBytes))
     return (UInt32(index), Int(part.lowerBound - start)..<Int(part.upperBound - start))
   }
 }
@@ -116,7 +108,7 @@ final class ObjectReader: Sendable {
 
   /// Returns where to read a file of a directory object.
   /// - Parameter loaded: the object that the caller has just waited for, if any.
-  func contents(of listed: ListedFile, loaded: ObjectID?) -> FileContents {
+  func contents(of listed: ListedFile, loaded: BlockFile?) -> FileContents {
     var file = BlockFile(
       handle: listed.handle, change: listed.change, size: listed.size, blockBytes: blocks.blockBytes
     )
@@ -125,11 +117,11 @@ final class ObjectReader: Sendable {
     // A small file is cached under its own name after `warm` or `pin`, or a read with a layout.
     if let (alone, shared) = listed.bundles, let member = listed.member, !isCached(contents.object)
     {
-      let choices = [.bundle(shared), .bundle(alone), contents.object]
+      let choices = [bundle(shared), bundle(alone), file]
       let object = choices.first { $0 == loaded } ?? choose(among: choices, listed, member)
       contents = FileContents(
         handle: listed.handle, size: listed.size, object: object,
-        start: object == .bundle(shared) ? UInt64(member.offset) : 0)
+        start: object == choices[0] ? UInt64(member.offset) : 0)
     }
     recordClass(listed.permissions, of: contents.object)
     return contents
@@ -139,10 +131,8 @@ final class ObjectReader: Sendable {
   /// the `choices`. Any copy on this node is best, and any copy on another peer is better than one
   /// from the MDS.
   private func choose(
-    among choices: [ObjectID], _ file: ListedFile, _ member: DirectoryObject.Member
-  )
-    -> ObjectID
-  {
+    among choices: [BlockFile], _ file: ListedFile, _ member: DirectoryObject.Member
+  ) -> BlockFile {
     if let cached = choices.first(where: { !isMissing($0) }) { return cached }
     let keys = choices.map(firstBlock)
     let isHeld = exchange.state.withLock { state in
@@ -165,26 +155,24 @@ final class ObjectReader: Sendable {
   }
 
   /// Tells the upload gate an object's permission class, so that it need not ask the MDS for it.
-  func recordClass(_ permissions: ListedFile.Class, of object: ObjectID) {
-    let file = blockFile(of: object).file
-    exchange.gate.record(
-      permissions.value.isPublic ? 0 : permissions.value.id, of: file.version,
-      handle: file.handle.bytes.readableBytesView)
+  func recordClass(_ permissions: ListedFile.Class, of object: BlockFile) {
+    let id = permissions.value.isPublic ? 0 : permissions.value.id
+    exchange.gate.record(id, of: object.objectID, version: object.version)
   }
 
-  private func isCached(_ object: ObjectID) -> Bool {
+  private func isCached(_ object: BlockFile) -> Bool {
     let key = firstBlock(of: object)
     return blocks.memory.contains(key) || blocks.isHeld(key)
   }
 
   /// Whether the start of an object is neither cached nor being loaded.
-  func isMissing(_ object: ObjectID) -> Bool {
+  func isMissing(_ object: BlockFile) -> Bool {
     let key = firstBlock(of: object)
     return !blocks.memory.contains(key) && !blocks.isHeldOrComing(key)
   }
 
-  private func firstBlock(of object: ObjectID) -> BlockKey {
-    BlockKey(version: blockFile(of: object).file.version, index: 0)
+  private func firstBlock(of object: BlockFile) -> BlockKey {
+    BlockKey(version: object.version, index: 0)
   }
 
   // MARK: Following other peers
@@ -200,17 +188,15 @@ final class ObjectReader: Sendable {
         && entry.permissions.value.id == file.permissions.value.id
         && (1...PROXY_REOPEN.fileLimitBytes).contains(entry.size)
       {
-        let own = ObjectID.file(
-          BlockFile(
-            handle: entry.handle, change: entry.change, size: entry.size,
-            blockBytes: blocks.blockBytes))
-        let choices = entry.bundles.map { [.bundle($0.shared), .bundle($0.alone), own] } ?? [own]
+        let own = BlockFile(
+          handle: entry.handle, change: entry.change, size: entry.size,
+          blockBytes: blocks.blockBytes)
+        let choices = entry.bundles.map { [bundle($0.shared), bundle($0.alone), own] } ?? [own]
         guard let held = choices.first(where: isHeldElsewhere), choices.allSatisfy(isMissing) else {
           continue
         }
-        let source = blockFile(of: held).file
         recordClass(entry.permissions, of: held)
-        prefetch(0..<source.blockCount, of: source)
+        prefetch(0..<held.blockCount, of: held)
       }
     }
   }
@@ -218,8 +204,8 @@ final class ObjectReader: Sendable {
   /// Prefetches the directory objects that other peers hold.
   func prefetch(_ directories: [ObjectName]) {
     follow { [self] in
-      for object in directories.map(ObjectID.directory) where isHeldElsewhere(object) {
-        prefetch([0], of: blockFile(of: object).file, byteCount: 0)
+      for object in directories.map(directory) where isHeldElsewhere(object) {
+        prefetch([0], of: object, byteCount: 0)
       }
     }
   }
@@ -246,7 +232,7 @@ final class ObjectReader: Sendable {
     if workingSet.withLock({ $0.hasCapacity }) { exchange.threads.submit { _ in search() } }
   }
 
-  private func isHeldElsewhere(_ object: ObjectID) -> Bool {
+  private func isHeldElsewhere(_ object: BlockFile) -> Bool {
     let key = firstBlock(of: object)
     return exchange.withAvailability { !$0.holders(of: key).isEmpty }
   }
@@ -266,37 +252,35 @@ final class ObjectReader: Sendable {
   /// Starts a read with the blocks that are in RAM.
   /// - Parameter client: identifies the reader for read-ahead; nil for none.
   /// - Returns: nil if a block's index would not fit in 32 bits.
-  func read(_ object: ObjectID, _ range: Range<UInt64>, by client: UInt64? = nil) -> ObjectRead? {
-    let (file, header) = blockFile(of: object)
-    let bytes = header + range.lowerBound..<header + range.upperBound
+  func read(_ object: BlockFile, _ range: Range<UInt64>, by client: UInt64? = nil) -> ObjectRead? {
     func start(in file: BlockFile) -> ObjectRead? {
-      var read = ObjectRead(object: object, range: range, file: file, bytes: bytes)
+      var read = ObjectRead(object: object, range: range, file: file)
       guard !range.isEmpty else { return read }
       let size = UInt64(file.blockBytes)
-      guard let last = UInt32(exactly: (bytes.upperBound - 1) / size), last < .max else {
+      guard let last = UInt32(exactly: (range.upperBound - 1) / size), last < .max else {
         return nil
       }
-      read.blocks = (UInt32(bytes.lowerBound / size)...last).map { index in
+      read.blocks = (UInt32(range.lowerBound / size)...last).map { index in
         blocks.inMemory(index, of: file).map { LoadedBlock(bytes: $0, source: .memory) }
       }
       return read
     }
-    guard let read = start(in: file) else { return nil }
+    guard let read = start(in: object) else { return nil }
     workingSet.withLock {
       for position in read.blocks.indices { $0.recordUse(of: read.key(at: position)) }
     }
-    guard let client, case .file = object else { return read }
-    let advice = recordAccess(bytes, of: file, by: client)
+    guard let client, case .file = object.objectID else { return read }
+    let advice = recordAccess(range, of: object, by: client)
     guard !read.isComplete else { return read }
     let missing = read.missingKeys.filter { !blocks.isHeldOrComing($0) }
     if let first = missing.first, advice.pageBytes == nil || advice.hasFewSparseReads {
-      prefetch(around: first.index, of: file)
+      prefetch(around: first.index, of: object)
     }
     guard let pageBytes = advice.pageBytes else { return read }
     let needsPages = missing.contains { key in
       !advice.hasFewSparseReads || exchange.withAvailability { $0.holders(of: key).isEmpty }
     }
-    return needsPages ? start(in: file.divided(into: pageBytes)) : read
+    return needsPages ? start(in: object.divided(into: pageBytes)) : read
   }
 
   /// Records an access and prefetches the blocks that the reader is likely to need next.
@@ -361,7 +345,7 @@ final class ObjectReader: Sendable {
 
   /// Loads an object of unknown size.
   /// - Parameter completion: called once, on any thread, with nil if it is not available.
-  func loadWhole(_ object: ObjectID, completion: @escaping @Sendable (ByteBuffer?) -> Void) {
+  func loadWhole(_ object: BlockFile, completion: @escaping @Sendable (ByteBuffer?) -> Void) {
     guard let start = read(object, 0..<1) else { return completion(nil) }
     load(start) { [self] result in
       guard let first = try? result.get().blocks.first??.bytes,
@@ -370,8 +354,7 @@ final class ObjectReader: Sendable {
       else { return completion(nil) }
       var file = start.file
       file.size = UInt64(size)
-      var whole = ObjectRead(
-        object: object, range: 0..<file.size, file: file, bytes: 0..<file.size)
+      var whole = ObjectRead(object: object, range: 0..<file.size, file: file)
       let blockCount = file.blockCount
       whole.blocks = (0..<blockCount).map {
         $0 == 0 ? LoadedBlock(bytes: first, source: .memory) : nil
@@ -388,19 +371,15 @@ final class ObjectReader: Sendable {
     }
   }
 
-  /// Returns the name under which the block exchange moves an object, and the size of its header.
-  private func blockFile(of object: ObjectID) -> (file: BlockFile, header: UInt64) {
-    func file(_ name: ObjectName, size: Int) -> BlockFile {
-      BlockFile(
-        handle: name.handle, change: name.low, size: UInt64(size), blockBytes: blocks.blockBytes)
-    }
-    switch object {
-    case .file(let file): return (file, 0)
-    case .bundle(let bundle): return (file(bundle.name, size: Int(bundle.byteCount)), 0)
-    // The first block states the size.
-    case .directory(let name):
-      return (file(name, size: blocks.blockBytes), UInt64(FramedObject.headerBytes))
-    }
+  /// Describes the first block of a directory object, which states the size of the whole.
+  func directory(_ name: ObjectName) -> BlockFile { named(name, size: blocks.blockBytes) }
+
+  func bundle(_ bundle: ListedFile.Bundle) -> BlockFile {
+    named(bundle.name, size: Int(bundle.byteCount))
+  }
+
+  private func named(_ name: ObjectName, size: Int) -> BlockFile {
+    BlockFile(.named(name), change: name.low, size: UInt64(size), blockBytes: blocks.blockBytes)
   }
 }
 

@@ -137,7 +137,7 @@ extension DataServer {
     guard context.hasLayout ? (try? check(handle)) != nil : mount?.mayAnswer(at: now) == true,
       context.hasLayout || (try? mounts.operations.pinnedData(&context) == nil) == true,
       let source = try? source(frame.read.stateid, &context),
-      case .file(let file) = source.contents.object
+      case let file = source.contents.object, case .file = file.objectID
     else { return nil }
     let entry = SourceCache.Entry(
       frame, in: record, generation: generation, source: source, file: file,

@@ -417,7 +417,7 @@ final class DataServer: RPCService {
     case .data(let read):
       needsNetwork = call.relay != nil && !reader.isLocal(read)
       reader.load(read) { [mounts] result in
-        if case .bundle = read.object, case .success = result {
+        if read.file.objectID.name?.kind == .bundle, case .success = result {
           mounts.counters.bundles.add(1, ordering: .relaxed)
         }
         resume(
@@ -603,7 +603,7 @@ extension ReadSource {
 extension ObjectReader {
   /// Returns a complete read for an operation, or parks the operation until there is one.
   func read(
-    _ object: ObjectID, _ range: Range<UInt64>, by client: UInt64?, _ context: Call.Context
+    _ object: BlockFile, _ range: Range<UInt64>, by client: UInt64?, _ context: Call.Context
   ) throws(Detour) -> ObjectRead {
     if let loaded = context.loaded, loaded.object == object, loaded.range == range { return loaded }
     guard let read = read(object, range, by: client) else { throw .fallBack(.blockUnavailable) }

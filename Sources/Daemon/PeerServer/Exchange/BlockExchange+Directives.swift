@@ -212,8 +212,7 @@ extension BlockExchange {
   private func versionGone(_ file: ExchangedFile) {
     onVersionGone(
       BlockFile(
-        handle: NfsFh4(ByteBuffer(bytes: file.handle)), change: file.version.change,
-        size: file.size, blockBytes: file.blockBytes))
+        file.objectID, change: file.version.change, size: file.size, blockBytes: file.blockBytes))
   }
 }
 

@@ -281,7 +281,8 @@ final class BlockExchange: Sendable {
 extension ExchangedFile {
   init(_ file: BlockFile) {
     self.init(
-      version: file.version, handle: Array(file.handle.bytes.readableBytesView), size: file.size,
+      version: file.version, handle: Array(file.objectID.wire.readableBytesView), size: file.size,
       blockBytes: file.blockBytes)
+    isDirectoryObject = file.objectID.name?.kind == .directory
   }
 }

@@ -62,11 +62,10 @@ final class UploadGate: Sendable {
 
   /// Records the permission class of an object, as the MDS has stated it.
   /// - Parameter id: 0 if it is public.
-  func record(_ id: UInt64, of version: FileVersion, handle: some Collection<UInt8>) {
+  func record(_ id: UInt64, of object: ObjectID, version: FileVersion) {
     state.withLock { state in
       guard state.rules?.privateExports.contains(version.file.export) == true else { return }
-      let isBundle = handle.first == ObjectName.Kind.bundle.rawValue
-      state.classes[version.file.high] = (isBundle ? nil : version.change, id)
+      state.classes[version.file.high] = (object.name?.kind == .bundle ? nil : version.change, id)
     }
   }
 
@@ -170,7 +169,7 @@ final class UploadGate: Sendable {
       if reply.result == .PERMIT1_PUBLIC || reply.permissionClass != 0,
         let file = question.file.flatMap({ ExchangedFile($0) })
       {
-        self.record(reply.permissionClass, of: file.version, handle: file.handle)
+        self.record(reply.permissionClass, of: file.objectID, version: file.version)
       }
       let waiters = self.state.withLock { state -> [Waiter] in
         if state.rules?.rules == rules { state.replies[question] = (reply, now) }

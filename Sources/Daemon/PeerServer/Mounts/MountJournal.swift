@@ -109,14 +109,13 @@ extension Pin: XDRCodable {
 
 extension ObjectName {
   fileprivate static func decode(_ decoder: inout XDRDecoder) throws(XDRError) -> Self {
-    guard let name = try Self(handle: NfsFh4(from: &decoder).bytes, change: decoder.uint64()) else {
-      throw .badValue("name of an object")
-    }
+    let object = try ObjectID(wire: NfsFh4(from: &decoder).bytes, change: decoder.uint64())
+    guard let name = object.name else { throw .badValue("name of an object") }
     return name
   }
 
   fileprivate func encode(to encoder: inout XDREncoder) {
-    handle.encode(to: &encoder)
+    NfsFh4(ObjectID.named(self).wire).encode(to: &encoder)
     encoder.uint64(low)
   }
 }

@@ -360,7 +360,7 @@ final class MountServer: Sendable {
   /// Loads a directory object into the cache, or records that it is not available.
   /// - Parameter completion: called on any thread.
   func load(_ name: ObjectName, completion: @escaping @Sendable () -> Void) {
-    reader.loadWhole(.directory(name)) { [self] body in
+    reader.loadWhole(reader.directory(name)) { [self] body in
       threads.submit { [self] _ in
         defer { completion() }
         // Another call may have waited for the same object.
@@ -369,7 +369,7 @@ final class MountServer: Sendable {
           .flatMap { Directory($0, named: name) }
         if let directory {
           counters.directories.add(1, ordering: .relaxed)
-          reader.recordClass(directory.file.permissions, of: .directory(name))
+          reader.recordClass(directory.file.permissions, of: reader.directory(name))
         }
         lease.insert(directory, named: name)
         if let directory { prefetchSubdirectories(of: directory) }

@@ -30,10 +30,9 @@ package struct GrantKey: Hashable, Sendable {
   }
 }
 
-/// One version of a file, as the unit whose blocks are fetched and cached.
+/// A file version, directory object or bundle, as the unit whose blocks are fetched and cached.
 package struct BlockFile: Hashable, Sendable {
-  /// The MDS's filehandle, copied out of the request buffer.
-  package var handle: NfsFh4
+  package let objectID: ObjectID
   /// Identifies the file across versions.
   package var id: FileID
   /// The cache key. It includes the block size, because with another block size the block at the
@@ -45,16 +44,24 @@ package struct BlockFile: Hashable, Sendable {
   /// Whether the MDS reads the file from a filer, which should be spared unused bytes.
   package var isRemote = false
 
+  package var handle: NfsFh4 { objectID.handle }
+
+  /// Describes a file. Its filehandle is copied out of the request buffer.
   package init(handle: NfsFh4, change: Changeid4, size: UInt64, blockBytes: Int) {
-    self.handle = handle.detached()
-    id = FileID(hashing: handle.bytes)
-    version = FileVersion(handle: handle.bytes, change: change, blockBytes: blockBytes)
+    self.init(.file(handle.detached()), change: change, size: size, blockBytes: blockBytes)
+  }
+
+  package init(_ objectID: ObjectID, change: Changeid4, size: UInt64, blockBytes: Int) {
+    let wire = objectID.wire
+    self.objectID = objectID
+    id = FileID(hashing: wire)
+    version = FileVersion(handle: wire, change: change, blockBytes: blockBytes)
     (self.size, self.blockBytes) = (size, blockBytes)
   }
 
   /// Returns the same version, divided into blocks of another size.
   package func divided(into blockBytes: Int) -> BlockFile {
-    BlockFile(handle: handle, change: version.change, size: size, blockBytes: blockBytes)
+    BlockFile(objectID, change: version.change, size: size, blockBytes: blockBytes)
   }
 
   /// Returns the uncompressed size of the block at `index`: a full block, the remainder of the
@@ -63,6 +70,12 @@ package struct BlockFile: Hashable, Sendable {
     let start = UInt64(index) * UInt64(blockBytes)
     guard start < size else { return 0 }
     return Int(min(UInt64(blockBytes), size - start))
+  }
+
+  /// Returns the size that a loaded block must have. It is nil for the first block of a directory
+  /// object, which states the object's size.
+  package func expectedBytes(ofBlock index: UInt32) -> Int? {
+    index == 0 && objectID.name?.kind == .directory ? nil : uncompressedBytes(ofBlock: index)
   }
 
   /// The number of blocks in the file. Blocks beyond 2^32 cannot be addressed and are not

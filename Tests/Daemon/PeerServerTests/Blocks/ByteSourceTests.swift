@@ -92,8 +92,8 @@ import VFS
     }
 
     /// Returns the bytes that the READ added to each source's counter.
-    func read(_ range: Range<UInt64>, of object: ObjectID? = nil) async throws -> SourceCounts {
-      let started = try #require(objects.read(object ?? .file(running.file), range))
+    func read(_ range: Range<UInt64>, of object: BlockFile? = nil) async throws -> SourceCounts {
+      let started = try #require(objects.read(object ?? running.file, range))
       let read = try await withCheckedThrowingContinuation { done in
         objects.load(started) { done.resume(with: $0) }
       }
@@ -145,7 +145,7 @@ import VFS
       let mount = Mount(running)
       let name = ObjectName(.bundle, directory: running.file.handle, high: 1, low: 1)
       // The third file spans two blocks.
-      let bundle = ObjectID.bundle(ListedFile.Bundle(name: name, byteCount: 100_000))
+      let bundle = mount.objects.bundle(ListedFile.Bundle(name: name, byteCount: 100_000))
       for offset: UInt64 in [0, 100, 65_500] {
         #expect(try await mount.read(offset..<offset + 100, of: bundle) == SourceCounts(mds: 100))
         #expect(

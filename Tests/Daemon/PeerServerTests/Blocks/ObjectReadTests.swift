@@ -14,8 +14,7 @@ import Testing
     let file = BlockFile(
       handle: NfsFh4(ByteBuffer(string: "file")), change: 1, size: 25, blockBytes: Self.blockBytes)
     let (range, isEOF) = FileContents(file).range(offset: offset, count: count)
-    var read = ObjectRead(
-      object: .file(file), range: range, file: file, bytes: range)
+    var read = ObjectRead(object: file, range: range, file: file)
     read.blocks = Set(range.map { Int($0) / Self.blockBytes }).sorted().map { index in
       let bytes = Self.content.dropFirst(index * Self.blockBytes).prefix(Self.blockBytes)
       return LoadedBlock(bytes: ByteBuffer(bytes: bytes), source: .memory)
