@@ -180,12 +180,9 @@ extension BlockExchange {
     let isToBeWritten = offer(block, for: key)
     memory.shed()
     forget(gone)
-    // Complete the waiter before starting the disk write.
+    // Complete the waiters before starting the disk write.
     defer { if isToBeWritten { store.scheduleWriterSoon() } }
-    let (waiter, isNew) = state.withLock { state in
-      let isNew = state.holdings.insert(key)
-      return (state.waiting.removeValue(forKey: key), isNew)
-    }
+    let (isNew, wantedAt) = state.withLock { ($0.holdings.insert(key), loads.endFetch(key)) }
     if !isNew { counters.duplicateBytes.wrappingAdd(byteCount, ordering: .relaxed) }
     if reads.isOn {
       let now = MonotonicClock.now()
@@ -193,19 +190,20 @@ extension BlockExchange {
         ReadLog.Arrival(
           key: key, handle: file.handle, size: file.size,
           source: byteCount > 0 ? sender.logged : .here,
-          use: waiter.map { $0.isDemand ? .waited : .ahead } ?? .others,
-          wantedAt: waiter?.since ?? now), now: now)
+          use: wantedAt == nil ? .others : loads.isDemand(key) ? .waited : .ahead,
+          wantedAt: wantedAt ?? now), now: now)
     }
-    guard let waiter else { return }
+    guard wantedAt != nil else { return }
     memory.insert(plain, for: key)
-    waiter.completion(.success(LoadedBlock(bytes: plain, source: source)))
+    loads.finish(key, .success(LoadedBlock(bytes: plain, source: source)))
   }
 
-  private func fail(_ key: BlockKey, _ failure: ExchangeFailure) {
-    guard let waiter = state.withLock({ $0.waiting.removeValue(forKey: key) }) else { return }
+  /// Fails a block's load if it waits for the network.
+  func fail(_ key: BlockKey, _ failure: ExchangeFailure) {
+    guard loads.endFetch(key) != nil else { return }
     switch failure {
-    case .versionGone: waiter.completion(.failure(.versionGone))
-    case .unavailable: waiter.completion(.failure(.unavailable))
+    case .versionGone: loads.finish(key, .failure(.versionGone))
+    case .unavailable: loads.finish(key, .failure(.unavailable))
     }
   }
 

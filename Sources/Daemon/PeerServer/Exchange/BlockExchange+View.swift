@@ -158,7 +158,6 @@ extension BlockExchange {
   var tableSizes: [TableSize] {
     let local: [TableSize] = state.withLock { state -> [TableSize] in
       [
-        TableSize("block_waiters", state.waiting.count),
         TableSize("member_calls", state.calls.count),
         TableSize("handoffs", state.handoffs.count),
       ]

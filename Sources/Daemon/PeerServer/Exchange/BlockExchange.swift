@@ -23,24 +23,12 @@ import Synchronization
 ///
 /// A received block is accepted only if its SHA-256 digest is in a manifest that the MDS signed.
 final class BlockExchange: Sendable {
-  typealias Completion = @Sendable (Result<LoadedBlock, BlockFailure>) -> Void
-
-  /// A local request that is waiting for a block.
-  struct Waiter: Sendable {
-    var completion: Completion
-    var since: Instant
-    /// True if a reader is waiting, false for a prefetch.
-    var isDemand: Bool
-  }
-
   struct State: Sendable {
     var exchange: Exchange
     /// The policy that overrides the configuration file, if any.
     var policy: Policy?
     /// When the next tick is due, if one is scheduled.
     var tickAt: Instant?
-    /// The local waiters. Blocks that are fetched only for other peers have no entry.
-    var waiting: [BlockKey: Waiter] = [:]
     /// The calls from members that are awaiting a reply.
     var calls: [ExchangeToken: MemberCall] = [:]
     var nextToken: ExchangeToken = 1
@@ -57,6 +45,7 @@ final class BlockExchange: Sendable {
   static let eagerLimit = 64
 
   let state: TableLock<State>
+  let loads = BlockLoads()
   let links: BlockLinks
   let gate: UploadGate
   let store: BlockStore
@@ -140,57 +129,52 @@ final class BlockExchange: Sendable {
 
   // MARK: Fetching
 
-  /// Fetches blocks of a file. There must be no other fetch of any of them in progress.
-  /// - Parameters:
-  ///   - isDemand: whether a reader is waiting for the blocks.
-  ///   - completion: called exactly once per index, on any thread, possibly before this method
-  ///     returns.
-  func fetch(
-    _ indices: [UInt32], of file: BlockFile, isDemand: Bool,
-    completion: @escaping @Sendable (UInt32, Result<LoadedBlock, BlockFailure>) -> Void
-  ) {
+  /// Fetches blocks of a file and finishes their entries in `loads`, which the caller must own.
+  func fetch(_ keys: [BlockKey], of file: BlockFile) {
+    guard !keys.isEmpty else { return }
     let wanted = ExchangedFile(file)
-    var (held, missing) = ([BlockKey](), [UInt32]())
+    var held: [BlockKey] = []
     let directives = state.withLock { state -> [ExchangeDirective] in
       let now = MonotonicClock.now()
-      for index in indices {
-        let key = BlockKey(version: file.version, index: index)
+      var demanded: [UInt32] = []
+      var others: [UInt32] = []
+      for key in keys {
         // The block may have been fetched for another peer since the caller checked the cache.
         if state.holdings.contains(key) {
           held.append(key)
           continue
         }
-        missing.append(index)
-        state.waiting[key] = Waiter(
-          completion: { completion(index, $0) }, since: now, isDemand: isDemand)
+        // A reader that joins after this step calls `promote`.
+        loads.beginFetch(key, now: now)
+        if loads.isDemand(key) { demanded.append(key.index) } else { others.append(key.index) }
       }
-      guard !missing.isEmpty else { return [] }
-      return state.exchange.want(
-        missing, of: wanted, isDemand: isDemand, now: now)
+      func want(_ indices: [UInt32], isDemand: Bool) -> [ExchangeDirective] {
+        if indices.isEmpty { return [] }
+        return state.exchange.want(indices, of: wanted, isDemand: isDemand, now: now)
+      }
+      return want(demanded, isDemand: true) + want(others, isDemand: false)
     }
     apply(directives)
     for key in held {
       threads.submit { _ in
         if let plain = self.decompressedHeld(key) {
           self.memory.insert(plain, for: key)
-          return completion(key.index, .success(LoadedBlock(bytes: plain, source: .disk)))
+          return self.loads.finish(key, .success(LoadedBlock(bytes: plain, source: .disk)))
         }
         self.state.withLock { _ = $0.holdings.remove(key) }
-        self.fetch([key.index], of: file, isDemand: isDemand, completion: completion)
+        self.fetch([key], of: file)
       }
     }
   }
 
   /// Records that a reader is now waiting for a prefetched block, which starts its time limit.
-  func promote(_ index: UInt32, of file: BlockFile) {
+  func promote(_ key: BlockKey, of file: BlockFile) {
     let wanted = ExchangedFile(file)
-    let key = BlockKey(version: file.version, index: index)
     let directives = state.withLock { state -> [ExchangeDirective] in
       // The block may have just arrived.
-      guard state.waiting[key] != nil else { return [] }
-      state.waiting[key]?.isDemand = true
+      guard loads.isFetching(key) else { return [] }
       return state.exchange.want(
-        CollectionOfOne(index), of: wanted, isDemand: true, now: MonotonicClock.now())
+        CollectionOfOne(key.index), of: wanted, isDemand: true, now: MonotonicClock.now())
     }
     apply(directives)
   }
@@ -270,11 +254,7 @@ final class BlockExchange: Sendable {
   /// Closes all links and fails all pending fetches.
   func stop() {
     links.close()
-    let waiting = state.withLock { state in
-      defer { state.waiting = [:] }
-      return state.waiting
-    }
-    for waiter in waiting.values { waiter.completion(.failure(.unavailable)) }
+    for key in loads.keys { fail(key, .unavailable) }
   }
 }
 

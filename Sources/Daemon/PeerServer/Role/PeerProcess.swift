@@ -105,9 +105,7 @@ struct PeerProcess {
       settings: settings, member: member, name: identity.name, boot: boot,
       serverOwner: serverOwner, gossip: gossip, exchange: exchange, listening: listeningAddress)
     let client = makeClient(registration)
-    let reader = BlockReader(
-      blockBytes: settings.cache.blockBytes, memory: exchange.memory, store: store,
-      exchange: exchange, threads: threads, counters: counters)
+    let reader = BlockReader(exchange: exchange)
     let server = DataServer(
       mounts: makeMountServer(client, ObjectReader(blocks: reader, exchange: exchange)),
       grants: grants,

@@ -84,10 +84,7 @@ import VFS
     init(_ running: RunningExchange) {
       let exchange = running.exchange
       self.running = running
-      reader = BlockReader(
-        blockBytes: exchange.blockBytes, memory: exchange.memory, store: exchange.store,
-        exchange: exchange, threads: running.threads, counters: exchange.counters,
-        limits: BlockReader.Limits(predecompressBytes: 0))
+      reader = BlockReader(exchange: exchange, predecompressBytes: 0)
       objects = ObjectReader(blocks: reader, exchange: exchange)
     }
 

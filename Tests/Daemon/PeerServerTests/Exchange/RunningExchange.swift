@@ -79,7 +79,10 @@ struct RunningExchange {
   /// Fetches a block on demand.
   func fetch(_ index: UInt32) async throws -> LoadedBlock {
     try await withCheckedContinuation { done in
-      exchange.fetch([index], of: file, isDemand: true) { done.resume(returning: $1) }
+      let step = exchange.loads.join(key(index), of: file, isDemand: true) {
+        done.resume(returning: $1)
+      }
+      if step == .start { exchange.fetch([key(index)], of: file) }
     }.get()
   }
 

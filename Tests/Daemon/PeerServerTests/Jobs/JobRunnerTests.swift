@@ -29,9 +29,7 @@ import Testing
   private func worker(_ running: RunningExchange, store: BlockStore? = nil) -> JobWorker {
     let exchange = running.exchange
     return JobWorker(
-      reader: BlockReader(
-        blockBytes: exchange.blockBytes, memory: exchange.memory, store: exchange.store,
-        exchange: exchange, threads: running.threads, counters: exchange.counters),
+      reader: BlockReader(exchange: exchange),
       exchange: exchange, store: store ?? exchange.store, threads: running.threads,
       quotaBytes: 64 << 20)
   }
