@@ -110,7 +110,7 @@ def test_init_mounts_a_filer_with_only_nfsv3(hosts):
     node.run("mount /mnt/data; echo new >/mnt/data/out/new; umount /mnt/data")
     assert filer.output("cat /data/out/new") == "new"
     assert status(server)["filers"][0]["filer_written_bytes"] == 4
-    assert "filer_mount_options" not in problems(server)
+    assert "export_mount_options" not in problems(server)
     assert "Failed unmounting" not in server.console.read_text()
     filer.run("systemctl stop nfs-server")
     server.run("systemctl restart p2pnfs-mds")
@@ -123,7 +123,7 @@ def test_unsuitable_mount_options_are_a_problem(hosts):
     server = hosts[0]
     server.run(f"""systemctl stop p2pnfs-mds; umount {POINT}
         sed -i s/hard,actimeo=1/soft,nocto,nolock/ /etc/fstab; systemctl start p2pnfs-mds""")
-    detail = wait_until(lambda: problems(server).get("filer_mount_options"), "the problem")
+    detail = wait_until(lambda: problems(server).get("export_mount_options"), "the problem")
     assert all(word in detail for word in ("60 s", "soft", "nocto", "nolock"))
 
 

@@ -89,9 +89,9 @@ def test_status_advises_mounting_again_only_while_a_mount_is_at_the_mds(network,
 ])
 def test_an_old_version_is_reported_until_the_next_mount(network, server, node, options, version):
     assert not node.succeeds(f"mount -t nfs -o retry=0,{options} {network.address}:/data /media")
-    assert version in server.problem("client_version_refused")
+    assert version in server.problem("client_mount_options")
     node.run(f"umount {MOUNT}; mount {MOUNT}")
-    assert not server.problem("client_version_refused")
+    assert not server.problem("client_mount_options")
 
 
 def test_a_node_that_boots_in_the_grace_period_mounts_its_peer(network, server, node):

@@ -124,19 +124,19 @@ def test_blocked_port_is_named_on_both_nodes(node, mds):
     peer.run(["nft", """add table ip wall; add chain ip wall in {type filter hook input priority 0;}
         add rule ip wall in iif eth0 tcp dport 2049 reject with tcp reset"""])
     peer.start_peer(mds)
-    assert status_with(peer, "not_reachable").startswith("DEGRADED")
+    assert status_with(peer, "address_unreachable").startswith("DEGRADED")
     assert "allow incoming TCP to port 2049" in first_fault(peer)
-    listed = status_with(mds, "peer_unreachable")
-    assert f"{peer.address}:2049" in listed and "not_reachable" not in listed
+    listed = status_with(mds, "address_unreachable")
+    assert f"{peer.address}:2049" in listed and "cannot connect to this peer" not in listed
     peer.run("nft delete table ip wall")
     status_with(peer, "HEALTHY")
 
 
 def test_wrong_advertised_address_is_told_from_a_blocked_port(node, mds):
     peer = node("peer").start_peer(mds, GOSSIP + "advertise: 10.42.0.250")
-    assert "10.42.0.250:2049" in status_with(peer, "not_reachable")
+    assert "10.42.0.250:2049" in status_with(peer, "address_unreachable")
     assert "10.42.0.250 is not an address of this machine" in first_fault(peer)
-    assert "10.42.0.250:2049" in status_with(mds, "peer_unreachable")
+    assert "10.42.0.250:2049" in status_with(mds, "address_unreachable")
 
 
 @pytest.mark.quick

@@ -3,9 +3,8 @@ import Telemetry
 /// Faults in a Kerberos set-up. The daemons and `p2pnfs doctor` report them in the same words.
 extension Problem.Kind {
   public static let kerberosKeytabUnusable = Self(
-    "kerberos_keytab_unusable",
-    summary: "the keytab is missing or unreadable, so Kerberos clients cannot use this server",
-    remedy: "install a keytab for nfs/HOST that the daemon's user can read; see 'kerberos.keytab'")
+    .kerberosKeytabUnusable,
+    summary: "the keytab is missing or unreadable, so Kerberos clients cannot use this server")
   public static let kerberosPrincipalMissing = Self(
     "kerberos_principal_missing",
     summary: "the principal that Kerberos clients ask for is missing from the keytab or the KDC",

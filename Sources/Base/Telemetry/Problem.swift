@@ -16,6 +16,12 @@ public struct Problem: Error, Codable, Hashable, Sendable, CustomStringConvertib
       self.summary = summary
       self.remedy = remedy
     }
+
+    /// Declares one of several causes that have the same remedy. Operators see one name, but each
+    /// cause is listed and resolved separately, so its summary must be unique.
+    public init(_ code: Code, summary: String) {
+      self.init(code.name, summary: summary, remedy: code.remedy)
+    }
   }
 
   /// The maximum length of `subject` and `detail` in bytes. Both may quote network input.
@@ -46,6 +52,9 @@ public struct Problem: Error, Codable, Hashable, Sendable, CustomStringConvertib
     self.subject = Self.printable(subject)
     self.detail = Self.printable(detail)
   }
+
+  /// Whether this is an occurrence of `kind`, and not merely of a kind with the same name.
+  public func isCaused(by kind: Kind) -> Bool { self.kind == kind.name && summary == kind.summary }
 
   /// A one-line description of the fault and the affected resource.
   public var headline: String {

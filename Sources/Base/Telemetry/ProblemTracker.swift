@@ -36,7 +36,7 @@ public final class ProblemTracker: Sendable {
     }
   }
 
-  private let kinds = Mutex<[String: KindState]>([:])
+  private let kinds = Mutex<[Problem.Kind: KindState]>([:])
   /// The daemon's logger.
   public let logger: Logger
   private let now: @Sendable () -> Instant
@@ -53,9 +53,10 @@ public final class ProblemTracker: Sendable {
   /// - Parameter lifetime: how long the problem stays listed if it is not reported again.
   public func report(_ problem: Problem, for lifetime: Duration = .seconds(300)) {
     let now = now()
+    let key = Problem.Kind(problem.kind, summary: problem.summary, remedy: problem.remedy)
     let loggedCount: Int? = kinds.withLock { kinds in
-      var kind = kinds.removeValue(forKey: problem.kind) ?? KindState()
-      defer { kinds[problem.kind] = kind }
+      var kind = kinds.removeValue(forKey: key) ?? KindState()
+      defer { kinds[key] = kind }
       kind.count += 1
       let logged = kind.entries[problem.subject].flatMap { $0.expiry > now ? $0.logged : nil }
       let isDue = logged.map { now - $0 >= Self.repeatInterval } ?? true
@@ -75,7 +76,7 @@ public final class ProblemTracker: Sendable {
   /// Removes a problem from the list, and logs that if the problem itself was logged.
   public func resolve(_ kind: Problem.Kind, subject: String) {
     let subject = Problem(kind, subject: subject).subject
-    let entry = kinds.withLock { $0[kind.name]?.entries.removeValue(forKey: subject) }
+    let entry = kinds.withLock { $0[kind]?.entries.removeValue(forKey: subject) }
     guard let entry, entry.logged != nil, entry.expiry > now() else { return }
     logger.notice(
       "problem resolved", metadata: ["problem": "\(kind.name)", "subject": "\(subject)"])
@@ -83,7 +84,7 @@ public final class ProblemTracker: Sendable {
 
   /// Removes all problems of a kind from the list, because their cause may have been removed.
   public func resolve(_ kind: Problem.Kind) {
-    for problem in active where problem.kind == kind.name {
+    for problem in active where problem.isCaused(by: kind) {
       resolve(kind, subject: problem.subject)
     }
   }
@@ -93,9 +94,11 @@ public final class ProblemTracker: Sendable {
     let now = now()
     return kinds.withLock { kinds in
       kinds.values.flatMap { $0.entries.filter { $0.value.expiry > now }.map(\.value.problem) }
-    }.sorted { ($0.kind, $0.subject) < ($1.kind, $1.subject) }
+    }.sorted { ($0.kind, $0.subject, $0.summary) < ($1.kind, $1.subject, $1.summary) }
   }
 
   /// The number of reports since the start, by the name of their kind.
-  public var counts: [String: Int] { kinds.withLock { $0.mapValues(\.count) } }
+  public var counts: [String: Int] {
+    kinds.withLock { Dictionary($0.map { ($0.key.name, $0.value.count) }, uniquingKeysWith: +) }
+  }
 }

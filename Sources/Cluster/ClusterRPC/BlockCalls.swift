@@ -10,8 +10,7 @@ import XDR
 extension Problem.Kind {
   /// A host tried to join with a cluster key that this node does not have.
   public static let wrongClusterKey = Self(
-    "wrong_cluster_key", summary: "a host does not have the same cluster key as this node",
-    remedy: "copy the MDS's gossip.key_file to the node that differs, or block a foreign host")
+    .wrongClusterKey, summary: "a host does not have the same cluster key as this node")
 }
 
 /// An authenticated call of the block program from a cluster member.

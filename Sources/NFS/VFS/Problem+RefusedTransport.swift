@@ -2,8 +2,7 @@ import Telemetry
 
 extension Problem.Kind {
   public static let transportRefused = Problem.Kind(
-    "transport_refused", summary: "refused a request because of the export's 'xprtsec' option",
-    remedy: "mount with an xprtsec value that the export lists; see 'p2pnfs tls --help'")
+    .clientMountOptions, summary: "refused a request because of the export's 'xprtsec' option")
 }
 
 extension ProblemTracker {

@@ -2,11 +2,8 @@ import Telemetry
 
 extension Problem.Kind {
   public static let unprivilegedPort = Problem.Kind(
-    "unprivileged_port",
-    summary: "refused a request from a source port above 1023 because of the 'secure' option",
-    remedy:
-      "mount without noresvport and check for NAT or a proxy; set 'secure: false' on the export "
-      + "only if all users of its clients are trusted")
+    .clientMountOptions,
+    summary: "refused a request from a source port above 1023 because of the 'secure' option")
 }
 
 extension ProblemTracker {

@@ -38,6 +38,18 @@ extension Problem.Kind {
       now: { [environment] in environment.now.withLock { $0 } })
   }
 
+  @Test("resolving one cause leaves another that has the same name and subject")
+  func sharedCode() {
+    let jobs = Problem.Kind(.stateNotSaved, summary: "jobs")
+    let locks = Problem.Kind(.stateNotSaved, summary: "locks")
+    for kind in [jobs, locks] { tracker.report(Problem(kind, subject: "/a")) }
+    #expect(tracker.active.map(\.summary) == ["jobs", "locks"])
+    #expect(tracker.counts == ["state_not_saved": 2])
+    tracker.resolve(locks, subject: "/a")
+    tracker.resolve(locks)
+    #expect(tracker.active.map(\.summary) == ["jobs"])
+  }
+
   @Test("a repeated problem is counted every time but listed and logged once")
   func repeated() {
     for number in 1...3 { tracker.report(Problem(.full, subject: "/a", detail: "try \(number)")) }

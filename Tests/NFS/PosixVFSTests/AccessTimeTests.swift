@@ -47,7 +47,7 @@ import Testing
     try fixture.shell("mount -o remount,noatime $PWD/export")
     #expect(try tree(fixture, relatime: false).monitor.checkFileSystems().isEmpty)
     let problems = try tree(fixture, relatime: true).monitor.checkFileSystems()
-    #expect(problems.map(\.kind) == ["atime_not_recorded"])
+    #expect(problems.map(\.kind) == ["export_mount_options"])
   }
 
   @Test(

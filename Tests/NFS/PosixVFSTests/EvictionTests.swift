@@ -101,7 +101,7 @@ import Testing
     try fixture.mountImage(.squashfs, of: ["b"], at: "two")
     try fixture.shell("mount -t overlay -o xino=off,lowerdir=$PWD/one:$PWD/two overlay export")
     let tree = try fixture.tree()
-    #expect(tree.monitor.checkFileSystems().map(\.remedy) == ["mount it with xino=on"])
+    #expect(tree.monitor.checkFileSystems().map { $0.summary.contains("xino=on") } == [true])
     for name in ["a", "b"] { #expect(try tree.content(try tree.walk(name)) == name) }
   }
 }

@@ -29,7 +29,7 @@ import Testing
     tree.cache.forget(handle)
     #expect(throws: Nfsstat4.NFS4ERR_ACCESS) { try tree.object(handle, for: user) }
     #expect(try tree.content(tree.walk("insecure/file", for: user), for: user) == "content")
-    #expect(tree.problems.counts["unprivileged_port"] == 3)
+    #expect(tree.problems.counts["client_mount_options"] == 3)
   }
 
   @Test("a client in a read-only range can change nothing in a writable export")

@@ -77,7 +77,7 @@ import Support
     #expect(throws: Nfsstat4.NFS4ERR_DELAY) { try cache.value(for: 1) }
     service.now.withLock { $0 += .seconds(10) }
     #expect(try cache.value(for: 1) == nil)
-    #expect(service.problems.active.map(\.kind) == ["group_lookup_failed"])
+    #expect(service.problems.active.map(\.kind) == ["name_lookup_failed"])
   }
 
   @Test("a failed lookup has no result, is reported, and is retried soon")

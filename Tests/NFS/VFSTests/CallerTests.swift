@@ -22,7 +22,7 @@ import VFS
       problems.reportUnprivileged(Caller(principal: .none, address: address), using: "/data")
     }
     #expect(Set(problems.active.map(\.subject)) == ["client 10.0.0.1", "client unknown"])
-    #expect(problems.counts == ["unprivileged_port": 2])
+    #expect(problems.counts == ["client_mount_options": 2])
   }
 
   @Test("a refused transport is reported with the mount option that the client used")

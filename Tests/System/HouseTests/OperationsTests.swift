@@ -81,7 +81,8 @@ import Yams
     let declared = try FileManager.default.subpathsOfDirectory(atPath: folder.path)
       .filter { $0.hasSuffix(".swift") }
       .flatMap {
-        try Repository.text("Sources/" + $0).matches(of: #/\(\s*"([a-z_]+)",\s+summary:/#)
+        try Repository.text("Sources/" + $0).matches(
+          of: #/\(\s*"([a-z_]+)",\s+(?:summary|remedy):/#)
       }
     let section = try #require(
       try Repository.text("docs/reference/problems.md").firstMatch(

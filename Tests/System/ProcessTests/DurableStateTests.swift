@@ -104,7 +104,7 @@ extension ServiceTests {
       let identities = try await first.get("/v1/identities")
       _ = try await first.terminate()
       try await waitUntil("the problem is listed") {
-        await text("/v1/status", of: second).contains("cluster_keys_differ")
+        await text("/v1/status", of: second).contains("wrong_cluster_key")
       }
       #expect(try await second.get("/v1/identities") == identities)
       await #expect(throws: JoinRefusal1.wrongKey) {

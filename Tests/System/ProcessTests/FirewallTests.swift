@@ -53,8 +53,8 @@ extension Node {
 
 extension Daemon {
   /// The subjects of the daemon's problems of one kind.
-  fileprivate func subjects(_ kind: String) async throws -> Set<String> {
-    Set(try await problems(kind).map(\.subject))
+  fileprivate func subjects(_ kind: String, cause: String? = nil) async throws -> Set<String> {
+    Set(try await problems(kind, cause: cause).map(\.subject))
   }
 }
 
@@ -93,7 +93,7 @@ extension ProcessTests {
         try await mds.subjects(Self.kind).isEmpty
       }
       // Refused connections to the dead peer do not leave a lasting problem either.
-      #expect(try await peers[0].subjects("peer_connections_fail").isEmpty)
+      #expect(try await peers[0].subjects("address_unreachable", cause: "live peer").isEmpty)
     }
   }
 }
@@ -110,7 +110,7 @@ extension ServiceTests {
       async let faults = first.faults("--admin 127.0.0.1:9702")
       let expected = Set([first, second].map { "TCP \($0.address):2049" })
       try await waitUntil("the MDS lists both faults") {
-        let tcp = try await mds.subjects("peer_connections_fail")
+        let tcp = try await mds.subjects("address_unreachable", cause: "live peer")
         let udp = try await peers[0].subjects("gossip_udp_blocked")
         return tcp == expected && udp == ["UDP \(third.address):7946"]
       }
@@ -122,7 +122,7 @@ extension ServiceTests {
 
       for peer in peers { try await peer.node.setFirewall() }
       try await waitUntil("the problems end") {
-        let tcp = try await mds.subjects("peer_connections_fail")
+        let tcp = try await mds.subjects("address_unreachable", cause: "live peer")
         let udp = try await mds.subjects("gossip_udp_blocked")
         return tcp.isEmpty && udp.isEmpty
       }

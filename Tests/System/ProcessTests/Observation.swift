@@ -65,8 +65,11 @@ extension Daemon {
   }
 
   /// Returns the current problems of one kind.
-  func problems(_ kind: String) async throws -> [Problem] {
-    try await status().problems.filter { $0.kind == kind }
+  /// - Parameter cause: words of the summary, which select one of the kind's causes.
+  func problems(_ kind: String, cause: String? = nil) async throws -> [Problem] {
+    try await status().problems.filter { problem in
+      problem.kind == kind && cause.map { problem.summary.contains($0) } != false
+    }
   }
 
   func peerDetail() async throws -> PeerDetail {

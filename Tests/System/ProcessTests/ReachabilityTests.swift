@@ -42,10 +42,15 @@ extension ProcessTests {
       let peer = try await cluster.peer.start { $0.advertise = [wrong, local] }
       try await waitUntil("a layout") { try await !selected(cluster).isEmpty }
       #expect(try await selected(cluster) == ["\(local).8.1"])
-      #expect(try await mds.problems("peer_unreachable").map(\.subject) == ["\(wrong):2049"])
+      #expect(
+        try await mds.problems("address_unreachable", cause: "advertises").map(\.subject) == [
+          "\(wrong):2049"
+        ])
 
       try await cluster.peerNode.setFirewall(input: ["tcp dport 2049 reject with tcp reset"])
-      try await waitUntil("two problems") { try await mds.problems("peer_unreachable").count == 2 }
+      try await waitUntil("two problems") {
+        try await mds.problems("address_unreachable", cause: "advertises").count == 2
+      }
       #expect(try await selected(cluster).isEmpty)
       #expect(try await mds.status().peers.map(\.state) == ["unreachable"])
       for words in [["status"], ["peers"], ["why", "/large", "--client", wrong]] {
@@ -55,7 +60,9 @@ extension ProcessTests {
 
       try await cluster.peerNode.setFirewall()
       try await waitUntil("a layout again") { try await selected(cluster) == ["\(local).8.1"] }
-      try await waitUntil("one problem") { try await mds.problems("peer_unreachable").count == 1 }
+      try await waitUntil("one problem") {
+        try await mds.problems("address_unreachable", cause: "advertises").count == 1
+      }
       // Gossip has moved to the verified address too.
       #expect(!mds.logTail.contains("member failed") && peer.isRunning)
     }
@@ -66,7 +73,9 @@ extension ProcessTests {
       try await waitUntil("a layout") { try await !selected(cluster).isEmpty }
       try await cluster.peerNode.setFirewall(output: ["tcp sport 2049 meta length gt 1400 drop"])
       try await waitUntil("the black hole is listed") {
-        try await mds.problems("peer_unreachable").contains { $0.detail.contains("MTU") }
+        try await mds.problems("address_unreachable", cause: "advertises").contains {
+          $0.detail.contains("MTU")
+        }
       }
       #expect(try await selected(cluster).isEmpty)
       let findings = try await doctorOnPeer(cluster)
@@ -120,7 +129,7 @@ extension ProcessTests {
 
       let copy = try await cluster.strangerPeer.start { $0.advertise = [good] }
       try await waitUntil("the copied address is listed") {
-        try await mds.problems("peer_unreachable").contains {
+        try await mds.problems("address_unreachable", cause: "advertises").contains {
           $0.detail.contains("a different peer")
         }
       }
@@ -182,7 +191,7 @@ extension ProcessTests {
       var mds = try await cluster.mds.start()
       let peer = try await cluster.peer.start { $0.mds = [outer] }
       try await waitUntil("the announced address is listed") {
-        try await mds.problems("mds_address_unreachable").contains {
+        try await mds.problems("address_unreachable", cause: "announces").contains {
           $0.subject == "\(inner):2049" && $0.detail.contains("\(outer):2049")
         }
       }
@@ -195,7 +204,7 @@ extension ProcessTests {
         second.log.dropFirst(logged).contains("gossip=\(outer):7946")
       }
       #expect(try await mds.status().peers.map(\.state) == ["registered"])
-      #expect(try await second.problems("mds_address_unreachable").isEmpty)
+      #expect(try await second.problems("address_unreachable", cause: "announces").isEmpty)
     }
   }
 }

@@ -85,7 +85,7 @@ extension ServiceTests {
       for daemon in [mds, peer] {
         #expect(daemon.log.contains("'secure'"))
         let metrics = try await daemon.text("/metrics")
-        #expect(metrics.contains("unprivileged_port"))
+        #expect(metrics.contains("client_mount_options"))
       }
     }
 

@@ -46,7 +46,7 @@ extension ServiceTests {
       #expect(try await mds.status().counters["clients_to_reclaim"] == 2)
       #expect(try await cluster.mds.command("peers", "identities").contains("sample"))
       #expect(try await cluster.mds.command("jobs").contains("warm"))
-      #expect(!mds.log.contains("is corrupt") && !mds.log.contains("distributed_files_lost"))
+      #expect(!mds.log.contains("is corrupt") && !mds.log.contains("state_not_saved"))
       try await cluster.mds.stop()
       let output = try await cluster.peer.run(until: "opened the block cache")
       #expect(output.text.contains("blocks=2 corrupt=0"))

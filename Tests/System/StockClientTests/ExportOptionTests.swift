@@ -39,7 +39,7 @@ extension WorkingClients {
       await #expect(throws: LabError.self) {
         try await cluster.client(1, options: "vers=4.2,noresvport")
       }
-      #expect(try cluster.mds.daemon.logTail.contains("unprivileged_port"))
+      #expect(try cluster.mds.daemon.logTail.contains("client_mount_options"))
       try await configure(cluster, "secure: false")
       let guest = try await cluster.client(1, options: "vers=4.2,noresvport")
       let read = "cat \(mountPoint)/large > /dev/null"

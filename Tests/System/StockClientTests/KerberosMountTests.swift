@@ -184,7 +184,9 @@ extension WaitingClients {
         let writer = try bed.guest.start(
           "echo new >/mnt/sys/new", as: Guest.User(uid: 1003, gid: KerberosRealm.staff))
         try await eventually("the missing keytab is reported", within: .seconds(60)) {
-          try await bed.problems().contains("kerberos_client_locked_out")
+          try await bed.cluster.mds.status().problems.contains {
+            $0.kind == "kerberos_keytab_unusable" && $0.summary.contains("renew its lease")
+          }
         }
         try await bed.realm.shell("mv saved mds.keytab")
         _ = try await writer.check(within: .seconds(120))

@@ -98,7 +98,7 @@ final class SoakTestBed: Sendable {
         "revocations_missing", "revocations short of the planned number",
         Double(max(0, plan.revocations - revocations)), .number, limit: 0),
       SoakCheck(
-        "limit_reports", "reports that descriptors limit delegations", Double(sample.limitReports),
+        "limit_reports", "reports of a shortage of descriptors", Double(sample.limitReports),
         .number),
       SoakCheck(
         "longest", "longest open, read and close", counts.longest / .seconds(1), .seconds,

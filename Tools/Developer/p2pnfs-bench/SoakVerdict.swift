@@ -16,7 +16,7 @@ struct SoakSample: Sendable {
   /// The number of entries, by the name of the table.
   var tables: [String: Int] = [:]
   var revocations = 0
-  /// How often the problem `delegations_limited` was reported.
+  /// How often the problem `descriptors_exhausted` was reported.
   var limitReports = 0
 
   init(of daemon: Daemon) async throws {
@@ -38,7 +38,7 @@ struct SoakSample: Sendable {
         tables["grants"] = Int(value)
       } else if series == "p2pnfs_revocations_total" {
         revocations = Int(value)
-      } else if series == #"p2pnfs_problems_total{kind="delegations_limited"}"# {
+      } else if series == #"p2pnfs_problems_total{kind="descriptors_exhausted"}"# {
         limitReports = Int(value)
       }
     }

@@ -10,9 +10,8 @@ extension Problem.Kind {
       + "the port and set advertise")
 
   static let peerConnectionsFail = Problem.Kind(
-    "peer_connections_fail",
-    summary: "TCP connections to a live peer fail, so blocks come from the metadata server",
-    remedy: "allow TCP to this port between all peers, and check the advertise setting there")
+    .addressUnreachable,
+    summary: "TCP connections to a live peer fail, so blocks come from the metadata server")
 }
 
 /// Turns the state of UDP paths and TCP connections into listed problems.

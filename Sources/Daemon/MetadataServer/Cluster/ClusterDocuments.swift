@@ -10,8 +10,7 @@ import Support
 
 extension Problem.Kind {
   static let jobsNotSaved = Self(
-    "jobs_not_saved", summary: "jobs or the placement policy cannot be read or recorded",
-    remedy: "check the disk that holds state_dir or, with failover, the health and quota of etcd")
+    .stateNotSaved, summary: "jobs or the placement policy cannot be read or recorded")
 }
 
 /// Keeps the jobs and the applied placement policy of a `MetadataCluster` in the `StateStore`.

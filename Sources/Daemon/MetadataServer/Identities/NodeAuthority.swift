@@ -21,11 +21,9 @@ extension Problem.Kind {
     "joins_suspended", summary: "new nodes cannot join: a revoked node knows the cluster key",
     remedy: "rotate the cluster key with p2pnfs key rotate")
   static let clusterKeysDiffer = Self(
-    "cluster_keys_differ", summary: "this leader's cluster keys are not those of its predecessor",
-    remedy: "copy the current key file to this host, and then reload the daemon")
+    .wrongClusterKey, summary: "this leader's cluster keys are not those of its predecessor")
   static let identitiesNotSaved = Self(
-    "identities_not_saved", summary: "joins and revocations cannot be recorded",
-    remedy: "check the disk that holds state_dir or, with failover, the health and quota of etcd")
+    .stateNotSaved, summary: "joins and revocations cannot be recorded")
 }
 
 /// The parts of the MDS that inform a `NodeAuthority` and carry out its decisions.

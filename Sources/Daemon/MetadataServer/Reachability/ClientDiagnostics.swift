@@ -18,9 +18,8 @@ extension Problem.Kind {
     summary: "a client never asks for pNFS layouts, so it reads everything from the MDS",
     remedy: "run 'modprobe nfs_layout_nfsv41_files' on the client and mount again")
   static let clientVersionRefused = Self(
-    "client_version_refused",
-    summary: "a client has tried a version of NFS that the MDS does not serve",
-    remedy: "mount with vers=4.2 or vers=4.1; a client that has neither needs a gateway")
+    .clientMountOptions,
+    summary: "a client has tried a version of NFS that the MDS does not serve")
   static let clientOutsideLocalities = Self(
     "client_outside_localities",
     summary: "no entry of 'localities' covers a client, so it reads from the MDS",

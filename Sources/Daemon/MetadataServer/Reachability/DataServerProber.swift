@@ -14,10 +14,8 @@ import Telemetry
 
 extension Problem.Kind {
   static let peerUnreachable = Self(
-    "peer_unreachable",
-    summary: "a peer is unreachable at an address it advertises, so no client is sent there",
-    remedy: "allow this TCP port in the firewall, correct 'advertise' on the peer, or check the MTU"
-  )
+    .addressUnreachable,
+    summary: "a peer is unreachable at an address it advertises, so no client is sent there")
 }
 
 extension Endpoint {

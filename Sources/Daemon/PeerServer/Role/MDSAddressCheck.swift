@@ -8,10 +8,9 @@ import Telemetry
 
 extension Problem.Kind {
   static let mdsAddressUnreachable = Self(
-    "mds_address_unreachable",
+    .addressUnreachable,
     summary:
-      "the MDS announces an address at which peers cannot reach it",
-    remedy: "set 'advertise' on the MDS to the address that peers use, and forward its gossip port")
+      "the MDS announces an address at which peers cannot reach it")
 }
 
 /// Verifies that the MDS is reachable at the address it announces in gossip.

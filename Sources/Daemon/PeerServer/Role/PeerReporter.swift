@@ -44,7 +44,8 @@ struct PeerReporter: Sendable {
       // In a large cluster reports are rare, but a change of the problems is sent at once.
       let (due, sent) = (MonotonicClock.now() + .seconds(interval - 0.25), last?.report.problems)
       try await status.exchange.control.tick(every: .seconds(min(interval, 2))) { [status] in
-        MonotonicClock.now() >= due || sent?.map(\.kind) != status.reportedProblems.map(\.kind)
+        MonotonicClock.now() >= due
+          || sent?.map(\.summary) != status.reportedProblems.map(\.summary)
       }
       var report = status.report(boot: boot)
       report.jobs = await jobs.progress
@@ -132,8 +133,8 @@ struct PeerReporter: Sendable {
 
 extension Problem.Kind {
   static let notReachable = Self(
-    "not_reachable", summary: "the MDS cannot connect to this peer, so it sends no clients to it",
-    remedy: "allow this TCP port in the firewall, or correct 'advertise'; p2pnfs doctor tests both")
+    .addressUnreachable,
+    summary: "the MDS cannot connect to this peer, so it sends no clients to it")
 }
 
 extension PeerStatus {
@@ -163,10 +164,9 @@ extension PeerStatus {
     return Array(sorted.prefix(PeerReport.ExportCounts.limit))
   }
 
-  /// The problems that the MDS does not know by itself. It lists `notReachable` as
-  /// `peer_unreachable`.
+  /// The problems that the MDS does not know by itself. Its own probes find `notReachable`.
   var reportedProblems: [Problem] {
-    problems().filter { $0.kind != Problem.Kind.notReachable.name }
+    problems().filter { !$0.isCaused(by: .notReachable) }
   }
 
   /// Returns the peer's current report for the MDS.

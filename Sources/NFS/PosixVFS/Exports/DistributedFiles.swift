@@ -192,7 +192,7 @@ public final class DistributedFiles: Sendable {
         if self.store.isShared { usleep(100_000) }
       }
     }
-    if evicted > 0 { report("the list is full") }
+    if evicted > 0 { report("the list is full; narrow the exports' 'serve' rules") }
   }
 
   private func save(_ journal: inout Journal) {
@@ -234,7 +234,6 @@ public final class DistributedFiles: Sendable {
 
 extension Problem.Kind {
   static let distributedFilesLost = Problem.Kind(
-    "distributed_files_lost",
-    summary: "the MDS cannot record all files that peers cache, so peers will fetch some again",
-    remedy: "check state_dir or etcd; if the list is full, narrow the exports' 'serve' rules")
+    .stateNotSaved,
+    summary: "the MDS cannot record all files that peers cache, so peers will fetch some again")
 }

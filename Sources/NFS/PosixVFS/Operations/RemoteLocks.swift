@@ -128,7 +128,9 @@ public final class RemoteLocks: Sendable {
       usleep(current.values.contains { $0.nanoseconds == 0 } ? 1_000_000 : 10_000)
       write(current, mayReclaim: mayReclaim)
     }
-    if done.wait(timeout: .now() + .seconds(5)) == .timedOut { reportUnrecorded("timed out") }
+    if done.wait(timeout: .now() + .seconds(5)) == .timedOut {
+      reportUnrecorded("a filer or the disk does not respond")
+    }
   }
 
   private func versions(
@@ -170,7 +172,6 @@ extension Problem.Kind {
     "lock_lost", summary: "a client has lost a lock in a restart of the MDS",
     remedy: "its program gets EIO: check the file, and start the program again")
   static let locksUnrecorded = Problem.Kind(
-    "locks_unrecorded",
-    summary: "the MDS cannot record all locked files of a filer, so a restart would end some locks",
-    remedy: "check state_dir and the filer")
+    .stateNotSaved,
+    summary: "the MDS cannot record all locked files of a filer, so a restart would end some locks")
 }

@@ -9,12 +9,10 @@ import VFS
 
 extension Problem.Kind {
   static let groupLookupFailed = Problem.Kind(
-    "group_lookup_failed",
-    summary: "cannot look up a user's groups for manage_gids, so only the primary group counts",
-    remedy: "check the name service on the MDS host with 'id UID'")
+    .nameLookupFailed,
+    summary: "cannot look up a user's groups for manage_gids, so only the primary group counts")
   static let nameLookupFailed = Problem.Kind(
-    "name_lookup_failed", summary: "cannot look up a Kerberos principal or the name of an owner",
-    remedy: "check /etc/idmapd.conf on the MDS host, and its name service with 'id NAME'")
+    .nameLookupFailed, summary: "cannot look up a Kerberos principal or the name of an owner")
 }
 
 /// This host's users and groups, for `manage_gids`, Kerberos principals and the names of owners.

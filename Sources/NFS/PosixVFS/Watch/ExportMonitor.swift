@@ -122,27 +122,23 @@ extension Problem.Kind {
     summary: "an export's path no longer leads to the directory that is being served",
     remedy: "check that the intended directory or file system is at the path, then reload the MDS")
   static let filerMountOptions = Problem.Kind(
-    "filer_mount_options", summary: "an exported NFS mount has unsafe or costly options",
-    remedy: "stop the MDS, unmount the filer, mount it with hard,actimeo=1 and without the "
-      + "options named (also in /etc/fstab), and start the MDS")
+    .exportMountOptions,
+    summary: "an exported NFS mount needs hard,actimeo=1, and has unsafe or costly options")
   static let imageOverwritten = Problem.Kind(
     "image_overwritten",
     summary: "an image file was written while mounted, so peers do not serve its files",
     remedy: "stop the MDS, unmount and mount the image, and start the MDS")
   static let overlayInodesUnstable = Problem.Kind(
-    "overlay_inodes_unstable",
-    summary: "an overlay spans several file systems, so filehandles can become stale",
-    remedy: "mount it with xino=on")
+    .exportMountOptions,
+    summary: "an overlay of several file systems needs xino=on for stable filehandles")
   static let overlayCopyUpStale = Problem.Kind(
-    "overlay_copy_up_stale",
-    summary: "on this kernel an overlay's filehandles become stale after a copy-up",
-    remedy: "mount it with index=on,nfs_export=on, or use Linux 6.6 or newer")
+    .exportMountOptions,
+    summary: "on this kernel an overlay needs index=on,nfs_export=on for stable filehandles")
   static let atimeIncomplete = Problem.Kind(
     "atime_incomplete",
     summary: "an export has 'atime: relatime', but reads through a peer's mount update no atime",
     remedy: "remove 'serve.metadata' if files are purged by atime, and 'atime: relatime' otherwise")
   static let atimeNotRecorded = Problem.Kind(
-    "atime_not_recorded",
-    summary: "an export has 'atime: relatime', but its mount is read-only or noatime",
-    remedy: "mount it with rw,relatime; a systemd unit also needs ReadWritePaths= with the path")
+    .exportMountOptions,
+    summary: "'atime: relatime' needs a mount with rw,relatime, and ReadWritePaths= in the unit")
 }

@@ -15,10 +15,9 @@ extension Problem.Kind {
     summary: "the table of Kerberos contexts is full, so idle users have to authenticate again",
     remedy: "check whether this client creates Kerberos contexts in a loop")
   static let kerberosClientLockedOut = Self(
-    "kerberos_client_locked_out",
+    .kerberosKeytabUnusable,
     summary:
-      "a client can no longer renew its lease with Kerberos, so its mounts of this server hang",
-    remedy: "restore the keytab, and name it in 'kerberos.keytab' until the client has unmounted")
+      "a client can no longer renew its lease with Kerberos, so its mounts of this server hang")
 }
 
 /// The server side of RPCSEC_GSS version 1 with Kerberos (RFC 2203). Thread-safe.
