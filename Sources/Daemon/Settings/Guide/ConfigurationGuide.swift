@@ -1,7 +1,7 @@
 import CResources
 
-/// The documentation of every configuration key. It is extracted from `Configs/mds.yml` and
-/// `Configs/peer.yml`, which are embedded in the program.
+/// The documentation of every configuration key. It is extracted from `Configs/reference/mds.yml` and
+/// `Configs/reference/peer.yml`, which are embedded in the program.
 public enum ConfigurationGuide {
   /// The node role that a key applies to.
   public enum Role: String, CaseIterable, Hashable, Sendable {
@@ -10,8 +10,8 @@ public enum ConfigurationGuide {
     /// An example configuration that documents every key.
     public var example: String {
       switch self {
-      case .mds: String(cString: cresources_mds_example)
-      case .peer: String(cString: cresources_peer_example)
+      case .mds: String(cString: cresources_mds_reference)
+      case .peer: String(cString: cresources_peer_reference)
       }
     }
   }
