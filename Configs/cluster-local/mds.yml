@@ -1,4 +1,4 @@
-# A minimal cluster on one machine: this metadata server and the peer in peer.yml. ../mds.yml
+# A minimal cluster on one machine: this metadata server and the peer in peer.yml. ../reference
 # documents every key. Run these commands as root, because the server reads each file with the
 # credentials of the requesting user:
 #

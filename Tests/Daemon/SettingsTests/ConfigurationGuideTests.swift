@@ -3,9 +3,9 @@ import Testing
 @testable import Settings
 
 extension ConfigurationGuide.Role {
-  /// The example with its commented-out sample values enabled.
-  var exampleWithSamples: String {
-    example.replacing(/(?m)^( *)# ([a-z_]+: (?:\S+|\[.*\]))$/) { "\($0.1)\($0.2)" }
+  /// The reference with its commented-out sample values enabled.
+  var referenceWithSamples: String {
+    reference.replacing(/(?m)^( *)# ([a-z_]+: (?:\S+|\[.*\]))$/) { "\($0.1)\($0.2)" }
   }
 }
 
@@ -16,7 +16,7 @@ extension ConfigurationGuide.Role {
       ConfigurationGuide.Role.mds, .peer,
     ])
   func complete(role: ConfigurationGuide.Role) throws {
-    let text = role.exampleWithSamples
+    let text = role.referenceWithSamples
     let settings = try NodeSettings.read(Array(text.utf8), file: "example")
     // `exports[0].path` is explained as `exports.path`.
     let used = Set(settings.values.keys.map { $0.replacing(/\[\d+\]/, with: "") })
@@ -45,12 +45,14 @@ extension ConfigurationGuide.Role {
       """,
     ]
     for (role, text) in minimal {
-      let example = try NodeSettings.read(Array(role.example.utf8), file: "example").values
       let defaults = try NodeSettings.read(Array(text.utf8), file: "minimal").values
-      let differences = Set(example.keys).union(defaults.keys).filter {
-        example[$0] != defaults[$0]
+      for file in [role.example, role.reference] {
+        let values = try NodeSettings.read(Array(file.utf8), file: "example").values
+        let differences = Set(values.keys).union(defaults.keys).filter {
+          values[$0] != defaults[$0]
+        }
+        #expect(differences.isEmpty, "\(role)")
       }
-      #expect(differences.isEmpty, "\(role)")
     }
   }
 

@@ -154,7 +154,7 @@ public struct PeerSetup: Sendable {
     {
       return (current, nil)
     }
-    var lines = ["# 'p2pnfs config example peer' describes every key.", "role: peer"]
+    var lines = ["# 'p2pnfs config example peer --all' describes every key.", "role: peer"]
     lines.append("mds: \(server.description.yamlScalar)")
     if server.address?.isIPv4 == false || advertise?.address.isIPv4 == false {
       lines.append("listen: \"[::]:2049\"")

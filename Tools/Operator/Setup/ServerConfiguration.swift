@@ -17,7 +17,7 @@ public struct ServerConfiguration: Sendable {
 
   /// The contents of the file.
   public var text: String {
-    var lines = ["# 'p2pnfs config example mds' describes every key.", "role: mds"]
+    var lines = ["# 'p2pnfs config example mds --all' describes every key.", "role: mds"]
     // The client '*' is imported with ::/0, which does not mean that the site uses IPv6.
     let ranges = exports.flatMap { $0.clients }.map { $0.range }
     let ipv6 = ranges.filter { !$0.network.isIPv4 }

@@ -151,12 +151,15 @@ struct Config: ParsableCommand {
   /// `p2pnfs config example`
   struct Example: ParsableCommand {
     static let configuration = CommandConfiguration(
-      abstract: "Print an example configuration that documents every key.")
+      abstract: "Print an example configuration with the keys that most sites set.")
 
     @Argument(help: "The role: mds or peer.")
     var role: ConfigurationGuide.Role
 
-    func run() { print(role.example, terminator: "") }
+    @Flag(help: "Include every key, with its description and default.")
+    var all = false
+
+    func run() { print(all ? role.reference : role.example, terminator: "") }
   }
 }
 

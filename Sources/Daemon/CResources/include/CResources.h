@@ -3,6 +3,10 @@
 // SwiftPM can embed files too, but as Swift array literals, which take many seconds to compile.
 #pragma once
 
+/// Configs/mds.yml.
+extern const unsigned char *_Nonnull const cresources_mds_example;
+/// Configs/peer.yml.
+extern const unsigned char *_Nonnull const cresources_peer_example;
 /// Configs/reference/mds.yml.
 extern const unsigned char *_Nonnull const cresources_mds_reference;
 /// Configs/reference/peer.yml.

@@ -1,14 +1,22 @@
 import CResources
 
-/// The documentation of every configuration key. It is extracted from `Configs/reference/mds.yml` and
-/// `Configs/reference/peer.yml`, which are embedded in the program.
+/// The documentation of every configuration key. It is extracted from the files in
+/// `Configs/reference`, which are embedded in the program.
 public enum ConfigurationGuide {
   /// The node role that a key applies to.
   public enum Role: String, CaseIterable, Hashable, Sendable {
     case mds, peer
 
-    /// An example configuration that documents every key.
+    /// A configuration with the few keys that most sites set.
     public var example: String {
+      switch self {
+      case .mds: String(cString: cresources_mds_example)
+      case .peer: String(cString: cresources_peer_example)
+      }
+    }
+
+    /// A configuration that documents every key.
+    public var reference: String {
       switch self {
       case .mds: String(cString: cresources_mds_reference)
       case .peer: String(cString: cresources_peer_reference)
@@ -21,22 +29,22 @@ public enum ConfigurationGuide {
     public var role: Role
     /// The full key path, such as `cache.bytes` or `exports.path`.
     public var key: String
-    /// The key's comment from the example file, in lines of at most 100 columns.
+    /// The key's comment from the reference file, in lines of at most 100 columns.
     public var text: String
   }
 
-  /// All keys, in the order in which they appear in the example files.
+  /// All keys, in the order in which they appear in the reference files.
   public static var all: [Entry] {
-    Role.allCases.flatMap { role in entries(role.example, role) }
+    Role.allCases.flatMap { role in entries(role.reference, role) }
   }
 
-  /// Extracts the entries from an example file. A comment documents the key that follows it, and
+  /// Extracts the entries from a reference file. A comment documents the key that follows it, and
   /// indentation determines nesting.
-  static func entries(_ example: String, _ role: Role) -> [Entry] {
+  static func entries(_ reference: String, _ role: Role) -> [Entry] {
     var entries: [Entry] = []
     var comment: [Substring] = []
     var path: [(indent: Int, key: Substring)] = []
-    for line in example.split(separator: "\n", omittingEmptySubsequences: false) {
+    for line in reference.split(separator: "\n", omittingEmptySubsequences: false) {
       let indent = line.prefix { $0 == " " || $0 == "-" }.count
       let text = line.dropFirst(indent)
       if text.isEmpty {

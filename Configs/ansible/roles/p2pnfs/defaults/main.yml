@@ -8,7 +8,7 @@ p2pnfs_package: ""
 # The contents of the cluster's key file. Required, unless p2pnfs_config has tls.cert_file.
 p2pnfs_key: ""
 
-# The contents of mds.yml or peer.yml; "p2pnfs config example mds" lists the keys. An MDS needs
+# The contents of mds.yml or peer.yml; "p2pnfs config explain" lists the keys. An MDS needs
 # exports, and a peer needs mds and cache.bytes. The role supplies the standard paths.
 p2pnfs_config: {}
 
