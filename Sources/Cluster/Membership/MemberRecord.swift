@@ -41,7 +41,7 @@ public struct VersionRange: Hashable, Sendable {
     minimum <= other.maximum && other.minimum <= maximum
   }
 
-  /// Version 2 only, which added the TCP fallback.
+  /// The versions of gossip that this build speaks.
   public static let current = VersionRange(minimum: 2, maximum: 2)
 }
 

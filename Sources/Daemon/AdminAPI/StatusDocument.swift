@@ -77,7 +77,7 @@ public struct StatusDocument: Codable, Hashable, Sendable {
 
   /// The node's role: `mds`, `standby` or `peer`.
   public var role: String
-  /// The node's name: `locality.node`, or else its host name; nil from an older daemon.
+  /// The node's name: `locality.node`, or else its host name.
   public var name: String?
   /// The program's version.
   public var version: String

@@ -9,7 +9,7 @@ import XDR
 /// "unauthenticated".
 ///
 ///     program P2P_BLOCK_PROGRAM {
-///         version P2P_BLOCK_V7 {
+///         version P2P_BLOCK_V8 {
 ///             void          NULL(void) = 0;
 ///             CLUSTER_INFO1res CLUSTER_INFO(key_codes1) = 1; /* MDS; unauthenticated */
 ///             JOIN1res      JOIN(JOIN1args) = 2;          /* MDS; unauthenticated, over TLS */
@@ -35,7 +35,7 @@ import XDR
 ///             ADMIT1res     ADMIT(ADMIT1args) = 26;          /* MDS; after RELAY */
 ///             BORROW1res    BORROW(BORROW1args) = 27;
 ///             REVALIDATE1res REVALIDATE(REVALIDATE1args) = 28; /* MDS */
-///         } = 7;
+///         } = 8;
 ///     } = 0x20503250;
 ///
 /// Only the MDS serves the procedures marked "MDS".

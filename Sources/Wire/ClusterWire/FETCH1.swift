@@ -125,7 +125,7 @@ public struct Block1: XDRCodable, Hashable, Sendable {
 ///         FETCH1_BUSY = 3,       /* overloaded, cancelled, or the rank is too low */
 ///         FETCH1_GONE = 4,       /* from the MDS: the file was removed or has changed */
 ///         FETCH1_REFUSED = 5,    /* peers may not cache the file, or the block size is invalid */
-///         FETCH1_STALLED = 6,    /* since version 5: the file system does not respond */
+///         FETCH1_STALLED = 6,    /* the file system does not respond */
 ///         FETCH1_LOAN = 7        /* from the MDS: a described block that a peer can lend */
 ///     };
 ///     union FETCH1res switch (fetch1_status status) {

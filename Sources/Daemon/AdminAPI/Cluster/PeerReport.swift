@@ -97,7 +97,7 @@ public struct PeerReport: Codable, Hashable, Sendable {
   /// The display name: the configured node name, or else the host name.
   public var name: String
   public var version: String
-  /// The highest version of the protocol between members that the peer speaks; nil for 4.
+  /// The highest version of the protocol between members that the peer speaks.
   public var protocolVersion: UInt32?
   /// True if the peer has a usable keytab, and otherwise nil.
   public var acceptsKerberos: Bool?
@@ -203,7 +203,7 @@ public struct ReportReply: Codable, Hashable, Sendable {
   public var probeFailures: [String]?
   /// True if an export lists a Kerberos flavor, and otherwise nil.
   public var usesKerberos: Bool?
-  /// The version of the protocol that all members speak; nil for 4.
+  /// The version of the protocol that all members speak.
   public var protocolVersion: UInt32?
 
   /// Creates a reply.

@@ -176,7 +176,7 @@ struct PeerReportTable: Sendable {
       let (versions, silence) = (BlockProtocol.versions, silence)
       protocolVersion =
         entries.values.lazy.filter { now - $0.heard <= silence }
-        .map { $0.report.protocolVersion ?? BlockProtocol.baseVersion }.filter(versions.contains)
+        .compactMap { $0.report.protocolVersion }.filter(versions.contains)
         .min()
         ?? versions.upperBound
     }
@@ -221,7 +221,7 @@ struct PeerReportTable: Sendable {
   /// The number of peers by the version of their program and the protocol that it speaks.
   var versions: [String: Int] {
     let names = entries.values.map {
-      "\($0.report.version) (protocol \($0.report.protocolVersion ?? BlockProtocol.baseVersion))"
+      "\($0.report.version) (protocol \($0.report.protocolVersion ?? 0))"
     }
     return Dictionary(names.map { ($0, 1) }, uniquingKeysWith: +)
   }

@@ -181,13 +181,6 @@ final class SQLiteRecoveryStore: RecoveryStore {
         try create(db)
         // If a corrupt database was moved aside and not replaced, its records are lost.
         return ReclaimHistory(isLost: access(path + ".damaged", F_OK) == 0)
-      case 1:
-        try db.execute(
-          sql: """
-            ALTER TABLE client ADD COLUMN privileged INTEGER NOT NULL DEFAULT 1;
-            PRAGMA user_version = \(schemaVersion);
-            """)
-        return try read(db)
       case schemaVersion: return try read(db)
       default: throw Corruption.version(version)
       }
@@ -287,7 +280,6 @@ final class SQLiteRecoveryStore: RecoveryStore {
     var rest = Int64(record.key.uid.map(Int64.init) ?? -1).littleEndianBytes
     rest.append(exclusion(record))
     rest.append(record.isRevoked ? 1 : 0)
-    // Rows of schema version 1 count as privileged, and keep their digests.
     if !record.isPrivileged { rest.append(0) }
     hash.update(data: rest)
     return Data(hash.finalize().prefix(digestBytes))

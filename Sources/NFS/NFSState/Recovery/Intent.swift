@@ -167,8 +167,8 @@ extension Caller {
   }
 }
 
-/// A principal is stored as a list of IDs. A Kerberos principal has the reserved user ID, which an
-/// older release reads as the anonymous user, followed by its service and the bytes of its name.
+/// A principal is stored as a list of IDs. A Kerberos principal has the reserved user ID, followed
+/// by its service and the bytes of its name.
 extension RPCPrincipal {
   fileprivate init(stored ids: [UInt32]) {
     if ids.count < 2 {

@@ -186,19 +186,6 @@ extension TemporaryDirectory {
     #expect(warnings.count == 1)
   }
 
-  @Test("records of schema version 1 are kept and count as privileged")
-  func previousSchema() throws {
-    let record = ReclaimRecord(key: ReclaimKey(ownerid: [1], uid: 0))
-    #expect(open().commit([.put(record)]))
-    let database = try DatabaseQueue(path: directory.database)
-    try database.writeWithoutTransaction {
-      try $0.execute(sql: "ALTER TABLE client DROP COLUMN privileged; PRAGMA user_version = 1")
-    }
-    try database.close()
-    for _ in 0..<2 { #expect(open().history.records == [record]) }
-    #expect(warnings.count == 0)
-  }
-
   @Test("a file that is not a database is moved aside")
   func garbage() throws {
     try Data(repeating: 0x5a, count: 10_000).write(to: URL(filePath: directory.database))
