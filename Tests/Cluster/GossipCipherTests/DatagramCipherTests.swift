@@ -1,3 +1,4 @@
+import Foundation
 import Support
 import Testing
 
@@ -59,6 +60,18 @@ private final class CipherNetwork {
 }
 
 @Suite struct DatagramCipherTests {
+  @Test("a question in the released format is decrypted and gets a hello")
+  func sample() throws {
+    let text = "UDJHEjvBsv0AAAAAAAAABQAAAAAAAAABAAAAAAAAAACzzUDCn4GtbdvgQSWtSSEKITNchY24SF4="
+    let question = Array(try #require(Data(base64Encoded: text)))
+    guard case .send(let hello, _) = try CipherNetwork([keyA]).open(question, from: 1, at: 0) else {
+      Issue.record("no reply")
+      return
+    }
+    #expect(hello.starts(with: [0x50, 0x32, 0x47, 0x13]))
+    #expect(hello[24..<32] == question[8..<16])
+  }
+
   @Test("an echo request is answered once, by holders of the key only")
   func echo() throws {
     let network = try CipherNetwork([keyA], [keyA], [keyB])

@@ -158,6 +158,42 @@ private func failure(_ body: () throws(GossipError) -> Void) -> GossipError? {
     ]
   }
 
+  @Test("headers and rumors have the bytes of gossip format 2")
+  func datagramBytes() {
+    func short(_ value: UInt8) -> [UInt8] { [0, 0, 0, value] }
+    func long(_ value: UInt8) -> [UInt8] { short(0) + short(value) }
+    let id = MemberID(2)
+    let load = MemberLoad(
+      egressBytesPerSecond: 1, capacityBytesPerSecond: 2, receivedBytesPerSecond: 3,
+      inFlightBytes: 4, queueMilliseconds: 5, slowDownloader: MemberID(6))
+    let loadBytes: [UInt8] = [0, 1, 2, 3, 4, 5, 6]
+
+    func check(_ bytes: [UInt8], _ fields: [UInt8]...) { #expect(bytes == Array(fields.joined())) }
+    func check(_ head: SwimHead, kind: UInt8, _ fields: [UInt8]...) {
+      check(encoded(head), [2, kind], long(7), short(8), [0xac, 2], Array(fields.joined()))
+    }
+    check(.ping(sequence: 1, target: id, load), kind: 1, short(1), long(2), loadBytes)
+    check(.ack(sequence: 1, subject: id, load), kind: 2, short(1), long(2), loadBytes)
+    check(.nack(sequence: 1), kind: 3, short(1))
+    check(.pingRequest(sequence: 1, target: id), kind: 4, short(1), long(2))
+    check(.gossip, kind: 5)
+    check(.join, kind: 6)
+    check(.members, kind: 7)
+    check(.syncOffer(root: 1), kind: 8, long(1))
+    check(.syncSame, kind: 9)
+    check(.syncBuckets(bits: 1, [2, 3]), kind: 10, [1], long(2), long(3))
+    check(.syncEntries(first: 1, last: 2), kind: 11, long(1), long(2))
+
+    check(EncodedRumor.alive(Self.sampleRecord, incarnation: 9), [1, 9, 0, 41], Self.sample)
+    check(EncodedRumor.suspect(id, incarnation: 9, from: MemberID(5)), [2], long(2), [9], long(5))
+    check(EncodedRumor.dead(id, incarnation: 9, from: MemberID(5)), [3], long(2), [9], long(5))
+    check(EncodedRumor.left(id, incarnation: 9), [4], long(2), [9])
+    check(EncodedRumor.load(id, bootTag: 7, load), [5], long(2), short(7), loadBytes)
+    let payload = EncodedRumor.payload(origin: id, bootTag: 7, sequence: 9, [5])
+    check(payload, [6], long(2), short(7), [9, 0, 1, 5])
+    check(EncodedRumor.whois(id), [7], long(2))
+  }
+
   @Test("every header round-trips, and truncations are rejected")
   func heads() throws {
     for head in Self.heads {

@@ -1,13 +1,16 @@
+import AdminAPI
+import ClusterRPC
 import Foundation
 import Lab
 import LabTraits
 import NIOCore
+import NodeIdentity
 import Support
 import Testing
 
 extension ServiceTests {
   /// Samples/format-1.txt has what an MDS and a peer stored in the first versioned format, as one
-  /// path and its contents in base64 per line. Its keys protect nothing. Never change that file.
+  /// path and its contents in base64 per line. Its keys protect nothing. Never change a line.
   @Suite("Stored formats", .timeLimit(.minutes(3)), .needs("sqlite3"))
   struct StoredFormatTests {
     /// Returns the sample files below a directory, by name.
@@ -50,6 +53,43 @@ extension ServiceTests {
       try await cluster.mds.stop()
       let output = try await cluster.peer.run(until: "opened the block cache")
       #expect(output.text.contains("blocks=2 corrupt=0"))
+    }
+
+    @Test("a peer's identity and the cluster's CA keep their format")
+    func identity() throws {
+      let files = try Self.samples(in: "keys").mapValues { String(decoding: $0, as: UTF8.self) }
+      let directory = FileManager.default.temporaryDirectory.path + "/identity-\(UUID())"
+      try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: false)
+      defer { try? FileManager.default.removeItem(atPath: directory) }
+      let path = directory + "/identity"
+      try files["identity"]?.write(toFile: path, atomically: false, encoding: .utf8)
+
+      let file = try #require(try IdentityFile(cacheDirectory: directory))
+      let authority = try CertificateAuthority(pem: files["ca.pem"] ?? "", source: "sample")
+      let member = try #require(file.issued?.certificate.member)
+      #expect(file.machine == "0123456789abcdef" && file.excluded == [MemberID(42)])
+      #expect(file.issued?.ca.der == authority.certificate.der)
+      #expect(member.role == .peer && member.name == "sample")
+      #expect(member.id.description == "bab1967fe1b0f99e")
+      #expect(member.id == MemberID(keyDigest: file.key.digest))
+      try file.write(cacheDirectory: directory)
+      #expect(try String(contentsOfFile: path, encoding: .utf8) == files["identity"])
+    }
+
+    @Test("a report and its reply need no keys beyond those of protocol 8")
+    func report() throws {
+      let report = """
+        {"name": "a", "version": "0.1.0", "protocol_version": 8, "address": "192.0.2.1:2049",
+         "admin": "", "boot": 1, "uptime_seconds": 2, "state": "serving", "clients": 3,
+         "problems": [{"kind": "k", "summary": "s", "remedy": "r", "subject": "a", "detail": ""}],
+         "counts": {"reads": 4, "bytes_by_source": {"ram": 5}, "refused": 0, "sent_bytes": 6,
+                    "downloaded_bytes": {}, "fetched_bytes": 7, "corruption_reports": 0},
+         "cache": {"blocks": 1, "bytes": 2, "quota_bytes": 3, "pinned_bytes": 0},
+         "latencies": {}, "files": [{"handle": "02", "bytes": 5}], "events": [], "jobs": []}
+        """
+      let reply = #"{"interval_seconds": 2, "jobs": [], "protocol_version": 8}"#
+      #expect(try PeerReport(json: Array(report.utf8)).protocolVersion == 8)
+      #expect(try ReportReply(json: Array(reply.utf8)).protocolVersion == 8)
     }
 
     @Test(

@@ -272,6 +272,35 @@ import VFS
     }
   }
 
+  @Test("a journal of format 2 is restored, and written again with the same bytes")
+  func journalSample() throws {
+    // One record of each kind. Never change a released sample.
+    let text = """
+      cDJwbW91AAIAAAAEAAAAAQAAAAAAAAABAAAAAQAAAAAAAAABAAAAAAAAAAUAAAAEbm9kZQAAAAAAAAAAAAAABH8AAAEA
+      AAABAAAAAQAAAAAAAAAAAAAAAQAAAAAAAAABAAAAAAAAAAYAAAACAAAAAAAAEAAAACAAAAAIAAAAAAgAAAAQAAAAAAAA
+      AAIAAAAAAAAAAQAAAAEHAAAAAAAABGZpbGUAAAABAAAAAwAAAAAAAAAKAAAACQAAAAEAAAAYAAAAAAAAAAAAAAABAAAA
+      AgAAAAEAAAADAAAABH8AAAEAAAABAAAAAQAAAAAAAAAAAAAAAQAAAAAAAAALAAAACQAAAAIAAAAAAAAAAAAAAAEAAAAB
+      AAAAAAAAAAwAAAADAAAAAAAAAAEAAAABBwAAAAAAAARmaWxlAAAAAQAAAAAAAAABAAAAAAAAAAEAAAABAAAAAQAAAAAA
+      AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAABGZpbGUAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+      AAAAAAAAAAAAENFkaXIAAAACAAAAAAAAAAMAAAAAAAAABAAAAAEAAAADYWJjAAAAAAQAAAAAAAAAAQAAAAEHAAAAAAAA
+      BGZpbGUAAAABAAAAAQAAABDRZGlyAAAAAgAAAAAAAAADAAAAAAAAAAQ=
+      """
+    let sample = try #require(Data(base64Encoded: text, options: .ignoreUnknownCharacters))
+    try withTemporaryDirectory { directory in
+      let file = URL(filePath: directory + "/mounts")
+      try sample.write(to: file)
+      let next = MountStore()
+      next.restore("mounts", in: directory, problems: ProblemTracker(logger: quiet))
+      #expect(try Data(contentsOf: file) == sample)
+      let table = next.withTable { $0 }
+      let open = try #require(table.opens[Self.key])
+      #expect(table.clients[1]?.sessions.map(\.id) == [Sessionid4(high: 1, low: 6)])
+      #expect(open.opener.principal == Self.caller.principal && open.stateid == Self.mds(3, 10))
+      #expect(open.localCount == 2 && open.verdict == .overwritten && open.statedChange == 12)
+      #expect(table.pinCount == 1 && table.unsettled.count == 1)
+    }
+  }
+
   @Test("a journal that cannot be written is reported, and a missing one is written again")
   func unwritable() throws {
     try withTemporaryDirectory { directory in
