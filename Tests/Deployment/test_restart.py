@@ -67,7 +67,9 @@ def longest_pause(node, command):
 def restart(node, change="true"):
     """Makes a change, restarts the peer under the job, and returns its problems as text."""
     longest_pause(node, f"{change}; systemctl restart p2pnfs-peer || true")
-    return json.dumps(json.loads(node.output("p2pnfs status --json", check=False))["problems"])
+    status = node.run("p2pnfs status --json", check=False)
+    assert status.stdout, status.stderr + node.output("journalctl -u p2pnfs-peer -n 30")
+    return json.dumps(json.loads(status.stdout)["problems"])
 
 
 def test_a_job_in_home_continues_through_an_upgrade(node, deb):
