@@ -30,7 +30,9 @@ install_files() {
   mkdir -p /etc/p2pnfs
   if systemd_runs; then
     systemctl daemon-reload
-    systemctl try-restart p2pnfs-mds.service p2pnfs-port.service p2pnfs-peer.service
+    # A peer on the MDS's host would take port 2049 if it started first.
+    systemctl try-restart p2pnfs-mds.service p2pnfs-port.service
+    systemctl try-restart p2pnfs-peer.service
   fi
   echo "p2pnfs is installed in $prefix. Continue with $prefix/share/doc/p2pnfs/docs/guides/quick-start.md"
   echo "To remove it, run: $prefix/share/p2pnfs/install.sh --uninstall"
