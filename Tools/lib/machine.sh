@@ -42,8 +42,9 @@ guest_obstacle() {
     echo 'User-Mode Linux is not installed'
   elif ! command -v busybox >/dev/null || ldd "$(command -v busybox)" &>/dev/null; then
     echo 'busybox-static is not installed'
-  elif ! in_scratch_network 'ip tuntap add tap0 mode tap; nft add table ip a'; then
-    echo 'tap devices or nftables cannot be used'
+  elif ! in_scratch_network 'ip tuntap add tap0 mode tap; nft add table ip a
+      nft add chain ip a b "{ type nat hook input priority 100; }"'; then
+    echo 'tap devices or NAT with nftables cannot be used'
   elif ! in_scratch_network "timeout -s KILL 60 setsid -w linux.uml mem=64M uml_dir=/run con=null \
       root=/dev/root rootfstype=hostfs ro init=$(command -v busybox) -- poweroff -f" </dev/null; then
     echo 'User-Mode Linux does not boot on this machine; it needs ptrace and an executable /dev/shm'

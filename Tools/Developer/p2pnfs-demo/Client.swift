@@ -5,14 +5,14 @@ import Logging
 import NIOCore
 import NIOPosix
 
-/// An NFS client that reads the workload.
+/// An NFS client and the work that it does in a pass.
 protocol Client: Sendable {
   /// Mounts the export. The client's caches are then empty.
   func mount() async throws
   func unmount() async throws
-  /// Reads and verifies every file.
-  /// - Returns: one message for each file that was not read correctly.
-  func readAll() async throws -> [String]
+  /// Does the work and verifies its results.
+  /// - Returns: one message for each wrong result.
+  func run() async throws -> [String]
   /// Returns a counter of the bytes that the client has received, for the progress line.
   func receivedBytes() async throws -> Int
 }
@@ -38,7 +38,7 @@ struct LinuxClient: Client {
 
   func unmount() async throws { try await guest.unmount() }
 
-  func readAll() async throws -> [String] {
+  func run() async throws -> [String] {
     // Use a pipe: BusyBox xargs passes its standard input on to md5sum, which would move the offset
     // of a file that xargs is still reading. The caller enforces the time limit.
     let result = try await guest.run(
@@ -85,7 +85,7 @@ actor OwnClient: Client {
 
   func receivedBytes() -> Int { byteCount }
 
-  func readAll() async throws -> [String] {
+  func run() async throws -> [String] {
     guard let client = mounted else { throw LabError("\(name) has not mounted the export") }
     var failures: [String] = []
     for file in workload.files {

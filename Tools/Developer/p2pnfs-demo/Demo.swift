@@ -12,9 +12,9 @@ struct Demo: AsyncParsableCommand {
     abstract: "Compare plain NFS with peer caches when the server's link is the bottleneck.",
     discussion: """
       Starts a metadata server (MDS) with a limited link, and nodes that each have a peer and an \
-      unmodified Linux client. All clients read the same files three times: with plain NFS, with \
-      cold peers and with warm peers. Each pass uses a new mount, so the clients' own caches are \
-      empty. All numbers are measured in this run.
+      unmodified Linux client. All clients read the same files and then start Python from the \
+      server, three times: with plain NFS, with cold peers and with warm peers. Each pass uses new \
+      mounts, so the clients' own caches are empty. All numbers are measured in this run.
       """)
 
   @Option(help: "The directory to export, read-only. (default: the larger system libraries)")
@@ -91,23 +91,27 @@ struct Demo: AsyncParsableCommand {
     return .loopback
   }
 
-  /// - Returns: whether every file was read correctly.
+  /// - Returns: whether every result was correct.
   private func demonstrate(
     _ workload: Workload, on network: Network, _ progress: ProgressLine
   ) async throws -> Bool {
     progress.note("Starting the MDS and the clients")
     let bed = try await TestBed(on: network, nodeCount: nodes, linkMegabits: link, workload)
-    progress.note("Pass 1 of 3: plain NFS, with no peer running")
-    var passes = [try await bed.measure(.plain, progress)]
-    progress.note("Pass 2 of 3: cold peers, which start with empty caches")
-    try await bed.startPeers()
-    passes.append(try await bed.measure(.cold, progress))
-    progress.note("Pass 3 of 3: warm peers")
-    passes.append(try await bed.measure(.warm, progress))
-
-    let report = Report(
-      workload: workload, clientCount: nodes, network: network.kind, linkMegabits: link,
-      build: ProcessInfo.processInfo.environment["P2PNFS_BUILD"], passes: passes)
+    var report = Report(
+      workload: workload, python: bed.python, clientCount: nodes, network: network.kind,
+      linkMegabits: link,
+      build: ProcessInfo.processInfo.environment["P2PNFS_BUILD"])
+    let passes: KeyValuePairs<Pass.Kind, String> = [
+      .plain: "Pass 1 of 3: plain NFS, with no peer running",
+      .cold: "Pass 2 of 3: cold peers, which start with empty caches",
+      .warm: "Pass 3 of 3: warm peers",
+    ]
+    for (kind, announcement) in passes {
+      progress.note(announcement)
+      if kind == .cold { try await bed.startPeers() }
+      report.passes.append(try await bed.readFiles(kind, progress))
+      if let pass = try await bed.startPython(kind, progress) { report.pythonPasses.append(pass) }
+    }
     let text = json ? try report.json() : report.table()
     try FileHandle.standardOutput.write(contentsOf: Data((text + "\n").utf8))
     if keep { try await Prompt(bed: bed, progress: progress).run() }

@@ -15,11 +15,9 @@ struct Prompt {
     return "nsenter -t $(pgrep -n -x p2pnfs-demo) -U --preserve-credentials -m "
   }
 
-  private var guests: [Guest] { bed.clients.compactMap { ($0 as? LinuxClient)?.guest } }
-
   private var usage: String {
     let client = "  client1 COMMAND   run a command in a Linux client (the export is at /mnt/nfs)\n"
-    return (guests.isEmpty ? "" : client) + """
+    return (bed.guests.isEmpty ? "" : client) + """
         mds | peer1       print the daemon's GET /v1/status
         quit              stop and clean up (same as Ctrl-C)
       """
@@ -65,7 +63,7 @@ struct Prompt {
     for (number, peer) in zip(1..., bed.cluster.peers) {
       daemons["peer\(number)"] = try peer.daemon
     }
-    if let guest = guests.first(where: { $0.name == name }) {
+    if let guest = bed.guests.first(where: { $0.name == name }) {
       let result = try await guest.run(command, within: .seconds(300))
       progress.note(result.output + result.error + "status \(result.status)")
     } else if let daemon = daemons[name] {

@@ -2,7 +2,7 @@ import Foundation
 import Lab
 import Terminal
 
-/// The result of one pass, in which every client reads every file.
+/// The result of one pass, in which every client reads every file or starts Python.
 struct Pass: Sendable {
   /// The raw value is the name in JSON.
   enum Kind: String {
@@ -15,7 +15,7 @@ struct Pass: Sendable {
   var kind: Kind
   var seconds: Double
   var counts: Counts
-  /// One message for each file that a client did not read correctly.
+  /// One message for each wrong result.
   var failures: [String]
 }
 
@@ -25,16 +25,19 @@ struct Report: Sendable {
   private static let failureLimit = 5
 
   var workload: Workload
+  var python: Result<Python, LabError>
   var clientCount: Int
   var network: Network.Kind
   var linkMegabits: Int
   /// How the daemons were built (`debug` or `release`), if that is known.
   var build: String?
-  /// The passes, starting with plain NFS.
-  var passes: [Pass]
+  /// The passes that read the files, starting with plain NFS.
+  var passes: [Pass] = []
+  /// The passes that start Python, in the same order.
+  var pythonPasses: [Pass] = []
 
-  /// Whether every client read every file correctly in every pass.
-  var allMatch: Bool { passes.allSatisfy(\.failures.isEmpty) }
+  /// Whether every client got the correct results in every pass.
+  var allMatch: Bool { (passes + pythonPasses).allSatisfy(\.failures.isEmpty) }
 
   private var readsPerPass: Int { workload.files.count * clientCount }
 
@@ -73,39 +76,82 @@ struct Report: Sendable {
         "With \(pass.kind.title), reading took \(Text.fixed(time, digits: 0))% of the time of "
           + "plain NFS, and the server sent \(Text.fixed(bytes, digits: 1))% of the bytes.")
     }
-    return (lines + verdict).joined(separator: "\n")
+    return (lines + verdict + [""] + pythonLines).joined(separator: "\n")
   }
 
   private var verdict: [String] {
     let all = readsPerPass * passes.count
     let method = network == .loopback ? "compared byte for byte" : "by MD5 checksum"
-    if allMatch { return ["All \(all) files that were read match the originals (\(method))."] }
     let failed = passes.reduce(0) { $0 + $1.failures.count }
+    if failed == 0 { return ["All \(all) files that were read match the originals (\(method))."] }
     return ["FAILED: \(failed) of \(all) files were not read correctly."]
-      + passes.flatMap { pass in
-        pass.failures.prefix(Self.failureLimit).map { "  \(pass.kind.title): \($0)" }
-      }
+      + failures(in: passes)
+  }
+
+  private func failures(in passes: [Pass]) -> [String] {
+    passes.flatMap { pass in
+      pass.failures.prefix(Self.failureLimit).map { "  \(pass.kind.title): \($0)" }
+    }
+  }
+
+  private var pythonLines: [String] {
+    let moduleCount: Int
+    switch python {
+    case .success(let python): moduleCount = python.moduleCount
+    case .failure(let error): return ["Starting Python was skipped, because \(error.message)."]
+    }
+    let introduction = [
+      "After mounting a second export, each client started Python with \(moduleCount) modules.",
+      "That export has serve.metadata, so peers also answer lookups and opens.", "",
+    ]
+    let heading = ["", "time", "server sent", "requests at the server"]
+    let rows = pythonPasses.map { pass in
+      [
+        pass.kind.title, Text.fixed(pass.seconds, digits: 1) + " s",
+        Quantity.bytes(pass.counts.mdsEgress), "\(pass.counts.mdsRequests)",
+      ]
+    }
+    let wrong = failures(in: pythonPasses)
+    let verdict =
+      wrong.isEmpty
+      ? "All \(pythonPasses.count * clientCount) runs printed the same result as on the server."
+      : "FAILED: Python did not always print the same result as on the server."
+    return introduction + TextTable.lines([heading] + rows) + ["", verdict] + wrong
+  }
+
+  /// Returns the JSON fields that both kinds of work have.
+  private func fields(of pass: Pass, resultCount: Int) -> [String: Any] {
+    let counts = pass.counts
+    return [
+      "name": pass.kind.rawValue, "seconds": pass.seconds,
+      "matched": resultCount - pass.failures.count,
+      "peer_ram_bytes": counts.memory, "peer_disk_bytes": counts.disk,
+      "peer_peer_bytes": counts.peers, "peer_mds_bytes": counts.mdsFetched,
+      "mds_read_bytes": counts.mdsReads, "mds_block_bytes": counts.mdsBlocks,
+      "mds_egress_bytes": counts.mdsEgress, "mds_requests": counts.mdsRequests,
+      "failures": Array(pass.failures.prefix(Self.failureLimit)),
+    ]
   }
 
   /// Formats the results as JSON, with sizes in bytes.
   func json() throws -> String {
-    let waves = passes.map { pass -> [String: Any] in
-      let counts = pass.counts
-      return [
-        "name": pass.kind.rawValue, "seconds": pass.seconds, "files": readsPerPass,
-        "matched": readsPerPass - pass.failures.count, "bytes": workload.byteCount * clientCount,
-        "peer_ram_bytes": counts.memory, "peer_disk_bytes": counts.disk,
-        "peer_peer_bytes": counts.peers, "peer_mds_bytes": counts.mdsFetched,
-        "mds_read_bytes": counts.mdsReads, "mds_block_bytes": counts.mdsBlocks,
-        "mds_egress_bytes": counts.mdsEgress,
-        "failures": Array(pass.failures.prefix(Self.failureLimit)),
-      ]
+    let waves = passes.map { pass in
+      var wave = fields(of: pass, resultCount: readsPerPass)
+      wave["files"] = readsPerPass
+      wave["bytes"] = workload.byteCount * clientCount
+      return wave
     }
     var document: [String: Any] = [
       "export": workload.root, "clients": clientCount, "files": workload.files.count,
       "bytes": workload.byteCount, "private_files": workload.privateFileCount,
       "network": "\(network)", "link_megabits": linkMegabits, "all_match": allMatch, "waves": waves,
     ]
+    switch python {
+    case .success(let python):
+      let starts = pythonPasses.map { fields(of: $0, resultCount: clientCount) }
+      document["python"] = ["modules": python.moduleCount, "waves": starts] as [String: Any]
+    case .failure(let error): document["python"] = ["skipped": error.message]
+    }
     if let build { document["build"] = build }
     let data = try JSONSerialization.data(
       withJSONObject: document, options: [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes])

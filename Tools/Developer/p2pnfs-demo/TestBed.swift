@@ -10,10 +10,16 @@ import Terminal
 struct TestBed: Sendable {
   let cluster: Cluster
   let clients: [any Client]
+  /// The Python that Linux clients start, or the reason why they cannot.
+  private(set) var python: Result<Python, LabError> = .failure(
+    LabError("only Linux clients can run a program from a mount"))
   private let workload: Workload
   private let linkMegabits: Int
   /// The link of the relays; nil in network namespaces.
   private let relayedLink: Relay.Link?
+
+  /// The Linux clients. On loopback there are none.
+  var guests: [Guest] { clients.compactMap { ($0 as? LinuxClient)?.guest } }
 
   /// Starts the MDS and the clients, but no peer.
   /// - Throws: ``LabError`` if one of them does not start.
@@ -21,12 +27,22 @@ struct TestBed: Sendable {
     let cluster = try await Cluster(on: network, nodeCount: nodeCount)
     (self.cluster, self.workload, self.linkMegabits) = (cluster, workload, linkMegabits)
     cluster.mds.configuration.exports[0].path = workload.root
+    // Otherwise the requests of plain NFS would include a refused LAYOUTGET for each READ.
+    cluster.mds.configuration.grantsLayouts = false
     if network.kind == .namespaces {
       relayedLink = nil
+      do {
+        let copy = try await Python(on: cluster.mds.node)
+        cluster.mds.configuration.exports.append(Export(path: copy.root, pseudo: Python.exportPath))
+        python = .success(copy)
+      } catch let error as LabError {
+        python = .failure(error)
+      }
       try await cluster.mds.node.limit(megabitsPerSecond: linkMegabits)
       try await cluster.mds.start()
       let checksums = try await workload.checksums(on: cluster.mds.node)
-      self.clients = try await cluster.bootGuests(memoryMiB: 192).map { guest in
+      let guests = try await cluster.bootGuests(sharesNodeAddress: true, memoryMiB: 192)
+      self.clients = try guests.map { guest in
         try LinuxClient(guest, of: cluster, workload, checksums: checksums)
       }
       return
@@ -48,9 +64,13 @@ struct TestBed: Sendable {
     (self.clients, relayedLink) = (clients, link)
   }
 
-  /// Starts the peers and waits until they know each other.
-  /// - Throws: ``LabError`` if a peer does not start or join.
+  /// Restarts the MDS with layouts, starts the peers and waits until they know each other.
+  /// - Throws: ``LabError`` if a daemon does not start or join.
   func startPeers() async throws {
+    try await cluster.mds.start {
+      $0.grantsLayouts = true
+      if case .success = python { $0.exports[1].servesMetadata = true }
+    }
     try await cluster.startPeers()
     for peer in cluster.peers {
       try await eventually("\(peer.name) knows the other peers", within: .seconds(60)) {
@@ -61,7 +81,22 @@ struct TestBed: Sendable {
 
   /// Makes all clients mount the export and read all files at the same time.
   /// - Throws: ``LabError`` if a daemon or a client dies, or the pass takes far too long.
-  func measure(_ kind: Pass.Kind, _ progress: ProgressLine) async throws -> Pass {
+  func readFiles(_ kind: Pass.Kind, _ progress: ProgressLine) async throws -> Pass {
+    try await measure(kind, clients, totalBytes: workload.byteCount * clients.count, progress)
+  }
+
+  /// Makes all clients mount Python's export and start it at the same time.
+  /// - Returns: nil if they cannot run Python.
+  /// - Throws: as ``readFiles(_:_:)``.
+  func startPython(_ kind: Pass.Kind, _ progress: ProgressLine) async throws -> Pass? {
+    guard case .success(let python) = python else { return nil }
+    let clients = guests.map { PythonClient(guest: $0, cluster: cluster, python: python) }
+    return try await measure(kind, clients, totalBytes: nil, progress)
+  }
+
+  private func measure(
+    _ kind: Pass.Kind, _ clients: [any Client], totalBytes: Int?, _ progress: ProgressLine
+  ) async throws -> Pass {
     for client in clients { try await client.mount() }
     let before = try await counts()
     let start = ContinuousClock.now
@@ -69,11 +104,11 @@ struct TestBed: Sendable {
     let (results, report) = AsyncThrowingStream.makeStream(of: [String].self)
     for client in clients {
       Task {
-        do { report.yield(try await client.readAll()) } catch { report.finish(throwing: error) }
+        do { report.yield(try await client.run()) } catch { report.finish(throwing: error) }
       }
     }
     let monitor = Task {
-      do { try await watch(progress) } catch { report.finish(throwing: error) }
+      do { try await watch(totalBytes, progress) } catch { report.finish(throwing: error) }
     }
     defer { monitor.cancel() }
     var failures: [String] = []
@@ -90,8 +125,11 @@ struct TestBed: Sendable {
 
   /// Shows the progress of a pass until it is cancelled or fails. It does not query the daemons,
   /// which would slow them down.
-  private func watch(_ progress: ProgressLine) async throws {
-    let (start, total) = (ContinuousClock.now, workload.byteCount * clients.count)
+  private func watch(_ totalBytes: Int?, _ progress: ProgressLine) async throws {
+    let start = ContinuousClock.now
+    let goal = totalBytes.map { " of " + Quantity.bytes($0) } ?? ""
+    // Python reads less than 16 MiB.
+    let total = totalBytes ?? clients.count * (16 << 20)
     let limitSeconds = 600 + 3 * Double(total) * 8 / (Double(linkMegabits) * 1e6)
     let daemons = try [cluster.mds.daemon] + cluster.peers.compactMap { try? $0.daemon }
     let (sentBefore, receivedBefore) = (try await sentBytes(), try await receivedBytes())
@@ -107,8 +145,8 @@ struct TestBed: Sendable {
       let sent = try await sentBytes() - sentBefore
       let received = min(total, try await receivedBytes() - receivedBefore)
       progress.show(
-        "  \(Int(seconds)) s: the clients have read \(Quantity.bytes(received)) of "
-          + "\(Quantity.bytes(total)); the server has sent \(Quantity.bytes(sent))")
+        "  \(Int(seconds)) s: the clients have read \(Quantity.bytes(received))\(goal); "
+          + "the server has sent \(Quantity.bytes(sent))")
     }
   }
 
@@ -124,8 +162,19 @@ struct TestBed: Sendable {
     return sum
   }
 
+  /// Returns the number of NFS requests and other RPCs that the MDS has received.
+  private func requestCount() async throws -> Int {
+    let metrics = String(decoding: try await cluster.mds.daemon.get("/metrics"), as: UTF8.self)
+    let names = ["p2pnfs_compounds_total{", "p2pnfs_member_calls_received_total{"]
+    // The NFS requests of peers are in both counters.
+    return metrics.split(separator: "\n")
+      .filter { line in names.contains { line.hasPrefix($0) } && !line.contains("\"COMPOUND\"") }
+      .compactMap { $0.split(separator: " ").last.flatMap { Double($0) } }
+      .reduce(0) { $0 + Int($1) }
+  }
+
   private func counts() async throws -> Counts {
-    var counts = Counts(mdsEgress: try await sentBytes())
+    var counts = Counts(mdsEgress: try await sentBytes(), mdsRequests: try await requestCount())
     let mds = try await cluster.mds.status().counters
     counts.mdsReads = mds["read_bytes", default: 0]
     counts.mdsBlocks = mds["blocks_stored_bytes", default: 0]
