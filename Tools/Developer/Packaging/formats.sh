@@ -23,6 +23,8 @@ make_deb() {
   [ -n "$fast" ] || depends=$(dpkg-shlibdeps -O --warnings=0 debian/p2pnfs/usr/bin/*)
   cd debian/p2pnfs || return
   mv usr/share/zsh/{site-functions,vendor-completions}
+  # Debian's policy asks packages to refer to the system's copy of a common license.
+  ln -sf ../../common-licenses/Apache-2.0 usr/share/doc/p2pnfs/LICENSE
   install -D -m 0644 "$packaging/debian/lintian-overrides" usr/share/lintian/overrides/p2pnfs
   install -m 0755 "$packaging"/debian/{postinst,prerm,postrm} DEBIAN
   gzip -9 --no-name >usr/share/doc/p2pnfs/changelog.gz <<CHANGELOG
@@ -127,7 +129,7 @@ make_oci() {
     cd "$0"; /usr/sbin/setcap cap_sys_resource=p "$1"
     archive --xattrs --xattrs-include=security.capability --pax-option=delete=atime,delete=ctime \
       --no-recursion "$@"' "$stage" usr/bin/{p2pnfsd,p2pnfs} \
-    usr/share/doc/p2pnfs/{,copyright,THIRD-PARTY-NOTICES,sbom.cdx.json} >programs.tar
+    usr/share/doc/p2pnfs/{,copyright,LICENSE,THIRD-PARTY-NOTICES,sbom.cdx.json} >programs.tar
 
   local label=--config.label=org.opencontainers.image created digest layer
   local image=(--image "layout:$tag")

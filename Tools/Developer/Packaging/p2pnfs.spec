@@ -29,7 +29,7 @@ cp -al "%{p2pnfs_stage}/usr" "%{buildroot}"
 cd "%{buildroot}"
 mkdir -p etc/p2pnfs usr/share/licenses/p2pnfs
 # Installations without documentation keep the licenses.
-for name in copyright THIRD-PARTY-NOTICES; do
+for name in copyright LICENSE THIRD-PARTY-NOTICES; do
   mv usr/share/doc/p2pnfs/$name usr/share/licenses/p2pnfs
   ln -s ../../licenses/p2pnfs/$name usr/share/doc/p2pnfs
 done
