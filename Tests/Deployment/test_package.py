@@ -193,10 +193,11 @@ def test_rpmlint_accepts_the_rpm(dist):
     run(["rpmlint", "--strict", "--config", policy, artefact(dist, "rpm")])
 
 
-def test_actionlint_accepts_the_release_workflow():
+@pytest.mark.quick
+def test_actionlint_accepts_the_workflows():
     need_packages("shellcheck")
     actionlint = conda("actionlint=1.7.12") / "bin/actionlint"
-    run([actionlint, REPOSITORY / ".github/workflows/release.yml"])
+    run([actionlint, *REPOSITORY.glob(".github/workflows/*.yml")])
 
 
 def test_the_checksums_cover_every_artefact(dist):
