@@ -157,6 +157,19 @@ enum Repository {
     #expect(Set(long.keys) == exceptions, "split into types that own their state: \(long)")
   }
 
+  /// Such paths collide in a clone on macOS or Windows.
+  @Test("no two paths differ only in case")
+  func pathCase() throws {
+    let files = FileManager.default
+    var paths = try files.contentsOfDirectory(atPath: repositoryRoot)
+    for folder in [".github", "Configs", "Sources", "Tests", "Tools", "docs", "findings"] {
+      paths += try files.subpathsOfDirectory(atPath: repositoryRoot + "/" + folder)
+        .map { folder + "/" + $0 }
+    }
+    let collisions = Dictionary(grouping: paths) { $0.lowercased() }.values.filter { $0.count > 1 }
+    #expect(collisions.isEmpty, "\(collisions)")
+  }
+
   @Test("no file contains only comments and imports")
   func placeholders() throws {
     let empty = try others().filter { file in
