@@ -24,20 +24,12 @@ public struct HANDOFF1args: XDRCodable, Hashable, Sendable {
 }
 
 /// The result of HANDOFF. The home replies before it fetches the blocks.
-public enum HANDOFF1res: UInt32, XDRCodable, Hashable, Sendable {
+public enum HANDOFF1res: UInt32, XDREnumeration, Hashable, Sendable {
   case HANDOFF1_ADOPTED = 0
   /// Its cache is full of blocks that are in use, so nobody keeps these.
   case HANDOFF1_FULL = 1
   /// It may not cache the file or is draining. The caller keeps the blocks itself.
   case HANDOFF1_REFUSED = 2
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "HANDOFF1res", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "HANDOFF1res" }
 }

@@ -40,20 +40,12 @@ public struct KEEP1args: XDRCodable, Hashable, Sendable {
 /// How many of the metadata server's exports require a source port below 1024 (`secure`).
 ///
 ///     enum secure_exports1 { SECURE1_NONE = 0, SECURE1_SOME = 1, SECURE1_ALL = 2 };
-public enum SecureExports1: UInt32, XDRCodable, Sendable {
+public enum SecureExports1: UInt32, XDREnumeration, Sendable {
   case SECURE1_NONE = 0
   case SECURE1_SOME = 1
   case SECURE1_ALL = 2
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "secure_exports1", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "secure_exports1" }
 }
 
 /// The result of KEEP: the files that the peer must evict and the exports that it may cache.

@@ -71,7 +71,7 @@ public struct PERMIT1reply: XDRCodable, Hashable, Sendable {
 ///         PERMIT1_MEMBER = 2,     /* this requester may have them */
 ///         PERMIT1_PUBLIC = 3      /* so may every other member that the export admits */
 ///     };
-public enum PERMIT1res: UInt32, XDRCodable, Sendable {
+public enum PERMIT1res: UInt32, XDREnumeration, Sendable {
   case PERMIT1_REFUSED = 0
   case PERMIT1_UNDECIDED = 1
   case PERMIT1_MEMBER = 2
@@ -80,13 +80,5 @@ public enum PERMIT1res: UInt32, XDRCodable, Sendable {
   /// Whether the caller may upload the blocks.
   public var isGranted: Bool { self == .PERMIT1_MEMBER || self == .PERMIT1_PUBLIC }
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "PERMIT1res", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "PERMIT1res" }
 }

@@ -27,14 +27,6 @@ public struct DeviceError4: XDRCodable, Hashable, Sendable {
   }
 }
 
-extension NfsOpnum4: XDRCodable {
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "nfs_opnum4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+extension NfsOpnum4: XDREnumeration {
+  public static var xdrName: StaticString { "nfs_opnum4" }
 }

@@ -1,7 +1,7 @@
 import XDR
 
 /// `enum nfsstat4`: the status of an operation (RFC 8881 §15.1, RFC 7862 §11, RFC 8276 §8.5).
-public enum Nfsstat4: UInt32, Error, XDRCodable, CaseIterable, Sendable {
+public enum Nfsstat4: UInt32, Error, XDREnumeration, CaseIterable, Sendable {
   case NFS4_OK = 0
   case NFS4ERR_PERM = 1
   case NFS4ERR_NOENT = 2
@@ -116,13 +116,5 @@ public enum Nfsstat4: UInt32, Error, XDRCodable, CaseIterable, Sendable {
   case NFS4ERR_NOXATTR = 10095
   case NFS4ERR_XATTR2BIG = 10096
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let status = Self(rawValue: value) else {
-      throw .badEnumeration(type: "nfsstat4", value: value)
-    }
-    self = status
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "nfsstat4" }
 }

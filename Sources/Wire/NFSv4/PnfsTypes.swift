@@ -34,20 +34,12 @@ public struct Layouttype4: RawRepresentable, XDRCodable, Hashable, Sendable {
 ///     enum layoutiomode4 {
 ///         LAYOUTIOMODE4_READ = 1, LAYOUTIOMODE4_RW = 2, LAYOUTIOMODE4_ANY = 3
 ///     };
-public enum Layoutiomode4: UInt32, XDRCodable, Sendable {
+public enum Layoutiomode4: UInt32, XDREnumeration, Sendable {
   case LAYOUTIOMODE4_READ = 1
   case LAYOUTIOMODE4_RW = 2
   case LAYOUTIOMODE4_ANY = 3
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "layoutiomode4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "layoutiomode4" }
 }
 
 /// The part of a layout that is specific to its type (RFC 8881 §3.3.16).

@@ -6,20 +6,12 @@ import XDR
 ///     enum rpc_gss_svc_t {
 ///         RPC_GSS_SVC_NONE = 1, RPC_GSS_SVC_INTEGRITY = 2, RPC_GSS_SVC_PRIVACY = 3
 ///     };
-public enum RpcGssSvc: UInt32, XDRCodable, Sendable {
+public enum RpcGssSvc: UInt32, XDREnumeration, Sendable {
   case RPC_GSS_SVC_NONE = 1
   case RPC_GSS_SVC_INTEGRITY = 2
   case RPC_GSS_SVC_PRIVACY = 3
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "rpc_gss_svc_t", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "rpc_gss_svc_t" }
 }
 
 /// The body of an RPCSEC_GSS credential of version 1 (RFC 2203 §5).

@@ -24,3 +24,21 @@ extension XDRCodable {
     return encoder.finishContiguous()
   }
 }
+
+/// An enumeration whose decoder rejects undefined values (RFC 4506 §4.3).
+public protocol XDREnumeration: XDRCodable, RawRepresentable where RawValue == UInt32 {
+  /// The type's name in its specification, for ``XDRError``.
+  static var xdrName: StaticString { get }
+}
+
+extension XDREnumeration {
+  @inlinable public init(from decoder: inout XDRDecoder) throws(XDRError) {
+    let value = try decoder.uint32()
+    guard let known = Self(rawValue: value) else {
+      throw .badEnumeration(type: Self.xdrName, value: value)
+    }
+    self = known
+  }
+
+  @inlinable public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+}

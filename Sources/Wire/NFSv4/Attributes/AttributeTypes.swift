@@ -99,19 +99,11 @@ public struct ModeUmask4: XDRCodable, Hashable, Sendable {
 /// Whether a timestamp is set from the server's clock or the client's.
 ///
 ///     enum time_how4 { SET_TO_SERVER_TIME4 = 0, SET_TO_CLIENT_TIME4 = 1 };
-public enum TimeHow4: UInt32, XDRCodable, Sendable {
+public enum TimeHow4: UInt32, XDREnumeration, Sendable {
   case SET_TO_SERVER_TIME4 = 0
   case SET_TO_CLIENT_TIME4 = 1
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "time_how4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "time_how4" }
 }
 
 /// The new value of a timestamp.
@@ -148,22 +140,14 @@ public enum Settime4: XDRCodable, Hashable, Sendable {
 ///         NFS4_CHANGE_TYPE_IS_VERSION_COUNTER_NOPNFS = 2, NFS4_CHANGE_TYPE_IS_TIME_METADATA = 3,
 ///         NFS4_CHANGE_TYPE_IS_UNDEFINED = 4
 ///     };
-public enum ChangeAttrType4: UInt32, XDRCodable, Sendable {
+public enum ChangeAttrType4: UInt32, XDREnumeration, Sendable {
   case NFS4_CHANGE_TYPE_IS_MONOTONIC_INCR = 0
   case NFS4_CHANGE_TYPE_IS_VERSION_COUNTER = 1
   case NFS4_CHANGE_TYPE_IS_VERSION_COUNTER_NOPNFS = 2
   case NFS4_CHANGE_TYPE_IS_TIME_METADATA = 3
   case NFS4_CHANGE_TYPE_IS_UNDEFINED = 4
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "change_attr_type4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "change_attr_type4" }
 }
 
 /// Sizes below which a client should use the metadata server (RFC 8881 §5.12.6).

@@ -14,20 +14,12 @@ public enum CB_LAYOUTRECALL: NfsCbOperation {
 ///         LAYOUTRECALL4_FILE = LAYOUT4_RET_REC_FILE, LAYOUTRECALL4_FSID = LAYOUT4_RET_REC_FSID,
 ///         LAYOUTRECALL4_ALL = LAYOUT4_RET_REC_ALL
 ///     };
-public enum LayoutrecallType4: UInt32, XDRCodable, Sendable {
+public enum LayoutrecallType4: UInt32, XDREnumeration, Sendable {
   case LAYOUTRECALL4_FILE = 1
   case LAYOUTRECALL4_FSID = 2
   case LAYOUTRECALL4_ALL = 3
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "layoutrecall_type4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "layoutrecall_type4" }
 }
 
 ///     struct layoutrecall_file4 {

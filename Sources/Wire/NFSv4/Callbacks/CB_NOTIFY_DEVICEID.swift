@@ -10,19 +10,11 @@ public enum CB_NOTIFY_DEVICEID: NfsCbOperation {
 /// Bit numbers in `notify_mask` and in GETDEVICEINFO's bitmaps.
 ///
 ///     enum notify_deviceid_type4 { NOTIFY_DEVICEID4_CHANGE = 1, NOTIFY_DEVICEID4_DELETE = 2 };
-public enum NotifyDeviceidType4: UInt32, XDRCodable, Sendable {
+public enum NotifyDeviceidType4: UInt32, XDREnumeration, Sendable {
   case NOTIFY_DEVICEID4_CHANGE = 1
   case NOTIFY_DEVICEID4_DELETE = 2
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "notify_deviceid_type4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "notify_deviceid_type4" }
 }
 
 ///     struct notify_deviceid_delete4 { layouttype4 ndd_layouttype; deviceid4 ndd_deviceid; };

@@ -10,38 +10,22 @@ public enum BIND_CONN_TO_SESSION: NfsOperation {
 ///     enum channel_dir_from_client4 {
 ///         CDFC4_FORE = 0x1, CDFC4_BACK = 0x2, CDFC4_FORE_OR_BOTH = 0x3, CDFC4_BACK_OR_BOTH = 0x7
 ///     };
-public enum ChannelDirFromClient4: UInt32, XDRCodable, Sendable {
+public enum ChannelDirFromClient4: UInt32, XDREnumeration, Sendable {
   case CDFC4_FORE = 0x1
   case CDFC4_BACK = 0x2
   case CDFC4_FORE_OR_BOTH = 0x3
   case CDFC4_BACK_OR_BOTH = 0x7
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "channel_dir_from_client4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "channel_dir_from_client4" }
 }
 
 ///     enum channel_dir_from_server4 { CDFS4_FORE = 0x1, CDFS4_BACK = 0x2, CDFS4_BOTH = 0x3 };
-public enum ChannelDirFromServer4: UInt32, XDRCodable, Sendable {
+public enum ChannelDirFromServer4: UInt32, XDREnumeration, Sendable {
   case CDFS4_FORE = 0x1
   case CDFS4_BACK = 0x2
   case CDFS4_BOTH = 0x3
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "channel_dir_from_server4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "channel_dir_from_server4" }
 }
 
 ///     struct BIND_CONN_TO_SESSION4args {

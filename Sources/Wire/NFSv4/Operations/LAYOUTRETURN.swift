@@ -15,20 +15,12 @@ public enum LAYOUTRETURN: NfsOperation {
 ///         LAYOUTRETURN4_FILE = LAYOUT4_RET_REC_FILE, LAYOUTRETURN4_FSID = LAYOUT4_RET_REC_FSID,
 ///         LAYOUTRETURN4_ALL = LAYOUT4_RET_REC_ALL
 ///     };
-public enum LayoutreturnType4: UInt32, XDRCodable, Sendable {
+public enum LayoutreturnType4: UInt32, XDREnumeration, Sendable {
   case LAYOUTRETURN4_FILE = 1
   case LAYOUTRETURN4_FSID = 2
   case LAYOUTRETURN4_ALL = 3
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "layoutreturn_type4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "layoutreturn_type4" }
 }
 
 ///     struct layoutreturn_file4 {

@@ -1,20 +1,12 @@
 import XDR
 
 ///     enum netloc_type4 { NL4_NAME = 1, NL4_URL = 2, NL4_NETADDR = 3 };
-public enum NetlocType4: UInt32, XDRCodable, Sendable {
+public enum NetlocType4: UInt32, XDREnumeration, Sendable {
   case NL4_NAME = 1
   case NL4_URL = 2
   case NL4_NETADDR = 3
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "netloc_type4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "netloc_type4" }
 }
 
 /// The network location of a server (RFC 7862 §15.2, §15.3).

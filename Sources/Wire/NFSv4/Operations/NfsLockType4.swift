@@ -3,21 +3,13 @@ import XDR
 /// The type of a byte-range lock. READW_LT and WRITEW_LT are the blocking variants.
 ///
 ///     enum nfs_lock_type4 { READ_LT = 1, WRITE_LT = 2, READW_LT = 3, WRITEW_LT = 4 };
-public enum NfsLockType4: UInt32, XDRCodable, Sendable {
+public enum NfsLockType4: UInt32, XDREnumeration, Sendable {
   case READ_LT = 1
   case WRITE_LT = 2
   case READW_LT = 3
   case WRITEW_LT = 4
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "nfs_lock_type4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "nfs_lock_type4" }
 }
 
 /// The conflicting lock that caused a request to be denied.

@@ -4,7 +4,7 @@ import XDR
 ///         CLAIM_NULL = 0, CLAIM_PREVIOUS = 1, CLAIM_DELEGATE_CUR = 2, CLAIM_DELEGATE_PREV = 3,
 ///         CLAIM_FH = 4, CLAIM_DELEG_CUR_FH = 5, CLAIM_DELEG_PREV_FH = 6
 ///     };
-public enum OpenClaimType4: UInt32, XDRCodable, Sendable {
+public enum OpenClaimType4: UInt32, XDREnumeration, Sendable {
   case CLAIM_NULL = 0
   case CLAIM_PREVIOUS = 1
   case CLAIM_DELEGATE_CUR = 2
@@ -13,15 +13,7 @@ public enum OpenClaimType4: UInt32, XDRCodable, Sendable {
   case CLAIM_DELEG_CUR_FH = 5
   case CLAIM_DELEG_PREV_FH = 6
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "open_claim_type4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "open_claim_type4" }
 }
 
 ///     struct open_claim_delegate_cur4 { stateid4 delegate_stateid; component4 file; };

@@ -5,7 +5,7 @@ import XDR
 ///         OPEN_DELEGATE_NONE_EXT = 3, OPEN_DELEGATE_READ_ATTRS_DELEG = 4,
 ///         OPEN_DELEGATE_WRITE_ATTRS_DELEG = 5
 ///     };
-public enum OpenDelegationType4: UInt32, XDRCodable, Sendable {
+public enum OpenDelegationType4: UInt32, XDREnumeration, Sendable {
   case OPEN_DELEGATE_NONE = 0
   case OPEN_DELEGATE_READ = 1
   case OPEN_DELEGATE_WRITE = 2
@@ -13,15 +13,7 @@ public enum OpenDelegationType4: UInt32, XDRCodable, Sendable {
   case OPEN_DELEGATE_READ_ATTRS_DELEG = 4
   case OPEN_DELEGATE_WRITE_ATTRS_DELEG = 5
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "open_delegation_type4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "open_delegation_type4" }
 }
 
 ///     struct open_read_delegation4 { stateid4 stateid; bool recall; nfsace4 permissions; };
@@ -92,19 +84,11 @@ public struct OpenWriteDelegation4: XDRCodable, Hashable, Sendable {
 }
 
 ///     enum limit_by4 { NFS_LIMIT_SIZE = 1, NFS_LIMIT_BLOCKS = 2 };
-public enum LimitBy4: UInt32, XDRCodable, Sendable {
+public enum LimitBy4: UInt32, XDREnumeration, Sendable {
   case NFS_LIMIT_SIZE = 1
   case NFS_LIMIT_BLOCKS = 2
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "limit_by4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "limit_by4" }
 }
 
 ///     struct nfs_modified_limit4 { uint32_t num_blocks; uint32_t bytes_per_block; };
@@ -160,7 +144,7 @@ public enum NfsSpaceLimit4: XDRCodable, Hashable, Sendable {
 ///         WND4_WRITE_DELEG_NOT_SUPP_FTYPE = 4, WND4_NOT_SUPP_UPGRADE = 5,
 ///         WND4_NOT_SUPP_DOWNGRADE = 6, WND4_CANCELLED = 7, WND4_IS_DIR = 8
 ///     };
-public enum WhyNoDelegation4: UInt32, XDRCodable, Sendable {
+public enum WhyNoDelegation4: UInt32, XDREnumeration, Sendable {
   case WND4_NOT_WANTED = 0
   case WND4_CONTENTION = 1
   case WND4_RESOURCE = 2
@@ -171,15 +155,7 @@ public enum WhyNoDelegation4: UInt32, XDRCodable, Sendable {
   case WND4_CANCELLED = 7
   case WND4_IS_DIR = 8
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "why_no_delegation4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "why_no_delegation4" }
 }
 
 /// The reason why no delegation was granted.

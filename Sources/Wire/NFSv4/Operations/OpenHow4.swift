@@ -1,37 +1,21 @@
 import XDR
 
 ///     enum opentype4 { OPEN4_NOCREATE = 0, OPEN4_CREATE = 1 };
-public enum Opentype4: UInt32, XDRCodable, Sendable {
+public enum Opentype4: UInt32, XDREnumeration, Sendable {
   case OPEN4_NOCREATE = 0
   case OPEN4_CREATE = 1
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "opentype4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "opentype4" }
 }
 
 ///     enum createmode4 { UNCHECKED4 = 0, GUARDED4 = 1, EXCLUSIVE4 = 2, EXCLUSIVE4_1 = 3 };
-public enum Createmode4: UInt32, XDRCodable, Sendable {
+public enum Createmode4: UInt32, XDREnumeration, Sendable {
   case UNCHECKED4 = 0
   case GUARDED4 = 1
   case EXCLUSIVE4 = 2
   case EXCLUSIVE4_1 = 3
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "createmode4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "createmode4" }
 }
 
 ///     struct creatverfattr { verifier4 cva_verf; fattr4 cva_attrs; };

@@ -63,19 +63,11 @@ public struct ReadPlusRes4: XDRCodable, Hashable, Sendable {
 /// Whether a range of a file contains data or is a hole.
 ///
 ///     enum data_content4 { NFS4_CONTENT_DATA = 0, NFS4_CONTENT_HOLE = 1 };
-public enum DataContent4: UInt32, XDRCodable, Sendable {
+public enum DataContent4: UInt32, XDREnumeration, Sendable {
   case NFS4_CONTENT_DATA = 0
   case NFS4_CONTENT_HOLE = 1
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "data_content4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "data_content4" }
 }
 
 ///     union read_plus_content switch (data_content4 rpc_content) {

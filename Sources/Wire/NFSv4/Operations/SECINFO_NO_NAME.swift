@@ -28,17 +28,9 @@ public struct SECINFO_NO_NAME4args: XDRCodable, Hashable, Sendable {
 /// Selects the current object or its parent.
 ///
 ///     enum secinfo_style4 { SECINFO_STYLE4_CURRENT_FH = 0, SECINFO_STYLE4_PARENT = 1 };
-public enum SecinfoStyle4: UInt32, XDRCodable, Sendable {
+public enum SecinfoStyle4: UInt32, XDREnumeration, Sendable {
   case SECINFO_STYLE4_CURRENT_FH = 0
   case SECINFO_STYLE4_PARENT = 1
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "secinfo_style4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "secinfo_style4" }
 }

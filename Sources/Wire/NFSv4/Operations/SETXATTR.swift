@@ -58,18 +58,10 @@ public struct SETXATTR4resok: XDRCodable, Hashable, Sendable {
 }
 
 ///     enum setxattr_option4 { SETXATTR4_EITHER = 0, SETXATTR4_CREATE = 1, SETXATTR4_REPLACE = 2 };
-public enum SetxattrOption4: UInt32, XDRCodable, Sendable {
+public enum SetxattrOption4: UInt32, XDREnumeration, Sendable {
   case SETXATTR4_EITHER = 0
   case SETXATTR4_CREATE = 1
   case SETXATTR4_REPLACE = 2
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "setxattr_option4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "setxattr_option4" }
 }

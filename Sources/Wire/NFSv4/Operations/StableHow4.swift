@@ -3,20 +3,12 @@ import XDR
 /// The degree to which written data is committed to stable storage (RFC 8881 §18.32).
 ///
 ///     enum stable_how4 { UNSTABLE4 = 0, DATA_SYNC4 = 1, FILE_SYNC4 = 2 };
-public enum StableHow4: UInt32, XDRCodable, Sendable {
+public enum StableHow4: UInt32, XDREnumeration, Sendable {
   case UNSTABLE4 = 0
   case DATA_SYNC4 = 1
   case FILE_SYNC4 = 2
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "stable_how4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "stable_how4" }
 }
 
 /// The result of a copy (RFC 7862 §15.2).

@@ -3,20 +3,12 @@ import XDR
 /// How state is protected from other principals (RFC 8881 §18.35.3).
 ///
 ///     enum state_protect_how4 { SP4_NONE = 0, SP4_MACH_CRED = 1, SP4_SSV = 2 };
-public enum StateProtectHow4: UInt32, XDRCodable, Sendable {
+public enum StateProtectHow4: UInt32, XDREnumeration, Sendable {
   case SP4_NONE = 0
   case SP4_MACH_CRED = 1
   case SP4_SSV = 2
 
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    let value = try decoder.uint32()
-    guard let known = Self(rawValue: value) else {
-      throw .badEnumeration(type: "state_protect_how4", value: value)
-    }
-    self = known
-  }
-
-  public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }
+  public static var xdrName: StaticString { "state_protect_how4" }
 }
 
 /// The operations for which state protection must be enforced or allowed.
