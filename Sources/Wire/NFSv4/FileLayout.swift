@@ -63,9 +63,7 @@ public struct NfsvFileLayout4: XDRCodable, Hashable, Sendable {
     util = NflUtil4(rawValue: try decoder.uint32())
     firstStripeIndex = try decoder.uint32()
     patternOffset = try decoder.uint64()
-    fhList = try decoder.array(limit: Self.filehandleLimit) { d throws(XDRError) in
-      try NfsFh4(from: &d)
-    }
+    fhList = try decoder.array(limit: Self.filehandleLimit, NfsFh4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {

@@ -104,26 +104,7 @@ public struct Layout4: XDRCodable, Hashable, Sendable {
 /// A client's update to a layout, specific to the layout type (RFC 8881 §3.3.18).
 ///
 ///     struct layoutupdate4 { layouttype4 lou_type; opaque lou_body<>; };
-public struct Layoutupdate4: XDRCodable, Hashable, Sendable {
-  public var type: Layouttype4
-  /// Data specific to the layout type. Empty for file layouts.
-  public var body: ByteBuffer
-
-  public init(type: Layouttype4, body: ByteBuffer) {
-    self.type = type
-    self.body = body
-  }
-
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    type = try Layouttype4(from: &decoder)
-    body = try decoder.opaque(limit: NFS4.layoutBodyLimitBytes)
-  }
-
-  public func encode(to encoder: inout XDREncoder) {
-    type.encode(to: &encoder)
-    encoder.opaque(body)
-  }
-}
+public typealias Layoutupdate4 = LayoutContent4
 
 /// The address of a device (RFC 8881 §3.3.15).
 ///

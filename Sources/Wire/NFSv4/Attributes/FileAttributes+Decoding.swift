@@ -36,9 +36,7 @@ extension FileAttributes {
       case FATTR4.LEASE_TIME: leaseTime = try decoder.uint32()
       case FATTR4.RDATTR_ERROR: rdattrError = try Nfsstat4(from: &decoder)
       case FATTR4.ACL:
-        acl = try decoder.array(limit: Nfsace4.countLimit, elementBytes: 16) { d throws(XDRError) in
-          try Nfsace4(from: &d)
-        }
+        acl = try decoder.array(limit: Nfsace4.countLimit, elementBytes: 16, Nfsace4.init(from:))
       case FATTR4.ACLSUPPORT: aclsupport = try decoder.uint32()
       case FATTR4.CANSETTIME: cansettime = try decoder.bool()
       case FATTR4.CASE_INSENSITIVE: caseInsensitive = try decoder.bool()
@@ -114,9 +112,8 @@ extension FileAttributes {
       case FATTR4.LAYOUT_BLKSIZE: layoutBlksize = try decoder.uint32()
       case FATTR4.LAYOUT_ALIGNMENT: layoutAlignment = try decoder.uint32()
       case FATTR4.MDSTHRESHOLD:
-        mdsthreshold = try decoder.array(limit: FileAttributes.layoutTypeLimit, elementBytes: 12) {
-          d throws(XDRError) in try ThresholdItem4(from: &d)
-        }
+        mdsthreshold = try decoder.array(
+          limit: FileAttributes.layoutTypeLimit, elementBytes: 12, ThresholdItem4.init(from:))
       case FATTR4.MODE_SET_MASKED: modeSetMasked = try ModeMasked4(from: &decoder)
       case FATTR4.SUPPATTR_EXCLCREAT: suppattrExclcreat = try Bitmap4(from: &decoder)
       case FATTR4.FS_CHARSET_CAP: fsCharsetCap = try decoder.uint32()

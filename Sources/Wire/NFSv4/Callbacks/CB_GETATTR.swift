@@ -29,18 +29,4 @@ public struct CB_GETATTR4args: XDRCodable, Hashable, Sendable {
 }
 
 ///     struct CB_GETATTR4resok { fattr4 obj_attributes; };
-public struct CB_GETATTR4resok: XDRCodable, Hashable, Sendable {
-  public var objAttributes: Fattr4
-
-  public init(objAttributes: Fattr4) {
-    self.objAttributes = objAttributes
-  }
-
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    objAttributes = try Fattr4(from: &decoder)
-  }
-
-  public func encode(to encoder: inout XDREncoder) {
-    objAttributes.encode(to: &encoder)
-  }
-}
+public typealias CB_GETATTR4resok = GETATTR4resok

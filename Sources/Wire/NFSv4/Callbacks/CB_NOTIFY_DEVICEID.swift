@@ -74,9 +74,7 @@ public struct CB_NOTIFY_DEVICEID4args: XDRCodable, Hashable, Sendable {
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    changes = try decoder.array(limit: Notify4.countLimit, elementBytes: 8) { d throws(XDRError) in
-      try Notify4(from: &d)
-    }
+    changes = try decoder.array(limit: Notify4.countLimit, elementBytes: 8, Notify4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {

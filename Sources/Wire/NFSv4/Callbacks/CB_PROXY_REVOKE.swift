@@ -42,9 +42,7 @@ public struct CB_PROXY_REVOKE4args: XDRCodable, Hashable, Sendable {
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     clientid = try decoder.uint64()
     all = try decoder.bool()
-    stateids = try decoder.array(limit: Self.stateidLimit, elementBytes: 16) { d throws(XDRError) in
-      try Stateid4(from: &d)
-    }
+    stateids = try decoder.array(limit: Self.stateidLimit, elementBytes: 16, Stateid4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {

@@ -49,9 +49,8 @@ public struct ReferringCallList4: XDRCodable, Hashable, Sendable {
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     sessionid = try Sessionid4(from: &decoder)
-    referringCalls = try decoder.array(limit: Self.callLimit, elementBytes: 8) {
-      d throws(XDRError) in try ReferringCall4(from: &d)
-    }
+    referringCalls = try decoder.array(
+      limit: Self.callLimit, elementBytes: 8, ReferringCall4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -91,9 +90,8 @@ public struct CB_SEQUENCE4args: XDRCodable, Hashable, Sendable {
     slotid = try decoder.uint32()
     highestSlotid = try decoder.uint32()
     cachethis = try decoder.bool()
-    referringCallLists = try decoder.array(limit: ReferringCallList4.callLimit, elementBytes: 20) {
-      d throws(XDRError) in try ReferringCallList4(from: &d)
-    }
+    referringCallLists = try decoder.array(
+      limit: ReferringCallList4.callLimit, elementBytes: 20, ReferringCallList4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {

@@ -21,9 +21,7 @@ public struct BACKCHANNEL_CTL4args: XDRCodable, Hashable, Sendable {
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     cbProgram = try decoder.uint32()
-    secParms = try decoder.array(limit: CallbackSecParms4.countLimit) { d throws(XDRError) in
-      try CallbackSecParms4(from: &d)
-    }
+    secParms = try decoder.array(limit: CallbackSecParms4.countLimit, CallbackSecParms4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {

@@ -67,9 +67,8 @@ public struct COPY4args: XDRCodable, Hashable, Sendable {
     count = try decoder.uint64()
     consecutive = try decoder.bool()
     synchronous = try decoder.bool()
-    sourceServer = try decoder.array(limit: Netloc4.countLimit, elementBytes: 8) {
-      d throws(XDRError) in try Netloc4(from: &d)
-    }
+    sourceServer = try decoder.array(
+      limit: Netloc4.countLimit, elementBytes: 8, Netloc4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {

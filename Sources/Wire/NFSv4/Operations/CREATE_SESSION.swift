@@ -41,9 +41,7 @@ public struct CREATE_SESSION4args: XDRCodable, Hashable, Sendable {
     foreChanAttrs = try ChannelAttrs4(from: &decoder)
     backChanAttrs = try ChannelAttrs4(from: &decoder)
     cbProgram = try decoder.uint32()
-    secParms = try decoder.array(limit: CallbackSecParms4.countLimit) { d throws(XDRError) in
-      try CallbackSecParms4(from: &d)
-    }
+    secParms = try decoder.array(limit: CallbackSecParms4.countLimit, CallbackSecParms4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {

@@ -33,7 +33,7 @@ public struct EXCHANGE_ID4args: XDRCodable, Hashable, Sendable {
     clientowner = try ClientOwner4(from: &decoder)
     flags = Exchgid4Flags(rawValue: try decoder.uint32())
     stateProtect = try StateProtect4A(from: &decoder)
-    clientImplId = try decoder.array(limit: 1) { d throws(XDRError) in try NfsImplId4(from: &d) }
+    clientImplId = try decoder.array(limit: 1, NfsImplId4.init(from:))
       .first
   }
 
@@ -79,7 +79,7 @@ public struct EXCHANGE_ID4resok: XDRCodable, Hashable, Sendable {
     stateProtect = try StateProtect4R(from: &decoder)
     serverOwner = try ServerOwner4(from: &decoder)
     serverScope = try decoder.bytes(limit: NFS4.OPAQUE_LIMIT)
-    serverImplId = try decoder.array(limit: 1) { d throws(XDRError) in try NfsImplId4(from: &d) }
+    serverImplId = try decoder.array(limit: 1, NfsImplId4.init(from:))
       .first
   }
 

@@ -46,7 +46,7 @@ public struct LAYOUTCOMMIT4args: XDRCodable, Hashable, Sendable {
     reclaim = try decoder.bool()
     stateid = try Stateid4(from: &decoder)
     lastWriteOffset = try decoder.optional { d throws(XDRError) in try d.uint64() }
-    timeModify = try decoder.optional { d throws(XDRError) in try Nfstime4(from: &d) }
+    timeModify = try decoder.optional(Nfstime4.init(from:))
     layoutupdate = try Layoutupdate4(from: &decoder)
   }
 

@@ -31,9 +31,7 @@ public struct LAYOUTERROR4args: XDRCodable, Hashable, Sendable {
     offset = try decoder.uint64()
     length = try decoder.uint64()
     stateid = try Stateid4(from: &decoder)
-    errors = try decoder.array(limit: Self.errorLimit, elementBytes: 24) { d throws(XDRError) in
-      try DeviceError4(from: &d)
-    }
+    errors = try decoder.array(limit: Self.errorLimit, elementBytes: 24, DeviceError4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {

@@ -112,9 +112,7 @@ public struct LAYOUTGET4resok: XDRCodable, Hashable, Sendable {
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     returnOnClose = try decoder.bool()
     stateid = try Stateid4(from: &decoder)
-    layout = try decoder.array(limit: NFS4.layoutLimit, elementBytes: 28) { d throws(XDRError) in
-      try Layout4(from: &d)
-    }
+    layout = try decoder.array(limit: NFS4.layoutLimit, elementBytes: 28, Layout4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {

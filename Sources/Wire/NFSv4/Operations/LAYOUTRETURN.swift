@@ -134,7 +134,7 @@ public struct LAYOUTRETURN4resok: XDRCodable, Hashable, Sendable {
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    stateid = try decoder.optional { d throws(XDRError) in try Stateid4(from: &d) }
+    stateid = try decoder.optional(Stateid4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {

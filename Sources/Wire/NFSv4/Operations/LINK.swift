@@ -25,18 +25,4 @@ public struct LINK4args: XDRCodable, Hashable, Sendable {
 }
 
 ///     struct LINK4resok { change_info4 cinfo; };
-public struct LINK4resok: XDRCodable, Hashable, Sendable {
-  public var cinfo: ChangeInfo4
-
-  public init(cinfo: ChangeInfo4) {
-    self.cinfo = cinfo
-  }
-
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    cinfo = try ChangeInfo4(from: &decoder)
-  }
-
-  public func encode(to encoder: inout XDREncoder) {
-    cinfo.encode(to: &encoder)
-  }
-}
+public typealias LINK4resok = REMOVE4resok

@@ -52,18 +52,4 @@ public struct LOCKU4args: XDRCodable, Hashable, Sendable {
 ///         case NFS4_OK: stateid4 lock_stateid;
 ///         default:      void;
 ///     };
-public struct LOCKU4resok: XDRCodable, Hashable, Sendable {
-  public var lockStateid: Stateid4
-
-  public init(lockStateid: Stateid4) {
-    self.lockStateid = lockStateid
-  }
-
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    lockStateid = try Stateid4(from: &decoder)
-  }
-
-  public func encode(to encoder: inout XDREncoder) {
-    lockStateid.encode(to: &encoder)
-  }
-}
+public typealias LOCKU4resok = LOCK4resok

@@ -1,5 +1,3 @@
-import XDR
-
 /// Stops the COMPOUND unless the object's attributes differ from the given ones (RFC 8881 §18.15).
 public enum NVERIFY: NfsOperation {
   public typealias Arguments = NVERIFY4args
@@ -8,18 +6,4 @@ public enum NVERIFY: NfsOperation {
 }
 
 ///     struct NVERIFY4args { fattr4 obj_attributes; };
-public struct NVERIFY4args: XDRCodable, Hashable, Sendable {
-  public var objAttributes: Fattr4
-
-  public init(objAttributes: Fattr4) {
-    self.objAttributes = objAttributes
-  }
-
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    objAttributes = try Fattr4(from: &decoder)
-  }
-
-  public func encode(to encoder: inout XDREncoder) {
-    objAttributes.encode(to: &encoder)
-  }
-}
+public typealias NVERIFY4args = VERIFY4args

@@ -38,7 +38,7 @@ public struct OFFLOAD_STATUS4resok: XDRCodable, Hashable, Sendable {
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     count = try decoder.uint64()
-    complete = try decoder.array(limit: 1) { d throws(XDRError) in try Nfsstat4(from: &d) }.first
+    complete = try decoder.array(limit: 1, Nfsstat4.init(from:)).first
   }
 
   public func encode(to encoder: inout XDREncoder) {

@@ -42,18 +42,4 @@ public struct OPEN_DOWNGRADE4args: XDRCodable, Hashable, Sendable {
 }
 
 ///     struct OPEN_DOWNGRADE4resok { stateid4 open_stateid; };
-public struct OPEN_DOWNGRADE4resok: XDRCodable, Hashable, Sendable {
-  public var openStateid: Stateid4
-
-  public init(openStateid: Stateid4) {
-    self.openStateid = openStateid
-  }
-
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    openStateid = try Stateid4(from: &decoder)
-  }
-
-  public func encode(to encoder: inout XDREncoder) {
-    openStateid.encode(to: &encoder)
-  }
-}
+public typealias OPEN_DOWNGRADE4resok = CLOSE4resok

@@ -9,30 +9,7 @@ public enum READ_PLUS: NfsOperation {
 }
 
 ///     struct READ_PLUS4args { stateid4 rpa_stateid; offset4 rpa_offset; count4 rpa_count; };
-public struct READ_PLUS4args: XDRCodable, Hashable, Sendable {
-  public var stateid: Stateid4
-  public var offset: UInt64
-  /// The number of bytes to read.
-  public var count: UInt32
-
-  public init(stateid: Stateid4, offset: UInt64, count: UInt32) {
-    self.stateid = stateid
-    self.offset = offset
-    self.count = count
-  }
-
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    stateid = try Stateid4(from: &decoder)
-    offset = try decoder.uint64()
-    count = try decoder.uint32()
-  }
-
-  public func encode(to encoder: inout XDREncoder) {
-    stateid.encode(to: &encoder)
-    encoder.uint64(offset)
-    encoder.uint32(count)
-  }
-}
+public typealias READ_PLUS4args = READ4args
 
 ///     struct read_plus_res4 { bool rpr_eof; read_plus_content rpr_contents<>; };
 public struct ReadPlusRes4: XDRCodable, Hashable, Sendable {
@@ -49,9 +26,8 @@ public struct ReadPlusRes4: XDRCodable, Hashable, Sendable {
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     eof = try decoder.bool()
-    contents = try decoder.array(limit: Self.countLimit, elementBytes: 16) { d throws(XDRError) in
-      try ReadPlusContent(from: &d)
-    }
+    contents = try decoder.array(
+      limit: Self.countLimit, elementBytes: 16, ReadPlusContent.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {

@@ -121,9 +121,7 @@ public struct REGISTER_DS4args: XDRCodable, Hashable, Sendable {
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
     verifier = try decoder.uint64()
     flags = DsregFlags4(rawValue: try decoder.uint32())
-    addrs = try decoder.array(limit: Self.addressLimit, elementBytes: 8) { d throws(XDRError) in
-      try DsregAddr4(from: &d)
-    }
+    addrs = try decoder.array(limit: Self.addressLimit, elementBytes: 8, DsregAddr4.init(from:))
     serverOwner = try ServerOwner4(from: &decoder)
     serverScope = try decoder.bytes(limit: NFS4.OPAQUE_LIMIT)
     minorversions = try decoder.uint32()
@@ -218,9 +216,7 @@ public struct REGISTER_DS4resok: XDRCodable, Hashable, Sendable {
     deviceid = try Deviceid4(from: &decoder)
     signingKey = try decoder.bytes(limit: Self.signingKeyBytes)
     member = try decoder.uint64()
-    seeds = try decoder.array(limit: Self.seedLimit, elementBytes: 8) { d throws(XDRError) in
-      try Netaddr4(from: &d)
-    }
+    seeds = try decoder.array(limit: Self.seedLimit, elementBytes: 8, Netaddr4.init(from:))
     zone = try decoder.bytes(limit: REGISTER_DS4args.nameLimitBytes)
     rack = try decoder.bytes(limit: REGISTER_DS4args.nameLimitBytes)
     node = try decoder.bytes(limit: REGISTER_DS4args.nameLimitBytes)

@@ -40,9 +40,7 @@ public struct SECINFO4resok: XDRCodable, Hashable, Sendable {
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    flavors = try decoder.array(limit: Self.countLimit) { d throws(XDRError) in
-      try Secinfo4(from: &d)
-    }
+    flavors = try decoder.array(limit: Self.countLimit, Secinfo4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {

@@ -33,7 +33,7 @@ public struct WriteResponse4: XDRCodable, Hashable, Sendable {
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    callbackId = try decoder.array(limit: 1) { d throws(XDRError) in try Stateid4(from: &d) }.first
+    callbackId = try decoder.array(limit: 1, Stateid4.init(from:)).first
     count = try decoder.uint64()
     committed = try StableHow4(from: &decoder)
     writeverf = try decoder.uint64()

@@ -19,9 +19,7 @@ public struct TEST_STATEID4args: XDRCodable, Hashable, Sendable {
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    stateids = try decoder.array(limit: Self.countLimit, elementBytes: 16) { d throws(XDRError) in
-      try Stateid4(from: &d)
-    }
+    stateids = try decoder.array(limit: Self.countLimit, elementBytes: 16, Stateid4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {
@@ -39,9 +37,7 @@ public struct TEST_STATEID4resok: XDRCodable, Hashable, Sendable {
   }
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    statusCodes = try decoder.array(limit: TEST_STATEID4args.countLimit) { d throws(XDRError) in
-      try Nfsstat4(from: &d)
-    }
+    statusCodes = try decoder.array(limit: TEST_STATEID4args.countLimit, Nfsstat4.init(from:))
   }
 
   public func encode(to encoder: inout XDREncoder) {
