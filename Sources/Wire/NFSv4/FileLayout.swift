@@ -116,34 +116,3 @@ public struct NfsvFileLayoutDsAddr4: XDRCodable, Hashable, Sendable {
     encoder.array(multipathDsList) { $1.array($0) { $0.encode(to: &$1) } }
   }
 }
-
-/// A client's preferences for the layout of a new file (RFC 8881 §13.3).
-///
-///     struct nfsv4_1_file_layouthint4 {
-///         uint32_t nflh_care; nfl_util4 nflh_util; count4 nflh_stripe_count;
-///     };
-public struct NfsvFileLayouthint4: XDRCodable, Hashable, Sendable {
-  /// The preferences that are set: 0x1 dense packing, 0x2 commit through the MDS, 0x40 stripe unit
-  /// size, 0x80 stripe count.
-  public var care: UInt32
-  public var util: NflUtil4
-  public var stripeCount: UInt32
-
-  public init(care: UInt32, util: NflUtil4, stripeCount: UInt32) {
-    self.care = care
-    self.util = util
-    self.stripeCount = stripeCount
-  }
-
-  public init(from decoder: inout XDRDecoder) throws(XDRError) {
-    care = try decoder.uint32()
-    util = NflUtil4(rawValue: try decoder.uint32())
-    stripeCount = try decoder.uint32()
-  }
-
-  public func encode(to encoder: inout XDREncoder) {
-    encoder.uint32(care)
-    encoder.uint32(util.rawValue)
-    encoder.uint32(stripeCount)
-  }
-}

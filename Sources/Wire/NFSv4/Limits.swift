@@ -2,11 +2,7 @@
 public enum NFS4 {
   /// The maximum length of a filehandle, in bytes (RFC 8881 §3.1).
   public static let FHSIZE = 128
-  public static let VERIFIER_SIZE = 8
   public static let OPAQUE_LIMIT = 1024
-  public static let SESSIONID_SIZE = 16
-  public static let OTHER_SIZE = 12
-  public static let DEVICEID4_SIZE = 16
   public static let UINT64_MAX = UInt64.max
 
   /// The RPC program number. Its version and procedures follow (RFC 8881 §16, §17).

@@ -16,14 +16,8 @@ public struct Layouttype4: RawRepresentable, XDRCodable, Hashable, Sendable {
 
   /// The file layout (RFC 8881 §13).
   public static let NFSV4_1_FILES = Layouttype4(rawValue: 1)
-  /// The object layout (RFC 5664).
-  public static let OSD2_OBJECTS = Layouttype4(rawValue: 2)
-  /// The block layout (RFC 5663).
-  public static let BLOCK_VOLUME = Layouttype4(rawValue: 3)
   /// The flexible file layout (RFC 8435).
   public static let FLEX_FILES = Layouttype4(rawValue: 4)
-  /// The SCSI layout (RFC 8154).
-  public static let SCSI = Layouttype4(rawValue: 5)
 
   public init(from decoder: inout XDRDecoder) throws(XDRError) { rawValue = try decoder.uint32() }
   public func encode(to encoder: inout XDREncoder) { encoder.uint32(rawValue) }

@@ -37,16 +37,6 @@ import Testing
       ])
   }
 
-  @Test("a layout hint matches the RFC's XDR definition")
-  func hint() {
-    expectWire(
-      NfsvFileLayouthint4(
-        care: 0x40, util: NflUtil4(stripeUnitBytes: 64), stripeCount: 3),
-      [
-        0x40, 0x40, 3,
-      ])
-  }
-
   @Test("the stripe unit size and the flags can be recovered from nfl_util4")
   func util() {
     let util = NflUtil4(stripeUnitBytes: 0xffff_ffc0, flags: [.DENSE, .COMMIT_THRU_MDS])

@@ -61,18 +61,13 @@ public enum FATTR4 {
   public static let DIRENT_NOTIF_DELAY = 57
   public static let DACL = 58
   public static let SACL = 59
-  public static let CHANGE_POLICY = 60
-  public static let FS_STATUS = 61
   public static let FS_LAYOUT_TYPES = 62
   public static let LAYOUT_HINT = 63
   public static let LAYOUT_TYPES = 64
   public static let LAYOUT_BLKSIZE = 65
   public static let LAYOUT_ALIGNMENT = 66
-  public static let FS_LOCATIONS_INFO = 67
   public static let MDSTHRESHOLD = 68
-  public static let RETENTION_GET = 69
   public static let RETENTION_SET = 70
-  public static let RETENTEVT_GET = 71
   public static let RETENTEVT_SET = 72
   public static let RETENTION_HOLD = 73
   public static let MODE_SET_MASKED = 74
@@ -84,7 +79,6 @@ public enum FATTR4 {
   public static let SEC_LABEL = 80
   public static let MODE_UMASK = 81
   public static let XATTR_SUPPORT = 82
-  public static let OFFLINE = 83
   public static let TIME_DELEG_ACCESS = 84
   public static let TIME_DELEG_MODIFY = 85
   public static let OPEN_ARGUMENTS = 86

@@ -184,15 +184,4 @@ public enum TH4 {
   /// The file size below which a client should read from the MDS.
   public static let READ_SIZE = 0
   public static let WRITE_SIZE = 1
-  public static let READ_IOSIZE = 2
-  public static let WRITE_IOSIZE = 3
-}
-
-/// `FH4_*`: the conditions under which filehandles expire (RFC 8881 §4.2).
-public enum FH4 {
-  public static let PERSISTENT: UInt32 = 0x0
-  public static let NOEXPIRE_WITH_OPEN: UInt32 = 0x1
-  public static let VOLATILE_ANY: UInt32 = 0x2
-  public static let VOL_MIGRATION: UInt32 = 0x4
-  public static let VOL_RENAME: UInt32 = 0x8
 }

@@ -9,7 +9,7 @@ public struct FileAttributes: Hashable, Sendable {
 
   public var supportedAttrs: Bitmap4?
   public var type: NfsFtype4?
-  /// A combination of `FH4` flags.
+  /// The `FH4_*` flags of RFC 8881 §4.2.3. Zero means that filehandles are persistent.
   public var fhExpireType: UInt32?
   public var change: Changeid4?
   /// The size of the object, in bytes.

@@ -54,8 +54,6 @@ public enum ACE4 {
   public static let READ_DATA: UInt32 = 0x1
   public static let WRITE_DATA: UInt32 = 0x2
   public static let APPEND_DATA: UInt32 = 0x4
-  public static let READ_NAMED_ATTRS: UInt32 = 0x8
-  public static let WRITE_NAMED_ATTRS: UInt32 = 0x10
   public static let EXECUTE: UInt32 = 0x20
   public static let DELETE_CHILD: UInt32 = 0x40
   public static let READ_ATTRIBUTES: UInt32 = 0x80
@@ -63,11 +61,7 @@ public enum ACE4 {
   public static let DELETE: UInt32 = 0x1_0000
   public static let READ_ACL: UInt32 = 0x2_0000
   public static let WRITE_ACL: UInt32 = 0x4_0000
-  public static let WRITE_OWNER: UInt32 = 0x8_0000
   public static let SYNCHRONIZE: UInt32 = 0x10_0000
-  public static let GENERIC_READ: UInt32 = 0x12_0081
-  public static let GENERIC_WRITE: UInt32 = 0x16_0106
-  public static let GENERIC_EXECUTE: UInt32 = 0x12_00A0
   public static let SUPPORT_ALLOW_ACL: UInt32 = 0x1
   public static let SUPPORT_DENY_ACL: UInt32 = 0x2
 }

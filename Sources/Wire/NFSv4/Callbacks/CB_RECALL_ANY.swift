@@ -32,14 +32,5 @@ public struct CB_RECALL_ANY4args: XDRCodable, Hashable, Sendable {
 /// `RCA4_TYPE_MASK_*`: bit numbers of the kinds of recallable objects (RFC 8881 §20.6.3, RFC 8435).
 public enum Rca4TypeMask {
   public static let RDATA_DLG = 0
-  public static let WDATA_DLG = 1
   public static let DIR_DLG = 2
-  public static let FILE_LAYOUT = 3
-  public static let BLK_LAYOUT = 4
-  public static let OBJ_LAYOUT_MIN = 8
-  public static let OBJ_LAYOUT_MAX = 9
-  public static let OTHER_LAYOUT_MIN = 12
-  public static let OTHER_LAYOUT_MAX = 15
-  public static let FF_LAYOUT_READ = 16
-  public static let FF_LAYOUT_RW = 17
 }

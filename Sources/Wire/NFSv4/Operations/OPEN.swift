@@ -127,11 +127,7 @@ public enum OPEN4 {
     SHARE_ACCESS_BOTH | SHARE_ACCESS_WANT_DELEG_MASK
     | SHARE_ACCESS_WANT_SIGNAL_DELEG_WHEN_RESRC_AVAIL
     | SHARE_ACCESS_WANT_PUSH_DELEG_WHEN_UNCONTENDED
-  /// Used only by NFSv4.0.
-  public static let RESULT_CONFIRM: UInt32 = 0x2
   public static let RESULT_LOCKTYPE_POSIX: UInt32 = 0x4
-  /// A file that is removed while it is open remains accessible until it is closed.
-  public static let RESULT_PRESERVE_UNLINKED: UInt32 = 0x8
   /// A delegation was granted in place of the open, so no CLOSE follows (RFC 9754 §4).
   public static let RESULT_NO_OPEN_STATEID: UInt32 = 0x10
   public static let RESULT_MAY_NOTIFY_LOCK: UInt32 = 0x20

@@ -92,14 +92,7 @@ public struct Seq4Status: OptionSet, Hashable, Sendable {
   public let rawValue: UInt32
   public init(rawValue: UInt32) { self.rawValue = rawValue }
   public static let CB_PATH_DOWN = Seq4Status(rawValue: 0x1)
-  public static let EXPIRED_ALL_STATE_REVOKED = Seq4Status(rawValue: 0x8)
-  public static let EXPIRED_SOME_STATE_REVOKED = Seq4Status(rawValue: 0x10)
-  public static let ADMIN_STATE_REVOKED = Seq4Status(rawValue: 0x20)
   public static let RECALLABLE_STATE_REVOKED = Seq4Status(rawValue: 0x40)
-  public static let LEASE_MOVED = Seq4Status(rawValue: 0x80)
   public static let RESTART_RECLAIM_NEEDED = Seq4Status(rawValue: 0x100)
   public static let CB_PATH_DOWN_SESSION = Seq4Status(rawValue: 0x200)
-  public static let BACKCHANNEL_FAULT = Seq4Status(rawValue: 0x400)
-  public static let DEVID_CHANGED = Seq4Status(rawValue: 0x800)
-  public static let DEVID_DELETED = Seq4Status(rawValue: 0x1000)
 }
