@@ -139,6 +139,21 @@ struct FileAttributesTests {
     #expect(AttributeWire.all.attributes.present == FileAttributes.known)
   }
 
+  @Test("each attribute alone is encoded as its mask bit and its part of the whole list")
+  func alone() throws {
+    var values = ByteBuffer()
+    for sample in AttributeWire.samples {
+      let single = AttributeWire(sample.assign)
+      let fattr = try Fattr4(xdr: single.xdr)
+      #expect(fattr.attrmask == Bitmap4(attributes: [sample.number]))
+      #expect(try AttributeWire(xdr: single.xdr) == single)
+      // The mask has no trailing empty words.
+      #expect(XDRDecoder(single.xdr).nextUInt32 == UInt32(sample.number / 32 + 1))
+      values.writeImmutableBuffer(fattr.attrVals)
+    }
+    #expect(values == Fattr4(AttributeWire.all.attributes).attrVals)
+  }
+
   @Test("only attributes that are both requested and set are encoded")
   func chosen() throws {
     var attributes = FileAttributes()
