@@ -21,101 +21,25 @@ struct CREATETests {
       0000000000001000  size
       """)
     try expectWire(
-      CREATE4args(
-        objtype: .blk(Specdata4(specdata1: 8, specdata2: 1)), objname: Array("n".utf8),
-        createattrs: WireSample.fattr),
+      Createtype4.blk(Specdata4(specdata1: 8, specdata2: 1)),
       """
       00000003  !type
       00000008  specdata1
       00000001  specdata2
-      00000001  !objname length
-      6e000000  objname
-      00000001  !createattrs.attrmask words
-      00000010  createattrs.attrmask[0]
-      00000008  !createattrs.attr_vals length
-      0000000000001000  size
       """)
     try expectWire(
-      CREATE4args(
-        objtype: .chr(Specdata4(specdata1: 1, specdata2: 3)), objname: Array("n".utf8),
-        createattrs: WireSample.fattr),
+      Createtype4.chr(Specdata4(specdata1: 1, specdata2: 3)),
       """
       00000004  !type
       00000001  specdata1
       00000003  specdata2
-      00000001  !objname length
-      6e000000  objname
-      00000001  !createattrs.attrmask words
-      00000010  createattrs.attrmask[0]
-      00000008  !createattrs.attr_vals length
-      0000000000001000  size
       """)
-    try expectWire(
-      CREATE4args(objtype: .reg, objname: Array("n".utf8), createattrs: WireSample.fattr),
-      """
-      00000001  type
-      00000001  !objname length
-      6e000000  objname
-      00000001  !createattrs.attrmask words
-      00000010  createattrs.attrmask[0]
-      00000008  !createattrs.attr_vals length
-      0000000000001000  size
-      """)
-    try expectWire(
-      CREATE4args(objtype: .dir, objname: Array("n".utf8), createattrs: WireSample.fattr),
-      """
-      00000002  type
-      00000001  !objname length
-      6e000000  objname
-      00000001  !createattrs.attrmask words
-      00000010  createattrs.attrmask[0]
-      00000008  !createattrs.attr_vals length
-      0000000000001000  size
-      """)
-    try expectWire(
-      CREATE4args(objtype: .sock, objname: Array("n".utf8), createattrs: WireSample.fattr),
-      """
-      00000006  type
-      00000001  !objname length
-      6e000000  objname
-      00000001  !createattrs.attrmask words
-      00000010  createattrs.attrmask[0]
-      00000008  !createattrs.attr_vals length
-      0000000000001000  size
-      """)
-    try expectWire(
-      CREATE4args(objtype: .fifo, objname: Array("n".utf8), createattrs: WireSample.fattr),
-      """
-      00000007  type
-      00000001  !objname length
-      6e000000  objname
-      00000001  !createattrs.attrmask words
-      00000010  createattrs.attrmask[0]
-      00000008  !createattrs.attr_vals length
-      0000000000001000  size
-      """)
-    try expectWire(
-      CREATE4args(objtype: .attrdir, objname: Array("n".utf8), createattrs: WireSample.fattr),
-      """
-      00000008  type
-      00000001  !objname length
-      6e000000  objname
-      00000001  !createattrs.attrmask words
-      00000010  createattrs.attrmask[0]
-      00000008  !createattrs.attr_vals length
-      0000000000001000  size
-      """)
-    try expectWire(
-      CREATE4args(objtype: .namedattr, objname: Array("n".utf8), createattrs: WireSample.fattr),
-      """
-      00000009  type
-      00000001  !objname length
-      6e000000  objname
-      00000001  !createattrs.attrmask words
-      00000010  createattrs.attrmask[0]
-      00000008  !createattrs.attr_vals length
-      0000000000001000  size
-      """)
+    try expectWire(Createtype4.reg, "00000001  type")
+    try expectWire(Createtype4.dir, "00000002  type")
+    try expectWire(Createtype4.sock, "00000006  type")
+    try expectWire(Createtype4.fifo, "00000007  type")
+    try expectWire(Createtype4.attrdir, "00000008  type")
+    try expectWire(Createtype4.namedattr, "00000009  type")
   }
 
   @Test("a link target longer than any file system allows is still decoded")
