@@ -6,15 +6,10 @@ public enum LOCK: NfsOperation {
   public typealias Resok = LOCK4resok
   public static let opnum = NfsOpnum4.OP_LOCK
 
-  /// For NFS4ERR_DENIED, encodes a placeholder for the conflicting lock. Use `encodeDenied` if that
-  /// lock is known.
+  /// For NFS4ERR_DENIED, encodes a placeholder for the conflicting lock. A server that knows that
+  /// lock encodes its `LOCK4denied` instead.
   public static func encodeRefusal(_ status: Nfsstat4, to encoder: inout XDREncoder) {
     if status == .NFS4ERR_DENIED { LOCK4denied.unknown.encode(to: &encoder) }
-  }
-
-  /// Encodes the conflicting lock that follows NFS4ERR_DENIED.
-  public static func encodeDenied(_ denied: LOCK4denied, to encoder: inout XDREncoder) {
-    denied.encode(to: &encoder)
   }
 
   public static func skipRefusal(

@@ -45,9 +45,8 @@ struct LOCKTTests {
       6f776e00  owner.owner
       """
     ) { encoder in
-      LOCKT.encodeDenied(
-        LOCK4denied(offset: 10, length: 20, locktype: .WRITE_LT, owner: WireSample.owner),
-        to: &encoder)
+      LOCK4denied(offset: 10, length: 20, locktype: .WRITE_LT, owner: WireSample.owner)
+        .encode(to: &encoder)
     }
   }
 

@@ -79,9 +79,8 @@ struct LOCKTests {
       6f776e00  owner.owner
       """
     ) { encoder in
-      LOCK.encodeDenied(
-        LOCK4denied(offset: 10, length: 20, locktype: .WRITE_LT, owner: WireSample.owner),
-        to: &encoder)
+      LOCK4denied(offset: 10, length: 20, locktype: .WRITE_LT, owner: WireSample.owner)
+        .encode(to: &encoder)
     }
   }
 
