@@ -8,7 +8,6 @@ extension SimulatedNetwork {
     bytes: Int, from source: Int32, to destination: Int32, _ queue: inout EventQueue
   ) -> Int32? {
     let wireBytes = max(0, bytes) + settings.datagramHeaderBytes
-    traffic[Int(source)].sentDatagramCount += 1
     traffic[Int(source)].sentDatagramBytes += wireBytes
     let tier = topology.tier(Int(source), Int(destination))
     var moment = queue.nowNanoseconds

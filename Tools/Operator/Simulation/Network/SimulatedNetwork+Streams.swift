@@ -10,8 +10,6 @@ extension SimulatedNetwork {
     _ queue: inout EventQueue
   ) -> Int32 {
     precondition(bytes >= 0 && bytes <= 1 << 40, "a message of \(bytes) bytes")
-    traffic[Int(source)].sentMessageCount += 1
-    traffic[Int(source)].sentMessageBytes += bytes
     if source == destination {
       return sendToItself(bytes: bytes, source, token: token, &queue)
     }
@@ -316,8 +314,6 @@ extension SimulatedNetwork {
       connections[index].deliveredBytes += envelope.messageBytes
       connections[index].deliveredCount += 1
     }
-    traffic[Int(envelope.destination)].receivedMessageCount += 1
-    traffic[Int(envelope.destination)].receivedMessageBytes += envelope.messageBytes
     return envelope
   }
 }

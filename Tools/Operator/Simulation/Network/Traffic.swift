@@ -49,16 +49,6 @@ public struct LinkTraffic: Hashable, Sendable {
 
 /// The traffic counters of one node.
 public struct NodeTraffic: Hashable, Sendable {
-  /// The number of reliable messages sent.
-  public var sentMessageCount = 0
-  /// The bytes of reliable messages sent, without packet headers.
-  public var sentMessageBytes = 0
-  /// The number of reliable messages received.
-  public var receivedMessageCount = 0
-  /// The bytes of reliable messages received, without packet headers.
-  public var receivedMessageBytes = 0
-  /// The number of datagrams sent.
-  public var sentDatagramCount = 0
   /// The bytes of datagrams sent, including packet headers.
   public var sentDatagramBytes = 0
   /// The number of datagrams received.
