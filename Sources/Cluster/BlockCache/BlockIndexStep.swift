@@ -46,11 +46,4 @@ public struct BlockMove: Hashable, Sendable {
 
   /// Whether only the record's data is still needed. Its header has the key that it once had.
   public var isNameless: Bool { key.isNameless }
-
-  /// Creates a step that moves `key` from `source` to `target`.
-  public init(key: BlockKey, source: BlockLocation, target: BlockLocation) {
-    self.key = key
-    self.source = source
-    self.target = target
-  }
 }

@@ -6,12 +6,4 @@ public struct BlockLocation: Hashable, Sendable {
   public var offset: Int
   /// The record's length in bytes, header included.
   public var recordBytes: Int
-
-  /// Creates the location of a record of `recordBytes` bytes at `offset` in segment number
-  /// `segment`.
-  public init(segment: UInt64, offset: Int, recordBytes: Int) {
-    self.segment = segment
-    self.offset = offset
-    self.recordBytes = recordBytes
-  }
 }

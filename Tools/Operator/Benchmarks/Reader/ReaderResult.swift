@@ -24,20 +24,4 @@ public struct ReaderResult: Codable, Equatable, Sendable {
     case longestSilenceSeconds = "longest_silence_seconds"
     case cpuSeconds = "cpu_seconds"
   }
-
-  public init(
-    name: String, bytes: Int, files: Int, seconds: Double, fileSeconds: [Double],
-    latency: LatencyHistogram, longestSilenceSeconds: Double, cpuSeconds: Double,
-    counters: PnfsClient.Counters
-  ) {
-    self.name = name
-    self.bytes = bytes
-    self.files = files
-    self.seconds = seconds
-    self.fileSeconds = fileSeconds
-    self.latency = latency
-    self.longestSilenceSeconds = longestSilenceSeconds
-    self.cpuSeconds = cpuSeconds
-    self.counters = counters
-  }
 }

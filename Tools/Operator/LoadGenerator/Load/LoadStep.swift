@@ -79,10 +79,4 @@ public struct LoadPlan: Sendable {
   public var turnLimit = Int.max
   /// One in this many replies is compared in full with the local copy.
   public var checkInterval = 16
-
-  public init(turns: [[LoadStep]], slotCount: Int, seconds: Double) {
-    self.turns = turns
-    self.slotCount = slotCount
-    self.seconds = seconds
-  }
 }
